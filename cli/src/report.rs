@@ -101,7 +101,7 @@ fn help(error: &anyhow::Error) -> Option<&'static str> {
         ),
         client::Error::Address { .. } => Some("addresses look like 127.0.0.1:7601, several are separated by commas"),
         client::Error::Busy { .. } => Some("nothing is lost: try again in a while; `dragnet status` shows what waits"),
-        client::Error::Failing { .. } => Some("nothing was changed: try again once that is mended"),
+        client::Error::Failing { .. } => Some("try again once that is mended"),
         client::Error::Refused(status) if status.code() == tonic::Code::Unimplemented => {
             Some("the cluster is of an older release than this program; it can do so once it is upgraded")
         }

@@ -116,8 +116,9 @@ impl LeaderClient {
     {
         let started = Instant::now();
         let mut last = Status::unavailable("no member was asked");
+        // The leader, if the last answer was that it cannot do it now.
+        let mut busy = None;
         loop {
-            let mut busy = None;
             for address in self.candidates().await {
                 let left = deadline.saturating_sub(started.elapsed());
                 if left.is_zero() {
@@ -125,6 +126,9 @@ impl LeaderClient {
                 }
                 let channel = self.channel(&address).await?;
                 let answer = timeout(left, call(channel)).await;
+                if answer.is_err() && busy.is_some() {
+                    break; // the time ran out during one more try, which says nothing new of the cause
+                }
                 match answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time"))) {
                     Ok(value) => {
                         self.inner.lock().await.leader = Some(address);
@@ -140,7 +144,7 @@ impl LeaderClient {
                     Err(status) => {
                         let hint = leader_hint(&status).filter(|leader| self.may_follow(leader));
                         let forgot = self.note_failure(&address, hint.clone()).await;
-                        last = status;
+                        (busy, last) = (None, status);
                         if hint.is_some() && forgot {
                             break; // start the next round at the leader
                         }
@@ -265,6 +269,23 @@ mod tests {
         assert!(matches!(&error, Error::Failing { .. }) && error.to_string() == full, "{error:?}");
         let error = Answers::of(vec![Err(not_leader(None))]).ask(Duration::from_millis(100)).await.unwrap_err();
         assert!(matches!(error, Error::NoLeader { .. }), "{error:?}");
+    }
+
+    #[tokio::test]
+    async fn a_last_try_that_is_cut_off_does_not_hide_the_cause() {
+        let client = LeaderClient::new(vec!["127.0.0.1:1".to_owned()]);
+        let first = Mutex::new(Some(failing("the object storage does not answer")));
+        let call = |_channel| {
+            let status = first.lock().unwrap().take();
+            async move {
+                match status {
+                    Some(status) => Err::<(), Status>(status),
+                    None => std::future::pending().await,
+                }
+            }
+        };
+        let error = client.call(PAUSE_WHEN_BUSY * 3 / 2, call).await.unwrap_err();
+        assert!(matches!(error, Error::Failing { .. }), "{error:?}");
     }
 
     #[tokio::test]

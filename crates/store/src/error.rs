@@ -68,9 +68,10 @@ impl Error {
         }
     }
 
-    /// True if the storage has no room: a full disk or an exhausted quota, anywhere in the chain of causes.
+    /// True if the storage has no room: a full disk or an exhausted quota, anywhere in the chain of causes, or a server that says so.
     pub fn is_full(&self) -> bool {
         self.any_io(|kind| matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
+            || self.in_brief().contains(": 507 Insufficient Storage")
     }
 
     fn any_io(&self, wanted: impl Fn(io::ErrorKind) -> bool) -> bool {
@@ -193,6 +194,17 @@ mod tests {
             assert!(error.is_full() && error.is_retryable(), "{error:?}");
         }
         assert!(!put_error(io::Error::from(io::ErrorKind::TimedOut)).is_full());
+    }
+
+    #[test]
+    fn a_server_may_say_that_it_is_full() {
+        let answer = |status: &str| {
+            let page =
+                format!("Error performing PUT http://s3/a in 2ms - Server returned non-2xx status code: {status}: ");
+            put_error(io::Error::other(page))
+        };
+        assert!(answer("507 Insufficient Storage").is_full());
+        assert!(!answer("503 Service Unavailable").is_full());
     }
 
     #[test]

@@ -12,7 +12,9 @@ use tokio::{
 };
 use tonic::{Code, Status, metadata::MetadataValue, transport::Channel};
 
-use crate::{CLUSTER_ID_METADATA, FAILING_METADATA, LEADER_METADATA, NODE_ID_METADATA, dialer::Dialer};
+use crate::{
+    CLUSTER_ID_METADATA, FAILING_METADATA, FAILING_UNTIL_MENDED, LEADER_METADATA, NODE_ID_METADATA, dialer::Dialer,
+};
 
 const PAUSE_BETWEEN_ROUNDS: Duration = Duration::from_millis(150);
 /// A leader that has too much to do is left alone for as long as its answer says.
@@ -27,7 +29,7 @@ pub enum Error {
     /// There is a leader, and it took nothing more all the time. Worth trying again later.
     #[error("the leader at {address} has too much to do; it was asked for {:.1} s", .waited.as_secs_f64())]
     Busy { waited: Duration, address: String, source: Box<Status> },
-    /// There is a leader, and what it needs for this failed all the time: its object storage is full, or does not answer.
+    /// There is a leader, and what it needs for this fails: its object storage is full, or did not answer all the time.
     #[error("{}", .source.message())]
     Failing { waited: Duration, address: String, source: Box<Status> },
     /// The leader answered with an error that trying again does not mend.
@@ -50,6 +52,13 @@ pub fn not_leader(leader_address: Option<&str>) -> Status {
 pub fn failing(why: impl Into<String>) -> Status {
     let mut status = Status::unavailable(why);
     status.metadata_mut().insert(FAILING_METADATA, MetadataValue::from_static("1"));
+    status
+}
+
+/// The same for what will not pass while a caller waits, such as a full disk: the caller is told at once.
+pub fn failing_until_mended(why: impl Into<String>) -> Status {
+    let mut status = Status::unavailable(why);
+    status.metadata_mut().insert(FAILING_METADATA, MetadataValue::from_static(FAILING_UNTIL_MENDED));
     status
 }
 
@@ -106,7 +115,8 @@ impl LeaderClient {
         &self.addresses
     }
 
-    /// Runs `call` against the leader until it succeeds, is refused for good, or `deadline` has passed.
+    /// Runs `call` against the leader until it succeeds, is refused for good, fails for a reason that somebody has to mend, or `deadline`
+    /// has passed.
     ///
     /// A call whose connection broke may have been carried out; it is repeated, so it must be harmless
     /// to repeat. Each try is cut off after `deadline` as well.
@@ -137,6 +147,13 @@ impl LeaderClient {
                     Err(status) if is_busy(&status) || is_failing(&status) => {
                         // Only the leader says so; the others would send us back to it.
                         self.inner.lock().await.leader = Some(address.clone());
+                        if needs_mending(&status) {
+                            return Err(Error::Failing {
+                                waited: started.elapsed(),
+                                address,
+                                source: Box::new(status),
+                            });
+                        }
                         (busy, last) = (Some(address), status);
                         break;
                     }
@@ -224,6 +241,10 @@ fn is_failing(status: &Status) -> bool {
     status.metadata().contains_key(FAILING_METADATA)
 }
 
+fn needs_mending(status: &Status) -> bool {
+    status.metadata().get(FAILING_METADATA).and_then(|value| value.to_str().ok()) == Some(FAILING_UNTIL_MENDED)
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Mutex;
@@ -269,6 +290,13 @@ mod tests {
         assert!(matches!(&error, Error::Failing { .. }) && error.to_string() == full, "{error:?}");
         let error = Answers::of(vec![Err(not_leader(None))]).ask(Duration::from_millis(100)).await.unwrap_err();
         assert!(matches!(error, Error::NoLeader { .. }), "{error:?}");
+    }
+
+    #[tokio::test]
+    async fn what_somebody_has_to_mend_is_told_after_one_try() {
+        let answers = Answers::of(vec![Err(failing_until_mended("no space left on device")), Ok(7)]);
+        let error = answers.ask(Duration::from_secs(60)).await.unwrap_err();
+        assert!(matches!(&error, Error::Failing { .. }) && error.to_string() == "no space left on device", "{error:?}");
     }
 
     #[tokio::test]

@@ -16,6 +16,9 @@ pub const LEADER_METADATA: &str = "dragnet-leader";
 /// Metadata key of a status by which a leader says that it leads, and that something it needs fails.
 pub const FAILING_METADATA: &str = "dragnet-failing";
 
+/// The value under [`FAILING_METADATA`] if the failure lasts until somebody mends it. Callers that do not know it go on trying.
+pub const FAILING_UNTIL_MENDED: &str = "until-mended";
+
 /// Metadata key under which a caller that reaches many clusters says whom it means: how the address ends that a member of that one
 /// advertises. Names and addresses may lead elsewhere by the time of the call, and whoever answers there is to do nothing.
 pub const ADDRESSEE_METADATA: &str = "dragnet-addressee";

@@ -22,6 +22,9 @@ impl Node {
         let failed = |error: store::Error| {
             let why = format!("the object storage does not take the ruleset: {}", error.in_brief());
             tracing::error!(%error, object, "{why}");
+            if error.is_full() {
+                return client::failing_until_mended(why);
+            }
             // Credentials that are wrong stay wrong: whoever asks is to hear of it and not to try again.
             if error.is_retryable() { client::failing(why) } else { Status::permission_denied(why) }
         };

@@ -5,12 +5,18 @@ use std::{
     fs,
     os::unix::process::CommandExt,
     process::{Command, Stdio},
+    sync::atomic::{AtomicU32, Ordering},
 };
 
-use protocol::{client::LeaderClient, v1, v1::scan_client::ScanClient};
+use protocol::{
+    client::{Error, LeaderClient},
+    v1,
+    v1::scan_client::ScanClient,
+};
 use tokio::time::Duration;
+use tonic::transport::Channel;
 
-use crate::cluster::{eventually, free_addresses, key, status_of};
+use crate::cluster::{Cluster, DEADLINE, artifact, eventually, free_addresses, key, status_of};
 
 /// A small file system of its own in a mount namespace of its own, filled by a file that goes away when
 /// the orchestrator has ended with an error; then it is started again.
@@ -23,6 +29,9 @@ wait $! && exit 9 || echo $? > "$LOGS/first.exit"
 rm "$DISK/filler"
 exec "$ORCHESTRATOR" --dir "$DISK/node" --listen "$LISTEN" --storage "$STORAGE" --bootstrap 2> "$LOGS/second.log"
 "#;
+
+/// Runs its arguments with the folder `$0` on a file system that has room for small objects only.
+const SMALL_STORAGE: &str = r#"mount -t tmpfs -o size=128k tmpfs "$0" && exec "$@""#;
 
 fn namespaces_work() -> bool {
     let status = Command::new("unshare").args(["-Urm", "true"]).stderr(Stdio::null()).status();
@@ -97,4 +106,44 @@ async fn a_full_disk_ends_the_process_with_a_clear_error_and_loses_nothing_ackno
 
     child.kill().unwrap();
     child.wait().unwrap();
+}
+
+#[tokio::test]
+async fn a_push_to_storage_that_is_full_names_the_cause_after_one_try() {
+    if !namespaces_work() {
+        println!("skipped: a_push_to_storage_that_is_full_…: this machine allows no user namespaces (unshare -Urm)");
+        assert!(std::env::var_os("CI").is_none(), "under CI every part runs");
+        return;
+    }
+    let mut cluster = Cluster::not_started(1, &[]);
+    let storage = cluster.dir.path().join("objects");
+    fs::create_dir(&storage).unwrap();
+    let member = cluster.command(0);
+    let mut command = Command::new("unshare");
+    command.args(["-Urm", "sh", "-c", SMALL_STORAGE]).arg(&storage);
+    command.arg(member.get_program()).args(member.get_args()).arg("--bootstrap");
+    cluster.adopt(0, command.stderr(Stdio::null()).spawn().unwrap());
+    eventually("it leads", async || cluster.status(0).await.filter(|status| status.ready)).await;
+
+    let large = format!("/* {} */ rule large {{ condition: true }}", "x".repeat(256 << 10));
+    let request = v1::PutRulesetRequest {
+        key: Some(key("large")),
+        artifact: artifact(&large),
+        ..v1::PutRulesetRequest::default()
+    };
+    let failures = &AtomicU32::new(0);
+    let put = |channel: Channel| {
+        let request = request.clone();
+        async move {
+            let answer = ScanClient::new(channel).put_ruleset(request).await;
+            if answer.as_ref().is_err_and(|status| status.message().contains("No space left on device")) {
+                failures.fetch_add(1, Ordering::Relaxed);
+            }
+            answer
+        }
+    };
+    let error = cluster.client().call(DEADLINE, put).await.unwrap_err();
+    assert!(matches!(error, Error::Failing { .. }), "{error:?}");
+    assert_eq!(failures.load(Ordering::Relaxed), 1, "{error:?}");
+    assert!(cluster.put_ruleset("small", "rule small { condition: true }").await.created, "the room is free again");
 }

@@ -4,7 +4,7 @@ use std::{
     fs,
     io::{BufRead as _, BufReader},
     os::unix::{fs::symlink, process::CommandExt as _},
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
 
@@ -14,7 +14,7 @@ use rustix::{
 };
 use serde_json::Value;
 
-use crate::cluster::{PROGRAM, dragnet, stderr, stdout};
+use crate::cluster::{Cluster, PROGRAM, dragnet, stderr, stdout};
 
 fn world() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
@@ -200,25 +200,51 @@ fn who_interrupts_it_learns_what_was_scanned_and_what_was_not() {
     }
 }
 
-/// `testdata/yr/README.md` says how it was recorded. We say more than YARA-X, and nothing else.
-#[test]
-fn programs_that_read_the_output_of_yara_x_read_ours() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/yr");
-    let dir = tempfile::tempdir().unwrap();
-    fs::create_dir(dir.path().join("files")).unwrap();
-    for file in fs::read_dir(folder.join("files")).unwrap().map(Result::unwrap) {
+/// Puts the files that YARA-X scanned into `folder`/files. Returns where its rules are, and what it found: a line per file.
+///
+/// `testdata/yr/README.md` says how that was recorded.
+fn recorded_by_yara_x(folder: &Path) -> (PathBuf, Vec<Value>) {
+    let recording = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/yr");
+    fs::create_dir(folder.join("files")).unwrap();
+    for file in fs::read_dir(recording.join("files")).unwrap().map(Result::unwrap) {
         let name = file.file_name().into_string().unwrap();
         let name = if name == "odd.txt" { "odd \"name\" \\x41 ü.txt" } else { &name };
-        fs::copy(file.path(), dir.path().join("files").join(name)).unwrap();
+        fs::copy(file.path(), folder.join("files").join(name)).unwrap();
     }
-    let rules = folder.join("rules");
+    let found = fs::read_to_string(recording.join("recorded.ndjson")).unwrap();
+    (recording.join("rules"), found.lines().map(|line| serde_json::from_str(line).unwrap()).collect())
+}
+
+/// We say more than YARA-X, and nothing else.
+#[test]
+fn programs_that_read_the_output_of_yara_x_read_ours() {
+    let dir = tempfile::tempdir().unwrap();
+    let (rules, theirs) = recorded_by_yara_x(dir.path());
     let scan = ["scan", "--json", "--rules", rules.to_str().unwrap(), "files"];
     let output = dragnet(&scan).current_dir(dir.path()).output().unwrap();
-    let lines = |text: &str| text.lines().map(|line| serde_json::from_str(line).unwrap()).collect::<Vec<Value>>();
-    let ours = lines(&stdout(&output));
-    let theirs = lines(&fs::read_to_string(folder.join("recorded.ndjson")).unwrap());
+    let ours: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(theirs.len() > 1 && ours.len() == theirs.len() + 1, "a line per file, and the receipt: {ours:#?}");
     for theirs in theirs {
+        let ours = ours.iter().find(|ours| ours["path"] == theirs["path"]);
+        assert_eq!(ours.map(|ours| common(&theirs, ours)), Some(theirs));
+    }
+}
+
+/// The same of findings that a worker has stored.
+#[test]
+fn programs_that_read_the_output_of_yara_x_read_the_findings_of_a_hunt() {
+    let cluster = Cluster::start();
+    let folder = cluster.dir.path().canonicalize().unwrap();
+    let (rules, theirs) = recorded_by_yara_x(&folder);
+    cluster.ok(&["corpus", "add", "files", folder.join("files").to_str().unwrap()]);
+    cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
+    cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
+    let ours = cluster.objects(&["findings"]);
+    assert_eq!(ours.len(), theirs.len(), "a line per file: {ours:#?}");
+    for mut theirs in theirs {
+        // A corpus names its files from the root.
+        let path = folder.join(theirs["path"].as_str().unwrap());
+        theirs["path"] = Value::from(path.to_str().unwrap());
         let ours = ours.iter().find(|ours| ours["path"] == theirs["path"]);
         assert_eq!(ours.map(|ours| common(&theirs, ours)), Some(theirs));
     }

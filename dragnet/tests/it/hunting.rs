@@ -253,6 +253,30 @@ fn rules_without_an_answer_are_named_with_the_reason() {
 }
 
 #[test]
+fn an_expression_that_libyara_gives_up_on_is_named_and_costs_no_other_rule_its_finding() {
+    let cluster = Cluster::start();
+    // There are more ways to read so many pairs than libyara follows at a time.
+    let pairs = "xy".repeat(2000) + "z1w";
+    let both = format!("needle {pairs}");
+    let files = cluster.folder("files", &[("both", both.as_str()), ("pairs", pairs.as_str())]);
+    cluster.ok(&["corpus", "add", "files", files.to_str().unwrap()]);
+    let rules = "rule open { strings: $a = /(x|y|xy){1,400}z[0-9]{1,400}w/ condition: $a }
+        rule needle { strings: $a = \"needle\" condition: $a }";
+    let rules = cluster.folder("words", &[("words.yar", rules)]);
+    cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
+    cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
+    let found = cluster.objects(&["findings"]);
+    assert!(found.len() == 1 && found[0]["rules"][0]["identifier"] == "needle", "{found:?}");
+    let excepted = cluster.objects(&["receipt", "--exceptions"]);
+    let told: Vec<_> =
+        excepted.iter().map(|row| ["file", "reason"].map(|field| row[field].as_str().unwrap().to_owned())).collect();
+    assert_eq!(told, [["both", "matched"], ["pairs", "crashed"]], "{excepted:?}");
+    assert!(excepted.iter().all(|row| row["rules"][0]["rule"] == "open"), "{excepted:?}");
+    let text = cluster.ok(&["receipt", "--exceptions"]);
+    assert!(text.contains("error 46"), "{text}");
+}
+
+#[test]
 fn the_same_sources_twice_make_no_version_and_one_new_rule_carries_the_others() {
     let cluster = hunted();
     let folder = cluster.dir.path().join("words");

@@ -7,6 +7,7 @@
 #   package.sh check PREFIX             whether it can be installed there, before somebody builds it for that
 #   package.sh dist PROGRAM FOLDER      the same as FOLDER/dragnet-VERSION-MACHINE.tar.gz, and on Debian and its kin also as .deb
 set -euo pipefail
+umask 022 # everybody reads what is installed, however private the files of whoever builds it are
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$here/..
 links=(kubectl-dragnet kv-server orchestrator scan-worker)
@@ -24,7 +25,7 @@ check() { # PREFIX
 # install_to ROOT PREFIX [ZSH]: below ROOT, for programs that will find themselves below PREFIX
 install_to() {
     local to=$1$2 name shell
-    install -d "$to/bin" "$to/share/man/man1" "$to/lib/systemd/system" "$to/share/doc/dragnet"
+    mkdir -p "$to/bin" "$to/share/man/man1" "$to/lib/systemd/system" "$to/share/doc/dragnet"
     # Functions keep their names, for traces back; lines of sources are half of the file.
     strip --strip-debug -o "$to/bin/dragnet.new" "$program"
     chmod 0755 "$to/bin/dragnet.new"
@@ -33,7 +34,7 @@ install_to() {
 
     "$program" manual "$to/share/man/man1" >/dev/null
     gzip -9nf "$to"/share/man/man1/{dragnet,kv-server,orchestrator,scan-worker}*.1
-    install -d "$to/share/bash-completion/completions" "$to/share/fish/vendor_completions.d" "$to/share/zsh/${3:-site-functions}"
+    mkdir -p "$to/share/bash-completion/completions" "$to/share/fish/vendor_completions.d" "$to/share/zsh/${3:-site-functions}"
     "$program" completions bash >"$to/share/bash-completion/completions/dragnet"
     "$program" completions fish >"$to/share/fish/vendor_completions.d/dragnet.fish"
     "$program" completions zsh >"$to/share/zsh/${3:-site-functions}/_dragnet"
@@ -56,7 +57,8 @@ write_papers() {
 dependencies() {
     install -d "$work/dependencies/debian"
     echo 'Source: dragnet' >"$work/dependencies/debian/control"
-    (cd "$work/dependencies" && dpkg-shlibdeps -O "$program" 2>/dev/null) | sed -n 's/^shlibs:Depends=//p'
+    (cd "$work/dependencies" && dpkg-shlibdeps -O "$program" 2>warnings) | sed -n 's/^shlibs:Depends=//p' ||
+        fail "which packages the program needs is not known: $(cat "$work/dependencies/warnings")"
 }
 
 debian() { # FOLDER
@@ -82,7 +84,7 @@ Description: Keeps every stored file under examination with YARA rules
  .
  Nothing is started when this package is installed: see dragnet(1).
 CONTROL
-    cp "$here"/package/{postinst,prerm} "$files/DEBIAN/"
+    install -m 0755 "$here"/package/{postinst,prerm} "$files/DEBIAN/"
     dpkg-deb --root-owner-group -Zzstd --build "$files" "$1/dragnet_${version}_$architecture.deb" >/dev/null
     echo "$1/dragnet_${version}_$architecture.deb"
 }

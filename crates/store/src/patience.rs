@@ -131,9 +131,15 @@ fn length_of_range(range: &str) -> Option<KnownSize> {
 
 #[cfg(test)]
 mod tests {
-    use object_store::PutPayload;
+    use object_store::{ClientConfigKey, PutPayload};
 
     use super::*;
+
+    #[test]
+    fn silence_has_a_limit_and_a_whole_answer_has_none() {
+        assert!(options().get_config_value(&ClientConfigKey::ReadTimeout).is_some());
+        assert_eq!(options().get_config_value(&ClientConfigKey::Timeout), None);
+    }
 
     #[test]
     fn work_and_uploads_have_the_time_they_need() {

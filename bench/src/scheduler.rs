@@ -53,10 +53,10 @@ pub(crate) struct Args {
     /// How often the leader is killed under load
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(0..=100))]
     kills: u32,
-    /// Also offer a load over TLS, beside the same in clear text
+    /// Offer each --load over TLS and in clear text, in turns; without --load one load always is
     #[arg(long)]
     tls: bool,
-    /// Offer only this load, and compare nothing: workers, their jobs a second and how many rulesets, as in 2000:5000:1; may be given more than once
+    /// Offer only this load, and leave PostgreSQL out: workers, their jobs a second and how many rulesets, as in 2000:5000:1; may be given more than once
     #[arg(long, value_name = "WORKERS:JOBS:RULESETS")]
     load: Vec<Offer>,
     /// The orchestrator to measure [default: the one beside this program]
@@ -89,10 +89,12 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("failed to start")?;
     let mut bench = Bench { args, runtime, pushes: 0, faults: 0, tls: None };
+    if !args.load.is_empty() && args.tls {
+        println!("\n{}", Report(secured::measure(&mut bench, &args.load)?));
+        return Ok(());
+    }
     if !args.load.is_empty() {
-        let identities = args.tls.then(Identities::issue).transpose()?;
-        let members = bench.members(identities.as_ref())?;
-        bench.tls = identities.as_ref().map(Identities::worker);
+        let members = bench.members(None)?;
         for Offer { sessions, rate, rulesets } in (0..args.rounds).flat_map(|_| args.load.iter().copied()) {
             bench.load(&members, sessions, rate, rulesets)?;
         }
@@ -113,9 +115,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if args.kills > 0 {
         report.push(bench.kills()?);
     }
-    if args.tls {
-        report.extend(secured::measure(&mut bench)?);
-    }
+    report.extend(secured::measure(&mut bench, &[secured::FLEET])?);
     #[expect(clippy::cast_precision_loss, reason = "far below 2^53")]
     let faults = bench.faults as f64;
     report.push(Row::of_ours("jobs lost, granted twice or settled twice", "jobs", faults).with_ours_below(1.0));
@@ -174,12 +174,13 @@ impl Bench<'_> {
         let outcome = self.load_and(&members.addresses, sessions, rate, rulesets, None)?;
         println!(
             "  {sessions} sessions, {rate} jobs/s, {rulesets} rulesets: {:.0}/s, p50 {:.1} ms, p95 {:.1} ms, p99 {:.1} ms; open after {:.1} s; \
-             {:.1} s of CPU, and {:.1} s of the load's own",
+             {} streams broke; {:.1} s of CPU, and {:.1} s of the load's own",
             outcome.granted_per_second,
             outcome.wait(0.5),
             outcome.wait(0.95),
             outcome.wait(0.99),
             outcome.opened.as_secs_f64(),
+            outcome.broken_streams,
             (members.cpu()? - before).seconds(),
             outcome.cpu.as_secs_f64(),
         );

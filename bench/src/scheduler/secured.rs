@@ -1,4 +1,4 @@
-//! What certificates cost: one load over TLS and in clear text, on two clusters of one run, in turns.
+//! What certificates cost: the same load over TLS and in clear text, on two clusters of one run, in turns.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -8,13 +8,15 @@ use jiff::{SignedDuration, Timestamp};
 use tempfile::TempDir;
 use tokio_rustls::rustls::ClientConfig;
 
-use super::{Bench, load::Outcome};
+use super::{Bench, Offer, load::Outcome};
 use crate::report::{Better, Row, median};
 
 /// What workers' names begin with, and their certificate names.
 pub(super) const WORKER: &str = "w";
-const SESSIONS: usize = 2_000;
-const RATE: f64 = 5_000.0;
+/// What is offered when no load is named.
+pub(super) const FLEET: Offer = Offer { sessions: 2_000, rate: 5_000.0, rulesets: 1 };
+/// How much worse than in clear text a figure may be.
+const APART: f64 = 0.05;
 
 /// Certificates for a cluster and its workers.
 pub(super) struct Identities {
@@ -23,7 +25,7 @@ pub(super) struct Identities {
 }
 
 impl Identities {
-    pub(super) fn issue() -> Result<Self> {
+    fn issue() -> Result<Self> {
         let folder = tempfile::tempdir().context("failed to create a folder for certificates")?;
         let now = Timestamp::now();
         let authority = Authority::new("bench.local".parse()?, now)?;
@@ -40,31 +42,40 @@ impl Identities {
         self.folder.path().join("member")
     }
 
-    pub(super) fn worker(&self) -> Arc<ClientConfig> {
+    fn worker(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.worker)
     }
 }
 
-pub(super) fn measure(bench: &mut Bench<'_>) -> Result<Vec<Row>> {
+pub(super) fn measure(bench: &mut Bench<'_>, offers: &[Offer]) -> Result<Vec<Row>> {
     let identities = Identities::issue()?;
     let (clear, secured) = (bench.members(None)?, bench.members(Some(&identities))?);
-    let mut outcomes: [Vec<Outcome>; 2] = Default::default();
-    for _ in 0..bench.args.rounds {
-        for (outcomes, (members, tls)) in
-            outcomes.iter_mut().zip([(&secured, Some(identities.worker())), (&clear, None)])
-        {
-            println!("  {}:", if tls.is_some() { "over TLS" } else { "in clear text" });
-            bench.tls = tls;
-            outcomes.push(bench.load(members, SESSIONS, RATE, 1)?);
+    let sides = [("over TLS", &secured, Some(identities.worker())), ("in clear text", &clear, None)];
+    let mut rows = Vec::new();
+    for Offer { sessions, rate, rulesets } in offers.iter().copied() {
+        let mut outcomes: [Vec<Outcome>; 2] = Default::default();
+        for round in 0..bench.args.rounds {
+            // Who begins meets what the disk still has to do for the clusters' making, so they begin in turns.
+            let order: [usize; 2] = if round % 2 == 0 { [0, 1] } else { [1, 0] };
+            for side in order {
+                let (name, members, tls) = &sides[side];
+                println!("  {name}:");
+                bench.tls.clone_from(tls);
+                outcomes[side].push(bench.load(members, sessions, rate, rulesets)?);
+            }
         }
+        let of = |value: &dyn Fn(&Outcome) -> f64| {
+            [0, 1].map(|side: usize| median(&outcomes[side].iter().map(value).collect::<Vec<_>>()))
+        };
+        let ([fast, peer_fast], [p99, peer_p99]) = (of(&|it| it.granted_per_second), of(&|it| it.wait(0.99)));
+        let which = if offers.len() > 1 { format!("{sessions}:{rate}:{rulesets} ") } else { String::new() };
+        let what = |figure: &str| format!("{which}over TLS, beside clear text: {figure}");
+        rows.extend([
+            Row::against_peer(&what("jobs a second"), "1/s", fast, peer_fast, Better::More)
+                .with_ratio_at_least(1.0 - APART),
+            Row::against_peer(&what("p99"), "ms", p99, peer_p99, Better::Less).with_ratio_at_least(1.0 / (1.0 + APART)),
+        ]);
     }
     bench.tls = None;
-    let of = |value: &dyn Fn(&Outcome) -> f64| {
-        [0, 1].map(|side: usize| median(&outcomes[side].iter().map(value).collect::<Vec<_>>()))
-    };
-    let ([fast, peer_fast], [p99, peer_p99]) = (of(&|it| it.granted_per_second), of(&|it| it.wait(0.99)));
-    Ok(vec![
-        Row::against_peer("over TLS, beside clear text: jobs a second", "1/s", fast, peer_fast, Better::More),
-        Row::against_peer("over TLS, beside clear text: p99", "ms", p99, peer_p99, Better::Less),
-    ])
+    Ok(rows)
 }

@@ -61,11 +61,6 @@ const BACKLOG: i32 = 16_384;
 /// Its numbers change several times with each entry.
 const LOOK_AT_RAFT: Duration = Duration::from_millis(100);
 
-/// Calls at a time on one connection. A worker has a handful; who has more waits for its own.
-const STREAMS: u32 = 256;
-/// What a caller may have refused on one connection before it ends: hyper's figure, which tonic would lift.
-const RESET_STREAMS: usize = 1024;
-
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("failed to prepare the directory {dir}")]
@@ -367,13 +362,7 @@ async fn serve(node: Arc<Node>, door: Arc<Door>, listener: TcpListener, address:
         .add_service(InterceptedService::new(service!(RetentionServer, retention), meant_for(node.advertise.clone())))
         .add_service(InterceptedService::new(service!(OnDemandServer, on_demand), meant_for(node.advertise.clone())))
         .add_service(service!(WorkerServer, worker));
-    let router = tonic::transport::Server::builder()
-        .max_concurrent_streams(Some(STREAMS))
-        .http2_max_local_error_reset_streams(Some(RESET_STREAMS))
-        .http2_keepalive_interval(Some(Duration::from_secs(10)))
-        .http2_keepalive_timeout(Some(Duration::from_secs(5)))
-        .trace_fn(|request| call_span(request.uri().path()))
-        .add_routes(door::guard(routes));
+    let router = door::server().trace_fn(|request| call_span(request.uri().path())).add_routes(door::guard(routes));
     let served =
         router.serve_with_incoming_shutdown(door.incoming(listener), node.stop.clone().cancelled_owned()).await;
     served.map_err(|source| Error::Serve { address, source })

@@ -28,6 +28,7 @@ use tokio::{
     task::{JoinSet, spawn_blocking},
     time::timeout,
 };
+use tonic::transport::Server;
 use types::Name;
 
 use crate::config::{Access, Config};
@@ -44,6 +45,10 @@ const OWN_DESCRIPTORS: u64 = 256;
 const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 /// Connections that are known and not yet taken by the server, which takes them at once.
 const KNOWN: usize = 16;
+/// Calls at a time on one connection. A worker has a handful; who has more waits for its own.
+const STREAMS: u32 = 256;
+/// What a caller may have refused on one connection before it ends: hyper's figure, which tonic would lift.
+const RESET_STREAMS: usize = 1024;
 
 /// The first byte of a TLS connection; one in clear text begins with a letter.
 const HANDSHAKE: u8 = 0x16;
@@ -157,6 +162,15 @@ impl Door {
         };
         Ok(Connection::new(stream, caller, guest))
     }
+}
+
+/// What serves the port, with the limits of each connection.
+pub(crate) fn server() -> Server {
+    Server::builder()
+        .max_concurrent_streams(Some(STREAMS))
+        .http2_max_local_error_reset_streams(Some(RESET_STREAMS))
+        .http2_keepalive_interval(Some(Duration::from_secs(10)))
+        .http2_keepalive_timeout(Some(Duration::from_secs(5)))
 }
 
 /// Whose certificate it is. Its authority is trusted, or the handshake had failed.

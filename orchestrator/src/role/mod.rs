@@ -67,7 +67,7 @@ pub(crate) async fn await_role(
     // Whoever asks for more than there is yet is to ask elsewhere, or again.
     let other = async || Status::unavailable(waiting::WAITING).into_http::<axum::body::Body>();
     let routes = Routes::new(ClusterServer::new(service)).into_axum_router().fallback(other);
-    let serve = tonic::transport::Server::builder()
+    let serve = door::server()
         .add_routes(door::guard(Routes::from(routes)))
         .serve_with_incoming_shutdown(Arc::clone(door).incoming(listener), stop.clone().cancelled_owned());
     tokio::pin!(serve);

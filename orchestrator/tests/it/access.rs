@@ -336,7 +336,12 @@ async fn a_cluster_goes_from_open_to_strict_member_by_member() {
 
 #[tokio::test]
 async fn a_connection_has_room_for_some_hundred_calls_at_a_time() {
-    let cluster = Cluster::start(1).await;
+    assert_eq!(most_calls(&Cluster::start(1).await).await, Some(256));
+    assert_eq!(most_calls(&Cluster::awaiting(1, &[]).await).await, Some(256), "also before it has a role");
+}
+
+/// How many calls at a time the first node allows a connection.
+async fn most_calls(cluster: &Cluster) -> Option<u32> {
     let mut stream = TcpStream::connect(cluster.address(0)).await.unwrap();
     let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     stream.write_all(&[b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &settings[..]].concat()).await.unwrap();
@@ -345,9 +350,5 @@ async fn a_connection_has_room_for_some_hundred_calls_at_a_time() {
     assert_eq!(head[3], 4, "settings come first");
     let mut told = vec![0; usize::from(head[2])];
     stream.read_exact(&mut told).await.unwrap();
-    let most = told
-        .chunks(6)
-        .find(|setting| setting[..2] == [0, 3])
-        .map(|it| u32::from_be_bytes([it[2], it[3], it[4], it[5]]));
-    assert_eq!(most, Some(256));
+    told.chunks(6).find(|setting| setting[..2] == [0, 3]).map(|it| u32::from_be_bytes([it[2], it[3], it[4], it[5]]))
 }

@@ -15,8 +15,9 @@ use crate::node::Node;
 impl Node {
     /// Stores what was sent, and returns it; or what is there already, if that is the same ruleset.
     ///
-    /// One that is there with units which its sources do not give is replaced, and what was answered with it is owed again.
-    pub(super) async fn keep_artifact(&self, sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
+    /// One that is there with units which its sources do not give is replaced, and what was answered with it is owed again. Any other keeps its
+    /// units: of two rules that repeat each other a push may leave one out, and one that came back later would pass for answered.
+    pub(super) async fn keep_artifact(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
         let digest = sent.digest();
         let object = keys::ruleset(&digest);
         let failed = |error: store::Error| {
@@ -35,7 +36,9 @@ impl Node {
                     if said == split && self.view.read(|state| is_named(state, digest)) {
                         return Ok(split);
                     }
-                    if !says_the_same(&said.units, &split.units) && !self.ask_again_with(digest).await {
+                    if says_the_same(&said.units, &split.units) {
+                        sent = split;
+                    } else if !self.ask_again_with(digest).await {
                         return Ok(split);
                     }
                 }

@@ -2,17 +2,18 @@
 
 use std::fs;
 
-use types::{Digest, RulesetArtifact};
+use protocol::v1::{self, scan_client::ScanClient};
+use types::{Digest, RulesetArtifact, RulesetSource};
 
 use crate::{
     again::{Scene, TEXT},
-    cluster::artifact,
+    cluster::{Cluster, artifact},
 };
 
 /// Releases before this one stored the units that the first one to push some rules had sent.
 #[tokio::test]
 async fn units_that_are_not_those_of_the_rules_are_replaced_and_answers_with_them_asked_for_again() {
-    let scene = Scene::start(1, &[], protocol::v1::FileException::TimedOut).await;
+    let scene = Scene::start(1, &[], v1::FileException::TimedOut).await;
     let cluster = &scene.cluster;
     let mut stored: RulesetArtifact = serde_json::from_slice(&artifact(TEXT)).unwrap();
     let path = cluster.dir.path().join("objects").join(store::keys::ruleset(&stored.digest()));
@@ -28,4 +29,24 @@ async fn units_that_are_not_those_of_the_rules_are_replaced_and_answers_with_the
     fs::write(&path, &half[..half.len() / 2]).unwrap();
     cluster.put_ruleset("rules", TEXT).await;
     assert!(fs::read(&path).unwrap() == artifact(TEXT), "what nobody can read is replaced");
+}
+
+/// Workers keep what they have read, and carry over the answers of all units that the version before has.
+#[tokio::test]
+async fn a_push_does_not_change_which_of_two_equal_rules_answers() {
+    let cluster = Cluster::start(1).await;
+    let source = |namespace: &str| RulesetSource { namespace: namespace.to_owned(), text: TEXT.to_owned() };
+    let both = rules::split(vec![source("a"), source("b")]);
+    let mut first = both.clone();
+    first.units.retain(|unit| unit.source == 0);
+    assert!(first != both && rules::split_again(first.clone()) == first);
+    let path = cluster.dir.path().join("objects").join(store::keys::ruleset(&first.digest()));
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(&path, serde_json::to_vec(&first).unwrap()).unwrap();
+
+    let key = Some(v1::Key { tenant: "red".to_owned(), name: "rules".to_owned() });
+    let request = v1::PutRulesetRequest { key, artifact: serde_json::to_vec(&both).unwrap(), ..Default::default() };
+    ScanClient::new(protocol::client::channel(cluster.address(0)).unwrap()).put_ruleset(request).await.unwrap();
+
+    assert!(serde_json::from_slice::<RulesetArtifact>(&fs::read(&path).unwrap()).unwrap() == first);
 }

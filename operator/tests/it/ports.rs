@@ -17,6 +17,8 @@ use crate::process::{Operator, SOON, define, free_port};
 
 const METRICS: &str = "a-token-for-metrics";
 const ADMIN: &str = "a-token-of-the-operator";
+/// Of the user `ada` of the dataset.
+const PASSWORD: &str = "a-password-for-lookups";
 
 /// Who is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +28,10 @@ enum Who {
     Scrapers,
     /// Only the operator has the token.
     Operator,
+    /// With `access` of the dataset; without it, everybody.
+    Users,
+    /// Everybody, but nobody in clear text.
+    OverTls,
 }
 
 impl Who {
@@ -36,6 +42,10 @@ impl Who {
                 "whoever reaches it; with `metrics.tokenSecret` of the chart who shows that token, with `metrics.tls` over TLS"
             }
             Self::Operator => "the operator, by a token of its own for each dataset",
+            Self::Users => {
+                "who says what `spec.access` of the BatchDataset asks for, as for all lookups; without it, whoever reaches it"
+            }
+            Self::OverTls => "whoever reaches it, over TLS: it answers whether rules compile, and knows nothing else",
         }
     }
 }
@@ -63,6 +73,8 @@ const TABLE: &[(u16, &str, &[&str], Who)] = &[
         ],
         Who::Operator,
     ),
+    (6379, "key-value server", &["GET key", "SCAN 0"], Who::Users),
+    (9443, "operator", &["POST /validate-yararuleset"], Who::OverTls),
 ];
 
 #[test]
@@ -121,6 +133,7 @@ fn callers(folder: &Path) -> Vec<Caller> {
         with("a guess", Some("a-token-for-nothing")),
         with("metrics", Some(METRICS)),
         with("the operator", Some(ADMIN)),
+        with("a user of the dataset", Some(PASSWORD)),
         issue("another tenant", &ours, "spiffe://main.red/ns/blue/admin/x", now),
         issue("expired", &ours, "spiffe://main.red/admin/x", now - 3 * day),
         issue("foreign", &others, "spiffe://main.red/admin/x", now),
@@ -131,9 +144,22 @@ fn callers(folder: &Path) -> Vec<Caller> {
 
 /// The status of a request, over TLS or not. `None`: there is no answer.
 fn ask(port: u16, request: &str, caller: &Caller, authorities: Option<&Path>) -> Option<u16> {
-    let stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     let token = caller.token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
     let text = format!("{request} HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nConnection: close\r\n{token}\r\n");
+    exchange(port, &text, caller, authorities)?.split(' ').nth(1)?.parse().ok()
+}
+
+/// Whether a key-value server takes a command of who says their token as ada's password.
+fn takes(port: u16, command: &str, caller: &Caller, authorities: Option<&Path>) -> bool {
+    let login = caller.token.map(|token| format!("AUTH ada {token}\r\n")).unwrap_or_default();
+    let answer = exchange(port, &format!("{login}{command}\r\nQUIT\r\n"), caller, authorities);
+    answer.is_some_and(|answer| answer.ends_with("+OK\r\n") && !answer.contains("-NOAUTH"))
+}
+
+/// All that is answered until the connection ends.
+fn exchange(port: u16, text: &str, caller: &Caller, authorities: Option<&Path>) -> Option<String> {
+    let stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
+    stream.set_read_timeout(Some(SOON)).unwrap();
     let mut answer = Vec::new();
     match authorities {
         None => {
@@ -156,7 +182,7 @@ fn ask(port: u16, request: &str, caller: &Caller, authorities: Option<&Path>) ->
             drop(stream.read_to_end(&mut answer)); // some say no farewell
         }
     }
-    String::from_utf8_lossy(&answer).split(' ').nth(1)?.parse().ok()
+    Some(String::from_utf8_lossy(&answer).into_owned())
 }
 
 #[test]
@@ -168,23 +194,35 @@ fn each_port_answers_whom_the_documentation_names() {
     let path = |name: &str| at(name).to_str().unwrap().to_owned();
     std::fs::write(at("metrics"), METRICS).unwrap();
     std::fs::write(at("admin"), ADMIN).unwrap();
+    std::fs::create_dir(at("users")).unwrap();
+    std::fs::write(at("users/ada"), PASSWORD).unwrap();
     let authority = Authority::new("dragnet".parse().unwrap(), Timestamp::now()).unwrap();
     let host = authority.issue_host(&["metrics.dragnet".to_owned()], Timestamp::now(), SignedDuration::from_hours(1));
     // As pods have it: nobody is asked for a certificate.
     host.unwrap().write_own(&at("tls")).unwrap();
     std::fs::write(at("ca.crt"), authority.certificates()).unwrap();
 
-    // First with nothing but the defaults, then with what the chart's `metrics` has them ask for.
+    // First with nothing but the defaults, then with what the chart's `metrics` and a dataset's `access` have them ask for.
     for is_guarded in [false, true] {
         let (token, tls, own) = (path("metrics"), path("tls"), path("own"));
         let guard = |tls| [("DRAGNET_METRICS_TOKEN_FILE", token.as_str()), ("DRAGNET_METRICS_TLS", tls)];
         let (of_pods, of_operator) = (guard(tls.as_str()), guard(own.as_str()));
         let (of_pods, of_operator) = if is_guarded { (&of_pods[..], &of_operator[..]) } else { (&[][..], &[][..]) };
-        let ports: [u16; 5] = std::array::from_fn(|_| free_port());
-        let [grpc, member, worker, redis, admin] = ports;
+        let users = path("users");
+        let access = [("DRAGNET_KV_USERS", users.as_str()), ("DRAGNET_KV_TLS", tls.as_str())];
+        let of_servers = [of_pods, if is_guarded { &access[..] } else { &[][..] }].concat();
+        let ports: [u16; 6] = std::array::from_fn(|_| free_port());
+        let [grpc, member, worker, redis, admin, webhook] = ports;
         let local = |port: u16| format!("127.0.0.1:{port}");
         let state = format!("state-{is_guarded}");
-        let operator = Operator::start(&server, &format!("guarded-{is_guarded}"), of_operator);
+        let listen = local(webhook);
+        let of_webhook = [
+            ("DRAGNET_WEBHOOK", "mounted"),
+            ("DRAGNET_WEBHOOK_LISTEN", listen.as_str()),
+            ("DRAGNET_WEBHOOK_CERTIFICATES", tls.as_str()),
+        ];
+        let of_operator = [of_operator, &of_webhook[..]].concat();
+        let operator = Operator::start(&server, &format!("guarded-{is_guarded}"), &of_operator);
         let _programs = [
             Program::start(
                 "orchestrator",
@@ -215,7 +253,7 @@ fn each_port_answers_whom_the_documentation_names() {
                     format!("--admin-listen={}", local(admin)),
                     format!("--admin-token-file={}", path("admin")),
                 ],
-                of_pods,
+                &of_servers,
             ),
         ];
         let port = |of: u16| match of {
@@ -223,35 +261,55 @@ fn each_port_answers_whom_the_documentation_names() {
             7690 => member,
             7691 => worker,
             9121 => admin,
+            6379 => redis,
+            9443 => webhook,
             other => panic!("nobody listens on {other}"),
         };
         let callers = callers(&at(&format!("callers-{is_guarded}")));
-        for (of, _, _, _) in TABLE {
-            let answers = || Ok(ask(port(*of), "GET /healthz", &callers[0], None));
+        let (nobody, trusted) = (&callers[0], at("ca.crt"));
+        // The key-value server holds both of its ports before it answers at one.
+        for (of, _, _, who) in TABLE.iter().filter(|row| row.3 != Who::Users) {
+            let authorities = (*who == Who::OverTls).then_some(trusted.as_path());
+            let answers = || Ok(ask(port(*of), "GET /healthz", nobody, authorities));
             eventually("the port answers", Deadline::after(SOON), answers).unwrap();
         }
         for (of, whose, requests, who) in TABLE {
-            // The operator has an authority of its own here, which only its Secret tells.
-            let is_sealed = is_guarded && *who == Who::Scrapers && *of != 8080;
+            let is_sealed = match who {
+                Who::Everybody | Who::Operator => false,
+                // The operator has an authority of its own here, which only its Secret tells.
+                Who::Scrapers => is_guarded && *of != 8080,
+                Who::Users => is_guarded,
+                Who::OverTls => true,
+            };
             for (request, caller) in
                 requests.iter().flat_map(|request| callers.iter().map(move |caller| (request, caller)))
             {
-                let status = ask(port(*of), request, caller, is_sealed.then(|| at("ca.crt")).as_deref());
-                let is_let_in = status.is_some_and(|status| !matches!(status, 401 | 403));
+                let is_let_in = |authorities: Option<&Path>| {
+                    if *who == Who::Users {
+                        takes(port(*of), request, caller, authorities)
+                    } else {
+                        ask(port(*of), request, caller, authorities).is_some_and(|status| !matches!(status, 401 | 403))
+                    }
+                };
                 let may = match who {
-                    Who::Everybody => true,
+                    Who::Everybody | Who::OverTls => true,
+                    Who::Users => !is_guarded || caller.token == Some(PASSWORD),
                     Who::Scrapers if !is_guarded => true,
                     // In clear text nobody is told any, but by the port whose operator sees failures in them.
                     Who::Scrapers if *of == 8080 => false,
                     Who::Scrapers => caller.token == Some(METRICS) || (*of == 9121 && caller.token == Some(ADMIN)),
                     Who::Operator => caller.token == Some(ADMIN),
                 };
-                assert_eq!(
-                    is_let_in, may,
-                    "{} asks the {whose}, guarded: {is_guarded}: {request}: {status:?}",
-                    caller.name
-                );
+                let asked = format!("{} asks the {whose} at {of}, guarded: {is_guarded}: {request}", caller.name);
+                assert_eq!(is_let_in(is_sealed.then_some(trusted.as_path())), may, "{asked}");
+                if is_sealed && matches!(who, Who::Users | Who::OverTls) {
+                    assert!(!is_let_in(None), "in clear text: {asked}");
+                }
             }
+        }
+        // An empty body is no review, and the webhook has no other page.
+        for (request, status) in [("POST /validate-yararuleset", 400), ("GET /metrics", 404)] {
+            assert_eq!(ask(webhook, request, nobody, Some(trusted.as_path())), Some(status), "{request}");
         }
     }
 }

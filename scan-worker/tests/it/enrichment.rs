@@ -1,12 +1,16 @@
-//! Facts about files from a real `redis-server`, and what becomes of a scan when it is not there.
+//! Facts about files from a real `redis-server` or our own server, and what becomes of a scan when it is not there.
 
 use std::{
     ffi::OsStr,
+    fs,
     net::TcpListener,
     os::unix::ffi::OsStrExt as _,
+    path::Path,
     process::{Child, Command, Stdio},
+    time::{Duration, SystemTime},
 };
 
+use access::authority::Authority;
 use findings::{Fact, Knowledge};
 use protocol::v1;
 
@@ -152,6 +156,74 @@ async fn rules_ask_what_is_known_and_findings_say_it() {
         }
     }
     assert_eq!(kv.asked(), 2 * (4 + 2), "each file once a scan, and one that is missing in two other spellings");
+}
+
+/// The program that cargo put beside ours, at work in `folder`.
+fn dragnet(folder: &Path) -> Command {
+    let program = Path::new(env!("CARGO_BIN_EXE_scan-worker")).with_file_name("dragnet");
+    assert!(program.is_file(), "dragnet is not built: cargo build --release");
+    let mut command = Command::new(program);
+    command.current_dir(folder).stdin(Stdio::null());
+    command
+}
+
+/// Our own server, which knows one content as good. It speaks TLS with the certificate in `ours`, and has the users in `users`.
+async fn guarded_server(folder: &Path, content: &[u8]) -> Kv {
+    let key = digest_of(content).to_string();
+    fs::write(folder.join("rows.jsonl"), format!("{{\"sha256\":\"{key}\",{}\n", &GOOD[1..])).unwrap();
+    fs::create_dir(folder.join("packages")).unwrap();
+    let url = format!("file://{}/packages", folder.display());
+    let rows = folder.join("rows.jsonl");
+    let build = ["dataset", "build", "--key", "sha256", "--value-json", "--shards", "1", "--to", &url, "--from"];
+    let built = dragnet(folder).args(build).arg(rows).output().unwrap();
+    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+
+    let mut server = dragnet(folder);
+    server.args(["kv-server", "--dataset", &url, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]);
+    for (flag, name) in [("--data-dir", "data"), ("--port-file", "ports"), ("--tls", "ours"), ("--users", "users")] {
+        server.arg(flag).arg(folder.join(name));
+    }
+    let mut kv = Kv { process: server.stdout(Stdio::null()).spawn().unwrap(), port: 0 };
+    let ports = until("the server's ports", || fs::read_to_string(folder.join("ports")).ok()).await;
+    kv.port = ports.lines().next().unwrap().rsplit_once(':').unwrap().1.parse().unwrap();
+    let authority = format!("{}/ours/ca.crt", folder.display());
+    let get = ["--tls", "--cacert", &authority, "--user", "worker", "--pass", "right", "GET", &key];
+    until("the dataset is served", || kv.ask(&get).contains("coreutils").then_some(())).await;
+    kv
+}
+
+#[tokio::test]
+async fn our_own_server_is_asked_over_tls_as_a_user() {
+    let folder = tempfile::tempdir().unwrap();
+    let at = folder.path();
+    for name in ["ours", "others"] {
+        let now = SystemTime::now().try_into().unwrap();
+        let authority = Authority::new("test.local".parse().unwrap(), now).unwrap();
+        let host = authority.issue_host(&["localhost".to_owned()], now, Duration::from_secs(3600).try_into().unwrap());
+        host.unwrap().write(&at.join(name)).unwrap();
+    }
+    fs::create_dir(at.join("users")).unwrap();
+    for (file, password) in [("users/worker", "right"), ("right", "right"), ("wrong", "wrong")] {
+        fs::write(at.join(file), password).unwrap();
+    }
+    let kv = guarded_server(at, b"evil as installed").await;
+
+    for (password, trusted, state) in
+        [("right", "ours", "found"), ("wrong", "ours", "unavailable"), ("right", "others", "unavailable")]
+    {
+        let files = format!("password_file={0}/{password}&ca_file={0}/{trusted}/ca.crt", at.display());
+        let source = format!("packages=rediss://localhost:{}?deadline_ms=20000&user=worker&{files}", kv.port);
+        let world = World::new(&["--kv", &source]).await;
+        world.write("a", "evil as installed");
+        let segment = world.segment(0).await;
+        let rules = world.rules(1, ASKING).await;
+        let (lease, _) = scan(&world, &["packages"], &segment, vec![target(1, &rules)]).await;
+        let rule = if state == "found" { "good" } else { "unknown" };
+        assert_eq!(world.found(1, 1, lease).await, [pair("a", "evil"), pair("a", rule)], "{source}");
+        for row in world.rows(1, 1, lease).await {
+            assert_eq!(states(&row.enrichment), [("packages", state)], "{source}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -22,7 +22,7 @@ image:
   digest: ""
   # -- `Always`, `IfNotPresent` or `Never`; Kubernetes' own choice if empty
   pullPolicy: ""
-  # -- Architectures that the image is for, such as `[amd64]`; pods start on nodes of these only, on any if empty
+  # -- Architectures that the image is for, such as `[amd64]`; pods start on nodes of these only. If empty, the operator prefers `amd64`, and pods of new resources need the operator's architecture
   architectures: []
 # -- Image of the pods that the operator makes, in one piece; the operator's own image if empty
 operandImage: ""

@@ -32,7 +32,7 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_IMAGE_PULL_SECRETS", value_name = "NAME", value_delimiter = ',')]
     pub image_pull_secrets: Vec<String>,
 
-    /// Architectures that the image is for, as `amd64`; pods start on nodes of these only [default: all]
+    /// Architectures that the image is for, as `amd64`; pods start on nodes of these only [default: this program's, for new resources]
     #[arg(long, env = "DRAGNET_ARCHITECTURES", value_name = "NAME", value_delimiter = ',')]
     pub architectures: Vec<String>,
 
@@ -205,7 +205,7 @@ pub struct Settings {
     pub image: String,
     pub image_pull_policy: Option<String>,
     pub image_pull_secrets: Vec<String>,
-    /// Those that the image is for; empty: all.
+    /// Those that the image is for; empty: that of a resource's status, or all.
     pub architectures: Vec<String>,
     /// The cluster says as which user and group pods run.
     pub assigned_users: bool,

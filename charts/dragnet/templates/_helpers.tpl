@@ -80,7 +80,8 @@ annotations:
 {{- toYaml $context -}}
 {{- end -}}
 
-{{/* That of the values, narrowed to nodes that the image is for. A pod needs one of the terms only, so each says it. */}}
+{{/* That of the values, narrowed to nodes that the image is for. A pod needs one of the terms only, so each says it.
+Where nobody names them, amd64 is preferred and not required: the image may have been built for another. */}}
 {{- define "dragnet.affinity" -}}
 {{- $affinity := deepCopy .Values.affinity -}}
 {{- with .Values.image.architectures -}}
@@ -93,6 +94,12 @@ annotations:
 {{- end -}}
 {{- $_ := set $ofNodes "requiredDuringSchedulingIgnoredDuringExecution" (set $required "nodeSelectorTerms" $terms) -}}
 {{- $_ := set $affinity "nodeAffinity" $ofNodes -}}
+{{- else -}}
+{{- if not $affinity.nodeAffinity -}}
+{{- $usual := dict "matchExpressions" (list (dict "key" "kubernetes.io/arch" "operator" "In" "values" (list "amd64"))) -}}
+{{- $preferred := list (dict "weight" 100 "preference" $usual) -}}
+{{- $_ := set $affinity "nodeAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" $preferred) -}}
+{{- end -}}
 {{- end -}}
 {{- toYaml $affinity -}}
 {{- end -}}

@@ -183,6 +183,15 @@ fn the_webhook_may_have_another_port_and_the_nodes_network() {
 }
 
 #[test]
+fn where_nobody_names_an_architecture_the_usual_one_is_preferred() {
+    let Some(helm) = Helm::or_skip("where_nobody_names_an_architecture_the_usual_one_is_preferred") else { return };
+    let usual = serde_json::json!({"key": "kubernetes.io/arch", "operator": "In", "values": ["amd64"]});
+    let preferred = serde_json::json!([{"weight": 100, "preference": {"matchExpressions": [usual]}}]);
+    let expected = serde_json::json!({"preferredDuringSchedulingIgnoredDuringExecution": preferred});
+    assert_eq!(operator(&helm, &[]).pointer("/template/spec/affinity/nodeAffinity"), Some(&expected));
+}
+
+#[test]
 fn an_image_of_one_architecture_is_kept_from_other_nodes() {
     let Some(helm) = Helm::or_skip("an_image_of_one_architecture_is_kept_from_other_nodes") else { return };
     let operator = operator(&helm, &[r#"image={"architectures":["arm64"]}"#]);

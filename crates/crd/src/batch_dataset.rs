@@ -287,6 +287,9 @@ pub struct BatchDatasetStatus {
     /// The word of the annotation `dragnet.dev/restart` that pods were started anew for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarted: Option<String>,
+    /// The operator's own when this resource was new. Pods start on nodes of it, unless the chart or the spec names an architecture, or the spec an image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub architecture: Option<String>,
     /// What the largest of the volumes has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schemas::quantity")]

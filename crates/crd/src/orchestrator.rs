@@ -233,6 +233,9 @@ pub struct OrchestratorStatus {
     /// The word of the annotation `dragnet.dev/restart` that pods were started anew for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarted: Option<String>,
+    /// The operator's own when this resource was new. Pods start on nodes of it, unless the chart or the spec names an architecture, or the spec an image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub architecture: Option<String>,
     /// A replacement of pods that is under way or waits for its turn.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub roll: Option<RollStatus>,

@@ -146,6 +146,9 @@ pub struct ScanWorkerStatus {
     /// The word of the annotation `dragnet.dev/restart` that pods were started anew for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarted: Option<String>,
+    /// The operator's own when this resource was new. Pods start on nodes of it, unless the chart or the spec names an architecture, or the spec an image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub architecture: Option<String>,
     /// Sessions that its pods hold with the Orchestrator.
     #[serde(default)]
     pub sessions: i32,

@@ -41,7 +41,7 @@ use crate::{
         apply::apply,
         conditions,
         labels::{Component, selector},
-        pods, policies,
+        placing, pods, policies,
         staging::{self, Staging},
         volumes,
     },
@@ -119,6 +119,9 @@ async fn reconcile(
     }
     let stored = dataset.status.clone();
     let mut dataset = dataset.clone();
+    if stored.is_none() {
+        dataset.status.get_or_insert_default().architecture = Some(placing::own_architecture());
+    }
     if let Some(word) = pods::restart(&dataset, stored.as_ref().and_then(|status| status.restarted.as_ref())) {
         dataset.status.get_or_insert_default().restarted = Some(word);
     }

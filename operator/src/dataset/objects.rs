@@ -37,7 +37,7 @@ use crate::{
     frame::{
         apply::meta,
         labels::{Component, labels, selector},
-        pods, staging, storage, volumes,
+        placing, pods, staging, storage, volumes,
     },
     identities,
 };
@@ -94,6 +94,8 @@ pub(crate) fn stateful_set(settings: &Settings, dataset: &BatchDataset) -> State
         status: None,
     };
     let restarted = dataset.status.as_ref().and_then(|status| status.restarted.as_ref());
+    let architecture = dataset.status.as_ref().and_then(|status| status.architecture.as_ref());
+    let settings = &placing::settings_for(settings, &spec.pods, architecture);
     let template = pods::template(settings, &pods::restarted(&spec.pods, restarted), component, &name, pod);
     let mut requested = serde_json::json!([
         spec.versions,
@@ -393,6 +395,8 @@ fn job_spec(
         ..PodSpec::default()
     };
     let component = Component::DatasetBuild;
+    let architecture = dataset.status.as_ref().and_then(|status| status.architecture.as_ref());
+    let settings = &placing::settings_for(settings, &dataset.spec.pods, architecture);
     let mut template = pods::template(settings, &dataset.spec.pods, component, &dataset.name_any(), pod);
     if let Some(spec) = &mut template.spec {
         // Builds may crowd together; what spreads them costs the scheduler more than it gains.

@@ -67,6 +67,7 @@ pub(crate) fn status(known: &Known<'_>) -> (BatchDatasetStatus, Vec<Judgement>) 
         topology_epoch: known.topology_epoch.and_then(|epoch| i64::try_from(epoch).ok()).or(before.topology_epoch),
         address: Some(format!("redis://{}.{}.svc:{REDIS_PORT}", known.service.1, known.service.0)),
         restarted: before.restarted.clone(),
+        architecture: before.architecture.clone(),
         volume_capacity: before.volume_capacity.clone(),
         conditions: Vec::new(),
     };

@@ -16,7 +16,7 @@ pub mod known;
 pub mod labels;
 pub mod leadership;
 pub mod orchestrators;
-mod placing;
+pub(crate) mod placing;
 pub mod pods;
 pub mod policies;
 pub mod runner;

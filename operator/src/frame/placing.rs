@@ -11,10 +11,37 @@ use k8s_openapi::{
 use crd::PodOverrides;
 
 use super::labels::{self, Component};
+use crate::config::Settings;
 
 const HOST: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
 const ARCHITECTURE: &str = "kubernetes.io/arch";
+
+/// What this program was built for, as nodes are labelled with it: the one architecture that its image is known to have.
+///
+/// It is written into the status of a new resource and stays there. So replicas of the operator on different processors agree, and a resource
+/// without it keeps its nodes: its image may be for several, and its volumes on any of them.
+pub(crate) fn own_architecture() -> String {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
+    .to_owned()
+}
+
+/// The settings for pods of one resource. `architecture`: that of its status, which counts where nobody names one.
+pub(crate) fn settings_for(settings: &Settings, overrides: &PodOverrides, architecture: Option<&String>) -> Settings {
+    let nodes = overrides.affinity.iter().filter_map(|affinity| affinity.node_affinity.as_ref());
+    let required = nodes.filter_map(|nodes| nodes.required_during_scheduling_ignored_during_execution.as_ref());
+    let terms = required.flat_map(|required| &required.node_selector_terms);
+    let is_named = terms.flat_map(|term| term.match_expressions.iter().flatten()).any(|it| it.key == ARCHITECTURE);
+    let mut settings = settings.clone();
+    if settings.architectures.is_empty() && !is_named {
+        settings.architectures.extend(architecture.cloned());
+    }
+    settings
+}
 
 fn others(component: Component, instance: &str) -> Option<LabelSelector> {
     Some(LabelSelector { match_labels: Some(labels::selector(component, instance)), ..LabelSelector::default() })
@@ -111,6 +138,25 @@ mod tests {
         assert_eq!(placed(json!({ "topologySpreadConstraints": [constraint] }), &[]), Value::Null);
         let own = json!({ "podAntiAffinity": {} });
         assert_eq!(placed(json!({ "affinity": own }), &[]), own);
+    }
+
+    #[test]
+    fn the_architecture_of_the_status_counts_where_nobody_names_one() {
+        let counts = |said: &[&str], overrides: Value, of_status: Option<&str>| {
+            let architectures = said.iter().map(|name| (*name).to_owned()).collect();
+            let settings = Settings { architectures, ..Settings::default() };
+            let overrides = serde_json::from_value(overrides).unwrap();
+            settings_for(&settings, &overrides, of_status.map(str::to_owned).as_ref()).architectures
+        };
+        let asking_for = |key: &str| {
+            let terms =
+                json!({ "nodeSelectorTerms": [{ "matchExpressions": [{ "key": key, "operator": "Exists" }] }] });
+            json!({ "affinity": { "nodeAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": terms } } })
+        };
+        assert_eq!(counts(&[], asking_for("disk"), Some("amd64")), ["amd64"]);
+        assert_eq!(counts(&["amd64", "arm64"], json!({}), Some("amd64")), ["amd64", "arm64"]);
+        assert!(counts(&[], asking_for(ARCHITECTURE), Some("amd64")).is_empty(), "a person knows better");
+        assert!(counts(&[], json!({}), None).is_empty(), "what was there before keeps its nodes");
     }
 
     #[test]

@@ -34,7 +34,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     fail_point,
-    frame::{self, Context, Error, Outcome, orchestrators::member_address, pods, status as frame_status, volumes},
+    frame::{
+        self, Context, Error, Outcome, orchestrators::member_address, placing, pods, status as frame_status, volumes,
+    },
     identities::Part,
     people,
 };
@@ -101,6 +103,9 @@ async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, memory: &Memory) 
     }
     let key = (orchestrator.namespace().unwrap_or_default(), orchestrator.name_any());
     let mut asked = orchestrator.clone();
+    if orchestrator.status.is_none() {
+        asked.status.get_or_insert_default().architecture = Some(placing::own_architecture());
+    }
     let restarted = asked.status.as_ref().and_then(|status| status.restarted.as_ref());
     if let Some(word) = pods::restart(orchestrator, restarted) {
         asked.status.get_or_insert_default().restarted = Some(word);

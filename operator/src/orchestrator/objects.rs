@@ -29,7 +29,7 @@ use crate::{
         Error, apply,
         labels::{self, Component},
         orchestrators::GRPC_PORT,
-        pods,
+        placing, pods,
         staging::{self, GENERATION, REQUESTED, TEMPLATE},
         storage, volumes,
     },
@@ -206,6 +206,8 @@ pub(crate) fn template(settings: &Settings, orchestrator: &Orchestrator) -> PodT
     };
     let restarted = orchestrator.status.as_ref().and_then(|status| status.restarted.as_ref());
     let overrides = pods::restarted(&spec.pods, restarted);
+    let architecture = orchestrator.status.as_ref().and_then(|status| status.architecture.as_ref());
+    let settings = &placing::settings_for(settings, &spec.pods, architecture);
     let template = pods::template(settings, &overrides, Component::Orchestrator, &orchestrator.name_any(), pod);
     if access == Access::Open { template } else { pods::with_annotation(template, ACCESS, access.as_str()) }
 }

@@ -32,7 +32,7 @@ use crate::{
         self, Context, Error, Outcome, apply,
         labels::{self, Component},
         orchestrators::{Unresolved, lasting_addresses},
-        pods, policies,
+        placing, pods, policies,
         staging::{self, Staging},
         status as frame_status,
     },
@@ -127,6 +127,9 @@ async fn reconcile(worker: &ScanWorker, ctx: &Context, memory: &Memory) -> Resul
 
     let others = orchestrator.as_ref().map_or(0, |orchestrator| others(ctx, worker, &orchestrator.name_any()));
     let (mut worker, stored) = (worker.clone(), worker.status.clone());
+    if stored.is_none() {
+        worker.status.get_or_insert_default().architecture = Some(placing::own_architecture());
+    }
     if let Some(word) = pods::restart(&worker, worker.status.as_ref().and_then(|status| status.restarted.as_ref())) {
         worker.status.get_or_insert_default().restarted = Some(word);
     }

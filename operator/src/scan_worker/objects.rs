@@ -19,7 +19,7 @@ use crate::{
     frame::{
         Error, apply,
         labels::{self, Component},
-        pods, staging, storage,
+        placing, pods, staging, storage,
     },
     identities::{self, Given, Named},
     orchestrator::access::ACCESS,
@@ -148,6 +148,8 @@ pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, surroundings:
     };
     let restarted = worker.status.as_ref().and_then(|status| status.restarted.as_ref());
     let overrides = pods::restarted(&spec.pods, restarted);
+    let architecture = worker.status.as_ref().and_then(|status| status.architecture.as_ref());
+    let settings = &placing::settings_for(settings, &spec.pods, architecture);
     let mut template = pods::template(settings, &overrides, Component::ScanWorker, &instance, pod);
     if surroundings.certified {
         template = pods::with_annotation(template, ACCESS, Access::Strict.as_str());

@@ -52,6 +52,7 @@ pub(crate) fn status(look: &Look<'_>) -> ScanWorkerStatus {
         orchestrator: look.orchestrator.map(str::to_owned),
         selector: Some(labels::selector_text(Component::ScanWorker, &worker.name_any())),
         restarted: before.restarted,
+        architecture: before.architecture,
         sessions: look.sessions.map_or(0, |(sessions, _)| sessions),
         files_per_second: look.sessions.map_or(0, |(_, files)| files),
         backlog_segments: look.backlog,

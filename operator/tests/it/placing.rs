@@ -42,8 +42,10 @@ impl Drop for Scheduler {
     }
 }
 
-fn make_node(kubectl: &Kubectl, name: &str, zone: &str) {
-    let labels = json!({ "kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone });
+fn make_node(kubectl: &Kubectl, name: &str, zone: &str, architecture: &str) {
+    let labels = json!({
+        "kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone, "kubernetes.io/arch": architecture,
+    });
     let node = json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": name, "labels": labels } });
     kubectl.apply(&node.to_string()).unwrap();
     // New nodes are not ready until somebody says so.
@@ -63,14 +65,16 @@ fn pod(set: &Value, ordinal: u32) -> Value {
 }
 
 #[test]
-fn members_start_in_three_zones_where_one_has_most_nodes() {
-    let test = "members_start_in_three_zones_where_one_has_most_nodes";
+fn members_start_in_three_zones_and_only_where_their_image_runs() {
+    let test = "members_start_in_three_zones_and_only_where_their_image_runs";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     define(&kubectl);
+    let ours = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
     for (name, zone) in [("a1", "a"), ("a2", "a"), ("a3", "a"), ("a4", "a"), ("b1", "b"), ("c1", "c")] {
-        make_node(&kubectl, name, zone);
+        make_node(&kubectl, name, zone, ours);
     }
+    make_node(&kubectl, "d1", "d", "s390x");
     let folder = tempfile::tempdir().unwrap();
     let _scheduler = Scheduler::start(&server, folder.path());
     let operator = Operator::start(&server, "one", &[]);
@@ -78,7 +82,8 @@ fn members_start_in_three_zones_where_one_has_most_nodes() {
     let set =
         operator.eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
     let mut zones: Vec<char> = Vec::new();
-    for ordinal in 0..3 {
+    // A fourth would have zone d for itself, if its image ran there.
+    for ordinal in 0..4 {
         let pod = pod(&set, ordinal);
         kubectl.apply(&pod.to_string()).unwrap();
         let name = pod["metadata"]["name"].as_str().unwrap();
@@ -87,6 +92,10 @@ fn members_start_in_three_zones_where_one_has_most_nodes() {
         });
         zones.extend(node.chars().next());
     }
-    zones.sort_unstable();
-    assert_eq!(zones, ['a', 'b', 'c']);
+    assert!(!zones.contains(&'d'), "{zones:?}");
+    zones[..3].sort_unstable();
+    assert_eq!(zones[..3], ['a', 'b', 'c']);
+    operator.eventually("the status keeps the architecture", || {
+        (kubectl.get("orchestrator", "main").ok()?["status"]["architecture"] == ours).then_some(())
+    });
 }

@@ -1,8 +1,8 @@
 //! TLS connections of the API server.
 
 use std::{
-    collections::VecDeque,
     net::SocketAddr,
+    pin::pin,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -14,7 +14,7 @@ use axum::{
     http::StatusCode,
     routing::post,
 };
-use futures::TryStreamExt as _;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use hyper::{
     Request,
     body::Incoming,
@@ -29,7 +29,7 @@ use kube::core::{DynamicObject, admission::AdmissionReview};
 use serde::Deserialize;
 use tokio::{
     net::{TcpListener, TcpStream},
-    sync::{oneshot, watch},
+    sync::{Semaphore, watch},
     task::{AbortHandle, JoinSet},
     time::{Instant, sleep, timeout},
 };
@@ -41,9 +41,12 @@ use super::{Error, Review};
 /// API servers keep a few open, and open one more for each object that they are given at a time. Beyond these the one that has waited longest
 /// without a whole request makes room: nobody knows who may call, so any pod can, and none may keep the API server waiting.
 const CONNECTIONS: usize = 256;
-/// Bodies above this are few, and so many of them are read at a time: with those that are as large as they may be, 48 MiB.
-const SMALL_BODY: u64 = 64 << 10;
-const LARGE_BODIES: usize = 12;
+/// Bodies above this are few, and share so many bytes while they are read: twelve that are as large as they may be, or 48 of a megabyte.
+const SMALL_BODY: u32 = 64 << 10;
+const ROOM: usize = 48 << 20;
+/// A sender's time is counted in steps, each begun when the one before was seen to end. However long this process stands still, for want of
+/// a processor, that is one step: it is not the sender who is slow then.
+const STEP: Duration = Duration::from_millis(10);
 /// In which a large body has come from any API server that is well.
 const MOMENT: Duration = Duration::from_millis(250);
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
@@ -94,7 +97,8 @@ impl Server {
 
 /// Serves as long as it is polled. Connections that come before there is a certificate are closed.
 pub async fn serve(server: Server, serving: watch::Receiver<Option<Arc<ServerConfig>>>, review: Arc<Review>) {
-    let router = Router::new().route("/validate-yararuleset", post(validate)).with_state(review);
+    let room = Arc::new(Semaphore::new(ROOM));
+    let router = Router::new().route("/validate-yararuleset", post(validate)).with_state((review, room));
     let mut connections = JoinSet::new();
     let mut guests = Guests::default();
     loop {
@@ -140,29 +144,49 @@ async fn connection(stream: TcpStream, config: Arc<ServerConfig>, router: Router
 type Refusal = (StatusCode, String);
 
 async fn validate(
-    State(review): State<Arc<Review>>,
+    State((review, room)): State<(Arc<Review>, Arc<Semaphore>)>,
     Query(parameters): Query<Parameters>,
     Extension(guest): Extension<Guest>,
     body: Body,
 ) -> Result<Json<AdmissionReview<DynamicObject>>, Refusal> {
     let begun = Instant::now();
-    let is_small = body.size_hint().exact().is_some_and(|size| size <= SMALL_BODY);
-    let late = |_| (StatusCode::REQUEST_TIMEOUT, format!("the body did not come within {} s", BODY_WITHIN.as_secs()));
-    let body = if is_small {
-        timeout(BODY_WITHIN, whole(body)).await
-    } else {
-        let busy = || (StatusCode::SERVICE_UNAVAILABLE, "too many large objects come at a time".to_owned());
-        let lost = timeout(parameters.patience(), place()).await.map_err(|_| busy())?;
-        tokio::select! {
-            body = timeout(BODY_WITHIN, whole(body)) => body,
-            _ = lost => return Err(busy()),
-        }
-    };
-    let body = body.map_err(late)??;
+    let steps = stream::repeat(STEP).then(sleep);
+    let body = read(body, &room, parameters.patience(), steps).await?;
     guest.waits(false);
     let answer = answer(&review, parameters.patience().saturating_sub(begun.elapsed()), body).await;
     guest.waits(true);
     answer
+}
+
+/// The body, if it comes in time. A large one waits its turn for `room`, in bytes, and after a moment gives it up to whoever waits, so that
+/// those who send slowly keep nobody out. `steps`: one for each [`STEP`].
+async fn read(
+    body: Body,
+    room: &Semaphore,
+    patience: Duration,
+    steps: impl Stream<Item = ()>,
+) -> Result<Vec<u8>, Refusal> {
+    let busy = || (StatusCode::SERVICE_UNAVAILABLE, "too many large objects come at a time".to_owned());
+    let bytes = body.size_hint().exact().unwrap_or(u64::MAX).min(LARGEST_BODY as u64);
+    let bytes = u32::try_from(bytes).expect("the largest body has a few megabytes");
+    let place = if bytes > SMALL_BODY {
+        Some(timeout(patience, room.acquire_many(bytes)).await.ok().and_then(Result::ok).ok_or_else(busy)?)
+    } else {
+        None
+    };
+    let (mut coming, mut steps, mut waited) = (pin!(whole(body)), pin!(steps), Duration::ZERO);
+    while waited < BODY_WITHIN {
+        // Whoever waits is given all that is free.
+        if place.is_some() && waited >= MOMENT && room.available_permits() == 0 {
+            return Err(busy());
+        }
+        tokio::select! {
+            biased;
+            body = &mut coming => return body,
+            _ = steps.next() => waited += STEP,
+        }
+    }
+    Err((StatusCode::REQUEST_TIMEOUT, format!("the body did not come within {} s", BODY_WITHIN.as_secs())))
 }
 
 /// The body in one piece. Pieces are not kept as they come: whoever sends a byte at a time would have each take a hundred.
@@ -171,7 +195,9 @@ async fn whole(body: Body) -> Result<Vec<u8>, Refusal> {
     if body.size_hint().lower() > LARGEST_BODY as u64 {
         return Err(too_large());
     }
-    let (mut whole, mut pieces) = (Vec::new(), body.into_data_stream());
+    // What grows by doubling would take more than it was given room for.
+    let mut whole = Vec::with_capacity(usize::try_from(body.size_hint().lower()).unwrap_or(0));
+    let mut pieces = body.into_data_stream();
     let broken = |error: axum::Error| (StatusCode::BAD_REQUEST, error.to_string());
     while let Some(piece) = pieces.try_next().await.map_err(broken)? {
         if whole.len() + piece.len() > LARGEST_BODY {
@@ -192,27 +218,6 @@ async fn answer(
     let asked = asked.map_err(|error| (StatusCode::BAD_REQUEST, format!("this is no AdmissionReview: {error}")))?;
     let request = asked.try_into().map_err(|_| (StatusCode::BAD_REQUEST, "the review holds no request".to_owned()))?;
     Ok(Json(review.answer(request, patience).await.into_review()))
-}
-
-/// Waits for a place among those who read large bodies, and returns what ends when it is lost: whoever has had a moment makes room for the
-/// next one, so that those who send slowly keep nobody waiting.
-async fn place() -> oneshot::Receiver<()> {
-    static PLACES: Mutex<VecDeque<(Instant, oneshot::Sender<()>)>> = Mutex::new(VecDeque::new());
-    loop {
-        {
-            let mut places = PLACES.lock().unwrap_or_else(PoisonError::into_inner);
-            places.retain(|(_, place)| !place.is_closed());
-            if places.len() >= LARGE_BODIES && places[0].0.elapsed() >= MOMENT {
-                places.pop_front();
-            }
-            if places.len() < LARGE_BODIES {
-                let (place, lost) = oneshot::channel();
-                places.push_back((Instant::now(), place));
-                return lost;
-            }
-        }
-        sleep(Duration::from_millis(10)).await;
-    }
 }
 
 /// Since when a connection has been without a whole request; `None` while one is answered.
@@ -255,7 +260,41 @@ impl Guests {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+    use tokio::sync::oneshot;
+
     use super::*;
+
+    /// What becomes of a body of unknown size that comes only after so many steps.
+    async fn after(steps: usize, is_crowded: bool) -> Result<Vec<u8>, StatusCode> {
+        let room = Semaphore::new(LARGEST_BODY + 1);
+        let (sender, piece) = oneshot::channel::<Vec<u8>>();
+        let (go, gone) = oneshot::channel::<()>();
+        let steps = stream::once(gone).flat_map(|_| stream::repeat(()).take(steps)).chain(stream::pending());
+        let mut reading = pin!(read(Body::from_stream(stream::once(piece)), &room, Duration::from_secs(60), steps));
+        assert!(reading.as_mut().now_or_never().is_none());
+        let mut other = pin!(room.acquire_many(SMALL_BODY));
+        if is_crowded {
+            assert!(other.as_mut().now_or_never().is_none());
+        }
+        go.send(()).unwrap();
+        let read = match reading.as_mut().now_or_never() {
+            Some(read) => read,
+            None => {
+                sender.send(b"body".to_vec()).unwrap();
+                reading.await
+            }
+        };
+        read.map_err(|(status, _)| status)
+    }
+
+    #[tokio::test]
+    async fn a_body_loses_its_room_after_a_moment_of_waiting_for_it_and_only_to_somebody() {
+        assert_eq!(after(24, true).await.unwrap(), b"body");
+        assert_eq!(after(25, true).await, Err(StatusCode::SERVICE_UNAVAILABLE));
+        assert_eq!(after(299, false).await.unwrap(), b"body");
+        assert_eq!(after(300, false).await, Err(StatusCode::REQUEST_TIMEOUT));
+    }
 
     #[test]
     fn an_answer_comes_before_the_api_server_gives_up() {

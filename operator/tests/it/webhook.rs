@@ -275,7 +275,7 @@ async fn of_many_questions_at_a_time_each_is_answered() {
     }
 }
 
-/// As large as one that few are read of at a time.
+/// As large as one that needs room to be read.
 fn large_rule() -> String {
     format!("// {}\nrule a {{ condition: true }}", "x".repeat(500 << 10))
 }

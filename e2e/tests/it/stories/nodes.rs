@@ -1,6 +1,10 @@
 //! Nodes that go down or off the network in the middle of a sweep: the leader's, and one of the others.
 
-use anyhow::{Context, Result};
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use serde_json::Value;
+use testcluster::is_ready;
 
 use super::faults::leader;
 use super::hunt::{self, Hunt, Size};
@@ -21,12 +25,15 @@ pub(crate) const CUT_OFF: Story = Story {
     tell: cut_off,
 };
 
+const MEMBERS: &str = "app.kubernetes.io/component=orchestrator";
 const SWEEP: Size = Size { members: 3, workers: 3, files: 3000, kilobytes: 16 };
 
 /// Files scanned once; a slow rule is on its way over all of them again.
 fn begin(scene: &Scene<'_>) -> Result<Hunt> {
+    all_nodes_take_pods(scene)?;
     let hunt = hunt::begin(scene, &SWEEP)?;
     hunt.is_complete(scene, 120)?;
+    each_node_has_a_member(scene)?;
     hunt::sweep(scene, RULES)?;
     Ok(hunt)
 }
@@ -36,14 +43,17 @@ fn crash(scene: &mut Scene<'_>) -> Result<()> {
     let before = leader(scene)?;
     let node = node_of(scene, &before)?;
     scene.crash(&node)?;
+    is_missed(scene, &node)?;
     another_leads(scene, &before)?;
     hunt.is_complete(scene, 180)?;
     scene.boot(&node)?;
+    each_node_has_a_member(scene)?;
     scene.until_ready("orchestrator", CLUSTER, 120)?;
 
     let node = node_of_a_worker(scene)?;
     hunt::sweep(scene, RULES)?;
     scene.crash(&node)?;
+    is_missed(scene, &node)?;
     hunt.is_complete(scene, 180)
 }
 
@@ -52,9 +62,11 @@ fn cut_off(scene: &mut Scene<'_>) -> Result<()> {
     let before = leader(scene)?;
     let node = node_of(scene, &before)?;
     scene.cut(&node)?;
+    is_missed(scene, &node)?;
     another_leads(scene, &before)?;
     hunt.is_complete(scene, 180)?;
     scene.heal(&node)?;
+    each_node_has_a_member(scene)?;
     // Who was cut off believes nothing that the others have not decided: after healing the sums are still right.
     scene.until_ready("orchestrator", CLUSTER, 120)?;
     hunt.is_complete(scene, 60)?;
@@ -62,18 +74,56 @@ fn cut_off(scene: &mut Scene<'_>) -> Result<()> {
     let node = node_of_a_worker(scene)?;
     hunt::sweep(scene, RULES)?;
     scene.cut(&node)?;
+    is_missed(scene, &node)?;
     hunt.is_complete(scene, 180)?;
     scene.heal(&node)?;
     scene.until_ready("orchestrator", CLUSTER, 120)?;
     hunt.is_complete(scene, 60)
 }
 
+/// A node that has just come back keeps its taints for a while.
+fn all_nodes_take_pods(scene: &Scene<'_>) -> Result<()> {
+    scene.until("all nodes take pods", 60, || {
+        let nodes = scene.world().kubectl().list("nodes", None)?;
+        let is_open = |node: &Value| is_ready(node) && node["spec"]["taints"].as_array().is_none_or(Vec::is_empty);
+        Ok(nodes.iter().all(is_open).then_some(()))
+    })
+}
+
+/// Only then does a majority outlive any one node; an Orchestrator is ready with less. Volumes of these clusters are on every node, so a
+/// member that is made anew before its node takes pods again starts beside another one. It is moved.
+fn each_node_has_a_member(scene: &Scene<'_>) -> Result<()> {
+    all_nodes_take_pods(scene)?;
+    scene.until("each node has a member that is ready", 120, || {
+        let members = scene.kubectl().list("pods", Some(MEMBERS))?;
+        if members.len() != SWEEP.members as usize || !members.iter().all(is_ready) {
+            return Ok(None);
+        }
+        let mut nodes = BTreeSet::new();
+        let Some(second) = members.iter().find(|pod| !nodes.insert(text(pod, "/spec/nodeName"))) else {
+            return Ok(Some(()));
+        };
+        scene.kubectl().run(&["delete", "pod", text(second, "/metadata/name"), "--wait=false"])?;
+        Ok(None)
+    })
+}
+
+/// Until Kubernetes notices, pods of a node that is away count as ready, and a command that is run in one of them hangs.
+fn is_missed(scene: &Scene<'_>, node: &str) -> Result<()> {
+    scene.until(&format!("no member on {node} counts as ready"), 60, || {
+        let members = scene.kubectl().list("pods", Some(MEMBERS))?;
+        Ok((!members.iter().any(|pod| is_ready(pod) && text(pod, "/spec/nodeName") == node)).then_some(()))
+    })
+}
+
 /// One that scans, and whose member does not lead.
 fn node_of_a_worker(scene: &Scene<'_>) -> Result<String> {
-    let leads = node_of(scene, &leader(scene)?)?;
-    let workers = scene.kubectl().list("pods", Some("app.kubernetes.io/component=scan-worker"))?;
-    let mut nodes = workers.iter().map(|pod| text(pod, "/spec/nodeName").to_owned());
-    nodes.find(|node| !node.is_empty() && *node != leads).context("all workers are beside the leader")
+    scene.until("a worker is ready on another node than the leader", 60, || {
+        let leads = node_of(scene, &leader(scene)?)?;
+        let workers = scene.kubectl().list("pods", Some("app.kubernetes.io/component=scan-worker"))?;
+        let mut nodes = workers.iter().filter(|pod| is_ready(pod)).map(|pod| text(pod, "/spec/nodeName").to_owned());
+        Ok(nodes.find(|node| *node != leads))
+    })
 }
 
 fn another_leads(scene: &Scene<'_>, before: &str) -> Result<()> {

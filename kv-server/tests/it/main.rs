@@ -4,3 +4,4 @@
 
 mod manage;
 mod serving;
+mod web_identity;

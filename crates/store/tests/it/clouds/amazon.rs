@@ -1,14 +1,15 @@
 //! The agent of EKS Pod Identity, which gives keys to pods, and a bucket that takes these keys and no others.
 //!
-//! From <https://docs.aws.amazon.com/eks/latest/userguide/pod-id-how-it-works.html>. STS, which IRSA asks, is asked by HTTPS only.
+//! From <https://docs.aws.amazon.com/eks/latest/userguide/pod-id-how-it-works.html>. STS, which IRSA asks, is asked by HTTPS only:
+//! `kv-server/tests/it/web_identity.rs` has it.
 
 use std::{collections::BTreeMap, sync::Mutex};
 
 use super::http::{Reply, Request, serve};
 
 pub(super) const OF_THE_CLUSTER: &str = "ey.of-the-cluster";
-const KEY: &str = "ASIAOFTHEPOD";
-const TOKEN: &str = "session-of-the-pod";
+pub(super) const KEY: &str = "ASIAOFTHEPOD";
+pub(super) const TOKEN: &str = "session-of-the-pod";
 const UNTIL: &str = "2999-01-01T00:00:00Z";
 
 pub(super) fn start() -> String {

@@ -51,6 +51,21 @@ fn amazon_lets_a_pod_in_by_its_service_account() {
     run_as_pod("s3://bucket/dragnet", &[&way[..], &identity].concat(), "a_pod_writes_and_reads");
 }
 
+#[test]
+fn a_pod_goes_through_the_proxy_that_it_is_told_of() {
+    let walled = format!("http://{}", http::serve(|_| http::Reply::error(403, "OnlyThroughTheProxy")));
+    let proxy = format!("http://{}", amazon::start());
+    let surroundings = [
+        ("HTTP_PROXY", proxy.as_str()),
+        ("AWS_ENDPOINT", walled.as_str()),
+        ("AWS_ALLOW_HTTP", "true"),
+        ("AWS_ACCESS_KEY_ID", amazon::KEY),
+        ("AWS_SECRET_ACCESS_KEY", "secret"),
+        ("AWS_SESSION_TOKEN", amazon::TOKEN),
+    ];
+    run_as_pod("s3://bucket/dragnet", &surroundings, "a_pod_writes_and_reads");
+}
+
 #[tokio::test]
 #[ignore = "the other tests start it, in the surroundings of a pod"]
 async fn a_pod_writes_and_reads() {

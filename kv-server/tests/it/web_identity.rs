@@ -1,0 +1,112 @@
+//! A pod on EKS that has nothing but its ServiceAccount (IRSA), in front of storage with a company's own authority.
+//!
+//! Keys are asked for by HTTPS only, which the servers of `store`'s own tests do not speak. One server on loopback is STS and the bucket, after
+//! <https://docs.aws.amazon.com/STS/latest/APIReference/API_AssumeRoleWithWebIdentity.html>.
+
+use std::{
+    collections::BTreeMap,
+    env, fs,
+    io::{self, BufRead as _, BufReader, Write as _},
+    net::{TcpListener, TcpStream},
+    process::Command,
+    sync::Arc,
+    thread,
+};
+
+use access::{authority::Authority, tls::Shown};
+use jiff::{SignedDuration, Timestamp};
+use store::Store;
+use tempfile::TempDir;
+use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
+use types::Name;
+use url::Url;
+
+const ROLE: &str = "arn:aws:iam::111122223333:role/dragnet";
+const OF_THE_CLUSTER: &str = "ey.of-the-cluster";
+const KEY: &str = "ASIAOFTHEPOD";
+const TOKEN: &str = "session-of-the-pod";
+const CONTENT: &str = "for the role only";
+
+/// Serves until the process ends; returns where.
+fn serve(config: Arc<ServerConfig>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let base = format!("https://{}", listener.local_addr().unwrap());
+    thread::spawn(move || {
+        for connection in listener.incoming() {
+            let config = Arc::clone(&config);
+            thread::spawn(move || talk(connection.unwrap(), config));
+        }
+    });
+    base
+}
+
+/// One request, which has no body.
+fn talk(connection: TcpStream, config: Arc<ServerConfig>) -> io::Result<()> {
+    let mut stream = StreamOwned::new(ServerConnection::new(config).unwrap(), connection);
+    let mut head = Vec::new();
+    for line in BufReader::new(&mut stream).lines() {
+        let line = line?;
+        if line.is_empty() {
+            break;
+        }
+        head.push(line);
+    }
+    let (status, body) = answer(&head).map_or((403, String::new()), |body| (200, body));
+    write!(
+        stream,
+        "HTTP/1.1 {status} -\r\nContent-Length: {}\r\nETag: \"one\"\r\nConnection: close\r\n\r\n{body}",
+        body.len()
+    )?;
+    stream.conn.send_close_notify();
+    stream.flush()
+}
+
+/// `None`: refused.
+fn answer(head: &[String]) -> Option<String> {
+    let url = Url::parse(&format!("https://127.0.0.1{}", head.first()?.split(' ').nth(1)?)).ok()?;
+    if url.path() == "/bucket/dragnet/file" {
+        let has = |words: String| head.iter().any(|line| line.contains(&words));
+        let is_role = has(format!("Credential={KEY}/")) && has(format!("x-amz-security-token: {TOKEN}"));
+        return is_role.then(|| CONTENT.to_owned());
+    }
+    let asked: BTreeMap<String, String> = url.query_pairs().into_owned().collect();
+    let expected = [("Action", "AssumeRoleWithWebIdentity"), ("RoleArn", ROLE), ("WebIdentityToken", OF_THE_CLUSTER)];
+    let is_pod = expected.into_iter().all(|(name, value)| asked.get(name).map(String::as_str) == Some(value));
+    is_pod.then(|| {
+        format!(
+            "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
+             <SessionToken>{TOKEN}</SessionToken><SecretAccessKey>secret</SecretAccessKey>\
+             <Expiration>2099-01-01T00:00:00Z</Expiration><AccessKeyId>{KEY}</AccessKeyId>\
+             </Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>"
+        )
+    })
+}
+
+#[test]
+fn amazon_lets_a_pod_in_by_its_web_identity() {
+    let (folder, now) = (TempDir::new().unwrap(), Timestamp::now());
+    let authority = Authority::new(Name::new("company").unwrap(), now).unwrap();
+    let issued = authority.issue_host(&["127.0.0.1".to_owned()], now, SignedDuration::from_hours(24)).unwrap();
+    issued.write(folder.path()).unwrap();
+    let base = serve(Shown::read(folder.path()).unwrap().config(&[]).unwrap());
+    let token = folder.path().join("token");
+    fs::write(&token, OF_THE_CLUSTER).unwrap();
+
+    // What a pod has is in its environment, so the test starts itself once more as one.
+    let mut pod = Command::new(env::current_exe().unwrap());
+    pod.args(["--exact", "web_identity::a_pod_reads", "--ignored", "--nocapture"]).env_clear();
+    pod.env("AWS_ROLE_ARN", ROLE).env("AWS_WEB_IDENTITY_TOKEN_FILE", &token).env("AWS_REGION", "eu-north-1");
+    pod.env("AWS_CA_BUNDLE", folder.path().join("ca.crt"));
+    // Also a client that overlooks the identity, and asks for that of its node, stays with this server.
+    pod.envs(["AWS_ENDPOINT", "AWS_ENDPOINT_URL_STS", "AWS_METADATA_ENDPOINT"].map(|name| (name, &base)));
+    let output = pod.output().unwrap();
+    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && said.contains("1 passed"), "{said}");
+}
+
+#[tokio::test]
+#[ignore = "the other test starts it, in the surroundings of a pod"]
+async fn a_pod_reads() {
+    assert_eq!(env::var("AWS_ROLE_ARN").as_deref(), Ok(ROLE), "without these surroundings it would ask Amazon");
+    assert_eq!(Store::open("s3://bucket/dragnet").unwrap().get("file").await.unwrap(), CONTENT);
+}

@@ -33,6 +33,7 @@ mod notes;
 mod on_demand;
 mod opinion;
 pub mod program;
+mod proofs;
 mod quiet;
 pub mod raft;
 mod reach;

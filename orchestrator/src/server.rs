@@ -46,7 +46,7 @@ use crate::{
     metrics::Metrics,
     node::Node,
     notes::Notes,
-    on_demand,
+    on_demand, proofs,
     raft::{self, Raft, log_store::LogStore, machine::Machine, network::Network, snapshot::SnapshotFolder},
     reach::{self, Reach},
     readiness::Pulse,
@@ -202,6 +202,11 @@ impl Server {
                 Ok(())
             });
         }
+        let looking = Arc::clone(&node);
+        tasks.spawn(async move {
+            proofs::keep_looking(looking).await;
+            Ok(())
+        });
         let signing = Arc::clone(&node);
         tasks.spawn(async move {
             retention::keep_signing(signing).await;

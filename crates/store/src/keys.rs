@@ -8,6 +8,7 @@
 //! findings/<tenant>/<ruleset>/v<version>/<corpus>/<segment>-<lease>.unanswered.jsonl
 //! costs/units.json                                                      what rules cost so far; workers replace it
 //! proofs/wrong.json                                                     rules that run on every file; workers replace it
+//! proofs/noticed.json                                                   since when leaders know of each of them; they replace it
 //! litter/<time>.txt                                                     objects that nothing names any more, and since when
 //! clusters/<name>                                                       a cluster that uses this storage, as of its last writing
 //! conditional-writes                                                    on which the server shows that it heeds conditions
@@ -24,6 +25,9 @@ pub const UNIT_COSTS: &str = "costs/units.json";
 
 /// Units that no worker leaves out of a file any more.
 pub const WRONG_PROOFS: &str = "proofs/wrong.json";
+
+/// Since when leaders know of each of those units.
+pub const NOTICED_PROOFS: &str = "proofs/noticed.json";
 
 /// Where it is noted which objects nothing names any more.
 pub const LITTER: &str = "litter";

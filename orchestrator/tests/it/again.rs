@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use tonic::Code;
 
 use crate::{
-    cluster::{Cluster, DEADLINE, eventually, key},
+    cluster::{Cluster, DEADLINE, artifact, eventually, key},
     faults::script,
     worker::{Account, FakeWorker, Script},
 };
@@ -90,6 +90,18 @@ async fn what_was_answered_is_answered_again_and_counts_once() {
         let error = scene.ask(unknown).await.unwrap_err();
         assert!(error.to_string().starts_with("there is no "), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_hunt_that_has_caught_up_begins_anew_when_a_proof_of_its_rule_was_wrong() {
+    let scene = Scene::start(1, &[], FileException::TimedOut).await;
+    let pushed: types::RulesetArtifact = serde_json::from_slice(&artifact(TEXT)).unwrap();
+    let unit = pushed.unit_digests()[0];
+    // As a worker writes it whose clock is far behind, and who had another ruleset at hand.
+    let wrong = format!(r#"{{"format":1,"units":{{"{unit}":{{"found_at_ms":7,"hunted_again":["default/other"]}}}}}}"#);
+    let storage = store::Store::open(&scene.cluster.storage_url()).unwrap();
+    storage.put(store::keys::WRONG_PROOFS, wrong.into()).await.unwrap();
+    scene.settled(2).await;
 }
 
 #[tokio::test]

@@ -1,7 +1,8 @@
 //! Wrong proofs: one worker finds out that a unit was left out of a file which it matches, and all have to know.
 //!
 //! They meet in one object. Each job reads it first, so whatever is granted after it was written runs the unit on every file. Then the leader
-//! is asked to hunt anew with each ruleset that has the unit: answers from before may lack what it finds. It ends the scans under way as well.
+//! is asked to hunt anew with each ruleset of the job that has the unit: answers from before may lack what it finds. It ends the scans under way
+//! as well, so that none of these hunts passes for caught up. For all other rulesets the leader reads the object itself, some seconds later.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +16,8 @@ use protocol::{
 };
 use serde::{Deserialize, Serialize};
 use store::{Store, Swap, keys};
-use tracing::{error, warn};
+use tonic::Code;
+use tracing::{error, info, warn};
 use types::{Digest, RulesetKey};
 
 use crate::pool::Part;
@@ -23,6 +25,8 @@ use crate::pool::Part;
 /// Other workers write the same object, and seldom.
 const ATTEMPTS: u32 = 20;
 const DEADLINE: Duration = Duration::from_secs(30);
+/// As `answered_before_ms`.
+const IN_ANY_CASE: u64 = 0;
 
 /// Units that were left out of a file which they match, as kept in object storage. No worker believes what was proven of them.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -86,8 +90,11 @@ pub async fn share(store: &Store, leader: &LeaderClient, parts: &[(&RulesetKey, 
         owed.entry(ruleset).or_default().extend(part.units.wrong().into_iter().filter(is_owed));
     }
     for (ruleset, units) in owed {
-        let Some(answered_before_ms) = units.iter().map(|unit| known[unit].found_at_ms).max() else { continue };
-        let segments = hunt_again(leader, ruleset, answered_before_ms).await?;
+        let Some(last_found_ms) = units.iter().map(|unit| known[unit].found_at_ms).max() else { continue };
+        // Who is the first to tell asks in any case: by a clock that is behind, no answer would be old enough.
+        let is_first = units.iter().any(|unit| found_here.contains(unit) && known[unit].found_at_ms == found_at_ms);
+        let answered_before_ms = if is_first { IN_ANY_CASE } else { last_found_ms };
+        let Some(segments) = hunt_again(leader, ruleset, answered_before_ms).await? else { continue };
         warn!(%ruleset, segments, "a proof was wrong, so the ruleset's hunts begin anew");
         let note = |known: &mut BTreeMap<Digest, WrongProof>| {
             let of_units = known.iter_mut().filter(|(unit, _)| units.contains(unit));
@@ -128,14 +135,24 @@ async fn update(
     Err(Error::Busy)
 }
 
-async fn hunt_again(leader: &LeaderClient, ruleset: &RulesetKey, answered_before_ms: u64) -> Result<u64, Error> {
+/// Returns how many segments are owed again. None: not now, as when the ruleset was retired meanwhile; the leader sees to it when it can.
+async fn hunt_again(
+    leader: &LeaderClient,
+    ruleset: &RulesetKey,
+    answered_before_ms: u64,
+) -> Result<Option<u64>, Error> {
     let request =
         v1::HuntAgainRequest { ruleset: Some(ruleset.into()), answered_before_ms, ..v1::HuntAgainRequest::default() };
     let ask = |channel| {
         let request = request.clone();
         async move { ScanClient::new(channel).hunt_again(request).await.map(tonic::Response::into_inner) }
     };
-    let answer = leader.call(DEADLINE, ask).await;
-    let answer = answer.map_err(|source| Error::Leader { ruleset: ruleset.clone(), source })?;
-    Ok(answer.segments)
+    match leader.call(DEADLINE, ask).await {
+        Ok(answer) => Ok(Some(answer.segments)),
+        Err(client::Error::Refused(status)) if matches!(status.code(), Code::FailedPrecondition | Code::NotFound) => {
+            info!(%ruleset, reason = status.message(), "a proof was wrong, and the ruleset is not hunted anew now");
+            Ok(None)
+        }
+        Err(source) => Err(Error::Leader { ruleset: ruleset.clone(), source }),
+    }
 }

@@ -45,6 +45,8 @@ pub(crate) struct State {
     pub(crate) heartbeats: usize,
     pub(crate) survey: Option<v1::SurveyedDatasets>,
     pub(crate) hunted_again: Vec<v1::HuntAgainRequest>,
+    /// Name of a ruleset that is not hunted anew.
+    pub(crate) retired: Option<String>,
 }
 
 impl FakeLeader {
@@ -285,7 +287,11 @@ impl scan_server::Scan for FakeLeader {
         &self,
         request: Request<v1::HuntAgainRequest>,
     ) -> Result<Response<v1::HuntAgainResponse>, Status> {
-        self.state().hunted_again.push(request.into_inner());
+        let (request, mut state) = (request.into_inner(), self.state());
+        if request.ruleset.as_ref().is_some_and(|key| state.retired.as_ref() == Some(&key.name)) {
+            return Err(Status::failed_precondition("the ruleset is retired"));
+        }
+        state.hunted_again.push(request);
         Ok(Response::new(v1::HuntAgainResponse { segments: 1 }))
     }
 

@@ -61,7 +61,7 @@ async fn what_one_worker_finds_out_all_know_and_each_ruleset_is_hunted_anew_once
     part_here.units.distrust(&BTreeSet::from([needle]));
     share(&world.store, &leader, &[(&one, Arc::clone(&part_here)), (&one, part_here)]).await.unwrap();
     let found_at_ms = world.wrong_proofs().await.units[&needle].found_at_ms;
-    assert_eq!(world.hunted_again(), [("one".to_owned(), found_at_ms)]);
+    assert_eq!(world.hunted_again(), [("one".to_owned(), 0)], "in any case, whatever the clock here says");
 
     let elsewhere = part();
     assert!(!runs_always(&elsewhere, "needle"));
@@ -70,6 +70,21 @@ async fn what_one_worker_finds_out_all_know_and_each_ruleset_is_hunted_anew_once
     assert_eq!(world.hunted_again()[1..], [("other".to_owned(), found_at_ms)], "the first was hunted anew already");
     let names = BTreeSet::from([one.to_string(), other.to_string()]);
     assert_eq!(world.wrong_proofs().await.units[&needle].hunted_again, names);
+}
+
+#[tokio::test]
+async fn a_ruleset_that_was_retired_meanwhile_hinders_no_other() {
+    let world = World::new(&[]).await;
+    world.leader.state().retired = Some("ended".to_owned());
+    let leader = LeaderClient::new(vec![world.leader.address.to_string()]);
+    let key = |name: &str| RulesetKey { tenant: Tenant::default(), name: name.parse().unwrap() };
+    let (ended, other, part) = (key("ended"), key("other"), part());
+    let needle = unit(&part, "needle");
+    part.units.distrust(&BTreeSet::from([needle]));
+
+    share(&world.store, &leader, &[(&ended, Arc::clone(&part)), (&other, part)]).await.unwrap();
+    assert_eq!(world.hunted_again(), [("other".to_owned(), 0)]);
+    assert_eq!(world.wrong_proofs().await.units[&needle].hunted_again, BTreeSet::from([other.to_string()]));
 }
 
 #[tokio::test]

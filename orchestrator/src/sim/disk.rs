@@ -84,6 +84,7 @@ struct Inner {
     flushed: Image,
     /// Written and not flushed.
     pending: Vec<Write>,
+    is_full: bool,
     flaw: Flaw,
     dice: Dice,
 }
@@ -95,7 +96,7 @@ pub(super) struct Disk(Arc<Mutex<Inner>>);
 impl Disk {
     pub(super) fn new(dice: Dice, flaw: Flaw) -> Self {
         let (seen, flushed) = (Image::default(), Image::default());
-        Self(Arc::new(Mutex::new(Inner { seen, flushed, pending: Vec::new(), flaw, dice })))
+        Self(Arc::new(Mutex::new(Inner { seen, flushed, pending: Vec::new(), is_full: false, flaw, dice })))
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -112,6 +113,11 @@ impl Disk {
             inner.flushed.vote = None;
         }
         inner.seen = inner.flushed.clone();
+    }
+
+    /// Whether it has no room for anything more.
+    pub(super) fn fill(&self, is_full: bool) {
+        self.lock().is_full = is_full;
     }
 
     /// The log of a process that begins. Its flushes end with it.
@@ -165,10 +171,14 @@ pub(super) struct Log {
 }
 
 impl Log {
-    fn write(&self, write: Write) {
+    fn write(&self, write: Write) -> io::Result<()> {
         let mut inner = self.disk.lock();
+        if inner.is_full {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         inner.seen.take(write.clone());
         inner.pending.push(write);
+        Ok(())
     }
 
     async fn flush(&self) -> io::Result<()> {
@@ -215,13 +225,12 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.write(Write::Vote(*vote));
+        self.write(Write::Vote(*vote))?;
         self.flush().await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        self.write(Write::Committed(committed));
-        Ok(())
+        self.write(Write::Committed(committed))
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
@@ -233,17 +242,17 @@ impl RaftLogStorage<TypeConfig> for Log {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        entries.into_iter().for_each(|entry| self.write(Write::Entry(Box::new(entry))));
+        entries.into_iter().try_for_each(|entry| self.write(Write::Entry(Box::new(entry))))?;
         self.waiters.send(Waiter::Append(callback)).map_err(|_| io::Error::other("the disk is gone"))
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
-        self.write(Write::Truncate { first: last_log_id.map_or(0, |id| id.index + 1) });
+        self.write(Write::Truncate { first: last_log_id.map_or(0, |id| id.index + 1) })?;
         self.flush().await
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        self.write(Write::Purge(log_id));
+        self.write(Write::Purge(log_id))?;
         self.flush().await
     }
 }

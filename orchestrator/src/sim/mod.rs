@@ -2,7 +2,7 @@
 //! with them.
 //!
 //! ```text
-//! worker ──► drive::Driver ──► openraft ──► Disk (crashes between write and flush)
+//! worker ──► drive::Driver ──► openraft ──► Disk (crashes between write and flush, fills up)
 //!                ▲                │ Network (delay, loss, cuts, one-way too)
 //!                └─── Machine ◄───┘
 //! reference: the committed log once more, held against every member after every step of any task, with the core's invariants

@@ -190,6 +190,15 @@ impl World {
             }
             20..22 => self.snapshot(member),
             22 => self.hand_over(member),
+            23 => {
+                // Raft stops at the first write, and the process with it, until somebody has made room.
+                self.shared.disks[&member].fill(true);
+                let pause = self.dice.ms(0, 4_000);
+                Runtime::sleep(pause).await;
+                self.crash(member);
+                self.shared.disks[&member].fill(false);
+                self.start(member);
+            }
             _ => self.ask(),
         }
     }
@@ -320,9 +329,11 @@ async fn run_member(id: u64, shared: Arc<Shared>, disk: Disk, folder: PathBuf, s
     let (driver, handle) = Driver::new(raft.clone(), view.clone(), drive_config, former, format, metrics);
     shared.network.join(id, raft.clone());
     lock(&shared.processes).insert(id, Process { handle, view, raft: raft.clone() });
-    if !raft.is_initialized().await.unwrap() {
+    // Its disk may be full, and raft have stopped already.
+    if raft.is_initialized().await.is_ok_and(|is_initialized| !is_initialized) {
         let members: BTreeMap<_, _> = MEMBERS.map(|member| (member, BasicNode::default())).into();
         drop(raft.initialize(members).await); // another one may have been first
     }
     driver.run(CancellationToken::new()).await;
+    shared.network.leave(id); // raft has stopped: nobody listens any more
 }

@@ -281,6 +281,29 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_torn_last_entry_is_cut_off_and_the_log_goes_on() {
+        let dir = tempfile::tempdir().unwrap();
+        let all = entries(3);
+        let append = async |entries: &[Entry]| {
+            let mut log = LogStore::open(dir.path()).unwrap();
+            let (flushed, acknowledged) = TypeConfig::oneshot();
+            log.append(entries.to_vec(), IOFlushed::signal(flushed)).await.unwrap();
+            acknowledged.await.unwrap().unwrap();
+        };
+        let read = || LogStore::open(dir.path()).unwrap().read_some(0, 9).unwrap();
+        append(&all[..]).await;
+
+        let mut files = std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path());
+        let file = files.find(|file| file.extension().is_some_and(|extension| extension == "wal")).unwrap();
+        let bytes = std::fs::read(&file).unwrap();
+        std::fs::write(&file, &bytes[..bytes.len() - 100]).unwrap();
+        assert_eq!(read(), entries(2));
+
+        append(&all[2..]).await;
+        assert_eq!(read(), all);
+    }
+
+    #[tokio::test]
     async fn votes_and_entries_outlive_the_process() {
         let dir = tempfile::tempdir().unwrap();
         let mut log = LogStore::open(dir.path()).unwrap();

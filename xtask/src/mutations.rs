@@ -35,6 +35,8 @@ pub(crate) fn run(chosen: &[String]) -> Result<()> {
     let unknown: Vec<_> = chosen.iter().filter(|name| !mutations.iter().any(|it| it.name == **name)).collect();
     ensure!(unknown.is_empty(), "there are no such patches in {FOLDER}: {unknown:?}");
     mutations.retain(|mutation| chosen.is_empty() || chosen.contains(&mutation.name));
+    // A bug in `scheduling` between two in `orchestrator` would have both compiled anew.
+    mutations.sort_by(|one, other| one.package.cmp(&other.package));
     let copy = Copy::of(&workspace)?;
     copy.passes_without(&mutations)?;
     let mut missed = Vec::new();

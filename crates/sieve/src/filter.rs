@@ -9,24 +9,34 @@ use rules::Literal;
 use crate::{
     bits::Bits,
     common::{fold_byte, unknown_bits},
-    marks::{self, BEYOND, Folded, Marks, Notes, PIECE},
+    learned::SAMPLE,
+    marks::{self, APART, BEYOND, Folded, Marks, PIECE, ROW},
+    vector::{Lanes, Vectors, Work},
     window::{self, Anchor, SHAPES},
 };
 
 /// Room to search in, used again for each file: clearing it would take as long as searching a small one.
 #[derive(Debug)]
+#[repr(C, align(64))] // no vector lies in two lines of the cache
 pub(crate) struct Room {
     folded: Folded,
-    notes: Notes,
     places: Places,
+    /// That were searched, in all files.
+    pieces: u32,
+    /// Of the last file; see [`Met::stops`](crate::learned::Met::stops).
+    pub(crate) stops: Vec<u32>,
 }
 
-/// Where windows stand that the table has entries for, which are between these two.
-type Places = [(usize, u32, u32); PIECE / 2];
+/// Of one file no more are noted.
+const MAX_STOPS: usize = 1 << 16;
+
+/// Where a window stands that the table has entries for, which are between these two.
+type Place = (usize, u32, u32);
+type Places = [Place; PIECE / 2];
 
 impl Room {
     pub(crate) fn new() -> Box<Self> {
-        Box::new(Self { folded: [0; PIECE + BEYOND], notes: Notes::default(), places: [(0, 0, 0); PIECE / 2] })
+        Box::new(Self { folded: [0; PIECE + BEYOND], places: [(0, 0, 0); PIECE / 2], pieces: 0, stops: Vec::new() })
     }
 }
 
@@ -85,6 +95,11 @@ impl Entry {
         let offset = u16::try_from(offset).expect("literals are short");
         Self { bytes: u64::from_le_bytes(bytes), literal, offset, known }
     }
+
+    /// The byte behind a short window.
+    fn fourth(&self) -> u8 {
+        if self.known >> 3 & 1 == 1 { self.bytes.to_le_bytes()[3] } else { marks::ANY }
+    }
 }
 
 /// The literals of one shape.
@@ -98,8 +113,11 @@ struct Table {
 
 impl Table {
     /// Entries come with their windows.
-    fn new(entries: &[(u64, Entry)]) -> Self {
-        let marks = Marks::new(entries.iter().map(|(window, _)| *window));
+    fn new<const SHAPE: usize>(entries: &[(u64, Entry)]) -> Self {
+        let marked = |(window, entry): &(u64, Entry)| {
+            if SHAPE == window::LONG { *window } else { window | u64::from(entry.fourth()) << 24 }
+        };
+        let marks = Marks::new::<SHAPE>(entries.iter().map(marked));
         let heads = vec![0; entries.len().next_power_of_two().max(64) + 1];
         let mut table = Self { marks, heads, entries: Vec::new() };
         // Sorted by head: counted first, then each put where those of its head begin.
@@ -120,25 +138,41 @@ impl Table {
         table
     }
 
+    #[inline(always)]
     fn head(&self, window: u64) -> usize {
         let hash = window.wrapping_mul(SPREAD) >> 32;
         usize::try_from(hash).unwrap_or_default() & (self.heads.len() - 2)
     }
 
-    /// Adds the literals that stand where a window is marked.
+    /// The places where a window is marked that has entries.
     ///
-    /// First it is looked up for all of these places whether there are entries. Entries are far from the processor, and it waits for many of
+    /// That is looked up for all of them before any entry is. Entries are far from the processor, and it waits for many of
     /// them at once as long as it need not guess what comes of one.
-    fn look<const SHAPE: usize>(&self, piece: &Piece<'_>, notes: &mut Notes, places: &mut Places, found: &mut Bits) {
+    #[inline(always)]
+    fn marked<'p, const SHAPE: usize, L: Lanes>(
+        &self,
+        lanes: L,
+        piece: &Piece<'_>,
+        places: &'p mut Places,
+    ) -> &'p [Place] {
         if self.entries.is_empty() {
-            return;
+            return &[];
         }
         let (stride, mask) = (SHAPES[SHAPE].stride, SHAPES[SHAPE].mask());
+        // Few rows have a place that is marked.
+        let (mut rows, mut marked_rows) = ([(0, 0); PIECE / ROW * 2], 0);
+        for row in 0..piece.length.div_ceil(ROW) {
+            for shifted in 0..APART / stride {
+                let start = row * ROW + shifted * stride;
+                let marked = self.marks.of_row::<SHAPE, L>(lanes, &piece.folded[start..]);
+                rows[marked_rows % rows.len()] = (start, marked);
+                marked_rows += usize::from(marked != 0);
+            }
+        }
         let mut count = 0;
-        for (note, start) in self.marks.note::<SHAPE>(piece.folded, piece.length, notes).iter().zip((0..).step_by(64)) {
-            let mut left = *note;
+        for &(start, mut left) in &rows[..marked_rows] {
             while left != 0 {
-                let at = (start + left.trailing_zeros() as usize) * stride;
+                let at = start + left.trailing_zeros() as usize * APART;
                 left &= left - 1;
                 let head = self.head(marks::eight(piece.folded, at) & mask);
                 let (first, end) = (self.heads[head], self.heads[head + 1]);
@@ -146,10 +180,21 @@ impl Table {
                 count += usize::from(first < end);
             }
         }
-        for (at, first, end) in &places[..count] {
+        &places[..count]
+    }
+
+    /// Adds the literals that stand at these places. `stops`: where to note those whose windows do, and the bits of a window.
+    fn compare(&self, piece: &Piece<'_>, places: &[Place], found: &mut Bits, mut stops: Option<(&mut Vec<u32>, u64)>) {
+        for (at, first, end) in places {
             let there = marks::eight(piece.folded, *at);
             for entry in &self.entries[*first as usize..*end as usize] {
-                if there & MASKS[usize::from(entry.known)] == entry.bytes
+                let differs = there & MASKS[usize::from(entry.known)] ^ entry.bytes;
+                if let Some((stops, window)) = &mut stops
+                    && differs & (*window | 0xff << 24) == 0
+                {
+                    stops.push(entry.literal);
+                }
+                if differs == 0
                     && !found.has(entry.literal)
                     && let Some(start) = (piece.start + at).checked_sub(usize::from(entry.offset))
                     && piece.literals[entry.literal as usize].stands_at(piece.file, start)
@@ -176,21 +221,53 @@ impl Filter {
             let windows = window::windows(of, anchor.shape, anchor.start).into_iter();
             entries[anchor.shape].extend(windows.map(|(window, offset)| (window, Entry::new(literal, offset, of))));
         }
-        Self { tables: entries.map(|entries| Table::new(&entries)) }
+        let [long, short] = entries;
+        Self { tables: [Table::new::<{ window::LONG }>(&long), Table::new::<{ window::SHORT }>(&short)] }
     }
 
     /// Adds the literals that stand in the file.
-    pub(crate) fn search(&self, file: &[u8], literals: &[Literal], room: &mut Room, found: &mut Bits) {
-        let Room { folded, notes, places } = room;
-        let [long, short] = &self.tables;
+    pub(crate) fn search(
+        &self,
+        file: &[u8],
+        literals: &[Literal],
+        vectors: Vectors,
+        room: &mut Room,
+        found: &mut Bits,
+    ) {
+        vectors.run(Search { filter: self, file, literals, room, found });
+    }
+}
+
+struct Search<'s> {
+    filter: &'s Filter,
+    file: &'s [u8],
+    literals: &'s [Literal],
+    room: &'s mut Room,
+    found: &'s mut Bits,
+}
+
+impl Work for Search<'_> {
+    type Output = ();
+
+    #[inline(always)]
+    fn run<L: Lanes>(self, lanes: L) {
+        let Self { filter, file, literals, room: Room { folded, places, pieces, stops }, found } = self;
+        let [long, short] = &filter.tables;
+        stops.clear();
         for start in (0..file.len()).step_by(PIECE) {
             let rest = &file[start..file.len().min(start + PIECE + BEYOND)];
-            folded.iter_mut().zip(rest).for_each(|(folded, byte)| *folded = fold_byte(*byte));
+            for (folded, byte) in folded.iter_mut().zip(rest) {
+                *folded = fold_byte(*byte);
+            }
             // Behind the end stand zero bytes: a window over them may be known, but no literal is found that is not there.
             folded[rest.len()..].fill(0);
             let piece = Piece { file, literals, start, length: rest.len().min(PIECE), folded };
-            long.look::<{ window::LONG }>(&piece, notes, places, found);
-            short.look::<{ window::SHORT }>(&piece, notes, places, found);
+            *pieces = pieces.wrapping_add(1);
+            let is_noted = *pieces % SAMPLE == 0 && stops.len() < MAX_STOPS;
+            let marked = long.marked::<{ window::LONG }, L>(lanes, &piece, places);
+            long.compare(&piece, marked, found, is_noted.then_some((stops, SHAPES[window::LONG].mask())));
+            let marked = short.marked::<{ window::SHORT }, L>(lanes, &piece, places);
+            short.compare(&piece, marked, found, is_noted.then_some((stops, SHAPES[window::SHORT].mask())));
         }
     }
 }
@@ -215,9 +292,14 @@ mod tests {
         let filter = Filter::new(&literals, anchors);
         let (mut room, mut found) = (Room::new(), Bits::new(literals.len()));
         let mut find = |file: &[u8]| {
-            found.clear();
-            filter.search(file, &literals, &mut room, &mut found);
-            found.list().to_vec()
+            let mut with = |vectors| {
+                found.clear();
+                filter.search(file, &literals, vectors, &mut room, &mut found);
+                found.list().to_vec()
+            };
+            let widest = with(Vectors::widest());
+            Vectors::all().for_each(|vectors| assert_eq!(with(vectors), widest, "{vectors:?}"));
+            widest
         };
         for (literal, number) in literals.iter().zip(0..) {
             let mut text = literal.bytes.clone();

@@ -1,22 +1,15 @@
 //! Searches for one literal, when a unit asks for more than those that announced it.
 
-use memchr::memmem;
 use rules::{Literal, Piece};
 
-/// Runs of exact bytes from this length on are what `memmem` is good at.
-const MIN_EXACT: usize = 3;
+use crate::vector::{Lanes, Vectors, Work};
 
 /// What may still be looked at in a file for all units together, in bytes or places. Beyond it every question is answered with
 /// "perhaps".
 #[derive(Debug)]
-pub(crate) struct Steps(usize);
+struct Steps(usize);
 
 impl Steps {
-    /// As many as a search for some dozens of literals takes, which is less than libyara needs for one rule.
-    pub(crate) fn for_file(bytes: usize) -> Self {
-        Self(bytes.saturating_mul(64).saturating_add(1 << 16))
-    }
-
     /// None: there are not as many left.
     fn take(&mut self, count: usize) -> Option<()> {
         let left = self.0.checked_sub(count);
@@ -28,23 +21,60 @@ impl Steps {
 /// A place that looked like one and is none costs more than a byte that does not.
 const PLACE: usize = 16;
 
-/// Whether the literal stands in the file.
-pub(crate) fn holds(literal: &Literal, file: &[u8], steps: &mut Steps) -> bool {
-    is_somewhere(literal, file, steps, |_, _| true)
+/// Searches in one file.
+#[derive(Debug)]
+pub(crate) struct Finder {
+    steps: Steps,
+    vectors: Vectors,
 }
 
-/// Whether the pieces stand in the file at their distances.
-pub(crate) fn holds_pieces(pieces: &[Piece], file: &[u8], steps: &mut Steps) -> bool {
-    let known = |index: &usize| {
-        let literal = &pieces[*index].literal;
-        (literal.longest_known(), literal.mask.iter().map(|mask| mask.count_ones()).sum::<u32>())
-    };
-    // The one of which most is known is searched for, and the others are looked for around it.
-    let Some(index) = (0..pieces.len()).max_by_key(known) else { return true };
-    is_somewhere(&pieces[index].literal, file, steps, |at, steps| {
-        let mut around = Around { pieces, file, steps };
-        around.goes_on(index, at + pieces[index].literal.len()) && around.came_from(index, at)
-    })
+impl Finder {
+    /// With as many steps as a search for some dozens of literals takes, which is less than libyara needs for one rule.
+    pub(crate) fn for_file(bytes: usize, vectors: Vectors) -> Self {
+        Self { steps: Steps(bytes.saturating_mul(64).saturating_add(1 << 16)), vectors }
+    }
+
+    /// Whether the literal may stand in the file.
+    pub(crate) fn holds(&mut self, literal: &Literal, file: &[u8]) -> bool {
+        self.not_before(literal, file).is_some()
+    }
+
+    /// A place before which the literal does not stand: its first one, while there are steps. None: it stands nowhere.
+    pub(crate) fn not_before(&mut self, literal: &Literal, file: &[u8]) -> Option<usize> {
+        self.first(literal, file, |_, _| true)
+    }
+
+    /// Whether the pieces may stand in the file at their distances.
+    pub(crate) fn holds_pieces(&mut self, pieces: &[Piece], file: &[u8]) -> bool {
+        // The one of which most is known is searched for, and the others are looked for around it.
+        let known = |index: &usize| {
+            let Literal { bytes, mask } = &pieces[*index].literal;
+            bytes.iter().zip(mask).map(|(byte, mask)| told(*byte, *mask)).sum::<u32>()
+        };
+        let Some(index) = (0..pieces.len()).max_by_key(known) else { return true };
+        let is_enough = |at, steps: &mut Steps| {
+            let mut around = Around { pieces, file, steps };
+            around.goes_on(index, at + pieces[index].literal.len()) && around.came_from(index, at)
+        };
+        self.first(&pieces[index].literal, file, is_enough).is_some()
+    }
+
+    /// Where the literal stands `is_enough` is asked, until it says so or no steps are left.
+    fn first(
+        &mut self,
+        literal: &Literal,
+        file: &[u8],
+        mut is_enough: impl FnMut(usize, &mut Steps) -> bool,
+    ) -> Option<usize> {
+        let Self { steps, vectors } = self;
+        if steps.take(file.len()).is_none() {
+            return Some(0);
+        }
+        let last = file.len().checked_sub(literal.len())?;
+        let probes = Probes::of(literal);
+        let is_it = |at| steps.take(PLACE).is_none() || literal.stands_at(file, at) && is_enough(at, steps);
+        vectors.run(Search { probes, file, last, is_it })
+    }
 }
 
 struct Around<'a> {
@@ -82,92 +112,130 @@ impl Around<'_> {
     }
 }
 
-/// Where the literal stands `is_enough` is asked, until it says so.
-fn is_somewhere(
-    literal: &Literal,
-    file: &[u8],
-    steps: &mut Steps,
-    mut is_enough: impl FnMut(usize, &mut Steps) -> bool,
-) -> bool {
-    if steps.take(file.len()).is_none() {
-        return true;
-    }
-    let Some(last) = file.len().checked_sub(literal.len()) else { return false };
-    let (start, exact) = longest_exact(literal);
-    let finder = memmem::Finder::new(exact);
-    let pair = rarest_pair(literal);
-    let next = |from: usize| {
-        if exact.len() >= MIN_EXACT {
-            finder.find(&file[start + from..start + last + exact.len()])
-        } else {
-            pair.find(&file[from..], last - from)
-        }
-    };
-    let mut from = 0;
-    while from <= last
-        && let Some(at) = next(from)
-    {
-        from += at;
-        if steps.take(PLACE).is_none() || literal.stands_at(file, from) && is_enough(from, steps) {
-            return true;
-        }
-        from += 1;
-    }
-    false
-}
-
-/// The longest run of which every bit is known, and where it begins.
-fn longest_exact(literal: &Literal) -> (usize, &[u8]) {
-    let mut longest = (0, &literal.bytes[..0]);
-    let mut start = 0;
-    for run in literal.mask.split(|mask| *mask != 0xff) {
-        if run.len() > longest.1.len() {
-            longest = (start, &literal.bytes[start..start + run.len()]);
-        }
-        start += run.len() + 1;
-    }
-    longest
-}
-
-/// Two bytes of a literal at their distance, each known but for some bits.
-struct Pair {
-    first: (usize, u8, u8),
-    second: (usize, u8, u8),
-}
-
 /// From the most common byte on, roughly as in programs and texts.
-const COMMON: &[u8] = b"\0 etaoinsrhldcumfpgwybvk./_-ETAOINSRHLDCU\xff\x01\x02\x48\x8b\x89";
+const COMMON: &[u8] = b"\0\xff \x01e\x48t\x8b\x89aoin\x02srhl\x04dcumfpgwybvk./_-ETAOINSRLDCU";
 
-fn rarest_pair(literal: &Literal) -> Pair {
-    let told = |at: &usize| {
-        let rare = COMMON.iter().position(|common| *common == literal.bytes[*at]).unwrap_or(COMMON.len());
-        (1 + rare) * literal.mask[*at].count_ones() as usize
+/// How much it says of a place that this byte stands there, in bits or so.
+fn told(byte: u8, mask: u8) -> u32 {
+    static RARITY: [u8; 256] = {
+        let mut rarity = [64; 256];
+        let mut rank = 0;
+        while (rank as usize) < COMMON.len() {
+            rarity[COMMON[rank as usize] as usize] = 8 + rank;
+            rank += 1;
+        }
+        rarity
     };
-    let byte = |at: usize| match (literal.bytes.get(at), literal.mask.get(at)) {
-        (Some(byte), Some(mask)) => (at, *byte, *mask),
-        _ => (0, 0, 0),
-    };
-    let first = (0..literal.len()).max_by_key(told).unwrap_or(0);
-    let others = (0..literal.len()).filter(|at| literal.bytes[*at] != literal.bytes[first]);
-    Pair { first: byte(first), second: byte(others.max_by_key(told).unwrap_or(first)) }
+    // A letter of either case is mostly a small one.
+    let rarity = RARITY[usize::from(byte)].min(RARITY[usize::from(byte | !mask & 0x20)]);
+    u32::from(rarity) * mask.count_ones().pow(2) / 64
 }
 
-impl Pair {
-    /// Where both stand, from 0 to `last`. Written so that the compiler looks at many places at once.
-    fn find(&self, file: &[u8], last: usize) -> Option<usize> {
-        const AT_ONCE: usize = 64;
-        let Self { first: (first, one, one_mask), second: (second, other, other_mask) } = *self;
-        let (ones, others) = (&file[first..=first + last], &file[second..=second + last]);
-        let is_pair = |(first, second): (&u8, &u8)| first & one_mask == one && second & other_mask == other;
-        let (ones, ones_rest) = ones.as_chunks::<AT_ONCE>();
-        let (others, others_rest) = others.as_chunks::<AT_ONCE>();
-        for (index, (ones, others)) in ones.iter().zip(others).enumerate() {
-            let any = ones.iter().zip(others).fold(false, |any, pair| any | is_pair(pair));
-            if any {
-                return ones.iter().zip(others).position(is_pair).map(|at| index * AT_ONCE + at);
+/// One byte of a literal, known but for some bits.
+#[derive(Clone, Copy, Default)]
+struct Probe {
+    at: usize,
+    byte: u8,
+    mask: u8,
+}
+
+impl Probe {
+    /// Zero for each of the first bytes that is this one.
+    #[inline(always)]
+    fn differs<L: Lanes>(self, lanes: L, bytes: &[u8]) -> L::Words {
+        let known = lanes.and(lanes.load(bytes), lanes.all(u32::from_le_bytes([self.mask; 4])));
+        lanes.xor(known, lanes.all(u32::from_le_bytes([self.byte; 4])))
+    }
+}
+
+/// The rarest bytes of a literal. Where all of them stand, it mostly does.
+struct Probes([Probe; 4]);
+
+impl Probes {
+    fn of(literal: &Literal) -> Self {
+        let mut probes = [Probe::default(); 4];
+        for chosen in 0..probes.len() {
+            let all = literal.bytes.iter().zip(&literal.mask).enumerate();
+            let all = all.map(|(at, (byte, mask))| Probe { at, byte: *byte, mask: *mask });
+            let new = all.filter(|probe| probes[..chosen].iter().all(|other| other.at != probe.at));
+            // Equal bytes come in runs.
+            let worth = |probe: &Probe| {
+                let is_repeated = probes[..chosen].iter().any(|other| other.byte == probe.byte);
+                told(probe.byte, probe.mask) >> u32::from(is_repeated)
+            };
+            probes[chosen] = new.max_by_key(worth).unwrap_or_default();
+        }
+        Self(probes)
+    }
+}
+
+/// For the first place, from 0 to `last`, where all probes stand and `is_it` agrees.
+struct Search<'s, F> {
+    probes: Probes,
+    file: &'s [u8],
+    last: usize,
+    is_it: F,
+}
+
+impl<F: FnMut(usize) -> bool> Work for Search<'_, F> {
+    type Output = Option<usize>;
+
+    #[inline(always)]
+    fn run<L: Lanes>(self, lanes: L) -> Option<usize> {
+        let Self { probes: Probes(probes), file, last, mut is_it } = self;
+        // The last place is left to the loop below, as an empty literal has no byte there.
+        let whole = last / L::BYTES * L::BYTES;
+        let [a, b, c, d] = probes.map(|probe| file[probe.at..][..whole].chunks_exact(L::BYTES));
+        for ((((a, b), c), d), start) in a.zip(b).zip(c).zip(d).zip((0..).step_by(L::BYTES)) {
+            let first = lanes.or(probes[0].differs(lanes, a), probes[1].differs(lanes, b));
+            let second = lanes.or(probes[2].differs(lanes, c), probes[3].differs(lanes, d));
+            let mut left = lanes.zero_bytes(lanes.or(first, second));
+            while left != 0 {
+                let at = start + left.trailing_zeros() as usize;
+                if is_it(at) {
+                    return Some(at);
+                }
+                left &= left - 1;
             }
         }
-        let at = ones_rest.iter().zip(others_rest).position(is_pair)?;
-        Some(ones.len() * AT_ONCE + at)
+        let stands = |place: usize, probe: &Probe| file.get(place + probe.at).unwrap_or(&0) & probe.mask == probe.byte;
+        (whole..=last).find(|place| probes.iter().all(|probe| stands(*place, probe)) && is_it(*place))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_place_of_a_literal_is_found_with_vectors_of_any_width() {
+        let mut state = 7_u64;
+        let mut random = |below: usize| {
+            state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
+            usize::from(u16::from_le_bytes([state.to_le_bytes()[6], state.to_le_bytes()[7]])) % below
+        };
+        let mut found = 0;
+        for _ in 0..20_000 {
+            // Of few different bytes, so that most places look like the literal in part.
+            let file: Vec<u8> = (0..random(300)).map(|_| b"\0\x01aA\xff"[random(5)]).collect();
+            let mask: Vec<u8> = (0..random(8)).map(|_| [0xff, 0xff, 0xdf, 0xf0, 0][random(5)]).collect();
+            let bytes = mask.iter().map(|mask| b"\0\x01aA\xff"[random(5)] & mask).collect();
+            let literal = Literal { bytes, mask };
+            let first = (0..=file.len()).find(|at| literal.stands_at(&file, *at));
+            found += usize::from(first.is_some());
+            for vectors in Vectors::all() {
+                let answer = Finder::for_file(file.len(), vectors).not_before(&literal, &file);
+                assert_eq!(answer, first, "{vectors:?}: {literal:?} in {file:?}");
+            }
+        }
+        assert!((5_000..19_000).contains(&found), "{found}");
+    }
+
+    #[test]
+    fn without_steps_every_literal_may_stand_anywhere() {
+        let (file, literal) = ([0; 1000], Literal { bytes: b"ab".to_vec(), mask: vec![0xff; 2] });
+        let mut finder = Finder::for_file(file.len(), Vectors::widest());
+        let answers: Vec<_> = (0..200).map(|_| finder.not_before(&literal, &file)).collect();
+        assert_eq!((answers[0], answers[199]), (None, Some(0)));
     }
 }

@@ -20,13 +20,13 @@ mod marks;
 mod pe;
 mod plan;
 mod quick;
+mod vector;
 mod weak;
 mod window;
 
 use std::{
     cell::{OnceCell, RefCell},
     collections::HashMap,
-    rc::Rc,
 };
 
 use rules::{Literal, Need, Units};
@@ -34,11 +34,12 @@ use types::FileKind;
 
 use bits::Bits;
 use filter::Room;
-use find::Steps;
-use learned::Learned;
+use find::Finder;
+use learned::{Learned, Met};
 use look::Look;
 use plan::Plan;
 pub use quick::Quick;
+use vector::Vectors;
 pub use weak::weak_kinds;
 use window::Anchor;
 
@@ -75,7 +76,7 @@ pub struct Sieve {
 #[derive(Debug)]
 struct OfKind {
     quick: Option<Quick>,
-    plan: RefCell<Rc<Plan>>,
+    plan: RefCell<Plan>,
     learned: RefCell<Learned>,
 }
 
@@ -118,7 +119,16 @@ impl Sieve {
     pub fn search(&self) -> Search<'_> {
         let bits = || Bits::new(self.literals.len());
         let announced = Bits::new(self.units);
-        Search { sieve: self, room: Room::new(), found: bits(), asked: bits(), held: bits(), announced }
+        Search {
+            sieve: self,
+            vectors: Vectors::widest(),
+            room: Room::new(),
+            found: bits(),
+            asked: bits(),
+            held: bits(),
+            alone: Vec::new(),
+            announced,
+        }
     }
 }
 
@@ -129,7 +139,7 @@ impl OfKind {
         let plan = Plan::new(needs, literals, anchors, &learned);
         let keys = || plan.announced.literals().map(|literal| &literals[literal]);
         let quick = if plan.unannounced.is_empty() { Quick::new(keys()) } else { None };
-        Self { quick, plan: RefCell::new(Rc::new(plan)), learned: RefCell::new(learned) }
+        Self { quick, plan: RefCell::new(plan), learned: RefCell::new(learned) }
     }
 }
 
@@ -137,23 +147,26 @@ impl OfKind {
 #[derive(Debug)]
 pub struct Search<'s> {
     sieve: &'s Sieve,
+    vectors: Vectors,
     room: Box<Room>,
     found: Bits,
     asked: Bits,
     held: Bits,
+    alone: Vec<(u32, usize)>,
     announced: Bits,
 }
 
 impl Search<'_> {
     /// Replaces `units` by those that may match the file, in ascending order.
     pub fn candidates(&mut self, file: &[u8], texts: Texts<'_>, units: &mut Vec<usize>) {
-        let Self { sieve, room, found, asked, held, announced } = self;
+        let Self { sieve, vectors, room, found, asked, held, alone, announced } = self;
+        alone.clear();
         units.clear();
         [&mut *found, &mut *asked, &mut *held, &mut *announced].into_iter().for_each(Bits::clear);
         let Sieve { literals, anchors, .. } = sieve;
         let OfKind { quick: _, plan, learned } = sieve.of_kind(FileKind::of(file));
-        let now = Rc::clone(&plan.borrow());
-        now.filter.search(file, literals, room, found);
+        let mut now = plan.borrow_mut();
+        now.filter.search(file, literals, *vectors, room, found);
         for unit in found.list().iter().flat_map(|literal| now.announced.by(*literal)) {
             announced.set(*unit);
         }
@@ -165,7 +178,8 @@ impl Search<'_> {
             texts,
             asked,
             held,
-            steps: Steps::for_file(file.len()),
+            alone,
+            finder: Finder::for_file(file.len(), *vectors),
             imphash: OnceCell::new(),
             exports: OnceCell::new(),
             overlay: OnceCell::new(),
@@ -175,8 +189,9 @@ impl Search<'_> {
         units.extend(announced.list().iter().chain(&now.unannounced).filter(may_match).map(|unit| *unit as usize));
         units.sort_unstable();
         let mut learned = learned.borrow_mut();
-        if learned.note(found, asked, held, announced.list().len(), file.len()) {
-            plan.replace(Rc::new(Plan::new(now.needs.clone(), literals, anchors, &learned)));
+        let units = announced.list().len();
+        if learned.note(Met { bytes: file.len(), units, found: [found, held], alone, stops: &room.stops }) {
+            *now = Plan::new(std::mem::take(&mut now.needs), literals, anchors, &learned);
         }
     }
 }

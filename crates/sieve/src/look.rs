@@ -1,15 +1,14 @@
 //! Holds one file against what units need.
 
-use std::cell::OnceCell;
+use std::{cell::OnceCell, sync::LazyLock};
 
-use memchr::memmem;
 use rules::{Comparison, Literal, Need, Operator, Test, Text, Value};
 use types::FileKind;
 
 use crate::{
     Texts,
     bits::Bits,
-    find::{self, Steps},
+    find::Finder,
     pe::{self, Imphash},
 };
 
@@ -24,7 +23,9 @@ pub(crate) struct Look<'l> {
     /// Literals that were searched for alone, and those of them that are there.
     pub(crate) asked: &'l mut Bits,
     pub(crate) held: &'l mut Bits,
-    pub(crate) steps: Steps,
+    /// See [`Met::alone`](crate::learned::Met::alone).
+    pub(crate) alone: &'l mut Vec<(u32, usize)>,
+    pub(crate) finder: Finder,
     pub(crate) imphash: OnceCell<Imphash>,
     /// Names of functions.
     pub(crate) exports: OnceCell<Vec<&'l [u8]>>,
@@ -40,7 +41,7 @@ impl Look<'_> {
             Need::Open => true,
             Need::Never => false,
             Need::Holds(literal) => self.holds(*literal),
-            Need::Pieces(pieces) => find::holds_pieces(pieces, self.file, &mut self.steps),
+            Need::Pieces(pieces) => self.finder.holds_pieces(pieces, self.file),
             Need::At(at, literal) => self.stands_at(at, *literal, self.file),
             Need::Test(test) => self.test(test, self.file),
             Need::Version(literal) => self.is_in_version(*literal),
@@ -96,8 +97,12 @@ impl Look<'_> {
         if self.searched[literal as usize] {
             return self.found.has(literal);
         }
-        if self.asked.set(literal) && find::holds(&self.literals[literal as usize], self.file, &mut self.steps) {
-            self.held.set(literal);
+        if self.asked.set(literal) {
+            let first = self.finder.not_before(&self.literals[literal as usize], self.file);
+            self.alone.push((literal, first.unwrap_or(self.file.len())));
+            if first.is_some() {
+                self.held.set(literal);
+            }
         }
         self.held.has(literal)
     }
@@ -105,9 +110,11 @@ impl Look<'_> {
     /// libyara reads it from behind this key on, if it stands there as it should.
     fn is_in_version(&mut self, literal: u32) -> bool {
         const KEY: &[u8] = b"V\0S\0_\0V\0E\0R\0S\0I\0O\0N\0_\0I\0N\0F\0O\0";
-        let start = *self.version.get_or_init(|| memmem::find(self.file, KEY));
+        static AS_LITERAL: LazyLock<Literal> =
+            LazyLock::new(|| Literal { bytes: KEY.to_vec(), mask: vec![0xff; KEY.len()] });
+        let start = *self.version.get_or_init(|| self.finder.not_before(&AS_LITERAL, self.file));
         let literal = &self.literals[literal as usize];
-        start.is_some_and(|start| find::holds(literal, &self.file[start..], &mut self.steps))
+        start.is_some_and(|start| self.finder.holds(literal, &self.file[start..]))
     }
 
     fn stands_at(&self, at: &Value, literal: u32, file: &[u8]) -> bool {

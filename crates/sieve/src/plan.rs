@@ -7,7 +7,7 @@ use crate::{filter::Filter, learned::Learned, window::Anchor};
 /// A literal that is met more often than that, per place, announces nothing.
 const MAX_CHANCE: f64 = 4e-3;
 /// What else a unit asks for is looked for by the filter, too, as that costs it next to nothing; except what is common, of which each place
-/// would have to be looked at, or takes many entries.
+/// would have to be looked at, or takes many entries. That is searched for alone, until this has cost more.
 const RARE: f64 = 2e-5;
 const MAX_ENTRIES: usize = 8;
 
@@ -30,18 +30,15 @@ impl Plan {
         anchors: &[Option<Anchor>],
         learned: &Learned,
     ) -> Self {
-        // What was often looked for alone, the filter finds at no cost; but what stands everywhere it would find all the time.
-        let is_for_all = |anchor: &Option<Anchor>| anchor.is_some_and(|anchor| anchor.chance < MAX_CHANCE);
-        let mut searched: Vec<_> = anchors
-            .iter()
-            .zip(0..)
-            .map(|(anchor, literal)| is_for_all(anchor) && learned.is_often_asked(literal))
-            .collect();
+        let mut searched = vec![false; literals.len()];
         let (mut announced, mut unannounced) = (Vec::new(), Vec::new());
         let costs = Costs { anchors, learned };
         for (need, unit) in needs.iter().zip(0..) {
             need.each_literal(&mut |literal| {
-                let is_fit = |anchor: &Anchor| anchor.chance < RARE && anchor.entries <= MAX_ENTRIES;
+                let is_fit = |anchor: &Anchor| {
+                    let stops = anchor.chance.max(learned.stops(literal));
+                    stops < RARE && anchor.entries <= MAX_ENTRIES || learned.is_dear_alone(literal, stops)
+                };
                 searched[literal as usize] |= anchors[literal as usize].as_ref().is_some_and(is_fit);
             });
             match costs.keys(need) {

@@ -1,0 +1,159 @@
+//! AVX2 and AVX-512: all of the sieve that is unsafe. `docs/performance.md` has what it gains.
+//!
+//! Each block rests on one of three things. A value of `Avx2` or `Avx512` is made only where the processor has the instructions. A load takes a
+//! slice that is cut to its length first. A table has a word for each hash that is shifted by its `shift`.
+#![expect(unsafe_code, reason = "see above")]
+
+use std::arch::x86_64::*;
+
+use super::{Lanes, Table, Work};
+
+/// Methods of [`Lanes`] that are one expression over vectors.
+macro_rules! instructions {
+    ($($name:ident($($argument:ident: $kind:ty),*) -> $result:ty = $body:expr;)*) => {$(
+        #[inline(always)]
+        fn $name(self, $($argument: $kind),*) -> $result {
+            // SAFETY: see above.
+            unsafe { $body }
+        }
+    )*};
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Avx2(());
+
+impl Avx2 {
+    pub(super) fn here() -> Option<Self> {
+        (is_x86_feature_detected!("avx2") && is_x86_feature_detected!("bmi1")).then_some(Self(()))
+    }
+
+    pub(super) fn run<W: Work>(self, work: W) -> W::Output {
+        #[target_feature(enable = "avx2,bmi1")]
+        fn run<W: Work>(lanes: Avx2, work: W) -> W::Output {
+            work.run(lanes)
+        }
+        // SAFETY: see above.
+        unsafe { run(self, work) }
+    }
+}
+
+impl Lanes for Avx2 {
+    type Words = __m256i;
+    const BYTES: usize = 32;
+
+    instructions! {
+        load(bytes: &[u8]) -> __m256i = _mm256_loadu_si256(bytes[..Self::BYTES].as_ptr().cast());
+        all(word: u32) -> __m256i = _mm256_set1_epi32(word.cast_signed());
+        and(one: __m256i, other: __m256i) -> __m256i = _mm256_and_si256(one, other);
+        or(one: __m256i, other: __m256i) -> __m256i = _mm256_or_si256(one, other);
+        xor(one: __m256i, other: __m256i) -> __m256i = _mm256_xor_si256(one, other);
+        multiply(one: __m256i, other: __m256i) -> __m256i = _mm256_mullo_epi32(one, other);
+        shift_right(words: __m256i, by: u32) -> __m256i = _mm256_srl_epi32(words, _mm_cvtsi32_si128(by.cast_signed()));
+        turned(bits: u32, by: __m256i) -> __m256i = {
+            let (bits, by) = (_mm256_set1_epi32(bits.cast_signed()), _mm256_and_si256(by, _mm256_set1_epi32(31)));
+            _mm256_or_si256(_mm256_sllv_epi32(bits, by), _mm256_srlv_epi32(bits, _mm256_sub_epi32(_mm256_set1_epi32(32), by)))
+        };
+        look_up(table: &Table, hashes: __m256i) -> __m256i = {
+            let places = _mm256_srl_epi32(hashes, _mm_cvtsi32_si128(table.shift.cast_signed()));
+            _mm256_i32gather_epi32::<4>(table.words.as_ptr().cast(), places)
+        };
+        have(words: __m256i, bits: __m256i) -> u32 = {
+            let have = _mm256_cmpeq_epi32(_mm256_and_si256(words, bits), bits);
+            _mm256_movemask_ps(_mm256_castsi256_ps(have)).cast_unsigned()
+        };
+        zero_bytes(words: __m256i) -> u64 =
+            _mm256_movemask_epi8(_mm256_cmpeq_epi8(words, _mm256_setzero_si256())).cast_unsigned().into();
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Avx512(());
+
+impl Avx512 {
+    pub(super) fn here() -> Option<Self> {
+        let has_it = is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512bw");
+        // The first processors with AVX-512 slow down whenever they use it, and those lack VBMI2.
+        let is_fast = is_x86_feature_detected!("avx512vbmi2");
+        (has_it && is_fast && Avx2::here().is_some()).then_some(Self(()))
+    }
+
+    pub(super) fn run<W: Work>(self, work: W) -> W::Output {
+        #[target_feature(enable = "avx512f,avx512bw,bmi1")]
+        fn run<W: Work>(lanes: Avx512, work: W) -> W::Output {
+            work.run(lanes)
+        }
+        // SAFETY: see above.
+        unsafe { run(self, work) }
+    }
+}
+
+impl Lanes for Avx512 {
+    type Words = __m512i;
+    const BYTES: usize = 64;
+
+    instructions! {
+        load(bytes: &[u8]) -> __m512i = _mm512_loadu_si512(bytes[..Self::BYTES].as_ptr().cast());
+        all(word: u32) -> __m512i = _mm512_set1_epi32(word.cast_signed());
+        and(one: __m512i, other: __m512i) -> __m512i = _mm512_and_si512(one, other);
+        or(one: __m512i, other: __m512i) -> __m512i = _mm512_or_si512(one, other);
+        xor(one: __m512i, other: __m512i) -> __m512i = _mm512_xor_si512(one, other);
+        multiply(one: __m512i, other: __m512i) -> __m512i = _mm512_mullo_epi32(one, other);
+        shift_right(words: __m512i, by: u32) -> __m512i = _mm512_srl_epi32(words, _mm_cvtsi32_si128(by.cast_signed()));
+        turned(bits: u32, by: __m512i) -> __m512i = _mm512_rolv_epi32(_mm512_set1_epi32(bits.cast_signed()), by);
+        look_up(table: &Table, hashes: __m512i) -> __m512i = {
+            let places = _mm512_srl_epi32(hashes, _mm_cvtsi32_si128(table.shift.cast_signed()));
+            _mm512_i32gather_epi32::<4>(places, table.words.as_ptr().cast())
+        };
+        have(words: __m512i, bits: __m512i) -> u32 = _mm512_cmpeq_epi32_mask(_mm512_and_si512(words, bits), bits).into();
+        zero_bytes(words: __m512i) -> u64 = _mm512_testn_epi8_mask(words, words);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rules::Literal;
+    use rustix::mm::{MapFlags, MprotectFlags, ProtFlags, mmap_anonymous, mprotect};
+
+    use crate::{
+        bits::Bits,
+        filter::{Filter, Room},
+        find::Finder,
+        vector::Vectors,
+        window,
+    };
+
+    /// Whole pages, between two that cannot be read.
+    fn fenced(bytes: usize) -> &'static mut [u8] {
+        const PAGE: usize = 4096;
+        // SAFETY: the kernel chooses a place where nothing is, and it is never unmapped.
+        unsafe {
+            let all = mmap_anonymous(std::ptr::null_mut(), bytes + 2 * PAGE, ProtFlags::empty(), MapFlags::PRIVATE);
+            let inner = all.unwrap().byte_add(PAGE);
+            mprotect(inner, bytes, MprotectFlags::READ | MprotectFlags::WRITE).unwrap();
+            std::slice::from_raw_parts_mut(inner.cast(), bytes)
+        }
+    }
+
+    #[test]
+    fn a_file_may_end_at_a_page_that_cannot_be_read() {
+        const TEXT: &[u8] = b"the very last bytes";
+        let pages = fenced(8192);
+        pages[8192 - TEXT.len()..].copy_from_slice(TEXT);
+        let texts: [&[u8]; 4] = [TEXT, b"ytes", b"tes", b"last bytes and more"];
+        let literals = texts.map(|text| Literal { bytes: text.to_vec(), mask: vec![0xff; text.len()] });
+        let anchors = literals.iter().zip(0..).map(|(literal, number)| (number, window::cheapest(literal).unwrap()));
+        let filter = Filter::new(&literals, anchors);
+        for vectors in Vectors::all() {
+            for length in (0..200).chain(4000..4200).chain([8192]) {
+                let file = &pages[8192 - length..];
+                let mut found = Bits::new(literals.len());
+                filter.search(file, &literals, vectors, &mut Room::new(), &mut found);
+                for ((literal, text), number) in literals.iter().zip(texts).zip(0..) {
+                    let is_there = file.ends_with(text);
+                    assert_eq!(found.has(number), is_there, "{vectors:?}, {length} bytes");
+                    assert_eq!(Finder::for_file(length, vectors).holds(literal, file), is_there);
+                }
+            }
+        }
+    }
+}

@@ -103,17 +103,33 @@ pub fn compile(parts: &[Part<'_>]) -> Result<Compiled, CompileFailure> {
     }
 }
 
-/// Compiles parts of what has compiled before, as small as can be. Returns the bytes that they take as well.
-///
-/// libyara begins with megabytes of buffers, of which one rule needs some kilobytes: written out and read back it has no more than
-/// it needs.
-pub(crate) fn compile_small(parts: &[Part<'_>]) -> Result<(Compiled, usize), String> {
-    let (mut rules, asked) = compile_parts(parts.iter().enumerate())?;
-    let mut saved = Vec::new();
-    rules.save_to_stream(&mut saved).map_err(|error| error.to_string())?;
-    let rules = Rules::load_from_stream(&saved[..]).map_err(|error| error.to_string())?;
-    let compiled = Compiled { rules, parts: parts.len(), asks_entry_point: false, asked, xored: xored(parts) };
-    Ok((compiled, saved.len()))
+/// A program written out: it takes no more than it needs, where libyara begins with megabytes of buffers.
+#[derive(Debug)]
+pub(crate) struct Saved {
+    rules: Box<[u8]>,
+    parts: usize,
+    asked: Asked,
+    xored: Xored,
+}
+
+impl Saved {
+    /// Compiles parts of what has compiled before.
+    pub(crate) fn compile(parts: &[Part<'_>]) -> Result<Self, String> {
+        let (mut rules, asked) = compile_parts(parts.iter().enumerate())?;
+        let mut saved = Vec::new();
+        rules.save_to_stream(&mut saved).map_err(|error| error.to_string())?;
+        Ok(Self { rules: saved.into(), parts: parts.len(), asked, xored: xored(parts) })
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.rules.len()
+    }
+
+    /// Each of its scanners is for one file: nothing makes them forget an entry point.
+    pub(crate) fn load(&self) -> Result<Compiled, String> {
+        let rules = Rules::load_from_stream(&self.rules[..]).map_err(|error| error.to_string())?;
+        Ok(Compiled { rules, parts: self.parts, asks_entry_point: false, asked: self.asked, xored: self.xored.clone() })
+    }
 }
 
 fn xored(parts: &[Part<'_>]) -> Xored {

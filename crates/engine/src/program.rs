@@ -15,7 +15,7 @@ use types::{Digest, FileKind, RulesetSource};
 use crate::{
     CompileFailure, Compiled, Hit, Part, ProgramScanner, ScanError, UnitCost,
     check::keep_freed_memory,
-    compile::{compile, compile_small},
+    compile::{Saved, compile},
     cost::Spent,
     groups::Groups,
     often::Often,
@@ -93,6 +93,7 @@ impl Program {
     pub fn new(mut parts: Vec<ProgramPart>, sieving: Sieving) -> Result<Self, CompileFailure> {
         let texts: Vec<_> = parts.iter().map(|part| part.units.texts_of(part.units.iter())).collect();
         let whole = compile(&named(&parts, &texts))?;
+        drop(texts);
         keep_freed_memory();
         let sieve = match sieving {
             Sieving::On { .. } | Sieving::Strict => Some(Sieve::new(parts.iter().map(|part| &*part.units))),
@@ -123,15 +124,16 @@ impl Program {
 
     /// The program of a few units, from its cache or compiled now.
     pub(crate) fn small(&self, units: &[usize]) -> Result<Rc<Compiled>, ScanError> {
-        self.small.get(units, || {
+        let compile = || {
             let texts = self.parts.iter().enumerate().map(|(number, part)| {
                 let of_part = units.iter().map(|unit| self.places[*unit]).filter(|(part, _)| *part == number);
                 part.units.texts_of(of_part.map(|(_, place)| part.units.get(place)))
             });
             let texts: Vec<_> = texts.collect();
-            // What compiled with all others compiles without them, too. Should it not, the file has no answer.
-            compile_small(&named(&self.parts, &texts)).map_err(|message| ScanError::Engine { message })
-        })
+            Saved::compile(&named(&self.parts, &texts))
+        };
+        // What compiled with all others compiles without them, too. Should it not, the file has no answer.
+        self.small.get(units, compile).map_err(|message| ScanError::Engine { message })
     }
 
     pub(crate) fn has_many(&self, candidates: usize) -> bool {

@@ -1,54 +1,102 @@
 //! Small programs: each for one unit, or for the few that may match a large file.
+//!
+//! libyara takes a tenth of a megabyte for a program that it can run, and a few kilobytes for the same written out. So many are kept written out, and
+//! those that were needed last are kept ready as well: reading one back takes a fiftieth of the time that compiling does.
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc};
 
-use crate::Compiled;
+use crate::{Compiled, compile::Saved};
 
-/// What is kept of them weighs no more than this.
-const MAX_BYTES: usize = 48 << 20;
+/// What is kept weighs no more than this: written out, some thousand programs, ...
+const MAX_SAVED_BYTES: usize = 24 << 20;
+/// ... and ready, some dozens.
+const MAX_READY_BYTES: usize = 6 << 20;
+/// libyara begins each of a program's twelve buffers with 10 KiB.
+const BUFFER_BYTES: usize = 120 << 10;
 
-/// The programs that were needed last.
-#[derive(Debug, Default)]
-pub(crate) struct SmallPrograms(RefCell<Kept>);
+#[derive(Debug)]
+pub(crate) struct SmallPrograms {
+    saved: RefCell<Kept<Saved>>,
+    ready: RefCell<Kept<Compiled>>,
+}
 
-#[derive(Debug, Default)]
-struct Kept {
-    /// By units, in ascending order.
-    programs: HashMap<Box<[usize]>, Small>,
+impl Default for SmallPrograms {
+    fn default() -> Self {
+        Self { saved: Kept::new(MAX_SAVED_BYTES).into(), ready: Kept::new(MAX_READY_BYTES).into() }
+    }
+}
+
+impl SmallPrograms {
+    /// The program of these units. `compile` makes it if it is not here.
+    pub(crate) fn get(
+        &self,
+        units: &[usize],
+        compile: impl FnOnce() -> Result<Saved, String>,
+    ) -> Result<Rc<Compiled>, String> {
+        self.ready.borrow_mut().get(units, || {
+            let saved = self.saved.borrow_mut().get(units, || compile().map(|saved| (saved.bytes(), saved)))?;
+            Ok((BUFFER_BYTES + 2 * saved.bytes(), saved.load()?))
+        })
+    }
+}
+
+/// What was needed last, by units in ascending order.
+#[derive(Debug)]
+struct Kept<T> {
+    entries: HashMap<Box<[usize]>, Entry<T>>,
+    max_bytes: usize,
     bytes: usize,
     uses: u64,
 }
 
 #[derive(Debug)]
-struct Small {
-    compiled: Rc<Compiled>,
+struct Entry<T> {
+    value: Rc<T>,
     bytes: usize,
     last_use: u64,
 }
 
-impl SmallPrograms {
-    /// The program of these units. `compile` makes it if it is not here, and tells its size.
-    pub(crate) fn get<E>(
-        &self,
-        units: &[usize],
-        compile: impl FnOnce() -> Result<(Compiled, usize), E>,
-    ) -> Result<Rc<Compiled>, E> {
-        let mut kept = self.0.borrow_mut();
-        kept.uses += 1;
-        let uses = kept.uses;
-        if let Some(small) = kept.programs.get_mut(units) {
-            small.last_use = uses;
-            return Ok(Rc::clone(&small.compiled));
+impl<T> Kept<T> {
+    fn new(max_bytes: usize) -> Self {
+        Self { entries: HashMap::new(), max_bytes, bytes: 0, uses: 0 }
+    }
+
+    /// `make` tells its size, too. The newest one stays whatever it weighs.
+    fn get(&mut self, units: &[usize], make: impl FnOnce() -> Result<(usize, T), String>) -> Result<Rc<T>, String> {
+        self.uses += 1;
+        if let Some(entry) = self.entries.get_mut(units) {
+            entry.last_use = self.uses;
+            return Ok(Rc::clone(&entry.value));
         }
-        let (compiled, bytes) = compile()?;
-        let compiled = Rc::new(compiled);
-        kept.bytes += bytes;
-        kept.programs.insert(units.into(), Small { compiled: Rc::clone(&compiled), bytes, last_use: uses });
-        while kept.bytes > MAX_BYTES {
-            let oldest = kept.programs.iter().min_by_key(|(_, small)| small.last_use).map(|(units, _)| units.clone());
-            let Some(gone) = oldest.and_then(|oldest| kept.programs.remove(&oldest)) else { break };
-            kept.bytes -= gone.bytes;
+        let (bytes, value) = make()?;
+        while self.bytes + bytes > self.max_bytes {
+            let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.last_use).map(|(units, _)| units.clone());
+            let Some(gone) = oldest.and_then(|oldest| self.entries.remove(&oldest)) else { break };
+            self.bytes -= gone.bytes;
         }
-        Ok(compiled)
+        let value = Rc::new(value);
+        self.bytes += bytes;
+        self.entries.insert(units.into(), Entry { value: Rc::clone(&value), bytes, last_use: self.uses });
+        Ok(value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_needed_longest_ago_makes_room() {
+        let mut kept = Kept::new(10);
+        let mut made = Vec::new();
+        for (unit, bytes) in [(1, 4), (2, 4), (1, 4), (3, 4), (1, 4), (2, 4), (9, 99), (9, 99), (2, 4)] {
+            let make = || {
+                made.push(unit);
+                Ok((bytes, unit))
+            };
+            assert_eq!(*kept.get(&[unit], make).unwrap(), unit);
+            assert!(kept.bytes <= 10 || kept.entries.len() == 1);
+        }
+        assert_eq!(made, [1, 2, 3, 2, 9, 2]);
     }
 }

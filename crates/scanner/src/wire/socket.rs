@@ -108,6 +108,10 @@ impl Inbox {
         let Some(frame) = self.bytes.get(start..start + length) else { return Ok(None) };
         let value = rmp_serde::from_slice(frame)?;
         self.taken = start + length;
+        // Rules come in a frame of many megabytes, and compiling them is when memory is needed most.
+        if length > 16 * READ_BYTES {
+            self.bytes = self.bytes.split_off(std::mem::take(&mut self.taken));
+        }
         Ok(Some(value))
     }
 }

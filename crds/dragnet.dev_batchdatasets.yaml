@@ -742,6 +742,10 @@ spec:
                 description: 'Where clients connect: `redis://HOST:PORT`.'
                 nullable: true
                 type: string
+              architecture:
+                description: The operator's own when this resource was new. Pods start on nodes of it, unless the chart or the spec names an architecture, or the spec an image.
+                nullable: true
+                type: string
               badVersions:
                 description: Versions that were stopped or taken back, newest first; they are never picked again by themselves.
                 items:

@@ -589,6 +589,10 @@ spec:
               adopted:
                 description: Whether volumes that were kept brought the cluster along; then nothing was founded, and `bootstrap` did not count.
                 type: boolean
+              architecture:
+                description: The operator's own when this resource was new. Pods start on nodes of it, unless the chart or the spec names an architecture, or the spec an image.
+                nullable: true
+                type: string
               backlog:
                 description: The same by class.
                 items:

@@ -439,6 +439,10 @@ spec:
           status:
             nullable: true
             properties:
+              architecture:
+                description: The operator's own when this resource was new. Pods start on nodes of it, unless the chart or the spec names an architecture, or the spec an image.
+                nullable: true
+                type: string
               backlogSegments:
                 description: Segments that wait for a worker, as a rough number.
                 format: int64

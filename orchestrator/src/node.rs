@@ -53,6 +53,8 @@ pub(crate) struct Node {
     pub(crate) was_member: AtomicBool,
     /// Membership changes one at a time: each is computed from the members it finds.
     pub(crate) membership: Arc<Mutex<()>>,
+    /// The same sources are stored by one push at a time, so that all get the units of the first. By their digest, so that few others wait.
+    pub(crate) storing: [Mutex<()>; 16],
     /// Cancelled when the process drains; every stream and task ends with it.
     pub(crate) stop: CancellationToken,
     /// Tasks of single connections, joined when the process drains.

@@ -167,6 +167,7 @@ impl Server {
             pulse: Pulse::new(),
             was_member: AtomicBool::new(false),
             membership: Arc::default(),
+            storing: Default::default(),
             stop: stop.clone(),
             tasks: tracker,
         });

@@ -19,6 +19,7 @@ impl Node {
     /// units: of two rules that repeat each other a push may leave one out, and one that came back later would pass for answered.
     pub(super) async fn keep_artifact(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
         let digest = sent.digest();
+        let _alone = self.storing[usize::from(digest.as_bytes()[0]) % self.storing.len()].lock().await;
         let object = keys::ruleset(&digest);
         let failed = |error: store::Error| {
             let why = format!("the object storage does not take the ruleset: {}", error.in_brief());

@@ -50,3 +50,24 @@ async fn a_push_does_not_change_which_of_two_equal_rules_answers() {
 
     assert!(serde_json::from_slice::<RulesetArtifact>(&fs::read(&path).unwrap()).unwrap() == first);
 }
+
+#[tokio::test]
+async fn pushes_of_the_same_sources_at_a_time_get_the_same_units() {
+    let cluster = Cluster::start(1).await;
+    for round in 0..5 {
+        let source =
+            |namespace: &str| RulesetSource { namespace: format!("{namespace}{round}"), text: TEXT.to_owned() };
+        let both = rules::split(vec![source("a"), source("b")]);
+        let mut one = both.clone();
+        one.units.retain(|unit| unit.source == 0);
+        let push = async |tenant: &str, artifact: &RulesetArtifact| {
+            let key = Some(v1::Key { tenant: tenant.to_owned(), name: format!("rules-{round}") });
+            let artifact = serde_json::to_vec(artifact).unwrap();
+            let mut client = ScanClient::new(protocol::client::channel(cluster.address(0)).unwrap());
+            let put = client.put_ruleset(v1::PutRulesetRequest { key, artifact, ..Default::default() }).await;
+            put.unwrap().into_inner().units_new
+        };
+        let (red, blue) = tokio::join!(push("red", &one), push("blue", &both));
+        assert_eq!(red, blue);
+    }
+}

@@ -74,6 +74,16 @@ spec:
         app.kubernetes.io/version: 0.1.0
         helm.sh/chart: dragnet-0.1.0
     spec:
+      affinity:
+        nodeAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - preference:
+              matchExpressions:
+              - key: kubernetes.io/arch
+                operator: In
+                values:
+                - amd64
+            weight: 100
       automountServiceAccountToken: true
       containers:
       - command:
@@ -806,6 +816,16 @@ metadata:
   name: dragnet-operator-test
   namespace: dragnet-system
 spec:
+  affinity:
+    nodeAffinity:
+      preferredDuringSchedulingIgnoredDuringExecution:
+      - preference:
+          matchExpressions:
+          - key: kubernetes.io/arch
+            operator: In
+            values:
+            - amd64
+        weight: 100
   automountServiceAccountToken: false
   containers:
   - command:

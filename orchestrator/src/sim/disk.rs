@@ -115,6 +115,14 @@ impl Disk {
         inner.seen = inner.flushed.clone();
     }
 
+    /// The first entry that a crash may lose.
+    pub(super) fn first_unflushed(&self) -> Option<u64> {
+        self.lock().pending.iter().find_map(|write| match write {
+            Write::Entry(entry) => Some(entry.log_id.index),
+            Write::Vote(_) | Write::Committed(_) | Write::Truncate { .. } | Write::Purge(_) => None,
+        })
+    }
+
     /// Whether it has no room for anything more.
     pub(super) fn fill(&self, is_full: bool) {
         self.lock().is_full = is_full;

@@ -162,6 +162,7 @@ impl World {
                 self.start(member);
             }
             3 => {
+                self.worst_moment().await;
                 MEMBERS.into_iter().for_each(|member| self.crash(member));
                 MEMBERS.into_iter().for_each(|member| self.start(member));
             }
@@ -200,6 +201,20 @@ impl World {
                 self.start(member);
             }
             _ => self.ask(),
+        }
+    }
+
+    /// Waits a little for the moment at which the power had best not fail: a member has applied an entry that a majority of disks may lose.
+    /// With good disks it never comes, and the power fails at some other one.
+    async fn worst_moment(&self) {
+        for _ in 0..500 {
+            let applied = lock(&self.shared.processes).values().filter_map(|it| it.view.last_applied()).max();
+            let may_lose =
+                |disk: &&Disk| disk.first_unflushed().zip(applied).is_some_and(|(first, id)| first <= id.index);
+            if self.shared.disks.values().filter(may_lose).count() * 2 > MEMBERS.len() {
+                return;
+            }
+            Runtime::sleep(Duration::from_millis(1)).await;
         }
     }
 

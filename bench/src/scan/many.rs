@@ -25,6 +25,8 @@ const GROWTH: [u32; 4] = [10, 100, 1_000, GENERATED];
 
 /// Of the files the others scan one in so many.
 const SHARE: usize = 8;
+/// They are fast on Windows programs: of fewer, little would be left of a turn beside the time that they take to start.
+const PE_SHARE: usize = 2;
 /// A side whose turns took that long has no more: long turns differ little.
 const ENOUGH_SECONDS: f64 = 5.0;
 
@@ -75,11 +77,9 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
 
     let to = folder.path().join("files");
     let bytes = options.sample_bytes;
-    let sample =
-        |what, target, from: &[PathBuf], is_wanted| Sample::of(what, target, from, (bytes, SHARE), is_wanted, &to);
     let mut samples = Vec::new();
     if options.asks(&[Ordinary, Growth, Examples, Memory]) {
-        let ordinary = sample("ordinary files", 20.0, options.files, |_| true)?;
+        let ordinary = Sample::of("ordinary files", 20.0, options.files, (bytes, SHARE), |_| true, &to)?;
         samples.push((Ordinary, ordinary.context("there are no files to scan; name a folder with --files")?));
     }
     if options.asks(&[Small, Examples]) {
@@ -87,7 +87,7 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
     }
     if options.asks(&[Pe, Examples]) {
         let pe: Vec<_> = options.pe.iter().filter(|folder| folder.is_dir()).cloned().collect();
-        match sample("PE files", 10.0, &pe, is_pe)? {
+        match Sample::of("PE files", 10.0, &pe, (bytes, PE_SHARE), is_pe, &to)? {
             Some(sample) => samples.push((Pe, sample)),
             None => left_out.push(Row::left_out(
                 "there are no PE files here; Debian's libwine has some, or name a folder with --pe",

@@ -27,6 +27,8 @@ const GROWTH: [u32; 4] = [10, 100, 1_000, GENERATED];
 const SHARE: usize = 8;
 /// They are fast on Windows programs: of fewer, little would be left of a turn beside the time that they take to start.
 const PE_SHARE: usize = 2;
+/// So often a peer scans files for which it needs less time than to start.
+const REPEATS: u8 = 8;
 /// A side whose turns took that long has no more: long turns differ little.
 const ENOUGH_SECONDS: f64 = 5.0;
 
@@ -291,9 +293,14 @@ impl Many<'_> {
         let scan = move |list: &Path| peer.scan(&ruleset.compiled(peer), list, cores.get());
         // Longer for the first time, when its program and the rules are not in memory yet.
         let start = scan(&list)?.seconds.min(scan(&list)?.seconds);
+        // The start differs from turn to turn, and must not be most of one: few files are scanned several times.
+        let times = if scan(&sample.list)?.seconds < 2.0 * start { REPEATS } else { 1 };
+        let list = sample.list.with_extension(format!("{peer:?}.list"));
+        let paths = fs::read(&sample.list).context("failed to read a list of files")?;
+        fs::write(&list, paths.repeat(times.into())).context("failed to write a list of files")?;
         let scan = move || {
-            let Turn { seconds, pairs } = scan(&sample.list)?;
-            Ok(Turn { seconds: seconds - start, pairs })
+            let Turn { seconds, pairs } = scan(&list)?;
+            Ok(Turn { seconds: (seconds - start) / f64::from(times), pairs: pairs / u64::from(times) })
         };
         Ok(Side { name: peer.to_string(), amount: sample.of_part, scan: Box::new(scan) })
     }

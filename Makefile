@@ -36,11 +36,15 @@ cluster: setup build ## start a Kubernetes cluster here with the quickstart runn
 test: setup ## check everything that CI checks
 	@cargo --locked xtask verify
 
-bench: setup build ## measure against the yara command and redis-server, and the operator, on this machine
+bench: setup build ## measure against yara, redis-server and PostgreSQL; with RULES=FOLDER those rules alone
+ifdef RULES
+	@"$(BIN)/bench" scan --rules "$(RULES)"
+else
 	@"$(BIN)/bench" scan
 	@"$(BIN)/bench" kv
 	@"$(BIN)/bench" scheduler
 	@"$(BIN)/bench" operator
+endif
 
 setup: ## install what is missing to build and test (Debian), or say what is
 	@tools/setup.sh

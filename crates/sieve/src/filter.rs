@@ -191,6 +191,7 @@ impl Table {
                 let differs = there & MASKS[usize::from(entry.known)] ^ entry.bytes;
                 if let Some((stops, window)) = &mut stops
                     && differs & (*window | 0xff << 24) == 0
+                    && stops.len() < MAX_STOPS
                 {
                     stops.push(entry.literal);
                 }
@@ -263,7 +264,7 @@ impl Work for Search<'_> {
             folded[rest.len()..].fill(0);
             let piece = Piece { file, literals, start, length: rest.len().min(PIECE), folded };
             *pieces = pieces.wrapping_add(1);
-            let is_noted = *pieces % SAMPLE == 0 && stops.len() < MAX_STOPS;
+            let is_noted = *pieces % SAMPLE == 0;
             let marked = long.marked::<{ window::LONG }, L>(lanes, &piece, places);
             long.compare(&piece, marked, found, is_noted.then_some((stops, SHAPES[window::LONG].mask())));
             let marked = short.marked::<{ window::SHORT }, L>(lanes, &piece, places);

@@ -52,7 +52,8 @@ fn build(root: &str, commit: &str) -> Result<String> {
         fs::create_dir_all(&tree).with_context(|| format!("failed to create {}", tree.display()))?;
         let (tree, archive) = (path(&tree)?, path(&folder.join("tree.tar"))?);
         program("git", &["-C", root, "archive", "--output", &archive, &commit]).run()?;
-        program("tar", &["-xf", &archive, "-C", &tree]).run()?;
+        // With the time of now: cargo takes files that are older than its last build, of another release, for unchanged.
+        program("tar", &["-xmf", &archive, "-C", &tree]).run()?;
         let manifest = format!("{tree}/Cargo.toml");
         let target = path(&cache()?.join("former/target"))?;
         let build = ["build", "--locked", "--release", "--manifest-path", &manifest, "--package", "orchestrator"];

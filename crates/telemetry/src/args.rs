@@ -9,6 +9,7 @@ use tracing_subscriber::filter::ParseError;
 /// Logging flags, for `#[command(flatten)]` in a program's own `Args`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Logging")]
+#[group(skip)]
 pub struct Args {
     /// What to log: a level, or directives such as `info,scan_worker=debug`
     #[arg(long, visible_alias = "log-level", env = "DRAGNET_LOG", value_name = "FILTER", default_value = Filter::DEFAULT)]

@@ -72,3 +72,20 @@ fn what_is_unknown_is_noticed() {
         assert!(refusal(&words).is_some(), "{mistaken}");
     }
 }
+
+/// Builds with debug assertions do not start otherwise, and tests are built without them.
+#[test]
+fn no_command_has_two_groups_of_one_name() {
+    let mut commands = vec![
+        Args::command(),
+        kv_server::config::Args::command(),
+        orchestrator::config::Args::command(),
+        scan_worker::config::Args::command(),
+    ];
+    while let Some(command) = commands.pop() {
+        let mut groups: Vec<_> = command.get_groups().map(|group| group.get_id().as_str()).collect();
+        groups.sort_unstable();
+        assert!(groups.windows(2).all(|pair| pair[0] != pair[1]), "{}: {groups:?}", command.get_name());
+        commands.extend(command.get_subcommands().cloned());
+    }
+}

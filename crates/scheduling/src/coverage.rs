@@ -10,7 +10,7 @@ use types::{
     Timestamp,
 };
 
-use crate::{Corpus, ScanDone};
+use crate::{Attempts, Corpus, ScanDone, attempts::AttemptTable};
 
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
 pub struct Coverage {
@@ -24,7 +24,7 @@ pub struct Coverage {
     /// Files without an answer at their segment's latest done version.
     excepted: Arc<BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>>,
     /// Segments whose attempts did not all succeed, until one does.
-    attempts: BTreeMap<SegmentOrdinal, Attempts>,
+    pub(crate) attempts: AttemptTable,
     /// Why a segment was given up at its latest done version.
     abandoned: BTreeMap<SegmentOrdinal, String>,
     hunts: BTreeMap<RulesetVersion, Hunt>,
@@ -55,19 +55,6 @@ pub struct FindingsObject {
     pub findings: u32,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Attempts {
-    /// Times a worker was given the segment.
-    pub acquired: u32,
-    /// Times it reported a failure that was the segment's or the rules'.
-    pub failed: u32,
-    /// Times its session ended with the lease live.
-    pub lost: u32,
-    /// Not granted before this time.
-    pub not_before: Timestamp,
-    pub last_error: Option<String>,
-}
-
 /// Running sums of one ruleset version over one corpus. Each segment is added once, when it is done at
 /// this version, so that what is not in the sums has not been scanned at it.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -85,23 +72,6 @@ pub struct Hunt {
     pub findings: u64,
     #[serde(default, skip_serializing_if = "Gaps::is_empty")]
     pub gaps: Gaps,
-}
-
-/// Wait after an attempt that was hindered, doubled with each one in a row up to [`LONGEST_HINDRANCE`] doublings.
-const HINDRANCE_MS: u64 = 1_000;
-const LONGEST_HINDRANCE: u32 = 6;
-
-impl Attempts {
-    /// When the segment may be granted again. What hinders attempts is not counted against them, and may last: so the wait grows with
-    /// their number, by the leader's choice alone.
-    fn waits_until(&self) -> Timestamp {
-        let Self { acquired, failed, lost, not_before, last_error: _ } = self;
-        let hindered = acquired.saturating_sub(*failed).saturating_sub(*lost);
-        match (*not_before, hindered) {
-            (Timestamp(0), _) | (_, 0) => *not_before,
-            (_, hindered) => not_before.plus_ms(HINDRANCE_MS * ((1 << (hindered - 1).min(LONGEST_HINDRANCE)) - 1)),
-        }
-    }
 }
 
 impl Hunt {
@@ -159,12 +129,12 @@ impl Coverage {
         self.excepted.get(&segment).into_iter().flatten().map(|(file, exception)| (*file, *exception))
     }
 
-    pub fn attempts(&self) -> impl Iterator<Item = (SegmentOrdinal, &Attempts)> {
-        self.attempts.iter().map(|(segment, attempts)| (*segment, attempts))
+    pub fn attempts(&self) -> impl Iterator<Item = (SegmentOrdinal, Attempts)> {
+        BTreeMap::from(self.attempts.clone()).into_iter()
     }
 
     pub fn attempts_of(&self, segment: SegmentOrdinal) -> Attempts {
-        self.attempts.get(&segment).cloned().unwrap_or_default()
+        self.attempts.of(segment)
     }
 
     /// Segments owed to `version` out of `segments` stored ones, leased ones and back-offs not regarded.
@@ -223,22 +193,8 @@ impl Coverage {
         self.abandoned.get(&segment).map(String::as_str)
     }
 
-    /// Segments that wait for their back-off to end, and when it does.
-    pub(crate) fn backing_off(&self, now: Timestamp) -> impl Iterator<Item = (SegmentOrdinal, Timestamp)> {
-        let ends = self.attempts.iter().map(|(segment, attempts)| (*segment, attempts.waits_until()));
-        ends.filter(move |(_, end)| *end > now)
-    }
-
-    pub(crate) fn is_backing_off(&self, segment: SegmentOrdinal, now: Timestamp) -> bool {
-        self.attempts.get(&segment).is_some_and(|attempts| attempts.waits_until() > now)
-    }
-
     pub(crate) fn open_hunt(&mut self, version: RulesetVersion, now: Timestamp) {
         self.hunts.entry(version).or_insert_with(|| Hunt { started_at: now, ..Hunt::default() });
-    }
-
-    pub(crate) fn attempts_mut(&mut self, segment: SegmentOrdinal) -> &mut Attempts {
-        self.attempts.entry(segment).or_default()
     }
 
     /// Versions that an answer or findings are of, some of them more than once.
@@ -259,7 +215,7 @@ impl Coverage {
 
     /// A new version starts with a clean sheet: what failed may have been the rules.
     pub(crate) fn forget_attempts(&mut self) {
-        self.attempts.clear();
+        self.attempts = AttemptTable::default();
     }
 
     pub(crate) fn note_asked(&mut self, by_itself: bool) {
@@ -283,7 +239,7 @@ impl Coverage {
         self.forgot_at = forgot_at;
         self.excepted = Arc::default();
         self.gaps.clear();
-        self.attempts.clear();
+        self.attempts = AttemptTable::default();
         self.abandoned.clear();
         self.first_fresh = corpus.next_ordinal(); // else all of it would go before files that just came
         if let Some(hunt) = self.hunts.get_mut(&version) {
@@ -327,7 +283,7 @@ impl Coverage {
     /// Puts a segment back into the sums with the answer that it has.
     pub(crate) fn stand_by(&mut self, segment: SegmentOrdinal, version: RulesetVersion, corpus: &Corpus) {
         self.asked_again.remove(segment.0);
-        self.attempts.remove(&segment);
+        self.attempts.remove(segment);
         self.sum_up(segment, version, corpus, true);
     }
 
@@ -367,11 +323,11 @@ impl Coverage {
         segment: &SegmentDescriptor,
         version: RulesetVersion,
         lease: LeaseId,
-        done: ScanDone,
+        done: &ScanDone,
     ) {
-        let ScanDone { matched, findings, excepted, scanned_bytes, gaps } = done;
+        let &ScanDone { matched, findings, ref excepted, scanned_bytes, ref gaps } = done;
         self.move_to(ordinal, version);
-        self.attempts.remove(&ordinal);
+        self.attempts.remove(ordinal);
         self.abandoned.remove(&ordinal);
         self.asked_again.remove(ordinal.0);
 
@@ -379,14 +335,14 @@ impl Coverage {
         let clean = u64::from(segment.files) - u64::from(matched) - excepted.len() as u64;
         hunt.outcomes.add(Outcome::Matched, u64::from(matched));
         hunt.outcomes.add(Outcome::Clean, clean);
-        for (_, exception) in &excepted {
+        for (_, exception) in excepted {
             hunt.outcomes.add(Outcome::Excepted(*exception), 1);
         }
         hunt.segments += 1;
         hunt.bytes = hunt.bytes.saturating_add(segment.bytes);
         hunt.scanned_bytes = hunt.scanned_bytes.saturating_add(scanned_bytes);
         hunt.findings += u64::from(findings);
-        hunt.gaps.add(&gaps);
+        hunt.gaps.add(gaps);
 
         if gaps.is_empty() {
             self.gaps.remove(&ordinal);
@@ -400,17 +356,19 @@ impl Coverage {
             Arc::make_mut(&mut self.findings).remove(&ordinal);
         }
         if !excepted.is_empty() {
-            Arc::make_mut(&mut self.excepted).insert(ordinal, excepted.into_iter().collect());
+            Arc::make_mut(&mut self.excepted).insert(ordinal, excepted.iter().copied().collect());
         } else if self.excepted.contains_key(&ordinal) {
             Arc::make_mut(&mut self.excepted).remove(&ordinal);
         }
     }
 
     fn move_to(&mut self, ordinal: SegmentOrdinal, version: RulesetVersion) {
-        for segments in self.done.values_mut() {
-            segments.remove(ordinal.0);
+        let mut others = self.done.iter_mut().filter(|(other, _)| **other != version);
+        let left =
+            others.find_map(|(other, segments)| segments.remove(ordinal.0).then(|| (*other, segments.is_empty())));
+        if let Some((emptied, true)) = left {
+            self.done.remove(&emptied);
         }
-        self.done.retain(|_, segments| !segments.is_empty());
         self.done.entry(version).or_default().insert(ordinal.0);
     }
 

@@ -15,6 +15,7 @@
 //! Deliberately not here: storage of findings, compiling of rules, who leads, and time-outs of
 //! sessions (the leader proposes their end).
 
+mod attempts;
 mod audit;
 mod command;
 mod corpus;
@@ -33,13 +34,14 @@ mod view;
 #[cfg(test)]
 mod tests;
 
+pub use attempts::Attempts;
 pub use audit::{AUDIT_FORMAT, AuditRecord, Deed};
 pub use command::{
     Again, Command, Grant, ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, RulesetResult, ScanDone, SegmentGrant,
     Stamp, Target, Verdict, Work,
 };
 pub use corpus::Corpus;
-pub use coverage::{Attempts, Coverage, FindingsObject, Hunt};
+pub use coverage::{Coverage, FindingsObject, Hunt};
 pub use event::{Event, Refusal};
 pub use lease::{Lease, Session};
 pub use planner::{FreeSlots, Planner, Reservations};

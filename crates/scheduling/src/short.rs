@@ -1,9 +1,7 @@
 //! Grants and settlements in few bytes: with a hundred rulesets the long forms take eleven kilobytes of log a job, and say a hundred times the
 //! same. The long forms stay for members that read no other.
 
-use types::LeaseId;
-
-use crate::{Command, Grant, Lease, RulesetResult, SegmentGrant, State, Target, Verdict, Work};
+use crate::{Command, Grant, Lease, RulesetResult, SegmentGrant, Target, Verdict, Work};
 
 impl Command {
     /// The same settlement, if it can be said shorter. `lease`: that which it settles, as it is now.
@@ -62,37 +60,4 @@ fn most_frequent(results: &[RulesetResult]) -> Option<&Verdict> {
         };
     }
     leading.map(|(verdict, _)| verdict)
-}
-
-impl State {
-    /// With the versions that are owed now; what is not owed is refused like any grant.
-    pub(crate) fn spelled_out(&self, grant: SegmentGrant) -> Grant {
-        let SegmentGrant { session, corpus, segment, rulesets } = grant;
-        let target = |ruleset| Target {
-            ruleset,
-            from: self.coverage(corpus, ruleset).and_then(|coverage| coverage.done_version(segment)),
-            to: self.ruleset(ruleset).map(|ruleset| ruleset.current().number).unwrap_or_default(),
-        };
-        Grant { session, work: Work::Scan { corpus, segment, targets: rulesets.into_iter().map(target).collect() } }
-    }
-
-    /// One result for each target of the lease.
-    pub(crate) fn results_of_all(
-        &self,
-        lease: LeaseId,
-        verdict: &Verdict,
-        others: Vec<RulesetResult>,
-    ) -> Vec<RulesetResult> {
-        let Some(Work::Scan { targets, .. }) = self.lease(lease).map(|lease| &lease.work) else {
-            return others; // refused, as it would be in the long form
-        };
-        let is_other =
-            |target: &&Target| others.iter().any(|other| (other.ruleset, other.to) == (target.ruleset, target.to));
-        let alike = targets.iter().filter(|target| !is_other(target));
-        let alike =
-            alike.map(|target| RulesetResult { ruleset: target.ruleset, to: target.to, verdict: verdict.clone() });
-        let mut results: Vec<_> = alike.collect();
-        results.extend(others);
-        results
-    }
 }

@@ -82,8 +82,8 @@ impl State {
             Command::SetRulesetState { key, state } => self.set_ruleset_state(&key, state, &mut events),
             Command::OpenSession { worker } => self.open_session(stamp, worker, &mut events),
             Command::EndSessions { sessions } => self.end_sessions(&sessions, &mut events),
-            Command::GrantLeases { grants } => self.grant_leases(stamp, grants, &mut events),
-            Command::SettleAttempt { lease, results } => self.settle_attempt(lease, results, &mut events),
+            Command::GrantLeases { grants } => self.grant_each(stamp, grants, Self::grant, &mut events),
+            Command::SettleAttempt { lease, results } => self.settle_attempt(lease, None, results, &mut events),
             Command::AppendSegments { lease, segments, gone } => {
                 self.append_segments(lease, segments, gone, &mut events)
             }
@@ -93,13 +93,9 @@ impl State {
                 self.ask_again(&hunts, &what, &mut events);
                 Ok(())
             }
-            Command::GrantSegments { grants } => {
-                let grants = grants.into_iter().map(|grant| self.spelled_out(grant)).collect();
-                self.grant_leases(stamp, grants, &mut events)
-            }
+            Command::GrantSegments { grants } => self.grant_each(stamp, grants, Self::grant_segment, &mut events),
             Command::SettleAlike { lease, verdict, others } => {
-                let results = self.results_of_all(lease, &verdict, others);
-                self.settle_attempt(lease, results, &mut events)
+                self.settle_attempt(lease, Some(&verdict), others, &mut events)
             }
             Command::SetShare { tenant, share } => self.set_share(tenant, share, &mut events),
             Command::NoteEnded { hunts } => {
@@ -308,7 +304,7 @@ impl State {
 
     fn forget_attempts(&mut self, id: RulesetId) {
         for ((_, ruleset), coverage) in &mut self.coverage {
-            if *ruleset == id && coverage.attempts().next().is_some() {
+            if *ruleset == id && !coverage.attempts.is_empty() {
                 Arc::make_mut(coverage).forget_attempts();
             }
         }

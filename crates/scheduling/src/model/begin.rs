@@ -50,8 +50,7 @@ impl Model {
                     let place = (id, ruleset, segment);
                     model.answers.extend(answer(coverage, segment).map(|row| (place, vec![row])));
                 }
-                let attempts =
-                    coverage.attempts().map(|(segment, attempts)| ((id, ruleset, segment), attempts.clone()));
+                let attempts = coverage.attempts().map(|(segment, attempts)| ((id, ruleset, segment), attempts));
                 model.attempts.extend(attempts);
             }
         }

@@ -145,7 +145,7 @@ impl Model {
         }
         let attempts = state.corpora().flat_map(|(corpus, _)| {
             state.coverage_of(corpus).flat_map(move |(ruleset, coverage)| {
-                coverage.attempts().map(move |(segment, attempts)| ((corpus, ruleset, segment), attempts.clone()))
+                coverage.attempts().map(move |(segment, attempts)| ((corpus, ruleset, segment), attempts))
             })
         });
         let rows = self.attempts.iter().map(|(place, row)| (*place, row.clone()));

@@ -75,7 +75,7 @@ impl Owed {
             }
             let mut segments = coverage.owed(version, stored);
             segments -= &corpus.leased;
-            for (waiting, end) in coverage.backing_off(now) {
+            for (waiting, end) in coverage.attempts.backing_off(now) {
                 segments.remove(waiting.0);
                 owed.until = owed.until.min(end);
             }
@@ -129,8 +129,13 @@ impl Owed {
     fn targets(&self, state: &State, segment: SegmentOrdinal, now: Timestamp) -> impl Iterator<Item = Target> {
         self.rulesets.iter().filter_map(move |(ruleset, to)| {
             let coverage = state.coverage(self.corpus, *ruleset)?;
-            let is_owed = coverage.owes(segment, *to) && !coverage.is_backing_off(segment, now);
-            is_owed.then(|| Target { ruleset: *ruleset, from: coverage.done_version(segment), to: *to })
+            let from = coverage.done_version(segment);
+            let is_owed = from != Some(*to) || coverage.is_asked_again(segment);
+            (is_owed && !coverage.attempts.is_backing_off(segment, now)).then_some(Target {
+                ruleset: *ruleset,
+                from,
+                to: *to,
+            })
         })
     }
 }

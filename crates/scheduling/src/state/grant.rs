@@ -1,15 +1,17 @@
 //! Granting leases, and what becomes of them when their session ends.
 
-use types::{CorpusId, LeaseId, SegmentOrdinal, SessionId};
+use types::{CorpusId, LeaseId, RulesetId, SegmentOrdinal, SessionId};
 
 use super::{LOST_ATTEMPTS_LIMIT, State, malformed};
-use crate::{Event, Grant, Lease, MAX_GRANTS_PER_COMMAND, Refusal, Stamp, Target, Work};
+use crate::{Corpus, Event, Grant, Lease, MAX_GRANTS_PER_COMMAND, Refusal, SegmentGrant, Stamp, Target, Work};
 
 impl State {
-    pub(super) fn grant_leases(
+    /// One event for each grant, whichever form they have.
+    pub(super) fn grant_each<G>(
         &mut self,
         stamp: Stamp,
-        grants: Vec<Grant>,
+        grants: Vec<G>,
+        grant_one: fn(&mut Self, LeaseId, G) -> Result<Event, Refusal>,
         events: &mut Vec<Event>,
     ) -> Result<(), Refusal> {
         if grants.len() > MAX_GRANTS_PER_COMMAND {
@@ -20,7 +22,7 @@ impl State {
             return Err(malformed("the entry has used up its id slots".to_owned()));
         };
         for (slot, grant) in (stamp.first_slot..end).zip(grants) {
-            match self.grant(LeaseId { index: stamp.index, slot }, grant) {
+            match grant_one(self, LeaseId { index: stamp.index, slot }, grant) {
                 Ok(event) => events.push(event),
                 Err(refusal) => events.push(Event::Refused { refusal }),
             }
@@ -29,14 +31,17 @@ impl State {
     }
 
     /// Compare-and-set: grants what is still owed, to a session that still lives.
-    fn grant(&mut self, id: LeaseId, grant: Grant) -> Result<Event, Refusal> {
+    pub(super) fn grant(&mut self, id: LeaseId, grant: Grant) -> Result<Event, Refusal> {
         let Grant { session, work } = grant;
-        if !self.sessions.contains_key(&session) {
-            return Err(Refusal::SessionNotLive);
-        }
+        self.session(session).ok_or(Refusal::SessionNotLive)?;
         let attempt = match &work {
             Work::Scan { corpus, segment, targets } => {
-                self.check_owed(*corpus, *segment, targets)?;
+                let stored = self.check_free(*corpus, *segment, targets.iter().map(|target| target.ruleset))?;
+                for target in targets {
+                    if self.owed_target(*corpus, stored, *segment, target.ruleset)? != *target {
+                        return Err(Refusal::NotOwed);
+                    }
+                }
                 self.acquire(*corpus, *segment, targets)
             }
             Work::List { corpus } => {
@@ -48,33 +53,62 @@ impl State {
                 corpus.listing.failed.saturating_add(1)
             }
         };
-        self.leases.insert(id, Lease { session, work, attempt, granted_at: self.now });
+        Ok(self.put_lease(id, Lease { session, work, attempt, granted_at: self.now }))
+    }
+
+    /// The same for the short form, with the versions that are owed now.
+    pub(super) fn grant_segment(&mut self, id: LeaseId, grant: SegmentGrant) -> Result<Event, Refusal> {
+        let SegmentGrant { session, corpus, segment, rulesets } = grant;
+        self.session(session).ok_or(Refusal::SessionNotLive)?;
+        let stored = self.check_free(corpus, segment, rulesets.iter().copied())?;
+        let mut targets = Vec::with_capacity(rulesets.len());
+        for ruleset in rulesets {
+            targets.push(self.owed_target(corpus, stored, segment, ruleset)?);
+        }
+        let attempt = self.acquire(corpus, segment, &targets);
+        let work = Work::Scan { corpus, segment, targets };
+        Ok(self.put_lease(id, Lease { session, work, attempt, granted_at: self.now }))
+    }
+
+    fn put_lease(&mut self, id: LeaseId, lease: Lease) -> Event {
+        let session = lease.session;
+        self.leases.insert(id, lease);
         if let Some(session) = self.sessions.get_mut(&session) {
             session.leases.insert(id);
         }
-        Ok(Event::LeaseGranted { lease: id, session })
+        Event::LeaseGranted { lease: id, session }
     }
 
-    fn check_owed(&self, corpus: CorpusId, segment: SegmentOrdinal, targets: &[Target]) -> Result<(), Refusal> {
-        if targets.is_empty() || !targets.is_sorted_by(|a, b| a.ruleset < b.ruleset) {
+    /// The corpus, if it has the segment, nobody holds that, and the job's rulesets are in order.
+    fn check_free(
+        &self,
+        corpus: CorpusId,
+        segment: SegmentOrdinal,
+        rulesets: impl ExactSizeIterator<Item = RulesetId>,
+    ) -> Result<&Corpus, Refusal> {
+        if rulesets.len() == 0 || !rulesets.is_sorted_by(|a, b| a < b) {
             return Err(malformed("a job's targets are sorted, unique and at least one".to_owned()));
         }
         let stored = self.corpus(corpus).ok_or(Refusal::UnknownCorpus)?;
         if stored.segment(segment).is_none() || stored.leased.contains(segment.0) {
             return Err(Refusal::NotOwed);
         }
-        for target in targets {
-            let ruleset = self.ruleset(target.ruleset).ok_or(Refusal::UnknownRuleset)?;
-            let coverage = self.coverage(corpus, target.ruleset).ok_or(Refusal::NotOwed)?;
-            let owed = self.hunts_in(ruleset, stored)
-                && target.to == ruleset.current().number
-                && (target.from != Some(target.to) || coverage.is_asked_again(segment))
-                && target.from == coverage.done_version(segment);
-            if !owed {
-                return Err(Refusal::NotOwed);
-            }
-        }
-        Ok(())
+        Ok(stored)
+    }
+
+    /// What the ruleset owes to the segment now.
+    fn owed_target(
+        &self,
+        corpus: CorpusId,
+        stored: &Corpus,
+        segment: SegmentOrdinal,
+        id: RulesetId,
+    ) -> Result<Target, Refusal> {
+        let ruleset = self.ruleset(id).ok_or(Refusal::UnknownRuleset)?;
+        let coverage = self.coverage(corpus, id).ok_or(Refusal::NotOwed)?;
+        let (from, to) = (coverage.done_version(segment), ruleset.current().number);
+        let is_owed = self.hunts_in(ruleset, stored) && (from != Some(to) || coverage.is_asked_again(segment));
+        if is_owed { Ok(Target { ruleset: id, from, to }) } else { Err(Refusal::NotOwed) }
     }
 
     /// Takes the segment for a lease; returns the attempt's number.
@@ -85,8 +119,7 @@ impl State {
         let mut attempt = 1;
         for target in targets {
             if let Some(coverage) = self.coverage_mut(corpus, target.ruleset) {
-                let attempts = coverage.attempts_mut(segment);
-                attempts.acquired = attempts.acquired.saturating_add(1);
+                let attempts = coverage.attempts.update(segment, |row| row.acquired = row.acquired.saturating_add(1));
                 attempt = attempt.max(attempts.acquired);
             }
         }
@@ -118,8 +151,7 @@ impl State {
             let Some(coverage) = self.coverage_mut(corpus, target.ruleset) else {
                 continue;
             };
-            let attempts = coverage.attempts_mut(segment);
-            attempts.lost += 1;
+            let attempts = coverage.attempts.update(segment, |attempts| attempts.lost += 1);
             if attempts.lost >= LOST_ATTEMPTS_LIMIT {
                 self.abandon(id, corpus, segment, target, events);
             }

@@ -11,9 +11,11 @@ use crate::{Attempts, Event, Refusal, RulesetResult, ScanDone, Target, Verdict, 
 const BACK_OFF_MS: u64 = 1_000;
 
 impl State {
+    /// `usual`: the verdict of each target that has no result.
     pub(super) fn settle_attempt(
         &mut self,
         id: LeaseId,
+        usual: Option<&Verdict>,
         mut results: Vec<RulesetResult>,
         events: &mut Vec<Event>,
     ) -> Result<(), Refusal> {
@@ -23,14 +25,15 @@ impl State {
             Some(Work::Scan { corpus, segment, targets }) => (*corpus, *segment, targets.clone()),
         };
         self.take_lease(id, events);
+        events.reserve(targets.len());
         results.sort_by_key(|result| (result.ruleset, result.to));
         for target in targets {
             let wanted = (target.ruleset, target.to);
             let first = results.partition_point(|result| (result.ruleset, result.to) < wanted);
             let mut matching = results[first..].iter().take_while(|result| (result.ruleset, result.to) == wanted);
-            match (matching.next(), matching.next()) {
+            match (matching.next().map(|result| &result.verdict).or(usual), matching.next()) {
                 (None, _) => {} // given back unscanned: owed again, uncounted
-                (Some(result), None) => self.settle_target(id, corpus, segment, target, &result.verdict, events),
+                (Some(verdict), None) => self.settle_target(id, corpus, segment, target, verdict, events),
                 (Some(_), Some(_)) => {
                     let verdict = Verdict::Failed { reason: "the worker settled one ruleset twice".to_owned() };
                     self.settle_target(id, corpus, segment, target, &verdict, events);
@@ -55,7 +58,7 @@ impl State {
                     return;
                 };
                 match check(&descriptor, done) {
-                    Ok(()) => self.finish(lease, corpus, segment, target, done.clone(), events),
+                    Ok(()) => self.finish(lease, corpus, segment, target, done, events),
                     Err(what) => {
                         let reason = format!("the worker's settlement does not add up: {what}");
                         self.fail(lease, corpus, segment, target, &reason, true, events);
@@ -73,7 +76,7 @@ impl State {
         corpus_id: CorpusId,
         segment: SegmentOrdinal,
         target: Target,
-        done: ScanDone,
+        done: &ScanDone,
         events: &mut Vec<Event>,
     ) {
         let now = self.now;
@@ -106,11 +109,11 @@ impl State {
         let Some(coverage) = self.coverage_mut(corpus, target.ruleset) else {
             return;
         };
-        let attempts = coverage.attempts_mut(segment);
-        attempts.last_error = Some(bounded(reason));
-        attempts.not_before = now.plus_ms(BACK_OFF_MS << attempts.failed.min(5));
-        attempts.failed += u32::from(counted);
-        let failed = attempts.failed;
+        let Attempts { failed, .. } = coverage.attempts.update(segment, |attempts| {
+            attempts.last_error = Some(bounded(reason));
+            attempts.not_before = now.plus_ms(BACK_OFF_MS << attempts.failed.min(5));
+            attempts.failed += u32::from(counted);
+        });
         events.push(Event::AttemptFailed { corpus, segment, ruleset: target.ruleset, version: target.to });
         if failed >= FAILED_ATTEMPTS_LIMIT {
             self.abandon(lease, corpus, segment, target, events);
@@ -137,7 +140,7 @@ impl State {
         let excepted = (0..descriptor.files).map(|file| (FileOrdinal(file), Exception::Abandoned)).collect();
         let done = ScanDone { excepted, ..ScanDone::default() };
         let attempts = self.coverage(corpus, target.ruleset).map(|coverage| coverage.attempts_of(segment));
-        self.finish(lease, corpus, segment, target, done, events);
+        self.finish(lease, corpus, segment, target, &done, events);
         if let (Some(coverage), Some(attempts)) = (self.coverage_mut(corpus, target.ruleset), attempts) {
             coverage.note_abandoned(segment, reason_to_abandon(&attempts));
         }

@@ -1,0 +1,160 @@
+//! How often a segment was tried for one ruleset, and when it may be tried again.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use types::{SegmentOrdinal, Timestamp};
+
+#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Attempts {
+    /// Times a worker was given the segment.
+    pub acquired: u32,
+    /// Times it reported a failure that was the segment's or the rules'.
+    pub failed: u32,
+    /// Times its session ended with the lease live.
+    pub lost: u32,
+    /// Not granted before this time.
+    pub not_before: Timestamp,
+    pub last_error: Option<String>,
+}
+
+/// Wait after an attempt that was hindered, doubled with each one in a row up to [`LONGEST_HINDRANCE`] doublings.
+const HINDRANCE_MS: u64 = 1_000;
+const LONGEST_HINDRANCE: u32 = 6;
+
+impl Attempts {
+    /// When the segment may be granted again. What hinders attempts is not counted against them, and may last: so the wait grows with
+    /// their number, by the leader's choice alone.
+    fn waits_until(&self) -> Timestamp {
+        let Self { acquired, failed, lost, not_before, last_error: _ } = self;
+        let hindered = acquired.saturating_sub(*failed).saturating_sub(*lost);
+        match (*not_before, hindered) {
+            (Timestamp(0), _) | (_, 0) => *not_before,
+            (_, hindered) => not_before.plus_ms(HINDRANCE_MS * ((1 << (hindered - 1).min(LONGEST_HINDRANCE)) - 1)),
+        }
+    }
+}
+
+/// A first attempt that has not failed.
+const FIRST: Attempts = Attempts { acquired: 1, failed: 0, lost: 0, not_before: Timestamp(0), last_error: None };
+
+type Rows = BTreeMap<SegmentOrdinal, Attempts>;
+
+/// Attempts by segment, stored as one map.
+///
+/// Nearly every attempt is the first and succeeds, and a job makes one for each of its rulesets. So memory has a bit for it, and a row only
+/// for the others.
+#[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
+#[serde(from = "Rows", into = "Rows")]
+pub(crate) struct AttemptTable {
+    /// Segments whose attempts are [`FIRST`]: 64 neighbours to a word, by the number of the word. No word is zero.
+    first: BTreeMap<u32, u64>,
+    /// None of them is [`FIRST`].
+    others: Rows,
+}
+
+impl AttemptTable {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.first.is_empty() && self.others.is_empty()
+    }
+
+    pub(crate) fn of(&self, segment: SegmentOrdinal) -> Attempts {
+        let (word, bit) = place(segment);
+        if self.first.get(&word).is_some_and(|bits| bits & bit != 0) {
+            return FIRST;
+        }
+        self.others.get(&segment).cloned().unwrap_or_default()
+    }
+
+    /// Changes the attempts of a segment, and returns them.
+    pub(crate) fn update(&mut self, segment: SegmentOrdinal, change: impl FnOnce(&mut Attempts)) -> Attempts {
+        let mut attempts = self.remove(segment);
+        change(&mut attempts);
+        self.insert(segment, attempts.clone());
+        attempts
+    }
+
+    pub(crate) fn remove(&mut self, segment: SegmentOrdinal) -> Attempts {
+        let (word, bit) = place(segment);
+        let Some(bits) = self.first.get_mut(&word).filter(|bits| **bits & bit != 0) else {
+            return self.others.remove(&segment).unwrap_or_default();
+        };
+        *bits &= !bit;
+        if *bits == 0 {
+            self.first.remove(&word);
+        }
+        FIRST
+    }
+
+    /// Segments that wait for their back-off to end, and when it does.
+    pub(crate) fn backing_off(&self, now: Timestamp) -> impl Iterator<Item = (SegmentOrdinal, Timestamp)> {
+        let ends = self.others.iter().map(|(segment, attempts)| (*segment, attempts.waits_until()));
+        ends.filter(move |(_, end)| *end > now)
+    }
+
+    pub(crate) fn is_backing_off(&self, segment: SegmentOrdinal, now: Timestamp) -> bool {
+        self.others.get(&segment).is_some_and(|attempts| attempts.waits_until() > now)
+    }
+
+    /// The segment has no attempts here.
+    fn insert(&mut self, segment: SegmentOrdinal, attempts: Attempts) {
+        if attempts == FIRST {
+            let (word, bit) = place(segment);
+            *self.first.entry(word).or_default() |= bit;
+        } else {
+            self.others.insert(segment, attempts);
+        }
+    }
+}
+
+fn place(segment: SegmentOrdinal) -> (u32, u64) {
+    (segment.0 / u64::BITS, 1 << (segment.0 % u64::BITS))
+}
+
+impl From<Rows> for AttemptTable {
+    fn from(rows: Rows) -> Self {
+        let mut table = Self::default();
+        rows.into_iter().for_each(|(segment, attempts)| table.insert(segment, attempts));
+        table
+    }
+}
+
+impl From<AttemptTable> for Rows {
+    fn from(AttemptTable { first, mut others }: AttemptTable) -> Self {
+        for (word, bits) in first {
+            let set = (0..u64::BITS).filter(|bit| bits >> bit & 1 == 1);
+            others.extend(set.map(|bit| (SegmentOrdinal(word * u64::BITS + bit), FIRST)));
+        }
+        others
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        /// Members of former releases hold a plain map, and compare digests of its bytes with ours.
+        #[test]
+        fn the_table_is_a_plain_map_to_the_byte(steps in prop::collection::vec((0..140_u32, any::<bool>(), 0..4_u8), 0..300)) {
+            let (mut table, mut rows) = (AttemptTable::default(), Rows::new());
+            for (number, from_the_end, step) in steps {
+                let segment = SegmentOrdinal(if from_the_end { u32::MAX - number } else { number });
+                let change = |attempts: &mut Attempts| if step == 1 { attempts.lost += 1 } else { attempts.acquired += 1 };
+                if step == 0 {
+                    prop_assert_eq!(table.remove(segment), rows.remove(&segment).unwrap_or_default());
+                } else {
+                    change(rows.entry(segment).or_default());
+                    prop_assert_eq!(&table.update(segment, change), &rows[&segment]);
+                }
+                prop_assert_eq!(table.of(segment), rows.get(&segment).cloned().unwrap_or_default());
+                prop_assert_eq!(table.is_empty(), rows.is_empty());
+            }
+            let bytes = rmp_serde::to_vec_named(&rows).unwrap();
+            prop_assert_eq!(&rmp_serde::to_vec_named(&table).unwrap(), &bytes);
+            prop_assert_eq!(rmp_serde::from_slice::<AttemptTable>(&bytes).unwrap(), table);
+        }
+    }
+}

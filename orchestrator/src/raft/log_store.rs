@@ -26,10 +26,11 @@ use tokio::sync::oneshot;
 
 use super::{Entry, LogEntry, LogId, Signed, Term, TypeConfig, Vote, codec::Packed};
 
-/// A full file of the log, in bytes; purged files are removed whole.
-const FILE_BYTES: usize = 64 << 20;
-/// The newest entries are kept in memory up to so many bytes, so that replication reads no disk.
-const CACHE_BYTES: usize = 128 << 20;
+/// A full file of the log, in bytes; purged files are removed whole. Entries of the open file always stay in memory.
+const FILE_BYTES: usize = 16 << 20;
+/// The newest entries are kept in memory up to so many bytes, so that replication reads no disk. That is seconds of the highest load. A purge
+/// frees all of it at once, and Raft stands still meanwhile.
+const CACHE_BYTES: usize = 32 << 20;
 /// One read returns at most about so many bytes of entries, and at least one entry.
 const READ_BYTES: usize = 8 << 20;
 /// How long a flush waits for company: only for what has come already, for the group forms while the disk syncs. A thread that really waits is

@@ -26,7 +26,7 @@ use crate::{
     metrics::{self, Endpoint, JobEnd, Metrics},
     on_demand,
     origin::Buckets,
-    pool::{self, Pool},
+    pool::{self, Meter, Pool},
     survey::Surveyor,
 };
 
@@ -336,7 +336,7 @@ async fn scan(
     job: v1::ScanJob,
     cancel: CancellationToken,
 ) -> JobEnd {
-    let started = Instant::now();
+    let (started, meter) = (Instant::now(), Meter::default());
     let everywhere = |verdict: v1::ruleset_result::Verdict| {
         let result = |target: &v1::ScanTarget| v1::RulesetResult {
             ruleset_id: target.ruleset_id,
@@ -346,7 +346,7 @@ async fn scan(
         job.targets.iter().map(result).collect::<Vec<_>>()
     };
     let results = match (ScanJob::from_wire(lease, job.clone()), tools) {
-        (Ok(job), Ok(tools)) => Box::pin(tools.runner.run(&job, &cancel)).await,
+        (Ok(job), Ok(tools)) => Box::pin(tools.runner.run(&job, &meter, &cancel)).await,
         (Err(error), _) => everywhere(v1::ruleset_result::Verdict::Failed(chain(&error))),
         (Ok(_), Err(reason)) => everywhere(v1::ruleset_result::Verdict::Hindered(reason)),
     };
@@ -355,7 +355,7 @@ async fn scan(
         return JobEnd::Dropped;
     }
     tell(&job, &results, started.elapsed());
-    match session.settle(lease, results).await {
+    match session.settle(lease, results, meter.cost(started.elapsed())).await {
         Answered::Accepted => JobEnd::Settled,
         Answered::Refused(refusal) => {
             info!(refusal, "the settlement was refused; applied before, or the lease is lost");

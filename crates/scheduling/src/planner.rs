@@ -1,7 +1,7 @@
 //! The choice of what is granted to whom, made on the leader ahead of commit.
 //!
 //! ```text
-//! tenant: whose turn it is, by the time that jobs take ─► class, with floors ─► corpora in turn ─► the oldest segment
+//! tenant: whose turn it is, by what its jobs cost ─► class, with floors ─► corpora in turn ─► the oldest segment
 //! ```
 
 mod accounts;
@@ -105,6 +105,8 @@ struct Running {
     tenant: Tenant,
     paid: i64,
     since: Timestamp,
+    /// What its worker says that it cost, in milliseconds.
+    cost_ms: Option<u64>,
     /// None: it lists.
     segment: Option<(CorpusId, SegmentOrdinal)>,
 }
@@ -132,7 +134,7 @@ impl Planner {
     ///
     /// Listings that are due come first, being short and the start of everything else, longest due before
     /// the others; a tenant whose listings hold its part of the workers has more of them only when nobody else wants the workers.
-    /// Then tenants share the slots by the time that their jobs take and the weights that they have. Of each tenant segments
+    /// Then tenants share the slots by what their jobs cost and the weights that they have. Of each tenant segments
     /// go class by class, in order of arrival, corpora in turn; a sweep ends with the smallest. Scans and the later classes have their floors.
     /// A job takes every ruleset owed to its segment.
     /// Sessions are filled in turn, one job at a time; one that has ended is left out. Depends on the
@@ -214,6 +216,14 @@ impl Planner {
         self.begun(state, lease, paid);
     }
 
+    /// The worker says what a job cost. That counts instead of the time from grant to end, which includes waiting behind other jobs, and
+    /// is the same for one scanner as for sixty.
+    pub fn cost(&mut self, lease: LeaseId, cost_ms: u64) {
+        if let Some(running) = self.running.get_mut(&lease) {
+            running.cost_ms = Some(cost_ms);
+        }
+    }
+
     /// A planned job was not granted.
     pub fn refused(&mut self, state: &State, work: &Work) {
         self.owed = None; // it may have been under a lease for a moment
@@ -224,11 +234,11 @@ impl Planner {
 
     /// However it did.
     fn ended(&mut self, state: &State, lease: LeaseId) {
-        let Some(Running { tenant, paid, since, segment }) = self.running.remove(&lease) else {
+        let Some(Running { tenant, paid, since, cost_ms, segment }) = self.running.remove(&lease) else {
             self.owed = None;
             return;
         };
-        self.accounts.settle(&tenant, paid, state.now().0.saturating_sub(since.0));
+        self.accounts.settle(&tenant, paid, cost_ms.unwrap_or(state.now().0.saturating_sub(since.0)));
         if segment.is_some_and(|(corpus, segment)| state.owes(corpus, segment)) {
             self.owed = None;
         }
@@ -242,7 +252,8 @@ impl Planner {
                 Work::Scan { corpus, segment, .. } => Some((corpus, segment)),
                 Work::List { .. } => None,
             };
-            self.running.insert(id, Running { tenant: tenant.clone(), paid, since: lease.granted_at, segment });
+            self.running
+                .insert(id, Running { tenant: tenant.clone(), paid, since: lease.granted_at, cost_ms: None, segment });
         }
     }
 

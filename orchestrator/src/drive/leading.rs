@@ -152,13 +152,16 @@ impl Leading {
     }
 
     fn enqueue_request(&mut self, view: &StateView, from: Attached, request: wire::Request) {
-        let wire::Request { number, ask: _, command } = request;
+        let wire::Request { number, ask: _, cost_ms, command } = request;
         let checked = command.and_then(|(lease, command)| {
             view.read(|state| match state.lease(lease).map(|lease| lease.session) {
                 Some(owner) if owner != from.session => Err(format!("lease {lease} is of session {owner}")),
                 _ if command.weight() > MAX_COMMAND_BYTES => Err(Error::TooLarge.to_string()),
                 // A lease that ended is refused by the log, in order with everything else.
-                _ => Ok(self.planning.shortened(state, lease, command)),
+                _ => {
+                    self.planning.cost(lease, cost_ms);
+                    Ok(self.planning.shortened(state, lease, command))
+                }
             })
         });
         match checked {

@@ -57,6 +57,13 @@ impl Planning {
         if self.reads_short(state) { command.shortened(state.lease(lease)) } else { command }
     }
 
+    /// What a worker says that its job cost, before the settlement is applied.
+    pub(super) fn cost(&mut self, lease: LeaseId, cost_ms: Option<u64>) {
+        if let Some(cost_ms) = cost_ms {
+            self.planner.cost(lease, cost_ms);
+        }
+    }
+
     fn reads_short(&self, state: &State) -> bool {
         self.format.is_read(state, SHORT)
     }

@@ -15,16 +15,18 @@ pub(super) struct Request {
     pub(super) number: u64,
     /// Jobs asked for besides.
     pub(super) ask: u32,
+    /// What the job cost, if the worker says so.
+    pub(super) cost_ms: Option<u64>,
     /// Err: it means nothing, with words for people.
     pub(super) command: Result<(LeaseId, Command), String>,
 }
 
 /// None: the message asks nothing of the log.
 pub(super) fn request(message: Message) -> Option<Request> {
-    let (number, ask, command) = match message {
-        Message::Settle(settle) => (settle.request, settle.ask, settlement(settle)),
-        Message::AppendSegments(append) => (append.request, 0, appended(append)),
-        Message::SettleListing(settle) => (settle.request, settle.ask, listed(settle)),
+    let (number, ask, cost_ms, command) = match message {
+        Message::Settle(settle) => (settle.request, settle.ask, settle.cost_ms, settlement(settle)),
+        Message::AppendSegments(append) => (append.request, 0, None, appended(append)),
+        Message::SettleListing(settle) => (settle.request, settle.ask, None, listed(settle)),
         Message::Hello(_)
         | Message::Ask(_)
         | Message::Heartbeat(_)
@@ -32,7 +34,7 @@ pub(super) fn request(message: Message) -> Option<Request> {
         | Message::SurveyedDatasets(_) => return None,
     };
     let command = command.map_err(|error| tonic::Status::from(error).message().to_owned());
-    Some(Request { number, ask, command })
+    Some(Request { number, ask, cost_ms, command })
 }
 
 /// Why the log refused a command; empty when it did not.
@@ -112,9 +114,10 @@ mod tests {
     fn a_settlement_asks_and_says_what_came_of_each_ruleset() {
         let done = v1::ScanDone { matched: 1, findings: 2, ..Default::default() };
         let result = v1::RulesetResult { ruleset_id: 3, to: 4, verdict: Some(v1::ruleset_result::Verdict::Done(done)) };
-        let settle = v1::Settle { request: 9, lease: Some(LEASE.into()), results: vec![result], ask: 2 };
-        let Request { number, ask, command } = request(Message::Settle(settle)).unwrap();
-        assert_eq!((number, ask), (9, 2));
+        let settle =
+            v1::Settle { request: 9, lease: Some(LEASE.into()), results: vec![result], ask: 2, cost_ms: Some(70) };
+        let Request { number, ask, cost_ms, command } = request(Message::Settle(settle)).unwrap();
+        assert_eq!((number, ask, cost_ms), (9, 2, Some(70)));
         let Ok((LEASE, Command::SettleAttempt { lease: LEASE, results })) = command else { panic!("{command:?}") };
         let done = ScanDone { matched: 1, findings: 2, ..ScanDone::default() };
         assert_eq!(results[0].verdict, Verdict::Done(done));

@@ -207,7 +207,13 @@ impl Worker {
             v1::RulesetResult { ruleset_id: target.ruleset_id, to, verdict: Some(verdict) }
         });
         let results = results.collect();
-        Message::Settle(v1::Settle { request: self.next_request(), lease: Some(lease.into()), results, ask: 1 })
+        Message::Settle(v1::Settle {
+            request: self.next_request(),
+            lease: Some(lease.into()),
+            results,
+            ask: 1,
+            cost_ms: None,
+        })
     }
 
     fn listed(&mut self, lease: LeaseId, list: v1::ListJob) -> Vec<Message> {

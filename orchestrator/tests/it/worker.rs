@@ -224,7 +224,8 @@ fn settle(script: &Script, grant: v1::Grant, request: &mut u64) -> Vec<(u64, wor
                     }),
                 })),
             });
-            let settle = v1::Settle { request: *request, lease: Some(lease), results: results.collect(), ask: 1 };
+            let settle =
+                v1::Settle { request: *request, lease: Some(lease), results: results.collect(), ask: 1, cost_ms: None };
             vec![(*request, worker_message::Message::Settle(settle), Job { lease, listed: false, keys })]
         }
         v1::grant::Job::List(list) => {

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     origin::Origin,
-    pool::{Room, SegmentFiles, Task},
+    pool::{Meter, Room, SegmentFiles, Task, Whose},
 };
 
 /// A file and where it is.
@@ -37,6 +37,7 @@ impl Runner {
     /// What the rulesets say of the file. Errors: the surroundings are at fault.
     pub async fn run_alone(&self, file: OneFile, targets: Vec<Target>) -> Result<v1::ScanFileResponse, String> {
         let tenant = targets.first().map(|target| target.key.tenant.clone()).ok_or("the order names no ruleset")?;
+        let whose = Whose { tenant, meter: Meter::default() };
         let OneFile { source, entry, max_file_bytes, corpus, datasets } = file;
         let (path, bytes) = (source.path_of(&entry), entry.size);
         let manifest = Arc::new(Manifest { files: vec![entry], again: 0 });
@@ -63,14 +64,14 @@ impl Runner {
         let dropped = || "the scan was dropped".to_owned();
         let only = FileOrdinal(0);
         if !datasets.is_empty() && prepared.iter().any(|prepared| prepared.parts.whole.asks) {
-            files = self.hash(&tenant, files, &[only], &never).await.ok_or_else(dropped)?;
+            files = self.hash(&whose, files, &[only], &never).await.ok_or_else(dropped)?;
             if let Some(hashes) = &files.hashes {
                 facts.learn(&self.datasets, &datasets, hashes, [only].into_iter()).await;
             }
             files.known = facts.known();
         }
         let parts = prepared.iter().map(|prepared| prepared.parts.clone()).collect();
-        let (task, scanned) = Task::new(tenant, files, parts, passes.clone(), Room::default());
+        let (task, scanned) = Task::new(whose, files, parts, passes.clone(), Room::default());
         let mut scanned = self.scan(Arc::clone(&task), scanned, &never).await.ok_or_else(dropped)?;
         if let Some(reason) = scanned.hindered {
             return Err(reason);

@@ -40,15 +40,15 @@ use protocol::{
 };
 use store::keys;
 use telemetry::chain;
-use tokio::task::spawn_blocking;
+use tokio::{task::spawn_blocking, time::Instant};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info, warn};
-use types::{FileOrdinal, Tenant};
+use types::FileOrdinal;
 
 use crate::{
     metrics::{Metrics, Outcome},
     origin::{Buckets, Origin},
-    pool::{self, FileFate, Room, Scanned, SegmentFiles, TargetParts, Task},
+    pool::{self, FileFate, Meter, Room, Scanned, SegmentFiles, TargetParts, Task, Whose},
 };
 use facts::Facts;
 use merge::{Merged, Prior, Segment, merge};
@@ -76,7 +76,7 @@ struct Prepared {
 impl Runner {
     /// Scans the segment and writes what was found. One result per target, never an error: what goes wrong
     /// is a verdict.
-    pub async fn run(&self, job: &ScanJob, cancel: &CancellationToken) -> Vec<v1::RulesetResult> {
+    pub async fn run(&self, job: &ScanJob, meter: &Meter, cancel: &CancellationToken) -> Vec<v1::RulesetResult> {
         let (manifest, hashes, source) = match self.segment(job).await {
             Ok(segment) => segment,
             Err(verdict) => return job.targets.iter().map(|target| result(target, verdict.clone())).collect(),
@@ -105,9 +105,10 @@ impl Runner {
         let mut files = SegmentFiles::new(source, Arc::clone(&manifest), hashes, job.corpus.max_file_bytes);
         let asks = prepared.iter().any(|prepared| prepared.parts.delta.asks || prepared.parts.whole.asks);
         let mut facts = Facts::default();
+        let whose = Whose { tenant: job.corpus.key.tenant.clone(), meter: meter.clone() };
         if asks && !job.corpus.datasets.is_empty() {
             let wanted: Vec<_> = passes.iter().flat_map(|pass| pass.files.iter().copied()).collect();
-            let Some(hashed) = self.hash(&job.corpus.key.tenant, files, &wanted, cancel).await else {
+            let Some(hashed) = self.hash(&whose, files, &wanted, cancel).await else {
                 return Vec::new();
             };
             files = hashed;
@@ -118,8 +119,7 @@ impl Runner {
         }
         let parts = prepared.iter().map(|prepared| prepared.parts.clone()).collect();
         let room = Room::beside(prepared.iter().flat_map(|prepared| &prepared.prior.rows));
-        let tenant = job.corpus.key.tenant.clone();
-        let (task, scanned) = Task::new(tenant, files, parts, passes.clone(), room);
+        let (task, scanned) = Task::new(whose, files, parts, passes.clone(), room);
         let Some(mut scanned) = self.scan(Arc::clone(&task), scanned, cancel).await else { return Vec::new() };
         if let Some(reason) = scanned.hindered {
             return hinder(Verdict::Hindered(reason), &prepared, results);
@@ -226,7 +226,7 @@ impl Runner {
     /// None: the job was cancelled.
     async fn hash(
         &self,
-        tenant: &Tenant,
+        whose: &Whose,
         files: SegmentFiles,
         wanted: &[FileOrdinal],
         cancel: &CancellationToken,
@@ -237,8 +237,7 @@ impl Runner {
             return Some(files);
         }
         let pass = Pass { shares: Vec::new(), files: missing };
-        let (task, scanned) =
-            Task::new(tenant.clone(), files.without_hashes(), Vec::new(), vec![pass], Room::default());
+        let (task, scanned) = Task::new(whose.clone(), files.without_hashes(), Vec::new(), vec![pass], Room::default());
         let scanned = self.scan(task, scanned, cancel).await?;
         if let Some(reason) = &scanned.hindered {
             info!(reason, "files cannot be hashed before the scan");
@@ -255,7 +254,7 @@ impl Runner {
         cancel: &CancellationToken,
     ) -> Option<Scanned> {
         self.pool.submit(Arc::clone(&task));
-        let _withdrawn = Withdraw { pool: self.pool.clone(), task };
+        let _withdrawn = Withdraw { pool: self.pool.clone(), task, since: Instant::now() };
         tokio::select! {
             scanned = scanned => scanned.ok(),
             () = cancel.cancelled() => None,
@@ -312,11 +311,13 @@ impl Runner {
 struct Withdraw {
     pool: pool::Handle,
     task: Arc<Task>,
+    since: Instant,
 }
 
 impl Drop for Withdraw {
     fn drop(&mut self) {
         self.pool.cancel(&self.task);
+        self.task.whose.meter.add_time_in_pool(self.since.elapsed());
     }
 }
 

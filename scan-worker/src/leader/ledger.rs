@@ -1,4 +1,7 @@
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use protocol::v1::{self, worker_message::Message};
 use types::{LeaseId, SessionId};
@@ -19,7 +22,7 @@ pub(super) struct Ledger {
 /// What a request that the log has to answer says.
 #[derive(Clone, Debug)]
 pub(super) enum Request {
-    Settle { lease: LeaseId, results: Vec<v1::RulesetResult> },
+    Settle { lease: LeaseId, results: Vec<v1::RulesetResult>, cost: Duration },
     Append { lease: LeaseId, segments: Vec<v1::Segment>, gone: Vec<v1::SegmentFiles> },
     SettleListing { lease: LeaseId, result: v1::settle_listing::Result },
 }
@@ -76,8 +79,9 @@ impl Ledger {
         let number = self.last_request;
         let ask = u32::from(!self.draining);
         let message = match request {
-            Request::Settle { lease, results } => {
-                Message::Settle(v1::Settle { request: number, lease: Some(lease.into()), results, ask })
+            Request::Settle { lease, results, cost } => {
+                let cost_ms = Some(u64::try_from(cost.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX));
+                Message::Settle(v1::Settle { request: number, lease: Some(lease.into()), results, ask, cost_ms })
             }
             Request::Append { lease, segments, gone } => Message::AppendSegments(v1::AppendSegments {
                 request: number,
@@ -138,7 +142,7 @@ mod tests {
     }
 
     fn settle(ledger: &mut Ledger, index: u64) -> (u64, Message) {
-        ledger.request(Request::Settle { lease: lease(index), results: Vec::new() })
+        ledger.request(Request::Settle { lease: lease(index), results: Vec::new(), cost: Duration::ZERO })
     }
 
     #[test]

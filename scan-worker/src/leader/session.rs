@@ -81,8 +81,8 @@ pub struct Handle {
 }
 
 impl Handle {
-    pub async fn settle(&self, lease: LeaseId, results: Vec<v1::RulesetResult>) -> Answered {
-        self.request(Request::Settle { lease, results }).await
+    pub async fn settle(&self, lease: LeaseId, results: Vec<v1::RulesetResult>, cost: Duration) -> Answered {
+        self.request(Request::Settle { lease, results, cost }).await
     }
 
     pub async fn append(&self, lease: LeaseId, segments: Vec<v1::Segment>, gone: Vec<v1::SegmentFiles>) -> Answered {

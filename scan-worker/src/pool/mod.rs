@@ -13,6 +13,7 @@
 
 mod files;
 mod memory;
+mod meter;
 mod program;
 mod room;
 mod scanners;
@@ -20,9 +21,10 @@ mod slot;
 mod task;
 
 pub use files::SegmentFiles;
+pub use meter::Meter;
 pub use program::{Part, Program, ProgramKey};
 pub use room::Room;
-pub use task::{Batch, FileAnswer, FileFate, Scanned, TargetParts, Task};
+pub use task::{Batch, FileAnswer, FileFate, Scanned, TargetParts, Task, Whose};
 
 use std::{
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},

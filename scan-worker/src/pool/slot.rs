@@ -17,6 +17,7 @@ use types::{Digest, Exception, FileOrdinal};
 
 use super::{
     Next, Queue,
+    meter::Shift,
     program::Program,
     scanners::{Loaded, Others, Scanner},
     task::{Batch, FileAnswer, FileFate, Task},
@@ -54,6 +55,7 @@ pub(super) struct Slot {
     waiting: Option<Batch>,
     /// The program of `waiting` is being compiled.
     loading: Option<ProgramId>,
+    shift: Shift,
 }
 
 struct InFlight {
@@ -89,6 +91,7 @@ impl Slot {
             flight: VecDeque::new(),
             waiting: None,
             loading: None,
+            shift: Shift::default(),
         }
     }
 
@@ -113,8 +116,16 @@ impl Slot {
         self.flight.is_empty() && self.loading.is_none()
     }
 
+    /// Charges the time since the last call, and counts on for the task whose files are next. To be called after each wait, before answers
+    /// may end that task.
+    fn charge(&mut self) {
+        let task = self.flight.front().map(|file| &file.task).or(self.waiting.as_ref().map(|batch| &batch.task));
+        self.shift.turn_to(task.map(|task| &task.whose.meter), Instant::now());
+    }
+
     /// Fills the scanner's window, as far as there is work. Waits for work when there is nothing else to do.
     fn take_work(&mut self) {
+        self.charge();
         loop {
             if self.waiting.is_none() {
                 if !self.has_room() {
@@ -124,6 +135,7 @@ impl Slot {
                     Next::Batch(batch) => self.waiting = Some(batch),
                     Next::Nothing | Next::Stop => return,
                 }
+                self.charge();
             }
             if !self.turn_to_waiting() || self.scanner.process.is_none() || !self.send_waiting() {
                 return;
@@ -133,7 +145,7 @@ impl Slot {
 
     /// Takes the scanner of the tenant whose files wait. False: that of another one is still at work.
     fn turn_to_waiting(&mut self) -> bool {
-        let Some(tenant) = self.waiting.as_ref().map(|batch| batch.task.tenant.clone()) else { return true };
+        let Some(tenant) = self.waiting.as_ref().map(|batch| batch.task.whose.tenant.clone()) else { return true };
         if self.scanner.tenant.as_ref() == Some(&tenant) {
             return true;
         }
@@ -241,6 +253,7 @@ impl Slot {
             self.queue_request(&Request::Scan { program, files: wanted }, descriptors);
             self.scanner.life.see(self.born.elapsed(), Seen::SentFiles);
         }
+        self.charge();
         if let Some(reason) = hindrance {
             task.hinder(format!("the corpus cannot be read: {reason}"));
             task.give_back(pass, unopened);
@@ -301,6 +314,7 @@ impl Slot {
                 process.wait(deadline.min(LOOK_EVERY))
             }
         });
+        self.charge();
         let mut alive = waited.is_ok();
         loop {
             let Some(process) = &mut self.scanner.process else { return };

@@ -9,6 +9,7 @@ use types::{Digest, Exception, FileOrdinal, Tenant};
 
 use super::{
     files::SegmentFiles,
+    meter::Meter,
     program::{Part, Program},
     room::Room,
 };
@@ -22,12 +23,19 @@ const MATCHES_TOO_OFTEN: &str =
 /// The scanning of one segment: what is to do, what is handed out, what was answered. Shared by the slots.
 #[derive(Debug)]
 pub struct Task {
-    /// Whose files and rules these are.
-    pub tenant: Tenant,
+    pub whose: Whose,
     pub files: SegmentFiles,
     /// By target.
     parts: Vec<TargetParts>,
     state: Mutex<State>,
+}
+
+/// For whom a task is done.
+#[derive(Clone, Debug)]
+pub struct Whose {
+    /// Whose files and rules these are.
+    pub tenant: Tenant,
+    pub meter: Meter,
 }
 
 /// The programs of one target: what it adds, and all of it for files without an answer.
@@ -112,7 +120,7 @@ pub enum FileFate {
 
 impl Task {
     pub fn new(
-        tenant: Tenant,
+        whose: Whose,
         files: SegmentFiles,
         parts: Vec<TargetParts>,
         passes: Vec<Pass>,
@@ -126,7 +134,7 @@ impl Task {
             states.push(PassState::new(shares, &parts));
         }
         let state = State { passes: states, todo, handed_out: 0, room, result: Scanned::default(), done: Some(done) };
-        let task = Arc::new(Self { tenant, files, parts, state: Mutex::new(state) });
+        let task = Arc::new(Self { whose, files, parts, state: Mutex::new(state) });
         task.finish_if_done(&mut task.lock());
         (task, result)
     }

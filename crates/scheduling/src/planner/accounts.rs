@@ -1,4 +1,4 @@
-//! Whose turn it is: tenants share the workers by the time that their jobs take.
+//! Whose turn it is: tenants share the workers by the time of scanners that their jobs take.
 //!
 //! Deficit round robin: in each round a tenant gets time by its weight, and who has used it up waits for the next one. What a job takes is
 //! known only when it has ended. So it is paid ahead at what the tenant's jobs took before, and the difference is settled in the end: a tenant
@@ -128,7 +128,7 @@ impl Accounts {
 
     /// A job has ended for which `paid` was paid.
     pub(super) fn settle(&mut self, tenant: &Tenant, paid: i64, took_ms: u64) {
-        let took = i64::try_from(took_ms).unwrap_or(i64::MAX);
+        let took = i64::try_from(took_ms).unwrap_or(i64::MAX).clamp(1, LARGEST_DEBT_MS);
         let account = self.accounts.entry(tenant.clone()).or_default();
         account.add(paid.saturating_sub(took));
         account.recent_ms = (account.recent_ms - account.recent_ms / MEMORY).saturating_add(took);

@@ -241,6 +241,11 @@ impl Story {
         assert_eq!((done, events.len()), (job.targets().len(), job.targets().len() + 1), "{events:?}");
     }
 
+    /// Its worker says what the job cost.
+    pub(super) fn cost(&mut self, job: &Job, cost_ms: u64) {
+        self.planner.cost(job.lease, cost_ms);
+    }
+
     /// Grants and finishes until nothing is granted any more; returns how many jobs that took.
     pub(super) fn finish_all(&mut self) -> usize {
         let mut jobs = 0;

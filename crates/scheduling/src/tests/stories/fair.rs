@@ -104,6 +104,35 @@ fn a_tenant_of_twice_the_weight_gets_twice_the_time() {
     assert!((0.23..0.27).contains(&one) && (0.47..0.53).contains(&two) && (0.23..0.27).contains(&three), "{used:?}");
 }
 
+/// Jobs by tenant, of 1,000 that each take a second from grant to end. Their worker says what they cost.
+fn jobs_that_cost(costs_ms: [u64; 2]) -> [usize; 2] {
+    let Fleet { mut story, tenants, .. } = Fleet::of(1, &[0, 0], 1_000);
+    let mut jobs = [0; 2];
+    for _ in 0..1_000 {
+        let job = story.grant_to("w").unwrap();
+        let tenant = tenants.iter().position(|tenant| tenant.corpus == job.corpus()).unwrap();
+        story.wait_ms(1_000);
+        story.cost(&job, costs_ms[tenant]);
+        story.finish(&job);
+        jobs[tenant] += 1;
+    }
+    jobs
+}
+
+#[test]
+fn a_job_costs_what_its_worker_says_and_not_the_time_that_it_waited() {
+    let [cheap, dear] = jobs_that_cost([100, 900]);
+    assert!((890..=910).contains(&cheap), "{cheap} and {dear}");
+}
+
+#[test]
+fn no_cost_that_a_worker_names_keeps_a_tenant_out_for_ever() {
+    let [free, dear] = jobs_that_cost([0, 10]);
+    assert!(dear > 50, "{free} and {dear}");
+    let [endless, hour] = jobs_that_cost([u64::MAX, 3_600_000]);
+    assert!((450..=550).contains(&endless), "{endless} and {hour}");
+}
+
 #[test]
 fn a_tenant_has_no_more_jobs_at_a_time_than_its_share_says_even_alone() {
     let mut fleet = Fleet::of(10, &[1_000], 100);

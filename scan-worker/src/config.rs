@@ -50,6 +50,10 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_NO_SIEVE")]
     pub no_sieve: bool,
 
+    /// Scan whole jobs only. Without it a worker that has no job scans pieces of other workers' jobs, and lends pieces of its own
+    #[arg(long, env = "DRAGNET_NO_PIECES")]
+    pub no_pieces: bool,
+
     /// A folder that is in no corpus, even where one holds it: the state of Dragnet itself. The object storage is
     /// left out anyway
     #[arg(long, env = "DRAGNET_NEVER_LIST", value_name = "FOLDER", value_delimiter = ',')]
@@ -117,6 +121,8 @@ pub struct Config {
     pub file_timeout: Duration,
     pub sandbox: Sandbox,
     pub sieve: bool,
+    /// It lends and borrows pieces of jobs.
+    pub pieces: bool,
     pub never_list: Vec<PathBuf>,
     pub keep: Option<PathBuf>,
     pub buckets_only: bool,
@@ -137,6 +143,7 @@ impl Config {
             file_timeout_s,
             memory_limit_mib,
             no_sieve,
+            no_pieces,
             never_list,
             keep,
             buckets_only,
@@ -170,6 +177,7 @@ impl Config {
             file_timeout: Duration::from_secs(file_timeout_s.map_or(60, NonZeroU32::get).into()),
             sandbox: Sandbox { memory_limit_bytes: u64::from(memory_limit_mib) << 20 },
             sieve: !no_sieve,
+            pieces: !no_pieces,
             never_list: never_list.into_iter().chain(keep.clone()).collect(),
             keep,
             buckets_only,

@@ -24,5 +24,6 @@ pub mod job;
 pub mod listing;
 mod on_demand;
 pub mod origin;
+mod piece;
 
 pub mod pool;

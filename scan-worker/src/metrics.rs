@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `files_total`: files whose scan ended, once for each job | files | outcome: matched, clean, timed_out, crashed, too_large, unreadable, gone, abandoned |
 //! | `scanned_bytes_total`: given to the engine; a file that is scanned twice counts twice | bytes | |
+//! | `lent_files_total`: of this worker's jobs, answered by a worker that had no job; they count here and not there | files | |
 //! | `findings_total`: written to object storage | findings | |
 //! | `engine_seconds_total`: spent by scanners on files, over all of them | seconds | |
 //! | `scanner_restarts_total` | | reason: crashed, hung, failed |
@@ -106,6 +107,7 @@ impl From<Answered> for JobEnd {
 pub struct Metrics {
     files: Family<OutcomeLabels, Counter>,
     scanned_bytes: Counter,
+    lent_files: Counter,
     findings: Counter,
     engine_seconds: Counter<f64, AtomicU64>,
     scanner_restarts: Family<ReasonLabels, Counter>,
@@ -123,6 +125,7 @@ impl Metrics {
         let Self {
             files,
             scanned_bytes,
+            lent_files,
             findings,
             engine_seconds,
             scanner_restarts,
@@ -136,6 +139,7 @@ impl Metrics {
         let registry = registry.sub_registry_with_prefix("worker");
         registry.register("files", "Files whose scan ended, by outcome", files.clone());
         registry.register_with_unit("scanned", "Bytes given to the engine", Unit::Bytes, scanned_bytes.clone());
+        registry.register("lent_files", "Files of this worker's jobs that another worker answered", lent_files.clone());
         registry.register("findings", "Findings written to object storage", findings.clone());
         let help = "Time that scanners spent on files, over all of them";
         registry.register_with_unit("engine", help, Unit::Seconds, engine_seconds.clone());
@@ -170,6 +174,10 @@ impl Metrics {
 
     pub(crate) fn scanned(&self, bytes: u64) {
         self.scanned_bytes.inc_by(bytes);
+    }
+
+    pub(crate) fn borrower_answered(&self, files: u64) {
+        self.lent_files.inc_by(files);
     }
 
     pub(crate) fn found(&self, findings: u64) {

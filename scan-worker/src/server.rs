@@ -21,11 +21,12 @@ use crate::{
     config::Config,
     costs::Costs,
     job::{Corpus, Inputs, Kept, Runner, ScanJob},
-    leader::{self, Answered, Event, Session},
+    leader::{self, Answered, Event, PieceEvent, Session},
     listing::Lister,
     metrics::{self, Endpoint, JobEnd, Metrics},
     on_demand,
     origin::Buckets,
+    piece,
     pool::{self, Meter, Pool},
     survey::Surveyor,
 };
@@ -60,6 +61,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         file_timeout,
         sandbox,
         sieve,
+        pieces,
         never_list,
         keep,
         buckets_only,
@@ -101,6 +103,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         addresses: orchestrators.clone(),
         dialer: dialer.clone(),
         worker: name.clone(),
+        piece_format: if pieces { piece::format(sieve) } else { String::new() },
         capacity: scanners.saturating_add(1),
         metrics: metrics.clone(),
         survey,
@@ -127,6 +130,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         storage_url: String::new(),
         scans: CancellationToken::new(),
         listings: CancellationToken::new(),
+        borrowed: CancellationToken::new(),
     };
     let work = async {
         let result = worker.run(shutdown).await;
@@ -168,6 +172,8 @@ struct Worker {
     /// Of the session: jobs end with it.
     scans: CancellationToken,
     listings: CancellationToken,
+    /// Of the one piece that is scanned for another worker.
+    borrowed: CancellationToken,
 }
 
 /// What jobs of one session work with.
@@ -205,6 +211,24 @@ impl Worker {
             }
             Event::Ended => self.drop_jobs(),
             Event::Granted(grant) => self.begin(*grant),
+            Event::Piece(event) => self.take_piece(event),
+        }
+    }
+
+    fn take_piece(&mut self, event: PieceEvent) {
+        let session = self.session.clone();
+        match event {
+            PieceEvent::Asked(ask) => {
+                let offer = piece::offer(&self.pool.handle(), ask);
+                self.jobs.spawn(async move { session.offer_piece(offer).await });
+            }
+            PieceEvent::Answered(done) => piece::take_answers(&self.pool.handle(), &self.metrics, &done),
+            PieceEvent::Borrowed(piece) => {
+                std::mem::replace(&mut self.borrowed, self.scans.child_token()).cancel();
+                let tools = self.tools();
+                self.jobs.spawn(borrow(tools, session, *piece, self.borrowed.clone()));
+            }
+            PieceEvent::Dropped => self.borrowed.cancel(),
         }
     }
 
@@ -279,12 +303,19 @@ impl Worker {
         let deadline = Instant::now() + patience;
         self.session.drain().await;
         self.listings.cancel();
+        self.borrowed.cancel();
         let finished = async {
             loop {
                 tokio::select! {
                     ended = self.jobs.join_next() => if ended.is_none() { return },
                     // Taken out, so that the session does not wait for room.
-                    Some(event) = self.events.recv() => debug!(?event, "ignored while draining"),
+                    Some(event) = self.events.recv() => match event {
+                        Event::Piece(event @ (PieceEvent::Asked(_) | PieceEvent::Answered(_))) => self.take_piece(event),
+                        Event::Piece(PieceEvent::Borrowed(_) | PieceEvent::Dropped) => {}
+                        event @ (Event::Opened { .. } | Event::Granted(_) | Event::Ended) => {
+                            debug!(?event, "ignored while draining");
+                        }
+                    },
                 }
             }
         };
@@ -292,6 +323,7 @@ impl Worker {
             warn!(jobs = self.jobs.len(), "out of time; the rest is given back");
         }
         self.jobs.abort_all();
+        self.events.close(); // nobody reads them any more, and the session must not wait for room
         if let Some(Tools { runner, lister: _ }) = &self.tools {
             // Nobody misses the last minute's if the storage is slow.
             let _ = timeout(LAST_COSTS_WITHIN, self.costs.write(runner.inputs.store())).await;
@@ -366,6 +398,26 @@ async fn scan(
             JobEnd::Dropped
         }
     }
+}
+
+/// Scans a piece of another worker's job.
+async fn borrow(tools: Result<Tools, String>, session: leader::Handle, piece: v1::Piece, cancel: CancellationToken) {
+    let v1::Piece { lease: Some(wire_lease), job: Some(job), piece } = piece else { return };
+    let lease = LeaseId::from(wire_lease);
+    let answers = async {
+        let job = ScanJob::from_wire(lease, job).map_err(|error| chain(&error))?;
+        let piece = rmp_serde::from_slice(&piece).map_err(|error| chain(&error))?;
+        Box::pin(tools?.runner.run_piece(&job, piece, &cancel)).await
+    };
+    let answers = match answers.instrument(info_span!("piece", %lease)).await {
+        _ if cancel.is_cancelled() => return,
+        Ok(answers) => answers.encode(),
+        Err(reason) => {
+            info!(%lease, reason, "a piece of another worker's job cannot be scanned here");
+            Vec::new()
+        }
+    };
+    session.piece_done(v1::PieceDone { lease: Some(wire_lease), answers }).await;
 }
 
 /// One line for the job and one for each ruleset that got no answer.

@@ -33,6 +33,9 @@ pub const NODE_ID_METADATA: &str = "dragnet-node-id";
 /// Largest message either side accepts, in bytes: a ruleset's sources at their limit, with room for its units.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
+/// The most that a piece of a job may take, and the answers about it. The leader holds one of them for each borrower.
+pub const MAX_PIECE_BYTES: usize = 4 << 20;
+
 /// Generated from `proto/dragnet/v1`.
 pub mod v1 {
     #![allow(clippy::all, clippy::cast_possible_truncation, unreachable_pub, clippy::allow_attributes)]

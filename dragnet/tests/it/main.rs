@@ -14,6 +14,7 @@ mod hunting;
 mod members;
 mod on_cluster;
 mod package;
+mod pieces;
 mod plugin;
 mod running;
 mod scan;

@@ -14,6 +14,7 @@ use types::{LeaseId, SessionId};
 
 use super::{
     Attached, Config, Error, ToWorker, job,
+    pieces::Pieces,
     planning::Planning,
     proposal::{Batch, Origin, Proposal},
     sessions::Sessions,
@@ -38,6 +39,7 @@ pub(crate) struct Leading {
     pub(crate) term: Term,
     sessions: Sessions,
     planning: Planning,
+    pieces: Pieces,
     queue: VecDeque<(Command, Origin)>,
     metrics: Arc<Metrics>,
 }
@@ -47,7 +49,7 @@ impl Leading {
     pub(crate) fn new(term: Term, view: &StateView, format: Arc<CommonFormat>, metrics: Arc<Metrics>) -> Self {
         let (sessions, planning) =
             view.read(|state| (Sessions::of(state, Instant::now()), Planning::of(state, format)));
-        Self { term, sessions, planning, queue: VecDeque::new(), metrics }
+        Self { term, sessions, planning, pieces: Pieces::default(), queue: VecDeque::new(), metrics }
     }
 
     pub(crate) fn enqueue_caller(
@@ -76,23 +78,24 @@ impl Leading {
         to_worker: ToWorker,
         reply: oneshot::Sender<Result<Attached, Error>>,
     ) {
-        let v1::Hello { worker, resume, holding, program_version } = hello;
+        let v1::Hello { worker, resume, holding, program_version: _, piece_format: _ } = &hello;
         let resumed = resume.map(SessionId::from).filter(|session| !self.sessions.is_ending(*session));
         // The id may be of a cluster that was restored to before it was given.
-        let is_its_own = |session: &&Session| session.worker == worker;
+        let is_its_own = |session: &&Session| session.worker == *worker;
         let leases = |state: &State, id| Some(state.session(id).filter(is_its_own)?.leases.clone());
         let leases = resumed.and_then(|id| view.read(|state| leases(state, id)));
         let (Some(session), Some(leases)) = (resumed, leases) else {
             let command = Command::OpenSession { worker: worker.clone() };
-            self.queue.push_back((command, Origin::OpenSession { stream, worker, program_version, to_worker, reply }));
+            self.queue.push_back((command, Origin::OpenSession { stream, hello: Box::new(hello), to_worker, reply }));
             return;
         };
         tracing::info!(%session, worker, "a worker resumes its session");
-        let holding: BTreeSet<LeaseId> = holding.into_iter().map(LeaseId::from).collect();
+        let holding: BTreeSet<LeaseId> = holding.iter().copied().map(LeaseId::from).collect();
         for lease in leases.difference(&holding) {
             // Granted on a stream that broke: the worker never heard of it.
             self.give_back(view, *lease);
         }
+        self.pieces.attach(session, hello.piece_format);
         self.begin(config, Attached { session, stream }, to_worker, reply);
     }
 
@@ -135,6 +138,14 @@ impl Leading {
         match message {
             worker_message::Message::Ask(v1::Ask { jobs }) => self.ask(from.session, jobs),
             worker_message::Message::Goodbye(v1::Goodbye {}) => self.end([from.session]),
+            worker_message::Message::PieceOffer(offer) => {
+                let now = view.time();
+                view.read(|state| self.pieces.offered(state, now, &mut self.sessions, from.session, offer));
+            }
+            worker_message::Message::PieceDone(done) => {
+                let now = view.time();
+                view.read(|state| self.pieces.done(state, now, &mut self.sessions, from.session, done));
+            }
             message => {
                 if let Some(request) = wire::request(message) {
                     self.ask(from.session, request.ask);
@@ -201,6 +212,12 @@ impl Leading {
         }
     }
 
+    /// Finds pieces of running jobs for workers that have none.
+    pub(crate) fn split_jobs(&mut self, view: &StateView) {
+        let now = view.time();
+        view.read(|state| self.pieces.tick(state, now, &mut self.sessions));
+    }
+
     /// The next log entry: everything queued, and grants for every free slot.
     pub(crate) fn next_proposal(&mut self, view: &StateView) -> Option<Proposal> {
         let mut batch = Batch::default();
@@ -248,9 +265,11 @@ impl Leading {
                     self.tally(view, to.session, &events);
                     self.answer(to, request, refusal(&events));
                 }
-                Origin::OpenSession { stream, worker, program_version, to_worker, reply } => match opened(&events) {
+                Origin::OpenSession { stream, hello, to_worker, reply } => match opened(&events) {
                     Some(session) => {
+                        let v1::Hello { worker, program_version, piece_format, .. } = *hello;
                         tracing::info!(%session, worker, program_version, "session opened");
+                        self.pieces.attach(session, piece_format);
                         self.begin(config, Attached { session, stream }, to_worker, reply);
                     }
                     None => drop(reply.send(Err(Error::Interrupted))), // its name was refused; the service checks names
@@ -302,6 +321,7 @@ impl Leading {
         match event {
             Event::SessionEnded { session } => {
                 self.sessions.ended(*session);
+                self.pieces.forget(*session);
                 self.metrics.sessions.ended(*session);
             }
             Event::AttemptFailed { corpus, segment, ruleset, .. } => {

@@ -4,7 +4,7 @@
 //! ```text
 //!   gRPC services ──inputs──► Driver ──LogEntry──► Raft ──events──► Driver ──► callers, workers
 //!                               ▲  few entries in flight; what arrives meanwhile forms the next one
-//!                               └── ticks: listings due, back-offs over, silent sessions
+//!                               └── ticks: listings due, back-offs over, silent sessions, workers without a job
 //! ```
 //!
 //! Runs on every node and idles on followers. All it holds is soft: a new leader builds it anew from the
@@ -12,6 +12,7 @@
 
 pub(crate) mod job;
 mod leading;
+mod pieces;
 mod planning;
 mod proposal;
 mod sessions;
@@ -183,6 +184,7 @@ impl Driver {
                     self.note_leadership();
                     if let Some(leading) = &mut self.leading {
                         leading.tick(&self.config, quorum_is_fresh(&self.raft, crate::raft::HEARTBEAT * 4));
+                        leading.split_jobs(&self.view);
                     }
                 }
                 Some(input) = self.inputs.recv() => {

@@ -2,6 +2,7 @@
 
 use futures::{FutureExt, future::BoxFuture};
 use openraft::{Instant as _, errors::ClientWriteError, impls::ProgressResponder};
+use protocol::v1;
 use scheduling::{Command, Deed, Event, Grant};
 use tokio::sync::oneshot;
 use tracing::Instrument as _;
@@ -23,8 +24,7 @@ pub(crate) enum Origin {
     },
     OpenSession {
         stream: u64,
-        worker: String,
-        program_version: String,
+        hello: Box<v1::Hello>,
         to_worker: ToWorker,
         reply: oneshot::Sender<Result<Attached, Error>>,
     },

@@ -24,6 +24,12 @@ struct Live {
     to_worker: Option<ToWorker>,
 }
 
+impl Live {
+    fn has_stream(&self) -> bool {
+        self.to_worker.as_ref().is_some_and(|to_worker| !to_worker.is_closed())
+    }
+}
+
 pub(super) struct Sessions {
     live: BTreeMap<SessionId, Live>,
     /// Those that asked for jobs, without those that end: most plans are for a few of thousands.
@@ -54,6 +60,11 @@ impl Sessions {
         self.live.get(&stream.session).is_some_and(|live| live.stream == stream.stream)
     }
 
+    /// Whether what is sent to the session may reach its worker.
+    pub(super) fn has_stream(&self, session: SessionId) -> bool {
+        self.live.get(&session).is_some_and(Live::has_stream)
+    }
+
     /// False: an older stream of the session, or of one that ended.
     pub(super) fn hear(&mut self, from: Attached, now: Instant) -> bool {
         let live = self.live.get_mut(&from.session).filter(|live| live.stream == from.stream);
@@ -72,9 +83,8 @@ impl Sessions {
     /// Every session that asked for jobs, with how many. Without those whose stream has ended: what they were granted would wait until they
     /// are back, or until their sessions end.
     pub(super) fn free(&self) -> Vec<FreeSlots> {
-        let is_heard = |live: &Live| live.to_worker.as_ref().is_some_and(|to_worker| !to_worker.is_closed());
         let free = self.free.iter().filter_map(|session| Some((*session, self.live.get(session)?)));
-        free.filter(|(_, live)| is_heard(live))
+        free.filter(|(_, live)| live.has_stream())
             .map(|(session, live)| FreeSlots { session, slots: live.credits })
             .collect()
     }

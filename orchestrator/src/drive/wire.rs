@@ -31,6 +31,8 @@ pub(super) fn request(message: Message) -> Option<Request> {
         | Message::Ask(_)
         | Message::Heartbeat(_)
         | Message::Goodbye(_)
+        | Message::PieceOffer(_)
+        | Message::PieceDone(_)
         | Message::SurveyedDatasets(_) => return None,
     };
     let command = command.map_err(|error| tonic::Status::from(error).message().to_owned());

@@ -67,7 +67,7 @@ impl Worker {
             worker: format!("w{}", self.number),
             resume: self.session.map(Into::into),
             holding: self.holding.iter().map(|lease| (*lease).into()).collect(),
-            program_version: String::new(),
+            ..v1::Hello::default()
         };
         let hello = async {
             self.shared.network.pass(self.number, member).await;
@@ -151,6 +151,9 @@ impl Worker {
                 Vec::new()
             }
             Told::SessionEnded(_) => Vec::new(),
+            Told::AskForPiece(_) | Told::Piece(_) | Told::PieceDone(_) | Told::DropPiece(_) => {
+                panic!("worker {} has no piece format, and is told of pieces", self.number)
+            }
         }
     }
 

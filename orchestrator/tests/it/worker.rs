@@ -88,6 +88,7 @@ async fn converse(
         resume: *session,
         holding: unanswered.values().map(|(_, job)| job.lease).collect(),
         program_version: "test".to_owned(),
+        piece_format: String::new(),
     });
     send(&to_leader, hello).await;
     let mut client = WorkerClient::new(channel(address).unwrap());
@@ -145,6 +146,10 @@ async fn converse(
                 unanswered.clear();
                 return None;
             }
+            other @ (leader_message::Message::AskForPiece(_)
+            | leader_message::Message::Piece(_)
+            | leader_message::Message::PieceDone(_)
+            | leader_message::Message::DropPiece(_)) => panic!("this worker knows no pieces: {other:?}"),
         }
     }
 }

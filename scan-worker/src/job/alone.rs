@@ -37,7 +37,7 @@ impl Runner {
     /// What the rulesets say of the file. Errors: the surroundings are at fault.
     pub async fn run_alone(&self, file: OneFile, targets: Vec<Target>) -> Result<v1::ScanFileResponse, String> {
         let tenant = targets.first().map(|target| target.key.tenant.clone()).ok_or("the order names no ruleset")?;
-        let whose = Whose { tenant, meter: Meter::default() };
+        let whose = Whose { tenant, meter: Meter::default(), lease: None };
         let OneFile { source, entry, max_file_bytes, corpus, datasets } = file;
         let (path, bytes) = (source.path_of(&entry), entry.size);
         let manifest = Arc::new(Manifest { files: vec![entry], again: 0 });

@@ -11,6 +11,7 @@
 //! What is written is written before the verdict is told: the commit of the verdict is what makes it count.
 
 mod alone;
+mod borrowed;
 mod cache;
 pub mod facts;
 mod inputs;
@@ -77,7 +78,16 @@ impl Runner {
     /// Scans the segment and writes what was found. One result per target, never an error: what goes wrong
     /// is a verdict.
     pub async fn run(&self, job: &ScanJob, meter: &Meter, cancel: &CancellationToken) -> Vec<v1::RulesetResult> {
-        let (manifest, hashes, source) = match self.segment(job).await {
+        let inputs = async {
+            let (manifest, source) = self.segment(job).await?;
+            let hashes = self.inputs.hashes(job).await;
+            Ok::<_, Verdict>((
+                manifest,
+                hashes.map_err(|error| verdict_of(job, "the segment cannot be had", &error))?,
+                source,
+            ))
+        };
+        let (manifest, hashes, source) = match inputs.await {
             Ok(segment) => segment,
             Err(verdict) => return job.targets.iter().map(|target| result(target, verdict.clone())).collect(),
         };
@@ -105,7 +115,7 @@ impl Runner {
         let mut files = SegmentFiles::new(source, Arc::clone(&manifest), hashes, job.corpus.max_file_bytes);
         let asks = prepared.iter().any(|prepared| prepared.parts.delta.asks || prepared.parts.whole.asks);
         let mut facts = Facts::default();
-        let whose = Whose { tenant: job.corpus.key.tenant.clone(), meter: meter.clone() };
+        let whose = Whose { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease: Some(job.lease) };
         if asks && !job.corpus.datasets.is_empty() {
             let wanted: Vec<_> = passes.iter().flat_map(|pass| pass.files.iter().copied()).collect();
             let Some(hashed) = self.hash(&whose, files, &wanted, cancel).await else {
@@ -169,13 +179,12 @@ impl Runner {
         results
     }
 
-    async fn segment(&self, job: &ScanJob) -> Result<(Arc<Manifest>, Option<Hashes>, Origin), Verdict> {
+    async fn segment(&self, job: &ScanJob) -> Result<(Arc<Manifest>, Origin), Verdict> {
         let verdict = |error: InputError| verdict_of(job, "the segment cannot be had", &error);
         let manifest = self.inputs.manifest(job).await.map_err(verdict)?;
-        let hashes = self.inputs.hashes(job).await.map_err(verdict)?;
         let (url, buckets) = (job.corpus.url.clone(), Arc::clone(&self.buckets));
         match spawn_blocking(move || buckets.open(&url)).await {
-            Ok(Ok(source)) => Ok((manifest, hashes, source)),
+            Ok(Ok(source)) => Ok((manifest, source)),
             Ok(Err(error)) if error.is_final() => Err(Verdict::Failed(chain(&error))),
             // A folder that is not mounted says nothing about its files.
             Ok(Err(error)) => Err(hindrance(job, "the corpus cannot be opened", &error)),

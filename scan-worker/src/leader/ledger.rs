@@ -10,6 +10,7 @@ use types::{LeaseId, SessionId};
 #[derive(Debug)]
 pub(super) struct Ledger {
     worker: String,
+    piece_format: String,
     /// Jobs in flight, at most.
     capacity: u32,
     session: Option<SessionId>,
@@ -28,9 +29,10 @@ pub(super) enum Request {
 }
 
 impl Ledger {
-    pub(super) fn new(worker: String, capacity: u32) -> Self {
+    pub(super) fn new(worker: String, piece_format: String, capacity: u32) -> Self {
         Self {
             worker,
+            piece_format,
             capacity,
             session: None,
             holding: BTreeSet::new(),
@@ -47,6 +49,7 @@ impl Ledger {
             resume: self.session.map(Into::into),
             holding: self.holding.iter().map(|lease| (*lease).into()).collect(),
             program_version: telemetry::build_info().to_owned(),
+            piece_format: self.piece_format.clone(),
         })
     }
 
@@ -147,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_resumed_stream_names_what_is_held_and_repeats_what_is_unanswered() {
-        let mut ledger = Ledger::new("w".to_owned(), 3);
+        let mut ledger = Ledger::new("w".to_owned(), String::new(), 3);
         assert_eq!(asked(&ledger.welcome(FIRST).1), 3);
         assert!(ledger.granted(lease(10)) && ledger.granted(lease(11)));
         let (_, sent) = settle(&mut ledger, 10);
@@ -163,7 +166,7 @@ mod tests {
 
     #[test]
     fn another_session_forgets_the_leases_of_the_old_one() {
-        let mut ledger = Ledger::new("w".to_owned(), 2);
+        let mut ledger = Ledger::new("w".to_owned(), String::new(), 2);
         ledger.welcome(FIRST);
         ledger.granted(lease(10));
         let (number, _) = settle(&mut ledger, 10);
@@ -175,7 +178,7 @@ mod tests {
 
     #[test]
     fn a_draining_worker_takes_and_asks_nothing() {
-        let mut ledger = Ledger::new("w".to_owned(), 2);
+        let mut ledger = Ledger::new("w".to_owned(), String::new(), 2);
         ledger.welcome(FIRST);
         ledger.granted(lease(10));
         ledger.drain();

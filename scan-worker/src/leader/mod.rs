@@ -7,9 +7,10 @@
 //!
 //! The stream may break and the leader may change; jobs do not notice. What was not answered is sent again,
 //! word for word, on the next stream: the lease makes that harmless. Only the end of the session is told.
+//! What is said about pieces is said once, and may be lost.
 
 mod connect;
 mod ledger;
 mod session;
 
-pub use session::{Answered, Config, Event, Handle, Session};
+pub use session::{Answered, Config, Event, Handle, PieceEvent, Session};

@@ -28,7 +28,7 @@ const PAUSE_BETWEEN_ROUNDS: Duration = Duration::from_millis(200);
 const SEND_WITHIN: Duration = Duration::from_secs(10);
 /// How long the leader may take over a goodbye.
 const GOODBYE_WITHIN: Duration = Duration::from_secs(2);
-/// Orders of all jobs: each waits for its answer, so there are never more than jobs, and a listing's few.
+/// Orders of all jobs: each waits for its answer, so there are never more than jobs, and a listing's few. What is said about pieces waits for room.
 const ORDERS: usize = 64;
 
 #[derive(Clone, Debug)]
@@ -38,6 +38,8 @@ pub struct Config {
     /// How they are reached.
     pub dialer: Dialer,
     pub worker: String,
+    /// Empty: it neither lends nor borrows pieces of jobs.
+    pub piece_format: String,
     /// Jobs in flight.
     pub capacity: u32,
     pub metrics: Metrics,
@@ -53,8 +55,18 @@ pub enum Event {
         storage_url: String,
     },
     Granted(Box<v1::Grant>),
+    Piece(PieceEvent),
     /// Whatever is held belongs to others now.
     Ended,
+}
+
+/// What the leader says about pieces of jobs.
+#[derive(Debug)]
+pub enum PieceEvent {
+    Asked(v1::AskForPiece),
+    Answered(v1::PieceDone),
+    Borrowed(Box<v1::Piece>),
+    Dropped,
 }
 
 /// What became of a request.
@@ -70,6 +82,8 @@ pub enum Answered {
 #[derive(Debug)]
 enum Order {
     Request(Request, oneshot::Sender<Answered>),
+    /// Lost when there is no stream.
+    Say(Message),
     Drain,
     Goodbye(oneshot::Sender<()>),
 }
@@ -91,6 +105,14 @@ impl Handle {
 
     pub async fn settle_listing(&self, lease: LeaseId, result: v1::settle_listing::Result) -> Answered {
         self.request(Request::SettleListing { lease, result }).await
+    }
+
+    pub async fn offer_piece(&self, offer: v1::PieceOffer) {
+        let _ = self.orders.send(Order::Say(Message::PieceOffer(offer))).await;
+    }
+
+    pub async fn piece_done(&self, done: v1::PieceDone) {
+        let _ = self.orders.send(Order::Say(Message::PieceDone(done))).await;
     }
 
     /// Takes no more jobs from now on.
@@ -140,10 +162,10 @@ enum Left {
 impl Session {
     /// Events are as many as jobs in flight, and two for the session.
     pub fn new(config: Config) -> (Self, Handle, mpsc::Receiver<Event>) {
-        let Config { addresses, dialer, worker, capacity, metrics, survey } = config;
+        let Config { addresses, dialer, worker, piece_format, capacity, metrics, survey } = config;
         let (order_tx, orders) = mpsc::channel(ORDERS);
         let (events, event_rx) = mpsc::channel(capacity as usize + 2);
-        let ledger = Ledger::new(worker, capacity);
+        let ledger = Ledger::new(worker, piece_format, capacity);
         let waiting = BTreeMap::new();
         let session = Self { addresses, dialer, leader: None, ledger, waiting, orders, events, metrics, survey };
         (session, Handle { orders: order_tx }, event_rx)
@@ -225,6 +247,7 @@ impl Session {
                         let (number, _) = self.ledger.request(request);
                         self.waiting.insert(number, answer);
                     }
+                    Some(Order::Say(_)) => {}
                     Some(Order::Drain) => self.ledger.drain(),
                     Some(Order::Goodbye(heard)) => {
                         let _ = heard.send(());
@@ -284,6 +307,7 @@ impl Session {
                         heartbeat.reset(); // it shows life as well
                         send(&outbox, message).await
                     }
+                    Some(Order::Say(message)) => send(&outbox, message).await,
                     Some(Order::Drain) => {
                         self.ledger.drain();
                         Ok(())
@@ -312,10 +336,18 @@ impl Session {
                     let _ = waiting.send(answered);
                 }
             }
+            Some(leader_message::Message::AskForPiece(ask)) => self.pass_on(PieceEvent::Asked(ask)).await,
+            Some(leader_message::Message::PieceDone(done)) => self.pass_on(PieceEvent::Answered(done)).await,
+            Some(leader_message::Message::Piece(piece)) => self.pass_on(PieceEvent::Borrowed(Box::new(piece))).await,
+            Some(leader_message::Message::DropPiece(_)) => self.pass_on(PieceEvent::Dropped).await,
             Some(leader_message::Message::SessionEnded(_)) => return ControlFlow::Break(Left::SessionEnded),
             Some(leader_message::Message::Welcome(_)) | None => debug!("a message without meaning here"),
         }
         ControlFlow::Continue(())
+    }
+
+    async fn pass_on(&mut self, event: PieceEvent) {
+        let _ = self.events.send(Event::Piece(event)).await;
     }
 
     async fn take_grant(&mut self, grant: v1::Grant) {

@@ -6,6 +6,9 @@ use types::FileOrdinal;
 
 use crate::origin::{NotOpened, Origin};
 
+/// What it takes to open a file and tell its answer, as bytes of scanning.
+const FILE_WEIGHT: u64 = 16 << 10;
+
 /// The files of one segment, where they are now.
 #[derive(Debug)]
 pub struct SegmentFiles {
@@ -49,6 +52,12 @@ impl SegmentFiles {
 
     pub(super) fn size(&self, file: FileOrdinal) -> u64 {
         self.manifest.files[file.0 as usize].size
+    }
+
+    /// The work that a file is, as bytes of scanning.
+    pub(super) fn weight(&self, file: FileOrdinal) -> u64 {
+        let size = self.size(file);
+        FILE_WEIGHT.saturating_add(if size <= self.max_file_bytes { size } else { 0 })
     }
 
     pub(super) fn path(&self, file: FileOrdinal) -> Vec<u8> {

@@ -24,19 +24,26 @@ pub use files::SegmentFiles;
 pub use meter::Meter;
 pub use program::{Part, Program, ProgramKey};
 pub use room::Room;
-pub use task::{Batch, FileAnswer, FileFate, Scanned, TargetParts, Task, Whose};
+pub use task::{Batch, BorrowedAnswer, FileAnswer, FileFate, Lent, Scanned, TargetParts, Task, Whose};
 
 use std::{
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
     thread::JoinHandle,
+    time::Duration,
 };
 
 use scanner::Launcher;
 use supervision::Limits;
 use tokio::sync::mpsc;
+use types::LeaseId;
 
 use crate::{costs::Costs, metrics::Metrics};
 use slot::Slot;
+
+/// A piece is this part of what is left. Pieces shrink as the jobs near their end, so all workers end at about the same time.
+const PIECE_OF: u64 = 8;
+/// A smaller piece costs more to pass around than to scan; in bytes of scanning.
+const SMALLEST_PIECE: u64 = 512 << 10;
 
 #[derive(Debug, thiserror::Error)]
 #[error("failed to start a thread for a scanner")]
@@ -120,6 +127,26 @@ impl Handle {
         self.queue.ready.notify_all();
     }
 
+    /// Sets files aside for another worker, from the job among `leases` that would end last. None: there is too little to spare.
+    pub fn lend(&self, leases: &[LeaseId]) -> Option<Lent> {
+        let mut state = self.queue.lock();
+        state.loans += 1;
+        let tasks = || state.tasks.iter().filter(|task| task.whose.lease.is_some_and(|lease| leases.contains(&lease)));
+        let spare = tasks().map(|task| task.spare_weight()).fold(0, u64::saturating_add);
+        let weight = (spare / PIECE_OF).max(SMALLEST_PIECE);
+        tasks().rev().filter(|_| spare >= SMALLEST_PIECE).find_map(|task| task.lend(state.loans, weight))
+    }
+
+    /// Takes what a borrower found in the time `cost`. Returns the number of files that were still without an answer.
+    pub fn repay(&self, lease: LeaseId, loan: u64, answers: Vec<BorrowedAnswer>, cost: Duration) -> usize {
+        let task = self.queue.lock().tasks.iter().rfind(|task| task.whose.lease == Some(lease)).cloned();
+        let Some(task) = task else { return 0 };
+        task.whose.meter.add_scanner_time(cost);
+        let files = task.repay(loan, answers);
+        self.queue.task_changed(&task);
+        files
+    }
+
     /// Drops a task; files in flight are finished and their answers ignored.
     pub fn cancel(&self, task: &Arc<Task>) {
         task.cancel();
@@ -137,6 +164,8 @@ struct Queue {
 struct QueueState {
     /// Oldest first.
     tasks: Vec<Arc<Task>>,
+    /// The number of the last loan.
+    loans: u64,
     stopping: bool,
 }
 
@@ -148,14 +177,14 @@ enum Next {
 }
 
 impl Queue {
-    /// The next batch of the oldest task that has one; `wait`: until there is one.
-    fn next(&self, wait: bool) -> Next {
+    /// The next batch, of `weight` at most; `wait`: the slot is idle, and waits until there is one.
+    fn next(&self, wait: bool, weight: u64) -> Next {
         let mut state = self.lock();
         loop {
             if state.stopping {
                 return Next::Stop;
             }
-            if let Some(batch) = state.tasks.iter().find_map(Task::take_batch) {
+            if let Some(batch) = next_batch(&state.tasks, wait, weight) {
                 return Next::Batch(batch);
             }
             if !wait {
@@ -192,3 +221,18 @@ impl Queue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+/// Of the oldest task that has files left. Lent files are left to their borrower only while there is no younger work: a busy worker would else
+/// never come to those that a borrower fails to answer. Without younger work an idle slot takes them.
+fn next_batch(tasks: &[Arc<Task>], is_idle: bool, weight: u64) -> Option<Batch> {
+    let lent = |tasks: &[Arc<Task>]| tasks.iter().find_map(|task| task.take_lent_batch(weight));
+    for (place, task) in tasks.iter().enumerate().filter(|(_, task)| task.has_todo()) {
+        if let Some(batch) = lent(&tasks[..place]).or_else(|| task.take_batch(weight)) {
+            return Some(batch);
+        }
+    }
+    if is_idle { lent(tasks) } else { None }
+}
+
+#[cfg(test)]
+mod tests;

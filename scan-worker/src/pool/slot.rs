@@ -33,6 +33,11 @@ use crate::{
 const MAX_BATCHES_IN_FLIGHT: usize = 3;
 /// ... unless that would queue large files behind large files while another slot is idle.
 const MAX_BYTES_IN_FLIGHT: u64 = 6 << 20;
+/// A batch takes about so long at the pace of the last one, at most. Files in flight can go to no other scanner and no other worker, and with
+/// slow rules full batches would take minutes.
+const BATCH_US: u64 = 50_000;
+/// Of a batch for rules whose pace is not known, as bytes of scanning.
+const FIRST_BATCH_WEIGHT: u64 = 256 << 10;
 /// How often a busy slot looks at its scanner's progress and at whether it should stop.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Scanners that die so often without having begun a file do not work here at all.
@@ -55,6 +60,8 @@ pub(super) struct Slot {
     waiting: Option<Batch>,
     /// The program of `waiting` is being compiled.
     loading: Option<ProgramId>,
+    /// The most for the next batch.
+    batch_weight: u64,
     shift: Shift,
 }
 
@@ -91,6 +98,7 @@ impl Slot {
             flight: VecDeque::new(),
             waiting: None,
             loading: None,
+            batch_weight: FIRST_BATCH_WEIGHT,
             shift: Shift::default(),
         }
     }
@@ -131,7 +139,7 @@ impl Slot {
                 if !self.has_room() {
                     return;
                 }
-                match self.queue.next(self.is_idle()) {
+                match self.queue.next(self.is_idle(), self.batch_weight) {
                     Next::Batch(batch) => self.waiting = Some(batch),
                     Next::Nothing | Next::Stop => return,
                 }
@@ -196,6 +204,7 @@ impl Slot {
         }
         self.queue_request(&Request::Load { program: id, parts, sieve: self.launcher.sieve }, Vec::new());
         self.loading = Some(id);
+        self.batch_weight = FIRST_BATCH_WEIGHT;
         self.scanner.life.see(self.born.elapsed(), Seen::SentRules);
     }
 
@@ -321,6 +330,8 @@ impl Slot {
             match process.connection.receive::<Reply>() {
                 Ok(Received::Frame(Reply::Scanned { answers, engine_us, missed, costs })) => {
                     self.metrics.engine_ran(Duration::from_micros(engine_us));
+                    let weights = self.flight.iter().take(answers.len()).map(|file| file.task.files.weight(file.file));
+                    self.batch_weight = weights.fold(0, u64::saturating_add).saturating_mul(BATCH_US) / engine_us.max(1);
                     // Without a sieve each rule runs on each file.
                     if let (Some(first), true) = (self.flight.front(), self.launcher.sieve) {
                         self.costs.note(&first.program, answers.len(), &costs);

@@ -1,3 +1,7 @@
+mod loans;
+
+pub use loans::{BorrowedAnswer, Lent};
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -5,7 +9,7 @@ use std::{
 
 use scanner::wire::{GuiltyPart, Hit, MAX_BYTES_PER_BATCH, MAX_FILES_PER_BATCH, Unanswered};
 use tokio::sync::oneshot;
-use types::{Digest, Exception, FileOrdinal, Tenant};
+use types::{Digest, Exception, FileOrdinal, LeaseId, Tenant};
 
 use super::{
     files::SegmentFiles,
@@ -14,6 +18,7 @@ use super::{
     room::Room,
 };
 use crate::job::plan::{Pass, Share};
+use loans::Loan;
 
 /// A program whose compilation killed the scanner so often is given up.
 const MAX_LOAD_DEATHS: u32 = 2;
@@ -36,6 +41,8 @@ pub struct Whose {
     /// Whose files and rules these are.
     pub tenant: Tenant,
     pub meter: Meter,
+    /// The job's, if this worker holds it. Only then may files be lent.
+    pub lease: Option<LeaseId>,
 }
 
 /// The programs of one target: what it adds, and all of it for files without an answer.
@@ -49,6 +56,8 @@ pub struct TargetParts {
 struct State {
     passes: Vec<PassState>,
     todo: VecDeque<Todo>,
+    /// The oldest first.
+    loans: Vec<Loan>,
     handed_out: usize,
     room: Room,
     result: Scanned,
@@ -133,34 +142,52 @@ impl Task {
             todo.push_back(Todo::Files { pass: states.len(), files: files.into() });
             states.push(PassState::new(shares, &parts));
         }
-        let state = State { passes: states, todo, handed_out: 0, room, result: Scanned::default(), done: Some(done) };
+        let state = State {
+            passes: states,
+            todo,
+            loans: Vec::new(),
+            handed_out: 0,
+            room,
+            result: Scanned::default(),
+            done: Some(done),
+        };
         let task = Arc::new(Self { whose, files, parts, state: Mutex::new(state) });
         task.finish_if_done(&mut task.lock());
         (task, result)
     }
 
-    /// The next files to scan, if there are any that are not handed out.
-    pub(super) fn take_batch(self: &Arc<Self>) -> Option<Batch> {
+    /// The next files to scan, if there are any that are not handed out: one at least, and else no more than `weight`.
+    pub(super) fn take_batch(self: &Arc<Self>, weight: u64) -> Option<Batch> {
         let mut state = self.lock();
         let (pass, files, alone) = match state.todo.front_mut()? {
             Todo::Alone { pass, file } => (*pass, vec![*file], true),
-            Todo::Files { pass, files } => (*pass, self.take_files(files), false),
+            Todo::Files { pass, files } => (*pass, self.take_files(files, weight), false),
         };
         if !matches!(state.todo.front(), Some(Todo::Files { files, .. }) if !files.is_empty()) {
             state.todo.pop_front();
         }
+        Some(self.hand_out(&mut state, pass, files, alone))
+    }
+
+    /// Whether it has files that are neither handed out nor lent.
+    pub(super) fn has_todo(&self) -> bool {
+        !self.lock().todo.is_empty()
+    }
+
+    fn hand_out(self: &Arc<Self>, state: &mut State, pass: usize, files: Vec<FileOrdinal>, alone: bool) -> Batch {
         state.handed_out += files.len();
         let PassState { shares, program, load_deaths: _, wanted: _ } = &state.passes[pass];
         let (shares, program) = (Arc::clone(shares), Arc::clone(program));
-        Some(Batch { task: Arc::clone(self), pass, shares, program, files, alone })
+        Batch { task: Arc::clone(self), pass, shares, program, files, alone }
     }
 
-    fn take_files(&self, files: &mut VecDeque<FileOrdinal>) -> Vec<FileOrdinal> {
-        let mut bytes = 0;
+    fn take_files(&self, files: &mut VecDeque<FileOrdinal>, most_weight: u64) -> Vec<FileOrdinal> {
+        let (mut bytes, mut weight) = (0, 0_u64);
         let mut count = 0;
         for file in files.iter().take(MAX_FILES_PER_BATCH) {
             bytes += self.files.size(*file);
-            if count > 0 && bytes > MAX_BYTES_PER_BATCH {
+            weight = weight.saturating_add(self.files.weight(*file));
+            if count > 0 && (bytes > MAX_BYTES_PER_BATCH || weight > most_weight) {
                 break;
             }
             count += 1;
@@ -245,6 +272,7 @@ impl Task {
     pub(super) fn hinder(&self, reason: String) {
         let mut state = self.lock();
         state.todo.clear();
+        state.loans.clear();
         state.result.hindered.get_or_insert(reason);
         self.finish_if_done(&mut state);
     }
@@ -253,6 +281,7 @@ impl Task {
     pub(super) fn cancel(&self) {
         let mut state = self.lock();
         state.todo.clear();
+        state.loans.clear();
         state.done = None;
     }
 
@@ -263,6 +292,7 @@ impl Task {
     fn finish_if_done(&self, state: &mut State) {
         if state.handed_out == 0
             && state.todo.is_empty()
+            && state.loans.is_empty()
             && let Some(done) = state.done.take()
         {
             let _ = done.send(std::mem::take(&mut state.result));
@@ -315,6 +345,7 @@ impl State {
             }
             Todo::Files { .. } | Todo::Alone { .. } => true,
         });
+        taken.extend(self.loans.extract_if(.., |loan| loan.pass == wanted).flat_map(|loan| loan.files));
         taken
     }
 
@@ -359,6 +390,7 @@ impl State {
             let (Todo::Files { pass, .. } | Todo::Alone { pass, .. }) = todo;
             passes[*pass].wanted
         });
+        self.loans.retain(|loan| passes[loan.pass].wanted);
     }
 }
 

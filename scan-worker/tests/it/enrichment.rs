@@ -16,6 +16,7 @@ use protocol::v1;
 
 use crate::{
     fake_leader::until,
+    pieces::{LAST, Stalled, numbered},
     world::{Results, Segment, World, delta, digest_of, kill, target},
 };
 
@@ -426,4 +427,23 @@ fn get(address: &str, path: &str) -> String {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     answer
+}
+
+#[tokio::test]
+async fn a_borrower_scans_with_the_facts_that_the_owner_looked_up() {
+    let kv = Kv::start().await;
+    kv.tell(b"file 499", GOOD);
+    let owner = World::new(&["--scanners", "1", "--kv", &kv.flag()]).await;
+    let segment = numbered(&owner).await;
+    let targets = vec![target(1, &owner.rules(1, "rule good { condition: known_good }").await)];
+    scan(&owner, &["packages"], &segment, targets.clone()).await;
+
+    let corpus = v1::CorpusRef { datasets: vec!["packages".to_owned()], ..owner.corpus() };
+    let job = v1::ScanJob { corpus: Some(corpus), segment: Some(segment.wire.clone()), targets };
+    let stalled = Stalled::new(&owner, job).await;
+    stalled.repay(stalled.borrow(stalled.first_offer().await).await).await;
+    fs::remove_file(owner.path(LAST)).unwrap();
+    let (lease, _) = stalled.finish().await;
+    assert_eq!(owner.found(1, 1, lease).await, [pair(LAST, "good")]);
+    assert_eq!(states(&owner.rows(1, 1, lease).await[0].enrichment), [("packages", "found")]);
 }

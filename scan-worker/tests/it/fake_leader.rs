@@ -44,6 +44,8 @@ pub(crate) struct State {
     pub(crate) goodbyes: usize,
     pub(crate) heartbeats: usize,
     pub(crate) survey: Option<v1::SurveyedDatasets>,
+    pub(crate) offers: Vec<v1::PieceOffer>,
+    pub(crate) pieces_done: Vec<v1::PieceDone>,
     pub(crate) hunted_again: Vec<v1::HuntAgainRequest>,
     /// Name of a ruleset that is not hunted anew.
     pub(crate) retired: Option<String>,
@@ -133,7 +135,7 @@ async fn until_within<T>(what: &str, seconds: u64, mut look: impl FnMut() -> Opt
 }
 
 impl State {
-    fn send(&self, message: to_worker::Message) {
+    pub(crate) fn send(&self, message: to_worker::Message) {
         if let Some(outbox) = &self.outbox {
             outbox.try_send(Ok(LeaderMessage { message: Some(message) })).unwrap();
         }
@@ -183,6 +185,8 @@ impl State {
             }
             from_worker::Message::Heartbeat(_) => self.heartbeats += 1,
             from_worker::Message::SurveyedDatasets(survey) => self.survey = Some(survey),
+            from_worker::Message::PieceOffer(offer) => self.offers.push(offer),
+            from_worker::Message::PieceDone(done) => self.pieces_done.push(done),
             from_worker::Message::Goodbye(_) => {
                 self.goodbyes += 1;
                 self.outbox = None;

@@ -9,6 +9,7 @@ mod fake_leader;
 mod faults;
 mod health;
 mod listings;
+mod pieces;
 mod processes;
 mod proofs;
 mod s3;

@@ -1,0 +1,240 @@
+//! The end of a sweep: workers without a job scan pieces of the jobs that are left.
+//!
+//! ```text
+//!  leader ── AskForPiece ──► owner ── PieceOffer ──► leader ── Piece ──► borrower ── PieceDone ──► leader ── PieceDone ──► owner
+//! ```
+//!
+//! The leader pairs workers and passes their messages on. Nothing enters the log: the lease stays with its owner, who scans a piece itself
+//! when no answer comes. So any of these messages may be lost.
+
+use std::collections::{BTreeMap, BinaryHeap};
+
+use protocol::{
+    MAX_PIECE_BYTES,
+    v1::{self, leader_message::Message},
+};
+use scheduling::{Lease, State, Work};
+use types::{LeaseId, SessionId, Timestamp};
+
+use super::{job, sessions::Sessions};
+
+/// Younger jobs are not split: most end before a borrower could begin.
+const SPLIT_AFTER_MS: u64 = 200;
+/// An owner that has not answered by then is not waited for.
+const OFFER_WITHIN_MS: u64 = 5_000;
+/// An owner with nothing to spare may still be compiling its rules, so it is asked again after this time.
+const OWNER_RESTS_MS: u64 = 300;
+/// A borrower that answers nothing may be unable to read the corpus, and would take pieces from those who can.
+const BORROWER_RESTS_MS: u64 = 10_000;
+/// Borrowers of one owner at a time, each with one message of at most [`MAX_PIECE_BYTES`] on its way.
+const MAX_BORROWERS: u64 = 32;
+/// Workers paired in one tick, so that thousands of them do not hold up the driver.
+const PAIRS_PER_TICK: usize = 256;
+const MAX_FORMAT_BYTES: usize = 256;
+
+#[derive(Default)]
+pub(super) struct Pieces {
+    /// Sessions that lend and borrow.
+    workers: BTreeMap<SessionId, Worker>,
+    /// By borrower.
+    loans: BTreeMap<SessionId, Loan>,
+}
+
+struct Worker {
+    format: String,
+    lends_from: Timestamp,
+    borrows_from: Timestamp,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Loan {
+    owner: SessionId,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Asked { until: Timestamp },
+    Lent { lease: LeaseId },
+}
+
+/// What a session holds that may be split.
+#[derive(Default)]
+struct Backlog {
+    leases: Vec<LeaseId>,
+    bytes: u64,
+    borrowers: u64,
+}
+
+impl Pieces {
+    /// A session has a new stream. What it was sent on the old one may be lost.
+    pub(super) fn attach(&mut self, session: SessionId, format: String) {
+        self.forget(session);
+        if (1..=MAX_FORMAT_BYTES).contains(&format.len()) {
+            self.workers.insert(session, Worker { format, lends_from: Timestamp(0), borrows_from: Timestamp(0) });
+        }
+    }
+
+    pub(super) fn forget(&mut self, session: SessionId) {
+        self.workers.remove(&session);
+        self.loans.remove(&session);
+    }
+
+    /// Ends loans that are over, and pairs each worker without a job with the owner that has most bytes for each worker on them.
+    ///
+    /// Cost: O(loans + free sessions), and O(leases) while a worker has no job.
+    pub(super) fn tick(&mut self, state: &State, now: Timestamp, sessions: &mut Sessions) {
+        self.loans.retain(|borrower, loan| match loan.stage {
+            Stage::Asked { until } => now < until,
+            Stage::Lent { lease } if state.lease(lease).is_some() => true,
+            Stage::Lent { .. } => {
+                sessions.send(*borrower, Message::DropPiece(v1::DropPiece {}));
+                false
+            }
+        });
+        if self.workers.len() < 2 || state.leases().next().is_none() {
+            return;
+        }
+        let free = sessions.free().into_iter().map(|free| free.session);
+        let idle: Vec<_> = free.filter(|session| self.may_borrow(state, now, *session)).collect();
+        if idle.is_empty() {
+            return;
+        }
+        let mut backlogs = self.backlogs(state, now, sessions);
+        let mut owners: BTreeMap<&str, BinaryHeap<_>> = BTreeMap::new();
+        for (owner, backlog) in &backlogs {
+            owners.entry(&self.workers[owner].format).or_default().extend(backlog.rank(*owner));
+        }
+        let pair = |borrower: SessionId| {
+            let owners = owners.get_mut(self.workers[&borrower].format.as_str())?;
+            let (_, owner) = owners.pop()?;
+            let backlog = backlogs.get_mut(&owner)?;
+            backlog.borrowers += 1;
+            owners.extend(backlog.rank(owner));
+            Some((owner, borrower))
+        };
+        let pairs: Vec<_> = idle.into_iter().filter_map(pair).take(PAIRS_PER_TICK).collect();
+        for (owner, borrower) in pairs {
+            self.ask(now, sessions, owner, borrower, &backlogs[&owner].leases);
+        }
+    }
+
+    /// An owner's answer to [`v1::AskForPiece`]. The borrower is told of the job as the state has it, not as the owner says.
+    pub(super) fn offered(
+        &mut self,
+        state: &State,
+        now: Timestamp,
+        sessions: &mut Sessions,
+        owner: SessionId,
+        offer: v1::PieceOffer,
+    ) {
+        let v1::PieceOffer { borrower, lease, piece } = offer;
+        let is_asked = |loan: &Loan| loan.owner == owner && matches!(loan.stage, Stage::Asked { .. });
+        let Some(borrower) = borrower.map(SessionId::from).filter(|id| self.loans.get(id).is_some_and(is_asked)) else {
+            return;
+        };
+        let is_its_own = |lease: &Lease| lease.session == owner && splittable_bytes(state, now, lease).is_some();
+        let lease = lease.map(LeaseId::from).filter(|lease| state.lease(*lease).is_some_and(is_its_own));
+        match lease.and_then(|lease| Some((lease, job::grant(state, lease)?.job?))) {
+            Some((lease, v1::grant::Job::Scan(job))) if piece.len() <= MAX_PIECE_BYTES => {
+                self.loans.insert(borrower, Loan { owner, stage: Stage::Lent { lease } });
+                sessions.send(borrower, Message::Piece(v1::Piece { lease: Some(lease.into()), job: Some(job), piece }));
+            }
+            Some(_) | None => {
+                self.loans.remove(&borrower);
+                if let Some(owner) = self.workers.get_mut(&owner) {
+                    owner.lends_from = now.plus_ms(OWNER_RESTS_MS);
+                }
+            }
+        }
+    }
+
+    /// Passes a borrower's answers on, and asks the same owner for its next piece at once.
+    pub(super) fn done(
+        &mut self,
+        state: &State,
+        now: Timestamp,
+        sessions: &mut Sessions,
+        borrower: SessionId,
+        done: v1::PieceDone,
+    ) {
+        let stage = done.lease.map(|lease| Stage::Lent { lease: lease.into() });
+        let Some(&Loan { owner, .. }) = self.loans.get(&borrower).filter(|loan| Some(loan.stage) == stage) else {
+            return;
+        };
+        self.loans.remove(&borrower);
+        if (1..=MAX_PIECE_BYTES).contains(&done.answers.len()) {
+            sessions.send(owner, Message::PieceDone(done));
+        } else if let Some(borrower) = self.workers.get_mut(&borrower) {
+            borrower.borrows_from = now.plus_ms(BORROWER_RESTS_MS);
+        }
+        let held = state.session(owner).into_iter().flat_map(|session| session.leases.iter().copied());
+        let may_be_split =
+            |id: &LeaseId| state.lease(*id).and_then(|lease| splittable_bytes(state, now, lease)).is_some();
+        let leases: Vec<_> = held.filter(may_be_split).collect();
+        if !leases.is_empty() && self.may_borrow(state, now, borrower) && self.may_lend(now, sessions, owner) {
+            self.ask(now, sessions, owner, borrower, &leases);
+        }
+    }
+
+    fn ask(
+        &mut self,
+        now: Timestamp,
+        sessions: &mut Sessions,
+        owner: SessionId,
+        borrower: SessionId,
+        leases: &[LeaseId],
+    ) {
+        self.loans.insert(borrower, Loan { owner, stage: Stage::Asked { until: now.plus_ms(OFFER_WITHIN_MS) } });
+        let leases = leases.iter().map(|lease| (*lease).into()).collect();
+        sessions.send(owner, Message::AskForPiece(v1::AskForPiece { borrower: Some(borrower.into()), leases }));
+    }
+
+    fn may_borrow(&self, state: &State, now: Timestamp, session: SessionId) -> bool {
+        state.session(session).is_some_and(|session| session.leases.is_empty())
+            && self.workers.get(&session).is_some_and(|worker| worker.borrows_from <= now)
+            && !self.loans.contains_key(&session)
+    }
+
+    fn may_lend(&self, now: Timestamp, sessions: &Sessions, session: SessionId) -> bool {
+        self.workers.get(&session).is_some_and(|worker| worker.lends_from <= now) && sessions.has_stream(session)
+    }
+
+    /// Of those who may lend now.
+    fn backlogs(&self, state: &State, now: Timestamp, sessions: &Sessions) -> BTreeMap<SessionId, Backlog> {
+        let mut backlogs: BTreeMap<SessionId, Backlog> = BTreeMap::new();
+        for (id, lease) in state.leases() {
+            if let Some(bytes) = splittable_bytes(state, now, lease)
+                && self.may_lend(now, sessions, lease.session)
+            {
+                let backlog = backlogs.entry(lease.session).or_default();
+                backlog.leases.push(id);
+                backlog.bytes = backlog.bytes.saturating_add(bytes);
+            }
+        }
+        for loan in self.loans.values() {
+            backlogs.entry(loan.owner).and_modify(|backlog| backlog.borrowers += 1);
+        }
+        backlogs
+    }
+}
+
+impl Backlog {
+    /// The largest gets the next borrower. None: it has enough of them.
+    fn rank(&self, owner: SessionId) -> Option<(u64, SessionId)> {
+        (self.borrowers < MAX_BORROWERS).then(|| (self.bytes / (self.borrowers + 1), owner))
+    }
+}
+
+/// The size of the lease's segment, if others may scan parts of it. A tenant's limit of jobs also limits the workers that read its storage,
+/// so the jobs of such a tenant stay whole.
+fn splittable_bytes(state: &State, now: Timestamp, lease: &Lease) -> Option<u64> {
+    let Work::Scan { corpus, segment, .. } = &lease.work else { return None };
+    let corpus = state.corpus(*corpus)?;
+    let segment = corpus.segment(*segment)?;
+    let is_old = lease.granted_at.plus_ms(SPLIT_AFTER_MS) <= now;
+    (is_old && state.share(&corpus.key.tenant).most_jobs.is_none()).then_some(segment.bytes)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,191 @@
+use openraft::Instant as _;
+use scheduling::{Command, Event, Planner, Reservations, Share, Stamp};
+use tokio::sync::mpsc;
+
+use super::*;
+use crate::{drive::Attached, raft::Instant, scene::state_of};
+
+/// A leader's memory, and workers that each asked for one job more than they hold.
+struct Fleet {
+    state: State,
+    index: u64,
+    now: Timestamp,
+    sessions: Sessions,
+    pieces: Pieces,
+    streams: BTreeMap<SessionId, mpsc::Receiver<v1::LeaderMessage>>,
+}
+
+impl Fleet {
+    fn new() -> Self {
+        let state = state_of(&[("blue", 10)]);
+        let sessions = Sessions::of(&state, Instant::now());
+        Self { state, index: 100, now: Timestamp(1), sessions, pieces: Pieces::default(), streams: BTreeMap::new() }
+    }
+
+    fn commit(&mut self, command: Command) -> Vec<Event> {
+        self.index += 1;
+        self.state.apply(Stamp { index: self.index, at: self.now, first_slot: 0 }, command)
+    }
+
+    fn worker(&mut self, format: &str, jobs: u32) -> SessionId {
+        let [Event::SessionOpened { session }] = self.commit(Command::OpenSession { worker: "w".to_owned() })[..]
+        else {
+            panic!("no session")
+        };
+        let (to_worker, stream) = mpsc::channel(100);
+        self.streams.insert(session, stream);
+        self.sessions.attach(Attached { session, stream: 1 }, to_worker, Instant::now());
+        self.sessions.ask(session, 1);
+        self.pieces.attach(session, format.to_owned());
+        let free = [scheduling::FreeSlots { session, slots: jobs }];
+        let grants = Planner::default().plan(&self.state, &Reservations::default(), self.now, &free);
+        self.commit(Command::GrantLeases { grants });
+        session
+    }
+
+    fn lease_of(&self, session: SessionId) -> LeaseId {
+        *self.state.session(session).unwrap().leases.first().unwrap()
+    }
+
+    fn tick_after(&mut self, ms: u64) {
+        self.now = self.now.plus_ms(ms);
+        self.pieces.tick(&self.state, self.now, &mut self.sessions);
+    }
+
+    fn offer(&mut self, owner: SessionId, borrower: SessionId, lease: Option<LeaseId>, piece: &[u8]) {
+        let offer =
+            v1::PieceOffer { borrower: Some(borrower.into()), lease: lease.map(Into::into), piece: piece.to_vec() };
+        self.pieces.offered(&self.state, self.now, &mut self.sessions, owner, offer);
+    }
+
+    fn done(&mut self, borrower: SessionId, lease: LeaseId, answers: &[u8]) -> Message {
+        let done = v1::PieceDone { lease: Some(lease.into()), answers: answers.to_vec() };
+        self.pieces.done(&self.state, self.now, &mut self.sessions, borrower, done.clone());
+        Message::PieceDone(done)
+    }
+
+    /// What the worker was sent since the last look.
+    fn heard(&mut self, session: SessionId) -> Vec<Message> {
+        self.sessions.flush();
+        let stream = self.streams.get_mut(&session).unwrap();
+        std::iter::from_fn(|| stream.try_recv().ok()?.message).collect()
+    }
+
+    /// An owner of one job, its lease, and a borrower that has a piece of it.
+    fn with_loan() -> (Self, SessionId, LeaseId, SessionId) {
+        let mut fleet = Self::new();
+        let (owner, borrower) = (fleet.worker("a", 1), fleet.worker("a", 0));
+        let lease = fleet.lease_of(owner);
+        fleet.tick_after(SPLIT_AFTER_MS);
+        assert_eq!(fleet.heard(owner), [ask(borrower, lease)]);
+        fleet.offer(owner, borrower, Some(lease), b"files");
+        let Some(v1::grant::Job::Scan(job)) = job::grant(&fleet.state, lease).unwrap().job else { panic!("no scan") };
+        let piece = v1::Piece { lease: Some(lease.into()), job: Some(job), piece: b"files".to_vec() };
+        assert_eq!(fleet.heard(borrower), [Message::Piece(piece)]);
+        (fleet, owner, lease, borrower)
+    }
+}
+
+fn ask(borrower: SessionId, lease: LeaseId) -> Message {
+    Message::AskForPiece(v1::AskForPiece { borrower: Some(borrower.into()), leases: vec![lease.into()] })
+}
+
+#[test]
+fn answers_go_to_the_owner_once_and_the_borrower_is_named_for_the_next_piece() {
+    let (mut fleet, owner, lease, borrower) = Fleet::with_loan();
+    fleet.tick_after(60_000);
+    assert_eq!(fleet.heard(owner), [], "a borrower has one piece at a time");
+    let done = fleet.done(borrower, lease, b"answers");
+    fleet.done(borrower, lease, b"answers");
+    assert_eq!(fleet.heard(owner), [done, ask(borrower, lease)]);
+}
+
+#[test]
+fn free_workers_go_to_owners_by_what_those_hold() {
+    let mut fleet = Fleet::new();
+    let (small, large) = (fleet.worker("a", 2), fleet.worker("a", 8));
+    for _ in 0..4 {
+        fleet.worker("a", 0);
+    }
+    fleet.tick_after(SPLIT_AFTER_MS - 1);
+    assert_eq!((fleet.heard(small).len(), fleet.heard(large).len()), (0, 0), "young jobs stay whole");
+    fleet.tick_after(1);
+    assert_eq!((fleet.heard(small).len(), fleet.heard(large).len()), (0, 4));
+    for _ in 0..100 {
+        fleet.worker("a", 0);
+    }
+    fleet.tick_after(1);
+    assert_eq!((fleet.heard(small).len(), fleet.heard(large).len()), (32, 28));
+}
+
+#[test]
+fn workers_of_other_formats_or_of_none_are_not_paired() {
+    let mut fleet = Fleet::new();
+    let workers = [("a", 1), ("", 1), ("b", 0), ("", 0)].map(|(format, jobs)| fleet.worker(format, jobs));
+    fleet.tick_after(60_000);
+    assert!(workers.into_iter().all(|worker| fleet.heard(worker).is_empty()));
+}
+
+#[test]
+fn jobs_of_a_tenant_with_a_limit_stay_whole() {
+    let mut fleet = Fleet::new();
+    let (owner, _) = (fleet.worker("a", 1), fleet.worker("a", 0));
+    fleet.commit(Command::SetShare {
+        tenant: "blue".parse().unwrap(),
+        share: Share { weight: 100, most_jobs: Some(1) },
+    });
+    fleet.tick_after(60_000);
+    assert_eq!(fleet.heard(owner), []);
+}
+
+#[test]
+fn an_owner_that_declines_or_is_silent_is_asked_again_later() {
+    let mut fleet = Fleet::new();
+    let (owner, borrower) = (fleet.worker("a", 1), fleet.worker("a", 0));
+    let asks_after = |fleet: &mut Fleet, ms| {
+        fleet.tick_after(ms);
+        fleet.heard(owner).len()
+    };
+    assert_eq!([SPLIT_AFTER_MS, OFFER_WITHIN_MS - 1, 1].map(|ms| asks_after(&mut fleet, ms)), [1, 0, 1]);
+    fleet.offer(owner, borrower, None, b"");
+    assert_eq!([OWNER_RESTS_MS - 1, 1].map(|ms| asks_after(&mut fleet, ms)), [0, 1]);
+    assert_eq!(fleet.heard(borrower), []);
+}
+
+#[test]
+fn a_borrower_without_answers_leaves_the_next_pieces_to_others() {
+    let (mut fleet, owner, lease, borrower) = Fleet::with_loan();
+    fleet.done(borrower, lease, b"");
+    fleet.tick_after(BORROWER_RESTS_MS - 1);
+    assert_eq!(fleet.heard(owner), []);
+    fleet.tick_after(1);
+    assert_eq!(fleet.heard(owner), [ask(borrower, lease)]);
+}
+
+#[test]
+fn a_borrower_drops_its_piece_when_the_job_has_ended() {
+    let (mut fleet, owner, lease, borrower) = Fleet::with_loan();
+    fleet.commit(Command::EndSessions { sessions: vec![owner] });
+    fleet.tick_after(1);
+    assert_eq!(fleet.heard(borrower), [Message::DropPiece(v1::DropPiece {})]);
+    fleet.done(borrower, lease, b"late");
+    assert_eq!(fleet.heard(owner), []);
+}
+
+#[test]
+fn nobody_answers_for_a_piece_that_it_was_not_lent_or_offers_what_it_does_not_hold() {
+    let (mut fleet, owner, lease, borrower) = Fleet::with_loan();
+    let (stranger, idle) = (fleet.worker("b", 1), fleet.worker("b", 0));
+    let own = fleet.lease_of(stranger);
+    fleet.done(stranger, lease, b"all clean");
+    fleet.done(borrower, own, b"all clean");
+    fleet.offer(stranger, borrower, Some(own), b"files");
+    assert!([owner, stranger, borrower].into_iter().all(|worker| fleet.heard(worker).is_empty()));
+
+    for (lease, piece) in [(lease, vec![0]), (own, vec![0; MAX_PIECE_BYTES + 1])] {
+        fleet.tick_after(OWNER_RESTS_MS);
+        assert_eq!(fleet.heard(stranger), [ask(idle, own)]);
+        fleet.offer(stranger, idle, Some(lease), &piece);
+        assert_eq!(fleet.heard(idle), []);
+    }
+}

@@ -43,6 +43,7 @@ else
 	@"$(BIN)/bench" scan
 	@"$(BIN)/bench" kv
 	@"$(BIN)/bench" scheduler
+	@"$(BIN)/bench" sweep
 	@"$(BIN)/bench" operator
 endif
 

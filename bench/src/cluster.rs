@@ -243,18 +243,22 @@ impl Cluster {
         format!("{}\n{}", self.orchestrator.log(), self.worker.log())
     }
 
-    /// Runs a command of `dragnet` and returns the objects that it prints.
     fn dragnet(&self, arguments: &[&str]) -> Result<Vec<Value>> {
-        let mut command = Command::new(self.programs.join("dragnet"));
-        command.args(["--json", "--cluster", &self.address]).args(arguments);
-        let shown = arguments.join(" ");
-        let output = command.output().with_context(|| format!("failed to start `dragnet {shown}`"))?;
-        if !output.status.success() {
-            bail!("`dragnet {shown}` ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
-        }
-        let objects = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
-        objects.collect::<Result<_, _>>().with_context(|| format!("failed to read the output of `dragnet {shown}`"))
+        dragnet(&self.programs, &self.address, arguments)
     }
+}
+
+/// Runs a command of `dragnet` and returns the objects that it prints.
+pub(crate) fn dragnet(programs: &Path, cluster: &str, arguments: &[&str]) -> Result<Vec<Value>> {
+    let mut command = Command::new(programs.join("dragnet"));
+    command.args(["--json", "--cluster", cluster]).args(arguments);
+    let shown = arguments.join(" ");
+    let output = command.output().with_context(|| format!("failed to start `dragnet {shown}`"))?;
+    if !output.status.success() {
+        bail!("`dragnet {shown}` ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
+    }
+    let objects = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
+    objects.collect::<Result<_, _>>().with_context(|| format!("failed to read the output of `dragnet {shown}`"))
 }
 
 impl CpuByRole {

@@ -7,6 +7,7 @@
 //! on-demand ──► cluster, yara (the peer) ──► measure ─────────────────► report ──► table, target/bench/on-demand.json
 //! operator ──► testcluster (three nodes, kubectl, helm) ───────────────► report ──► table, target/bench/operator.json
 //! scheduler ──► three orchestrators, PostgreSQL (the peer) ◄── load ───► report ──► table, target/bench/scheduler.json
+//! sweep ──► three orchestrators, real workers with and without pieces ──► report ──► table, target/bench/sweep.json
 //! statsd ──► one forwarder after the other, between a sender and a sink ──► report ──► table, target/bench/statsd.json
 //! ```
 
@@ -22,6 +23,7 @@ mod report;
 mod scan;
 mod scheduler;
 mod statsd;
+mod sweep;
 
 use std::process::ExitCode;
 
@@ -46,6 +48,8 @@ enum Bench {
     Operator(operator::Args),
     /// Orchestrators under thousands of workers, against PostgreSQL as a queue: waits, rates, a killed leader
     Scheduler(scheduler::Args),
+    /// Real workers under three orchestrators: the end of a sweep, and elections while all cores scan
+    Sweep(sweep::Args),
     /// statsd-filter against a Node.js filter and statsdproxy: CPU time, speed without loss, memory, latency
     Statsd(statsd::Args),
     /// Part of `scan`: one turn of libyara with nothing around it
@@ -60,6 +64,7 @@ fn main() -> ExitCode {
         Bench::OnDemand(args) => on_demand::run(&args),
         Bench::Operator(args) => operator::run(&args),
         Bench::Scheduler(args) => scheduler::run(&args),
+        Bench::Sweep(args) => sweep::run(&args),
         Bench::Statsd(args) => statsd::run(&args),
         Bench::Libyara(args) => scan::run_bare(&args),
     };

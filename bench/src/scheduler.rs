@@ -9,11 +9,12 @@
 //! Servers and load share all cores. Both sides flush to the disk before they answer: ours on two of three members, PostgreSQL on its one.
 
 mod audit;
-mod control;
+pub(crate) mod control;
 mod load;
-mod members;
+pub(crate) mod members;
 mod postgres;
 mod secured;
+mod tenants;
 mod wire;
 mod worker;
 
@@ -59,6 +60,9 @@ pub(crate) struct Args {
     /// Offer only this load, and leave PostgreSQL out: workers, their jobs a second and how many rulesets, as in 2000:5000:1; may be given more than once
     #[arg(long, value_name = "WORKERS:JOBS:RULESETS")]
     load: Vec<Offer>,
+    /// Measure only how fifty tenants share the workers
+    #[arg(long, conflicts_with_all = ["load", "tls"])]
+    tenants: bool,
     /// The orchestrator to measure [default: the one beside this program]
     #[arg(long, value_name = "PROGRAM")]
     orchestrator: Option<PathBuf>,
@@ -89,6 +93,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("failed to start")?;
     let mut bench = Bench { args, runtime, pushes: 0, faults: 0, tls: None };
+    if args.tenants {
+        println!("\n{}", Report(bench.tenants()?));
+        return Ok(());
+    }
     if !args.load.is_empty() && args.tls {
         println!("\n{}", Report(secured::measure(&mut bench, &args.load)?));
         return Ok(());
@@ -115,6 +123,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if args.kills > 0 {
         report.push(bench.kills()?);
     }
+    report.extend(bench.tenants()?);
     report.extend(secured::measure(&mut bench, &[secured::FLEET])?);
     #[expect(clippy::cast_precision_loss, reason = "far below 2^53")]
     let faults = bench.faults as f64;
@@ -165,7 +174,7 @@ impl Bench<'_> {
     fn members(&self, identities: Option<&Identities>) -> Result<Members> {
         let identity = identities.map(Identities::member);
         let members = Members::start(&self.runtime, self.args.orchestrator.clone(), identity)?;
-        self.runtime.block_on(control::corpus(&members.addresses, "files", SEGMENTS))?;
+        self.runtime.block_on(control::corpus(&members.addresses, control::key("files"), SEGMENTS))?;
         Ok(members)
     }
 
@@ -208,6 +217,11 @@ impl Bench<'_> {
         }
         self.faults += faults;
         Ok(outcome)
+    }
+
+    fn tenants(&self) -> Result<Vec<Row>> {
+        let members = Members::start(&self.runtime, self.args.orchestrator.clone(), None)?;
+        self.runtime.block_on(tenants::measure(&members.addresses))
     }
 
     /// `kill -9` of the leader under load: how long nobody gets a job.

@@ -21,9 +21,9 @@ use crate::{
 
 const START_DEADLINE: Duration = Duration::from_secs(120);
 
-pub(super) struct Members {
+pub(crate) struct Members {
     program: PathBuf,
-    pub(super) addresses: Vec<String>,
+    pub(crate) addresses: Vec<String>,
     running: Vec<Running>,
     folder: TempDir,
     /// Folder of a certificate for all of them.
@@ -32,7 +32,7 @@ pub(super) struct Members {
 
 impl Members {
     /// A new cluster; ready when all three have a vote.
-    pub(super) fn start(runtime: &Runtime, program: Option<PathBuf>, identity: Option<PathBuf>) -> Result<Self> {
+    pub(crate) fn start(runtime: &Runtime, program: Option<PathBuf>, identity: Option<PathBuf>) -> Result<Self> {
         let program = match program {
             Some(program) => program,
             None => beside_us()?.join("orchestrator"),

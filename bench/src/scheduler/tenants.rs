@@ -1,0 +1,168 @@
+//! Fifty tenants of unequal appetite on one fleet: who gets how much of the scanners' time.
+//!
+//! The workers are made up, and queue as real ones do: each has one scanner and holds two jobs. They keep their own account of the time.
+
+use std::{cell::RefCell, collections::VecDeque, time::Duration};
+
+use anyhow::{Context as _, Result, bail};
+use futures::future::try_join_all;
+use protocol::{
+    client::channel,
+    v1::{self, WorkerMessage, leader_message, worker_client::WorkerClient, worker_message::Message},
+};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep_until},
+};
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::control;
+use crate::report::Row;
+
+const TENANTS: u32 = 50;
+const WORKERS: u32 = 100;
+const MEASURED: Duration = Duration::from_secs(20);
+/// Work of a tenant that wants more than it can get: three times an equal part of the fleet.
+const HUNGRY: Duration = Duration::from_secs(120);
+/// Work of every fifth tenant.
+const MODEST: Duration = Duration::from_secs(10);
+
+struct Tenant {
+    job: Duration,
+    /// Jobs that nobody has begun.
+    left: u32,
+    wanted: Duration,
+    used: Duration,
+    /// When a scanner last stopped working for it, or will.
+    served_until: Instant,
+    longest_wait: Duration,
+}
+
+pub(super) async fn measure(members: &[String]) -> Result<Vec<Row>> {
+    let key = |number: u32, name: &str| v1::Key { tenant: format!("t{number}"), name: name.to_owned() };
+    let mut appetites = Vec::new();
+    for number in 0..TENANTS {
+        // From 10 ms to about a second.
+        let job = Duration::from_millis(u64::from(10 + number * number * 2 / 5));
+        let wanted = if number % 5 == 4 { MODEST } else { HUNGRY };
+        let jobs = u32::try_from(wanted.as_millis() / job.as_millis()).context("too many jobs")?;
+        control::corpus(members, key(number, "files"), jobs).await?;
+        appetites.push((job, jobs));
+    }
+    for number in 0..TENANTS {
+        control::ruleset(members, key(number, "rules"), "").await?;
+    }
+    let leader = control::leader(members).await.context("nobody leads")?;
+    let begin = Instant::now();
+    let tenant = |(job, left): (Duration, u32)| Tenant {
+        job,
+        left,
+        wanted: job * left,
+        used: Duration::ZERO,
+        served_until: begin,
+        longest_wait: Duration::ZERO,
+    };
+    let tenants = RefCell::new(appetites.into_iter().map(tenant).collect());
+    try_join_all((0..WORKERS).map(|number| work(&leader, number, &tenants, begin + MEASURED))).await?;
+    Ok(rows(&tenants.into_inner(), begin + MEASURED))
+}
+
+async fn work(leader: &str, number: u32, tenants: &RefCell<Vec<Tenant>>, end: Instant) -> Result<()> {
+    let (outbox, messages) = mpsc::channel(16);
+    let say = async |message| outbox.send(WorkerMessage { message: Some(message) }).await.context("a stream ended");
+    say(Message::Hello(v1::Hello { worker: format!("shared-{number}"), ..Default::default() })).await?;
+    let mut inbox = WorkerClient::new(channel(leader)?).work(ReceiverStream::new(messages)).await?.into_inner();
+    say(Message::Ask(v1::Ask { jobs: 2 })).await?;
+    // Each with the time at which the scanner is through with it.
+    let mut held: VecDeque<(Instant, v1::Settle)> = VecDeque::new();
+    loop {
+        let next = held.front().map_or(end, |(done, _)| end.min(*done));
+        tokio::select! {
+            () = sleep_until(next) => match held.pop_front().filter(|_| next < end) {
+                Some((_, settle)) => say(Message::Settle(settle)).await?,
+                None => return Ok(()),
+            },
+            message = inbox.message() => match message?.context("a stream ended")?.message {
+                Some(leader_message::Message::Grant(grant)) => {
+                    let begins = held.back().map_or(Instant::now(), |(done, _)| Instant::now().max(*done));
+                    held.push_back(scan(grant, &mut tenants.borrow_mut(), begins, end)?);
+                }
+                Some(leader_message::Message::SessionEnded(_)) => bail!("the leader ended a session"),
+                _ => {}
+            },
+        }
+    }
+}
+
+/// Books a job that a scanner `begins`. Returns when it is done, and its settlement.
+fn scan(grant: v1::Grant, tenants: &mut [Tenant], begins: Instant, end: Instant) -> Result<(Instant, v1::Settle)> {
+    let Some(v1::grant::Job::Scan(job)) = grant.job else { bail!("a job that is no scan") };
+    let number = job.corpus.and_then(|corpus| corpus.key?.tenant.strip_prefix('t')?.parse::<usize>().ok());
+    let tenant = number.and_then(|number| tenants.get_mut(number)).context("a job of another tenant")?;
+    let done = begins + tenant.job;
+    tenant.left = tenant.left.checked_sub(1).context("a segment was granted twice")?;
+    tenant.used += done.min(end).saturating_duration_since(begins);
+    tenant.longest_wait = tenant.longest_wait.max(begins.min(end).saturating_duration_since(tenant.served_until));
+    tenant.served_until = tenant.served_until.max(done);
+    let result = |target: v1::ScanTarget| v1::RulesetResult {
+        ruleset_id: target.ruleset_id,
+        to: target.to.map_or(0, |to| to.number),
+        verdict: Some(v1::ruleset_result::Verdict::Done(v1::ScanDone::default())),
+    };
+    let results = job.targets.into_iter().map(result).collect();
+    let cost_ms = u64::try_from(tenant.job.as_millis()).ok();
+    Ok((done, v1::Settle { request: 0, lease: grant.lease, results, ask: 1, cost_ms }))
+}
+
+fn rows(tenants: &[Tenant], end: Instant) -> Vec<Row> {
+    let wanted: Vec<_> = tenants.iter().map(|tenant| tenant.wanted.as_secs_f64()).collect();
+    let level = fair_level(&wanted, tenants.iter().map(|tenant| tenant.used.as_secs_f64()).sum());
+    let got = |tenant: &Tenant| tenant.used.as_secs_f64() / level.min(tenant.wanted.as_secs_f64());
+    let got: Vec<_> = tenants.iter().map(got).collect();
+    let waited = |tenant: &Tenant| match tenant.left {
+        0 => tenant.longest_wait,
+        _ => tenant.longest_wait.max(end.saturating_duration_since(tenant.served_until)),
+    };
+    let longest_wait = tenants.iter().map(waited).max().unwrap_or_default();
+    vec![
+        Row::of_ours("50 tenants: Jain's index of the scanners' time", "-", jain(&got)).with_ours_at_least(0.98),
+        Row::of_ours(
+            "50 tenants: the least that one got of its fair part",
+            "%",
+            100.0 * got.into_iter().fold(1.0, f64::min),
+        ),
+        Row::of_ours("50 tenants: the longest wait for a scanner", "s", longest_wait.as_secs_f64()),
+    ]
+}
+
+/// What each gets of `all` who wants more than that, when the others get what they want.
+fn fair_level(wanted: &[f64], mut all: f64) -> f64 {
+    let mut wanted = wanted.to_vec();
+    wanted.sort_by(f64::total_cmp);
+    for (served, next) in wanted.iter().enumerate() {
+        let level = all / (wanted.len() - served) as f64;
+        if *next >= level {
+            return level;
+        }
+        all -= next;
+    }
+    f64::INFINITY
+}
+
+/// 1 when all have the same, 1/n when one has everything. Source: Jain, Chiu and Hawe, DEC-TR-301, 1984.
+fn jain(values: &[f64]) -> f64 {
+    let squares: f64 = values.iter().map(|value| value * value).sum();
+    values.iter().sum::<f64>().powi(2) / (values.len() as f64 * squares)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_modest_tenants_leave_is_shared_by_the_others() {
+        assert_eq!(fair_level(&[100.0, 2.0, 100.0, 8.0], 30.0), 10.0);
+        assert_eq!(fair_level(&[1.0, 2.0], 30.0), f64::INFINITY);
+        assert_eq!([jain(&[3.0; 4]), jain(&[7.0, 0.0, 0.0, 0.0])], [1.0, 0.25]);
+    }
+}

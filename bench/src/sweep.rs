@@ -1,0 +1,188 @@
+//! Sweeps by real workers under three orchestrators, all on this machine's cores.
+//!
+//! - The end of a sweep: one segment is left for as many workers as there are cores. Workers with `--no-pieces` are the peer.
+//! - A long sweep: scanners want every core, and members must keep their leader all the same.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::{runtime::Runtime, time::Instant};
+
+use crate::{
+    cluster::{Running, beside_us, dragnet},
+    machine,
+    measure::timed,
+    report::{Better, Report, Row, median},
+    scheduler::{control, members::Members},
+};
+
+/// Looks at each byte in the engine's interpreter, so that a small segment takes seconds.
+const SLOW_RULE: &str = "rule slow { condition: for any i in (0..filesize * 4) : (uint8(i) == 256) }";
+/// Reads each file whole and finds nothing, so that an hour of it fills no disk.
+const BUSY_RULE: &str = "import \"hash\"\nrule busy { condition: hash.md5(0, filesize) contains \"x\" }";
+/// Together just below what the first segment of a corpus holds.
+const FILES: usize = 500;
+const FILE_BYTES: usize = 32 << 10;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// How often each side scans the last segment; the median counts
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(0..=100))]
+    rounds: u32,
+    /// How long all cores scan
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(0..=24 * 60))]
+    minutes: u64,
+    /// The folder that is swept again and again meanwhile
+    #[arg(long, value_name = "FOLDER", default_value = "/usr/lib")]
+    files: PathBuf,
+}
+
+pub(crate) fn run(args: &Args) -> Result<()> {
+    for fact in machine::facts() {
+        println!("{fact}");
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("failed to start")?;
+    let cores = machine::cores()?.get();
+    let mut rows = Vec::new();
+    if args.rounds > 0 {
+        rows.push(last_segment(&runtime, cores, args.rounds)?);
+    }
+    if args.minutes > 0 {
+        rows.extend(long_sweep(&runtime, cores, args)?);
+    }
+    let report = Report(rows);
+    println!("\n{report}");
+    println!("written to {}", report.save("sweep")?.display());
+    Ok(())
+}
+
+fn last_segment(runtime: &Runtime, cores: usize, rounds: u32) -> Result<Row> {
+    let files = tempfile::tempdir().context("failed to create a folder")?;
+    for number in 0..FILES {
+        fs::write(files.path().join(number.to_string()), vec![0; FILE_BYTES]).context("failed to write a file")?;
+    }
+    let fleets = [Fleet::start(runtime, cores, 1, &[])?, Fleet::start(runtime, cores, 1, &["--no-pieces"])?];
+    for fleet in &fleets {
+        fleet.hunt("last", files.path(), SLOW_RULE)?;
+    }
+    let mut seconds = [Vec::new(), Vec::new()];
+    for _ in 0..rounds {
+        for (fleet, seconds) in fleets.iter().zip(&mut seconds) {
+            let (receipt, time) = timed(|| fleet.again("last"))?;
+            ensure!(receipt["clean"] == FILES, "not each file has its answer: {receipt}");
+            seconds.push(time.as_secs_f64());
+        }
+    }
+    let what = format!("one segment, {cores} workers, with pieces and without");
+    Ok(Row::against_peer(&what, "s", median(&seconds[0]), median(&seconds[1]), Better::Less))
+}
+
+fn long_sweep(runtime: &Runtime, cores: usize, args: &Args) -> Result<Vec<Row>> {
+    let fleet = Fleet::start(runtime, 1, cores, &[])?;
+    // Two hunts, so that one has work while the other is asked again.
+    let hunts = ["first", "second"];
+    hunts.iter().try_for_each(|name| fleet.hunt(name, &args.files, BUSY_RULE))?;
+    let (term, ticks) = (fleet.term(runtime)?, Ticks::now()?);
+    let end = Instant::now() + Duration::from_secs(60 * args.minutes);
+    let sweep = |name| {
+        let mut bytes = 0.0;
+        while Instant::now() < end {
+            bytes += fleet.again(name)?["stored_bytes"].as_f64().context("a receipt without bytes")?;
+        }
+        anyhow::Ok(bytes)
+    };
+    let bytes = std::thread::scope(|scope| {
+        let sweeps = hunts.map(|name| scope.spawn(move || sweep(name)));
+        sweeps.into_iter().map(|sweep| sweep.join().map_err(|_| anyhow!("a sweep panicked"))?).sum::<Result<f64>>()
+    })?;
+    let what = |what: &str| format!("{} min of sweeps: {what}", args.minutes);
+    Ok(vec![
+        Row::of_ours(&what("elections"), "-", (fleet.term(runtime)? - term) as f64).with_ours_below(1.0),
+        Row::of_ours(&what("cores busy"), "%", Ticks::now()?.busy_since(ticks)),
+        Row::of_ours(&what("scanned"), "GB", bytes / 1e9),
+    ])
+}
+
+struct Fleet {
+    // Fields are dropped in this order: workers stop while their leader is still there.
+    _workers: Vec<Running>,
+    members: Members,
+    programs: PathBuf,
+    folder: TempDir,
+}
+
+impl Fleet {
+    fn start(runtime: &Runtime, workers: usize, scanners: usize, options: &[&str]) -> Result<Self> {
+        let (members, programs) = (Members::start(runtime, None, None)?, beside_us()?);
+        let folder = tempfile::tempdir().context("failed to create a folder for the workers")?;
+        let start = |number| {
+            let name = format!("worker-{number}");
+            let mut worker = Command::new(programs.join("scan-worker"));
+            worker.args(["--orchestrators", &members.addresses.join(","), "--name", &name]);
+            worker.args(["--scanners", &scanners.to_string()]).args(options);
+            Running::start(worker, &folder.path().join(name).with_extension("log"))
+        };
+        let workers = (0..workers).map(start).collect::<Result<_>>()?;
+        Ok(Self { _workers: workers, members, programs, folder })
+    }
+
+    /// Adds a corpus and a ruleset of this name, and waits until the hunt has caught up.
+    fn hunt(&self, name: &str, files: &Path, rule: &str) -> Result<()> {
+        let rules = self.folder.path().join(name).with_extension("yar");
+        fs::write(&rules, rule).context("failed to write a rule")?;
+        let (files, rules) = files.to_str().zip(rules.to_str()).context("a path is not UTF-8")?;
+        self.dragnet(&["corpus", "add", name, files, "--list-every", "48h"])?;
+        self.dragnet(&["rules", "push", rules, "--name", name, "--corpus", name])?;
+        self.caught_up(name).map(drop)
+    }
+
+    /// Scans each file of the hunt once more. Returns the receipt.
+    fn again(&self, name: &str) -> Result<Value> {
+        self.dragnet(&["hunt", "again", name])?;
+        self.caught_up(name)
+    }
+
+    fn caught_up(&self, name: &str) -> Result<Value> {
+        self.dragnet(&["hunt", "watch", name, "--until-caught-up", "--timeout", "30m"])?;
+        self.dragnet(&["receipt", name])?.pop().context("there is no receipt")
+    }
+
+    /// The newest term that a member knows. Each election begins one.
+    fn term(&self, runtime: &Runtime) -> Result<u64> {
+        let states = self.members.addresses.iter().filter_map(|address| runtime.block_on(control::status(address)));
+        states.map(|status| status.term).max().context("no member answers")
+    }
+
+    fn dragnet(&self, arguments: &[&str]) -> Result<Vec<Value>> {
+        dragnet(&self.programs, &self.members.addresses.join(","), arguments)
+    }
+}
+
+/// What all cores have done since the machine started.
+#[derive(Clone, Copy)]
+struct Ticks {
+    idle: f64,
+    all: f64,
+}
+
+impl Ticks {
+    fn now() -> Result<Self> {
+        let stat = fs::read_to_string("/proc/stat").context("failed to read /proc/stat")?;
+        // User, nice, system, idle, waiting for a disk, two kinds of interrupts, stolen.
+        let ticks: Vec<f64> = stat.split_whitespace().skip(1).take(8).filter_map(|ticks| ticks.parse().ok()).collect();
+        ensure!(ticks.len() == 8, "/proc/stat does not begin with the times of all cores");
+        Ok(Self { idle: ticks[3] + ticks[4], all: ticks.iter().sum() })
+    }
+
+    /// In percent.
+    fn busy_since(self, before: Self) -> f64 {
+        100.0 * (1.0 - (self.idle - before.idle) / (self.all - before.all))
+    }
+}

@@ -7,6 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .bytes(".dragnet.v1.RaftRequest")
         .bytes(".dragnet.v1.RaftResponse")
+        .codec_path("crate::codec::SmallBuffers")
         .compile_fds(descriptors)?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())

@@ -5,6 +5,7 @@
 //! and a missing message field is an error that names it.
 
 pub mod client;
+mod codec;
 mod convert;
 pub mod dialer;
 

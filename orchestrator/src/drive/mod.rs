@@ -73,8 +73,8 @@ pub enum Error {
     Stopping,
 }
 
-/// Messages to one worker's stream.
-pub(crate) type ToWorker = mpsc::Sender<v1::LeaderMessage>;
+/// Messages to one worker's stream. Boxed, because each channel has room for 32 of them from the start.
+pub(crate) type ToWorker = mpsc::Sender<Box<v1::LeaderMessage>>;
 
 /// A worker's stream as attached to its session. A newer stream of the session replaces it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -101,7 +101,7 @@ mod tests {
     };
 
     /// One corpus with two segments, one ruleset, one session that asked for `jobs`. Its stream lives as long as the receiver.
-    fn world(jobs: u32) -> (State, Sessions, mpsc::Receiver<v1::LeaderMessage>) {
+    fn world(jobs: u32) -> (State, Sessions, mpsc::Receiver<Box<v1::LeaderMessage>>) {
         let state = state_of(&[("default", 2)]);
         let mut sessions = Sessions::of(&state, Instant::now());
         let (to_worker, stream) = mpsc::channel(1);

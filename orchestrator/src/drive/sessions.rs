@@ -123,7 +123,7 @@ impl Sessions {
         let Some(live) = self.live.get_mut(&session) else {
             return;
         };
-        let message = v1::LeaderMessage { message: Some(message) };
+        let message = Box::new(v1::LeaderMessage { message: Some(message) });
         if let Some(to_worker) = &live.to_worker
             && let Err(error) = to_worker.try_send(message)
         {
@@ -173,7 +173,7 @@ mod tests {
         Attached { session: SESSION, stream }
     }
 
-    fn with_stream(room: usize) -> (Sessions, mpsc::Receiver<v1::LeaderMessage>) {
+    fn with_stream(room: usize) -> (Sessions, mpsc::Receiver<Box<v1::LeaderMessage>>) {
         let mut sessions = Sessions::of(&State::default(), Instant::now());
         let (to_worker, stream) = mpsc::channel(room);
         sessions.attach(attached(1), to_worker, Instant::now());

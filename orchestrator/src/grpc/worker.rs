@@ -68,9 +68,8 @@ impl worker_server::Worker for Service {
                 }
             }
         });
-        let stop = self.0.stop.clone();
-        let stream = ReceiverStream::new(from_driver).map(Ok);
-        Ok(Response::new(Box::pin(futures::StreamExt::take_until(stream, stop.cancelled_owned()))))
+        // It ends when the driver does.
+        Ok(Response::new(Box::pin(ReceiverStream::new(from_driver).map(|message| Ok(*message)))))
     }
 }
 

@@ -60,7 +60,7 @@ impl Worker {
         }
     }
 
-    async fn attach(&mut self, member: u64) -> Option<(Attached, mpsc::Receiver<v1::LeaderMessage>)> {
+    async fn attach(&mut self, member: u64) -> Option<(Attached, mpsc::Receiver<Box<v1::LeaderMessage>>)> {
         let handle = self.shared.handle(member)?;
         let (to_worker, inbox) = mpsc::channel(64);
         let hello = v1::Hello {
@@ -78,7 +78,7 @@ impl Worker {
     }
 
     /// Until the stream breaks or the session ends.
-    async fn serve(&mut self, member: u64, attached: Attached, mut inbox: mpsc::Receiver<v1::LeaderMessage>) {
+    async fn serve(&mut self, member: u64, attached: Attached, mut inbox: mpsc::Receiver<Box<v1::LeaderMessage>>) {
         let mut beat = Instant::now() + self.heartbeat;
         loop {
             let next = self.running.keys().next().map_or(beat, |(at, _)| beat.min(*at));

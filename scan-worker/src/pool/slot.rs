@@ -331,7 +331,8 @@ impl Slot {
                 Ok(Received::Frame(Reply::Scanned { answers, engine_us, missed, costs })) => {
                     self.metrics.engine_ran(Duration::from_micros(engine_us));
                     let weights = self.flight.iter().take(answers.len()).map(|file| file.task.files.weight(file.file));
-                    self.batch_weight = weights.fold(0, u64::saturating_add).saturating_mul(BATCH_US) / engine_us.max(1);
+                    self.batch_weight =
+                        weights.fold(0, u64::saturating_add).saturating_mul(BATCH_US) / engine_us.max(1);
                     // Without a sieve each rule runs on each file.
                     if let (Some(first), true) = (self.flight.front(), self.launcher.sieve) {
                         self.costs.note(&first.program, answers.len(), &costs);

@@ -12,7 +12,7 @@ struct Fleet {
     now: Timestamp,
     sessions: Sessions,
     pieces: Pieces,
-    streams: BTreeMap<SessionId, mpsc::Receiver<v1::LeaderMessage>>,
+    streams: BTreeMap<SessionId, mpsc::Receiver<Box<v1::LeaderMessage>>>,
 }
 
 impl Fleet {

@@ -9,7 +9,7 @@ use crate::process::cargo;
 use crate::test_counts::TestCounts;
 use crate::test_runner::{Packages, runner};
 use crate::workspace::Workspace;
-use crate::{fuzz, licences, skipped, tidy};
+use crate::{fuzz, licences, skipped, tidy, upgrade};
 
 /// Every cargo step uses `--release` and the one target folder that the environment names, so that each heavy dependency is
 /// compiled once for binaries and tests, and checked once for clippy and docs. `--locked`: a check must not change `Cargo.lock`.
@@ -21,6 +21,8 @@ pub(crate) enum Step {
     Clippy,
     /// All binaries and tests are built: integration tests run the real ones
     Build,
+    /// Orchestrators of the first release and of this checkout run on one log
+    Upgrade,
     /// All stories on a real cluster pass, told while the steps below run
     Stories,
     /// All other tests pass
@@ -47,6 +49,7 @@ impl Step {
             Self::Format => format(),
             Self::Clippy => clippy(),
             Self::Build => build(),
+            Self::Upgrade => first_release(counts),
             Self::Stories => stories(counts),
             Self::Tests => tests(counts),
             Self::Fuzz => fuzz::run(),
@@ -87,6 +90,16 @@ const REPEATED_AT_MOST: usize = 5;
 
 /// What stories print comes between the lines of other steps.
 const STORIES_LABEL: &str = "stories | ";
+
+fn first_release(counts: &mut TestCounts) -> Result<()> {
+    match upgrade::first_release()? {
+        Some(former) => repeated(counts, |_, counts| upgrade::test(&former)?.run_watching(|line| counts.see(line))),
+        None => {
+            println!("SKIPPED: upgrade: this checkout lacks the history that the first release is built from");
+            Ok(())
+        }
+    }
+}
 
 fn stories(counts: &mut TestCounts) -> Result<()> {
     repeated(counts, |names, counts| {

@@ -7,12 +7,14 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::process::{cargo, program};
+use crate::process::{Process, cargo, program};
 use crate::test_runner::{Packages, runner};
 use crate::workspace::{Workspace, cache, path};
 
 /// What releases wrote, each in a folder with the release's commit as its name.
 const RELEASES: &str = "orchestrator/testdata";
+/// It reads fewer commands than any later one, so `cargo xtask verify` runs this one.
+const FIRST_RELEASE: &str = "67ba489";
 const TEST: &str = "upgrade::members_of_two_releases_read_one_log_and_hold_one_state";
 
 pub(crate) fn run(commits: &[String]) -> Result<()> {
@@ -23,12 +25,29 @@ pub(crate) fn run(commits: &[String]) -> Result<()> {
     for commit in &commits {
         let former = build(&root, commit).with_context(|| format!("failed to build the orchestrator of {commit}"))?;
         eprintln!("\n== from {commit}: {former}");
-        let runner = runner(Packages::Only("orchestrator"))?;
-        let test = ["test", "--locked", "--release", "--workspace", "--config", &runner, "--test", "it", "--"];
-        let process = cargo(&[&test[..], &["--include-ignored", "--exact", TEST]].concat());
-        process.with_env("DRAGNET_FORMER_ORCHESTRATOR", &former).run()?;
+        test(&former)?.run()?;
     }
     Ok(())
+}
+
+/// The program of [`FIRST_RELEASE`]. None: the checkout is shallow, or no checkout at all.
+pub(crate) fn first_release() -> Result<Option<String>> {
+    let root = path(&Workspace::load()?.workspace_root)?;
+    let commit = format!("{FIRST_RELEASE}^{{commit}}");
+    if program("git", &["-C", &root, "cat-file", "-e", &commit]).complaint()?.is_some() {
+        return Ok(None);
+    }
+    build(&root, FIRST_RELEASE)
+        .with_context(|| format!("failed to build the orchestrator of {FIRST_RELEASE}"))
+        .map(Some)
+}
+
+/// The test that runs `former` beside the present program.
+pub(crate) fn test(former: &str) -> Result<Process> {
+    let runner = runner(Packages::Only("orchestrator"))?;
+    let test = ["test", "--locked", "--release", "--workspace", "--config", &runner, "--test", "it", "--"];
+    let process = cargo(&[&test[..], &["--include-ignored", "--exact", TEST]].concat());
+    Ok(process.with_env("DRAGNET_FORMER_ORCHESTRATOR", former))
 }
 
 fn releases(root: &Path) -> Result<Vec<String>> {
@@ -57,7 +76,10 @@ fn build(root: &str, commit: &str) -> Result<String> {
         let manifest = format!("{tree}/Cargo.toml");
         let target = path(&cache()?.join("former/target"))?;
         let build = ["build", "--locked", "--release", "--manifest-path", &manifest, "--package", "orchestrator"];
-        cargo(&build).with_env("CARGO_TARGET_DIR", &target).run()?;
+        // Optimising it would take longer than all that it is used for.
+        let process =
+            cargo(&build).with_env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0").with_env("CARGO_PROFILE_RELEASE_DEBUG", "0");
+        process.with_env("CARGO_TARGET_DIR", &target).run()?;
         // Last: whoever finds it takes it for whole.
         let new = folder.join("orchestrator.new");
         let kept = fs::copy(format!("{target}/release/orchestrator"), &new).and_then(|_| fs::rename(&new, &built));

@@ -75,3 +75,31 @@ fn formulas_stay_text_and_mistakes_are_explained() {
     let output = shell.wait_with_output().unwrap();
     assert_eq!(stdout(&output), "{\"a\":1}\n{\"corpus\":\"files\"}\n{\"b\":2}\n", "{}", stderr(&output));
 }
+
+#[test]
+fn capitals_and_joins_by_column_name_see_all_rows() {
+    let cluster = Cluster::start();
+    hunt_in(&cluster);
+    for (from, count) in [
+        ("FINDINGS", 3),
+        ("main.\"HUNTS\"", 1),
+        ("findings join corpora using (corpus)", 3),
+        ("findings natural join (select corpus from corpora)", 3),
+        ("findings a join findings b using (name, rule, matches)", 3),
+        ("hunts where exists (select 1 from Findings)", 1),
+    ] {
+        assert_eq!(ask(&cluster, &format!("select count(*) as n from {from}")), [json!({ "n": count })], "{from}");
+    }
+}
+
+#[test]
+fn a_join_by_name_sees_the_names_of_exceptions() {
+    let cluster = Cluster::start();
+    let files = cluster.folder("files", &[("one", "too large"), ("two", "too large as well")]);
+    cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--max-file-size", "1"]);
+    let rules = cluster.folder("all", &[("all.yar", "rule every { condition: true }")]);
+    cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
+    cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
+    let joined = "select count(*) as n from exceptions a join exceptions b using (name)";
+    assert_eq!(ask(&cluster, joined), [json!({ "n": 2 })]);
+}

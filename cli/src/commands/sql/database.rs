@@ -1,9 +1,6 @@
 //! The tables in SQLite, for one query.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
 use corpus::Manifest;
@@ -17,6 +14,7 @@ use rusqlite::{
 };
 use types::Digest;
 
+use super::shell::skip_blank;
 use crate::{
     commands::findings::{reach, severity},
     render::file_name,
@@ -107,26 +105,55 @@ impl Database {
 
     /// What the query reads. Errors: it is no SELECT, or names what is not there.
     pub(super) fn reads(&mut self, query: &str) -> Result<Reads> {
-        let seen = Arc::new(Mutex::new(Reads::default()));
-        let noted = Arc::clone(&seen);
-        self.connection.authorizer(Some(move |context: AuthContext<'_>| match context.action {
-            AuthAction::Read { table_name, column_name } => {
-                let mut seen = noted.lock().unwrap_or_else(PoisonError::into_inner);
-                seen.0.entry(table_name.to_owned()).or_default().insert(column_name.to_owned());
+        self.connection.authorizer(Some(|context: AuthContext<'_>| match context.action {
+            AuthAction::Read { .. } | AuthAction::Select | AuthAction::Recursive | AuthAction::Function { .. } => {
                 Authorization::Allow
             }
-            AuthAction::Select | AuthAction::Recursive | AuthAction::Function { .. } => Authorization::Allow,
             AuthAction::Pragma { pragma_name, .. } if PRAGMAS.contains(&pragma_name) => Authorization::Allow,
             _ => Authorization::Deny,
         }))?;
-        let prepared = self.prepare(query).map(|statement| statement.readonly());
+        let prepared = self.prepare(query).map(|statement| (statement.readonly(), statement.is_explain() != 0));
         self.connection.authorizer(None::<fn(AuthContext<'_>) -> Authorization>)?;
-        // Of VACUUM INTO nobody is asked.
-        if !prepared? {
+        let (is_readonly, is_explain) = prepared?;
+        // SQLite does not ask the authorizer about VACUUM INTO.
+        if !is_readonly {
             return Err(Usage(ONLY_SELECT.to_owned()).into());
         }
-        let mut reads = std::mem::take(&mut *seen.lock().unwrap_or_else(PoisonError::into_inner));
-        reads.0.retain(|name, _| self.tables.iter().any(|table| table.name == *name));
+        if is_explain {
+            return Ok(Reads::default());
+        }
+        self.compiled_reads(query).context("failed to find the tables that the query reads")
+    }
+
+    /// Takes tables and columns from the compiled query (<https://sqlite.org/opcode.html>), which is the same for any rows.
+    ///
+    /// The authorizer cannot tell them: it misses USING and NATURAL, and spells some tables as the query does.
+    fn compiled_reads(&self, query: &str) -> Result<Reads> {
+        let mut explain = self.connection.prepare(&format!("explain {}", skip_blank(query)))?;
+        let program = explain
+            .query_map([], |row| Ok((row.get("opcode")?, row.get("p1")?, row.get("p2")?)))?
+            .collect::<Result<Vec<(String, i64, i64)>, _>>()?;
+        // Our tables have no index yet, so each read opens the table itself.
+        let mut root_page = self.connection.prepare("select rootpage from sqlite_schema where name = ?")?;
+        let mut reads = Reads::default();
+        for table in &self.tables {
+            let root: i64 = root_page.query_row([table.name.as_str()], |row| row.get(0))?;
+            let cursors: BTreeSet<i64> = program
+                .iter()
+                .filter(|(opcode, _, page)| opcode == "OpenRead" && *page == root)
+                .map(|(_, cursor, _)| *cursor)
+                .collect();
+            if cursors.is_empty() {
+                continue;
+            }
+            let columns: BTreeSet<String> = program
+                .iter()
+                .filter(|(opcode, cursor, _)| opcode == "Column" && cursors.contains(cursor))
+                .filter_map(|(_, _, place)| table.columns.get(usize::try_from(*place).ok()?))
+                .map(|column| column.name.clone())
+                .collect();
+            reads.0.insert(table.name.clone(), columns);
+        }
         Ok(reads)
     }
 
@@ -276,12 +303,55 @@ mod tests {
     fn a_query_is_known_by_the_tables_and_columns_that_it_reads() {
         let reads = |query| database().reads(query).unwrap();
         assert_eq!(reads("select 1").tables_of_members(), [""; 0]);
-        let joined =
-            reads("with h as (select matched from hunts) select (select count(*) from members) from h, findings f;");
+        let joined = reads(
+            "with h as (select matched from hunts) select matched, (select count(*) from members) from h, findings f;",
+        );
         assert_eq!(joined.tables_of_members(), ["hunts", "members"]);
         assert!(joined.has("findings") && joined.has_column("hunts", "matched"));
         assert!(!joined.has_column("hunts", "ruleset"));
         assert!(reads("select name from pragma_table_info('hunts')").tables_of_members().is_empty());
+    }
+
+    #[test]
+    fn a_table_is_loaded_however_the_query_names_it() {
+        for query in [
+            "select count(*) from FINDINGS, Hunts",
+            "select count(*) from main.\"Findings\", [HUNTS]",
+            "select rule from findings join hunts using (ruleset)",
+            "select matched from hunts natural join findings",
+            "select 1 from hunts full join findings using (ruleset)",
+            "select exists (select 1 from FINDINGS), (select count(*) from HUNTS)",
+            "with f as materialized (select 1 from FINDINGS) select 1 from f union all select 2 from HUNTS",
+            "/* first */ ; select count(*) from findings, hunts; -- last",
+        ] {
+            let reads = database().reads(query).unwrap();
+            assert!(reads.has("findings"), "{query}");
+            assert_eq!(reads.tables_of_members(), ["hunts"], "{query}");
+        }
+    }
+
+    #[test]
+    fn a_column_is_loaded_when_only_a_join_reads_it() {
+        for (query, expected) in [
+            ("select count(*) from findings a join findings b using (MATCHES)", true),
+            ("select count(*) from findings a natural join findings b", true),
+            ("select count(*) from findings a join findings b using (rule)", false),
+        ] {
+            assert_eq!(database().reads(query).unwrap().has_column("findings", "matches"), expected, "{query}");
+        }
+    }
+
+    #[test]
+    fn a_query_that_reads_no_table_loads_none() {
+        for query in [
+            "select 'findings' as findings",
+            "with findings as (select 1) select * from findings",
+            "explain query plan select * from findings",
+            "pragma table_info(findings)",
+            "select name from sqlite_schema",
+        ] {
+            assert_eq!(database().reads(query).unwrap(), Reads::default(), "{query}");
+        }
     }
 
     #[test]

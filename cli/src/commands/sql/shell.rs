@@ -112,13 +112,18 @@ fn end(text: &str) -> Option<usize> {
 }
 
 /// Whether it asks nothing.
-fn is_blank(mut text: &str) -> bool {
+fn is_blank(text: &str) -> bool {
+    skip_blank(text).is_empty()
+}
+
+/// The text without its leading spaces, comments and semicolons.
+pub(super) fn skip_blank(mut text: &str) -> &str {
     let says_nothing =
         |piece: &str| piece.trim().is_empty() || piece == ";" || piece.starts_with("--") || piece.starts_with("/*");
     while let Some(piece) = piece(text).filter(|piece| says_nothing(piece)) {
         text = text.strip_prefix(piece).unwrap_or_default();
     }
-    text.is_empty()
+    text
 }
 
 #[cfg(test)]

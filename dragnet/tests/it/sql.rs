@@ -60,6 +60,9 @@ fn formulas_stay_text_and_mistakes_are_explained() {
         cluster.run(&["sql", "--csv", "select name, -bytes as size, null as missing, 'a\"b' as text from findings"]);
     assert_eq!(stdout(&csv), "\"name\",\"size\",\"missing\",\"text\"\n\"'=1+1\",-1,\"\",\"a\"\"b\"\n");
     assert!(stderr(&csv).contains("log index "), "{}", stderr(&csv));
+    let values = cluster.ok(&["sql", "--csv", "select '007' as text, 7 as number"]);
+    assert_eq!(values, "\"text\",\"number\"\n\"'007\",7\n");
+    assert_eq!(ask(&cluster, "select '007' as text"), [json!({ "text": "007" })]);
 
     for (query, hint) in
         [("select * from hunt", "hunts"), ("drop table hunts", "only SELECT"), ("selec", "syntax error")]

@@ -1,6 +1,6 @@
 //! Rows as a table, as objects, and for spreadsheets.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::SocketAddr};
 
 use anyhow::{Context as _, Result};
 use protocol::v1;
@@ -22,6 +22,25 @@ pub(super) enum Format {
 
 /// What a spreadsheet takes for the beginning of a formula, in letters of every width.
 const FORMULA: [char; 11] = ['=', '+', '-', '@', '\t', '\r', '\n', '＝', '＋', '－', '＠'];
+
+/// What a spreadsheet takes for a truth value or an error value.
+const CONSTANTS: [&str; 9] = ["true", "false", "#n/a", "#div/0!", "#name?", "#null!", "#num!", "#ref!", "#value!"];
+/// What stands beside the digits of numbers, amounts, dates and times.
+const NUMBER_SIGNS: &str = ".,:/+-%()$€£¥";
+const MONTHS: [&str; 12] = [
+    "january",
+    "february",
+    "march",
+    "april",
+    "may",
+    "june",
+    "july",
+    "august",
+    "september",
+    "october",
+    "november",
+    "december",
+];
 
 /// Runs the query and prints what comes of it; returns how many rows.
 pub(super) fn rows(database: &mut Database, query: &str, format: Format, out: &mut Out) -> Result<u64> {
@@ -132,14 +151,37 @@ impl Serialize for Object<'_> {
 
 fn spreadsheet_cell(value: &Value) -> String {
     match value {
-        Value::Text(text) => as_text(text),
-        other => plain(other),
+        Value::Text(_) | Value::Blob(_) => as_text(&plain(value)),
+        Value::Null | Value::Integer(_) | Value::Real(_) => plain(value),
     }
 }
 
-/// A formula in a file's name is to be read and not to be run.
+/// An apostrophe keeps a spreadsheet from running or converting a text. Quotes do not.
 fn as_text(text: &str) -> String {
-    if text.starts_with(FORMULA) { format!("'{text}") } else { text.to_owned() }
+    if text.starts_with(FORMULA) || looks_like_value(text) { format!("'{text}") } else { text.to_owned() }
+}
+
+/// Whether a spreadsheet may read a number, a date, a time or a constant. Languages write these differently, so any
+/// digits with their signs count.
+fn looks_like_value(text: &str) -> bool {
+    let text = text.trim().to_lowercase();
+    if CONSTANTS.contains(&text.as_str()) {
+        return true;
+    }
+    if !text.contains(char::is_numeric) || text.parse::<SocketAddr>().is_ok() {
+        return false;
+    }
+    // This finds exponents: 1e5, 1,5e-3.
+    if text.replace(',', "").parse::<f64>().is_ok() {
+        return true;
+    }
+    let is_part_of_date = |word: &str| match word {
+        "t" | "z" => text.contains(':'),
+        "am" | "pm" => text.starts_with(char::is_numeric),
+        _ => word.len() >= 3 && MONTHS.iter().any(|month| month.starts_with(word)),
+    };
+    text.split(|letter: char| letter.is_numeric() || letter.is_whitespace() || NUMBER_SIGNS.contains(letter))
+        .all(|word| word.is_empty() || is_part_of_date(word))
 }
 
 fn csv(cells: Vec<String>, out: &mut Out) -> Result<()> {
@@ -165,6 +207,21 @@ mod tests {
         assert_eq!(spreadsheet_cell(&Value::Text("a=1".to_owned())), "a=1");
         assert_eq!(spreadsheet_cell(&Value::Integer(-1)), "-1");
         assert_eq!(spreadsheet_cell(&Value::Null), "");
+    }
+
+    #[test]
+    fn text_that_looks_like_a_value_is_marked_and_other_text_is_not() {
+        let cell = |text: &str| spreadsheet_cell(&Value::Text(text.to_owned()));
+        let numbers = ["007", " 7", "1e5", "1,5E-3", "12345678e9012345", "1,000.5", "50%", "$5", "(5)"];
+        let dates = ["2024-01-02", "2024-01-02T03:04:05Z", "1/2", "2.1.2024", "12:30", "1 PM", "Jan 5", "SEPT2"];
+        for text in numbers.into_iter().chain(dates).chain(["TRUE", "false", "#N/A"]) {
+            assert_eq!(cell(text), format!("'{text}"));
+        }
+        for text in ["", "one.txt", "007.exe", "7z", "e5", "12e34e56", "v1.2", "may", "nan", "[1]", "127.0.0.1:7601"] {
+            assert_eq!(cell(text), text);
+        }
+        assert_eq!(spreadsheet_cell(&Value::Blob(vec![0, 7])), "'0007");
+        assert_eq!(spreadsheet_cell(&Value::Real(1.5)), "1.5");
     }
 
     #[test]

@@ -3,7 +3,8 @@
 //! ```text
 //!  query ──► database: which tables and columns? ──► member: a frozen view of these ──► database ──► print
 //! ```
-//! A follower reads its state out, and SQLite answers here: no query, however bad, costs the leader a grant.
+//! A member sends the tables, and SQLite runs the query here. Followers are asked first. A query that reads `findings` goes to the
+//! leader on purpose: the audit log records who reads findings, and only the leader writes that log.
 
 mod database;
 mod member;

@@ -106,3 +106,23 @@ fn a_join_by_name_sees_the_names_of_exceptions() {
     let joined = "select count(*) as n from exceptions a join exceptions b using (name)";
     assert_eq!(ask(&cluster, joined), [json!({ "n": 2 })]);
 }
+
+#[test]
+fn piped_commands_work_as_typed_ones_do() {
+    let cluster = Cluster::start();
+    let mut shell = cluster.command(&["sql"]);
+    let mut shell = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    shell.stdin.take().unwrap().write_all(b".help\n.tables;\n.schema MEMBERS\n.quit\nnot a query;\n").unwrap();
+    let output = shell.wait_with_output().unwrap();
+    assert!(output.status.success(), "{}", stderr(&output));
+    let text = stdout(&output);
+    assert!(text.contains(".schema [TABLE]") && text.contains("findings: rules that fired on files"), "{text}");
+    assert!(
+        text.ends_with("create table \"members\" (\"node_id\" integer, \"address\" text, \"role\" text);\n"),
+        "{text}"
+    );
+    assert_eq!(ask(&cluster, ".schema").len(), ask(&cluster, ".tables").len());
+    for mistake in [".schema hunt", ".mode csv"] {
+        assert_eq!(cluster.run(&["sql", mistake]).status.code(), Some(64), "{mistake}");
+    }
+}

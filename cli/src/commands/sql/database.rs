@@ -93,12 +93,7 @@ impl Database {
         let connection = Connection::open("").context("SQLite does not start")?;
         connection.execute_batch(&format!("pragma cache_size = -{CACHE_KIB}; pragma journal_mode = off"))?;
         for table in &tables {
-            let column = |column: &v1::Column| {
-                let kind = if column.integer { "integer" } else { "text" };
-                format!("{} {kind}", quoted(&column.name))
-            };
-            let columns: Vec<_> = table.columns.iter().map(column).collect();
-            connection.execute_batch(&format!("create table {} ({})", quoted(&table.name), columns.join(", ")))?;
+            connection.execute_batch(&create_table(table))?;
         }
         Ok(Self { connection, tables })
     }
@@ -274,6 +269,15 @@ impl Database {
         }
         Ok(())
     }
+}
+
+pub(super) fn create_table(table: &v1::Table) -> String {
+    let column = |column: &v1::Column| {
+        let kind = if column.integer { "integer" } else { "text" };
+        format!("{} {kind}", quoted(&column.name))
+    };
+    let columns: Vec<_> = table.columns.iter().map(column).collect();
+    format!("create table {} ({});", quoted(&table.name), columns.join(", "))
 }
 
 fn quoted(name: &str) -> String {

@@ -6,10 +6,13 @@
 //! A member sends the tables, and SQLite runs the query here. Followers are asked first. A query that reads `findings` goes to the
 //! leader on purpose: the audit log records who reads findings, and only the leader writes that log.
 
+mod command;
 mod database;
 mod member;
 mod print;
 mod shell;
+
+use std::ops::ControlFlow;
 
 use anyhow::{Context as _, Result, bail};
 use protocol::v1::{self, read_tables_response::Part};
@@ -19,6 +22,7 @@ use crate::{
     render::plural,
     report::{Usage, remark},
 };
+use command::Command;
 use database::Database;
 pub(super) use member::Members;
 use print::Format;
@@ -26,7 +30,7 @@ use print::Format;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The tables are tenants, corpora, segments, rulesets, versions, hunts, leases, sessions, exceptions, members and findings; \
-.tables lists their columns. All tables of a query are of one moment, and the answer says of which index in the cluster's log. Any \
+.tables lists their columns, and .help the other commands. All tables of a query are of one moment, and the answer says of which index in the cluster's log. Any \
 SELECT of SQLite works. Without a query a shell opens, or queries are read from standard input, each ended by a semicolon.
 
 Examples:
@@ -62,19 +66,38 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     };
     let ways = Ways { format, all_tenants };
     match query {
-        Some(query) => answer(&query, &ways, ctx).await,
+        Some(query) => execute(&query, &ways, ctx).await.map(drop),
         None => shell::run(&ways, ctx).await,
     }
 }
 
+/// Runs a command or a query. `Break` ends the shell.
+async fn execute(text: &str, ways: &Ways, ctx: &mut Context) -> Result<ControlFlow<()>> {
+    match Command::parse(text)? {
+        Command::Query => answer(text, ways, ctx).await?,
+        Command::Tables => print::tables(&tables(ways, ctx).await?, &mut ctx.out)?,
+        Command::Schema(name) => print::schema(&tables(ways, ctx).await?, name, &mut ctx.out)?,
+        Command::Help => print::help(ways.format, &mut ctx.out)?,
+        Command::Quit => return Ok(ControlFlow::Break(())),
+    }
+    Ok(ControlFlow::Continue(()))
+}
+
+async fn tables(ways: &Ways, ctx: &Context) -> Result<Vec<v1::Table>> {
+    let members = Members::find(&ctx.cluster).await?;
+    let (head, _) = members.read(request_without_rows(&members, ways, ctx)).await?;
+    Ok(database::tables(head.tables))
+}
+
+fn request_without_rows(members: &Members, ways: &Ways, ctx: &Context) -> v1::ReadTablesRequest {
+    let tenant = if ways.all_tenants { String::new() } else { ctx.cluster.tenant().to_string() };
+    v1::ReadTablesRequest { tenant, from_index: members.log_index, ..v1::ReadTablesRequest::default() }
+}
+
 async fn answer(query: &str, ways: &Ways, ctx: &mut Context) -> Result<()> {
     let members = Members::find(&ctx.cluster).await?;
-    let tenant = if ways.all_tenants { String::new() } else { ctx.cluster.tenant().to_string() };
-    let nothing = v1::ReadTablesRequest { tenant, from_index: members.log_index, ..v1::ReadTablesRequest::default() };
+    let nothing = request_without_rows(&members, ways, ctx);
     let (head, _) = members.read(nothing.clone()).await?;
-    if query.trim() == ".tables" {
-        return print::tables(&database::tables(head.tables), &mut ctx.out);
-    }
     let mut database = Database::new(database::tables(head.tables))?;
     let reads = database.reads(query)?;
     let mut log_index = head.log_index;

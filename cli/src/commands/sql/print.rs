@@ -7,10 +7,13 @@ use protocol::v1;
 use rusqlite::types::{Value, ValueRef};
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
-use super::database::Database;
+use super::{
+    command::HELP,
+    database::{Database, create_table},
+};
 use crate::{
     render::{Align, Out, Table, harmless},
-    report::Usage,
+    report::{Usage, remark},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +83,35 @@ pub(super) fn tables(tables: &[v1::Table], out: &mut Out) -> Result<()> {
     for v1::Table { name, about, columns } in tables {
         let columns: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();
         out.line(format!("{name}: {about}\n    {}", columns.join(", ")))?;
+    }
+    Ok(())
+}
+
+/// Prints the statement that makes the named table, or each table.
+pub(super) fn schema(tables: &[v1::Table], name: Option<&str>, out: &mut Out) -> Result<()> {
+    let chosen: Vec<_> =
+        tables.iter().filter(|table| name.is_none_or(|name| table.name.eq_ignore_ascii_case(name))).collect();
+    if chosen.is_empty() {
+        return Err(Usage(format!("no such table: {}; .tables lists them", name.unwrap_or_default())).into());
+    }
+    for table in chosen {
+        let sql = create_table(table);
+        if out.is_json() {
+            out.object(&serde_json::json!({ "table": table.name, "sql": sql }))?;
+        } else {
+            out.line(sql)?;
+        }
+    }
+    Ok(())
+}
+
+/// Programs read JSON and CSV, so there the help goes to standard error.
+pub(super) fn help(format: Format, out: &mut Out) -> Result<()> {
+    for line in HELP {
+        match format {
+            Format::Table => out.line(line)?,
+            Format::Json | Format::Csv => remark(line),
+        }
     }
     Ok(())
 }

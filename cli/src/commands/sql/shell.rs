@@ -3,18 +3,20 @@
 use std::{
     io::{BufRead as _, IsTerminal as _, stdin},
     mem,
+    ops::ControlFlow,
 };
 
 use anyhow::{Context as _, Result};
 use rustyline::{DefaultEditor, error::ReadlineError};
 
-use super::{Context, Ways, answer};
+use super::{Context, Ways, execute};
 use crate::{
     render::Closed,
     report::{self, remark},
 };
 
-const GREETING: &str = "End a query with ; and leave with Ctrl-D. .tables lists tables and columns.";
+const GREETING: &str =
+    "End a query with ; and leave with Ctrl-D. .tables lists tables and columns, .help the other commands.";
 
 pub(super) async fn run(ways: &Ways, ctx: &mut Context) -> Result<()> {
     if !stdin().is_terminal() {
@@ -28,13 +30,11 @@ pub(super) async fn run(ways: &Ways, ctx: &mut Context) -> Result<()> {
             Ok(line) => {
                 for whole in query.add(&line) {
                     editor.add_history_entry(whole.trim().replace('\n', " "))?;
-                    if matches!(whole.trim(), ".quit" | ".exit") {
-                        return Ok(());
-                    }
-                    match answer(&whole, ways, ctx).await {
+                    match execute(&whole, ways, ctx).await {
                         Err(error) if error.is::<Closed>() => return Err(error),
                         Err(error) => remark(report::text(&error).trim_end()),
-                        Ok(()) => {}
+                        Ok(ControlFlow::Break(())) => return Ok(()),
+                        Ok(ControlFlow::Continue(())) => {}
                     }
                     ctx.out.flush()?;
                 }
@@ -51,10 +51,12 @@ async fn read(ways: &Ways, ctx: &mut Context) -> Result<()> {
     let mut query = Query::default();
     for line in stdin().lock().lines() {
         for whole in query.add(&line.context("failed to read standard input")?) {
-            answer(&whole, ways, ctx).await?;
+            if execute(&whole, ways, ctx).await?.is_break() {
+                return Ok(());
+            }
         }
     }
-    if query.is_empty() { Ok(()) } else { answer(&query.0, ways, ctx).await }
+    if query.is_empty() { Ok(()) } else { execute(&query.0, ways, ctx).await.map(drop) }
 }
 
 /// Lines until a query is whole.
@@ -71,14 +73,10 @@ impl Query {
         if self.is_empty() {
             self.0.clear();
         }
-        let is_command = self.0.is_empty() && line.trim_start().starts_with('.');
         self.0.push_str(line);
         self.0.push('\n');
-        if is_command {
-            return vec![mem::take(&mut self.0)];
-        }
         let mut whole = Vec::new();
-        while let Some(end) = line.contains(';').then(|| end(&self.0)).flatten() {
+        while let Some(end) = command_end(&self.0).or_else(|| line.contains(';').then(|| end(&self.0)).flatten()) {
             let rest = self.0.split_off(end);
             whole.push(mem::replace(&mut self.0, rest));
         }
@@ -97,6 +95,12 @@ fn piece(text: &str) -> Option<&str> {
     };
     let within = text.get(open.len()..)?.find(close)?;
     text.get(..open.len() + within + close.len())
+}
+
+/// Where a leading dot command ends: behind a semicolon or with its line.
+fn command_end(text: &str) -> Option<usize> {
+    let rest = skip_blank(text).strip_prefix('.')?;
+    Some(text.len() - rest.len() + rest.find([';', '\n'])? + 1)
 }
 
 /// Where the first query ends, behind its semicolon.
@@ -135,6 +139,7 @@ mod tests {
         let mut query = Query::default();
         assert!(query.add("").is_empty());
         assert_eq!(query.add(" .tables"), [" .tables\n"]);
+        assert_eq!(query.add(".tables; select 1; .quit"), [".tables;", " select 1;", " .quit\n"]);
         assert!(query.add("select 1,").is_empty());
         assert_eq!(query.add(".5; "), ["select 1,\n.5;"]);
         assert!(query.add(";").is_empty() && query.is_empty());

@@ -1,0 +1,57 @@
+//! Commands that begin with a dot. They mean the same typed, piped and as the argument.
+
+use anyhow::Result;
+
+use super::shell::skip_blank;
+use crate::report::Usage;
+
+pub(super) const HELP: [&str; 5] = [
+    "SELECT ...;      runs a query; a semicolon ends it",
+    ".tables          lists tables and columns",
+    ".schema [TABLE]  shows tables as CREATE TABLE, with the types of their columns",
+    ".help            shows this list",
+    ".quit, .exit     leaves the shell, as Ctrl-D does",
+];
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Command<'a> {
+    Query,
+    Tables,
+    /// Of one table, or of all.
+    Schema(Option<&'a str>),
+    Help,
+    Quit,
+}
+
+impl<'a> Command<'a> {
+    pub(super) fn parse(text: &'a str) -> Result<Self> {
+        let text = skip_blank(text).trim_end().trim_end_matches(';');
+        if !text.starts_with('.') {
+            return Ok(Self::Query);
+        }
+        let words: Vec<&str> = text.split_whitespace().collect();
+        match words[..] {
+            [".tables"] => Ok(Self::Tables),
+            [".schema"] => Ok(Self::Schema(None)),
+            [".schema", table] => Ok(Self::Schema(Some(table))),
+            [".help"] => Ok(Self::Help),
+            [".quit" | ".exit"] => Ok(Self::Quit),
+            _ => Err(Usage(format!("there is no command `{text}`; .help lists the commands")).into()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_may_end_with_a_semicolon() {
+        for text in [".tables", " .tables;\n", "-- which?\n.tables ;"] {
+            assert_eq!(Command::parse(text).unwrap(), Command::Tables, "{text}");
+        }
+        assert_eq!(Command::parse(".schema hunts;").unwrap(), Command::Schema(Some("hunts")));
+        assert_eq!(Command::parse("select .5;").unwrap(), Command::Query);
+        assert!(Command::parse(".mode csv").unwrap_err().to_string().contains(".help"));
+    }
+}

@@ -1,11 +1,15 @@
 //! `dragnet sql` over a cluster that has hunted.
 
-use std::{io::Write as _, process::Stdio};
+use std::{
+    fs,
+    io::Write as _,
+    process::{Command, Stdio},
+};
 
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{Cluster, stderr, stdout},
+    cluster::{Cluster, comes_true, stderr, stdout},
     hunting::hunt_in,
 };
 
@@ -125,4 +129,33 @@ fn piped_commands_work_as_typed_ones_do() {
     for mistake in [".schema hunt", ".mode csv"] {
         assert_eq!(cluster.run(&["sql", mistake]).status.code(), Some(64), "{mistake}");
     }
+}
+
+#[test]
+fn ctrl_c_ends_the_query_and_not_the_shell() {
+    let cluster = Cluster::start();
+    let sql = cluster.command(&[]);
+    let screen = tempfile::NamedTempFile::new().unwrap();
+    // `script` gives the shell a terminal. Tests that run in the background inherit an ignored SIGINT.
+    let mut terminal = Command::new("script")
+        .args(["-qec", "exec env --default-signal=INT \"$PROGRAM\" sql --json", "/dev/null"])
+        .envs(sql.get_envs().filter_map(|(name, value)| Some((name, value?))))
+        .envs([("SHELL", "/bin/sh"), ("TERM", "dumb")])
+        .env("PROGRAM", sql.get_program())
+        .stdin(Stdio::piped())
+        .stdout(screen.reopen().unwrap())
+        .spawn()
+        .unwrap();
+    let mut keyboard = terminal.stdin.take().unwrap();
+    let shown = || fs::read_to_string(screen.path()).unwrap();
+    // It prints more than one buffer of rows, and then runs for ever.
+    let endless = "with recursive n(i) as (select 1 union all select i + 1 from n) select i from n where i < 2000;\n";
+    let steps =
+        [("", "Ctrl-D"), (endless, "{\"i\":1}"), ("\x03", "interrupted"), ("select 6 * 7 as i2;\n", "{\"i2\":42}")];
+    let went_on = steps.into_iter().all(|(keys, expected)| {
+        keyboard.write_all(keys.as_bytes()).is_ok() && comes_true(|| shown().contains(expected))
+    });
+    terminal.kill().unwrap();
+    terminal.wait().unwrap();
+    assert!(went_on, "{}", shown());
 }

@@ -1,6 +1,9 @@
 //! The tables in SQLite, for one query.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, OnceLock},
+};
 
 use anyhow::{Context as _, Result};
 use corpus::Manifest;
@@ -19,10 +22,13 @@ use crate::{
     commands::findings::{reach, severity},
     render::file_name,
     report::{Usage, remark},
+    signals::{Interrupt, Interrupted},
 };
 
 /// Pages in memory; what does not fit is in a temporary file.
 const CACHE_KIB: u32 = 256 << 10;
+/// SQLite runs this many instructions between two looks for Ctrl-C. Each look is a system call.
+const STEPS_PER_LOOK: i32 = 10_000;
 /// What tells about tables, and changes nothing.
 const PRAGMAS: [&str; 3] = ["table_info", "table_list", "table_xinfo"];
 
@@ -31,6 +37,7 @@ const ONLY_SELECT: &str = "only SELECT is answered; nothing can be changed here"
 pub(super) struct Database {
     connection: Connection,
     tables: Vec<v1::Table>,
+    interrupted: Arc<OnceLock<Interrupted>>,
 }
 
 /// The tables that a query reads, with the columns.
@@ -95,7 +102,19 @@ impl Database {
         for table in &tables {
             connection.execute_batch(&create_table(table))?;
         }
-        Ok(Self { connection, tables })
+        Ok(Self { connection, tables, interrupted: Arc::default() })
+    }
+
+    /// Makes a running query fail when a signal comes. SQLite has to look itself, because it holds the only thread.
+    pub(super) fn stop_at(&mut self, interrupt: Arc<Interrupt>) -> Result<()> {
+        let interrupted = Arc::clone(&self.interrupted);
+        let must_stop = move || interrupt.came().is_some_and(|signal| interrupted.set(signal).is_ok());
+        Ok(self.connection.progress_handler(STEPS_PER_LOOK, Some(must_stop))?)
+    }
+
+    /// The signal that stopped the query.
+    pub(super) fn interrupted(&self) -> Option<Interrupted> {
+        self.interrupted.get().copied()
     }
 
     /// What the query reads. Errors: it is no SELECT, or names what is not there.

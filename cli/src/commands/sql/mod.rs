@@ -12,7 +12,7 @@ mod member;
 mod print;
 mod shell;
 
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, sync::Arc};
 
 use anyhow::{Context as _, Result, bail};
 use protocol::v1::{self, read_tables_response::Part};
@@ -21,6 +21,7 @@ use super::{Context, findings};
 use crate::{
     render::plural,
     report::{Usage, remark},
+    signals::Interrupt,
 };
 use command::Command;
 use database::Database;
@@ -66,15 +67,20 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     };
     let ways = Ways { format, all_tenants };
     match query {
-        Some(query) => execute(&query, &ways, ctx).await.map(drop),
+        Some(query) => execute(&query, &ways, None, ctx).await.map(drop),
         None => shell::run(&ways, ctx).await,
     }
 }
 
 /// Runs a command or a query. `Break` ends the shell.
-async fn execute(text: &str, ways: &Ways, ctx: &mut Context) -> Result<ControlFlow<()>> {
+async fn execute(
+    text: &str,
+    ways: &Ways,
+    interrupt: Option<Arc<Interrupt>>,
+    ctx: &mut Context,
+) -> Result<ControlFlow<()>> {
     match Command::parse(text)? {
-        Command::Query => answer(text, ways, ctx).await?,
+        Command::Query => answer(text, ways, interrupt, ctx).await?,
         Command::Tables => print::tables(&tables(ways, ctx).await?, &mut ctx.out)?,
         Command::Schema(name) => print::schema(&tables(ways, ctx).await?, name, &mut ctx.out)?,
         Command::Help => print::help(ways.format, &mut ctx.out)?,
@@ -94,7 +100,7 @@ fn request_without_rows(members: &Members, ways: &Ways, ctx: &Context) -> v1::Re
     v1::ReadTablesRequest { tenant, from_index: members.log_index, ..v1::ReadTablesRequest::default() }
 }
 
-async fn answer(query: &str, ways: &Ways, ctx: &mut Context) -> Result<()> {
+async fn answer(query: &str, ways: &Ways, interrupt: Option<Arc<Interrupt>>, ctx: &mut Context) -> Result<()> {
     let members = Members::find(&ctx.cluster).await?;
     let nothing = request_without_rows(&members, ways, ctx);
     let (head, _) = members.read(nothing.clone()).await?;
@@ -106,7 +112,14 @@ async fn answer(query: &str, ways: &Ways, ctx: &mut Context) -> Result<()> {
         let request = v1::ReadTablesRequest { tables, findings: reads.has("findings"), ..nothing };
         log_index = fill(&mut database, &reads, &members, request, ctx).await?;
     }
-    let rows = print::rows(&mut database, query, ways.format, &mut ctx.out)?;
+    if let Some(interrupt) = interrupt {
+        database.stop_at(interrupt)?;
+    }
+    let rows = print::rows(&mut database, query, ways.format, &mut ctx.out);
+    if let Some(interrupted) = database.interrupted() {
+        return Err(interrupted.into());
+    }
+    let rows = rows?;
     let of = format!("log index {log_index}");
     match ways.format {
         Format::Table => ctx.out.line(format!("\n{}, {of}", plural(rows, "row"))),

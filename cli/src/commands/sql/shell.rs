@@ -4,6 +4,7 @@ use std::{
     io::{BufRead as _, IsTerminal as _, stdin},
     mem,
     ops::ControlFlow,
+    sync::Arc,
 };
 
 use anyhow::{Context as _, Result};
@@ -13,10 +14,13 @@ use super::{Context, Ways, execute};
 use crate::{
     render::Closed,
     report::{self, remark},
+    signals::{Interrupt, Interrupted},
 };
 
 const GREETING: &str =
     "End a query with ; and leave with Ctrl-D. .tables lists tables and columns, .help the other commands.";
+/// The exit code that tells Ctrl-C from other signals.
+const CTRL_C: u8 = 130;
 
 pub(super) async fn run(ways: &Ways, ctx: &mut Context) -> Result<()> {
     if !stdin().is_terminal() {
@@ -30,8 +34,15 @@ pub(super) async fn run(ways: &Ways, ctx: &mut Context) -> Result<()> {
             Ok(line) => {
                 for whole in query.add(&line) {
                     editor.add_history_entry(whole.trim().replace('\n', " "))?;
-                    match execute(&whole, ways, ctx).await {
-                        Err(error) if error.is::<Closed>() => return Err(error),
+                    match execute_until_signal(&whole, ways, ctx).await {
+                        Err(error) if is_ctrl_c(&error) => {
+                            ctx.out.flush()?;
+                            remark("note: the query was interrupted");
+                            // The rest of the line is dropped too.
+                            query = Query::default();
+                            break;
+                        }
+                        Err(error) if error.is::<Closed>() || error.is::<Interrupted>() => return Err(error),
                         Err(error) => remark(report::text(&error).trim_end()),
                         Ok(ControlFlow::Break(())) => return Ok(()),
                         Ok(ControlFlow::Continue(())) => {}
@@ -46,17 +57,32 @@ pub(super) async fn run(ways: &Ways, ctx: &mut Context) -> Result<()> {
     }
 }
 
+/// Fails with [`Interrupted`] when a signal comes while tables load or SQLite runs.
+async fn execute_until_signal(text: &str, ways: &Ways, ctx: &mut Context) -> Result<ControlFlow<()>> {
+    let interrupt = Arc::new(Interrupt::listen()?);
+    let result: Result<ControlFlow<()>> = tokio::select! {
+        result = Box::pin(execute(text, ways, Some(Arc::clone(&interrupt)), ctx)) => result,
+        interrupted = interrupt.asked() => Err(interrupted.into()),
+    };
+    // A signal that came during printing still counts.
+    interrupt.came().map_or(result, |interrupted| Err(interrupted.into()))
+}
+
+fn is_ctrl_c(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<Interrupted>().is_some_and(|interrupted| interrupted.exit_code() == CTRL_C)
+}
+
 /// Ends with the first query that fails.
 async fn read(ways: &Ways, ctx: &mut Context) -> Result<()> {
     let mut query = Query::default();
     for line in stdin().lock().lines() {
         for whole in query.add(&line.context("failed to read standard input")?) {
-            if execute(&whole, ways, ctx).await?.is_break() {
+            if execute(&whole, ways, None, ctx).await?.is_break() {
                 return Ok(());
             }
         }
     }
-    if query.is_empty() { Ok(()) } else { execute(&query.0, ways, ctx).await.map(drop) }
+    if query.is_empty() { Ok(()) } else { execute(&query.0, ways, None, ctx).await.map(drop) }
 }
 
 /// Lines until a query is whole.

@@ -93,12 +93,64 @@ struct Receipt {
     timed_out: u64,
     crashed: u64,
     unreadable: u64,
+    too_large: u64,
+    gone: u64,
+    ruleset_failed: u64,
     /// Only where somebody ended it before its time.
     not_scanned: u64,
     interrupted: bool,
     findings: u64,
     folders_unreadable: u64,
     elapsed_ms: u64,
+}
+
+/// Why a file is neither matched nor clean. A file with several reasons counts under the first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum NoAnswer {
+    TooLarge,
+    /// A stored file changed or vanished after it was listed.
+    Gone,
+    Unreadable,
+    TimedOut,
+    Crashed,
+    /// A worker could not read or run a ruleset.
+    RulesetFailed,
+}
+
+impl Receipt {
+    fn count(&mut self, outcome: NoAnswer) {
+        let counter = match outcome {
+            NoAnswer::TooLarge => &mut self.too_large,
+            NoAnswer::Gone => &mut self.gone,
+            NoAnswer::Unreadable => &mut self.unreadable,
+            NoAnswer::TimedOut => &mut self.timed_out,
+            NoAnswer::Crashed => &mut self.crashed,
+            NoAnswer::RulesetFailed => &mut self.ruleset_failed,
+        };
+        *counter += 1;
+    }
+
+    /// Files by outcome. Outcomes that only a cluster gives appear when a file has them.
+    fn terms(&self) -> impl Iterator<Item = (u64, &'static str)> + use<> {
+        let always = [
+            (self.matched, "matched"),
+            (self.clean, "clean"),
+            (self.timed_out, "timed out"),
+            (self.crashed, "crashed the scanner"),
+            (self.unreadable, "unreadable"),
+        ];
+        let on_cluster = [
+            (self.too_large, "too large"),
+            (self.gone, "gone before the scan"),
+            (self.ruleset_failed, "without an answer because a ruleset failed"),
+        ];
+        always.into_iter().chain(on_cluster.into_iter().filter(|(files, _)| *files > 0))
+    }
+
+    /// Files that have an outcome.
+    fn done(&self) -> u64 {
+        self.terms().map(|(files, _)| files).sum()
+    }
 }
 
 pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
@@ -274,14 +326,18 @@ impl<'a> Show<'a> {
     }
 
     fn trouble(&mut self, path: &Path, trouble: &Trouble) {
-        let (counter, why) = match trouble {
-            Trouble::TimedOut => (&mut self.receipt.timed_out, "it took too long".to_owned()),
-            Trouble::Crashed(how) => (&mut self.receipt.crashed, format!("the scanner died at it ({how})")),
-            Trouble::Failed(why) => (&mut self.receipt.crashed, why.clone()),
-            Trouble::Unreadable => (&mut self.receipt.unreadable, "it cannot be read, or shrank meanwhile".to_owned()),
-            Trouble::NotOpened(error) => (&mut self.receipt.unreadable, error.to_string()),
+        let (outcome, why) = match trouble {
+            Trouble::TimedOut => (NoAnswer::TimedOut, "it took too long".to_owned()),
+            Trouble::Crashed(how) => (NoAnswer::Crashed, format!("the scanner died at it ({how})")),
+            Trouble::Failed(why) => (NoAnswer::Crashed, why.clone()),
+            Trouble::Unreadable => (NoAnswer::Unreadable, "it cannot be read, or shrank meanwhile".to_owned()),
+            Trouble::NotOpened(error) => (NoAnswer::Unreadable, error.to_string()),
         };
-        *counter += 1;
+        self.no_answer(path, outcome, &why);
+    }
+
+    fn no_answer(&mut self, path: &Path, outcome: NoAnswer, why: &str) {
+        self.receipt.count(outcome);
         self.warn(&format!("no answer for {}: {why}", escaped(path)));
     }
 
@@ -306,9 +362,9 @@ impl<'a> Show<'a> {
             self.flushed = now;
             self.out.flush()?;
         }
-        let Receipt { matched, clean, timed_out, crashed, unreadable, bytes, .. } = self.receipt;
+        let Receipt { matched, bytes, .. } = self.receipt;
         if let Some(bar) = &mut self.bar {
-            let files_done = matched + clean + timed_out + crashed + unreadable;
+            let files_done = self.receipt.done();
             let progress = Progress { files_done, files: listed.files, bytes_done: bytes, bytes: listed.bytes };
             bar.update(&progress, matched, now);
         }
@@ -327,12 +383,10 @@ impl<'a> Show<'a> {
         let time = self.started.elapsed();
         self.receipt.files = self.listed.files;
         self.receipt.elapsed_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let Receipt { files, bytes: scanned, matched, clean, timed_out, crashed, unreadable, findings, .. } =
-            self.receipt;
+        let Receipt { files, bytes: scanned, findings, .. } = self.receipt;
         let interrupted = self.receipt.interrupted;
         if interrupted {
-            let answered = matched + clean + timed_out + crashed + unreadable;
-            self.receipt.not_scanned = files.saturating_sub(answered);
+            self.receipt.not_scanned = files.saturating_sub(self.receipt.done());
         }
         if self.out.is_json() {
             return self.out.object(&serde_json::json!({ "receipt": self.receipt }));
@@ -346,13 +400,7 @@ impl<'a> Show<'a> {
             self.out.line(format!("nothing was found{so_far}"))?;
         }
         self.out.line(format!("\n  bytes    {} in {}, {}", bytes(scanned), elapsed(time), rate(scanned, time)))?;
-        let mut terms = vec![
-            (matched, "matched"),
-            (clean, "clean"),
-            (timed_out, "timed out"),
-            (crashed, "crashed the scanner"),
-            (unreadable, "unreadable"),
-        ];
+        let mut terms: Vec<_> = self.receipt.terms().collect();
         if interrupted {
             terms.push((self.receipt.not_scanned, "not scanned"));
         }

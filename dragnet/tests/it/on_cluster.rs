@@ -1,5 +1,8 @@
 //! Files that a worker scans for somebody at once.
 
+use std::fs;
+
+use serde_json::Value;
 use types::Digest;
 
 use crate::{
@@ -44,5 +47,44 @@ fn a_file_is_scanned_with_the_clusters_rules_and_changes_no_receipt() {
             stdout(&refused),
             stderr(&refused)
         );
+    }
+}
+
+/// The exit code, the JSON lines and the standard error of a scan.
+fn scanned(cluster: &Cluster, args: &[&str]) -> (Option<i32>, Vec<Value>, String) {
+    let output = cluster.run(&[&["scan", "--on-cluster", "--json"], args].concat());
+    let lines = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    (output.status.code(), lines, stderr(&output))
+}
+
+fn counts<const N: usize>(lines: &[Value], terms: [&str; N]) -> [u64; N] {
+    terms.map(|term| lines.last().expect("a receipt")["receipt"][term].as_u64().unwrap())
+}
+
+fn push(cluster: &Cluster, name: &str, rule: &str) {
+    let rules = cluster.folder(name, &[("rules.yar", rule)]);
+    cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
+}
+
+const NEEDLE: &str = r#"rule needle { strings: $a = "needle" condition: $a }"#;
+
+#[test]
+fn a_stored_file_that_is_too_large_or_changed_crashed_no_scanner() {
+    let cluster = Cluster::start();
+    let files = cluster.folder("files", &[("large", &"x".repeat(5000)), ("changed", "before")]);
+    let files = files.canonicalize().unwrap();
+    let folder = files.to_str().unwrap();
+    cluster.ok(&["corpus", "add", "files", folder, "--max-file-size", "4KiB", "--list-every", "1h"]);
+    push(&cluster, "words", NEEDLE);
+    cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
+    fs::write(files.join("changed"), "after the listing").unwrap();
+
+    let (large, changed) = (format!("{folder}/large"), format!("{folder}/changed"));
+    let (_, lines, said) = scanned(&cluster, &["--stored", &large, &changed]);
+    assert_eq!(counts(&lines, ["files", "too_large", "gone", "crashed", "clean"]), [2, 1, 1, 0, 0], "{said}");
+    assert!(said.contains("larger than its corpus allows") && said.contains("changed or vanished"), "{said}");
+    let text = cluster.ok(&["scan", "--on-cluster", "--stored", &large, &changed]);
+    for line in ["1 too large", "1 gone before the scan", "0 crashed the scanner", "2 listed; the sum adds up"] {
+        assert!(text.contains(line), "{text}");
     }
 }

@@ -17,13 +17,8 @@ use protocol::v1::{
 };
 use types::{Digest, Exception, FileOrdinal, Name};
 
-use super::{Context, Show};
-use crate::{
-    commands::known,
-    report::{Usage, remark},
-    scan::{Listed, Trouble},
-    signals::Interrupt,
-};
+use super::{Context, NoAnswer, Show, escaped};
+use crate::{commands::known, report::Usage, scan::Listed, signals::Interrupt};
 
 /// The leader takes pieces up to four times as large.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -125,33 +120,52 @@ fn read(file: &File, from: u64, length: usize) -> io::Result<Vec<u8>> {
 }
 
 fn tell(show: &mut Show<'_>, path: &Path, answer: v1::ScanFileResponse, tenant: String) -> Result<()> {
-    let mut open = Vec::new();
-    let mut is_answered = false;
-    for v1::FileAnswer { ruleset, version: _, exception, failed, unanswered } in &answer.answers {
-        let name = known::name(ruleset.as_ref());
-        match <(FileOrdinal, Exception)>::try_from(&v1::ExceptedFile { file: 0, exception: *exception }) {
-            _ if !failed.is_empty() => open.push((name, None, failed.clone())),
-            Ok((_, exception)) => open.push((name, Some(exception), exception.to_string().replace('_', " "))),
-            Err(_) => is_answered = true,
-        }
-        for unanswered in unanswered {
-            remark(format!("warning: no answer of one rule of {name}: {unanswered}"));
-        }
-    }
     let findings = findings(&answer, tenant)?;
-    if is_answered || !findings.is_empty() {
-        for (ruleset, _, why) in open {
-            remark(format!("warning: no answer of {ruleset} for {}: {why}", super::escaped(path)));
+    if let Some((outcome, why)) = no_answer(&answer.answers) {
+        if findings.is_empty() && answer.answers.iter().all(|answer| gap(answer).is_some()) {
+            show.no_answer(path, outcome, &why);
+            return Ok(());
         }
-        return show.scanned(answer.bytes, &findings);
+        show.warn(&format!("some rules have no answer for {}: {why}", escaped(path)));
     }
-    let trouble = match open.first() {
-        Some((_, Some(Exception::TimedOut), _)) => Trouble::TimedOut,
-        Some((_, Some(Exception::Unreadable), _)) => Trouble::Unreadable,
-        _ => Trouble::Failed(open.iter().map(|(name, _, why)| format!("{name}: {why}")).collect::<Vec<_>>().join("; ")),
+    show.scanned(answer.bytes, &findings)
+}
+
+/// The outcome and all its reasons. `None`: every rule of every ruleset answered.
+fn no_answer(answers: &[v1::FileAnswer]) -> Option<(NoAnswer, String)> {
+    if answers.is_empty() {
+        return Some((NoAnswer::RulesetFailed, "no ruleset answered".to_owned()));
+    }
+    let mut gaps: Vec<_> = answers.iter().filter_map(gap).collect();
+    gaps.sort();
+    gaps.dedup(); // every ruleset repeats what is wrong with the file itself
+    let outcome = gaps.first()?.0;
+    let reasons: Vec<_> = gaps.into_iter().map(|(_, why)| why).collect();
+    Some((outcome, reasons.join("; ")))
+}
+
+/// Why one ruleset has no whole answer. `None`: it has one.
+fn gap(answer: &v1::FileAnswer) -> Option<(NoAnswer, String)> {
+    let v1::FileAnswer { ruleset, version: _, exception, failed, unanswered } = answer;
+    let name = known::name(ruleset.as_ref());
+    if !failed.is_empty() {
+        return Some((NoAnswer::RulesetFailed, format!("ruleset {name} failed: {failed}")));
+    }
+    let of_rules = |otherwise: &str| {
+        let why = if unanswered.is_empty() { otherwise.to_owned() } else { unanswered.join("; ") };
+        format!("ruleset {name}: {why}")
     };
-    show.trouble(path, &trouble);
-    Ok(())
+    let excepted = <(FileOrdinal, Exception)>::try_from(&v1::ExceptedFile { file: 0, exception: *exception });
+    Some(match excepted.ok().map(|(_, exception)| exception) {
+        None if *exception == 0 && unanswered.is_empty() => return None,
+        Some(Exception::TooLarge) => (NoAnswer::TooLarge, "it is larger than its corpus allows".to_owned()),
+        Some(Exception::Gone) => (NoAnswer::Gone, "it changed or vanished after it was listed".to_owned()),
+        Some(Exception::Unreadable) => (NoAnswer::Unreadable, "it cannot be read, or shrank meanwhile".to_owned()),
+        Some(Exception::TimedOut) => (NoAnswer::TimedOut, of_rules("it took too long")),
+        Some(Exception::Crashed) => (NoAnswer::Crashed, of_rules("the scanner died or gave up")),
+        // A later release may send an exception that this one does not know.
+        Some(Exception::Abandoned) | None => (NoAnswer::RulesetFailed, of_rules("the worker gave no answer")),
+    })
 }
 
 fn findings(answer: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Finding>> {

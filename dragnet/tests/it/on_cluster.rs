@@ -88,3 +88,25 @@ fn a_stored_file_that_is_too_large_or_changed_crashed_no_scanner() {
         assert!(text.contains(line), "{text}");
     }
 }
+
+#[test]
+fn a_file_is_clean_only_if_every_ruleset_answered() {
+    // No corpus: the worker reads no ruleset before the first file.
+    let cluster = Cluster::start();
+    push(&cluster, "damaged", r#"rule hay { strings: $a = "haystack" condition: $a }"#);
+    for object in fs::read_dir(cluster.data().join("objects/rulesets")).unwrap() {
+        fs::write(object.unwrap().path(), "damaged").unwrap();
+    }
+    push(&cluster, "words", NEEDLE);
+    let sent = cluster.folder("sent", &[("found.txt", "a needle"), ("open.txt", "a haystack")]);
+    let (found, open) = (sent.join("found.txt"), sent.join("open.txt"));
+
+    let (code, lines, said) = scanned(&cluster, &[found.to_str().unwrap(), open.to_str().unwrap()]);
+    assert_eq!(counts(&lines, ["files", "matched", "clean", "crashed", "ruleset_failed"]), [2, 1, 0, 0, 1], "{said}");
+    assert!(said.contains("open.txt: ruleset damaged failed: "), "{said}");
+    assert!(said.contains("some rules have no answer for "), "{said}");
+    assert_eq!(code, Some(0), "a scan without a cluster also ends so when a file has no answer");
+
+    let (_, lines, said) = scanned(&cluster, &["--ruleset", "words", open.to_str().unwrap()]);
+    assert_eq!(counts(&lines, ["clean", "ruleset_failed"]), [1, 0], "{said}");
+}

@@ -122,7 +122,8 @@ fn read(file: &File, from: u64, length: usize) -> io::Result<Vec<u8>> {
 fn tell(show: &mut Show<'_>, path: &Path, answer: v1::ScanFileResponse, tenant: String) -> Result<()> {
     let findings = findings(&answer, tenant)?;
     if let Some((outcome, why)) = no_answer(&answer.answers) {
-        if findings.is_empty() && answer.answers.iter().all(|answer| gap(answer).is_some()) {
+        // A finding holds whatever other rules say. Clean needs the answer of every rule.
+        if findings.is_empty() {
             show.no_answer(path, outcome, &why);
             return Ok(());
         }
@@ -212,4 +213,30 @@ fn findings(answer: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Finding
         })
     };
     answer.findings.iter().map(finding).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn excepted(exception: Exception) -> v1::FileAnswer {
+        let excepted: v1::ExceptedFile = (FileOrdinal(0), exception).into();
+        v1::FileAnswer { exception: excepted.exception, ..v1::FileAnswer::default() }
+    }
+
+    #[test]
+    fn the_answer_of_one_ruleset_does_not_hide_the_gap_of_another() {
+        let answered = v1::FileAnswer::default;
+        let outcome = |other: v1::FileAnswer| no_answer(&[answered(), other]).map(|(outcome, _)| outcome);
+        assert_eq!(outcome(answered()), None);
+        assert_eq!(outcome(excepted(Exception::TimedOut)), Some(NoAnswer::TimedOut));
+        assert_eq!(outcome(excepted(Exception::Crashed)), Some(NoAnswer::Crashed));
+        let failed = v1::FileAnswer { failed: "it is damaged".to_owned(), ..answered() };
+        let one_rule = v1::FileAnswer { unanswered: vec!["slow: it gave up".to_owned()], ..answered() };
+        let unknown = v1::FileAnswer { exception: 1000, ..answered() };
+        for other in [failed, one_rule, unknown] {
+            assert_eq!(outcome(other), Some(NoAnswer::RulesetFailed));
+        }
+        assert!(no_answer(&[]).is_some());
+    }
 }

@@ -1,6 +1,6 @@
 //! Files that a worker scans for somebody at once.
 
-use std::fs;
+use std::{fs, os::unix::fs::symlink};
 
 use serde_json::Value;
 use types::Digest;
@@ -109,4 +109,16 @@ fn a_file_is_clean_only_if_every_ruleset_answered() {
 
     let (_, lines, said) = scanned(&cluster, &["--ruleset", "words", open.to_str().unwrap()]);
     assert_eq!(counts(&lines, ["clean", "ruleset_failed"]), [1, 0], "{said}");
+}
+
+#[test]
+fn rules_see_the_name_of_a_link_and_not_of_its_target() {
+    let cluster = Cluster::start();
+    push(&cluster, "names", r"rule program { condition: filename matches /\.exe$/ }");
+    let sent = cluster.folder("sent", &[("one.txt", "text")]);
+    let (link, target) = (sent.join("link.exe"), sent.join("one.txt"));
+    symlink("one.txt", &link).unwrap();
+    let (_, lines, said) = scanned(&cluster, &[link.to_str().unwrap(), target.to_str().unwrap()]);
+    assert_eq!(counts(&lines, ["matched", "clean"]), [1, 1], "{said}");
+    assert_eq!(lines[0]["path"], link.to_str().unwrap());
 }

@@ -81,7 +81,8 @@ fn sent_file(path: &Path) -> Result<(Named, Content)> {
     }
     let file = File::open(path).with_context(open)?;
     let bytes = file.metadata().with_context(open)?.len();
-    let absolute = fs::canonicalize(path).with_context(open)?;
+    // Links stay unresolved: rules see the name that was typed, as in a scan without a cluster.
+    let absolute = std::path::absolute(path).with_context(open)?;
     let sent = v1::SentFile { path: absolute.as_os_str().as_bytes().to_vec(), bytes };
     Ok((Named::Sent(sent), Some((Arc::new(file), bytes))))
 }

@@ -95,6 +95,7 @@ struct Receipt {
     unreadable: u64,
     too_large: u64,
     gone: u64,
+    not_found: u64,
     ruleset_failed: u64,
     /// Only where somebody ended it before its time.
     not_scanned: u64,
@@ -107,6 +108,8 @@ struct Receipt {
 /// Why a file is neither matched nor clean. A file with several reasons counts under the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum NoAnswer {
+    /// No corpus has the file.
+    NotFound,
     TooLarge,
     /// A stored file changed or vanished after it was listed.
     Gone,
@@ -120,6 +123,7 @@ enum NoAnswer {
 impl Receipt {
     fn count(&mut self, outcome: NoAnswer) {
         let counter = match outcome {
+            NoAnswer::NotFound => &mut self.not_found,
             NoAnswer::TooLarge => &mut self.too_large,
             NoAnswer::Gone => &mut self.gone,
             NoAnswer::Unreadable => &mut self.unreadable,
@@ -142,6 +146,7 @@ impl Receipt {
         let on_cluster = [
             (self.too_large, "too large"),
             (self.gone, "gone before the scan"),
+            (self.not_found, "not found"),
             (self.ruleset_failed, "without an answer because a ruleset failed"),
         ];
         always.into_iter().chain(on_cluster.into_iter().filter(|(files, _)| *files > 0))

@@ -122,3 +122,24 @@ fn rules_see_the_name_of_a_link_and_not_of_its_target() {
     assert_eq!(counts(&lines, ["matched", "clean"]), [1, 1], "{said}");
     assert_eq!(lines[0]["path"], link.to_str().unwrap());
 }
+
+#[test]
+fn a_file_that_the_cluster_refuses_does_not_end_the_batch() {
+    let cluster = Cluster::start();
+    hunt_in(&cluster);
+    let files = cluster.dir.path().join("files").canonicalize().unwrap();
+    let (one, two) = (files.join("one.txt"), files.join("two.txt"));
+    let (one, two) = (one.to_str().unwrap(), two.to_str().unwrap());
+
+    let (code, lines, said) = scanned(&cluster, &["--stored", two, "/nowhere/x", one]);
+    assert_eq!((code, counts(&lines, ["files", "clean", "not_found", "matched"])), (Some(1), [3, 1, 1, 1]), "{said}");
+    assert!(said.contains("no answer for /nowhere/x") && said.contains("1 file could not be scanned"), "{said}");
+
+    let large = cluster.dir.path().join("large");
+    fs::File::create(&large).unwrap().set_len((512 << 20) + 1).unwrap();
+    let (code, lines, said) = scanned(&cluster, &[two, large.to_str().unwrap(), one]);
+    assert_eq!((code, counts(&lines, ["files", "clean", "too_large", "matched"])), (Some(1), [3, 1, 1, 1]), "{said}");
+
+    let (code, lines, said) = scanned(&cluster, &["--tenant", "other", "--stored", one, two]);
+    assert_eq!((code, lines.len(), said.matches("no ruleset is active").count()), (Some(1), 0, 1), "{said}");
+}

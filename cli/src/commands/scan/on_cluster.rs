@@ -12,16 +12,26 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use findings::{Fact, Finding, Knowledge, Match};
 use futures::{Stream, stream};
-use protocol::v1::{
-    self, file_fact, on_demand_client::OnDemandClient, scan_file_request::Part, scan_file_wish::File as Named,
+use protocol::{
+    client,
+    v1::{self, file_fact, on_demand_client::OnDemandClient, scan_file_request::Part, scan_file_wish::File as Named},
 };
+use tonic::Code;
 use types::{Digest, Exception, FileOrdinal, Name};
 
 use super::{Context, NoAnswer, Show, escaped};
-use crate::{commands::known, report::Usage, scan::Listed, signals::Interrupt};
+use crate::{
+    commands::known,
+    render::{Closed, plural},
+    report::Usage,
+    scan::Listed,
+    signals::Interrupt,
+};
 
 /// The leader takes pieces up to four times as large.
 const CHUNK_BYTES: usize = 256 << 10;
+/// The leader refuses a larger file that is sent. It decides; this number only names the outcome.
+const MAX_SENT_BYTES: u64 = 512 << 20;
 /// The first file with thousands of rules waits until they are compiled.
 const ANSWER_WITHIN: Duration = Duration::from_secs(330);
 
@@ -35,12 +45,26 @@ pub(super) async fn run(
     for ruleset in rulesets {
         known::check(&ctx.cluster, Some(ruleset), None).await?;
     }
-    let wishes = targets.iter().map(|target| if stored { stored_file(target) } else { sent_file(target) });
-    let wishes = wishes.collect::<Result<Vec<_>>>()?; // a slip in the last name is no reason to have scanned the others
+    let names = targets
+        .iter()
+        .map(|target| if stored { stored_file(target).map(Some) } else { check_sendable(target).map(|()| None) });
+    let names = names.collect::<Result<Vec<_>>>()?; // a slip in the last name is no reason to have scanned the others
     let (mut show, mut listed) = (Show::new(&mut ctx.out, matches), Listed { is_whole: true, ..Listed::default() });
     let interrupt = Interrupt::listen()?;
     let mut interrupted = None;
-    for (path, (file, content)) in targets.iter().zip(wishes) {
+    let mut refused = 0;
+    for (path, name) in targets.iter().zip(names) {
+        listed.files += 1;
+        let (file, content) = match name.map_or_else(|| sent_file(path), |name| Ok((name, None))) {
+            Ok(opened) => opened,
+            Err(error) => {
+                refused += 1;
+                show.no_answer(path, NoAnswer::Unreadable, &error.to_string());
+                show.tick(listed)?;
+                continue;
+            }
+        };
+        let sent_bytes = content.as_ref().map(|(_, bytes)| *bytes);
         let wish = v1::ScanFileWish {
             tenant: ctx.cluster.tenant().to_string(),
             rulesets: rulesets.iter().map(ToString::to_string).collect(),
@@ -52,26 +76,55 @@ pub(super) async fn run(
             async move { Ok(client.scan_file(request).await?.into_inner()) }
         });
         let answer = tokio::select! {
-            answer = answer => answer.with_context(|| format!("could not have {} scanned", path.display()))?,
+            answer = answer => answer,
             signal = interrupt.asked() => {
                 interrupted = Some(signal);
                 show.tick(Listed { files: targets.len() as u64, ..listed })?;
                 break;
             }
         };
-        listed = Listed { files: listed.files + 1, bytes: listed.bytes + answer.bytes, ..listed };
-        tell(&mut show, path, answer, ctx.cluster.tenant().to_string())?;
+        match answer {
+            Ok(answer) => {
+                listed.bytes += answer.bytes;
+                tell(&mut show, path, answer, ctx.cluster.tenant().to_string())?;
+            }
+            Err(error) => {
+                let Some(outcome) = refusal(&error, sent_bytes) else {
+                    return Err(error).with_context(|| format!("could not have {} scanned", path.display()));
+                };
+                refused += 1;
+                show.no_answer(path, outcome, &error.to_string());
+            }
+        }
         show.tick(listed)?;
     }
-    show.end("to have files scanned for ever, as they come: dragnet corpus add", interrupted)
+    match show.end("to have files scanned for ever, as they come: dragnet corpus add", interrupted) {
+        Err(error) if !error.is::<Closed>() => Err(error),
+        _ if refused > 0 => bail!("{} could not be scanned", plural(refused, "file")),
+        ended => ended,
+    }
+}
+
+/// The outcome of a file that the cluster refused. `None`: the error concerns all files.
+///
+/// `sent_bytes` is `None` for a stored file.
+fn refusal(error: &client::Error, sent_bytes: Option<u64>) -> Option<NoAnswer> {
+    let client::Error::Refused(status) = error else { return None };
+    match (status.code(), sent_bytes) {
+        // The names of rulesets were checked before the first file.
+        (Code::NotFound, None) => Some(NoAnswer::NotFound),
+        (Code::InvalidArgument, Some(bytes)) if bytes > MAX_SENT_BYTES => Some(NoAnswer::TooLarge),
+        // The file broke off while it was sent.
+        (Code::InvalidArgument, Some(_)) => Some(NoAnswer::Unreadable),
+        _ => None,
+    }
 }
 
 type Content = Option<(Arc<File>, u64)>;
 
-fn sent_file(path: &Path) -> Result<(Named, Content)> {
-    let open = || format!("cannot read {}", path.display());
+fn check_sendable(path: &Path) -> Result<()> {
     // Before it is opened: a pipe would wait until somebody writes into it.
-    let metadata = fs::metadata(path).with_context(open)?;
+    let metadata = fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
     if metadata.is_dir() {
         let text = format!("{} is a folder; to scan all in it on the cluster: dragnet corpus add", path.display());
         return Err(Usage(text).into());
@@ -79,24 +132,28 @@ fn sent_file(path: &Path) -> Result<(Named, Content)> {
     if !metadata.is_file() {
         bail!("{} is a pipe or a device; write what it says to a file, and scan that", path.display());
     }
-    let file = File::open(path).with_context(open)?;
-    let bytes = file.metadata().with_context(open)?.len();
+    Ok(())
+}
+
+fn sent_file(path: &Path) -> io::Result<(Named, Content)> {
+    let file = File::open(path)?;
+    let bytes = file.metadata()?.len();
     // Links stay unresolved: rules see the name that was typed, as in a scan without a cluster.
-    let absolute = std::path::absolute(path).with_context(open)?;
+    let absolute = std::path::absolute(path)?;
     let sent = v1::SentFile { path: absolute.as_os_str().as_bytes().to_vec(), bytes };
     Ok((Named::Sent(sent), Some((Arc::new(file), bytes))))
 }
 
-fn stored_file(name: &Path) -> Result<(Named, Content)> {
+fn stored_file(name: &Path) -> Result<Named> {
     if let Some(sha256) = name.to_str().and_then(|name| name.to_ascii_lowercase().parse::<Digest>().ok()) {
-        return Ok((Named::StoredSha256(sha256.as_bytes().to_vec()), None));
+        return Ok(Named::StoredSha256(sha256.as_bytes().to_vec()));
     }
     let bytes = name.as_os_str().as_bytes();
     if !bytes.starts_with(b"/") && !bytes.windows(3).any(|part| part == b"://") {
         let text = format!("{}: a stored file is named by its whole path, its URL, or its SHA-256", name.display());
         return Err(Usage(text).into());
     }
-    Ok((Named::StoredPath(bytes.to_vec()), None))
+    Ok(Named::StoredPath(bytes.to_vec()))
 }
 
 /// The wish, then the content in pieces, read as they are sent.

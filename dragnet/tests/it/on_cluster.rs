@@ -143,3 +143,28 @@ fn a_file_that_the_cluster_refuses_does_not_end_the_batch() {
     let (code, lines, said) = scanned(&cluster, &["--tenant", "other", "--stored", one, two]);
     assert_eq!((code, lines.len(), said.matches("no ruleset is active").count()), (Some(1), 0, 1), "{said}");
 }
+
+#[test]
+fn a_stored_file_is_found_as_findings_show_it_and_by_its_url() {
+    let cluster = Cluster::start();
+    let files = cluster.folder("files", &[(r"back\x41", "needle 1"), ("backA", "nothing"), ("a b#c", "needle 2")]);
+    hunt_in(&cluster);
+    let folder = files.canonicalize().unwrap();
+    let folder = folder.to_str().unwrap();
+    for (name, content) in [
+        (format!(r"{folder}/bad\xff.txt"), "another needle"),
+        (format!(r"{folder}/back\x41"), "needle 1"),
+        (format!(r"{folder}/back\\x41"), "needle 1"),
+        (format!("file://{folder}/one.txt"), "a needle in a haystack"),
+        (format!("file://{folder}/bad%FF.txt"), "another needle"),
+        (format!("file://{folder}/a%20b#c"), "needle 2"),
+    ] {
+        let (code, lines, said) = scanned(&cluster, &["--stored", &name]);
+        assert_eq!(
+            (code, counts(&lines, ["matched", "bytes"])),
+            (Some(0), [1, content.len() as u64]),
+            "{name}: {said}"
+        );
+    }
+    assert_eq!(scanned(&cluster, &["--stored", "file://one.txt"]).0, Some(64));
+}

@@ -23,9 +23,15 @@ const LIST_SEGMENTS_WITHIN: Duration = Duration::from_secs(60);
 /// What names a stored file.
 #[derive(Clone)]
 pub(super) enum Wanted {
-    /// As findings have it: an absolute path, or a URL.
+    /// An absolute path or a URL: its bytes, or with the escapes that findings show.
     Path(Vec<u8>),
     Sha256(Digest),
+}
+
+/// The path with its escapes resolved. `None`: it has no escapes.
+pub(super) fn unescaped(path: &[u8]) -> Option<Vec<u8>> {
+    let parsed = corpus::parse_key(std::str::from_utf8(path).ok()?);
+    (parsed.as_slice() != path).then_some(parsed)
 }
 
 /// How a file of one corpus is recognised.
@@ -37,6 +43,23 @@ enum Sign {
 
 /// None: no corpus has it, or it is gone or changed since. Errors: the surroundings are at fault.
 pub(super) async fn find(
+    runner: &Runner,
+    leader: &LeaderClient,
+    corpora: Vec<Corpus>,
+    wanted: &Wanted,
+) -> Result<Option<OneFile>, String> {
+    // The exact name comes first: a name may really contain a backslash.
+    let found = find_exactly(runner, leader, corpora.clone(), wanted).await?;
+    if found.is_none()
+        && let Wanted::Path(path) = wanted
+        && let Some(path) = unescaped(path)
+    {
+        return find_exactly(runner, leader, corpora, &Wanted::Path(path)).await;
+    }
+    Ok(found)
+}
+
+async fn find_exactly(
     runner: &Runner,
     leader: &LeaderClient,
     corpora: Vec<Corpus>,

@@ -29,7 +29,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 use tracing::{debug, info};
 
-use self::find::{Wanted, find};
+use self::find::{Wanted, find, unescaped};
 use crate::{
     job::{Corpus, Inputs, Kept, OneFile, Runner, Target},
     metrics::Metrics,
@@ -188,7 +188,7 @@ async fn carry_out(
 fn missing(wanted: &Wanted) -> String {
     match wanted {
         Wanted::Path(path) => {
-            let path = corpus::display_key(path);
+            let path = corpus::display_key(&unescaped(path).unwrap_or_else(|| path.clone()));
             format!("no corpus has a file {path} now; write the path as findings show it")
         }
         Wanted::Sha256(sha256) => format!("no file that was scanned, and is still there, has the SHA-256 {sha256}"),

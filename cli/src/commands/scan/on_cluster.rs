@@ -32,6 +32,7 @@ use crate::{
 const CHUNK_BYTES: usize = 256 << 10;
 /// The leader refuses a larger file that is sent. It decides; this number only names the outcome.
 const MAX_SENT_BYTES: u64 = 512 << 20;
+const FILE_SCHEME: &[u8] = b"file://";
 /// The first file with thousands of rules waits until they are compiled.
 const ANSWER_WITHIN: Duration = Duration::from_secs(330);
 
@@ -149,6 +150,16 @@ fn stored_file(name: &Path) -> Result<Named> {
         return Ok(Named::StoredSha256(sha256.as_bytes().to_vec()));
     }
     let bytes = name.as_os_str().as_bytes();
+    if let Some((scheme, rest)) = bytes.split_at_checked(FILE_SCHEME.len())
+        && scheme.eq_ignore_ascii_case(FILE_SCHEME)
+    {
+        let path = rest.strip_prefix(b"localhost").unwrap_or(rest);
+        if !path.starts_with(b"/") {
+            return Err(Usage(format!("{} names no path; write file:///absolute/path", name.display())).into());
+        }
+        // A URL parser would cut the name at `#` or `?`, and so name another file.
+        return Ok(Named::StoredPath(percent_encoding::percent_decode(path).collect()));
+    }
     if !bytes.starts_with(b"/") && !bytes.windows(3).any(|part| part == b"://") {
         let text = format!("{}: a stored file is named by its whole path, its URL, or its SHA-256", name.display());
         return Err(Usage(text).into());

@@ -1,4 +1,7 @@
 //! A disk with a log on it: what is written counts when it is flushed, and of the rest a crash keeps as much as it likes.
+//!
+//! A crash keeps or drops whole records. A real disk may also tear the last one, but the real log cuts a torn record off when it opens, so
+//! Raft sees the same. `raft::log_store` tests that in `a_torn_last_entry_is_cut_off_and_the_log_goes_on`.
 
 use std::{
     collections::BTreeMap,

@@ -16,6 +16,7 @@ mod disk;
 mod network;
 mod reference;
 mod runtime;
+mod stream;
 mod tally;
 mod worker;
 mod world;

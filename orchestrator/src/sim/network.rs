@@ -72,15 +72,17 @@ impl Network {
         (inner.lost, inner.slowest_ms) = (0, 2);
     }
 
+    /// How long one message takes. None: it is lost.
+    pub(super) fn delay(&self, from: u64, to: u64) -> Option<Duration> {
+        let mut inner = self.lock();
+        let (lost, slowest) = (inner.lost, inner.slowest_ms);
+        let is_lost = inner.dice.below(1_000) < lost || inner.cut.contains(&(from, to));
+        (!is_lost).then(|| inner.dice.ms(0, slowest))
+    }
+
     /// One way. Whoever waits for what was lost waits for ever.
     pub(super) async fn pass(&self, from: u64, to: u64) {
-        let time = {
-            let mut inner = self.lock();
-            let (lost, slowest) = (inner.lost, inner.slowest_ms);
-            let is_lost = inner.dice.below(1_000) < lost || inner.cut.contains(&(from, to));
-            (!is_lost).then(|| inner.dice.ms(0, slowest))
-        };
-        match time {
+        match self.delay(from, to) {
             Some(time) => Runtime::sleep(time).await,
             None => pending().await,
         }

@@ -11,7 +11,12 @@ use protocol::v1::{self, leader_message::Message as Told, worker_message::Messag
 use tokio::sync::mpsc;
 use types::{Digest, LeaseId, SessionId};
 
-use super::{dice::Dice, runtime::Runtime, world::Shared};
+use super::{
+    dice::Dice,
+    runtime::Runtime,
+    stream::{self, Inbox, Stream},
+    world::Shared,
+};
 use crate::{drive::Attached, raft::Instant};
 
 const CAPACITY: u32 = 3;
@@ -52,17 +57,20 @@ impl Worker {
     pub(super) async fn run(mut self) {
         loop {
             for member in self.shared.members() {
-                if let Some((attached, inbox)) = self.attach(member).await {
-                    self.serve(member, attached, inbox).await;
+                if let Some((attached, welcome, inbox)) = self.attach(member).await {
+                    self.serve(member, attached, welcome, inbox).await;
                 }
             }
             Runtime::sleep(BETWEEN_ROUNDS).await;
         }
     }
 
-    async fn attach(&mut self, member: u64) -> Option<(Attached, mpsc::Receiver<Box<v1::LeaderMessage>>)> {
+    /// The worker says nothing more until the welcome has arrived: only that tells it whether its session goes on.
+    async fn attach(&mut self, member: u64) -> Option<(Attached, v1::Welcome, Inbox)> {
         let handle = self.shared.handle(member)?;
-        let (to_worker, inbox) = mpsc::channel(64);
+        let (to_worker, sent) = mpsc::channel(stream::ROOM);
+        let stream =
+            Stream { network: self.shared.network.clone(), member, worker: self.number, dice: self.dice.split() };
         let hello = v1::Hello {
             worker: format!("w{}", self.number),
             resume: self.session.map(Into::into),
@@ -71,14 +79,23 @@ impl Worker {
         };
         let hello = async {
             self.shared.network.pass(self.number, member).await;
-            handle.attach(hello, to_worker).await.ok()
+            let attached = handle.attach(hello, to_worker).await.ok()?;
+            let mut inbox = stream.open(sent);
+            let first = inbox.recv().await?;
+            let Some(Told::Welcome(welcome)) = first.message else { return None };
+            Some((attached, welcome, inbox))
         };
-        let attached = Runtime::timeout(WELCOME_WITHIN, hello).await.ok()??;
-        Some((attached, inbox))
+        Runtime::timeout(WELCOME_WITHIN, hello).await.ok()?
     }
 
     /// Until the stream breaks or the session ends.
-    async fn serve(&mut self, member: u64, attached: Attached, mut inbox: mpsc::Receiver<Box<v1::LeaderMessage>>) {
+    async fn serve(&mut self, member: u64, attached: Attached, welcome: v1::Welcome, mut inbox: Inbox) {
+        let first_sayings = self.welcome(&welcome);
+        for saying in first_sayings {
+            if !self.say(member, attached, saying).await {
+                return;
+            }
+        }
         let mut beat = Instant::now() + self.heartbeat;
         loop {
             let next = self.running.keys().next().map_or(beat, |(at, _)| beat.min(*at));
@@ -128,20 +145,25 @@ impl Worker {
         Runtime::timeout(SEND_WITHIN, sent).await.unwrap_or(false) && !self.dice.one_in(400)
     }
 
+    /// As the real ledger: says again what is unanswered, then asks for as many jobs as fit.
+    fn welcome(&mut self, welcome: &v1::Welcome) -> Vec<Message> {
+        self.heartbeat = Duration::from_millis(welcome.heartbeat_ms);
+        let session = welcome.session.map(SessionId::from);
+        if session != self.session {
+            self.forget();
+            self.session = session;
+        }
+        let mut sayings: Vec<_> = self.unanswered.values().cloned().collect();
+        let jobs = CAPACITY.saturating_sub(u32::try_from(self.holding.len()).unwrap());
+        if jobs > 0 {
+            sayings.push(Message::Ask(v1::Ask { jobs }));
+        }
+        sayings
+    }
+
     fn hear(&mut self, message: Told) -> Vec<Message> {
         match message {
-            Told::Welcome(welcome) => {
-                self.heartbeat = Duration::from_millis(welcome.heartbeat_ms);
-                let session = welcome.session.map(SessionId::from);
-                if session != self.session {
-                    self.forget();
-                    self.session = session;
-                }
-                let mut sayings: Vec<_> = self.unanswered.values().cloned().collect();
-                let held = u32::try_from(self.holding.len()).unwrap();
-                sayings.push(Message::Ask(v1::Ask { jobs: CAPACITY.saturating_sub(held) }));
-                sayings
-            }
+            Told::Welcome(_) => panic!("worker {} is welcomed twice on one stream", self.number),
             Told::Grant(grant) => {
                 self.begin(grant);
                 Vec::new()

@@ -173,7 +173,10 @@ impl World {
                     self.shared.network.cut(other, member);
                 }
             }
-            7 => self.shared.network.cut(worker, member),
+            7 => {
+                let (from, to) = if self.dice.one_in(2) { (worker, member) } else { (member, worker) };
+                self.shared.network.cut(from, to);
+            }
             8..10 => {
                 let (lost, slowest) = (self.dice.below(200), 1 + self.dice.below(400));
                 self.shared.network.worsen(lost, slowest);

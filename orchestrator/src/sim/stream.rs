@@ -1,0 +1,81 @@
+//! The leader's half of a worker's gRPC stream. It delays messages and keeps their order. It loses a message only by breaking, and then it
+//! loses all later ones too.
+
+use openraft::async_runtime::AsyncRuntime as _;
+use protocol::v1::{self, leader_message::Message};
+use tokio::sync::mpsc;
+
+use super::{dice::Dice, network::Network, runtime::Runtime, tally};
+
+/// Messages that wait at each end: a worker has three jobs, each with a grant and two answers at most.
+pub(super) const ROOM: usize = 64;
+/// The real worker notices a silent connection within this time: it pings after 10 s, and waits 5 s.
+const KEEP_ALIVE_MS: u64 = 15_000;
+const GRANT_LOST: &str = "a stream broke with a grant unread";
+const ANSWER_LOST: &str = "a stream broke with an answer unread";
+
+pub(super) type Inbox = mpsc::Receiver<Box<v1::LeaderMessage>>;
+
+pub(super) struct Stream {
+    pub(super) network: Network,
+    pub(super) member: u64,
+    pub(super) worker: u64,
+    pub(super) dice: Dice,
+}
+
+impl Stream {
+    /// Takes what the leader sends and returns what the worker reads. The stream's task belongs to the caller.
+    pub(super) fn open(self, sent: Inbox) -> Inbox {
+        let (arrived, inbox) = mpsc::channel(ROOM);
+        drop(Runtime::spawn(self.carry(sent, arrived))); // it ends when either side closes
+        inbox
+    }
+
+    async fn carry(mut self, mut sent: Inbox, arrived: mpsc::Sender<Box<v1::LeaderMessage>>) {
+        loop {
+            let first = tokio::select! {
+                biased;
+                () = arrived.closed() => None,
+                first = sent.recv() => first,
+            };
+            let Some(first) = first else { return };
+            // Messages that wait together travel together.
+            let mut batch = vec![first];
+            while let Ok(next) = sent.try_recv() {
+                batch.push(next);
+            }
+            let Some(delay) = self.network.delay(self.member, self.worker) else {
+                batch.iter().for_each(|message| count_lost(message));
+                // Both sides go on sending until a reset or the keep-alive ends the stream.
+                let longest_ms = if self.dice.one_in(4) { KEEP_ALIVE_MS } else { 500 };
+                let silence = self.dice.ms(0, longest_ms);
+                Runtime::sleep(silence).await;
+                return;
+            };
+            Runtime::sleep(delay).await;
+            for message in batch {
+                // A good network also resets a connection now and then, even within a batch.
+                if self.dice.one_in(200) {
+                    count_lost(&message);
+                    return;
+                }
+                if arrived.send(message).await.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+}
+
+fn count_lost(message: &v1::LeaderMessage) {
+    if matches!(message.message, Some(Message::Grant(_))) {
+        tally::count(GRANT_LOST);
+    } else if matches!(message.message, Some(Message::Answer(_))) {
+        tally::count(ANSWER_LOST);
+    }
+}
+
+#[test]
+fn streams_break_with_grants_and_answers_unread() {
+    tally::assert_all_occur(&[GRANT_LOST, ANSWER_LOST]);
+}

@@ -28,6 +28,15 @@ const MAX_STATE_BYTES: usize = 16 << 30;
 #[derive(Clone, Debug)]
 pub struct SnapshotFolder {
     dir: PathBuf,
+    #[cfg(test)]
+    faults: Option<std::sync::Arc<dyn Faults>>,
+}
+
+/// Lets the simulation stop [`SnapshotFolder::save`] half way.
+#[cfg(test)]
+pub(crate) trait Faults: std::fmt::Debug + Send + Sync {
+    fn before_rename(&self, temporary: &Path) -> io::Result<()>;
+    fn after_rename(&self) -> io::Result<()>;
 }
 
 impl SnapshotFolder {
@@ -39,7 +48,16 @@ impl SnapshotFolder {
                 fs::remove_file(path)?; // of a process that was killed
             }
         }
-        Ok(Self { dir })
+        Ok(Self {
+            dir,
+            #[cfg(test)]
+            faults: None,
+        })
+    }
+
+    #[cfg(test)]
+    pub(crate) fn with_faults(self, faults: std::sync::Arc<dyn Faults>) -> Self {
+        Self { faults: Some(faults), ..self }
     }
 
     /// Makes the snapshot durable, then removes older ones.
@@ -54,6 +72,10 @@ impl SnapshotFolder {
                 file.sync_data()?;
             }
             file.sync_all()?;
+            #[cfg(test)]
+            if let Some(faults) = &self.faults {
+                faults.before_rename(&temporary)?;
+            }
             fs::rename(&temporary, self.dir.join(&name))
         })();
         if written.is_err() {
@@ -62,6 +84,10 @@ impl SnapshotFolder {
         }
         written?;
         File::open(&self.dir)?.sync_all()?; // else the name may be lost with the power
+        #[cfg(test)]
+        if let Some(faults) = &self.faults {
+            faults.after_rename()?;
+        }
         for path in self.paths()? {
             if path.file_name().is_some_and(|other| *other.to_string_lossy() < name[..]) {
                 fs::remove_file(path)?;

@@ -13,6 +13,7 @@
 
 mod dice;
 mod disk;
+mod folder;
 mod network;
 mod reference;
 mod runtime;

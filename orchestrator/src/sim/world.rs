@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    path::PathBuf,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicI64, Ordering},
@@ -21,6 +20,7 @@ use types::{
 use super::{
     dice::Dice,
     disk::{Disk, Flaw},
+    folder::{Fault, Folder},
     network::{Network, Ways},
     reference::Reference,
     runtime::{Runtime, end_all_of, freeze, spawn_for, thaw},
@@ -33,7 +33,6 @@ use crate::{
     raft::{
         self, Instant, Raft,
         machine::{Machine, StateView},
-        snapshot::SnapshotFolder,
     },
 };
 
@@ -97,7 +96,9 @@ impl Shared {
 pub(super) struct World {
     pub(super) shared: Arc<Shared>,
     dice: Dice,
-    folder: TempDir,
+    folders: BTreeMap<u64, Arc<Folder>>,
+    /// Holds the folders, and removes them in the end.
+    _root: TempDir,
     /// How wrong each member's clock is, in milliseconds.
     skews: BTreeMap<u64, Arc<AtomicI64>>,
     frozen: Vec<u64>,
@@ -112,9 +113,10 @@ impl World {
             disks: MEMBERS.map(|member| (member, Disk::new(dice.split(), flaw))).into(),
             reference: Mutex::default(),
         };
-        let folder = tempfile::tempdir().unwrap();
+        let root = tempfile::tempdir().unwrap();
+        let folders = MEMBERS.map(|member| (member, Folder::new(root.path().join(member.to_string())))).into();
         let skews = MEMBERS.map(|member| (member, Arc::default())).into();
-        Self { shared: Arc::new(shared), dice, folder, skews, frozen: Vec::new() }
+        Self { shared: Arc::new(shared), dice, folders, _root: root, skews, frozen: Vec::new() }
     }
 
     /// A life with everything that can go wrong, and then the time to come to rest.
@@ -133,7 +135,7 @@ impl World {
 
     fn start(&self, member: u64) {
         let (shared, disk) = (Arc::clone(&self.shared), self.shared.disks[&member].clone());
-        let (folder, skew) = (self.folder.path().join(member.to_string()), Arc::clone(&self.skews[&member]));
+        let (folder, skew) = (Arc::clone(&self.folders[&member]), Arc::clone(&self.skews[&member]));
         spawn_for(member, run_member(member, shared, disk, folder, skew));
     }
 
@@ -143,6 +145,7 @@ impl World {
         drop(process);
         end_all_of(member);
         self.shared.disks[&member].crash();
+        self.folders[&member].crash();
         lock(&self.shared.reference).restarted(member);
     }
 
@@ -156,6 +159,9 @@ impl World {
         let worker = WORKERS[usize::try_from(self.dice.below(3)).unwrap()];
         match self.dice.below(30) {
             0..3 => {
+                if self.dice.one_in(3) {
+                    self.interrupt_snapshot(member).await;
+                }
                 self.crash(member);
                 let pause = self.dice.ms(0, 4_000);
                 Runtime::sleep(pause).await;
@@ -197,6 +203,10 @@ impl World {
             23 => {
                 // Raft stops at the first write, and the process with it, until somebody has made room.
                 self.shared.disks[&member].fill(true);
+                self.folders[&member].fail(Fault::Full);
+                if self.dice.one_in(2) {
+                    self.snapshot(member);
+                }
                 let pause = self.dice.ms(0, 4_000);
                 Runtime::sleep(pause).await;
                 self.crash(member);
@@ -219,6 +229,15 @@ impl World {
             }
             Runtime::sleep(Duration::from_millis(1)).await;
         }
+    }
+
+    /// Has the member begin a snapshot that it does not finish. The caller crashes it next.
+    async fn interrupt_snapshot(&mut self, member: u64) {
+        let percent = usize::try_from(self.dice.below(5) * 25).unwrap();
+        let fault = if self.dice.one_in(3) { Fault::Renamed } else { Fault::Torn { percent } };
+        self.folders[&member].fail(fault);
+        self.snapshot(member);
+        Runtime::sleep(Duration::from_millis(1)).await;
     }
 
     /// Stops one for a while, as a machine that swaps; who stood still before goes on.
@@ -325,11 +344,11 @@ impl World {
 }
 
 /// As `server.rs` starts it, without its services.
-async fn run_member(id: u64, shared: Arc<Shared>, disk: Disk, folder: PathBuf, skew: Arc<AtomicI64>) {
+async fn run_member(id: u64, shared: Arc<Shared>, disk: Disk, folder: Arc<Folder>, skew: Arc<AtomicI64>) {
     let began = Instant::now();
     let since_begin = move || i64::try_from(Instant::now().since_begin().as_millis()).unwrap();
     let wall = move || Timestamp(u64::try_from(EPOCH_MS + since_begin() + skew.load(Ordering::Relaxed)).unwrap());
-    let machine = Machine::open_with(SnapshotFolder::open(folder).unwrap(), Box::new(wall)).unwrap();
+    let machine = Machine::open_with(folder.open(), Box::new(wall)).unwrap();
     let (view, former) = (machine.view(), disk.last_term());
     let ways = Ways { network: shared.network.clone(), from: id };
     let config = raft::config("simulation", KEPT_ENTRIES).unwrap();

@@ -19,6 +19,7 @@ mod reference;
 mod runtime;
 mod stream;
 mod tally;
+mod upkeep;
 mod worker;
 mod world;
 

@@ -9,7 +9,7 @@ use scheduling::{
 };
 use types::LeaseId;
 
-use super::disk::Disk;
+use super::{disk::Disk, upkeep};
 use crate::raft::{LogEntry, LogId, machine::StateView};
 
 /// States kept for members that are behind.
@@ -88,6 +88,7 @@ impl Reference {
         {
             assert!(self.settled.insert(*lease), "{lease} was settled twice");
         }
+        events.iter().for_each(upkeep::count);
         self.mix(events.len() as u64);
     }
 

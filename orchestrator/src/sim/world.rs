@@ -10,12 +10,10 @@ use std::{
 };
 
 use openraft::{BasicNode, Instant as _, async_runtime::AsyncRuntime as _};
-use scheduling::{Command, HuntState, Priority, RulesetState, Share};
+use scheduling::{Command, HuntState, Priority};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
-use types::{
-    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, LeaseId, Name, RulesetId, RulesetKey, Tenant, Timestamp,
-};
+use types::{CorpusKey, CorpusSelection, CorpusSpec, Digest, LeaseId, Name, RulesetKey, Tenant, Timestamp};
 
 use super::{
     dice::Dice,
@@ -24,6 +22,7 @@ use super::{
     network::{Network, Ways},
     reference::Reference,
     runtime::{Runtime, end_all_of, freeze, spawn_for, thaw},
+    upkeep,
     worker::Worker,
 };
 use crate::{
@@ -128,6 +127,9 @@ impl World {
             let pause = self.dice.ms(20, 1_500);
             Runtime::sleep(pause).await;
             self.something_happens().await;
+            if self.dice.one_in(3) {
+                self.keep_up();
+            }
         }
         self.mend();
         self.rest().await;
@@ -213,7 +215,10 @@ impl World {
                 self.shared.disks[&member].fill(false);
                 self.start(member);
             }
-            _ => self.ask(),
+            _ => {
+                let command = self.wish();
+                self.ask(command);
+            }
         }
     }
 
@@ -261,9 +266,15 @@ impl World {
         }
     }
 
+    fn keep_up(&mut self) {
+        let command = upkeep::command(&lock(&self.shared.reference).state, &mut self.dice);
+        if let Some(command) = command {
+            self.ask(command);
+        }
+    }
+
     /// A person wants something of whoever leads.
-    fn ask(&mut self) {
-        let command = self.wish();
+    fn ask(&self, command: Command) {
         let shared = Arc::clone(&self.shared);
         spawn_for(CLIENT, async move {
             for _ in 0..20 {
@@ -282,7 +293,7 @@ impl World {
     fn wish(&mut self) -> Command {
         let tenant: Tenant = ["a", "b"][usize::try_from(self.dice.below(2)).unwrap()].parse().unwrap();
         let name = Name::new(["x", "y"][usize::try_from(self.dice.below(2)).unwrap()]).unwrap();
-        match self.dice.below(12) {
+        match self.dice.below(9) {
             0..3 => Command::PutCorpus {
                 spec: CorpusSpec {
                     url: format!("file:///{tenant}/{name}"),
@@ -306,13 +317,7 @@ impl World {
                     priority: priority[usize::try_from(self.dice.below(4)).unwrap()],
                 }
             }
-            8 => Command::SetRulesetState { key: RulesetKey { tenant, name }, state: RulesetState::Paused },
-            9 => Command::SetShare { tenant, share: Share { weight: 300, most_jobs: Some(2) } },
-            10 => Command::DeleteCorpus { key: CorpusKey { tenant, name } },
-            _ => Command::AskAgain {
-                hunts: vec![(CorpusId(1), RulesetId(1)), (CorpusId(2), RulesetId(2))],
-                what: scheduling::Again::Everything { before: Timestamp(u64::MAX) },
-            },
+            _ => Command::DeleteCorpus { key: CorpusKey { tenant, name } },
         }
     }
 

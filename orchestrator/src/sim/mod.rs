@@ -15,6 +15,7 @@ mod dice;
 mod disk;
 mod folder;
 mod network;
+mod pieces;
 mod reference;
 mod runtime;
 mod stream;

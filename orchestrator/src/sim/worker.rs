@@ -13,6 +13,7 @@ use types::{Digest, LeaseId, SessionId};
 
 use super::{
     dice::Dice,
+    pieces::Pieces,
     runtime::Runtime,
     stream::{self, Inbox, Stream},
     world::Shared,
@@ -37,6 +38,7 @@ pub(super) struct Worker {
     /// When jobs are through, with what is to be said then.
     running: BTreeMap<(Instant, u64), (LeaseId, Vec<Message>)>,
     heartbeat: Duration,
+    pieces: Pieces,
 }
 
 impl Worker {
@@ -51,6 +53,7 @@ impl Worker {
             last_request: 0,
             running: BTreeMap::new(),
             heartbeat: Duration::from_secs(1),
+            pieces: Pieces::new(number),
         }
     }
 
@@ -75,6 +78,7 @@ impl Worker {
             worker: format!("w{}", self.number),
             resume: self.session.map(Into::into),
             holding: self.holding.iter().map(|lease| (*lease).into()).collect(),
+            piece_format: self.pieces.format(),
             ..v1::Hello::default()
         };
         let hello = async {
@@ -173,9 +177,22 @@ impl Worker {
                 Vec::new()
             }
             Told::SessionEnded(_) => Vec::new(),
-            Told::AskForPiece(_) | Told::Piece(_) | Told::PieceDone(_) | Told::DropPiece(_) => {
-                panic!("worker {} has no piece format, and is told of pieces", self.number)
+            message @ (Told::AskForPiece(_) | Told::Piece(_) | Told::PieceDone(_) | Told::DropPiece(_)) => {
+                self.hear_of_piece(message)
             }
+        }
+    }
+
+    fn hear_of_piece(&mut self, message: Told) -> Vec<Message> {
+        match self.pieces.hear(message, &self.holding, &mut self.dice) {
+            // A borrowed piece takes time, as a job does.
+            Some(Message::PieceDone(done)) => {
+                let lease = LeaseId::from(done.lease.unwrap());
+                let end = (Instant::now() + self.dice.ms(50, 600), self.next_request());
+                self.running.insert(end, (lease, vec![Message::PieceDone(done)]));
+                Vec::new()
+            }
+            reply => reply.into_iter().collect(),
         }
     }
 

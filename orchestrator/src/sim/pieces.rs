@@ -1,0 +1,75 @@
+//! A worker's part in lending pieces of jobs. A piece is a few made-up bytes and its answer repeats them, so the owner can tell whose it is.
+
+use std::collections::BTreeSet;
+
+use protocol::v1::{self, leader_message::Message as Told, worker_message::Message};
+use types::LeaseId;
+
+use super::{dice::Dice, tally};
+
+/// This worker neither lends nor borrows.
+const WITHOUT_FORMAT: u64 = 13;
+const ANSWERED: &str = "an owner got the answer to its piece";
+
+pub(super) struct Pieces {
+    worker: u64,
+    offered: BTreeSet<(LeaseId, Vec<u8>)>,
+}
+
+impl Pieces {
+    pub(super) fn new(worker: u64) -> Self {
+        Self { worker, offered: BTreeSet::new() }
+    }
+
+    pub(super) fn format(&self) -> String {
+        if self.worker == WITHOUT_FORMAT { String::new() } else { "simulated".to_owned() }
+    }
+
+    /// Returns the worker's reply to a message about pieces.
+    ///
+    /// # Panics
+    /// If the leader should not have sent it to this worker.
+    pub(super) fn hear(&mut self, message: Told, holding: &BTreeSet<LeaseId>, dice: &mut Dice) -> Option<Message> {
+        assert_ne!(self.worker, WITHOUT_FORMAT, "a worker without a piece format is told of pieces");
+        match message {
+            Told::AskForPiece(ask) => {
+                let held = ask.leases.into_iter().map(LeaseId::from).find(|lease| holding.contains(lease));
+                let lease = if dice.one_in(4) { None } else { held };
+                let piece = format!("{} {}", self.worker, self.offered.len()).into_bytes();
+                if let Some(lease) = lease {
+                    self.offered.insert((lease, piece.clone()));
+                }
+                Some(Message::PieceOffer(v1::PieceOffer {
+                    borrower: ask.borrower,
+                    lease: lease.map(Into::into),
+                    piece,
+                }))
+            }
+            Told::Piece(piece) => {
+                let answers = if dice.one_in(10) { Vec::new() } else { piece.piece };
+                Some(Message::PieceDone(v1::PieceDone { lease: piece.lease, answers }))
+            }
+            Told::PieceDone(done) => {
+                let lease = LeaseId::from(done.lease.unwrap());
+                let is_its_own = self.offered.contains(&(lease, done.answers));
+                assert!(
+                    is_its_own,
+                    "worker {} got the answer to a piece of {lease} that it did not offer",
+                    self.worker
+                );
+                tally::count(ANSWERED);
+                None
+            }
+            // The borrower answers all the same: the leader has to cope with an answer that is already on its way.
+            Told::DropPiece(_) => None,
+            Told::Welcome(_) | Told::Grant(_) | Told::Answer(_) | Told::SessionEnded(_) => {
+                unreachable!("the worker handles these itself")
+            }
+        }
+    }
+}
+
+#[test]
+fn owners_get_answers_to_their_pieces() {
+    tally::assert_all_occur(&[ANSWERED]);
+}

@@ -177,8 +177,11 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
     }
     ctx.out.line(table)?;
     for hunt in &hunts {
+        let (ruleset, corpus) = (name(hunt.ruleset.as_ref()), name(hunt.corpus.as_ref()));
+        if let Some(failure) = outlook.of(hunt).and_then(|expected| expected.failure()) {
+            ctx.out.line(format!("{ruleset} in {corpus}: {failure}"))?;
+        }
         if let Some(gaps) = Gaps::of(hunt.gaps.as_ref()) {
-            let (ruleset, corpus) = (name(hunt.ruleset.as_ref()), name(hunt.corpus.as_ref()));
             ctx.out.line(format!("{ruleset} in {corpus}: {}: dragnet receipt {ruleset} --exceptions", gaps.text()))?;
         }
     }

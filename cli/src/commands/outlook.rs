@@ -6,6 +6,7 @@ use protocol::v1::{self, WorkClass};
 use serde::Serialize;
 
 use super::known;
+use crate::render::{one_line, plural};
 
 /// What the hunts of a cluster depend on.
 #[derive(Debug)]
@@ -23,8 +24,12 @@ pub(super) struct Outlook {
 pub(super) struct Expected {
     /// In words; none for a hunt that goes on.
     pub(super) waits_because: Option<&'static str>,
-    /// If nothing else comes. None where nothing was scanned lately.
+    /// If nothing else comes. None where nothing was scanned lately, and while attempts fail.
     pub(super) done_in_s: Option<u64>,
+    /// Segments whose last attempt failed or was hindered.
+    pub(super) retrying_segments: u64,
+    /// The last error of one of them, as the worker wrote it.
+    pub(super) last_error: Option<String>,
 }
 
 impl Outlook {
@@ -56,15 +61,21 @@ impl Outlook {
         let with_it = self.backlog.get(&own).copied().unwrap_or_default();
         let waits_because = match (self.workers, hunt.listed_once) {
             (0, _) => Some("no worker is connected"),
+            _ if hunt.retries.is_some() => Some("attempts failed"),
             (_, false) if hunt.pending_files == 0 => Some("its files are being listed"),
             _ if before > 0 => Some("other files go first"),
             _ => None,
         };
         // Those that are scanned at this moment are in no backlog.
         let files = (before + with_it).max(hunt.pending_files);
-        let known = self.files_per_second > 0.0 && hunt.listed_once;
+        let known = self.files_per_second > 0.0 && hunt.listed_once && hunt.retries.is_none();
         let seconds = || Duration::try_from_secs_f64(files as f64 / self.files_per_second).ok();
-        Some(Expected { waits_because, done_in_s: known.then(seconds).flatten().map(|left| left.as_secs()) })
+        Some(Expected {
+            waits_because,
+            done_in_s: known.then(seconds).flatten().map(|left| left.as_secs()),
+            retrying_segments: hunt.retries.as_ref().map_or(0, |retries| retries.segments),
+            last_error: hunt.retries.as_ref().map(|retries| retries.last_error.clone()),
+        })
     }
 }
 
@@ -77,6 +88,12 @@ impl Expected {
             (None, Some(why)) => why.to_owned(),
             (None, None) => "not known yet".to_owned(),
         }
+    }
+
+    /// A line for below the table: an error is too long for a column.
+    pub(super) fn failure(&self) -> Option<String> {
+        let (segments, error) = (plural(self.retrying_segments, "segment"), one_line(self.last_error.as_deref()?));
+        Some(format!("{segments} will be tried again; last error: {error}"))
     }
 }
 
@@ -154,5 +171,20 @@ mod tests {
         assert_eq!(told(1, "first", unlisted).unwrap(), "its files are being listed");
         assert_eq!(told(1, "first", |hunt| hunt.state = v1::HuntState::CaughtUp.into()), None);
         assert_eq!(told(1, "first", |hunt| hunt.state = v1::HuntState::Paused.into()), None, "its state says it");
+    }
+
+    #[test]
+    fn failed_attempts_give_their_error_and_no_time() {
+        let hunt = v1::Hunt {
+            ruleset: key("first"),
+            state: v1::HuntState::Running.into(),
+            pending_files: 100,
+            listed_once: true,
+            retries: Some(v1::Retries { segments: 2, last_error: "disk\u{1b}[2J\nfull".to_owned() }),
+            ..v1::Hunt::default()
+        };
+        let expected = outlook(2).of(&hunt).unwrap();
+        assert_eq!((expected.text().as_str(), expected.done_in_s), ("attempts failed", None));
+        assert_eq!(expected.failure().unwrap(), r"2 segments will be tried again; last error: disk\x1b[2J\nfull");
     }
 }

@@ -94,7 +94,26 @@ pub struct OwedWork {
     pub bytes: u64,
 }
 
+/// Owed segments of one hunt whose last attempt failed or was hindered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Retries {
+    pub segments: u64,
+    /// The last error of the segment that waits longest.
+    pub last_error: String,
+}
+
 impl State {
+    /// A segment counts until it is done, also during its next attempt: that one may fail too.
+    ///
+    /// Cost: O(segments that had more than a first attempt).
+    pub fn retries(&self, corpus: CorpusId, ruleset: RulesetId) -> Option<Retries> {
+        let (coverage, version) = (self.coverage(corpus, ruleset)?, self.ruleset(ruleset)?.current().number);
+        // Every back-off ends after time zero, so this also finds those that are over.
+        let failed = || coverage.attempts.backing_off(Timestamp(0)).filter(|(it, _)| coverage.owes(*it, version));
+        let (longest, _) = failed().max_by_key(|(_, end)| *end)?;
+        Some(Retries { segments: failed().count() as u64, last_error: coverage.attempts_of(longest).last_error? })
+    }
+
     /// Listings that are due at `now` and not under way.
     pub fn listings_due(&self, now: Timestamp) -> u64 {
         let due = |corpus: &Corpus| corpus.listing.lease.is_none() && corpus.listing.due_at <= now;

@@ -367,6 +367,30 @@ fn a_listing_that_fails_is_told_everywhere() {
 }
 
 #[test]
+fn a_hunt_that_cannot_write_findings_says_so_and_promises_no_time() {
+    let cluster = Cluster::start();
+    // A file in the place of the folder stops root too.
+    let findings = cluster.folder("data/objects", &[("findings", "")]).join("findings");
+    let files = cluster.folder("files", &[("one.txt", "a needle")]);
+    cluster.ok(&["corpus", "add", "files", files.to_str().unwrap()]);
+    let rules = cluster.folder("words", &[("words.yar", RULES)]);
+    cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
+
+    let hunt = || cluster.objects(&["hunt", "list"]).remove(0);
+    wait_for("an attempt is hindered", || hunt()["last_error"].is_string());
+    let waiting = hunt();
+    assert_eq!(waiting["waits_because"], "attempts failed");
+    assert!(waiting["done_in_s"].is_null(), "{waiting}");
+    let text = cluster.ok(&["hunt", "list"]);
+    let line = "words in files: 1 segment will be tried again; last error: findings cannot be written";
+    assert!(text.contains(line), "{text}");
+
+    fs::remove_file(findings).unwrap();
+    wait_for("the hunt catches up", || hunt()["state"] == "caught_up");
+    assert!(hunt()["last_error"].is_null());
+}
+
+#[test]
 fn a_paused_ruleset_is_not_watched_and_resumes() {
     let cluster = hunted();
     assert!(cluster.ok(&["rules", "pause", "words"]).contains("paused now"));

@@ -286,7 +286,9 @@ impl scan_server::Scan for Service {
         let (_, v1::ListHuntsRequest { tenant, include_superseded }) = admit(request)?;
         self.0.check_leads().await?;
         let (index, state) = self.0.view.freeze();
-        Ok(Response::new(views::hunts(index, &state, &tenant, include_superseded)))
+        let mut response = views::hunts(index, &state, &tenant, include_superseded);
+        views::explain_waits(&state, &mut response.hunts);
+        Ok(Response::new(response))
     }
 
     async fn watch_hunts(

@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use protocol::v1;
 use scheduling::{
-    AuditRecord, Corpus, Coverage, Deed, HuntState, HuntView, Priority, Ruleset, RulesetState, Session, State, Version,
-    WorkClass,
+    AuditRecord, Corpus, Coverage, Deed, HuntState, HuntView, Priority, Retries, Ruleset, RulesetState, Session, State,
+    Version, WorkClass,
 };
 use tonic::Status;
 use types::{CorpusId, CorpusSelection, Gaps, RulesetId, SegmentOrdinal, SessionId, Tenant};
@@ -206,6 +206,14 @@ pub(crate) fn hunts(index: u64, state: &State, tenant: &str, include_superseded:
     v1::ListHuntsResponse { hunts: state.hunts().filter(wanted).map(hunt).collect(), applied_index: index }
 }
 
+/// Adds to running hunts why they wait. Watches leave this out: they repeat their answer several times a second.
+pub(crate) fn explain_waits(state: &State, hunts: &mut [v1::Hunt]) {
+    for hunt in hunts.iter_mut().filter(|hunt| hunt.state() == v1::HuntState::Running) {
+        let retries = state.retries(CorpusId(hunt.corpus_id), RulesetId(hunt.ruleset_id));
+        hunt.retries = retries.map(|Retries { segments, last_error }| v1::Retries { segments, last_error });
+    }
+}
+
 fn hunt(hunt: HuntView) -> v1::Hunt {
     let state = match hunt.state {
         HuntState::Running => v1::HuntState::Running,
@@ -235,6 +243,7 @@ fn hunt(hunt: HuntView) -> v1::Hunt {
         listing_error: hunt.listing_error.unwrap_or_default(),
         answers_since_ms: hunt.answers_since.0,
         gaps: gaps(hunt.gaps),
+        retries: None,
     }
 }
 
@@ -332,8 +341,55 @@ pub(super) fn shares(state: &State) -> Vec<v1::Share> {
 
 #[cfg(test)]
 mod tests {
+    use scheduling::{Command, Event, Grant, RulesetResult, ScanDone, Stamp, Target, Verdict, Work};
+    use types::{LeaseId, RulesetVersion, Timestamp};
+
     use super::*;
-    use crate::scene::state_of;
+    use crate::scene::{SESSION, state_of};
+
+    /// `index` is above those of the scene.
+    fn commit(state: &mut State, index: u64, command: Command) -> Vec<Event> {
+        let events = state.apply(Stamp { index, at: Timestamp(index * 60_000), first_slot: 0 }, command);
+        assert!(!events.iter().any(|event| matches!(event, Event::Refused { .. })), "{events:?}");
+        events
+    }
+
+    fn explained(state: &State, tenant: &str) -> v1::Hunt {
+        let mut listed = hunts(0, state, tenant, false).hunts;
+        explain_waits(state, &mut listed);
+        listed.pop().unwrap()
+    }
+
+    fn grant(state: &mut State, index: u64, tenant: &str, segment: u32) -> LeaseId {
+        let hunt = explained(state, tenant);
+        let targets = vec![Target { ruleset: RulesetId(hunt.ruleset_id), from: None, to: RulesetVersion(1) }];
+        let work = Work::Scan { corpus: CorpusId(hunt.corpus_id), segment: SegmentOrdinal(segment), targets };
+        let events = commit(state, index, Command::GrantLeases { grants: vec![Grant { session: SESSION, work }] });
+        let Some(Event::LeaseGranted { lease, .. }) = events.last() else { panic!("{events:?}") };
+        *lease
+    }
+
+    #[test]
+    fn a_hunt_has_its_last_error_until_the_segment_is_done() {
+        let mut state = state_of(&[("blue", 2), ("red", 1)]);
+        let ruleset = RulesetId(explained(&state, "blue").ruleset_id);
+        let settle = |lease: LeaseId, verdict: Verdict| Command::SettleAttempt {
+            lease,
+            results: vec![RulesetResult { ruleset, to: RulesetVersion(1), verdict }],
+        };
+        let lease = grant(&mut state, 100, "blue", 0);
+        assert_eq!(explained(&state, "blue").retries, None);
+
+        commit(&mut state, 101, settle(lease, Verdict::Hindered { reason: "storage is away".to_owned() }));
+        let retries = Some(v1::Retries { segments: 1, last_error: "storage is away".to_owned() });
+        assert_eq!(explained(&state, "blue").retries, retries);
+        assert_eq!(explained(&state, "red").retries, None);
+
+        let lease = grant(&mut state, 102, "blue", 0);
+        assert_eq!(explained(&state, "blue").retries, retries, "the next attempt may fail too");
+        commit(&mut state, 103, settle(lease, Verdict::Done(ScanDone::default())));
+        assert_eq!(explained(&state, "blue").retries, None);
+    }
 
     #[test]
     fn a_tenant_hears_of_its_own_backlog_alone() {

@@ -134,7 +134,8 @@ async fn again(args: &Again, ctx: &mut Context) -> Result<()> {
 
 async fn list(args: &List, ctx: &mut Context) -> Result<()> {
     let hunts = ctx.cluster.hunts(args.all).await?;
-    let outlook = Outlook::new(&ctx.cluster.leader_status().await?, &ctx.cluster.rulesets().await?);
+    let (status, rulesets) = (ctx.cluster.leader_status().await?, ctx.cluster.rulesets().await?);
+    let outlook = Outlook::new(ctx.cluster.tenant().0.as_str(), &status, &rulesets);
     if ctx.out.is_json() {
         return hunts.iter().try_for_each(|hunt| ctx.out.object(&Row { expected: outlook.of(hunt), ..row(hunt)? }));
     }

@@ -14,7 +14,7 @@ pub(super) struct Outlook {
     /// Over about the last minute, of all workers.
     files_per_second: f64,
     workers: usize,
-    /// Files that are owed and that nobody scans yet, by when their turn is.
+    /// The tenant's files that are owed and that nobody scans yet, by when their turn is. Priorities hold within a tenant only.
     backlog: BTreeMap<u8, u64>,
     /// By ruleset.
     classes: BTreeMap<String, WorkClass>,
@@ -33,9 +33,9 @@ pub(super) struct Expected {
 }
 
 impl Outlook {
-    pub(super) fn new(status: &v1::StatusResponse, rulesets: &[v1::Ruleset]) -> Self {
+    pub(super) fn new(tenant: &str, status: &v1::StatusResponse, rulesets: &[v1::Ruleset]) -> Self {
         let mut backlog = BTreeMap::new();
-        for owed in &status.backlog {
+        for owed in status.backlog.iter().filter(|owed| owed.tenant == tenant) {
             *backlog.entry(turn(owed.class())).or_default() += owed.files;
         }
         let class = |ruleset: &v1::Ruleset| match ruleset.priority() {
@@ -125,8 +125,12 @@ mod tests {
         Some(v1::Key { tenant: "default".to_owned(), name: name.to_owned() })
     }
 
+    fn owed_to(tenant: &str, class: WorkClass, files: u64) -> v1::Backlog {
+        v1::Backlog { tenant: tenant.to_owned(), class: class.into(), files, ..v1::Backlog::default() }
+    }
+
     fn outlook(workers: usize) -> Outlook {
-        let owed = |class: WorkClass, files| v1::Backlog { class: class.into(), files, ..v1::Backlog::default() };
+        let owed = |class: WorkClass, files| owed_to("default", class, files);
         let session = v1::SessionInfo { files_per_second: 5.0, ..v1::SessionInfo::default() };
         let status = v1::StatusResponse {
             backlog: vec![
@@ -144,7 +148,7 @@ mod tests {
         };
         let rulesets =
             [ruleset("first", v1::RulesetPriority::Urgent), ruleset("last", v1::RulesetPriority::Background)];
-        Outlook::new(&status, &rulesets)
+        Outlook::new("default", &status, &rulesets)
     }
 
     fn told(workers: usize, ruleset: &str, change: impl FnOnce(&mut v1::Hunt)) -> Option<String> {
@@ -186,5 +190,28 @@ mod tests {
         let expected = outlook(2).of(&hunt).unwrap();
         assert_eq!((expected.text().as_str(), expected.done_in_s), ("attempts failed", None));
         assert_eq!(expected.failure().unwrap(), r"2 segments will be tried again; last error: disk\x1b[2J\nfull");
+    }
+
+    /// A sweep of 6,000 files at 10 files a second. Tenant blue has urgent files, if the caller may see them.
+    fn beside_blue(blue_files: Option<u64>) -> Expected {
+        let blue = blue_files.map(|files| owed_to("blue", WorkClass::Urgent, files));
+        let status = v1::StatusResponse {
+            backlog: blue.into_iter().chain([owed_to("default", WorkClass::Sweep, 6_000)]).collect(),
+            open_sessions: vec![v1::SessionInfo { files_per_second: 10.0, ..v1::SessionInfo::default() }],
+            ..v1::StatusResponse::default()
+        };
+        let hunt = v1::Hunt {
+            ruleset: key("rules"),
+            state: v1::HuntState::Running.into(),
+            pending_files: 6_000,
+            listed_once: true,
+            ..v1::Hunt::default()
+        };
+        Outlook::new("default", &status, &[]).of(&hunt).unwrap()
+    }
+
+    #[test]
+    fn urgent_files_of_another_tenant_do_not_go_first() {
+        assert_eq!(beside_blue(Some(1_000_000)).text(), "about 10 min");
     }
 }

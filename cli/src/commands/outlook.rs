@@ -16,6 +16,8 @@ pub(super) struct Outlook {
     workers: usize,
     /// The tenant's files that are owed and that nobody scans yet, by when their turn is. Priorities hold within a tenant only.
     backlog: BTreeMap<u8, u64>,
+    /// The backlog of all other tenants; 0 for a caller of one tenant, who does not see it.
+    files_of_others: u64,
     /// By ruleset.
     classes: BTreeMap<String, WorkClass>,
 }
@@ -23,7 +25,7 @@ pub(super) struct Outlook {
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Expected {
     /// In words; none for a hunt that goes on.
-    pub(super) waits_because: Option<&'static str>,
+    pub(super) waits_because: Option<String>,
     /// If nothing else comes. None where nothing was scanned lately, and while attempts fail.
     pub(super) done_in_s: Option<u64>,
     /// Segments whose last attempt failed or was hindered.
@@ -47,6 +49,7 @@ impl Outlook {
             files_per_second: status.open_sessions.iter().map(|session| session.files_per_second).sum(),
             workers: status.open_sessions.len(),
             backlog,
+            files_of_others: status.backlog.iter().filter(|owed| owed.tenant != tenant).map(|owed| owed.files).sum(),
             classes: rulesets.iter().map(|it| (known::name(it.key.as_ref()).to_owned(), class(it))).collect(),
         }
     }
@@ -59,30 +62,57 @@ impl Outlook {
         let own = turn(self.classes.get(known::name(hunt.ruleset.as_ref())).copied().unwrap_or(WorkClass::Sweep));
         let before: u64 = self.backlog.range(..own).map(|(_, files)| files).sum();
         let with_it = self.backlog.get(&own).copied().unwrap_or_default();
-        let waits_because = match (self.workers, hunt.listed_once) {
-            (0, _) => Some("no worker is connected"),
-            _ if hunt.retries.is_some() => Some("attempts failed"),
-            (_, false) if hunt.pending_files == 0 => Some("its files are being listed"),
-            _ if before > 0 => Some("other files go first"),
-            _ => None,
-        };
         // Those that are scanned at this moment are in no backlog.
         let files = (before + with_it).max(hunt.pending_files);
+        let share = hunt.worker_share.unwrap_or_else(|| self.assumed_share());
+        let waits_because = match (self.workers, hunt.listed_once) {
+            (0, _) => Some("no worker is connected".to_owned()),
+            _ if hunt.retries.is_some() => Some("attempts failed".to_owned()),
+            (_, false) if hunt.pending_files == 0 => Some("its files are being listed".to_owned()),
+            _ => queued_because(before, share),
+        };
         let known = self.files_per_second > 0.0 && hunt.listed_once && hunt.retries.is_none();
-        let seconds = || Duration::try_from_secs_f64(files as f64 / self.files_per_second).ok();
         Some(Expected {
             waits_because,
-            done_in_s: known.then(seconds).flatten().map(|left| left.as_secs()),
+            done_in_s: self.time_for(files, share).filter(|_| known).map(|left| left.as_secs()),
             retrying_segments: hunt.retries.as_ref().map_or(0, |retries| retries.segments),
             last_error: hunt.retries.as_ref().map(|retries| retries.last_error.clone()),
         })
     }
+
+    /// An older leader tells no share. Other tenants with a backlog are taken to get half of the workers.
+    fn assumed_share(&self) -> v1::WorkerShare {
+        let contended = self.files_of_others > 0 && !self.backlog.is_empty();
+        v1::WorkerShare { permille: if contended { 500 } else { 1_000 }, limited_to_jobs: 0, contended }
+    }
+
+    /// Assumes that files of all tenants take the same time.
+    fn time_for(&self, files: u64, share: v1::WorkerShare) -> Option<Duration> {
+        // The cluster scans so many files in all until the tenant's are done.
+        let mut in_all = files as f64 * 1_000.0 / f64::from(share.permille);
+        if share.contended && self.files_of_others > 0 {
+            in_all = in_all.min(files.saturating_add(self.files_of_others) as f64); // the others may end first
+        }
+        Duration::try_from_secs_f64(in_all / self.files_per_second).ok()
+    }
+}
+
+/// `before`: the tenant's files of a higher priority.
+fn queued_because(before: u64, share: v1::WorkerShare) -> Option<String> {
+    let jobs = plural(u64::from(share.limited_to_jobs), "job");
+    let reasons = [
+        (before > 0).then(|| "other files go first".to_owned()),
+        (share.limited_to_jobs > 0).then(|| format!("the tenant is limited to {jobs} at a time")),
+        share.contended.then(|| "other tenants share the workers".to_owned()),
+    ];
+    let reasons: Vec<String> = reasons.into_iter().flatten().collect();
+    (!reasons.is_empty()).then(|| reasons.join(", "))
 }
 
 impl Expected {
     pub(super) fn text(&self) -> String {
         let left = self.done_in_s.map(rough);
-        match (left, self.waits_because) {
+        match (left, self.waits_because.as_deref()) {
             (Some(left), None) => left,
             (Some(left), Some(why)) => format!("{left}, {why}"),
             (None, Some(why)) => why.to_owned(),
@@ -193,7 +223,7 @@ mod tests {
     }
 
     /// A sweep of 6,000 files at 10 files a second. Tenant blue has urgent files, if the caller may see them.
-    fn beside_blue(blue_files: Option<u64>) -> Expected {
+    fn beside_blue(blue_files: Option<u64>, worker_share: Option<v1::WorkerShare>) -> Expected {
         let blue = blue_files.map(|files| owed_to("blue", WorkClass::Urgent, files));
         let status = v1::StatusResponse {
             backlog: blue.into_iter().chain([owed_to("default", WorkClass::Sweep, 6_000)]).collect(),
@@ -204,6 +234,7 @@ mod tests {
             ruleset: key("rules"),
             state: v1::HuntState::Running.into(),
             pending_files: 6_000,
+            worker_share,
             listed_once: true,
             ..v1::Hunt::default()
         };
@@ -212,6 +243,21 @@ mod tests {
 
     #[test]
     fn urgent_files_of_another_tenant_do_not_go_first() {
-        assert_eq!(beside_blue(Some(1_000_000)).text(), "about 10 min");
+        assert_eq!(beside_blue(Some(1_000_000), None).text(), "about 20 min, other tenants share the workers");
+    }
+
+    #[test]
+    fn the_time_follows_the_tenants_part_of_the_workers() {
+        let quarter = Some(v1::WorkerShare { permille: 250, limited_to_jobs: 0, contended: true });
+        assert_eq!(beside_blue(None, quarter).text(), "about 40 min, other tenants share the workers");
+        assert_eq!(beside_blue(Some(1_000_000), quarter).done_in_s, Some(2_400));
+        assert_eq!(beside_blue(Some(600), quarter).done_in_s, Some(660), "blue ends first");
+        assert_eq!(beside_blue(None, None).text(), "about 10 min");
+    }
+
+    #[test]
+    fn a_tenants_limit_is_named() {
+        let limited = Some(v1::WorkerShare { permille: 100, limited_to_jobs: 1, contended: false });
+        assert_eq!(beside_blue(Some(600), limited).text(), "about 100 min, the tenant is limited to 1 job at a time");
     }
 }

@@ -48,4 +48,4 @@ pub use planner::{FreeSlots, Planner, Reservations};
 pub use ruleset::{Priority, Ruleset, RulesetState, Version};
 pub use share::Share;
 pub use state::{FAILED_ATTEMPTS_LIMIT, LOST_ATTEMPTS_LIMIT, State};
-pub use view::{Backlog, HuntState, HuntView, OwedWork, Retries, WorkClass};
+pub use view::{Backlog, HuntState, HuntView, OwedWork, Retries, WorkClass, WorkerShare};

@@ -7,7 +7,7 @@ use types::{
     Timestamp,
 };
 
-use crate::{Corpus, Ruleset, RulesetState, State, Version, planner::Owed};
+use crate::{Corpus, Ruleset, RulesetState, Share, State, Version, planner::Owed};
 
 /// How a hunt stands. A hunt never ends by itself: once caught up, it owes each file that arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +102,81 @@ pub struct Retries {
     pub last_error: String,
 }
 
+/// What one tenant gets of the workers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WorkerShare {
+    /// Thousandths of the work that the cluster does now; 1 to 1000.
+    pub permille: u32,
+    /// The tenant's limit, while it keeps segments waiting.
+    pub limited_to_jobs: Option<u32>,
+    /// Segments of the tenant wait for a worker, and other tenants have work too.
+    pub contended: bool,
+}
+
+/// The segments of one tenant that workers scan or could scan now.
+#[derive(Clone, Copy, Debug)]
+struct Demand {
+    share: Share,
+    leased: u64,
+    grantable: u64,
+}
+
+impl Demand {
+    /// The jobs that the tenant would have on idle workers.
+    fn jobs(&self) -> u64 {
+        (self.leased + self.grantable).min(self.share.most_jobs.map_or(u64::MAX, u64::from))
+    }
+}
+
 impl State {
+    /// Divides the jobs under way by weight between the tenants that have work. What one cannot use goes to the others.
+    ///
+    /// Cost: O(corpora x rulesets) bitmap operations.
+    /// Source: weighted max-min fairness, which the planner's deficit round robin approaches.
+    pub fn worker_shares(&self, now: Timestamp) -> BTreeMap<Tenant, WorkerShare> {
+        let mut demands = self.demands(now);
+        // Tenants that want little for their weight come first: they leave the rest to the others.
+        demands.sort_by_key(|(_, demand)| {
+            demand.jobs() * u64::from(Share::LARGEST_WEIGHT) / u64::from(demand.share.weight)
+        });
+        let all_jobs = demands.iter().map(|(_, demand)| demand.leased).sum::<u64>().max(1);
+        let mut weights: u64 = demands.iter().map(|(_, demand)| u64::from(demand.share.weight)).sum();
+        // `left`, `offered` and `taken` are thousandths of a job.
+        let mut left = all_jobs * 1_000;
+        let mut shares = BTreeMap::new();
+        for &(tenant, demand) in &demands {
+            let weight = u64::from(demand.share.weight);
+            let offered = left * weight / weights;
+            let taken = offered.min(demand.jobs() * 1_000);
+            left -= taken;
+            weights -= weight;
+            let waits = demand.grantable > 0;
+            let is_reached = |most: &u32| demand.leased.max(offered / 1_000) >= u64::from(*most);
+            let limited_to_jobs = demand.share.most_jobs.filter(|most| waits && is_reached(most));
+            let share = WorkerShare {
+                permille: u32::try_from(taken / all_jobs).unwrap_or(1_000).max(1),
+                limited_to_jobs,
+                contended: waits && limited_to_jobs.is_none() && demands.len() > 1,
+            };
+            shares.insert(tenant.clone(), share);
+        }
+        shares
+    }
+
+    /// Leaves out tenants that have nothing to scan at `now`.
+    fn demands(&self, now: Timestamp) -> Vec<(&Tenant, Demand)> {
+        let mut demands: BTreeMap<&Tenant, Demand> = BTreeMap::new();
+        for (id, corpus) in self.corpora() {
+            let tenant = &corpus.key.tenant;
+            let demand =
+                demands.entry(tenant).or_insert_with(|| Demand { share: self.share(tenant), leased: 0, grantable: 0 });
+            demand.leased += corpus.leased.len();
+            demand.grantable +=
+                Owed::of(self, now, id, corpus).classes.iter().map(roaring::RoaringBitmap::len).sum::<u64>();
+        }
+        demands.into_iter().filter(|(_, demand)| demand.jobs() > 0).collect()
+    }
+
     /// A segment counts until it is done, also during its next attempt: that one may fail too.
     ///
     /// Cost: O(segments that had more than a first attempt).

@@ -287,7 +287,7 @@ impl scan_server::Scan for Service {
         self.0.check_leads().await?;
         let (index, state) = self.0.view.freeze();
         let mut response = views::hunts(index, &state, &tenant, include_superseded);
-        views::explain_waits(&state, &mut response.hunts);
+        views::explain_waits(&state, self.0.view.time(), &mut response.hunts);
         Ok(Response::new(response))
     }
 

@@ -5,10 +5,10 @@ use std::{collections::BTreeSet, sync::Arc};
 use protocol::v1;
 use scheduling::{
     AuditRecord, Corpus, Coverage, Deed, HuntState, HuntView, Priority, Retries, Ruleset, RulesetState, Session, State,
-    Version, WorkClass,
+    Version, WorkClass, WorkerShare,
 };
 use tonic::Status;
-use types::{CorpusId, CorpusSelection, Gaps, RulesetId, SegmentOrdinal, SessionId, Tenant};
+use types::{CorpusId, CorpusSelection, Gaps, RulesetId, SegmentOrdinal, SessionId, Tenant, Timestamp};
 
 use crate::{
     drive::job,
@@ -207,10 +207,17 @@ pub(crate) fn hunts(index: u64, state: &State, tenant: &str, include_superseded:
 }
 
 /// Adds to running hunts why they wait. Watches leave this out: they repeat their answer several times a second.
-pub(crate) fn explain_waits(state: &State, hunts: &mut [v1::Hunt]) {
+pub(crate) fn explain_waits(state: &State, now: Timestamp, hunts: &mut [v1::Hunt]) {
+    let shares = state.worker_shares(now);
     for hunt in hunts.iter_mut().filter(|hunt| hunt.state() == v1::HuntState::Running) {
         let retries = state.retries(CorpusId(hunt.corpus_id), RulesetId(hunt.ruleset_id));
         hunt.retries = retries.map(|Retries { segments, last_error }| v1::Retries { segments, last_error });
+        let share = state.corpus(CorpusId(hunt.corpus_id)).and_then(|corpus| shares.get(&corpus.key.tenant));
+        hunt.worker_share = share.map(|&WorkerShare { permille, limited_to_jobs, contended }| v1::WorkerShare {
+            permille,
+            limited_to_jobs: limited_to_jobs.unwrap_or(0),
+            contended,
+        });
     }
 }
 
@@ -244,6 +251,7 @@ fn hunt(hunt: HuntView) -> v1::Hunt {
         answers_since_ms: hunt.answers_since.0,
         gaps: gaps(hunt.gaps),
         retries: None,
+        worker_share: None,
     }
 }
 
@@ -342,7 +350,7 @@ pub(super) fn shares(state: &State) -> Vec<v1::Share> {
 #[cfg(test)]
 mod tests {
     use scheduling::{Command, Event, Grant, RulesetResult, ScanDone, Stamp, Target, Verdict, Work};
-    use types::{LeaseId, RulesetVersion, Timestamp};
+    use types::{LeaseId, RulesetVersion};
 
     use super::*;
     use crate::scene::{SESSION, state_of};
@@ -356,7 +364,7 @@ mod tests {
 
     fn explained(state: &State, tenant: &str) -> v1::Hunt {
         let mut listed = hunts(0, state, tenant, false).hunts;
-        explain_waits(state, &mut listed);
+        explain_waits(state, state.now(), &mut listed);
         listed.pop().unwrap()
     }
 
@@ -402,5 +410,30 @@ mod tests {
         let (blue, red) = (("blue".to_owned(), 3), ("red".to_owned(), 2));
         assert_eq!(told(None), [blue, red.clone()]);
         assert_eq!(told(Some("red")), [red]);
+    }
+
+    #[test]
+    fn a_hunt_has_its_tenants_part_of_the_workers() {
+        let mut state = state_of(&[("blue", 20), ("idle", 0), ("red", 20)]);
+        let told = |state: &State, tenant: &str| {
+            let share = explained(state, tenant).worker_share.unwrap();
+            (share.permille, share.limited_to_jobs, share.contended)
+        };
+        let give_blue = |weight: u32, most_jobs: Option<u32>| Command::SetShare {
+            tenant: "blue".parse().unwrap(),
+            share: scheduling::Share { weight, most_jobs },
+        };
+        grant(&mut state, 100, "blue", 0);
+        for segment in 0..9 {
+            grant(&mut state, 101 + u64::from(segment), "red", segment);
+        }
+        assert_eq!((told(&state, "blue"), told(&state, "red")), ((500, 0, true), (500, 0, true)));
+
+        commit(&mut state, 200, give_blue(300, Some(15)));
+        assert_eq!((told(&state, "blue"), told(&state, "red")), ((750, 0, true), (250, 0, true)));
+
+        commit(&mut state, 201, give_blue(300, Some(1)));
+        assert_eq!((told(&state, "blue"), told(&state, "red")), ((100, 1, false), (900, 0, true)));
+        assert_eq!(told(&state_of(&[("blue", 20), ("idle", 0)]), "blue"), (1_000, 0, false));
     }
 }

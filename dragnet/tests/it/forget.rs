@@ -57,3 +57,27 @@ fn state_and_storage_shrink_and_what_counts_stays() {
     push("rule says { strings: $a = \"hay\" condition: $a }");
     assert_eq!(cluster.objects(&["findings", "--ruleset", "words"]).len(), 1);
 }
+
+#[test]
+fn ended_hunts_that_stay_are_counted_with_the_reason() {
+    let cluster = Cluster::start();
+    hunt_in(&cluster);
+    let (real, dry) = (["cluster", "forget", "--after", "1d"], ["cluster", "forget", "--after", "1d", "--dry-run"]);
+    let says = |args: &[&str], line: &str| {
+        let text = cluster.ok(args);
+        assert!(text.contains(line), "{text}");
+    };
+    let counts = || {
+        let sums = cluster.objects(&dry).pop().unwrap();
+        ["unnoted_hunts", "young_hunts", "busy_hunts"].map(|field| sums[field].as_u64().unwrap())
+    };
+    assert_eq!(counts(), [0, 0, 0]);
+
+    cluster.ok(&["rules", "retire", "words"]);
+    says(&dry, "1 ended hunt waits: the end is not noted yet");
+    assert_eq!(counts(), [1, 0, 0], "a dry run notes nothing");
+
+    says(&real, "1 ended hunt waits: this run noted the end");
+    says(&dry, "1 ended hunt waits: the end was noted more recently than --after");
+    assert_eq!(counts(), [0, 1, 0]);
+}

@@ -5,7 +5,7 @@
 mod litter;
 mod signs;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use protocol::v1;
 use scheduling::{Command, Deed, Event, Stamp, State};
@@ -14,7 +14,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 use tonic::Status;
-use types::Timestamp;
+use types::{CorpusId, RulesetId, Timestamp};
 
 use crate::node::Node;
 use litter::Cleared;
@@ -57,8 +57,9 @@ impl Node {
         let time = || Timestamp(self.view.time().0.saturating_sub(ahead_ms));
         let mut response = v1::ForgetResponse::default();
         let (mut index, mut copy) = self.view.freeze();
+        let noted: BTreeSet<_> = copy.ended().map(|(hunt, _)| hunt).collect();
+        let mut now = time();
         for _ in 0..MOST_COMMANDS {
-            let now = time();
             let Some(command) = copy.forgetting(now, after_ms).map(bounded) else { break };
             let before = copy.clone();
             let events = if dry_run {
@@ -69,7 +70,9 @@ impl Node {
                 events
             };
             events.iter().for_each(|event| note(&before, event, &mut response));
+            now = time();
         }
+        count_waiting(&copy, &noted, now, after_ms, &mut response);
         response.shared_with = signs.others;
         if !response.shared_with.is_empty() {
             return Ok(response);
@@ -109,6 +112,25 @@ fn note(before: &State, event: &Event, response: &mut v1::ForgetResponse) {
             response.versions.push(v1::ForgottenVersion { ruleset: ruleset_key(*ruleset), version: version.0 });
         }
         _ => {}
+    }
+}
+
+/// Counts the ended hunts that `state` still has, by the reason. `noted`: those whose end an earlier call noted.
+fn count_waiting(
+    state: &State,
+    noted: &BTreeSet<(CorpusId, RulesetId)>,
+    now: Timestamp,
+    after_ms: u64,
+    response: &mut v1::ForgetResponse,
+) {
+    for (hunt, ended_at) in state.ended() {
+        if !noted.contains(&hunt) {
+            response.unnoted_hunts += 1;
+        } else if ended_at.plus_ms(after_ms) > now {
+            response.young_hunts += 1;
+        } else {
+            response.busy_hunts += 1;
+        }
     }
 }
 

@@ -42,8 +42,18 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
         .cluster
         .leader()
         .call(WITHIN, |channel| async move { Ok(RetentionClient::new(channel).forget(request).await?.into_inner()) });
-    let v1::ForgetResponse { hunts, versions, objects, bytes: size, waiting_objects, waiting_bytes, shared_with } =
-        answer.await.context("could not forget what ended long ago")?;
+    let v1::ForgetResponse {
+        hunts,
+        versions,
+        objects,
+        bytes: size,
+        waiting_objects,
+        waiting_bytes,
+        shared_with,
+        unnoted_hunts,
+        young_hunts,
+        busy_hunts,
+    } = answer.await.context("could not forget what ended long ago")?;
     if ctx.out.is_json() {
         for hunt in &hunts {
             let (ruleset, corpus) = (name(hunt.ruleset.as_ref()), name(hunt.corpus.as_ref()));
@@ -60,6 +70,9 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
             "bytes": size,
             "waiting_objects": waiting_objects,
             "waiting_bytes": waiting_bytes,
+            "unnoted_hunts": unnoted_hunts,
+            "young_hunts": young_hunts,
+            "busy_hunts": busy_hunts,
             "shared_with": shared_with,
             "dry_run": dry_run,
         }));
@@ -74,6 +87,20 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let what = what.map(|(count, noun)| plural(count, noun)).join(", ");
     let verb = if dry_run { "would be forgotten" } else { "forgotten" };
     ctx.out.line(format!("{verb}: {what} of {}", bytes(size)))?;
+    let unnoted = if dry_run {
+        "the end is not noted yet; --after counts from the first run without --dry-run"
+    } else {
+        "this run noted the end; --after counts from now"
+    };
+    let waiting = [
+        (unnoted_hunts, unnoted),
+        (young_hunts, "the end was noted more recently than --after"),
+        (busy_hunts, "a worker has not finished its job yet"),
+    ];
+    for (number, why) in waiting.into_iter().filter(|(number, _)| *number > 0) {
+        let waits = if number == 1 { "waits" } else { "wait" };
+        ctx.out.line(format!("{} {waits}: {why}", plural(number, "ended hunt")))?;
+    }
     if !shared_with.is_empty() {
         let others = shared_with.join(", ");
         remark(format!(

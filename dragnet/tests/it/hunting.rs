@@ -417,6 +417,21 @@ fn a_corpus_that_is_removed_is_hunted_in_no_more() {
 }
 
 #[test]
+fn a_share_for_a_tenant_without_anything_is_set_with_a_note() {
+    let cluster = hunted();
+    let note = |tenant: &str| {
+        let output = cluster.run(&["cluster", "share", tenant, "--weight", "200"]);
+        assert!(output.status.success(), "{}", stderr(&output));
+        stderr(&output)
+    };
+    assert!(note("defualt").contains("note: tenant defualt has no corpus and no ruleset yet"));
+    assert_eq!(cluster.objects(&["cluster", "share", "defualt"])[0]["weight"], 200);
+    assert_eq!(note("default"), "");
+    cluster.ok(&["corpus", "remove", "files"]);
+    assert_eq!(note("default"), "", "it still has a ruleset");
+}
+
+#[test]
 fn every_list_speaks_ndjson() {
     let cluster = hunted();
     for command in

@@ -187,8 +187,12 @@ impl cluster_server::Cluster for Service {
         let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let share = Share { weight, most_jobs: Some(most_jobs).filter(|most| *most > 0) };
         let deed = caller.deed("Cluster/SetShare").about_cluster(format!("tenant {tenant}"));
-        self.0.propose(Command::SetShare { tenant, share }, Some(deed)).await?;
-        Ok(Response::new(v1::SetShareResponse {}))
+        self.0.propose(Command::SetShare { tenant: tenant.clone(), share }, Some(deed)).await?;
+        let tenant_is_empty = self.0.view.read(|state| {
+            state.corpora().all(|(_, corpus)| corpus.key.tenant != tenant)
+                && state.rulesets().all(|(_, ruleset)| ruleset.key.tenant != tenant)
+        });
+        Ok(Response::new(v1::SetShareResponse { tenant_is_empty }))
     }
 
     async fn list_shares(&self, _: Request<v1::ListSharesRequest>) -> Result<Response<v1::ListSharesResponse>, Status> {

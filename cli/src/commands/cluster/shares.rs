@@ -9,6 +9,7 @@ use super::{DEADLINE, ask_leader};
 use crate::{
     commands::Context,
     render::{Align, Table, count},
+    report::remark,
 };
 
 const USUAL_WEIGHT: u32 = 100;
@@ -58,11 +59,14 @@ async fn known(ctx: &Context) -> Result<Vec<v1::Share>> {
 
 async fn set(ctx: &Context, share: v1::Share) -> Result<()> {
     let what = format!("change the share of tenant {}", share.tenant);
-    ask_leader(ctx, &what, DEADLINE, |mut client| {
+    let answer = ask_leader(ctx, &what, DEADLINE, |mut client| {
         let request = v1::SetShareRequest { share: Some(share.clone()) };
         async move { client.set_share(request).await }
     })
     .await?;
+    if answer.tenant_is_empty {
+        remark(format!("note: tenant {} has no corpus and no ruleset yet; check the name", share.tenant));
+    }
     Ok(())
 }
 

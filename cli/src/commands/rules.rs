@@ -400,7 +400,9 @@ async fn list(ctx: &mut Context) -> Result<()> {
     }
     let (left, right) = (Align::Left, Align::Right);
     let columns = [("name", left), ("version", right), ("digest", left), ("units", right), ("sources", right)];
-    let mut table = Table::new(&[&columns[..], &[("state", left), ("pushed", left), ("hunts in", left)]].concat());
+    let mut table = Table::new(
+        &[&columns[..], &[("state", left), ("priority", left), ("pushed", left), ("hunts in", left)]].concat(),
+    );
     for ruleset in &rulesets {
         let row = row(ruleset)?;
         let Some(current) = row.versions.last() else { continue };
@@ -411,6 +413,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
             count(u64::from(current.units_new) + u64::from(current.units_carried)),
             bytes(current.source_bytes),
             row.state.to_owned(),
+            row.priority.to_owned(),
             utc(current.pushed_at_ms),
             selection(row.corpora),
         ]);

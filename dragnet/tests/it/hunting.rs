@@ -432,6 +432,16 @@ fn a_share_for_a_tenant_without_anything_is_set_with_a_note() {
 }
 
 #[test]
+fn rulesets_are_listed_with_their_priority() {
+    let cluster = Cluster::start();
+    let rules = cluster.folder("words", &[("words.yar", RULES)]);
+    cluster.ok(&["rules", "push", rules.to_str().unwrap(), "--priority", "background"]);
+    let text = cluster.ok(&["rules", "list"]);
+    assert!(text.contains("STATE   PRIORITY") && text.contains("active  background"), "{text}");
+    assert_eq!(cluster.objects(&["rules", "list"])[0]["priority"], "background");
+}
+
+#[test]
 fn every_list_speaks_ndjson() {
     let cluster = hunted();
     for command in

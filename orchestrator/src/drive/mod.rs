@@ -235,6 +235,9 @@ impl Driver {
     }
 
     fn take(&mut self, input: Input) {
+        if self.leading.is_none() {
+            self.note_leadership(); // its first entry may have been applied since the last tick
+        }
         let Some(leading) = &mut self.leading else {
             return refuse(input);
         };

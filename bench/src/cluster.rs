@@ -19,12 +19,12 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::machine::version_of;
-use crate::measure::{Cpu, Process, ended_children, peak_memory, tree_of};
+use crate::measure::{Cpu, Process, exited_children, peak_memory, process_tree};
 
 /// Startup timeout. Startup normally takes 1 s, but much longer while the machine is compiling.
-const START_DEADLINE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Shutdown timeout. Longer than the orchestrator and the worker take to drain.
-const STOP_DEADLINE: Duration = Duration::from_secs(40);
+const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 /// Timeout for one sweep, far above what the largest one takes.
 const SWEEP_TIMEOUT: &str = "30m";
 
@@ -32,9 +32,9 @@ pub(crate) struct Cluster {
     programs: PathBuf,
     address: String,
     // Fields are dropped in order: the worker stops before its orchestrator, and the directory is removed last.
-    worker: Running,
-    orchestrator: Running,
-    _folder: TempDir,
+    worker: ChildProcess,
+    orchestrator: ChildProcess,
+    _dir: TempDir,
 }
 
 /// The receipt of a caught-up hunt, as printed by `dragnet receipt --json`.
@@ -50,7 +50,7 @@ pub(crate) struct Receipt {
 }
 
 impl Receipt {
-    fn and(self, other: Self) -> Self {
+    fn merge(self, other: Self) -> Self {
         Self {
             corpus: self.corpus,
             version: self.version,
@@ -68,8 +68,8 @@ impl Receipt {
 pub(crate) struct Corpora(Vec<String>);
 
 impl Corpora {
-    pub(crate) fn all<'c>(of: impl IntoIterator<Item = &'c Self>) -> Self {
-        Self(of.into_iter().flat_map(|corpora| corpora.0.iter().cloned()).collect())
+    pub(crate) fn all<'c>(sets: impl IntoIterator<Item = &'c Self>) -> Self {
+        Self(sets.into_iter().flat_map(|corpora| corpora.0.iter().cloned()).collect())
     }
 }
 
@@ -94,33 +94,33 @@ pub(crate) struct CpuByRole {
 impl Cluster {
     /// Starts a cluster and waits until it is ready. `options` are extra worker flags.
     pub(crate) fn start(scanners: NonZeroUsize, options: &[&str]) -> Result<Self> {
-        let programs = beside_us()?;
-        let folder = tempfile::tempdir().context("failed to create a folder for the cluster")?;
+        let programs = binary_dir()?;
+        let dir = tempfile::tempdir().context("failed to create a folder for the cluster")?;
         let address = free_address()?;
-        let storage = format!("file://{}", folder.path().join("objects").display());
+        let storage = format!("file://{}", dir.path().join("objects").display());
 
         let mut orchestrator = Command::new(programs.join("orchestrator"));
-        orchestrator.arg("--dir").arg(folder.path().join("node"));
+        orchestrator.arg("--dir").arg(dir.path().join("node"));
         orchestrator.args(["--listen", &address, "--storage", &storage, "--bootstrap"]);
-        let orchestrator = Running::start(orchestrator, &folder.path().join("orchestrator.log"))?;
+        let orchestrator = ChildProcess::start(orchestrator, &dir.path().join("orchestrator.log"))?;
 
         let mut worker = Command::new(programs.join("scan-worker"));
         worker.args(["--orchestrators", &address, "--name", "bench", "--scanners", &scanners.to_string()]);
         worker.args(options);
-        let worker = Running::start(worker, &folder.path().join("scan-worker.log"))?;
+        let worker = ChildProcess::start(worker, &dir.path().join("scan-worker.log"))?;
 
-        let mut cluster = Self { programs, address, worker, orchestrator, _folder: folder };
+        let mut cluster = Self { programs, address, worker, orchestrator, _dir: dir };
         cluster.wait_until_ready()?;
         Ok(cluster)
     }
 
     /// Adds one corpus per directory. The listing interval is long enough that each is listed only once.
-    pub(crate) fn add_corpora(&self, name: &str, folders: &[PathBuf]) -> Result<Corpora> {
+    pub(crate) fn add_corpora(&self, name: &str, dirs: &[PathBuf]) -> Result<Corpora> {
         let mut names = Vec::new();
-        for (number, folder) in folders.iter().enumerate() {
+        for (number, dir) in dirs.iter().enumerate() {
             let name = format!("{name}-{number}");
-            let folder = folder.to_str().context("the corpus's path is not UTF-8")?;
-            self.dragnet(&["corpus", "add", &name, folder, "--list-every", "24h"])?;
+            let dir = dir.to_str().context("the corpus's path is not UTF-8")?;
+            self.dragnet(&["corpus", "add", &name, dir, "--list-every", "24h"])?;
             names.push(name);
         }
         Ok(Corpora(names))
@@ -141,9 +141,9 @@ impl Cluster {
         let caught_up = receipt.caught_up_at_ms.context("the hunt has caught up, but its receipt does not say when")?;
         let Receipt { stored_files, matched, clean, .. } = receipt;
         ensure!(stored_files > 0, "there is no file to sweep");
-        let without_answer = stored_files.saturating_sub(matched + clean);
-        if without_answer > 0 {
-            println!("  {ruleset}: {without_answer} of {stored_files} files have no answer");
+        let unscanned = stored_files.saturating_sub(matched + clean);
+        if unscanned > 0 {
+            println!("  {ruleset}: {unscanned} of {stored_files} files have no answer");
         }
         let time = Duration::from_millis(caught_up.saturating_sub(started));
         Ok(Sweep { time, receipt, cpu })
@@ -151,7 +151,7 @@ impl Cluster {
 
     /// Rescans `corpora` with a caught-up ruleset. Returns the time from the start of `dragnet hunt again` to the
     /// commit of the last segment's result.
-    pub(crate) fn sweep_again(&self, ruleset: &str, corpora: &Corpora) -> Result<Duration> {
+    pub(crate) fn rescan(&self, ruleset: &str, corpora: &Corpora) -> Result<Duration> {
         let started = now_ms()?;
         for corpus in &corpora.0 {
             self.dragnet(&["hunt", "again", ruleset, "--corpus", corpus])?;
@@ -162,7 +162,7 @@ impl Cluster {
     }
 
     /// Scans one file on demand.
-    pub(crate) fn scan_now(&self, file: &str) -> Result<()> {
+    pub(crate) fn scan_on_demand(&self, file: &str) -> Result<()> {
         self.dragnet(&["scan", "--on-cluster", file]).map(drop)
     }
 
@@ -172,8 +172,8 @@ impl Cluster {
     }
 
     /// Returns the highest peak memory of any scanner, in MiB.
-    pub(crate) fn peak_memory_of_scanners(&self) -> Result<f64> {
-        let worker = tree_of(self.worker.id())?;
+    pub(crate) fn peak_scanner_memory(&self) -> Result<f64> {
+        let worker = process_tree(self.worker.id())?;
         let scanners = worker.keys().filter(|pid| **pid != self.worker.id());
         let peaks: Vec<f64> = scanners.map(|pid| peak_memory(*pid)).collect::<Result<_>>()?;
         peaks.into_iter().reduce(f64::max).context("the worker has no scanner")
@@ -196,37 +196,37 @@ impl Cluster {
             .map(|object| serde_json::from_value(object).context("failed to read a receipt"))
             .collect::<Result<_>>()?;
         let newest = receipts.iter().map(|receipt| receipt.version).max();
-        let of_hunt: Vec<_> = receipts
+        let matching: Vec<_> = receipts
             .into_iter()
             .filter(|receipt| Some(receipt.version) == newest && corpora.0.contains(&receipt.corpus))
             .collect();
-        ensure!(of_hunt.len() == corpora.0.len(), "{} receipts of {ruleset}", of_hunt.len());
-        let sum = of_hunt.into_iter().reduce(Receipt::and);
+        ensure!(matching.len() == corpora.0.len(), "{} receipts of {ruleset}", matching.len());
+        let sum = matching.into_iter().reduce(Receipt::merge);
         sum.with_context(|| format!("there is no receipt of {ruleset}"))
     }
 
     fn cpu(&self) -> Result<CpuByRole> {
-        let own = |process: &Process| process.own + process.ended_children;
-        let orchestrator = tree_of(self.orchestrator.id())?.values().map(own).sum();
-        let worker = tree_of(self.worker.id())?;
+        let total = |process: &Process| process.own + process.exited_children;
+        let orchestrator = process_tree(self.orchestrator.id())?.values().map(total).sum();
+        let worker = process_tree(self.worker.id())?;
         let supervisor = worker.get(&self.worker.id()).context("the worker has ended; its log went with its folder")?;
         // All descendants of the supervisor are scanners. Those that have exited count toward its child CPU time.
-        let living: Cpu =
-            worker.iter().filter(|(pid, _)| **pid != self.worker.id()).map(|(_, process)| own(process)).sum();
+        let running: Cpu =
+            worker.iter().filter(|(pid, _)| **pid != self.worker.id()).map(|(_, process)| total(process)).sum();
         Ok(CpuByRole {
             orchestrator,
             supervisor: supervisor.own,
-            scanners: living + supervisor.ended_children,
-            commands: ended_children()?,
+            scanners: running + supervisor.exited_children,
+            commands: exited_children()?,
         })
     }
 
     fn wait_until_ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + START_DEADLINE;
+        let deadline = Instant::now() + START_TIMEOUT;
         while !self.is_ready() {
             self.orchestrator.check_alive()?;
             self.worker.check_alive()?;
-            ensure!(Instant::now() < deadline, "the cluster did not come up in {START_DEADLINE:?}: {}", self.logs());
+            ensure!(Instant::now() < deadline, "the cluster did not come up in {START_TIMEOUT:?}: {}", self.logs());
             sleep(Duration::from_millis(100)); // poll, since there is no readiness event
         }
         Ok(())
@@ -252,13 +252,13 @@ impl Cluster {
 pub(crate) fn dragnet(programs: &Path, cluster: &str, arguments: &[&str]) -> Result<Vec<Value>> {
     let mut command = Command::new(programs.join("dragnet"));
     command.args(["--json", "--cluster", cluster]).args(arguments);
-    let shown = arguments.join(" ");
-    let output = command.output().with_context(|| format!("failed to start `dragnet {shown}`"))?;
+    let display = arguments.join(" ");
+    let output = command.output().with_context(|| format!("failed to start `dragnet {display}`"))?;
     if !output.status.success() {
-        bail!("`dragnet {shown}` ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
+        bail!("`dragnet {display}` ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
     }
     let objects = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
-    objects.collect::<Result<_, _>>().with_context(|| format!("failed to read the output of `dragnet {shown}`"))
+    objects.collect::<Result<_, _>>().with_context(|| format!("failed to read the output of `dragnet {display}`"))
 }
 
 impl CpuByRole {
@@ -279,12 +279,12 @@ impl CpuByRole {
 }
 
 /// A child process and its log file. It is terminated on drop.
-pub(crate) struct Running {
+pub(crate) struct ChildProcess {
     child: Child,
     log: PathBuf,
 }
 
-impl Running {
+impl ChildProcess {
     pub(crate) fn start(mut command: Command, log: &Path) -> Result<Self> {
         let file = File::options()
             .create(true)
@@ -319,14 +319,14 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         if let Ok(pid) = i32::try_from(self.child.id())
             && let Some(pid) = Pid::from_raw(pid)
         {
             _ = kill_process(pid, Signal::TERM); // it may have exited already
         }
-        let deadline = Instant::now() + STOP_DEADLINE;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < deadline {
             sleep(Duration::from_millis(50));
         }
@@ -338,13 +338,13 @@ impl Drop for Running {
 }
 
 /// Returns the directory of this executable, and checks that cargo has built the other binaries there.
-pub(crate) fn beside_us() -> Result<PathBuf> {
-    let us = std::env::current_exe().context("failed to find our own program")?;
-    let folder = us.parent().context("our own program is nowhere")?.to_owned();
+pub(crate) fn binary_dir() -> Result<PathBuf> {
+    let current_exe = std::env::current_exe().context("failed to find our own program")?;
+    let dir = current_exe.parent().context("our own program is nowhere")?.to_owned();
     for program in ["dragnet", "orchestrator", "scan-worker"] {
-        ensure!(folder.join(program).is_file(), "{program} is not in {}; `make build` builds it", folder.display());
+        ensure!(dir.join(program).is_file(), "{program} is not in {}; `make build` builds it", dir.display());
     }
-    Ok(folder)
+    Ok(dir)
 }
 
 /// Returns a loopback address whose port is currently free.

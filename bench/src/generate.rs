@@ -27,7 +27,7 @@ impl Random {
         self.next() % limit
     }
 
-    pub(crate) fn is_in_percent(&mut self, percent: u64) -> bool {
+    pub(crate) fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
@@ -36,16 +36,16 @@ impl Random {
     }
 }
 
-/// Writes `count` distinct files of `size` bytes under `folder`, at most 1,000 per directory. Each is half text and
+/// Writes `count` distinct files of `size` bytes under `dir`, at most 1,000 per directory. Each is half text and
 /// half random bytes, to resemble real files.
-pub(crate) fn files(folder: &Path, count: usize, size: usize, seed: u64) -> Result<()> {
+pub(crate) fn files(dir: &Path, count: usize, size: usize, seed: u64) -> Result<()> {
     let mut random = Random::from_seed(seed);
     for number in 0..count {
-        let subfolder = folder.join(format!("{:03}", number / 1000));
+        let subdir = dir.join(format!("{:03}", number / 1000));
         if number % 1000 == 0 {
-            fs::create_dir_all(&subfolder).with_context(|| format!("failed to create {}", subfolder.display()))?;
+            fs::create_dir_all(&subdir).with_context(|| format!("failed to create {}", subdir.display()))?;
         }
-        let file = subfolder.join(format!("{number:06}.dat"));
+        let file = subdir.join(format!("{number:06}.dat"));
         fs::write(&file, contents(size, &mut random)).with_context(|| format!("failed to write {}", file.display()))?;
     }
     Ok(())
@@ -81,7 +81,7 @@ pub(crate) fn rules(numbers: Range<u32>, changed: Option<u32>) -> String {
     for number in numbers {
         let mut random = Random::from_seed(u64::from(number));
         let mut word = || WORDS[usize::try_from(random.next() % WORDS.len() as u64).expect("below 32")];
-        let (call, command, place, verb, noun) = (word(), word(), word(), word(), word());
+        let (call, command, position, verb, noun) = (word(), word(), word(), word(), word());
         let tag = random.next() % 10_000;
         let code = random.next();
         let code = if changed == Some(number) { !code } else { code };
@@ -95,7 +95,7 @@ pub(crate) fn rules(numbers: Range<u32>, changed: Option<u32>) -> String {
   strings:
     $call = "{call}_{tag}" ascii wide
     $command = "{command} --{tag}" nocase
-    $place = "/{place}/{verb}{tag}" fullword
+    $place = "/{position}/{verb}{tag}" fullword
     $code = {{ {before} ?? ?? [2-6] {after} }}
     $line = /{verb}[_-]{noun}[0-9]{{2,6}}={tag}/
   condition:
@@ -124,12 +124,12 @@ pub(crate) fn copy_rules(from: &Path, to: &Path) -> Result<u32> {
     }
     let text = fs::read_to_string(from).with_context(|| format!("failed to read {}", from.display()))?;
     fs::write(to, &text).with_context(|| format!("failed to write {}", to.display()))?;
-    Ok(u32::try_from(text.lines().filter(|line| begins_rule(line)).count())?)
+    Ok(u32::try_from(text.lines().filter(|line| starts_rule(line)).count())?)
 }
 
-fn begins_rule(line: &str) -> bool {
+fn starts_rule(line: &str) -> bool {
     let words = line.split_whitespace().skip_while(|word| ["private", "global"].contains(word));
-    line.starts_with(|letter: char| letter.is_ascii_lowercase()) && words.take(1).eq(["rule"])
+    line.starts_with(|character: char| character.is_ascii_lowercase()) && words.take(1).eq(["rule"])
 }
 
 #[cfg(test)]
@@ -139,24 +139,24 @@ mod tests {
     #[test]
     fn the_same_seed_gives_the_same_files() {
         let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        for folder in [&one, &other] {
-            files(folder.path(), 3, 100, 7).unwrap();
+        for dir in [&one, &other] {
+            files(dir.path(), 3, 100, 7).unwrap();
         }
-        let read = |folder: &tempfile::TempDir, name| fs::read(folder.path().join("000").join(name)).unwrap();
+        let read = |dir: &tempfile::TempDir, name| fs::read(dir.path().join("000").join(name)).unwrap();
         assert_eq!(read(&one, "000002.dat"), read(&other, "000002.dat"));
         assert_ne!(read(&one, "000001.dat"), read(&one, "000002.dat"));
         assert_eq!(read(&one, "000000.dat").len(), 100);
     }
 
     #[test]
-    fn the_examples_are_copied_and_their_rules_counted() {
+    fn copies_examples_and_counts_their_rules() {
         let examples = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("../examples/rules/miners");
         let copy = tempfile::tempdir().unwrap();
         let rules = copy_rules(&examples, copy.path()).unwrap();
         let text = fs::read_to_string(copy.path().join("programs.yar")).unwrap()
             + &fs::read_to_string(copy.path().join("configurations.yar")).unwrap();
         assert_eq!(usize::try_from(rules).unwrap(), text.matches("condition:").count());
-        assert!(!begins_rule("    rule of thumb") && begins_rule("private rule x {") && !begins_rule("// rule"));
+        assert!(!starts_rule("    rule of thumb") && starts_rule("private rule x {") && !starts_rule("// rule"));
     }
 
     #[test]

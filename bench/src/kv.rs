@@ -5,8 +5,8 @@
 //! to the second, so they do not compete for CPU. Reported CPU time covers only the server.
 
 mod data;
-mod floor;
 mod load;
+mod noop_server;
 mod processes;
 
 use std::env;
@@ -20,23 +20,23 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use data::{KEY_BYTES, VALUE_BYTES, Version};
-use floor::Floor;
 use load::{Load, Outcome};
+use noop_server::NoopServer;
 use processes::Server;
 
 use crate::machine;
-use crate::measure::{ended_children, timed};
+use crate::measure::{exited_children, timed};
 use crate::report::{Better, Report, Row, median};
 
 const SEED: u64 = 20_240_229;
 /// Timeout for writing or loading a snapshot of all keys.
-const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(600);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum number of startup measurements. Each takes Redis 15 s, and they vary little.
-const MOST_STARTS: u32 = 3;
+const MAX_STARTS: u32 = 3;
 /// Timeout for fetching, verifying and serving a new version under load.
-const SWITCH_DEADLINE: Duration = Duration::from_secs(600);
+const SWITCH_TIMEOUT: Duration = Duration::from_secs(600);
 /// Time to keep measuring after a version switch.
-const SETTLING: Duration = Duration::from_secs(5);
+const AFTER_SWITCH: Duration = Duration::from_secs(5);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -61,29 +61,29 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
-    for fact in machine::facts() {
-        println!("{fact}");
+    for detail in machine::describe() {
+        println!("{detail}");
     }
     let kv_server = processes::program("kv-server")?;
     println!(
         "{} of {} cores for the servers, the others for their client; {}; {}",
-        machine::cores_of_servers()?.count(),
+        machine::server_cores()?.count(),
         machine::cores()?,
         machine::version_of(&kv_server)?,
         machine::version_of("redis-server")?
     );
     let temporary = match args.folder {
         Some(_) => None,
-        None => Some(tempfile::tempdir_in(cache()?).context("failed to create a folder for the data")?),
+        None => Some(tempfile::tempdir_in(cache_dir()?).context("failed to create a folder for the data")?),
     };
-    let folder = match (&args.folder, &temporary) {
-        (Some(folder), _) => folder.clone(),
-        (None, Some(folder)) => folder.path().to_owned(),
+    let dir = match (&args.folder, &temporary) {
+        (Some(dir), _) => dir.clone(),
+        (None, Some(dir)) => dir.path().to_owned(),
         (None, None) => unreachable!("one or the other"),
     };
-    fs::create_dir_all(&folder).with_context(|| format!("failed to create {}", folder.display()))?;
-    let folder = fs::canonicalize(&folder).with_context(|| format!("failed to find {}", folder.display()))?;
-    let bench = Bench { args, folder, kv_server, dragnet: processes::program("dragnet")? };
+    fs::create_dir_all(&dir).with_context(|| format!("failed to create {}", dir.display()))?;
+    let dir = fs::canonicalize(&dir).with_context(|| format!("failed to find {}", dir.display()))?;
+    let bench = Bench { args, dir, kv_server, dragnet: processes::program("dragnet")? };
     let report = Report(bench.all()?);
     println!("\n{report}");
     println!("written to {}", report.save("kv")?.display());
@@ -92,20 +92,20 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
 struct Bench<'a> {
     args: &'a Args,
-    folder: PathBuf,
+    dir: PathBuf,
     kv_server: PathBuf,
     dragnet: PathBuf,
 }
 
 /// Per-round results for one server under one workload.
 #[derive(Default)]
-struct Turns {
+struct Measurements {
     per_second: Vec<f64>,
     cpu_per_million: Vec<f64>,
 }
 
 /// The latency quantiles to report.
-const SHARES: [(f64, &str); 3] = [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9")];
+const QUANTILES: [(f64, &str); 3] = [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9")];
 
 /// One server's latencies at a fixed rate, in milliseconds, indexed by `SHARES` and then by round.
 struct Latencies([Vec<f64>; 3]);
@@ -117,16 +117,16 @@ impl Latencies {
 }
 
 /// Returns rows that compare kv-server (`took[0]`) with Redis (`took[1]`).
-fn latencies(kind: &str, took: &[Latencies], p99_below: Option<f64>) -> Vec<Row> {
-    let row = |(index, (_share, name)): (usize, &(f64, &str))| {
-        let [own, peer] = [0, 1].map(|side: usize| median(&took[side].0[index]));
-        let row = Row::against_peer(&format!("{kind}: {name}"), "ms", own, peer, Better::Less);
+fn latencies(kind: &str, latencies_by_server: &[Latencies], p99_below: Option<f64>) -> Vec<Row> {
+    let row = |(index, (_quantile, name)): (usize, &(f64, &str))| {
+        let [own, peer] = [0, 1].map(|side: usize| median(&latencies_by_server[side].0[index]));
+        let row = Row::against_peer(&format!("{kind}: {name}"), "ms", own, peer, Better::Lower);
         match p99_below {
-            Some(most) if *name == "p99" => row.with_ours_below(most),
+            Some(max) if *name == "p99" => row.with_ours_below(max),
             Some(_) | None => row,
         }
     };
-    SHARES.iter().enumerate().map(row).collect()
+    QUANTILES.iter().enumerate().map(row).collect()
 }
 
 impl Bench<'_> {
@@ -136,54 +136,54 @@ impl Bench<'_> {
         let mut rows = vec![row];
         self.fill_redis()?;
         // The first start fetches and verifies the data. Later starts measure the cost of a restart.
-        Server::ours(&self.kv_server, &self.url(), &self.folder)?.stop()?;
-        let opened = self.opening()?;
+        Server::kv_server(&self.kv_server, &self.url(), &self.dir)?.stop()?;
+        let opened = self.startup_time()?;
         rows.push(opened);
 
-        let ours = Server::ours(&self.kv_server, &self.url(), &self.folder)?;
-        let redis = Server::redis(&self.redis_folder())?;
+        let ours = Server::kv_server(&self.kv_server, &self.url(), &self.dir)?;
+        let redis = Server::redis(&self.redis_dir())?;
         for pipeline in [1, 16] {
             rows.extend(self.saturation(&ours, &redis, pipeline)?);
         }
         let (own, peer) = (ours.memory()?, redis.memory()?);
         println!("memory: ours {own:?}, redis {peer:?}");
         let memory =
-            Row::against_peer("resident memory, page cache apart", "MiB", own.anonymous, peer.anonymous, Better::Less);
+            Row::against_peer("resident memory, page cache apart", "MiB", own.anonymous, peer.anonymous, Better::Lower);
         rows.push(memory.with_ratio_at_least(5.0));
-        rows.push(Row::against_peer("resident pages of files", "MiB", own.files, peer.files, Better::Less));
+        rows.push(Row::against_peer("resident pages of files", "MiB", own.files, peer.files, Better::Lower));
         redis.stop()?;
-        rows.extend(self.switching(&ours)?);
+        rows.extend(self.version_switch(&ours)?);
         ours.stop()?;
         Ok(rows)
     }
 
     fn url(&self) -> String {
-        format!("file://{}", self.folder.join("facts").display())
+        format!("file://{}", self.dir.join("facts").display())
     }
 
-    fn redis_folder(&self) -> PathBuf {
-        self.folder.join("redis")
+    fn redis_dir(&self) -> PathBuf {
+        self.dir.join("redis")
     }
 
     /// Builds a dataset version without announcing it.
     fn build(&self, version: Version) -> Result<(Row, String)> {
-        let source = self.folder.join(format!("{version:?}.csv"));
+        let source = self.dir.join(format!("{version:?}.csv"));
         data::write_csv(&source, self.args.keys, version)?;
-        fs::create_dir_all(self.folder.join("facts")).context("failed to create the dataset's folder")?;
+        fs::create_dir_all(self.dir.join("facts")).context("failed to create the dataset's folder")?;
         let source_text = source.to_str().context("the folder's path is not UTF-8")?;
-        let before = ended_children()?;
-        let (told, time) = timed(|| {
+        let before = exited_children()?;
+        let (printed, time) = timed(|| {
             let arguments =
                 ["dataset", "build", "--from", source_text, "--key", "key", "--value", "value", "--shards", "1"];
             let mut command = Command::new(&self.dragnet);
             run_program(command.arg("--json").args(arguments).args(["--no-announce", "--to", &self.url()]))
         })?;
-        let built: Built = serde_json::from_slice(&told).context("`dataset build` does not say what it built")?;
-        let cpu = ended_children()? - before;
+        let built: Built = serde_json::from_slice(&printed).context("`dataset build` does not say what it built")?;
+        let cpu = exited_children()? - before;
         fs::remove_file(&source).with_context(|| format!("failed to remove {}", source.display()))?;
         let megabytes = as_f64(self.args.keys * (KEY_BYTES + VALUE_BYTES) as u64) / 1e6;
         println!("dataset build: {megabytes:.0} MB in {:.1} s, {:.1} s of CPU", time.as_secs_f64(), cpu.seconds());
-        let row = Row::of_ours("dataset build", "MB/s per core", megabytes / cpu.seconds()).with_ours_at_least(50.0);
+        let row = Row::standalone("dataset build", "MB/s per core", megabytes / cpu.seconds()).with_ours_at_least(50.0);
         Ok((row, built.version))
     }
 
@@ -199,39 +199,39 @@ impl Bench<'_> {
 
     /// Creates a Redis snapshot with the same data.
     fn fill_redis(&self) -> Result<()> {
-        let folder = self.redis_folder();
-        if folder.join("dump.rdb").is_file() {
+        let dir = self.redis_dir();
+        if dir.join("dump.rdb").is_file() {
             return Ok(()); // left by an earlier run
         }
-        fs::create_dir_all(&folder).with_context(|| format!("failed to create {}", folder.display()))?;
-        let redis = Server::empty_redis(&folder)?;
+        fs::create_dir_all(&dir).with_context(|| format!("failed to create {}", dir.display()))?;
+        let redis = Server::empty_redis(&dir)?;
         let ((), time) = timed(|| load::fill(redis.address, self.args.keys))?;
-        let saved = processes::ask(redis.address, "SAVE", SNAPSHOT_DEADLINE)?;
+        let saved = processes::send_command(redis.address, "SAVE", SNAPSHOT_TIMEOUT)?;
         ensure!(saved == "+OK", "redis did not save its snapshot: {saved}");
         println!("redis: filled in {:.1} s", time.as_secs_f64());
         redis.stop()
     }
 
-    fn opening(&self) -> Result<Row> {
+    fn startup_time(&self) -> Result<Row> {
         let (mut ours, mut redis) = (Vec::new(), Vec::new());
-        for _ in 0..self.args.rounds.min(MOST_STARTS) {
+        for _ in 0..self.args.rounds.min(MAX_STARTS) {
             for (side, times) in [(true, &mut ours), (false, &mut redis)] {
                 let server = self.start(side)?;
-                times.push(server.opened_in.as_secs_f64());
+                times.push(server.startup_time.as_secs_f64());
                 server.stop()?;
             }
         }
         println!("time to open: ours {ours:.3?} s, redis {redis:.3?} s");
         let row =
-            Row::against_peer("time to open a verified version", "s", median(&ours), median(&redis), Better::Less);
+            Row::against_peer("time to open a verified version", "s", median(&ours), median(&redis), Better::Lower);
         Ok(row.with_ours_below(3.0))
     }
 
     fn start(&self, is_ours: bool) -> Result<Server> {
         if is_ours {
-            Server::ours(&self.kv_server, &self.url(), &self.folder)
+            Server::kv_server(&self.kv_server, &self.url(), &self.dir)
         } else {
-            Server::redis(&self.redis_folder())
+            Server::redis(&self.redis_dir())
         }
     }
 
@@ -251,13 +251,13 @@ impl Bench<'_> {
     /// Measures maximum throughput, then latency at fixed rates.
     fn saturation(&self, ours: &Server, redis: &Server, pipeline: usize) -> Result<Vec<Row>> {
         let mut rows = Vec::new();
-        let mut half_of = [0.0; 2];
+        let mut half_rates = [0.0; 2];
         for misses in [0, 50] {
             let kind = if misses == 0 { "hits" } else { "half misses" };
             let sides = [ours, redis];
-            let mut turns = [Turns::default(), Turns::default()];
+            let mut measurements = [Measurements::default(), Measurements::default()];
             for round in 0..=u64::from(self.args.rounds) {
-                for (server, turns) in sides.iter().zip(&mut turns) {
+                for (server, measurements) in sides.iter().zip(&mut measurements) {
                     let load = self.load(server.address, pipeline, misses, round);
                     let before = server.cpu()?;
                     let outcome = load::closed(&load)?;
@@ -265,12 +265,12 @@ impl Bench<'_> {
                     ensure!(outcome.failed == 0, "{} of {} answers were wrong", outcome.failed, outcome.requests);
                     // Round 0 only warms the caches.
                     if round > 0 {
-                        turns.per_second.push(outcome.per_second());
-                        turns.cpu_per_million.push(cpu.seconds() / as_f64(outcome.requests) * 1e6);
+                        measurements.per_second.push(outcome.per_second());
+                        measurements.cpu_per_million.push(cpu.seconds() / as_f64(outcome.requests) * 1e6);
                     }
                 }
             }
-            let [own, peer] = turns;
+            let [own, peer] = measurements;
             println!("P={pipeline}, {kind}: ours {:.0?}/s, redis {:.0?}/s", own.per_second, peer.per_second);
             let (own_rate, peer_rate) = (median(&own.per_second), median(&peer.per_second));
             rows.push(Row::against_peer(
@@ -278,22 +278,22 @@ impl Bench<'_> {
                 "1/s",
                 own_rate,
                 peer_rate,
-                Better::More,
+                Better::Higher,
             ));
             let cpu = Row::against_peer(
                 &format!("P={pipeline}, {kind}: CPU time of the server"),
                 "s per million",
                 median(&own.cpu_per_million),
                 median(&peer.cpu_per_million),
-                Better::Less,
+                Better::Lower,
             );
-            let most = if pipeline == 1 { 1.1 } else { 2.0 };
-            rows.push(if misses == 0 { cpu.with_ratio_at_least(1.0 / most) } else { cpu });
+            let max = if pipeline == 1 { 1.1 } else { 2.0 };
+            rows.push(if misses == 0 { cpu.with_ratio_at_least(1.0 / max) } else { cpu });
             if misses == 0 {
-                half_of = [own_rate / 2.0, peer_rate / 2.0];
+                half_rates = [own_rate / 2.0, peer_rate / 2.0];
             }
         }
-        rows.extend(self.fixed_rates(ours, redis, pipeline, half_of)?);
+        rows.extend(self.fixed_rates(ours, redis, pipeline, half_rates)?);
         Ok(rows)
     }
 
@@ -302,31 +302,31 @@ impl Bench<'_> {
     /// 1. Each server at half its own maximum rate, plus a no-op server at kv-server's rate.
     /// 2. Both servers at half of Redis's maximum rate.
     /// 3. The first configuration with real-time priority, to exclude interference from other processes.
-    fn fixed_rates(&self, ours: &Server, redis: &Server, pipeline: usize, half_of: [f64; 2]) -> Result<Vec<Row>> {
-        let floor = Floor::start()?;
-        let sides = [ours.address, redis.address, floor.address];
+    fn fixed_rates(&self, ours: &Server, redis: &Server, pipeline: usize, half_rates: [f64; 2]) -> Result<Vec<Row>> {
+        let noop = NoopServer::start()?;
+        let sides = [ours.address, redis.address, noop.address];
         let kind = |kind: &str| format!("P={pipeline}, {kind}");
         let mut rows = Vec::new();
 
-        let own = [half_of[0], half_of[1], half_of[0]];
-        let took = self.at_rates(&sides, pipeline, own)?;
-        rows.extend(latencies(&kind("at half of its own most"), &took, Some(1.0)));
-        let same = [half_of[1]; 2];
+        let own = [half_rates[0], half_rates[1], half_rates[0]];
+        let latencies_by_server = self.at_rates(&sides, pipeline, own)?;
+        rows.extend(latencies(&kind("at half of its own most"), &latencies_by_server, Some(1.0)));
+        let same = [half_rates[1]; 2];
         rows.extend(latencies(&kind("at half of redis's most"), &self.at_rates(&sides[..2], pipeline, same)?, None));
-        let what = kind("at half of our most: p99 of a server that looks nothing up");
-        rows.push(Row::of_ours(&what, "ms", took[2].p99()));
+        let label = kind("at half of our most: p99 of a server that looks nothing up");
+        rows.push(Row::standalone(&label, "ms", latencies_by_server[2].p99()));
 
         let all = [ours.id(), redis.id(), std::process::id()];
-        match machine::before_all_others(&all, || self.at_rates(&sides, pipeline, own))?.transpose()? {
-            Some(took) => {
-                rows.extend(latencies(&kind("the same before all other programs"), &took, Some(1.0)));
-                let what = kind("the same before all other programs: p99 of a server that looks nothing up");
-                rows.push(Row::of_ours(&what, "ms", took[2].p99()));
+        match machine::with_realtime_priority(&all, || self.at_rates(&sides, pipeline, own))?.transpose()? {
+            Some(latencies_by_server) => {
+                rows.extend(latencies(&kind("the same before all other programs"), &latencies_by_server, Some(1.0)));
+                let label = kind("the same before all other programs: p99 of a server that looks nothing up");
+                rows.push(Row::standalone(&label, "ms", latencies_by_server[2].p99()));
             }
             None => println!("P={pipeline}: not measured before all other programs, which takes root"),
         }
-        println!("P={pipeline}, at half of their most: at {:.0}/s and {:.0}/s", half_of[0], half_of[1]);
-        floor.stop()?;
+        println!("P={pipeline}, at half of their most: at {:.0}/s and {:.0}/s", half_rates[0], half_rates[1]);
+        noop.stop()?;
         Ok(rows)
     }
 
@@ -337,66 +337,68 @@ impl Bench<'_> {
         pipeline: usize,
         rates: [f64; N],
     ) -> Result<[Latencies; N]> {
-        let mut took = [const { Latencies([const { Vec::new() }; 3]) }; N];
+        let mut latencies_by_server = [const { Latencies([const { Vec::new() }; 3]) }; N];
         for round in 0..u64::from(self.args.rounds) {
-            for ((address, rate), took) in sides.iter().zip(rates).zip(&mut took) {
+            for ((address, rate), latencies_by_server) in sides.iter().zip(rates).zip(&mut latencies_by_server) {
                 let load = self.load(*address, pipeline, 0, 100 + round);
                 let outcome = load::open(&load, rate, &AtomicBool::new(false))?;
                 ensure!(outcome.failed == 0, "{} of {} answers were wrong", outcome.failed, outcome.requests);
-                for ((share, _name), took) in SHARES.iter().zip(&mut took.0) {
-                    took.push(outcome.percentile(*share, |_| true));
+                for ((quantile, _name), latencies_by_server) in QUANTILES.iter().zip(&mut latencies_by_server.0) {
+                    latencies_by_server.push(outcome.percentile(*quantile, |_| true));
                 }
             }
         }
-        Ok(took)
+        Ok(latencies_by_server)
     }
 
     /// Measures latency and errors at a fixed rate while the server switches to a prebuilt version.
-    fn switching(&self, ours: &Server) -> Result<Vec<Row>> {
+    fn version_switch(&self, ours: &Server) -> Result<Vec<Row>> {
         let (_row, version) = self.build(Version::Second)?;
-        let most = load::closed(&self.load(ours.address, 1, 0, 200))?.per_second();
-        let rate = most / 4.0; // leaves CPU for the client and for fetching and verifying
+        let max = load::closed(&self.load(ours.address, 1, 0, 200))?.per_second();
+        let rate = max / 4.0; // leaves CPU for the client and for fetching and verifying
         let steady = load::open(&self.load(ours.address, 1, 0, 201), rate, &AtomicBool::new(false))?;
         let stop = AtomicBool::new(false);
-        let load = Load { time: SWITCH_DEADLINE, ..self.load(ours.address, 1, 0, 202) };
+        let load = Load { time: SWITCH_TIMEOUT, ..self.load(ours.address, 1, 0, 202) };
         let outcome: Outcome = thread::scope(|scope| -> Result<Outcome> {
             let requests = scope.spawn(|| load::open(&load, rate, &stop));
             let changed = self.announce(&version).and_then(|()| self.wait_for(ours, Version::Second));
-            thread::sleep(SETTLING);
+            thread::sleep(AFTER_SWITCH);
             stop.store(true, Ordering::Relaxed);
             let outcome = requests.join().expect("the client does not panic");
             changed?;
             outcome
         })?;
-        let new = outcome.answers.iter().filter(|answer| answer.version == Version::Second.mark());
-        let first_new = new.map(|answer| answer.at_us).min().context("no answer came from the new version")?;
-        let around = |answer: &load::Answer| answer.at_us.abs_diff(first_new) < 1_000_000;
+        let new = outcome.completions.iter().filter(|completion| completion.version == Version::Second.marker());
+        let first_new = new.map(|completion| completion.at_us).min().context("no answer came from the new version")?;
+        let around = |completion: &load::Completion| completion.at_us.abs_diff(first_new) < 1_000_000;
         println!(
             "switch under {rate:.0} requests a second: the new version answered after {:.1} s",
             f64::from(first_new) / 1e6
         );
-        let seconds = outcome.answers.last().map_or(0, |answer| answer.at_us / 1_000_000);
-        let each: Vec<f64> =
-            (0..=seconds).map(|second| outcome.percentile(0.99, |answer| answer.at_us / 1_000_000 == second)).collect();
+        let seconds = outcome.completions.last().map_or(0, |completion| completion.at_us / 1_000_000);
+        let each: Vec<f64> = (0..=seconds)
+            .map(|second| outcome.percentile(0.99, |completion| completion.at_us / 1_000_000 == second))
+            .collect();
         println!("  p99 by the second: {each:.2?} ms");
-        let back = || self.roll_back().and_then(|()| self.wait_for(ours, Version::First));
-        let ((), back) = timed(back)?;
-        let answered = as_f64(outcome.requests);
-        println!("  {answered} requests, {} failed", outcome.failed);
+        let rollback = || self.roll_back().and_then(|()| self.wait_for(ours, Version::First));
+        let ((), rollback) = timed(rollback)?;
+        let completed = as_f64(outcome.requests);
+        println!("  {completed} requests, {} failed", outcome.failed);
         Ok(vec![
-            Row::of_ours("switch: p99 in steady state", "ms", steady.percentile(0.99, |_| true)),
-            Row::of_ours("switch: p99 from the announcement to the end", "ms", outcome.percentile(0.99, |_| true)),
-            Row::of_ours("switch: p99 in the second before and after", "ms", outcome.percentile(0.99, around)),
-            Row::of_ours("switch: failed requests", "requests", as_f64(outcome.failed)).with_ours_below(1.0),
-            Row::of_ours("rollback, until the version before answers", "s", back.as_secs_f64()).with_ours_below(5.0),
+            Row::standalone("switch: p99 in steady state", "ms", steady.percentile(0.99, |_| true)),
+            Row::standalone("switch: p99 from the announcement to the end", "ms", outcome.percentile(0.99, |_| true)),
+            Row::standalone("switch: p99 in the second before and after", "ms", outcome.percentile(0.99, around)),
+            Row::standalone("switch: failed requests", "requests", as_f64(outcome.failed)).with_ours_below(1.0),
+            Row::standalone("rollback, until the version before answers", "s", rollback.as_secs_f64())
+                .with_ours_below(5.0),
         ])
     }
 
     fn wait_for(&self, server: &Server, version: Version) -> Result<()> {
-        let look = Load { connections: 1, time: Duration::from_millis(20), ..self.load(server.address, 1, 0, 300) };
-        for _ in 0..SWITCH_DEADLINE.as_secs() * 4 {
-            let outcome = load::closed(&look)?;
-            if outcome.answers.iter().any(|answer| answer.version == version.mark()) {
+        let probe = Load { connections: 1, time: Duration::from_millis(20), ..self.load(server.address, 1, 0, 300) };
+        for _ in 0..SWITCH_TIMEOUT.as_secs() * 4 {
+            let outcome = load::closed(&probe)?;
+            if outcome.completions.iter().any(|completion| completion.version == version.marker()) {
                 return Ok(());
             }
             thread::sleep(Duration::from_millis(250));
@@ -420,11 +422,11 @@ fn run_program(command: &mut Command) -> Result<Vec<u8>> {
 }
 
 /// Returns an on-disk cache directory. The system's temporary directory may be in memory.
-fn cache() -> Result<PathBuf> {
+fn cache_dir() -> Result<PathBuf> {
     let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".cache")));
-    let folder: &Path = &cache.context("there is no home folder")?.join("dragnet/bench");
-    fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
-    Ok(folder.to_owned())
+    let dir: &Path = &cache.context("there is no home folder")?.join("dragnet/bench");
+    fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
+    Ok(dir.to_owned())
 }
 
 #[expect(clippy::cast_precision_loss, reason = "2^53 bytes are more than any bench moves")]

@@ -14,12 +14,12 @@ pub(crate) fn cores() -> Result<NonZeroUsize> {
 }
 
 /// Returns the second half of the cores, for clients. On a single-core machine, returns that core.
-pub(crate) fn cores_of_clients() -> Result<CpuSet> {
+pub(crate) fn client_cores() -> Result<CpuSet> {
     halves().map(|(_, clients)| clients)
 }
 
 /// Returns the first half of the cores, for servers, so that they do not compete with clients.
-pub(crate) fn cores_of_servers() -> Result<CpuSet> {
+pub(crate) fn server_cores() -> Result<CpuSet> {
     halves().map(|(servers, _)| servers)
 }
 
@@ -48,17 +48,17 @@ fn halves() -> Result<(CpuSet, CpuSet)> {
 }
 
 /// Runs `work` pinned to `cores`. Threads and processes that it starts inherit the affinity.
-pub(crate) fn on<T>(cores: &CpuSet, work: impl FnOnce() -> T) -> Result<T> {
+pub(crate) fn pinned_to<T>(cores: &CpuSet, work: impl FnOnce() -> T) -> Result<T> {
     let before = sched_getaffinity(None).context("failed to ask for our cores")?;
     sched_setaffinity(None, cores).context("failed to keep to some cores")?;
-    let done = work();
+    let result = work();
     sched_setaffinity(None, &before).context("failed to go back to all cores")?;
-    Ok(done)
+    Ok(result)
 }
 
 /// Runs `work` while `processes` have real-time priority, so that other programs cannot delay them. Returns `None` if
 /// that is not permitted.
-pub(crate) fn before_all_others<T>(processes: &[u32], work: impl FnOnce() -> T) -> Result<Option<T>> {
+pub(crate) fn with_realtime_priority<T>(processes: &[u32], work: impl FnOnce() -> T) -> Result<Option<T>> {
     let set = |policy: &str, priority: &str| {
         processes.iter().try_fold(true, |permitted, process| {
             let mut chrt = Command::new("chrt");
@@ -67,13 +67,13 @@ pub(crate) fn before_all_others<T>(processes: &[u32], work: impl FnOnce() -> T) 
             anyhow::Ok(permitted && output.status.success())
         })
     };
-    let done = set("--rr", "1")?.then(work);
+    let result = set("--rr", "1")?.then(work);
     set("--other", "0")?;
-    Ok(done)
+    Ok(result)
 }
 
 /// Returns the CPU model, memory size and kernel version, omitting any that are unavailable.
-pub(crate) fn facts() -> Vec<String> {
+pub(crate) fn describe() -> Vec<String> {
     let after = |file: &str, key: &str| {
         let text = fs::read_to_string(file).ok()?;
         let line = text.lines().find(|line| line.starts_with(key))?;
@@ -88,11 +88,11 @@ pub(crate) fn facts() -> Vec<String> {
 /// Returns the first line of `program --version`.
 pub(crate) fn version_of(program: impl AsRef<OsStr>) -> Result<String> {
     let program = program.as_ref();
-    let shown = program.display();
+    let display = program.display();
     let output = Command::new(program)
         .arg("--version")
         .output()
-        .with_context(|| format!("failed to run `{shown} --version`; `make setup` installs what is missing"))?;
-    ensure!(output.status.success(), "`{shown} --version` ended with {}", output.status);
+        .with_context(|| format!("failed to run `{display} --version`; `make setup` installs what is missing"))?;
+    ensure!(output.status.success(), "`{display} --version` ended with {}", output.status);
     Ok(String::from_utf8_lossy(&output.stdout).lines().next().unwrap_or_default().trim().to_owned())
 }

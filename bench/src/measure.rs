@@ -13,8 +13,8 @@ use anyhow::{Context, Result};
 /// Runs `work` and returns its result and duration.
 pub(crate) fn timed<T>(work: impl FnOnce() -> Result<T>) -> Result<(T, Duration)> {
     let started = Instant::now();
-    let answer = work()?;
-    Ok((answer, started.elapsed()))
+    let result = work()?;
+    Ok((result, started.elapsed()))
 }
 
 /// User plus system CPU time, in clock ticks.
@@ -60,18 +60,18 @@ pub(crate) struct Process {
     /// CPU time of all its threads.
     pub(crate) own: Cpu,
     /// CPU time of its children that have exited.
-    pub(crate) ended_children: Cpu,
+    pub(crate) exited_children: Cpu,
 }
 
 /// Returns the total CPU time of this process's exited children. Sample it before and after a child to measure that
 /// child.
-pub(crate) fn ended_children() -> Result<Cpu> {
+pub(crate) fn exited_children() -> Result<Cpu> {
     let stat = fs::read_to_string("/proc/self/stat").context("failed to read our own CPU time")?;
-    Ok(parse(&stat).context("our own CPU time is not readable")?.ended_children)
+    Ok(parse(&stat).context("our own CPU time is not readable")?.exited_children)
 }
 
 /// Returns `root` and all its descendants, by PID.
-pub(crate) fn tree_of(root: u32) -> Result<BTreeMap<u32, Process>> {
+pub(crate) fn process_tree(root: u32) -> Result<BTreeMap<u32, Process>> {
     let mut all = BTreeMap::new();
     for entry in fs::read_dir("/proc").context("failed to list processes")? {
         let name = entry.context("failed to list processes")?.file_name();
@@ -82,7 +82,7 @@ pub(crate) fn tree_of(root: u32) -> Result<BTreeMap<u32, Process>> {
     }
     Ok(all
         .iter()
-        .filter(|(pid, _)| is_below(**pid, root, &all))
+        .filter(|(pid, _)| is_descendant(**pid, root, &all))
         .map(|(pid, process)| (*pid, process.clone()))
         .collect())
 }
@@ -97,7 +97,7 @@ pub(crate) fn peak_memory(pid: u32) -> Result<f64> {
     Ok(f64::from(kibibytes) / 1024.0)
 }
 
-fn is_below(mut pid: u32, root: u32, all: &BTreeMap<u32, Process>) -> bool {
+fn is_descendant(mut pid: u32, root: u32, all: &BTreeMap<u32, Process>) -> bool {
     while pid != root {
         match all.get(&pid) {
             Some(process) if process.parent != 0 => pid = process.parent,
@@ -115,7 +115,7 @@ fn parse(stat: &str) -> Option<Process> {
     Some(Process {
         parent: u32::try_from(number(4)?).ok()?,
         own: Cpu(number(14)? + number(15)?),
-        ended_children: Cpu(number(16)? + number(17)?),
+        exited_children: Cpu(number(16)? + number(17)?),
     })
 }
 
@@ -124,17 +124,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stat_line_is_read_even_with_a_strange_name() {
+    fn parses_stat_line_with_parentheses_in_the_name() {
         let stat = "77 (scan) worker)) S 42 77 77 0 -1 4194304 1 2 3 4 150 50 30 20 20 0 5 0 1 2 3";
         let process = parse(stat).unwrap();
-        assert_eq!((process.parent, process.own, process.ended_children), (42, Cpu(200), Cpu(50)));
+        assert_eq!((process.parent, process.own, process.exited_children), (42, Cpu(200), Cpu(50)));
         assert!((process.own.seconds() - 2.0).abs() < f64::EPSILON);
     }
 
     #[test]
-    fn we_are_in_our_own_tree() {
-        let us = std::process::id();
-        assert!(tree_of(us).unwrap().contains_key(&us));
-        assert!(peak_memory(us).unwrap() > 0.0);
+    fn process_tree_contains_its_root() {
+        let pid = std::process::id();
+        assert!(process_tree(pid).unwrap().contains_key(&pid));
+        assert!(peak_memory(pid).unwrap() > 0.0);
     }
 }

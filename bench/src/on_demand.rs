@@ -30,11 +30,11 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
-    for fact in machine::facts() {
-        println!("{fact}");
+    for detail in machine::describe() {
+        println!("{detail}");
     }
-    let folder = tempfile::tempdir().context("failed to create a folder")?;
-    let file = folder.path().join("sample");
+    let dir = tempfile::tempdir().context("failed to create a folder")?;
+    let file = dir.path().join("sample");
     fs::write(&file, sample(&args.files)?).context("failed to write the sample")?;
     let file = file.to_str().context("the folder's path is not UTF-8")?;
     let cluster = Cluster::start(machine::cores()?, &[])?;
@@ -44,18 +44,18 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let (ours, peer) = std::thread::scope(|scope| {
         let sweeping = scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
-                cluster.sweep_again("swept", &corpora)?;
+                cluster.rescan("swept", &corpora)?;
             }
             anyhow::Ok(())
         });
-        let asked = ask(&cluster, file, args.asks);
+        let latencies = measure_latencies(&cluster, file, args.asks);
         is_over.store(true, Ordering::Relaxed);
         sweeping.join().map_err(|_| anyhow::anyhow!("the sweep panicked"))??;
-        asked
+        latencies
     })?;
-    let row = |what: &str, part: f64| {
-        let (ours, peer) = (percentile(&ours, part), percentile(&peer, part));
-        Row::against_peer(&format!("1 MiB while all scanners are busy, {what}"), "ms", ours, peer, Better::Less)
+    let row = |label: &str, quantile: f64| {
+        let (ours, peer) = (percentile(&ours, quantile), percentile(&peer, quantile));
+        Row::against_peer(&format!("1 MiB while all scanners are busy, {label}"), "ms", ours, peer, Better::Lower)
     };
     let report = Report(vec![row("median", 0.5), row("p99", 0.99).with_ours_below(100.0)]);
     println!("\n{report}");
@@ -64,19 +64,19 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 }
 
 /// Returns the sorted latencies of Dragnet and of `yara`, in milliseconds.
-fn ask(cluster: &Cluster, file: &str, asks: u32) -> Result<(Vec<f64>, Vec<f64>)> {
+fn measure_latencies(cluster: &Cluster, file: &str, scans: u32) -> Result<(Vec<f64>, Vec<f64>)> {
     let rules = fs::read_dir(RULES).with_context(|| format!("failed to list {RULES}; run this in the repository"))?;
     let rules: Vec<PathBuf> = rules.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
     let yara = || {
-        let ended = Command::new("yara").args(&rules).arg(file).stdout(Stdio::null()).stderr(Stdio::null()).status();
-        ensure!(ended.context("failed to start yara")?.success(), "yara failed");
+        let status = Command::new("yara").args(&rules).arg(file).stdout(Stdio::null()).stderr(Stdio::null()).status();
+        ensure!(status.context("failed to start yara")?.success(), "yara failed");
         Ok(())
     };
     let ms = |time: Duration| time.as_secs_f64() * 1e3;
     let (mut ours, mut peer) = (Vec::new(), Vec::new());
-    cluster.scan_now(file)?; // untimed, since it waits for the rules to compile
-    for _ in 0..asks {
-        ours.push(ms(timed(|| cluster.scan_now(file))?.1));
+    cluster.scan_on_demand(file)?; // untimed, since it waits for the rules to compile
+    for _ in 0..scans {
+        ours.push(ms(timed(|| cluster.scan_on_demand(file))?.1));
         peer.push(ms(timed(yara)?.1));
     }
     ours.sort_by(f64::total_cmp);
@@ -84,9 +84,9 @@ fn ask(cluster: &Cluster, file: &str, asks: u32) -> Result<(Vec<f64>, Vec<f64>)>
     Ok((ours, peer))
 }
 
-/// Returns the first 1 MiB of the first file in `folder` that is large enough.
-fn sample(folder: &Path) -> Result<Vec<u8>> {
-    let mut files: Vec<_> = fs::read_dir(folder).context("failed to list the folder")?.flatten().collect();
+/// Returns the first 1 MiB of the first file in `dir` that is large enough.
+fn sample(dir: &Path) -> Result<Vec<u8>> {
+    let mut files: Vec<_> = fs::read_dir(dir).context("failed to list the folder")?.flatten().collect();
     files.sort_by_key(fs::DirEntry::file_name);
     let is_large =
         |path: &PathBuf| path.is_file() && fs::metadata(path).is_ok_and(|file| file.len() >= FILE_BYTES as u64);
@@ -96,14 +96,14 @@ fn sample(folder: &Path) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Returns the `part` quantile of sorted `values`.
-fn percentile(values: &[f64], part: f64) -> f64 {
+/// Returns the `quantile` quantile of sorted `values`.
+fn percentile(values: &[f64], quantile: f64) -> f64 {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         clippy::cast_precision_loss,
         reason = "some hundred"
     )]
-    let place = (values.len() as f64 * part).ceil() as usize;
-    values[place.clamp(1, values.len()) - 1]
+    let position = (values.len() as f64 * quantile).ceil() as usize;
+    values[position.clamp(1, values.len()) - 1]
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::measure::{Cpu, ended_children, timed};
+use crate::measure::{Cpu, exited_children, timed};
 
 /// Placeholder values for the external variables that Dragnet sets per file. `yara` uses one value for all files.
 pub(crate) const EXTERNALS: [&str; 11] = [
@@ -29,28 +29,28 @@ pub(crate) const FILE_TIMEOUT_S: &str = "60";
 
 /// Scans each directory recursively and returns the total elapsed and CPU time. `yara` takes only one directory per
 /// run.
-pub(crate) fn scan(rules: &Path, folders: &[PathBuf], threads: usize) -> Result<(Duration, Cpu)> {
+pub(crate) fn scan(rules: &Path, dirs: &[PathBuf], threads: usize) -> Result<(Duration, Cpu)> {
     let mut sum = (Duration::ZERO, Cpu::default());
-    for folder in folders {
-        let (time, cpu) = scan_folder(rules, folder, threads)?;
+    for dir in dirs {
+        let (time, cpu) = scan_dir(rules, dir, threads)?;
         sum = (sum.0 + time, sum.1 + cpu);
     }
     Ok(sum)
 }
 
-fn scan_folder(rules: &Path, folder: &Path, threads: usize) -> Result<(Duration, Cpu)> {
+fn scan_dir(rules: &Path, dir: &Path, threads: usize) -> Result<(Duration, Cpu)> {
     let mut command = Command::new("yara");
     // -w disables warnings. -N skips symbolic links, as Dragnet's listings do, so both read the same files.
     command.args(["-w", "-r", "-N", "-a", FILE_TIMEOUT_S, "-p"]).arg(threads.to_string());
     command.args(EXTERNALS.iter().flat_map(|value| ["-d", value]));
-    command.args(namespaced(&rule_files(rules)?)).arg(folder);
+    command.args(namespaced(&rule_files(rules)?)).arg(dir);
     command.stdout(Stdio::null()).stderr(Stdio::null());
 
-    let before = ended_children()?;
+    let before = exited_children()?;
     let (status, time) = timed(|| command.status().context("failed to run yara; `make setup` installs it"))?;
     // `yara` exits with 0 even if some files are unreadable. Any other code means that nothing was scanned.
     ensure!(status.success(), "yara ended with {status}");
-    Ok((time, ended_children()? - before))
+    Ok((time, exited_children()? - before))
 }
 
 /// Returns the sorted rule files at `rules`, which may be a file or a directory.
@@ -59,12 +59,12 @@ pub(crate) fn rule_files(rules: &Path) -> Result<Vec<PathBuf>> {
         return Ok(vec![rules.to_owned()]);
     }
     let mut files = Vec::new();
-    let mut folders = vec![rules.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).with_context(|| format!("failed to list {}", folder.display()))? {
-            let path = entry.with_context(|| format!("failed to list {}", folder.display()))?.path();
+    let mut dirs = vec![rules.to_owned()];
+    while let Some(dir) = dirs.pop() {
+        for entry in fs::read_dir(&dir).with_context(|| format!("failed to list {}", dir.display()))? {
+            let path = entry.with_context(|| format!("failed to list {}", dir.display()))?.path();
             if path.is_dir() {
-                folders.push(path);
+                dirs.push(path);
             } else if path.extension().is_some_and(|extension| extension == "yar" || extension == "yara") {
                 files.push(path);
             }

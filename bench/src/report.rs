@@ -24,49 +24,49 @@ pub(crate) struct Row {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Better {
-    More,
-    Less,
+    Higher,
+    Lower,
 }
 
 impl Row {
     /// Creates a row that compares Dragnet with a peer.
-    pub(crate) fn against_peer(what: &str, unit: &str, ours: f64, peer: f64, better: Better) -> Self {
+    pub(crate) fn against_peer(label: &str, unit: &str, ours: f64, peer: f64, better: Better) -> Self {
         let ratio = match better {
-            Better::More => ours / peer,
-            Better::Less => peer / ours,
+            Better::Higher => ours / peer,
+            Better::Lower => peer / ours,
         };
-        let (what, unit) = (what.to_owned(), unit.to_owned());
-        Self { what, unit, ours: Some(ours), peer: Some(peer), ratio: Some(ratio), target: None, met: None }
+        let (label, unit) = (label.to_owned(), unit.to_owned());
+        Self { what: label, unit, ours: Some(ours), peer: Some(peer), ratio: Some(ratio), target: None, met: None }
     }
 
     /// Creates a row without a peer.
-    pub(crate) fn of_ours(what: &str, unit: &str, ours: f64) -> Self {
-        Self { unit: unit.to_owned(), ours: Some(ours), ..Self::left_out(what) }
+    pub(crate) fn standalone(label: &str, unit: &str, ours: f64) -> Self {
+        Self { unit: unit.to_owned(), ours: Some(ours), ..Self::skipped(label) }
     }
 
-    /// Creates a placeholder that shows `why` a measurement was skipped.
-    pub(crate) fn left_out(why: &str) -> Self {
+    /// Creates a placeholder that shows `reason` a measurement was skipped.
+    pub(crate) fn skipped(reason: &str) -> Self {
         let unit = "-".to_owned();
-        Self { what: why.to_owned(), unit, ours: None, peer: None, ratio: None, target: None, met: None }
+        Self { what: reason.to_owned(), unit, ours: None, peer: None, ratio: None, target: None, met: None }
     }
 
     /// Creates a row whose target is that both values are equal.
-    pub(crate) fn to_be_equal(what: &str, unit: &str, ours: u64, peer: u64) -> Self {
+    pub(crate) fn expect_equal(label: &str, unit: &str, ours: u64, peer: u64) -> Self {
         #[expect(clippy::cast_precision_loss, reason = "whoever counts to 2^53 has another problem")]
         let (ours_shown, peer_shown) = (ours as f64, peer as f64);
-        let row = Self::of_ours(what, unit, ours_shown);
+        let row = Self::standalone(label, unit, ours_shown);
         Self { peer: Some(peer_shown), target: Some("equal".to_owned()), met: Some(ours == peer), ..row }
     }
 
-    pub(crate) fn with_ratio_at_least(self, least: f64) -> Self {
-        let met = self.ratio.is_some_and(|ratio| ratio >= least);
+    pub(crate) fn with_ratio_at_least(self, min: f64) -> Self {
+        let met = self.ratio.is_some_and(|ratio| ratio >= min);
         // Round to the ratio's precision, so that the target 1 / 1.1 prints as 0.91.
-        Self { target: Some(format!("ratio >= {}", (least * 100.0).round() / 100.0)), met: Some(met), ..self }
+        Self { target: Some(format!("ratio >= {}", (min * 100.0).round() / 100.0)), met: Some(met), ..self }
     }
 
-    pub(crate) fn with_ours_at_least(self, least: f64) -> Self {
-        let met = self.ours.is_some_and(|ours| ours >= least);
-        Self { target: Some(format!("ours >= {least}")), met: Some(met), ..self }
+    pub(crate) fn with_ours_at_least(self, min: f64) -> Self {
+        let met = self.ours.is_some_and(|ours| ours >= min);
+        Self { target: Some(format!("ours >= {min}")), met: Some(met), ..self }
     }
 
     pub(crate) fn with_ours_below(self, limit: f64) -> Self {
@@ -92,9 +92,9 @@ pub(crate) struct Report(pub(crate) Vec<Row>);
 impl Report {
     /// Writes `target/bench/<name>.json` under the working directory and returns its path.
     pub(crate) fn save(&self, name: &str) -> Result<PathBuf> {
-        let folder = Path::new("target/bench");
-        fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
-        let file = folder.join(name).with_extension("json");
+        let dir = Path::new("target/bench");
+        fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
+        let file = dir.join(name).with_extension("json");
         let json = serde_json::to_string_pretty(&self.0).context("failed to encode the report")?;
         fs::write(&file, json + "\n").with_context(|| format!("failed to write {}", file.display()))?;
         Ok(file)
@@ -120,11 +120,11 @@ impl fmt::Display for Report {
 }
 
 fn cells(row: &Row) -> [String; 7] {
-    let Row { what, unit, ours, peer, ratio, target, met } = row;
+    let Row { what: label, unit, ours, peer, ratio, target, met } = row;
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let met = met.map(|met| if met { "yes" } else { "NO" }.to_owned());
     [
-        what.clone(),
+        label.clone(),
         unit.clone(),
         or_dash(ours.map(number)),
         or_dash(peer.map(number)),
@@ -154,30 +154,30 @@ mod tests {
     }
 
     #[test]
-    fn a_ratio_above_one_is_good_either_way() {
-        let speed = Row::against_peer("speed", "MB/s", 30.0, 10.0, Better::More);
-        let cost = Row::against_peer("cost", "s", 10.0, 30.0, Better::Less);
+    fn ratio_above_one_always_favors_dragnet() {
+        let speed = Row::against_peer("speed", "MB/s", 30.0, 10.0, Better::Higher);
+        let cost = Row::against_peer("cost", "s", 10.0, 30.0, Better::Lower);
         assert_eq!((speed.ratio, cost.ratio), (Some(3.0), Some(3.0)));
     }
 
     #[test]
-    fn targets_say_whether_they_are_met() {
-        let row = Row::against_peer("speed", "MB/s", 25.0, 10.0, Better::More);
+    fn reports_whether_targets_are_met() {
+        let row = Row::against_peer("speed", "MB/s", 25.0, 10.0, Better::Higher);
         assert_eq!(row.clone().with_ratio_at_least(2.5).met, Some(true));
         assert_eq!(row.with_ratio_at_least(3.0).met, Some(false));
-        assert_eq!(Row::of_ours("overhead", "%", 5.0).with_ours_below(5.0).met, Some(false));
+        assert_eq!(Row::standalone("overhead", "%", 5.0).with_ours_below(5.0).met, Some(false));
     }
 
     #[test]
-    fn what_was_left_out_has_no_numbers() {
-        let table = Report(vec![Row::left_out("no PE files here")]).to_string();
+    fn skipped_row_has_no_numbers() {
+        let table = Report(vec![Row::skipped("no PE files here")]).to_string();
         let cells: Vec<_> = table.lines().nth(1).unwrap().split_whitespace().collect();
         assert_eq!(cells, ["no", "PE", "files", "here", "-", "-", "-", "-", "-", "-"]);
     }
 
     #[test]
-    fn the_json_has_the_promised_fields() {
-        let row = Row::of_ours("overhead", "%", 2.5).with_ours_below(5.0);
+    fn json_has_the_documented_fields() {
+        let row = Row::standalone("overhead", "%", 2.5).with_ours_below(5.0);
         let expected = serde_json::json!({
             "what": "overhead", "unit": "%", "ours": 2.5, "peer": null, "ratio": null, "target": "ours < 5", "met": true
         });
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn columns_line_up() {
-        let rows = vec![Row::of_ours("short", "%", 2.5), Row::of_ours("a longer question", "files/s", 12_345.0)];
+        let rows = vec![Row::standalone("short", "%", 2.5), Row::standalone("a longer question", "files/s", 12_345.0)];
         let table = Report(rows).to_string();
         let unit_columns: Vec<_> = table.lines().skip(1).map(|line| line.find(['%', 'f']).unwrap()).collect();
         assert_eq!(unit_columns[0], unit_columns[1], "{table}");

@@ -4,7 +4,7 @@
 //! over the rounds. Dragnet's time includes compiling and splitting rules, assigning jobs, committing results and
 //! writing findings. It excludes listing the files.
 
-mod bare;
+mod libyara;
 mod many;
 mod mixture;
 mod peers;
@@ -12,7 +12,7 @@ mod quick;
 mod ruleset;
 mod samples;
 
-pub(crate) use bare::{Args as BareArgs, run as run_bare};
+pub(crate) use libyara::{Args as BareArgs, run as run_bare};
 
 use std::fs;
 use std::num::NonZeroUsize;
@@ -34,14 +34,14 @@ const RULES: u32 = 1_000;
 const CHANGED_RULE: u32 = 500;
 
 /// Directories in which Debian's `libwine` installs PE files.
-const PE_FOLDERS: [&str; 2] = ["/usr/lib/x86_64-linux-gnu/wine", "/usr/lib/wine"];
+const PE_DIRS: [&str; 2] = ["/usr/lib/x86_64-linux-gnu/wine", "/usr/lib/wine"];
 /// The system directories that the demo scans.
-const DEMO_FOLDERS: [&str; 5] = ["/usr/bin", "/usr/sbin", "/usr/libexec", "/usr/lib/x86_64-linux-gnu", "/usr/share"];
+const DEMO_DIRS: [&str; 5] = ["/usr/bin", "/usr/sbin", "/usr/libexec", "/usr/lib/x86_64-linux-gnu", "/usr/share"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Directories for the large sweeps; missing ones are skipped
-    #[arg(long, value_name = "FOLDER", num_args = 1.., default_values = DEMO_FOLDERS)]
+    #[arg(long, value_name = "FOLDER", num_args = 1.., default_values = DEMO_DIRS)]
     files: Vec<PathBuf>,
     /// Benchmark these rules, such as a public collection, against yara, yr and libyara [default: the example rules,
     /// changed rules and 10,000 generated rules]
@@ -58,7 +58,7 @@ pub(crate) struct Args {
     quick: bool,
     /// Run only these benchmarks [default: all; with --rules, all but `few-rules`]
     #[arg(long, value_name = "QUESTION", value_delimiter = ',')]
-    only: Vec<Question>,
+    only: Vec<Benchmark>,
     /// Measurements per program; the median is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(3..))]
     rounds: u32,
@@ -69,7 +69,7 @@ pub(crate) struct Args {
 
 /// A benchmark that `--only` can select.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-enum Question {
+enum Benchmark {
     /// The example rules against `yara`, and a rescan after changing one rule
     FewRules,
     /// Many rules on this machine's programs and libraries
@@ -92,12 +92,12 @@ enum Question {
 
 pub(crate) fn run(args: &Args) -> Result<()> {
     let cores = args.cores.map_or_else(machine::cores, Ok)?;
-    for fact in machine::facts() {
-        println!("{fact}");
+    for detail in machine::describe() {
+        println!("{detail}");
     }
-    let files: Vec<_> = args.files.iter().filter(|folder| folder.is_dir()).cloned().collect();
+    let files: Vec<_> = args.files.iter().filter(|dir| dir.is_dir()).cloned().collect();
     ensure!(!files.is_empty(), "none of the folders for the large sweeps is there; name one with --files");
-    let pe = args.pe.as_ref().map_or(PE_FOLDERS.map(PathBuf::from).to_vec(), |folder| vec![folder.clone()]);
+    let pe = args.pe.as_ref().map_or(PE_DIRS.map(PathBuf::from).to_vec(), |dir| vec![dir.clone()]);
     if args.quick {
         let options = quick::Options {
             rules: args.rules.as_deref(),
@@ -112,11 +112,12 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
     println!("{cores} cores for each side; yara {}", machine::version_of("yara")?);
     let only = match &args.only[..] {
-        [] if args.rules.is_some() => &Question::value_variants()[1..],
-        [] => Question::value_variants(),
+        [] if args.rules.is_some() => &Benchmark::value_variants()[1..],
+        [] => Benchmark::value_variants(),
         only => only,
     };
-    let mut rows = if only.contains(&Question::FewRules) { few_rules(&files, args.rounds, cores)? } else { Vec::new() };
+    let mut rows =
+        if only.contains(&Benchmark::FewRules) { few_rules(&files, args.rounds, cores)? } else { Vec::new() };
     rows.extend(many::run(&many::Options {
         only,
         rules: args.rules.as_deref(),
@@ -137,8 +138,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 fn few_rules(files: &[PathBuf], rounds: u32, cores: NonZeroUsize) -> Result<Vec<Row>> {
     let cluster = Cluster::start(cores, &[])?;
     println!("{}", cluster.version()?);
-    let folder = tempfile::tempdir().context("failed to create a folder for files and rules")?;
-    let bench = Bench { cluster, folder, rounds, cores };
+    let dir = tempfile::tempdir().context("failed to create a folder for files and rules")?;
+    let bench = Bench { cluster, dir, rounds, cores };
     let examples = Path::new(EXAMPLES);
 
     let mut rows = bench.large_files(files, examples)?;
@@ -151,14 +152,14 @@ fn few_rules(files: &[PathBuf], rounds: u32, cores: NonZeroUsize) -> Result<Vec<
 
 struct Bench {
     cluster: Cluster,
-    folder: TempDir,
+    dir: TempDir,
     rounds: u32,
     cores: NonZeroUsize,
 }
 
 /// The result of one round for one program.
 #[derive(Clone, Copy)]
-struct Turn {
+struct Measurement {
     seconds: f64,
     cpu_seconds: f64,
 }
@@ -166,8 +167,8 @@ struct Turn {
 /// The results of all rounds for both programs on the same files.
 struct Rounds {
     receipt: Receipt,
-    ours: Vec<Turn>,
-    peer: Vec<Turn>,
+    ours: Vec<Measurement>,
+    peer: Vec<Measurement>,
     /// Per round, the percentage of Dragnet's CPU time spent in the orchestrator and the supervisor.
     overhead: Vec<f64>,
 }
@@ -177,29 +178,39 @@ impl Bench {
         let Rounds { receipt, ours, peer, overhead } = self.against_yara("large", files, rules)?;
         let megabytes = as_f64(receipt.stored_bytes) / 1e6;
         let gibibytes = as_f64(receipt.stored_bytes) / f64::from(1 << 30);
-        let compare = |what, unit, value: &dyn Fn(&Turn) -> f64, better| {
-            Row::against_peer(what, unit, median_of(&ours, value), median_of(&peer, value), better)
+        let compare = |label, unit, value: &dyn Fn(&Measurement) -> f64, better| {
+            Row::against_peer(label, unit, median_of(&ours, value), median_of(&peer, value), better)
         };
         Ok(vec![
-            compare("large files: speed", "MB/s", &|turn| megabytes / turn.seconds, Better::More)
+            compare("large files: speed", "MB/s", &|measurement| megabytes / measurement.seconds, Better::Higher)
                 .with_ratio_at_least(1.0),
-            compare("large files: files", "files/s", &|turn| as_f64(receipt.stored_files) / turn.seconds, Better::More),
-            compare("large files: CPU time", "s/GiB", &|turn| turn.cpu_seconds / gibibytes, Better::Less),
-            Row::of_ours("large files: overhead of jobs", "% of CPU", median(&overhead)).with_ours_below(5.0),
+            compare(
+                "large files: files",
+                "files/s",
+                &|measurement| as_f64(receipt.stored_files) / measurement.seconds,
+                Better::Higher,
+            ),
+            compare(
+                "large files: CPU time",
+                "s/GiB",
+                &|measurement| measurement.cpu_seconds / gibibytes,
+                Better::Lower,
+            ),
+            Row::standalone("large files: overhead of jobs", "% of CPU", median(&overhead)).with_ours_below(5.0),
         ])
     }
 
     fn small_files(&self, rules: &Path) -> Result<Vec<Row>> {
-        let files = self.folder.path().join("small");
+        let files = self.dir.path().join("small");
         generate::files(&files, SMALL_FILES, SMALL_FILE_BYTES, SEED)?;
         let Rounds { receipt, ours, peer, .. } = self.against_yara("small", &[files], rules)?;
-        let speed = |turn: &Turn| as_f64(receipt.stored_files) / turn.seconds;
+        let speed = |measurement: &Measurement| as_f64(receipt.stored_files) / measurement.seconds;
         let row = Row::against_peer(
             "20,000 files of 4 KiB: files",
             "files/s",
             median_of(&ours, &speed),
             median_of(&peer, &speed),
-            Better::More,
+            Better::Higher,
         );
         Ok(vec![row.with_ratio_at_least(3.0)])
     }
@@ -209,9 +220,9 @@ impl Bench {
     ///
     /// The ruleset has 1,000 rules: those in `examples`, if given, and generated ones for the rest. One generated rule
     /// changes.
-    fn changed_rule(&self, what: &str, files: &[PathBuf], examples: Option<&Path>) -> Result<Row> {
+    fn changed_rule(&self, label: &str, files: &[PathBuf], examples: Option<&Path>) -> Result<Row> {
         let kind = if examples.is_some() { "mixed" } else { "generated" };
-        let rules = self.folder.path().join(kind);
+        let rules = self.dir.path().join(kind);
         fs::create_dir(&rules).with_context(|| format!("failed to create {}", rules.display()))?;
         let others = match examples {
             Some(examples) => {
@@ -223,23 +234,23 @@ impl Bench {
         let generated = RULES.checked_sub(others).context("there are more examples than rules wanted")?;
         ensure!(generated > CHANGED_RULE, "the rule that changes must be among the {generated} generated ones");
         let file = rules.join("generated.yar");
-        let (mut first, mut again) = (Vec::new(), Vec::new());
+        let (mut first, mut rescans) = (Vec::new(), Vec::new());
         let corpora = self.cluster.add_corpora("large", files)?; // a no-op if the corpora already exist
         for round in 1..=self.rounds {
             let ruleset = format!("{kind}-{round}");
             write(&file, &generate::rules(0..generated, None))?;
             first.push(self.cluster.sweep(&ruleset, &rules, &corpora)?.time.as_secs_f64());
             write(&file, &generate::rules(0..generated, Some(CHANGED_RULE)))?;
-            again.push(self.cluster.sweep(&ruleset, &rules, &corpora)?.time.as_secs_f64());
+            rescans.push(self.cluster.sweep(&ruleset, &rules, &corpora)?.time.as_secs_f64());
             self.cluster.retire(&ruleset)?;
         }
-        let row = Row::against_peer(what, "s", median(&again), median(&first), Better::Less);
+        let row = Row::against_peer(label, "s", median(&rescans), median(&first), Better::Lower);
         Ok(row.with_ratio_at_least(10.0))
     }
 
     fn against_yara(&self, name: &str, files: &[PathBuf], rules: &Path) -> Result<Rounds> {
-        let shown: Vec<_> = files.iter().map(|folder| folder.display().to_string()).collect();
-        println!("\n{name}: {} with the rules in {}", shown.join(", "), rules.display());
+        let display: Vec<_> = files.iter().map(|dir| dir.display().to_string()).collect();
+        println!("\n{name}: {} with the rules in {}", display.join(", "), rules.display());
         let corpora = self.cluster.add_corpora(name, files)?;
         // Run each side once untimed, to list the files and warm the page cache.
         let warm_up = format!("{name}-warm-up");
@@ -253,13 +264,13 @@ impl Bench {
             let ruleset = format!("{name}-{round}");
             let Sweep { time, cpu, .. } = self.cluster.sweep(&ruleset, rules, &corpora)?;
             self.cluster.retire(&ruleset)?;
-            let ours = Turn { seconds: time.as_secs_f64(), cpu_seconds: cpu.total().seconds() };
-            let deciding = (cpu.orchestrator + cpu.supervisor).seconds();
+            let ours = Measurement { seconds: time.as_secs_f64(), cpu_seconds: cpu.total().seconds() };
+            let control_plane = (cpu.orchestrator + cpu.supervisor).seconds();
 
             let (time, cpu) = peer::scan(rules, files, self.cores.get())?;
-            let peer = Turn { seconds: time.as_secs_f64(), cpu_seconds: cpu.seconds() };
+            let peer = Measurement { seconds: time.as_secs_f64(), cpu_seconds: cpu.seconds() };
             println!("  round {round}: ours {:.2} s, yara {:.2} s", ours.seconds, peer.seconds);
-            rounds.overhead.push(100.0 * deciding / ours.cpu_seconds);
+            rounds.overhead.push(100.0 * control_plane / ours.cpu_seconds);
             rounds.ours.push(ours);
             rounds.peer.push(peer);
         }
@@ -267,8 +278,8 @@ impl Bench {
     }
 }
 
-fn median_of(turns: &[Turn], value: &dyn Fn(&Turn) -> f64) -> f64 {
-    median(&turns.iter().map(value).collect::<Vec<_>>())
+fn median_of(measurements: &[Measurement], value: &dyn Fn(&Measurement) -> f64) -> f64 {
+    median(&measurements.iter().map(value).collect::<Vec<_>>())
 }
 
 fn write(file: &Path, text: &str) -> Result<()> {

@@ -11,13 +11,13 @@
 //! members, and PostgreSQL on its single server.
 
 mod audit;
+mod connection;
 pub(crate) mod control;
 mod load;
 pub(crate) mod members;
 mod postgres;
-mod secured;
 mod tenants;
-mod wire;
+mod tls;
 mod worker;
 
 use std::path::PathBuf;
@@ -29,11 +29,11 @@ use anyhow::{Context, Result, bail, ensure};
 use tokio::runtime::Runtime;
 use tokio_rustls::rustls::ClientConfig;
 
-use self::control::Leader;
-use self::load::{Outcome, Plan, Strike};
+use self::control::LeaderTracker;
+use self::load::{Fault, Outcome, Plan};
 use self::members::Members;
 use self::postgres::Postgres;
-use self::secured::Identities;
+use self::tls::Identities;
 use crate::machine;
 use crate::report::{Better, Report, Row, median};
 
@@ -41,8 +41,8 @@ use crate::report::{Better, Report, Row, median};
 const SEGMENTS: u32 = 250_000;
 const WARM_UP: Duration = Duration::from_secs(2);
 /// Number of workers in the comparison with PostgreSQL, each with its own connection.
-const FEW: u32 = 200;
-const STEADY: f64 = 500.0;
+const FEW_WORKERS: u32 = 200;
+const STEADY_RATE: f64 = 500.0;
 const MANY_RULESETS: u32 = 100;
 
 #[derive(Debug, clap::Args)]
@@ -61,7 +61,7 @@ pub(crate) struct Args {
     tls: bool,
     /// Run only this load, without PostgreSQL: workers, jobs per second and rulesets, as in 2000:5000:1; repeatable
     #[arg(long, value_name = "WORKERS:JOBS:RULESETS")]
-    load: Vec<Offer>,
+    load: Vec<LoadSpec>,
     /// Measure only fair sharing between 50 tenants
     #[arg(long, conflicts_with_all = ["load", "tls"])]
     tenants: bool,
@@ -72,13 +72,13 @@ pub(crate) struct Args {
 
 /// A load specified with `--load`.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Offer {
+struct LoadSpec {
     sessions: usize,
     rate: f64,
     rulesets: u32,
 }
 
-impl FromStr for Offer {
+impl FromStr for LoadSpec {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> Result<Self> {
@@ -90,8 +90,8 @@ impl FromStr for Offer {
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
-    for fact in machine::facts() {
-        println!("{fact}");
+    for detail in machine::describe() {
+        println!("{detail}");
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("failed to start")?;
     let mut bench = Bench { args, runtime, pushes: 0, faults: 0, tls: None };
@@ -100,12 +100,12 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         return Ok(());
     }
     if !args.load.is_empty() && args.tls {
-        println!("\n{}", Report(secured::measure(&mut bench, &args.load)?));
+        println!("\n{}", Report(tls::measure(&mut bench, &args.load)?));
         return Ok(());
     }
     if !args.load.is_empty() {
         let members = bench.members(None)?;
-        for Offer { sessions, rate, rulesets } in (0..args.rounds).flat_map(|_| args.load.iter().copied()) {
+        for LoadSpec { sessions, rate, rulesets } in (0..args.rounds).flat_map(|_| args.load.iter().copied()) {
             bench.load(&members, sessions, rate, rulesets)?;
         }
         return Ok(());
@@ -126,10 +126,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         report.push(bench.kills()?);
     }
     report.extend(bench.tenants()?);
-    report.extend(secured::measure(&mut bench, &[secured::FLEET])?);
+    report.extend(tls::measure(&mut bench, &[tls::FLEET])?);
     #[expect(clippy::cast_precision_loss, reason = "far below 2^53")]
     let faults = bench.faults as f64;
-    report.push(Row::of_ours("jobs lost, granted twice or settled twice", "jobs", faults).with_ours_below(1.0));
+    report.push(Row::standalone("jobs lost, granted twice or settled twice", "jobs", faults).with_ours_below(1.0));
     let report = Report(report);
     println!("\n{report}");
     println!("written to {}", report.save("scheduler")?.display());
@@ -151,20 +151,23 @@ struct Round {
     fleet: Outcome,
     large: Outcome,
     many_rulesets: Outcome,
-    /// PostgreSQL's results at the [`STEADY`] rate and at its maximum rate.
-    peer: Option<[postgres::Turn; 2]>,
+    /// PostgreSQL's results at the [`STEADY_RATE`] rate and at its maximum rate.
+    peer: Option<[postgres::Measurement; 2]>,
 }
 
 impl Bench<'_> {
     fn round(&mut self, peer: Option<&Postgres>) -> Result<Round> {
         let time = Duration::from_secs(self.args.seconds);
-        let turns = |postgres: &Postgres| {
-            anyhow::Ok([postgres.turn(FEW, Some(STEADY), time)?, postgres.turn(FEW, None, time)?])
+        let measurements = |postgres: &Postgres| {
+            anyhow::Ok([
+                postgres.measure(FEW_WORKERS, Some(STEADY_RATE), time)?,
+                postgres.measure(FEW_WORKERS, None, time)?,
+            ])
         };
-        let peer = peer.map(turns).transpose()?;
+        let peer = peer.map(measurements).transpose()?;
         let members = self.members(None)?;
         Ok(Round {
-            few: self.load(&members, FEW as usize, STEADY, 1)?,
+            few: self.load(&members, FEW_WORKERS as usize, STEADY_RATE, 1)?,
             fleet: self.load(&members, 2_000, 5_000.0, 1)?,
             large: self.load(&members, 10_000, 10_000.0, 1)?,
             many_rulesets: self.load(&members, 500, 1_000.0, MANY_RULESETS)?,
@@ -182,14 +185,14 @@ impl Bench<'_> {
 
     fn load(&mut self, members: &Members, sessions: usize, rate: f64, rulesets: u32) -> Result<Outcome> {
         let before = members.cpu()?;
-        let outcome = self.load_and(&members.addresses, sessions, rate, rulesets, None)?;
+        let outcome = self.load_with_fault(&members.addresses, sessions, rate, rulesets, None)?;
         println!(
             "  {sessions} sessions, {rate} jobs/s, {rulesets} rulesets: {:.0}/s, p50 {:.1} ms, p95 {:.1} ms, p99 {:.1} ms; open after {:.1} s; \
              {} streams broke; {:.1} s of CPU, and {:.1} s of the load's own",
             outcome.granted_per_second,
-            outcome.wait(0.5),
-            outcome.wait(0.95),
-            outcome.wait(0.99),
+            outcome.latency(0.5),
+            outcome.latency(0.95),
+            outcome.latency(0.99),
             outcome.opened.as_secs_f64(),
             outcome.broken_streams,
             (members.cpu()? - before).seconds(),
@@ -199,19 +202,20 @@ impl Bench<'_> {
     }
 
     /// Makes every segment pending again, runs the load, and compares the workers' records with the leader's receipt.
-    fn load_and(
+    fn load_with_fault(
         &mut self,
         addresses: &[String],
         sessions: usize,
         rate: f64,
         rulesets: u32,
-        strike: Option<Strike<'_>>,
+        fault: Option<Fault<'_>>,
     ) -> Result<Outcome> {
         self.pushes += 1;
         self.runtime.block_on(control::rulesets(addresses, rulesets, &self.pushes.to_string()))?;
         let leader = self.runtime.block_on(control::leader(addresses)).context("nobody leads")?;
         let plan = Plan { sessions, rate, warm_up: WARM_UP, measured: Duration::from_secs(self.args.seconds) };
-        let outcome = load::run(plan, Leader::follow(addresses.to_vec(), leader).through(self.tls.clone()), strike)?;
+        let outcome =
+            load::run(plan, LeaderTracker::follow(addresses.to_vec(), leader).with_tls(self.tls.clone()), fault)?;
         let receipt = self.runtime.block_on(control::receipt(addresses))?;
         let faults = outcome.audit.faults(receipt);
         if faults > 0 {
@@ -232,48 +236,49 @@ impl Bench<'_> {
         let addresses = members.addresses.clone();
         let mut gaps = Vec::new();
         for _ in 0..self.args.kills {
-            let mut strike = |leader: &str| members.kill(leader);
-            let outcome = self.load_and(&addresses, 500, 1_000.0, 1, Some(&mut strike))?;
+            let mut fault = |leader: &str| members.kill(leader);
+            let outcome = self.load_with_fault(&addresses, 500, 1_000.0, 1, Some(&mut fault))?;
             gaps.push(outcome.gap.as_secs_f64());
-            members.revive(&self.runtime)?;
+            members.restart_killed(&self.runtime)?;
         }
         println!("  leader killed: no grants for {gaps:.1?} s");
         gaps.sort_by(f64::total_cmp);
-        let what = format!("leader killed, {} times: without grants, p95", self.args.kills);
-        Ok(Row::of_ours(&what, "s", load::quantile(&gaps, 0.95)).with_ours_below(2.0))
+        let label = format!("leader killed, {} times: without grants, p95", self.args.kills);
+        Ok(Row::standalone(&label, "s", load::quantile(&gaps, 0.95)).with_ours_below(2.0))
     }
 }
 
 fn rows(rounds: &[Round]) -> Vec<Row> {
-    let of = |value: &dyn Fn(&Round) -> f64| median(&rounds.iter().map(value).collect::<Vec<_>>());
-    let peer = |value: &dyn Fn(&[postgres::Turn; 2]) -> f64| {
+    let median_of = |value: &dyn Fn(&Round) -> f64| median(&rounds.iter().map(value).collect::<Vec<_>>());
+    let peer = |value: &dyn Fn(&[postgres::Measurement; 2]) -> f64| {
         let values: Vec<f64> = rounds.iter().filter_map(|round| round.peer.as_ref().map(value)).collect();
         (!values.is_empty()).then(|| median(&values))
     };
-    let row = |what: &str, unit: &str, ours: f64, peer: Option<f64>, better| match peer {
-        Some(peer) => Row::against_peer(what, unit, ours, peer, better),
-        None => Row::of_ours(what, unit, ours),
+    let row = |label: &str, unit: &str, ours: f64, peer: Option<f64>, better| match peer {
+        Some(peer) => Row::against_peer(label, unit, ours, peer, better),
+        None => Row::standalone(label, unit, ours),
     };
-    let few = |share| (of(&|round| round.few.wait(share)), peer(&|[steady, _]| steady.wait(share)));
+    let few =
+        |quantile| (median_of(&|round| round.few.latency(quantile)), peer(&|[steady, _]| steady.latency(quantile)));
     let ((p95, peer_p95), (p99, peer_p99)) = (few(0.95), few(0.99));
-    let most = (of(&|round| round.large.granted_per_second), peer(&|[_, fastest]| fastest.per_second));
+    let max_rate = (median_of(&|round| round.large.granted_per_second), peer(&|[_, fastest]| fastest.per_second));
     vec![
-        row("200 workers, 500 jobs/s: p95", "ms", p95, peer_p95, Better::Less),
-        row("200 workers, 500 jobs/s: p99", "ms", p99, peer_p99, Better::Less),
-        row("jobs a second, of 10,000 workers and of 200 connections", "1/s", most.0, most.1, Better::More),
-        Row::of_ours("2,000 workers, 5,000 jobs/s: p95", "ms", of(&|round| round.fleet.wait(0.95)))
+        row("200 workers, 500 jobs/s: p95", "ms", p95, peer_p95, Better::Lower),
+        row("200 workers, 500 jobs/s: p99", "ms", p99, peer_p99, Better::Lower),
+        row("jobs a second, of 10,000 workers and of 200 connections", "1/s", max_rate.0, max_rate.1, Better::Higher),
+        Row::standalone("2,000 workers, 5,000 jobs/s: p95", "ms", median_of(&|round| round.fleet.latency(0.95)))
             .with_ours_below(5.0),
-        Row::of_ours("10,000 workers, 10,000 jobs/s: p95", "ms", of(&|round| round.large.wait(0.95)))
+        Row::standalone("10,000 workers, 10,000 jobs/s: p95", "ms", median_of(&|round| round.large.latency(0.95)))
             .with_ours_below(15.0),
-        Row::of_ours("10,000 workers, 10,000 jobs/s: p99", "ms", of(&|round| round.large.wait(0.99)))
+        Row::standalone("10,000 workers, 10,000 jobs/s: p99", "ms", median_of(&|round| round.large.latency(0.99)))
             .with_ours_below(30.0),
-        Row::of_ours(
+        Row::standalone(
             "10,000 workers come at once: all have a session",
             "s",
-            of(&|round| round.large.opened.as_secs_f64()),
+            median_of(&|round| round.large.opened.as_secs_f64()),
         )
         .with_ours_below(1.0),
-        Row::of_ours("100 rulesets, 1,000 jobs/s: p95", "ms", of(&|round| round.many_rulesets.wait(0.95)))
+        Row::standalone("100 rulesets, 1,000 jobs/s: p95", "ms", median_of(&|round| round.many_rulesets.latency(0.95)))
             .with_ours_below(20.0),
     ]
 }
@@ -283,10 +288,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_load_is_three_numbers() {
-        assert_eq!("2000:5000:1".parse::<Offer>().unwrap(), Offer { sessions: 2_000, rate: 5_000.0, rulesets: 1 });
+    fn parses_load_spec() {
+        assert_eq!(
+            "2000:5000:1".parse::<LoadSpec>().unwrap(),
+            LoadSpec { sessions: 2_000, rate: 5_000.0, rulesets: 1 }
+        );
         for wrong in ["", "1:2", "0:1:1", "1:1:1:1", "a:b:c", "-1:2:3"] {
-            assert!(wrong.parse::<Offer>().is_err(), "{wrong}");
+            assert!(wrong.parse::<LoadSpec>().is_err(), "{wrong}");
         }
     }
 }

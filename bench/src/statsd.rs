@@ -15,7 +15,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use self::forwarder::{Forwarder, Kind, Programs, Rules, bind_sink, on_core, socket};
-use self::load::{FORWARDER_PORT, SINK_PORT, Sink, lines, names, offer, stamp, tags, wait_until, wanted};
+use self::load::{
+    FORWARDER_PORT, SINK_PORT, Sink, lines, names, passing_lines, send_at_rate, send_timestamps, tags, wait_until,
+};
 use crate::machine;
 use crate::report::{Better, Report, Row, median};
 
@@ -28,13 +30,13 @@ const FIRST_RATE: f64 = 1_000.0;
 const RATE_STEP: f64 = 1.4;
 const RATE_TIME: Duration = Duration::from_millis(500);
 /// Maximum rate to try. One sender cannot exceed it.
-const LAST_RATE: f64 = 1_000_000.0;
+const MAX_RATE: f64 = 1_000_000.0;
 const STAMPS: usize = 2_000;
 const STAMP_PAUSE: Duration = Duration::from_micros(700);
 /// Time to wait after the last timestamped line, because statsdproxy buffers lines for 1 s.
-const LAST_STAMP: Duration = Duration::from_millis(1_200);
-const FEW: usize = 10;
-const MANY: usize = 10_000;
+const FLUSH_WAIT: Duration = Duration::from_millis(1_200);
+const FEW_RULES: usize = 10;
+const MANY_RULES: usize = 10_000;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -47,13 +49,13 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
-    for fact in machine::facts() {
-        println!("{fact}");
+    for detail in machine::describe() {
+        println!("{detail}");
     }
     let programs = Programs::find(args.filter.as_deref())?;
     println!("one core for each; {}", programs.versions);
-    let folder = tempfile::tempdir().context("failed to create a folder for rules")?;
-    let rules = [FEW, MANY].map(|count| Rules::write(folder.path(), &names(count), &tags(count)));
+    let dir = tempfile::tempdir().context("failed to create a folder for rules")?;
+    let rules = [FEW_RULES, MANY_RULES].map(|count| Rules::write(dir.path(), &names(count), &tags(count)));
     let [few, many] = rules;
     let bench = Bench { programs, few: few?, many: many? };
 
@@ -76,7 +78,7 @@ struct Bench {
 
 /// One forwarder's results in one round.
 #[derive(Clone, Copy, Debug, Default)]
-struct Turn {
+struct Measurement {
     cpu_few: f64,
     cpu_many: f64,
     /// Resident memory with `MANY` rules, after the load.
@@ -84,41 +86,41 @@ struct Turn {
     rate_few: f64,
     rate_many: f64,
     /// The first rate that caused loss with few rules, or `None` if the sender could not reach one.
-    losing_rate: Option<f64>,
+    first_lossy_rate: Option<f64>,
     /// Median latency added by the forwarder, in microseconds.
     p50: f64,
     p99: f64,
 }
 
 struct Round {
-    turns: [Turn; 3],
+    measurements: [Measurement; 3],
     /// Datagrams that statsd-filter lost at the rate at which Node.js first lost some.
-    lost_where_node_loses: f64,
+    lost_at_node_limit: f64,
 }
 
 impl Bench {
     fn round(&self) -> Result<Round> {
-        let mut turns = [Turn::default(); 3];
+        let mut measurements = [Measurement::default(); 3];
         let (direct_p50, direct_p99) = latency(SINK_PORT)?;
-        for (turn, kind) in turns.iter_mut().zip(Kind::ALL) {
-            (turn.cpu_few, _) = self.steady(kind, &self.few, FEW)?;
-            (turn.cpu_many, turn.megabytes) = self.steady(kind, &self.many, MANY)?;
-            (turn.rate_few, turn.losing_rate) = self.ladder(kind, &self.few, FEW)?;
-            (turn.rate_many, _) = self.ladder(kind, &self.many, MANY)?;
+        for (measurement, kind) in measurements.iter_mut().zip(Kind::ALL) {
+            (measurement.cpu_few, _) = self.steady(kind, &self.few, FEW_RULES)?;
+            (measurement.cpu_many, measurement.megabytes) = self.steady(kind, &self.many, MANY_RULES)?;
+            (measurement.rate_few, measurement.first_lossy_rate) = self.ramp_up(kind, &self.few, FEW_RULES)?;
+            (measurement.rate_many, _) = self.ramp_up(kind, &self.many, MANY_RULES)?;
             let _forwarder = self.programs.start(kind, &self.few)?;
             let (p50, p99) = latency(FORWARDER_PORT)?;
-            (turn.p50, turn.p99) = (p50 - direct_p50, p99 - direct_p99);
-            println!("  {}: {turn:.2?}", kind.name());
+            (measurement.p50, measurement.p99) = (p50 - direct_p50, p99 - direct_p99);
+            println!("  {}: {measurement:.2?}", kind.name());
         }
-        let lost_where_node_loses = match turns[1].losing_rate {
+        let lost_at_node_limit = match measurements[1].first_lossy_rate {
             None => 0.0,
             Some(rate) => {
-                let _unread_sink = bind_sink()?;
+                let _sink = bind_sink()?;
                 let forwarder = self.programs.start(Kind::Ours, &self.few)?;
-                as_f64(offered(&forwarder, &lines(FEW), rate, Duration::from_secs(2))?.lost)
+                as_f64(send_and_drain(&forwarder, &lines(FEW_RULES), rate, Duration::from_secs(2))?.lost)
             }
         };
-        Ok(Round { turns, lost_where_node_loses })
+        Ok(Round { measurements, lost_at_node_limit })
     }
 
     /// Returns the CPU seconds per million lines, and the resident megabytes afterwards.
@@ -126,12 +128,12 @@ impl Bench {
         let sink = Sink::open()?;
         let forwarder = self.programs.start(kind, rules)?;
         let lines = lines(count);
-        let warm = offered(&forwarder, &lines, STEADY_RATE, STEADY_TIME / 4)?; // warms up Node's JIT
+        let warm = send_and_drain(&forwarder, &lines, STEADY_RATE, STEADY_TIME / 4)?; // warms up Node's JIT
         let cpu_before = forwarder.cpu_seconds()?;
-        let Offered { sent, lost, .. } = offered(&forwarder, &lines, STEADY_RATE, STEADY_TIME)?;
+        let SendStats { sent, lost, .. } = send_and_drain(&forwarder, &lines, STEADY_RATE, STEADY_TIME)?;
         let cpu = forwarder.cpu_seconds()? - cpu_before;
         if kind == Kind::Ours && lost + warm.lost == 0 {
-            let expected = wanted(warm.sent) + wanted(sent);
+            let expected = passing_lines(warm.sent) + passing_lines(sent);
             wait_until("every wanted line arrives", || Ok(sink.lines() >= expected))?;
             ensure!(sink.lines() == expected, "more lines arrived than were sent");
         }
@@ -140,19 +142,19 @@ impl Bench {
     }
 
     /// Returns the highest rate without loss and the first rate with loss.
-    fn ladder(&self, kind: Kind, rules: &Rules, count: usize) -> Result<(f64, Option<f64>)> {
-        let _unread_sink = bind_sink()?; // reading would take CPU from the sender
+    fn ramp_up(&self, kind: Kind, rules: &Rules, count: usize) -> Result<(f64, Option<f64>)> {
+        let _sink = bind_sink()?; // reading would take CPU from the sender
         let forwarder = self.programs.start(kind, rules)?;
         let lines = lines(count);
-        offered(&forwarder, &lines, FIRST_RATE, RATE_TIME)?;
+        send_and_drain(&forwarder, &lines, FIRST_RATE, RATE_TIME)?;
         let (mut best, mut rate) = (0.0, FIRST_RATE);
-        while rate < LAST_RATE {
-            let Offered { lost, rate: in_fact, .. } = offered(&forwarder, &lines, rate, RATE_TIME)?;
+        while rate < MAX_RATE {
+            let SendStats { lost, rate: actual_rate, .. } = send_and_drain(&forwarder, &lines, rate, RATE_TIME)?;
             if lost > 0 {
-                return Ok((best, Some(in_fact)));
+                return Ok((best, Some(actual_rate)));
             }
-            best = in_fact;
-            if in_fact < 0.9 * rate {
+            best = actual_rate;
+            if actual_rate < 0.9 * rate {
                 break; // the sender is saturated
             }
             rate *= RATE_STEP;
@@ -161,27 +163,27 @@ impl Bench {
     }
 }
 
-struct Offered {
+struct SendStats {
     sent: u64,
     lost: u64,
     rate: f64,
 }
 
 /// Sends at `rate` for `time`, then waits until the forwarder has drained its socket.
-fn offered(_running: &Forwarder, lines: &[Vec<u8>], rate: f64, time: Duration) -> Result<Offered> {
-    let look = || socket(FORWARDER_PORT)?.context("the forwarder has gone");
-    let before = look()?;
-    let (sent, took) = offer(lines, rate, time)?;
-    wait_until("everything is read", || Ok(look()?.queued == 0))?;
-    Ok(Offered { sent, lost: look()?.drops - before.drops, rate: as_f64(sent) / took.as_secs_f64() })
+fn send_and_drain(_running: &Forwarder, lines: &[Vec<u8>], rate: f64, time: Duration) -> Result<SendStats> {
+    let socket_stats = || socket(FORWARDER_PORT)?.context("the forwarder has gone");
+    let before = socket_stats()?;
+    let (sent, took) = send_at_rate(lines, rate, time)?;
+    wait_until("everything is read", || Ok(socket_stats()?.queued == 0))?;
+    Ok(SendStats { sent, lost: socket_stats()?.drops - before.drops, rate: as_f64(sent) / took.as_secs_f64() })
 }
 
 /// Returns the p50 and p99 latency from `port` to the sink, in microseconds.
 fn latency(port: u16) -> Result<(f64, f64)> {
     let sink = Sink::open()?;
-    stamp(port, sink.zero, STAMPS, STAMP_PAUSE)?;
-    std::thread::sleep(LAST_STAMP);
-    stamp(port, sink.zero, 1, Duration::ZERO)?; // makes a buffering forwarder flush
+    send_timestamps(port, sink.epoch, STAMPS, STAMP_PAUSE)?;
+    std::thread::sleep(FLUSH_WAIT);
+    send_timestamps(port, sink.epoch, 1, Duration::ZERO)?; // makes a buffering forwarder flush
     wait_until("stamped lines arrive", || Ok(sink.lines() >= STAMPS as u64))?;
     let mut latencies = sink.close();
     latencies.truncate(STAMPS);
@@ -191,35 +193,37 @@ fn latency(port: u16) -> Result<(f64, f64)> {
 }
 
 fn rows(rounds: &[Round]) -> Vec<Row> {
-    let of = |kind: Kind, value: &dyn Fn(&Turn) -> f64| {
-        let values: Vec<f64> = rounds.iter().map(|round| value(&round.turns[kind as usize])).collect();
+    let median_of = |kind: Kind, value: &dyn Fn(&Measurement) -> f64| {
+        let values: Vec<f64> = rounds.iter().map(|round| value(&round.measurements[kind as usize])).collect();
         median(&values)
     };
-    let compare = |what: &str, unit: &str, peer: Kind, value: &dyn Fn(&Turn) -> f64, better| {
-        let what = format!("{what}, against {}", peer.name());
-        Row::against_peer(&what, unit, of(Kind::Ours, value), of(peer, value), better)
+    let compare = |label: &str, unit: &str, peer: Kind, value: &dyn Fn(&Measurement) -> f64, better| {
+        let label = format!("{label}, against {}", peer.name());
+        Row::against_peer(&label, unit, median_of(Kind::Ours, value), median_of(peer, value), better)
     };
     let (node, proxy) = (Kind::Node, Kind::Statsdproxy);
-    let (cpu_few, cpu_many) = (|turn: &Turn| turn.cpu_few, |turn: &Turn| turn.cpu_many);
-    let (rate_few, rate_many) = (|turn: &Turn| turn.rate_few, |turn: &Turn| turn.rate_many);
-    let megabytes = |turn: &Turn| turn.megabytes;
-    let lost: Vec<f64> = rounds.iter().map(|round| round.lost_where_node_loses).collect();
+    let (cpu_few, cpu_many) =
+        (|measurement: &Measurement| measurement.cpu_few, |measurement: &Measurement| measurement.cpu_many);
+    let (rate_few, rate_many) =
+        (|measurement: &Measurement| measurement.rate_few, |measurement: &Measurement| measurement.rate_many);
+    let megabytes = |measurement: &Measurement| measurement.megabytes;
+    let lost: Vec<f64> = rounds.iter().map(|round| round.lost_at_node_limit).collect();
     vec![
-        compare("10 prefixes: CPU", "s/million", node, &cpu_few, Better::Less).with_ratio_at_least(3.0),
-        compare("10 prefixes: CPU", "s/million", proxy, &cpu_few, Better::Less).with_ratio_at_least(1.0),
-        compare("10,000 prefixes: CPU", "s/million", node, &cpu_many, Better::Less),
-        compare("10,000 prefixes: CPU", "s/million", proxy, &cpu_many, Better::Less).with_ratio_at_least(20.0),
-        compare("10 prefixes: without loss", "datagrams/s", node, &rate_few, Better::More),
-        compare("10 prefixes: without loss", "datagrams/s", proxy, &rate_few, Better::More),
-        compare("10,000 prefixes: without loss", "datagrams/s", node, &rate_many, Better::More),
-        compare("10,000 prefixes: without loss", "datagrams/s", proxy, &rate_many, Better::More),
-        Row::of_ours("lost where Node begins to lose", "datagrams", median(&lost)).with_ours_below(1.0),
-        compare("10,000 prefixes: resident", "MB", node, &megabytes, Better::Less).with_ours_below(5.0),
-        compare("10,000 prefixes: resident", "MB", proxy, &megabytes, Better::Less),
-        compare("added latency, p50", "us", node, &|turn| turn.p50, Better::Less),
-        compare("added latency, p99", "us", node, &|turn| turn.p99, Better::Less),
-        compare("added latency, p50", "us", proxy, &|turn| turn.p50, Better::Less),
-        compare("added latency, p99", "us", proxy, &|turn| turn.p99, Better::Less),
+        compare("10 prefixes: CPU", "s/million", node, &cpu_few, Better::Lower).with_ratio_at_least(3.0),
+        compare("10 prefixes: CPU", "s/million", proxy, &cpu_few, Better::Lower).with_ratio_at_least(1.0),
+        compare("10,000 prefixes: CPU", "s/million", node, &cpu_many, Better::Lower),
+        compare("10,000 prefixes: CPU", "s/million", proxy, &cpu_many, Better::Lower).with_ratio_at_least(20.0),
+        compare("10 prefixes: without loss", "datagrams/s", node, &rate_few, Better::Higher),
+        compare("10 prefixes: without loss", "datagrams/s", proxy, &rate_few, Better::Higher),
+        compare("10,000 prefixes: without loss", "datagrams/s", node, &rate_many, Better::Higher),
+        compare("10,000 prefixes: without loss", "datagrams/s", proxy, &rate_many, Better::Higher),
+        Row::standalone("lost where Node begins to lose", "datagrams", median(&lost)).with_ours_below(1.0),
+        compare("10,000 prefixes: resident", "MB", node, &megabytes, Better::Lower).with_ours_below(5.0),
+        compare("10,000 prefixes: resident", "MB", proxy, &megabytes, Better::Lower),
+        compare("added latency, p50", "us", node, &|measurement| measurement.p50, Better::Lower),
+        compare("added latency, p99", "us", node, &|measurement| measurement.p99, Better::Lower),
+        compare("added latency, p50", "us", proxy, &|measurement| measurement.p50, Better::Lower),
+        compare("added latency, p99", "us", proxy, &|measurement| measurement.p99, Better::Lower),
     ]
 }
 

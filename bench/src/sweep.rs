@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::{runtime::Runtime, time::Instant};
 
 use crate::{
-    cluster::{Running, beside_us, dragnet},
+    cluster::{ChildProcess, binary_dir, dragnet},
     machine,
     measure::timed,
     report::{Better, Report, Row, median},
@@ -45,8 +45,8 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
-    for fact in machine::facts() {
-        println!("{fact}");
+    for detail in machine::describe() {
+        println!("{detail}");
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("failed to start")?;
     let cores = machine::cores()?.get();
@@ -75,13 +75,13 @@ fn last_segment(runtime: &Runtime, cores: usize, rounds: u32) -> Result<Row> {
     let mut seconds = [Vec::new(), Vec::new()];
     for _ in 0..rounds {
         for (fleet, seconds) in fleets.iter().zip(&mut seconds) {
-            let (receipt, time) = timed(|| fleet.again("last"))?;
+            let (receipt, time) = timed(|| fleet.rescan("last"))?;
             ensure!(receipt["clean"] == FILES, "not each file has its answer: {receipt}");
             seconds.push(time.as_secs_f64());
         }
     }
-    let what = format!("one segment, {cores} workers, with pieces and without");
-    Ok(Row::against_peer(&what, "s", median(&seconds[0]), median(&seconds[1]), Better::Less))
+    let label = format!("one segment, {cores} workers, with pieces and without");
+    Ok(Row::against_peer(&label, "s", median(&seconds[0]), median(&seconds[1]), Better::Lower))
 }
 
 fn long_sweep(runtime: &Runtime, cores: usize, args: &Args) -> Result<Vec<Row>> {
@@ -94,7 +94,7 @@ fn long_sweep(runtime: &Runtime, cores: usize, args: &Args) -> Result<Vec<Row>> 
     let sweep = |name| {
         let mut bytes = 0.0;
         while Instant::now() < end {
-            bytes += fleet.again(name)?["stored_bytes"].as_f64().context("a receipt without bytes")?;
+            bytes += fleet.rescan(name)?["stored_bytes"].as_f64().context("a receipt without bytes")?;
         }
         anyhow::Ok(bytes)
     };
@@ -102,40 +102,40 @@ fn long_sweep(runtime: &Runtime, cores: usize, args: &Args) -> Result<Vec<Row>> 
         let sweeps = hunts.map(|name| scope.spawn(move || sweep(name)));
         sweeps.into_iter().map(|sweep| sweep.join().map_err(|_| anyhow!("a sweep panicked"))?).sum::<Result<f64>>()
     })?;
-    let what = |what: &str| format!("{} min of sweeps: {what}", args.minutes);
+    let label = |label: &str| format!("{} min of sweeps: {label}", args.minutes);
     Ok(vec![
-        Row::of_ours(&what("elections"), "-", (fleet.term(runtime)? - term) as f64).with_ours_below(1.0),
-        Row::of_ours(&what("cores busy"), "%", Ticks::now()?.busy_since(ticks)),
-        Row::of_ours(&what("scanned"), "GB", bytes / 1e9),
+        Row::standalone(&label("elections"), "-", (fleet.term(runtime)? - term) as f64).with_ours_below(1.0),
+        Row::standalone(&label("cores busy"), "%", Ticks::now()?.busy_since(ticks)),
+        Row::standalone(&label("scanned"), "GB", bytes / 1e9),
     ])
 }
 
 struct Fleet {
     // Fields are dropped in order, so workers stop before their leader.
-    _workers: Vec<Running>,
+    _workers: Vec<ChildProcess>,
     members: Members,
     programs: PathBuf,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Fleet {
     fn start(runtime: &Runtime, workers: usize, scanners: usize, options: &[&str]) -> Result<Self> {
-        let (members, programs) = (Members::start(runtime, None, None)?, beside_us()?);
-        let folder = tempfile::tempdir().context("failed to create a folder for the workers")?;
+        let (members, programs) = (Members::start(runtime, None, None)?, binary_dir()?);
+        let dir = tempfile::tempdir().context("failed to create a folder for the workers")?;
         let start = |number| {
             let name = format!("worker-{number}");
             let mut worker = Command::new(programs.join("scan-worker"));
             worker.args(["--orchestrators", &members.addresses.join(","), "--name", &name]);
             worker.args(["--scanners", &scanners.to_string()]).args(options);
-            Running::start(worker, &folder.path().join(name).with_extension("log"))
+            ChildProcess::start(worker, &dir.path().join(name).with_extension("log"))
         };
         let workers = (0..workers).map(start).collect::<Result<_>>()?;
-        Ok(Self { _workers: workers, members, programs, folder })
+        Ok(Self { _workers: workers, members, programs, dir })
     }
 
     /// Adds a corpus and a ruleset called `name`, and waits until the hunt has caught up.
     fn hunt(&self, name: &str, files: &Path, rule: &str) -> Result<()> {
-        let rules = self.folder.path().join(name).with_extension("yar");
+        let rules = self.dir.path().join(name).with_extension("yar");
         fs::write(&rules, rule).context("failed to write a rule")?;
         let (files, rules) = files.to_str().zip(rules.to_str()).context("a path is not UTF-8")?;
         self.dragnet(&["corpus", "add", name, files, "--list-every", "48h"])?;
@@ -144,7 +144,7 @@ impl Fleet {
     }
 
     /// Rescans every file of the hunt and returns the receipt.
-    fn again(&self, name: &str) -> Result<Value> {
+    fn rescan(&self, name: &str) -> Result<Value> {
         self.dragnet(&["hunt", "again", name])?;
         self.caught_up(name)
     }

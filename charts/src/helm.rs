@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::{LazyLock, Mutex};
 
 use anyhow::{Context, Result};
-use testcluster::{Place, skip};
+use testcluster::{Checkout, skip};
 
 use crate::objects::{Object, documents};
 
@@ -16,7 +16,7 @@ static RENDERED: LazyLock<Mutex<HashMap<Vec<String>, String>>> = LazyLock::new(M
 /// The helm binary and the checkout whose charts it renders.
 #[derive(Clone, Debug)]
 pub struct Helm {
-    place: Place,
+    place: Checkout,
     program: PathBuf,
 }
 
@@ -27,7 +27,7 @@ impl Helm {
     /// If helm is missing in CI.
     #[must_use]
     pub fn or_skip(test: &str) -> Option<Self> {
-        let found = Place::find().and_then(|place| {
+        let found = Checkout::find().and_then(|place| {
             let program = place.program("helm")?;
             Ok(Self { place, program })
         });
@@ -42,7 +42,7 @@ impl Helm {
 
     /// Returns the locations of the checkout and the tools.
     #[must_use]
-    pub fn place(&self) -> &Place {
+    pub fn place(&self) -> &Checkout {
         &self.place
     }
 
@@ -69,16 +69,16 @@ impl Helm {
     /// # Errors
     /// If helm rejects the arguments or the chart.
     pub fn render_with(&self, chart: &str, arguments: &[&str]) -> Result<String> {
-        let asked: Vec<String> = [&[chart], arguments].concat().into_iter().map(str::to_owned).collect();
-        let known = || RENDERED.lock().expect("nobody panics under the lock");
-        if let Some(rendered) = known().get(&asked) {
+        let key: Vec<String> = [&[chart], arguments].concat().into_iter().map(str::to_owned).collect();
+        let cache = || RENDERED.lock().expect("nobody panics under the lock");
+        if let Some(rendered) = cache().get(&key) {
             return Ok(rendered.clone());
         }
         let mut command = self.command(&["template", "dragnet"]);
         command.arg(self.chart(chart)).args(["--namespace", "dragnet-system", "--kube-version", "1.36.0"]);
         command.args(arguments);
         let rendered = testcluster::run(command, None)?;
-        known().insert(asked, rendered.clone());
+        cache().insert(key, rendered.clone());
         Ok(rendered)
     }
 

@@ -65,14 +65,14 @@ pub fn documents(text: &str) -> Result<Vec<Object>> {
     Ok(objects)
 }
 
-/// Returns the sorted paths of all files with `extension` under `folder`, recursively.
+/// Returns the sorted paths of all files with `extension` under `dir`, recursively.
 ///
 /// # Errors
 /// If a directory cannot be listed.
-pub fn files_below(folder: &Path, extension: &str) -> Result<Vec<PathBuf>> {
+pub fn files_below(dir: &Path, extension: &str) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder).with_context(|| format!("failed to list {}", folder.display()))? {
-        let path = entry.with_context(|| format!("failed to list {}", folder.display()))?.path();
+    for entry in fs::read_dir(dir).with_context(|| format!("failed to list {}", dir.display()))? {
+        let path = entry.with_context(|| format!("failed to list {}", dir.display()))?.path();
         if path.is_dir() {
             files.extend(files_below(&path, extension)?);
         } else if path.extension().is_some_and(|found| found == extension) {
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn documents_keep_their_last_line_whole() {
+    fn documents_keep_their_trailing_newline() {
         let objects = documents("# only a comment\n---\na: |\n  text\n---\nb: 1\n").unwrap();
         assert_eq!(objects, [Object(serde_json::json!({"a": "text\n"})), Object(serde_json::json!({"b": 1}))]);
     }

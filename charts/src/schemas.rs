@@ -13,7 +13,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
-use testcluster::{Place, skip};
+use testcluster::{Checkout, skip};
 
 use crate::objects::{documents, files_below};
 
@@ -35,7 +35,7 @@ impl Schemas {
     /// If they cannot be built in CI.
     #[must_use]
     pub fn or_skip(test: &str) -> Option<Self> {
-        match Self::make() {
+        match Self::build() {
             Ok(schemas) => Some(schemas),
             Err(reason) => {
                 skip(test, reason);
@@ -44,19 +44,19 @@ impl Schemas {
         }
     }
 
-    fn make() -> Result<Self> {
-        let place = Place::find()?;
+    fn build() -> Result<Self> {
+        let place = Checkout::find()?;
         let program = place.program("kubeconform")?;
-        let folder = TempDir::new().context("failed to make a folder for schemas")?;
-        kubernetes(&module(KUBERNETES)?, folder.path())?;
+        let dir = TempDir::new().context("failed to make a folder for schemas")?;
+        kubernetes(&module(KUBERNETES)?, dir.path())?;
         for definitions in [
             module(PROMETHEUS)?.join("example/prometheus-operator-crd"),
             module(CERT_MANAGER)?.join("deploy/crds"),
             place.repository().join("crds"),
         ] {
-            custom(&definitions, folder.path())?;
+            custom(&definitions, dir.path())?;
         }
-        Ok(Self { folder, program })
+        Ok(Self { folder: dir, program })
     }
 
     /// Validates every document in `text`.
@@ -78,13 +78,13 @@ fn module(name: &str) -> Result<PathBuf> {
     command.args(["mod", "download", "-json", name]).env("PATH", format!("{path}:/usr/local/go/bin"));
     // Run outside any module so that no go.mod is read or written.
     command.current_dir(env::temp_dir());
-    let told = testcluster::run(command, None).with_context(|| format!("failed to fetch the Go module {name}"))?;
-    let told: Value = serde_json::from_str(&told).context("failed to read what go tells of a module")?;
-    Ok(PathBuf::from(told["Dir"].as_str().with_context(|| format!("go tells no folder of {name}"))?))
+    let output = testcluster::run(command, None).with_context(|| format!("failed to fetch the Go module {name}"))?;
+    let output: Value = serde_json::from_str(&output).context("failed to read what go tells of a module")?;
+    Ok(PathBuf::from(output["Dir"].as_str().with_context(|| format!("go tells no folder of {name}"))?))
 }
 
 /// Writes one self-contained schema file per built-in kind.
-fn kubernetes(module: &Path, folder: &Path) -> Result<()> {
+fn kubernetes(module: &Path, dir: &Path) -> Result<()> {
     let path = module.join("api/openapi-spec/swagger.json");
     let text = fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
     let document: Value = serde_json::from_slice(&text).context("Kubernetes' OpenAPI document is no JSON")?;
@@ -98,7 +98,7 @@ fn kubernetes(module: &Path, folder: &Path) -> Result<()> {
             collect(name, &definitions, &mut needed);
             let schema = json!({"$ref": format!("#/definitions/{name}"), "definitions": needed});
             let text = |key: &str| kind[key].as_str().unwrap_or_default().to_owned();
-            write(folder, &text("group"), &text("version"), &text("kind"), &schema)?;
+            write(dir, &text("group"), &text("version"), &text("kind"), &schema)?;
         }
     }
     Ok(())
@@ -126,7 +126,7 @@ fn references(schema: &Value) -> Vec<&str> {
 }
 
 /// Writes the schemas of all CRDs under `definitions`.
-fn custom(definitions: &Path, folder: &Path) -> Result<()> {
+fn custom(definitions: &Path, dir: &Path) -> Result<()> {
     let files = files_below(definitions, "yaml")?;
     ensure!(!files.is_empty(), "no definitions in {}", definitions.display());
     for file in files {
@@ -144,7 +144,7 @@ fn custom(definitions: &Path, folder: &Path) -> Result<()> {
                 ] {
                     schema["properties"][field] = known;
                 }
-                write(folder, &text(&spec["group"]), &text(&version["name"]), &text(&spec["names"]["kind"]), &schema)?;
+                write(dir, &text(&spec["group"]), &text(&version["name"]), &text(&spec["names"]["kind"]), &schema)?;
             }
         }
     }
@@ -152,11 +152,11 @@ fn custom(definitions: &Path, folder: &Path) -> Result<()> {
 }
 
 /// Writes a schema under the file name that kubeconform derives from the kind, the group's first label and the version.
-fn write(folder: &Path, group: &str, version: &str, kind: &str, schema: &Value) -> Result<()> {
+fn write(dir: &Path, group: &str, version: &str, kind: &str, schema: &Value) -> Result<()> {
     let group = group.split('.').next().filter(|group| !group.is_empty()).map(|group| format!("{group}-"));
     let name = format!("{}-{}{version}.json", kind.to_lowercase(), group.unwrap_or_default());
     let text = serde_json::to_string(schema).context("failed to write a schema as JSON")?;
-    fs::write(folder.join(&name), text).with_context(|| format!("failed to write the schema {name}"))
+    fs::write(dir.join(&name), text).with_context(|| format!("failed to write the schema {name}"))
 }
 
 fn make_strict(schema: &mut Value) {
@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unknown_fields_are_refused_where_fields_are_known() {
+    fn strict_schema_rejects_unknown_fields() {
         let mut schema = json!({
             "properties": {"port": {"x-kubernetes-int-or-string": true}, "labels": {"additionalProperties": {"type": "string"}}},
         });
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schema_has_what_it_refers_to() {
+    fn schema_includes_its_references() {
         let all = json!({
             "a": {"properties": {"b": {"$ref": "#/definitions/b"}}},
             "b": {"items": [{"$ref": "#/definitions/a"}]},

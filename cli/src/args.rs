@@ -132,7 +132,7 @@ Examples:
 
 impl Command {
     /// Returns whether the command connects to a cluster.
-    pub fn asks_cluster(&self) -> bool {
+    pub fn needs_cluster(&self) -> bool {
         match self {
             Self::Rules(command) => !matches!(command, rules::Command::Check { .. } | rules::Command::Examples { .. }),
             Self::Scan(scan) => scan.on_cluster,
@@ -165,12 +165,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn command_tree_is_valid() {
         Args::command().debug_assert();
     }
 
     #[test]
-    fn every_command_teaches_by_example() {
+    fn every_command_has_help_and_an_example() {
         fn visit(command: &clap::Command, path: &str) {
             for sub in command.get_subcommands().filter(|sub| sub.get_name() != "help") {
                 let path = format!("{path} {}", sub.get_name());

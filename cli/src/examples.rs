@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-struct Carried {
+struct EmbeddedFile {
     path: &'static str,
     masked: &'static [u8],
 }
@@ -15,35 +15,35 @@ struct Carried {
 /// Obfuscates embedded text. Otherwise the binary would contain the strings that malware rules look for.
 pub(crate) const fn masked<const N: usize>(text: &[u8]) -> [u8; N] {
     let mut bytes = [0; N];
-    let mut at = 0;
-    while at < N {
-        bytes[at] = text[at] ^ mask(at);
-        at += 1;
+    let mut offset = 0;
+    while offset < N {
+        bytes[offset] = text[offset] ^ mask(offset);
+        offset += 1;
     }
     bytes
 }
 
 /// Reverses `masked`.
-pub(crate) fn plain(masked: &[u8]) -> Vec<u8> {
-    masked.iter().enumerate().map(|(at, byte)| byte ^ mask(at)).collect()
+pub(crate) fn unmasked(masked: &[u8]) -> Vec<u8> {
+    masked.iter().enumerate().map(|(offset, byte)| byte ^ mask(offset)).collect()
 }
 
 /// Returns the XOR mask for an offset. It varies because rules also detect single-byte XOR.
-const fn mask(at: usize) -> u8 {
-    (at % 251).to_le_bytes()[0] ^ 0xa5
+const fn mask(offset: usize) -> u8 {
+    (offset % 251).to_le_bytes()[0] ^ 0xa5
 }
 
-macro_rules! carried {
+macro_rules! embed {
     ($($path:literal)*) => {
         &[$({
             const TEXT: &[u8] = include_bytes!(concat!("../../examples/", $path));
             static MASKED: [u8; TEXT.len()] = masked(TEXT);
-            Carried { path: $path, masked: &MASKED }
+            EmbeddedFile { path: $path, masked: &MASKED }
         }),*]
     };
 }
 
-const FILES: &[Carried] = carried! {
+const FILES: &[EmbeddedFile] = embed! {
     "rules-next/elf-abilities/abilities.yar"
     "rules/README.md"
     "rules/bundles/bundles.yar"
@@ -73,18 +73,18 @@ const FILES: &[Carried] = carried! {
 };
 
 /// Writes all examples in the layout of `examples`. Overwrites existing files.
-pub fn write_all(folder: &Path) -> Result<()> {
-    write("", folder)
+pub fn write_all(dir: &Path) -> Result<()> {
+    write("", dir)
 }
 
 /// Writes the rulesets, one per directory, and their README. Overwrites existing files.
-pub fn write_rules(folder: &Path) -> Result<()> {
-    write("rules/", folder)
+pub fn write_rules(dir: &Path) -> Result<()> {
+    write("rules/", dir)
 }
 
-fn write(below: &str, folder: &Path) -> Result<()> {
-    for (path, text) in files(below) {
-        let path = folder.join(path);
+fn write(prefix: &str, dir: &Path) -> Result<()> {
+    for (path, text) in files(prefix) {
+        let path = dir.join(path);
         let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, text));
         written.with_context(|| format!("failed to write {}", path.display()))?;
     }
@@ -92,8 +92,8 @@ fn write(below: &str, folder: &Path) -> Result<()> {
 }
 
 /// Returns the files below a subdirectory of `examples`, with paths relative to it.
-fn files(below: &str) -> impl Iterator<Item = (PathBuf, Vec<u8>)> {
-    FILES.iter().filter_map(move |file| Some((file.path.strip_prefix(below)?.into(), plain(file.masked))))
+fn files(prefix: &str) -> impl Iterator<Item = (PathBuf, Vec<u8>)> {
+    FILES.iter().filter_map(move |file| Some((file.path.strip_prefix(prefix)?.into(), unmasked(file.masked))))
 }
 
 #[cfg(test)]
@@ -103,10 +103,10 @@ mod tests {
     use super::*;
 
     /// The directory of Kubernetes manifests, which is not embedded.
-    const ELSEWHERE: &str = "quickstart";
+    const NOT_EMBEDDED: &str = "quickstart";
 
-    fn list(root: &Path, folder: &Path, into: &mut BTreeMap<PathBuf, Vec<u8>>) {
-        for entry in fs::read_dir(folder).unwrap() {
+    fn list(root: &Path, dir: &Path, into: &mut BTreeMap<PathBuf, Vec<u8>>) {
+        for entry in fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
                 list(root, &path, into);
@@ -117,24 +117,24 @@ mod tests {
     }
 
     #[test]
-    fn the_program_carries_the_examples_of_the_sources_word_for_word() {
+    fn embedded_examples_match_the_repository() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples");
-        let mut there = BTreeMap::new();
-        list(&root, &root, &mut there);
-        there.retain(|path, _| !path.starts_with(ELSEWHERE));
+        let mut on_disk = BTreeMap::new();
+        list(&root, &root, &mut on_disk);
+        on_disk.retain(|path, _| !path.starts_with(NOT_EMBEDDED));
         let dir = tempfile::tempdir().unwrap();
         write_all(dir.path()).unwrap();
         let mut written = BTreeMap::new();
         list(dir.path(), dir.path(), &mut written);
-        assert_eq!(written.keys().collect::<Vec<_>>(), there.keys().collect::<Vec<_>>());
-        assert_eq!(written, there);
+        assert_eq!(written.keys().collect::<Vec<_>>(), on_disk.keys().collect::<Vec<_>>());
+        assert_eq!(written, on_disk);
     }
 
     #[test]
-    fn what_rules_look_for_is_nowhere_plain() {
+    fn embedded_examples_contain_no_plain_text() {
         for file in FILES {
-            let whole = files("").find(|(path, _)| path == Path::new(file.path)).unwrap().1;
-            let words = whole.split(|byte| !byte.is_ascii_alphanumeric()).filter(|word| word.len() > 7);
+            let content = files("").find(|(path, _)| path == Path::new(file.path)).unwrap().1;
+            let words = content.split(|byte| !byte.is_ascii_alphanumeric()).filter(|word| word.len() > 7);
             for word in words {
                 assert!(
                     !file.masked.windows(word.len()).any(|part| part == word),

@@ -17,20 +17,20 @@ pub struct Kubectl {
 
 impl Kubectl {
     /// Runs kubectl and parses its output as JSON. Its standard error goes to the terminal.
-    pub fn ask(&self, words: &[&str]) -> Result<Value> {
-        let output = self.command(words).stderr(Stdio::inherit()).output().context("cannot run kubectl")?;
-        ensure!(output.status.success(), "kubectl {} failed", words.join(" "));
+    pub fn run_json(&self, args: &[&str]) -> Result<Value> {
+        let output = self.command(args).stderr(Stdio::inherit()).output().context("cannot run kubectl")?;
+        ensure!(output.status.success(), "kubectl {} failed", args.join(" "));
         serde_json::from_slice(&output.stdout).context("kubectl printed no JSON")
     }
 
     /// Runs kubectl with `input` on standard input and parses its output as JSON. On failure, returns its standard
     /// error as the error.
-    pub fn ask_with(&self, words: &[&str], input: &str) -> Result<Value> {
-        let piped = self.command(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    pub fn run_json_with_input(&self, args: &[&str], input: &str) -> Result<Value> {
+        let piped = self.command(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut kubectl = piped.context("cannot run kubectl")?;
-        if let Some(mut to) = kubectl.stdin.take() {
+        if let Some(mut stdin) = kubectl.stdin.take() {
             // If kubectl has already exited, its own error is reported below.
-            let _ = to.write_all(input.as_bytes());
+            let _ = stdin.write_all(input.as_bytes());
         }
         let output = kubectl.wait_with_output().context("cannot run kubectl")?;
         if !output.status.success() {
@@ -39,31 +39,31 @@ impl Kubectl {
         serde_json::from_slice(&output.stdout).context("kubectl printed no JSON")
     }
 
-    fn command(&self, words: &[&str]) -> Command {
+    fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new("kubectl");
-        command.args(&self.options).args(words);
+        command.args(&self.options).args(args);
         command
     }
 
     /// Returns the named Orchestrator, or the only one in the namespace.
     pub fn orchestrator(&self, wanted: Option<&str>) -> Result<Value> {
-        choose(self.ask(&["get", "orchestrators.dragnet.dev", "--output=json"])?, wanted)
+        select_orchestrator(self.run_json(&["get", "orchestrators.dragnet.dev", "--output=json"])?, wanted)
     }
 }
 
-fn choose(mut found: Value, wanted: Option<&str>) -> Result<Value> {
-    let all = found["items"].as_array_mut().map(std::mem::take).unwrap_or_default();
+fn select_orchestrator(mut list: Value, wanted: Option<&str>) -> Result<Value> {
+    let all = list["items"].as_array_mut().map(std::mem::take).unwrap_or_default();
     let names: Vec<String> =
-        all.iter().map(|one| one["metadata"]["name"].as_str().unwrap_or_default().to_owned()).collect();
-    let one = match wanted {
-        Some(wanted) => all.into_iter().find(|one| one["metadata"]["name"] == wanted),
+        all.iter().map(|item| item["metadata"]["name"].as_str().unwrap_or_default().to_owned()).collect();
+    let item = match wanted {
+        Some(wanted) => all.into_iter().find(|item| item["metadata"]["name"] == wanted),
         None if all.len() > 1 => {
             bail!("there are several Orchestrators; say --orchestrator with one of {}", names.join(", "))
         }
         None => all.into_iter().next(),
     };
-    match (one, wanted) {
-        (Some(one), _) => Ok(one),
+    match (item, wanted) {
+        (Some(item), _) => Ok(item),
         (None, Some(wanted)) if !names.is_empty() => {
             bail!("there is no Orchestrator {wanted} here, but {}", names.join(", "))
         }
@@ -78,16 +78,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_only_orchestrator_is_meant_and_of_several_the_named_one() {
+    fn selects_the_only_or_the_named_orchestrator() {
         let all = |names: &[&str]| {
             let items = names.iter().map(|name| json!({ "metadata": { "name": name, "namespace": "team" } }));
             json!({ "items": items.collect::<Vec<_>>() })
         };
-        let chosen = |names: &[&str], wanted| choose(all(names), wanted).map(|one| one["metadata"]["name"].clone());
-        assert_eq!(chosen(&["main"], None).unwrap(), "main");
-        assert_eq!(chosen(&["a", "b"], Some("b")).unwrap(), "b");
-        assert!(chosen(&["a", "b"], None).unwrap_err().to_string().contains("one of a, b"));
-        assert!(chosen(&["a", "b"], Some("c")).unwrap_err().to_string().contains("but a, b"));
-        assert!(chosen(&[], None).unwrap_err().to_string().contains("--namespace"));
+        let select = |names: &[&str], wanted| {
+            select_orchestrator(all(names), wanted).map(|item| item["metadata"]["name"].clone())
+        };
+        assert_eq!(select(&["main"], None).unwrap(), "main");
+        assert_eq!(select(&["a", "b"], Some("b")).unwrap(), "b");
+        assert!(select(&["a", "b"], None).unwrap_err().to_string().contains("one of a, b"));
+        assert!(select(&["a", "b"], Some("c")).unwrap_err().to_string().contains("but a, b"));
+        assert!(select(&[], None).unwrap_err().to_string().contains("--namespace"));
     }
 }

@@ -17,9 +17,9 @@ const MAX_SCANNERS: usize = 1024;
 
 /// Returns the directory of a `file://` URL if it does not exist. Opening a store would create it, even for a mistyped
 /// URL.
-pub fn missing_folder(url: &str) -> Option<PathBuf> {
-    let folder = Url::parse(url).ok().filter(|url| url.scheme() == "file")?.to_file_path().ok()?;
-    (!folder.is_dir()).then_some(folder)
+pub fn missing_dir(url: &str) -> Option<PathBuf> {
+    let dir = Url::parse(url).ok().filter(|url| url.scheme() == "file")?.to_file_path().ok()?;
+    (!dir.is_dir()).then_some(dir)
 }
 
 /// Parses a size in bytes, such as `4096`, `64KiB`, `1.5GiB` or `10MB`.
@@ -49,8 +49,8 @@ pub fn size(text: &str) -> Result<u64, String> {
 pub fn file_limit(text: &str) -> Result<u64, String> {
     let limit = size(text)?;
     if limit > MAX_FILE_BYTES {
-        let (most, about) = (count(MAX_FILE_BYTES), bytes(MAX_FILE_BYTES));
-        return Err(format!("larger files cannot be scanned: at most 2GB, which is {most} bytes or {about}"));
+        let (max, about) = (count(MAX_FILE_BYTES), bytes(MAX_FILE_BYTES));
+        return Err(format!("larger files cannot be scanned: at most 2GB, which is {max} bytes or {about}"));
     }
     Ok(limit)
 }
@@ -80,11 +80,11 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 
 /// Parses `HOST:PORT`.
 pub fn address(text: &str) -> Result<String, String> {
-    let wrong = || format!("{text:?} is not of the form HOST:PORT, for example 127.0.0.1:7601");
-    let (host, port) = text.trim().rsplit_once(':').ok_or_else(wrong)?;
-    let port: u16 = port.parse().map_err(|_| wrong())?;
+    let invalid = || format!("{text:?} is not of the form HOST:PORT, for example 127.0.0.1:7601");
+    let (host, port) = text.trim().rsplit_once(':').ok_or_else(invalid)?;
+    let port: u16 = port.parse().map_err(|_| invalid())?;
     let plain = !host.is_empty() && !host.contains(['/', '@', '?', '#', ' ']);
-    if plain && port > 0 { Ok(format!("{host}:{port}")) } else { Err(wrong()) }
+    if plain && port > 0 { Ok(format!("{host}:{port}")) } else { Err(invalid()) }
 }
 
 /// Parses a number with a unit. Allows at most 3 decimal places, so that integer arithmetic suffices.
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes() {
+    fn parses_sizes() {
         for (text, bytes) in
             [("4096", 4096), ("512MiB", 512 << 20), ("1.5GiB", 3 << 29), ("10MB", 10_000_000), ("2 k", 2048)]
         {
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_their_limits() {
+    fn rejects_numbers_out_of_range() {
         assert_eq!(file_limit("2GB"), Ok(2_000_000_000));
         assert!(file_limit("2GiB").unwrap_err().contains("2,000,000,000 bytes or 1.8 GiB"));
         assert_eq!(at_least_one("7").map(NonZeroU64::get), Ok(7));
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn times() {
+    fn parses_durations() {
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(duration("1.5h"), Ok(Duration::from_secs(5400)));
         assert_eq!(duration("30d"), Ok(Duration::from_secs(30 * 86_400)));
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses() {
+    fn parses_addresses() {
         assert_eq!(address("127.0.0.1:7601").as_deref(), Ok("127.0.0.1:7601"));
         assert_eq!(address("[::1]:7601").as_deref(), Ok("[::1]:7601"));
         for text in ["", "localhost", "http://a:1", "a:0", "a:70000", ":7601"] {

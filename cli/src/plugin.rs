@@ -14,13 +14,13 @@ use serde_json::Value;
 use crate::{
     args::Args,
     kubectl::Kubectl,
-    login::{self, Identified},
+    login::{self, ClientCertificate},
     port_forward::PortForwards,
 };
 
 const NAME: &str = "kubectl-dragnet";
 /// Options that are passed on to kubectl. Each takes a value.
-const OF_KUBECTL: [&str; 4] = ["-n", "--namespace", "--context", "--kubeconfig"];
+const KUBECTL_OPTIONS: [&str; 4] = ["-n", "--namespace", "--context", "--kubeconfig"];
 
 /// A command that was started as a kubectl plugin.
 #[derive(Debug)]
@@ -34,15 +34,15 @@ pub struct Invocation {
 /// Prepares a plugin invocation. Returns `None` if the program was not started as `kubectl-dragnet`.
 ///
 /// Fails if kubectl is missing or fails, or if the Orchestrator is ambiguous.
-pub fn asked_for() -> Option<Result<Invocation>> {
+pub fn detect() -> Option<Result<Invocation>> {
     let mut args = std::env::args_os();
     let program = PathBuf::from(args.next()?);
-    (program.file_stem()? == NAME).then(|| open(&args.collect::<Vec<_>>()))
+    (program.file_stem()? == NAME).then(|| prepare(&args.collect::<Vec<_>>()))
 }
 
 /// The command line, split into kubectl's options, the Orchestrator's name and the arguments for `dragnet`.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Given {
+struct SplitArgs {
     kubectl: Vec<OsString>,
     orchestrator: Option<String>,
     rest: Vec<OsString>,
@@ -50,24 +50,24 @@ struct Given {
 
 /// Takes the plugin's options from anywhere in a cluster command, and otherwise only from before the command, because
 /// `yara` has a `-n` of its own.
-fn read(args: &[OsString]) -> Result<Given> {
+fn parse_args(args: &[OsString]) -> Result<SplitArgs> {
     let leading = split(args, false)?;
-    if asks(&leading.rest) {
+    if needs_cluster(&leading.rest) {
         return Ok(leading);
     }
-    Ok(split(args, true).ok().filter(|anywhere| asks(&anywhere.rest)).unwrap_or(leading))
+    Ok(split(args, true).ok().filter(|anywhere| needs_cluster(&anywhere.rest)).unwrap_or(leading))
 }
 
-fn split(args: &[OsString], anywhere: bool) -> Result<Given> {
-    let mut given = Given::default();
+fn split(args: &[OsString], anywhere: bool) -> Result<SplitArgs> {
+    let mut parsed = SplitArgs::default();
     let mut args = args.iter().cloned();
     while let Some(argument) = args.next() {
         let text = argument.to_str().unwrap_or_default();
         let name = text.split('=').next().unwrap_or_default();
-        let is_ours = name == "--orchestrator";
-        if !is_ours && !OF_KUBECTL.contains(&name) {
+        let is_orchestrator = name == "--orchestrator";
+        if !is_orchestrator && !KUBECTL_OPTIONS.contains(&name) {
             let is_last = !anywhere || text == "--";
-            given.rest.push(argument);
+            parsed.rest.push(argument);
             if is_last {
                 break;
             }
@@ -77,23 +77,23 @@ fn split(args: &[OsString], anywhere: bool) -> Result<Given> {
             Some((_, value)) => OsString::from(value),
             None => args.next().with_context(|| format!("{name} needs a value"))?,
         };
-        match is_ours {
-            true => given.orchestrator = Some(value.to_string_lossy().into_owned()),
-            false => given.kubectl.extend([name.into(), value]),
+        match is_orchestrator {
+            true => parsed.orchestrator = Some(value.to_string_lossy().into_owned()),
+            false => parsed.kubectl.extend([name.into(), value]),
         }
     }
-    given.rest.extend(args);
-    Ok(given)
+    parsed.rest.extend(args);
+    Ok(parsed)
 }
 
 /// Returns whether the command needs a cluster. Invalid command lines and help requests do not.
-fn asks(rest: &[OsString]) -> bool {
-    let words = std::iter::once(OsString::from(NAME)).chain(rest.iter().cloned());
-    Args::try_parse_from(words).is_ok_and(|args| args.command.asks_cluster())
+fn needs_cluster(rest: &[OsString]) -> bool {
+    let argv = std::iter::once(OsString::from(NAME)).chain(rest.iter().cloned());
+    Args::try_parse_from(argv).is_ok_and(|args| args.command.needs_cluster())
 }
 
-fn open(args: &[OsString]) -> Result<Invocation> {
-    let Given { kubectl, orchestrator, rest } = read(args)?;
+fn prepare(args: &[OsString]) -> Result<Invocation> {
+    let SplitArgs { kubectl, orchestrator, rest } = parse_args(args)?;
     let mut args = vec![OsString::from(NAME)];
     if rest.first().is_some_and(|command| command == "login") {
         // `login` runs kubectl itself and accepts the same options.
@@ -102,30 +102,30 @@ fn open(args: &[OsString]) -> Result<Invocation> {
         args.extend(orchestrator.map(|name| format!("--orchestrator={name}").into()));
         return Ok(Invocation { args, tunnel: None });
     }
-    if !asks(&rest) {
+    if !needs_cluster(&rest) {
         args.extend(rest);
         return Ok(Invocation { args, tunnel: None });
     }
     let kubectl = Kubectl { options: kubectl };
-    let one = kubectl.orchestrator(orchestrator.as_deref())?;
-    let is_said = |name: &str| rest.iter().any(|argument| argument.to_string_lossy().split('=').next() == Some(name));
-    let metadata = |field: &str| one["metadata"][field].as_str().unwrap_or_default();
+    let resource = kubectl.orchestrator(orchestrator.as_deref())?;
+    let has_flag = |name: &str| rest.iter().any(|argument| argument.to_string_lossy().split('=').next() == Some(name));
+    let metadata = |field: &str| resource["metadata"][field].as_str().unwrap_or_default();
     let forwards = PortForwards::new(kubectl.clone(), metadata("namespace"), metadata("name"));
-    let mut pods = pods(&one);
-    let reached = reach_one(&forwards, &pods)?;
+    let mut pods = pods(&resource);
+    let reached = forward_first_reachable(&forwards, &pods)?;
     pods.rotate_left(reached);
-    if !is_said("--identity")
+    if !has_flag("--identity")
         && std::env::var_os("DRAGNET_IDENTITY").is_none()
-        && let Some(identified) = identify(&kubectl, &one, &pods[0])?
+        && let Some(certificate) = certificate_for_pod(&kubectl, &resource, &pods[0])?
     {
         let mut identity = OsString::from("--identity=");
-        identity.push(identified.folder);
+        identity.push(certificate.dir);
         args.push(identity);
     }
-    if !is_said("--tenant") {
+    if !has_flag("--tenant") {
         args.push(format!("--tenant={}", metadata("namespace")).into());
     }
-    if !is_said("--cluster") {
+    if !has_flag("--cluster") {
         let addresses: Vec<_> = pods.iter().map(|pod| forwards.address_of(pod)).collect();
         args.push(format!("--cluster={}", addresses.join(",")).into());
     }
@@ -134,7 +134,7 @@ fn open(args: &[OsString]) -> Result<Invocation> {
 }
 
 /// Starts a forward to the first pod that accepts one, and returns its index.
-fn reach_one(forwards: &PortForwards, pods: &[String]) -> Result<usize> {
+fn forward_first_reachable(forwards: &PortForwards, pods: &[String]) -> Result<usize> {
     let mut first_error = None;
     for (index, pod) in pods.iter().enumerate() {
         match forwards.start(pod) {
@@ -147,13 +147,13 @@ fn reach_one(forwards: &PortForwards, pods: &[String]) -> Result<usize> {
 }
 
 /// Returns the certificate to present to the pod `leader`, if that pod accepts certificates.
-fn identify(kubectl: &Kubectl, orchestrator: &Value, leader: &str) -> Result<Option<Identified>> {
+fn certificate_for_pod(kubectl: &Kubectl, orchestrator: &Value, leader: &str) -> Result<Option<ClientCertificate>> {
     if orchestrator["status"]["access"]["members"] != "both" {
         return login::certificate(kubectl, orchestrator);
     }
     // During a rolling update this pod may still have its previous mode. It requires a certificate only if that is
     // strict.
-    let pod = kubectl.ask(&["get", "pod", leader, "--output=json"])?;
+    let pod = kubectl.run_json(&["get", "pod", leader, "--output=json"])?;
     match pod["metadata"]["annotations"]["dragnet.dev/access"].as_str() {
         None | Some("open") => Ok(None),
         Some("strict") => login::certificate(kubectl, orchestrator),
@@ -177,45 +177,45 @@ mod tests {
 
     use super::*;
 
-    fn given(words: &[&str]) -> Given {
-        read(&words.iter().map(OsString::from).collect::<Vec<_>>()).unwrap()
+    fn parse(argv: &[&str]) -> SplitArgs {
+        parse_args(&argv.iter().map(OsString::from).collect::<Vec<_>>()).unwrap()
     }
 
     #[test]
-    fn what_stands_before_the_command_is_for_kubectl() {
-        let expected = Given {
+    fn options_before_the_command_go_to_kubectl() {
+        let expected = SplitArgs {
             kubectl: ["-n", "team", "--context", "far"].map(OsString::from).to_vec(),
             orchestrator: Some("main".to_owned()),
             rest: ["findings", "--limit", "5"].map(OsString::from).to_vec(),
         };
-        let words = ["-n", "team", "--context=far", "--orchestrator", "main", "findings", "--limit", "5"];
-        assert_eq!(given(&words), expected);
-        assert_eq!(given(&["status"]).rest, ["status"]);
+        let argv = ["-n", "team", "--context=far", "--orchestrator", "main", "findings", "--limit", "5"];
+        assert_eq!(parse(&argv), expected);
+        assert_eq!(parse(&["status"]).rest, ["status"]);
     }
 
     #[test]
-    fn options_of_kubectl_may_follow_a_cluster_command_only() {
-        let after = given(&["findings", "-n", "team", "--limit", "5", "--context=far"]);
+    fn kubectl_options_may_follow_only_cluster_commands() {
+        let after = parse(&["findings", "-n", "team", "--limit", "5", "--context=far"]);
         assert_eq!(after.kubectl, ["-n", "team", "--context", "far"]);
         assert_eq!(after.rest, ["findings", "--limit", "5"]);
-        for words in [&["yara", "-n", "rules.yar", "file"][..], &["scan", "--on-cluster", "--", "-n", "file"]] {
-            assert_eq!(given(words).rest, words);
+        for argv in [&["yara", "-n", "rules.yar", "file"][..], &["scan", "--on-cluster", "--", "-n", "file"]] {
+            assert_eq!(parse(argv).rest, argv);
         }
     }
 
     #[test]
-    fn a_cluster_is_found_for_what_asks_one() {
-        let asks = |line: &str| asks(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
+    fn only_cluster_commands_need_a_cluster() {
+        let needs = |line: &str| needs_cluster(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
         for line in ["status", "--tenant team findings", "--json audit", "sql tables", "scan --on-cluster /bin/ls"] {
-            assert!(asks(line), "{line}");
+            assert!(needs(line), "{line}");
         }
         for line in ["scan /bin/ls", "rules check x.yar", "status --help", "--version", "lint x.yaml", "nonsense"] {
-            assert!(!asks(line), "{line}");
+            assert!(!needs(line), "{line}");
         }
     }
 
     #[test]
-    fn the_leader_is_tried_first_and_members_are_tried_without_one() {
+    fn pods_are_ordered_by_leader_then_readiness() {
         let members = json!([{ "name": "a" }, { "name": "b", "ready": true }, { "name": "c", "ready": true }]);
         assert_eq!(pods(&json!({ "status": { "leader": "c", "members": members } })), ["c", "b", "a"]);
         assert_eq!(pods(&json!({ "status": { "members": members } })), ["b", "c", "a"]);

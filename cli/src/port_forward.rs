@@ -22,7 +22,7 @@ use rustix::{
 };
 use tokio::time::Instant;
 
-use crate::{kubectl::Kubectl, up::leash};
+use crate::{kubectl::Kubectl, up::parent_death};
 
 /// The gRPC port of every member.
 const PORT: u16 = 7601;
@@ -73,7 +73,7 @@ impl PortForwards {
     /// Returns the local port for `pod`, starting kubectl if it is not running. A failed forward is discarded.
     fn poll(&self, pod: &str) -> io::Result<Poll<u16>> {
         let mut by_pod = self.by_pod.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut forward = match by_pod.remove(pod).and_then(Forward::unless_ended) {
+        let mut forward = match by_pod.remove(pod).and_then(Forward::unless_exited) {
             Some(forward) => forward,
             None => Forward::spawn(&self.kubectl, pod)?,
         };
@@ -113,7 +113,7 @@ struct Forward {
 impl Forward {
     fn spawn(kubectl: &Kubectl, pod: &str) -> io::Result<Self> {
         let output = File::from(memfd_create("kubectl-output", MemfdFlags::CLOEXEC)?);
-        let mut command = leash::external("kubectl");
+        let mut command = parent_death::external("kubectl");
         command.args(&kubectl.options);
         command.args(["port-forward", "--address=127.0.0.1", &format!("pod/{pod}"), &format!(":{PORT}")]);
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output.try_clone()?);
@@ -125,7 +125,7 @@ impl Forward {
 
     /// Discards a forward that was established and has since exited, as kubectl does when it loses its connection to
     /// the pod.
-    fn unless_ended(mut self) -> Option<Self> {
+    fn unless_exited(mut self) -> Option<Self> {
         (self.port.is_none() || self.is_running()).then_some(self)
     }
 
@@ -182,14 +182,14 @@ mod tests {
         for address in [&advertised, &qualified, "main-orchestrator-2:7601"] {
             assert_eq!(forwards.pod_at(address), Some("main-orchestrator-2"), "{address}");
         }
-        let elsewhere = advertised.replace(".red.", ".blue.");
-        for address in [&elsewhere, "other-orchestrator-2:7601", "main-orchestrator-2:80", "127.0.0.1:7601"] {
+        let other_namespace = advertised.replace(".red.", ".blue.");
+        for address in [&other_namespace, "other-orchestrator-2:7601", "main-orchestrator-2:80", "127.0.0.1:7601"] {
             assert_eq!(forwards.pod_at(address), None, "{address}");
         }
     }
 
     #[test]
-    fn the_port_is_found_after_warnings_and_only_once_it_is_complete() {
+    fn port_is_parsed_after_warnings_once_complete() {
         assert_eq!(local_port("Warning: 127.0.0.1:1 is old\nForwarding from 127.0.0.1:40123 -> 7601\n"), Some(40123));
         assert_eq!(local_port("Forwarding from 127.0.0.1:401"), None);
     }

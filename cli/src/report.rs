@@ -9,33 +9,33 @@ use protocol::client;
 use telemetry::exit;
 
 use crate::{
-    render::{Closed, tell},
+    render::{StdoutClosed, eprint_line},
     signals::Interrupted,
 };
 
 /// A usage error. Exits with code 64.
 #[derive(Debug)]
-pub struct Usage(pub String);
+pub struct UsageError(pub String);
 
-impl fmt::Display for Usage {
+impl fmt::Display for UsageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for Usage {}
+impl std::error::Error for UsageError {}
 
 /// An error whose details have already been printed.
 #[derive(Debug)]
-pub struct Shown;
+pub struct AlreadyReported;
 
-impl fmt::Display for Shown {
+impl fmt::Display for AlreadyReported {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("see above")
     }
 }
 
-impl std::error::Error for Shown {}
+impl std::error::Error for AlreadyReported {}
 
 /// The command completed, but its result meets a condition for which the user requested a nonzero exit code.
 #[derive(Debug)]
@@ -53,39 +53,39 @@ impl fmt::Display for CheckFailed {
 impl std::error::Error for CheckFailed {}
 
 /// Prints a warning or note to standard error.
-pub fn remark(text: impl fmt::Display) {
-    tell(text);
+pub fn notify(text: impl fmt::Display) {
+    eprint_line(text);
 }
 
 /// Prints the error and its causes to standard error, and returns the exit code.
 ///
 /// A closed standard output (`dragnet findings | head`) counts as success. An interruption prints nothing.
-pub fn failure(error: &anyhow::Error) -> ExitCode {
-    if error.is::<Closed>() {
+pub fn print_error(error: &anyhow::Error) -> ExitCode {
+    if error.is::<StdoutClosed>() {
         return ExitCode::SUCCESS;
     }
     if let Some(interrupted) = error.downcast_ref::<Interrupted>() {
         return ExitCode::from(interrupted.exit_code());
     }
-    if !error.is::<Shown>() {
-        tell(text(error).trim_end());
+    if !error.is::<AlreadyReported>() {
+        eprint_line(format_error(error).trim_end());
     }
     if let Some(failed) = error.downcast_ref::<CheckFailed>() {
         return ExitCode::from(failed.exit_code);
     }
-    let usage = error.chain().any(|cause| cause.is::<Usage>());
+    let usage = error.chain().any(|cause| cause.is::<UsageError>());
     ExitCode::from(if usage { exit::USAGE } else { exit::FAILURE })
 }
 
 /// Formats an error with its causes and a hint.
-pub fn text(error: &anyhow::Error) -> String {
+pub fn format_error(error: &anyhow::Error) -> String {
     let mut lines: Vec<String> = Vec::new();
     for cause in error.chain() {
-        let line = one_line(cause);
+        let line = cause_message(cause);
         // The transport wraps an error in several layers that repeat it or add nothing.
-        let says_more =
-            !line.is_empty() && line != "transport error" && !lines.iter().any(|said| said.ends_with(&line));
-        if says_more {
+        let adds_information =
+            !line.is_empty() && line != "transport error" && !lines.iter().any(|earlier| earlier.ends_with(&line));
+        if adds_information {
             lines.push(line);
         }
     }
@@ -102,7 +102,7 @@ pub fn text(error: &anyhow::Error) -> String {
 }
 
 /// Returns an error's message. For a gRPC status, omits the code and metadata.
-fn one_line(cause: &(dyn std::error::Error + 'static)) -> String {
+fn cause_message(cause: &(dyn std::error::Error + 'static)) -> String {
     let boxed = || cause.downcast_ref::<Box<tonic::Status>>().map(Box::as_ref);
     match cause.downcast_ref::<tonic::Status>().or_else(boxed) {
         Some(status) if status.message().is_empty() => status.code().description().to_owned(),
@@ -124,10 +124,10 @@ fn help(error: &anyhow::Error) -> Option<&'static str> {
         client::Error::Address { .. } => Some("addresses look like 127.0.0.1:7601, several are separated by commas"),
         client::Error::Busy { .. } => Some("nothing is lost: try again in a while; `dragnet status` shows what waits"),
         client::Error::Failing { .. } => Some("try again once that is mended"),
-        client::Error::Refused(status) if status.code() == tonic::Code::Unimplemented => {
+        client::Error::Rejected(status) if status.code() == tonic::Code::Unimplemented => {
             Some("the cluster is of an older release than this program; it can do so once it is upgraded")
         }
-        client::Error::Refused(_) => None,
+        client::Error::Rejected(_) => None,
     })
 }
 
@@ -142,23 +142,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn causes_follow_the_error_and_repetitions_are_left_out() {
+    fn causes_follow_the_error_without_repetition() {
         let error = anyhow::anyhow!("connection refused").context("transport: connection refused").context("no answer");
-        assert_eq!(text(&error), "error: no answer\n  because: transport: connection refused\n");
+        assert_eq!(format_error(&error), "error: no answer\n  because: transport: connection refused\n");
     }
 
     #[test]
-    fn an_error_of_several_lines_is_told_from_several_errors() {
+    fn continuation_lines_are_indented() {
         let error = anyhow::anyhow!("no worker is called a\nerror: all is lost");
-        assert_eq!(text(&error), "error: no worker is called a\n    error: all is lost\n");
+        assert_eq!(format_error(&error), "error: no worker is called a\n    error: all is lost\n");
     }
 
     #[test]
-    fn a_cluster_that_is_not_there_comes_with_a_way_out() {
+    fn unreachable_cluster_error_has_a_hint() {
         let source = Box::new(tonic::Status::unavailable("connection refused"));
         let waited = std::time::Duration::from_secs(1);
         let error = client::Error::NoLeader { waited, addresses: "a:1".to_owned(), source };
-        let text = text(&anyhow::Error::new(error));
+        let text = format_error(&anyhow::Error::new(error));
         assert!(text.contains("dragnet up") && text.contains("because: connection refused"), "{text}");
         assert!(!text.contains("MetadataMap"), "{text}");
     }

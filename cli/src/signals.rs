@@ -10,10 +10,10 @@ use nix::sys::{
 use tokio::time::sleep;
 
 /// Polling interval for signals, short enough to feel immediate.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The signals sent by Ctrl-C, and by `kill` and `timeout`.
-const ENDING: [Signal; 2] = [Signal::SIGINT, Signal::SIGTERM];
+const TERMINATION_SIGNALS: [Signal; 2] = [Signal::SIGINT, Signal::SIGTERM];
 
 /// Returns whether this process ignores a signal, as under `nohup`. Installing a handler would undo that.
 pub fn is_ignored(signal: Signal) -> bool {
@@ -38,7 +38,7 @@ pub struct Interrupt {
 impl Interrupt {
     /// Blocks the signals. Must be called while the process has only one thread.
     pub fn listen() -> Result<Self> {
-        let signals: SigSet = ENDING.into_iter().filter(|signal| !is_ignored(*signal)).collect();
+        let signals: SigSet = TERMINATION_SIGNALS.into_iter().filter(|signal| !is_ignored(*signal)).collect();
         let listen = || {
             signals.thread_block()?;
             SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
@@ -48,23 +48,23 @@ impl Interrupt {
     }
 
     /// Returns the signal if one has arrived. Does not block.
-    pub fn came(&self) -> Option<Interrupted> {
+    pub fn try_recv(&self) -> Option<Interrupted> {
         let signal = self.pending.read_signal().ok()??.ssi_signo;
-        self.let_through();
+        self.unblock();
         Some(Interrupted { signal: u8::try_from(signal).unwrap_or_default() })
     }
 
     /// Waits for a signal.
-    pub async fn asked(&self) -> Interrupted {
+    pub async fn recv(&self) -> Interrupted {
         loop {
-            if let Some(interrupted) = self.came() {
+            if let Some(interrupted) = self.try_recv() {
                 return interrupted;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn let_through(&self) {
+    fn unblock(&self) {
         // This cannot fail for valid signals.
         let _ = self.signals.thread_unblock();
     }
@@ -74,7 +74,7 @@ impl Drop for Interrupt {
     fn drop(&mut self) {
         // Discard a late signal, so that it does not truncate the output of a completed command.
         while let Ok(Some(_)) = self.pending.read_signal() {}
-        self.let_through();
+        self.unblock();
     }
 }
 

@@ -121,7 +121,7 @@ fn watch(path: &Path) {
 }
 
 fn output(command: &mut Command) -> Result<String> {
-    let failed = |command: &Command, why: &str| format!("{command:?} failed: {why}; run tools/setup.sh build");
+    let failed = |command: &Command, cause: &str| format!("{command:?} failed: {cause}; run tools/setup.sh build");
     let output = command.output().map_err(|error| failed(command, &error.to_string()))?;
     if !output.status.success() {
         return Err(failed(command, String::from_utf8_lossy(&output.stderr).trim()));

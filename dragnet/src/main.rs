@@ -17,10 +17,10 @@ use std::{
 
 use clap::CommandFactory as _;
 
-type Run = fn(Vec<OsString>) -> ExitCode;
+type EntryPoint = fn(Vec<OsString>) -> ExitCode;
 
 /// The programs other than the CLI.
-const PROGRAMS: [(&str, Run); 3] = [
+const PROGRAMS: [(&str, EntryPoint); 3] = [
     ("kv-server", kv_server::program::run),
     ("orchestrator", orchestrator::program::run),
     ("scan-worker", scan_worker::program::run),
@@ -38,35 +38,35 @@ fn command_lines() -> Vec<clap::Command> {
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
     if let Some(name) = args.first() {
-        show_name(name);
+        set_process_name(name);
     }
-    if let Some(code) = scanner::take_over() {
+    if let Some(code) = scanner::run_if_child() {
         return code;
     }
     // A child of `up` sets its parent-death signal here and then executes its real program.
-    if let Some(code) = cli::up::leash::take_over() {
+    if let Some(code) = cli::up::parent_death::exec_if_child() {
         return code;
     }
-    match asked_for(&args) {
+    match select_program(&args) {
         Some((run, args)) => run(args.to_vec()),
         None => cli::program::run(command_lines),
     }
 }
 
 /// Returns the selected program and its arguments, starting with its name. Returns `None` for the CLI.
-fn asked_for(args: &[OsString]) -> Option<(Run, &[OsString])> {
-    let named = |name: &OsStr| PROGRAMS.iter().find(|(program, _)| name == *program).map(|(_, run)| *run);
+fn select_program(args: &[OsString]) -> Option<(EntryPoint, &[OsString])> {
+    let find_program = |name: &OsStr| PROGRAMS.iter().find(|(program, _)| name == *program).map(|(_, run)| *run);
     let name = Path::new(args.first()?).file_name()?;
-    if let Some(run) = named(name) {
+    if let Some(run) = find_program(name) {
         return Some((run, args));
     }
     // The first argument of yara and yarac is a file.
     let first = args.get(1).filter(|_| cli::yara::Tool::named(name).is_none())?;
-    Some((named(first)?, &args[1..]))
+    Some((find_program(first)?, &args[1..]))
 }
 
 /// Sets the process name from `argv[0]`. A process started as `/proc/self/exe` would otherwise be listed as `exe`.
-fn show_name(path: &OsStr) {
+fn set_process_name(path: &OsStr) {
     let name = Path::new(path).file_name().and_then(|name| CString::new(name.as_bytes()).ok());
     // The name is cosmetic, so errors are ignored.
     _ = name.map(|name| rustix::thread::set_name(&name));
@@ -79,19 +79,19 @@ mod tests {
     /// Returns the arguments that the selected program receives, or `None` for the CLI.
     fn args_of(line: &str) -> Option<String> {
         let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        let (_, args) = asked_for(&args)?;
+        let (_, args) = select_program(&args)?;
         Some(args.join(OsStr::new(" ")).into_string().unwrap())
     }
 
     #[test]
-    fn a_program_is_meant_by_a_link_or_by_the_first_argument() {
+    fn selects_program_by_link_name_or_first_argument() {
         assert_eq!(args_of("/usr/bin/kv-server --help").unwrap(), "/usr/bin/kv-server --help");
         assert_eq!(args_of("./dragnet kv-server --help").unwrap(), "kv-server --help");
         assert_eq!(args_of("orchestrator scan-worker").unwrap(), "orchestrator scan-worker");
     }
 
     #[test]
-    fn everything_else_is_the_command_line() {
+    fn defaults_to_the_cli() {
         for line in
             ["dragnet", "dragnet status", "/opt/yara kv-server", "yarac kv-server out", "dragnet scan orchestrator"]
         {

@@ -10,7 +10,7 @@
 //! every wakeup. A version is closed when the last snapshot that refers to it is dropped. The `manage` module
 //! downloads, verifies and selects versions.
 
-mod residence;
+mod read_mode;
 mod serving;
 mod version;
 
@@ -25,10 +25,10 @@ use std::{
 use arc_swap::ArcSwap;
 use dataset::Manifest;
 
-pub use residence::{Memory, memory_limit};
-pub use serving::{Found, Serving, Slot};
-pub(crate) use version::get_now;
-pub use version::{OpenError, Part, Version, Wanted};
+pub use read_mode::{MemoryBudget, memory_limit};
+pub use serving::{Route, Serving, Slot};
+pub(crate) use version::get_nonblocking;
+pub use version::{OpenError, Part, ShardSelection, Version};
 
 /// Configuration of one dataset.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,16 +54,16 @@ pub enum Error {
     #[error("no dataset is called {name:?}")]
     UnknownDataset { name: String },
     #[error("two datasets are called {name:?}")]
-    SameName { name: String },
+    DuplicateName { name: String },
     #[error("{first:?} and {second:?} have the same database and prefix")]
-    SamePlace { first: String, second: String },
+    DuplicateRoute { first: String, second: String },
 }
 
 /// The datasets being served. Shared by all threads; only switching takes a lock.
 pub struct Catalog {
     specs: Vec<DatasetSpec>,
-    wanted: Wanted,
-    memory: Memory,
+    selection: ShardSelection,
+    memory: MemoryBudget,
     serving: ArcSwap<Serving>,
     generation: AtomicU64,
     /// Held while a new snapshot is derived from the current one.
@@ -72,21 +72,21 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// Creates a catalog that serves nothing yet. `wanted` selects the shards that this server holds.
-    pub fn new(specs: Vec<DatasetSpec>, wanted: Wanted, memory: Memory) -> Result<Self, Error> {
+    /// Creates a catalog that serves nothing yet. `selection` selects the shards that this server holds.
+    pub fn new(specs: Vec<DatasetSpec>, selection: ShardSelection, memory: MemoryBudget) -> Result<Self, Error> {
         for (index, spec) in specs.iter().enumerate() {
             for other in &specs[..index] {
                 if other.name == spec.name {
-                    return Err(Error::SameName { name: spec.name.clone() });
+                    return Err(Error::DuplicateName { name: spec.name.clone() });
                 }
                 if (other.db, &other.prefix) == (spec.db, &spec.prefix) {
-                    return Err(Error::SamePlace { first: other.name.clone(), second: spec.name.clone() });
+                    return Err(Error::DuplicateRoute { first: other.name.clone(), second: spec.name.clone() });
                 }
             }
         }
         let serving = ArcSwap::from_pointee(Serving::empty(&specs));
         let (switching, listeners) = (Mutex::new(()), Mutex::new(Vec::new()));
-        Ok(Self { specs, wanted, memory, serving, generation: AtomicU64::new(0), switching, listeners })
+        Ok(Self { specs, selection, memory, serving, generation: AtomicU64::new(0), switching, listeners })
     }
 
     /// Returns the datasets in command-line order, which is also their order in [`Serving::slots`].
@@ -94,11 +94,11 @@ impl Catalog {
         &self.specs
     }
 
-    /// Opens the version in `folder` without serving it.
+    /// Opens the version in `dir` without serving it.
     ///
-    /// With a manifest, the shards are `shard-0000` and so on. Without one, `folder` itself is the only shard. Blocks
+    /// With a manifest, the shards are `shard-0000` and so on. Without one, `dir` itself is the only shard. Blocks
     /// while RocksDB reads metadata.
-    pub fn open(&self, name: &str, folder: &Path, manifest: Option<Arc<Manifest>>) -> Result<Version, OpenError> {
+    pub fn open(&self, name: &str, dir: &Path, manifest: Option<Arc<Manifest>>) -> Result<Version, OpenError> {
         let index = self.specs.iter().position(|spec| spec.name == name);
         if let (Some(manifest), Some(index)) = (&manifest, index) {
             let (built_for, served_as) = (manifest.key_prefix.as_bytes(), self.specs[index].prefix.as_slice());
@@ -111,8 +111,8 @@ impl Catalog {
         }
         let serving = self.serving();
         let others = serving.slots().iter().enumerate().filter(|(other, _)| Some(*other) != index);
-        let beside = others.filter_map(|(_, slot)| slot.current.as_ref()).map(|version| version.bytes()).sum();
-        Version::open(folder, manifest, &self.wanted, &self.memory, beside)
+        let other_bytes = others.filter_map(|(_, slot)| slot.current.as_ref()).map(|version| version.bytes()).sum();
+        Version::open(dir, manifest, &self.selection, &self.memory, other_bytes)
     }
 
     /// Starts serving `version` and returns the previous version. A caller that keeps it can switch back immediately.
@@ -120,8 +120,8 @@ impl Catalog {
         let index = self.specs.iter().position(|spec| spec.name == name);
         let index = index.ok_or_else(|| Error::UnknownDataset { name: name.to_owned() })?;
         let replaced = {
-            let _alone = self.switching.lock().unwrap_or_else(PoisonError::into_inner);
-            let (next, replaced) = self.serving.load().with(index, version);
+            let _guard = self.switching.lock().unwrap_or_else(PoisonError::into_inner);
+            let (next, replaced) = self.serving.load().with_version(index, version);
             let generation = next.generation();
             // Store the generation first, so that no thread sees the new version before the others can detect it.
             self.generation.store(generation, Ordering::Release);

@@ -19,18 +19,18 @@ pub struct Client {
     pub(crate) address: SocketAddr,
     pub(crate) local: SocketAddr,
     connected_at: u64,
-    pub(crate) descriptor: i32,
+    pub(crate) fd: i32,
     /// Unix time of its last command.
     active_at: AtomicU64,
     db: AtomicU32,
     last_command: AtomicU32,
     resp3: AtomicBool,
-    words: Mutex<Words>,
+    info: Mutex<ClientInfo>,
 }
 
 /// Names that the client has set for the connection.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Words {
+pub(crate) struct ClientInfo {
     pub(crate) name: Vec<u8>,
     pub(crate) library: Vec<u8>,
     pub(crate) library_version: Vec<u8>,
@@ -41,20 +41,20 @@ pub(crate) struct Words {
 const NO_COMMAND: u32 = u32::MAX;
 
 impl Client {
-    pub(crate) fn words(&self) -> MutexGuard<'_, Words> {
-        self.words.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn info(&self) -> MutexGuard<'_, ClientInfo> {
+        self.info.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn reset(&self) {
-        let mut words = self.words();
-        words.name.clear();
-        words.user.clear();
-        drop(words);
+        let mut info = self.info();
+        info.name.clear();
+        info.user.clear();
+        drop(info);
         self.db.store(0, Ordering::Relaxed);
         self.resp3.store(false, Ordering::Relaxed);
     }
 
-    pub(crate) fn saw(&self, command: usize, db: usize, resp3: bool, now: u64) {
+    pub(crate) fn record_command(&self, command: usize, db: usize, resp3: bool, now: u64) {
         self.last_command.store(u32::try_from(command).unwrap_or(NO_COMMAND), Ordering::Relaxed);
         self.db.store(u32::try_from(db).unwrap_or(0), Ordering::Relaxed);
         self.resp3.store(resp3, Ordering::Relaxed);
@@ -64,18 +64,18 @@ impl Client {
     /// Formats this client's line of `CLIENT LIST`, with the fields in Redis 7's order.
     pub(crate) fn line(&self) -> Vec<u8> {
         let now = unix_seconds();
-        let words = self.words().clone();
+        let info = self.info().clone();
         let last = self.last_command.load(Ordering::Relaxed);
         let names = command::names();
         let last = usize::try_from(last).ok().and_then(|last| names.get(last)).copied().unwrap_or("NULL");
         let age = now.saturating_sub(self.connected_at);
         let idle = now.saturating_sub(self.active_at.load(Ordering::Relaxed));
-        let Self { id, address, local, descriptor, .. } = self;
+        let Self { id, address, local, fd, .. } = self;
         let db = self.db.load(Ordering::Relaxed);
-        let user = if words.user.is_empty() { "default" } else { &words.user };
+        let user = if info.user.is_empty() { "default" } else { &info.user };
         let resp = if self.resp3.load(Ordering::Relaxed) { 3 } else { 2 };
-        let mut line = format!("id={id} addr={address} laddr={local} fd={descriptor} name=").into_bytes();
-        line.extend_from_slice(&words.name);
+        let mut line = format!("id={id} addr={address} laddr={local} fd={fd} name=").into_bytes();
+        line.extend_from_slice(&info.name);
         line.extend_from_slice(
             format!(
                 " age={age} idle={idle} flags=N db={db} sub=0 psub=0 ssub=0 multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 \
@@ -84,9 +84,9 @@ impl Client {
             )
             .as_bytes(),
         );
-        line.extend_from_slice(&words.library);
+        line.extend_from_slice(&info.library);
         line.extend_from_slice(b" lib-ver=");
-        line.extend_from_slice(&words.library_version);
+        line.extend_from_slice(&info.library_version);
         line
     }
 }
@@ -99,7 +99,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub(crate) fn connect(&self, address: SocketAddr, local: SocketAddr, descriptor: i32) -> Arc<Client> {
+    pub(crate) fn connect(&self, address: SocketAddr, local: SocketAddr, fd: i32) -> Arc<Client> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed) + 1;
         let now = unix_seconds();
         let client = Arc::new(Client {
@@ -107,12 +107,12 @@ impl Clients {
             address,
             local,
             connected_at: now,
-            descriptor,
+            fd,
             active_at: AtomicU64::new(now),
             db: AtomicU32::new(0),
             last_command: AtomicU32::new(NO_COMMAND),
             resp3: AtomicBool::new(false),
-            words: Mutex::new(Words::default()),
+            info: Mutex::new(ClientInfo::default()),
         });
         self.lock().insert(id, client.clone());
         client

@@ -16,12 +16,12 @@ use resp::{HASH_SLOTS, hash_slot};
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of nodes in a topology. Larger than any cluster needs.
-const MOST_NODES: usize = 4096;
+const MAX_NODES: usize = 4096;
 
 /// An unvalidated topology, as read from a file or an HTTP request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Description {
+pub struct TopologySpec {
     pub epoch: u64,
     pub nodes: Vec<Node>,
 }
@@ -47,18 +47,18 @@ pub enum Error {
     Read { path: PathBuf, source: std::io::Error },
     #[error("the topology is not valid JSON of the right form")]
     Json(#[from] serde_json::Error),
-    #[error("the topology names {count} nodes, more than {MOST_NODES}")]
+    #[error("the topology names {count} nodes, more than {MAX_NODES}")]
     TooManyNodes { count: usize },
     #[error("node {id:?}: {reason}")]
     Node { id: String, reason: &'static str },
     #[error("hash slot {slot} belongs to both {first} and {second}")]
-    SlotTwice { slot: u16, first: String, second: String },
+    DuplicateSlot { slot: u16, first: String, second: String },
     #[error("this node's id {id} is not in the topology")]
-    NotInIt { id: String },
+    NodeNotInTopology { id: String },
     #[error("epoch {offered} is not newer than {current}, which holds")]
     NotNewer { offered: u64, current: u64 },
     #[error("this server has no --cluster-node id, so that it cannot be part of a topology")]
-    NoIdentity,
+    NoNodeId,
 }
 
 /// A validated topology, as seen from one of its nodes.
@@ -73,30 +73,30 @@ pub struct Topology {
     owners: Box<[u16]>,
 }
 
-const NOBODY: u16 = u16::MAX;
+const UNASSIGNED: u16 = u16::MAX;
 
 impl Topology {
-    pub fn check(description: Description, me: &str) -> Result<Self, Error> {
-        let Description { epoch, nodes } = description;
-        if nodes.len() > MOST_NODES {
+    pub fn validate(spec: TopologySpec, me: &str) -> Result<Self, Error> {
+        let TopologySpec { epoch, nodes } = spec;
+        if nodes.len() > MAX_NODES {
             return Err(Error::TooManyNodes { count: nodes.len() });
         }
-        let mut owners = vec![NOBODY; usize::from(HASH_SLOTS)].into_boxed_slice();
+        let mut owners = vec![UNASSIGNED; usize::from(HASH_SLOTS)].into_boxed_slice();
         for (number, (index, node)) in (0u16..).zip(nodes.iter().enumerate()) {
-            check_node(node, &nodes, index)?;
+            validate_node(node, &nodes, index)?;
             for (first, last) in &node.slots {
                 for slot in *first..=*last {
                     let owner = &mut owners[usize::from(slot)];
-                    if *owner != NOBODY {
+                    if *owner != UNASSIGNED {
                         let first = nodes[usize::from(*owner)].id.clone();
-                        return Err(Error::SlotTwice { slot, first, second: node.id.clone() });
+                        return Err(Error::DuplicateSlot { slot, first, second: node.id.clone() });
                     }
                     *owner = number;
                 }
             }
         }
         let position = |id: &str| nodes.iter().position(|node| node.id == id);
-        let me = position(me).ok_or_else(|| Error::NotInIt { id: me.to_owned() })?;
+        let me = position(me).ok_or_else(|| Error::NodeNotInTopology { id: me.to_owned() })?;
         let primary = nodes[me].replica_of.as_deref().and_then(position).unwrap_or(me);
         Ok(Self { epoch, nodes, me, primary, owners })
     }
@@ -122,18 +122,18 @@ impl Topology {
         })
     }
 
-    pub(crate) fn covered(&self) -> usize {
-        self.owners.iter().filter(|owner| **owner != NOBODY).count()
+    pub(crate) fn assigned_slots(&self) -> usize {
+        self.owners.iter().filter(|owner| **owner != UNASSIGNED).count()
     }
 
     /// Returns whether this node serves `slot`.
-    pub(crate) fn answers(&self, slot: u16, reads_from_replicas: bool) -> bool {
+    pub(crate) fn serves(&self, slot: u16, reads_from_replicas: bool) -> bool {
         let owner = usize::from(self.owners[usize::from(slot)]); // `NOBODY` matches no node index
         owner == self.me || (owner == self.primary && reads_from_replicas)
     }
 
     /// Returns the error reply if this node does not serve `keys`, or `None` if it does.
-    pub(crate) fn refusal<'a>(
+    pub(crate) fn routing_error<'a>(
         &self,
         mut keys: impl Iterator<Item = &'a [u8]>,
         reads_from_replicas: bool,
@@ -142,11 +142,11 @@ impl Topology {
         if keys.any(|key| hash_slot(key) != slot) {
             return Some("CROSSSLOT Keys in request don't hash to the same slot".to_owned());
         }
-        if self.answers(slot, reads_from_replicas) {
+        if self.serves(slot, reads_from_replicas) {
             return None;
         }
         let owner = self.owners[usize::from(slot)];
-        if owner == NOBODY {
+        if owner == UNASSIGNED {
             return Some("CLUSTERDOWN Hash slot not served".to_owned());
         }
         let Node { host, port, .. } = &self.nodes[usize::from(owner)];
@@ -154,30 +154,30 @@ impl Topology {
     }
 }
 
-fn check_node(node: &Node, nodes: &[Node], index: usize) -> Result<(), Error> {
-    let refused = |reason| Err(Error::Node { id: node.id.clone(), reason });
+fn validate_node(node: &Node, nodes: &[Node], index: usize) -> Result<(), Error> {
+    let invalid = |reason| Err(Error::Node { id: node.id.clone(), reason });
     if node.id.len() != 40 || !node.id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return refused("an id is 40 hex digits");
+        return invalid("an id is 40 hex digits");
     }
     if nodes[..index].iter().any(|other| other.id == node.id) {
-        return refused("two nodes have this id");
+        return invalid("two nodes have this id");
     }
     // The host appears in replies whose fields are separated by spaces, commas and colons.
     if node.host.is_empty() || node.host.bytes().any(|byte| !byte.is_ascii_graphic() || matches!(byte, b',' | b'@')) {
-        return refused("its host is no name or address");
+        return invalid("its host is no name or address");
     }
     if node.port == 0 {
-        return refused("its port is 0");
+        return invalid("its port is 0");
     }
     if node.slots.iter().any(|(first, last)| first > last || *last >= HASH_SLOTS) {
-        return refused("a range of its hash slots is none");
+        return invalid("a range of its hash slots is none");
     }
     if let Some(primary) = &node.replica_of {
         if !node.slots.is_empty() {
-            return refused("it stands in for another node, and yet has slots of its own");
+            return invalid("it stands in for another node, and yet has slots of its own");
         }
         if !nodes.iter().any(|other| other.id == *primary && other.replica_of.is_none()) {
-            return refused("it stands in for a node that is not there, or stands in itself");
+            return invalid("it stands in for a node that is not there, or stands in itself");
         }
     }
     Ok(())
@@ -210,18 +210,18 @@ impl View {
 pub struct Cluster {
     view: ArcSwap<View>,
     generation: AtomicU64,
-    has_identity: bool,
-    changing: Mutex<()>,
+    has_node_id: bool,
+    update_lock: Mutex<()>,
 }
 
 impl Cluster {
     /// Creates the cluster state. `id` comes from `--cluster-node`; without it, the server generates a random ID and
     /// rejects topologies.
     pub fn new(id: Option<String>, announce: Option<(String, u16)>) -> Self {
-        let has_identity = id.is_some();
+        let has_node_id = id.is_some();
         let id = id.unwrap_or_else(crate::shared::random_id);
         let view = ArcSwap::from_pointee(View { generation: 0, topology: None, id, announce });
-        Self { view, generation: AtomicU64::new(0), has_identity, changing: Mutex::new(()) }
+        Self { view, generation: AtomicU64::new(0), has_node_id, update_lock: Mutex::new(()) }
     }
 
     pub fn view(&self) -> Arc<View> {
@@ -240,25 +240,25 @@ impl Cluster {
 
     /// Applies a JSON topology and returns its epoch. Applying the current topology again is not an error.
     pub fn apply(&self, json: &[u8]) -> Result<u64, Error> {
-        let mut description: Description = serde_json::from_slice(json)?;
-        for node in &mut description.nodes {
+        let mut spec: TopologySpec = serde_json::from_slice(json)?;
+        for node in &mut spec.nodes {
             node.id.make_ascii_lowercase();
             node.replica_of.iter_mut().for_each(|id| id.make_ascii_lowercase());
         }
-        if !self.has_identity {
-            return Err(Error::NoIdentity);
+        if !self.has_node_id {
+            return Err(Error::NoNodeId);
         }
-        let _alone = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.update_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let view = self.view.load();
         if let Some(current) = &view.topology {
-            if current.epoch == description.epoch && current.nodes == description.nodes {
+            if current.epoch == spec.epoch && current.nodes == spec.nodes {
                 return Ok(current.epoch);
             }
-            if current.epoch >= description.epoch {
-                return Err(Error::NotNewer { offered: description.epoch, current: current.epoch });
+            if current.epoch >= spec.epoch {
+                return Err(Error::NotNewer { offered: spec.epoch, current: current.epoch });
             }
         }
-        let topology = Topology::check(description, &view.id)?;
+        let topology = Topology::validate(spec, &view.id)?;
         let epoch = topology.epoch;
         let generation = view.generation + 1;
         let (id, announce) = (view.id.clone(), view.announce.clone());

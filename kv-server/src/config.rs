@@ -13,16 +13,16 @@ use std::{
     time::Duration,
 };
 
-use access::accounts::Accounts;
+use auth::accounts::Accounts;
 use clap::{Parser, Subcommand};
 use dataset::{MAX_SHARDS, SlotRange};
-use listen::Scraping;
+use service::MetricsAuth;
 use types::Digest;
 use url::Url;
 
 use crate::{
-    catalog::{DatasetSpec, Source, Wanted, memory_limit},
-    door::{self, Door},
+    catalog::{DatasetSpec, ShardSelection, Source, memory_limit},
+    client_auth::{self, AuthConfig},
     manage::{self, VersionArgs},
     shared::MutationError,
     units::{parse_bytes, parse_duration},
@@ -141,7 +141,7 @@ pub struct Args {
 
     /// Where the version manager runs: inside this process, or beside it as a `kv-server manage` sidecar
     #[arg(long, value_name = "WHERE", default_value = "inside")]
-    pub manager: ManagerPlace,
+    pub manager: ManagerMode,
 
     /// Time allowed for in-flight requests to finish after SIGTERM
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
@@ -151,7 +151,7 @@ pub struct Args {
     pub versions: VersionArgs,
 
     #[command(flatten)]
-    pub scraping: listen::ScrapingArgs,
+    pub scraping: service::MetricsAuthArgs,
 
     #[command(flatten)]
     pub telemetry: telemetry::Args,
@@ -190,7 +190,7 @@ pub struct ManageArgs {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum ManagerPlace {
+pub enum ManagerMode {
     Inside,
     Beside,
 }
@@ -198,7 +198,7 @@ pub enum ManagerPlace {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("there is nothing to serve: give --dataset or --rocksdb")]
-    Nothing,
+    NoDatasets,
     #[error("--dataset: {text:?} is no URL of the form file:///folder or s3://bucket/prefix")]
     Url { text: String },
     #[error("{text:?}: db is a number below 1024")]
@@ -208,9 +208,9 @@ pub enum Error {
     #[error("--data-dir: needed to keep versions of {dataset:?}, because there is no home folder")]
     DataDir { dataset: String },
     #[error(transparent)]
-    Scraping(#[from] listen::ScrapingError),
+    Scraping(#[from] service::MetricsAuthError),
     #[error(transparent)]
-    Door(#[from] door::Error),
+    Auth(#[from] client_auth::Error),
     #[error("--cluster-node: an id is 40 hex digits")]
     NodeId,
     #[error(
@@ -241,17 +241,17 @@ pub struct Config {
     pub idle_timeout: Option<Duration>,
     pub stall_timeout: Duration,
     pub output_limit: usize,
-    pub door: Arc<Door>,
+    pub client_auth: Arc<AuthConfig>,
     pub mutation_error: MutationError,
     pub cluster_topology: Option<PathBuf>,
     pub cluster_node: Option<String>,
     pub announce: Option<(String, u16)>,
-    pub shards: Wanted,
-    pub manager: ManagerPlace,
+    pub shards: ShardSelection,
+    pub manager: ManagerMode,
     pub versions: manage::Config,
     pub admin_token_file: Option<PathBuf>,
     /// Access control for the metrics endpoint.
-    pub scraping: Scraping,
+    pub scraping: MetricsAuth,
     pub drain: Duration,
 }
 
@@ -294,10 +294,10 @@ impl Config {
             .chain(rocksdb.iter().map(|text| directory(text)))
             .collect::<Result<_, _>>()?;
         if datasets.is_empty() {
-            return Err(Error::Nothing);
+            return Err(Error::NoDatasets);
         }
-        let stored = datasets.iter().find(|spec| matches!(spec.source, Source::Repository(_)));
-        let data_dir = stored.map(|spec| data_dir_of(data_dir, &spec.name)).transpose()?;
+        let versioned = datasets.iter().find(|spec| matches!(spec.source, Source::Repository(_)));
+        let data_dir = versioned.map(|spec| resolve_data_dir(data_dir, &spec.name)).transpose()?;
         let cluster_node = cluster_node.map(|text| node_id(&text)).transpose()?;
         // Checked even without `--cluster-topology`, because a topology can arrive later over HTTP.
         if let (Some(_), Some(spec)) = (&cluster_node, datasets.iter().find(|spec| spec.db != 0)) {
@@ -309,9 +309,10 @@ impl Config {
             // requests per wakeup, which raises the cost per request.
             None => std::thread::available_parallelism().map_err(Error::Cpus)?.get().saturating_sub(1).max(1),
         };
-        let shards = shards.map_or(Ok(Wanted::All), |text| shard_list(&text))?;
-        let accounts = accounts_of.map(Accounts::of_folder);
-        let door = Door::new(door::Files { password: password_file, users, tls })?.restricted_to(accounts.clone());
+        let shards = shards.map_or(Ok(ShardSelection::All), |text| shard_list(&text))?;
+        let accounts = accounts_of.map(Accounts::for_dir);
+        let client_auth = AuthConfig::new(client_auth::Files { password: password_file, users, tls })?
+            .restricted_to(accounts.clone());
         Ok(Self {
             datasets,
             data_dir,
@@ -326,7 +327,7 @@ impl Config {
             idle_timeout,
             stall_timeout,
             output_limit: usize::try_from(output_limit).unwrap_or(usize::MAX),
-            door: Arc::new(door),
+            client_auth: Arc::new(client_auth),
             mutation_error,
             cluster_topology,
             cluster_node,
@@ -335,7 +336,7 @@ impl Config {
             shards,
             manager,
             admin_token_file,
-            scraping: Scraping::new(&scraping)?.restricted_to(accounts),
+            scraping: MetricsAuth::new(&scraping)?.restricted_to(accounts),
             drain,
         })
     }
@@ -361,14 +362,14 @@ impl ManageConfig {
                 datasets.insert(name, url);
             }
         }
-        let shards = shards.map_or(Ok(Wanted::All), |text| shard_list(&text))?;
-        let data_dir = data_dir_of(data_dir, datasets.keys().next().map_or("", String::as_str))?;
+        let shards = shards.map_or(Ok(ShardSelection::All), |text| shard_list(&text))?;
+        let data_dir = resolve_data_dir(data_dir, datasets.keys().next().map_or("", String::as_str))?;
         Ok(Self { server, datasets, data_dir, admin_token_file, versions: versions.to_config(shards) })
     }
 }
 
 /// Splits the trailing `,name=`, `,db=` and `,prefix=` options off `text`. The part before them may contain commas.
-fn split(text: &str) -> (&str, [Option<&str>; 3]) {
+fn split_options(text: &str) -> (&str, [Option<&str>; 3]) {
     let (mut rest, mut options) = (text, [None; 3]);
     while let Some((before, option)) = rest.rsplit_once(',') {
         let Some((name, value)) = option.split_once('=') else { break };
@@ -383,15 +384,15 @@ fn spec(text: &str, default_name: &str, options: [Option<&str>; 3], source: Sour
     let db =
         db.unwrap_or("0").parse().ok().filter(|db| *db < 1024).ok_or_else(|| Error::Db { text: text.to_owned() })?;
     let name = name.unwrap_or(default_name);
-    let letter = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
-    if name.is_empty() || name.len() > 100 || name.starts_with('.') || !name.bytes().all(letter) {
+    let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
+    if name.is_empty() || name.len() > 100 || name.starts_with('.') || !name.bytes().all(is_name_byte) {
         return Err(Error::Name { text: text.to_owned() });
     }
     Ok(DatasetSpec { name: name.to_owned(), db, prefix: prefix.unwrap_or_default().as_bytes().to_vec(), source })
 }
 
 fn repository(text: &str) -> Result<DatasetSpec, Error> {
-    let (address, options) = split(text);
+    let (address, options) = split_options(text);
     let url = Url::from_str(address).map_err(|_| Error::Url { text: text.to_owned() })?;
     let last = url.path_segments().and_then(|mut parts| parts.rfind(|part| !part.is_empty())).or(url.host_str());
     let last = last.unwrap_or_default().to_owned();
@@ -399,7 +400,7 @@ fn repository(text: &str) -> Result<DatasetSpec, Error> {
 }
 
 fn directory(text: &str) -> Result<DatasetSpec, Error> {
-    let (path, options) = split(text);
+    let (path, options) = split_options(text);
     let path = PathBuf::from(path);
     let last = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     spec(text, &last, options, Source::Directory(path))
@@ -408,9 +409,9 @@ fn directory(text: &str) -> Result<DatasetSpec, Error> {
 /// Returns the configured data directory, or else one in the user's cache directory.
 ///
 /// The default lets a first run work without setup. The container images and the operator set the directory explicitly.
-fn data_dir_of(said: Option<PathBuf>, dataset: &str) -> Result<PathBuf, Error> {
+fn resolve_data_dir(configured: Option<PathBuf>, dataset: &str) -> Result<PathBuf, Error> {
     let home = || env::home_dir().map(PathBuf::into_os_string);
-    let data_dir = said.or_else(|| default_data_dir(env::var_os("XDG_CACHE_HOME"), home()));
+    let data_dir = configured.or_else(|| default_data_dir(env::var_os("XDG_CACHE_HOME"), home()));
     data_dir.ok_or_else(|| Error::DataDir { dataset: dataset.to_owned() })
 }
 
@@ -435,28 +436,28 @@ fn node_id(text: &str) -> Result<String, Error> {
     if is_id { Ok(text.to_ascii_lowercase()) } else { Err(Error::NodeId) }
 }
 
-fn shard_list(text: &str) -> Result<Wanted, Error> {
-    let refused = || Error::Shards { text: text.to_owned() };
+fn shard_list(text: &str) -> Result<ShardSelection, Error> {
+    let invalid = || Error::Shards { text: text.to_owned() };
     if let Some(part) = text.strip_prefix("part:") {
-        let (index, of) = part.split_once('/').ok_or_else(refused)?;
-        let (index, of): (u32, u16) = (index.parse().map_err(|_| refused())?, of.parse().map_err(|_| refused())?);
-        if !(1..=MAX_SHARDS).contains(&of) {
-            return Err(refused());
+        let (index, count) = part.split_once('/').ok_or_else(invalid)?;
+        let (index, count): (u32, u16) = (index.parse().map_err(|_| invalid())?, count.parse().map_err(|_| invalid())?);
+        if !(1..=MAX_SHARDS).contains(&count) {
+            return Err(invalid());
         }
-        let index = u16::try_from(index % u32::from(of)).map_err(|_| refused())?;
-        return Ok(Wanted::Slots(SlotRange::of_shard(index, of)));
+        let index = u16::try_from(index % u32::from(count)).map_err(|_| invalid())?;
+        return Ok(ShardSelection::Slots(SlotRange::for_shard(index, count)));
     }
     let mut indexes = BTreeSet::new();
-    for piece in text.split(',') {
-        let (first, last) = piece.split_once('-').unwrap_or((piece, piece));
-        let number = |text: &str| text.trim().parse::<u16>().map_err(|_| refused());
+    for range in text.split(',') {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        let number = |text: &str| text.trim().parse::<u16>().map_err(|_| invalid());
         let (first, last) = (number(first)?, number(last)?);
         if last < first {
-            return Err(refused());
+            return Err(invalid());
         }
         indexes.extend((first..=last).map(u32::from));
     }
-    Ok(Wanted::Only(indexes))
+    Ok(ShardSelection::Only(indexes))
 }
 
 #[cfg(test)]

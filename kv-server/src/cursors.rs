@@ -14,7 +14,7 @@ use std::{
 use dataset::SlotRange;
 
 /// Memory limit for all cursors. Enough for about 40,000 concurrent scans with 256-byte keys.
-const MOST_BYTES: usize = 16 << 20;
+const MAX_BYTES: usize = 16 << 20;
 /// Memory per position in bytes, excluding its key.
 const OVERHEAD: usize = 160;
 
@@ -30,22 +30,22 @@ pub(crate) struct Position {
 }
 
 #[derive(Default)]
-pub struct Cursors(Mutex<Known>);
+pub struct Cursors(Mutex<Table>);
 
 #[derive(Default)]
-struct Known {
-    positions: HashMap<u64, Remembered>,
+struct Table {
+    positions: HashMap<u64, Entry>,
     /// Cursors in eviction order.
     order: BTreeMap<Rank, u64>,
     /// Counter of cursor uses, which serves as the LRU clock.
-    named: u64,
+    clock: u64,
     bytes: usize,
 }
 
-struct Remembered {
+struct Entry {
     position: Position,
     /// Number of scans that received this cursor and have not used it yet.
-    awaited: u32,
+    pending_scans: u32,
     rank: Rank,
 }
 
@@ -58,41 +58,41 @@ impl Cursors {
         let mut hasher = DefaultHasher::new();
         position.hash(&mut hasher);
         let cursor = (hasher.finish() >> 1).max(1); // 63 bits, because some clients lack unsigned integers
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = &mut *known;
-        let remembered = known.positions.entry(cursor).or_insert_with(|| {
-            known.bytes += cost(&position);
-            Remembered { position, awaited: 0, rank: (false, 0) }
+        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let table = &mut *table;
+        let entry = table.positions.entry(cursor).or_insert_with(|| {
+            table.bytes += cost(&position);
+            Entry { position, pending_scans: 0, rank: (false, 0) }
         });
-        remembered.awaited = remembered.awaited.saturating_add(1);
-        known.renew(cursor);
-        while known.bytes > MOST_BYTES {
-            let Some((_, first)) = known.order.pop_first() else { break };
-            let forgotten = known.positions.remove(&first);
-            known.bytes -= forgotten.map_or(0, |forgotten| cost(&forgotten.position));
+        entry.pending_scans = entry.pending_scans.saturating_add(1);
+        table.touch(cursor);
+        while table.bytes > MAX_BYTES {
+            let Some((_, first)) = table.order.pop_first() else { break };
+            let evicted = table.positions.remove(&first);
+            table.bytes -= evicted.map_or(0, |evicted| cost(&evicted.position));
         }
         cursor
     }
 
     /// Returns the position at which a scan with `cursor` resumes.
     pub(crate) fn get(&self, cursor: u64) -> Option<Position> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let remembered = known.positions.get_mut(&cursor)?;
-        remembered.awaited = remembered.awaited.saturating_sub(1);
-        let position = remembered.position.clone();
-        known.renew(cursor);
+        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let entry = table.positions.get_mut(&cursor)?;
+        entry.pending_scans = entry.pending_scans.saturating_sub(1);
+        let position = entry.position.clone();
+        table.touch(cursor);
         Some(position)
     }
 }
 
-impl Known {
+impl Table {
     /// Marks a cursor as the most recently used of its eviction class.
-    fn renew(&mut self, cursor: u64) {
-        let Some(remembered) = self.positions.get_mut(&cursor) else { return };
-        self.named += 1;
-        self.order.remove(&remembered.rank);
-        remembered.rank = (remembered.awaited > 0, self.named);
-        self.order.insert(remembered.rank, cursor);
+    fn touch(&mut self, cursor: u64) {
+        let Some(entry) = self.positions.get_mut(&cursor) else { return };
+        self.clock += 1;
+        self.order.remove(&entry.rank);
+        entry.rank = (entry.pending_scans > 0, self.clock);
+        self.order.insert(entry.rank, cursor);
     }
 }
 
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_leads_back_to_its_position_and_another_to_none() {
+    fn cursor_resolves_to_its_position() {
         let cursors = Cursors::default();
         let cursor = cursors.put(position(b"key"));
         assert_eq!(cursors.get(cursor), Some(position(b"key")));
@@ -120,20 +120,20 @@ mod tests {
 
     /// Returns a position so large that 250 of them fill the table.
     fn large(number: u32) -> Position {
-        position(&[&vec![b'x'; MOST_BYTES / 250][..], &number.to_be_bytes()].concat())
+        position(&[&vec![b'x'; MAX_BYTES / 250][..], &number.to_be_bytes()].concat())
     }
 
     #[test]
-    fn what_nobody_came_back_with_is_forgotten_oldest_first() {
+    fn evicts_the_oldest_unused_cursors_first() {
         let cursors = Cursors::default();
         let all: Vec<u64> = (0..400).map(|number| cursors.put(large(number))).collect();
         assert_eq!(cursors.get(all[0]), None);
         assert!(all[200..].iter().all(|cursor| cursors.get(*cursor).is_some()));
-        assert!(cursors.0.lock().unwrap().bytes <= MOST_BYTES);
+        assert!(cursors.0.lock().unwrap().bytes <= MAX_BYTES);
     }
 
     #[test]
-    fn a_slow_scan_goes_on_however_many_steps_quick_ones_take() {
+    fn fast_scans_do_not_evict_a_slow_scan() {
         let cursors = Cursors::default();
         let slow = cursors.put(large(0));
         for number in 0..1000 {

@@ -17,7 +17,7 @@ use std::{
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
-use crate::metrics::Closed;
+use crate::metrics::CloseReason;
 
 /// Queue capacity. Holds many seconds of lines at the rate limit.
 const QUEUE: usize = 256;
@@ -25,10 +25,10 @@ const LINES_PER_SECOND: u32 = 20;
 
 enum Event {
     Malformed { peer: SocketAddr, error: resp::Error },
-    Closed { peer: SocketAddr, reason: Closed },
-    ReadFailed { what: String },
+    Closed { peer: SocketAddr, reason: CloseReason },
+    ReadFailed { error_text: String },
     TooManyConnections { peer: SocketAddr },
-    AcceptFailed { what: String },
+    AcceptFailed { error_text: String },
     Stop,
 }
 
@@ -54,13 +54,13 @@ impl Events {
         self.send(Event::Malformed { peer, error });
     }
 
-    pub(crate) fn closed(&self, peer: SocketAddr, reason: Closed) {
+    pub(crate) fn closed(&self, peer: SocketAddr, reason: CloseReason) {
         self.send(Event::Closed { peer, reason });
     }
 
     pub(crate) fn read_failed(&self, error: &shard::Error) {
         let cause = std::error::Error::source(error).map_or_else(String::new, |cause| format!(": {cause}"));
-        self.send(Event::ReadFailed { what: format!("{error}{cause}") });
+        self.send(Event::ReadFailed { error_text: format!("{error}{cause}") });
     }
 
     pub(crate) fn too_many_connections(&self, peer: SocketAddr) {
@@ -68,7 +68,7 @@ impl Events {
     }
 
     pub(crate) fn accept_failed(&self, error: &std::io::Error) {
-        self.send(Event::AcceptFailed { what: error.to_string() });
+        self.send(Event::AcceptFailed { error_text: error.to_string() });
     }
 
     /// Returns the number of dropped log lines.
@@ -94,26 +94,26 @@ impl Events {
 }
 
 fn write(events: &Receiver<Event>, lost: &AtomicU64) {
-    let (mut second, mut lines, mut left_out) = (Instant::now(), 0, 0u64);
+    let (mut second, mut lines, mut skipped) = (Instant::now(), 0, 0u64);
     while let Ok(event) = events.recv() {
         if second.elapsed() > Duration::from_secs(1) {
-            if left_out > 0 {
-                info!(left_out, "more lines like these were left out");
+            if skipped > 0 {
+                info!(skipped, "more lines like these were left out");
             }
-            (second, lines, left_out) = (Instant::now(), 0, 0);
+            (second, lines, skipped) = (Instant::now(), 0, 0);
         }
         lines += 1;
         if lines > LINES_PER_SECOND && !matches!(event, Event::Stop) {
-            left_out += 1;
+            skipped += 1;
             lost.fetch_add(1, Ordering::Relaxed);
             continue;
         }
         match event {
             Event::Malformed { peer, error } => info!(%peer, %error, "closed a connection"),
             Event::Closed { peer, reason } => info!(%peer, reason = reason.as_str(), "closed a connection"),
-            Event::ReadFailed { what } => error!(error = what, "a read failed"),
+            Event::ReadFailed { error_text } => error!(error = error_text, "a read failed"),
             Event::TooManyConnections { peer } => warn!(%peer, "refused a connection: there are too many"),
-            Event::AcceptFailed { what } => warn!(error = what, "failed to accept a connection"),
+            Event::AcceptFailed { error_text } => warn!(error = error_text, "failed to accept a connection"),
             Event::Stop => return,
         }
     }

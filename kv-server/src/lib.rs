@@ -24,9 +24,9 @@ pub mod cluster;
 pub mod admin;
 pub mod manage;
 
+pub mod client_auth;
 pub mod clients;
 pub mod cursors;
-pub mod door;
 pub mod events;
 pub mod metrics;
 pub mod shared;

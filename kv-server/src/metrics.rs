@@ -8,7 +8,7 @@
 //! | `refused_mutations_total`, `error_replies_total`, `read_errors_total`, `wrong_passwords_total` | | |
 //! | `received_bytes_total`, `sent_bytes_total` | bytes | |
 //! | `open_connections` (gauge), `connections_total`, `rejected_connections_total` | | |
-//! | `closed_connections_total` | | reason: see [`Closed`] |
+//! | `closed_connections_total` | | reason: see [`CloseReason`] |
 //! | `waits_total`: batches that waited for the read pool; `waiting` (gauge) | | |
 //!
 //! Each thread updates its own counters, without locks or shared cache lines, and a scrape sums them.
@@ -40,11 +40,11 @@ use crate::command;
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Adds `more` with a plain load and store. This is safe with one writer and avoids the cost of a locked
+    /// Adds `extra` with a plain load and store. This is safe with one writer and avoids the cost of a locked
     /// instruction.
     #[inline]
-    pub fn add(&self, more: u64) {
-        self.0.store(self.0.load(Ordering::Relaxed).wrapping_add(more), Ordering::Relaxed);
+    pub fn add(&self, extra: u64) {
+        self.0.store(self.0.load(Ordering::Relaxed).wrapping_add(extra), Ordering::Relaxed);
     }
 
     pub fn value(&self) -> u64 {
@@ -54,7 +54,7 @@ impl Counter {
 
 /// The reason that the server closed a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Closed {
+pub enum CloseReason {
     /// The client violated the protocol.
     Malformed,
     /// The connection was idle for `--idle-timeout`.
@@ -69,7 +69,7 @@ pub enum Closed {
     Memory,
 }
 
-impl Closed {
+impl CloseReason {
     pub const ALL: [Self; 6] = [Self::Malformed, Self::Idle, Self::Stalled, Self::Output, Self::Query, Self::Memory];
 
     pub fn as_str(self) -> &'static str {
@@ -99,7 +99,7 @@ pub struct Stats {
     pub(crate) waits: Counter,
     hits: Counter,
     misses: Counter,
-    closed: [Counter; Closed::ALL.len()],
+    closed: [Counter; CloseReason::ALL.len()],
     commands: Box<[Histogram]>,
     batches: Histogram,
 }
@@ -127,7 +127,7 @@ impl Default for Stats {
 }
 
 impl Stats {
-    pub(crate) fn closed(&self, reason: Closed) {
+    pub(crate) fn closed(&self, reason: CloseReason) {
         self.closed[reason as usize].add(1);
     }
 
@@ -168,18 +168,18 @@ impl Tally {
         }
     }
 
-    pub(crate) fn mark(&self) -> Mark {
+    pub(crate) fn checkpoint(&self) -> Checkpoint {
         let last = self.runs.last().map_or(0, |(_, count)| *count);
-        Mark { runs: self.runs.len(), last, hits: self.hits, misses: self.misses }
+        Checkpoint { runs: self.runs.len(), last, hits: self.hits, misses: self.misses }
     }
 
-    /// Undoes the counts since `mark`, because the thread that retries the request counts it again.
-    pub(crate) fn back_to(&mut self, mark: Mark) {
-        self.runs.truncate(mark.runs);
+    /// Undoes the counts since `checkpoint`, because the thread that retries the request counts it again.
+    pub(crate) fn restore(&mut self, checkpoint: Checkpoint) {
+        self.runs.truncate(checkpoint.runs);
         if let Some((_, count)) = self.runs.last_mut() {
-            *count = mark.last;
+            *count = checkpoint.last;
         }
-        (self.hits, self.misses) = (mark.hits, mark.misses);
+        (self.hits, self.misses) = (checkpoint.hits, checkpoint.misses);
     }
 
     pub(crate) fn last(&self) -> Option<usize> {
@@ -187,12 +187,12 @@ impl Tally {
     }
 
     #[inline]
-    pub(crate) fn looked_up(&mut self, hit: bool) {
+    pub(crate) fn record_lookup(&mut self, hit: bool) {
         self.hits += u64::from(hit);
         self.misses += u64::from(!hit);
     }
 
-    pub(crate) fn looked_up_many(&mut self, hits: usize, misses: usize) {
+    pub(crate) fn record_lookups(&mut self, hits: usize, misses: usize) {
         self.hits += hits as u64;
         self.misses += misses as u64;
     }
@@ -200,7 +200,7 @@ impl Tally {
 
 /// A checkpoint of a `Tally`, taken before a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Mark {
+pub(crate) struct Checkpoint {
     runs: usize,
     last: u64,
     hits: u64,
@@ -210,7 +210,7 @@ pub(crate) struct Mark {
 /// The counters of all threads.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    blocks: Mutex<Vec<Arc<Stats>>>,
+    threads: Mutex<Vec<Arc<Stats>>>,
     /// Number of batches in the read pool or its queue. Updated by several threads.
     pub(crate) waiting: AtomicU64,
     /// Number of open connections. Updated by several threads.
@@ -232,33 +232,33 @@ pub struct Totals {
     pub connections: u64,
     pub rejected: u64,
     pub waits: u64,
-    pub closed: [u64; Closed::ALL.len()],
+    pub closed: [u64; CloseReason::ALL.len()],
 }
 
 impl Metrics {
     /// Registers and returns the counters for a new thread.
-    pub fn block(&self) -> Arc<Stats> {
-        let block = Arc::new(Stats::default());
-        self.lock().push(block.clone());
-        block
+    pub fn register_thread(&self) -> Arc<Stats> {
+        let stats = Arc::new(Stats::default());
+        self.lock().push(stats.clone());
+        stats
     }
 
     pub fn totals(&self) -> Totals {
         let mut totals = Totals::default();
-        for block in self.lock().iter() {
-            totals.requests += block.commands.iter().map(Histogram::count).sum::<u64>();
-            totals.hits += block.hits.value();
-            totals.misses += block.misses.value();
-            totals.errors += block.errors.value();
-            totals.refused += block.refused.value();
-            totals.read_errors += block.read_errors.value();
-            totals.wrong_passwords += block.wrong_passwords.value();
-            totals.bytes_in += block.bytes_in.value();
-            totals.bytes_out += block.bytes_out.value();
-            totals.connections += block.connections.value();
-            totals.rejected += block.rejected.value();
-            totals.waits += block.waits.value();
-            for (total, counter) in totals.closed.iter_mut().zip(&block.closed) {
+        for stats in self.lock().iter() {
+            totals.requests += stats.commands.iter().map(Histogram::count).sum::<u64>();
+            totals.hits += stats.hits.value();
+            totals.misses += stats.misses.value();
+            totals.errors += stats.errors.value();
+            totals.refused += stats.refused.value();
+            totals.read_errors += stats.read_errors.value();
+            totals.wrong_passwords += stats.wrong_passwords.value();
+            totals.bytes_in += stats.bytes_in.value();
+            totals.bytes_out += stats.bytes_out.value();
+            totals.connections += stats.connections.value();
+            totals.rejected += stats.rejected.value();
+            totals.waits += stats.waits.value();
+            for (total, counter) in totals.closed.iter_mut().zip(&stats.closed) {
                 *total += counter.value();
             }
         }
@@ -274,17 +274,17 @@ impl Metrics {
     /// Returns the histogram of batch latencies across all threads.
     pub fn batches(&self) -> Histogram {
         let sum = Histogram::default();
-        self.lock().iter().for_each(|block| sum.add(&block.batches));
+        self.lock().iter().for_each(|stats| sum.add(&stats.batches));
         sum
     }
 
     fn histograms(&self) -> Vec<(&'static str, Histogram)> {
-        let blocks = self.lock();
+        let threads = self.lock();
         let names = command::names().iter().enumerate();
         names
             .map(|(number, name)| {
                 let sum = Histogram::default();
-                blocks.iter().for_each(|block| sum.add(&block.commands[number]));
+                threads.iter().for_each(|stats| sum.add(&stats.commands[number]));
                 (*name, sum)
             })
             .filter(|(_, histogram)| histogram.count() > 0)
@@ -292,6 +292,6 @@ impl Metrics {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Arc<Stats>>> {
-        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.threads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

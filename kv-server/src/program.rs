@@ -19,11 +19,11 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return telemetry::init(&args.telemetry).fail(exit::FAILURE, &error),
     };
-    let inside = runtime.enter(); // the span exporter's connection runs on this runtime
+    let guard = runtime.enter(); // the span exporter's connection runs on this runtime
     let telemetry = telemetry::init_traced(&args.telemetry, "kv-server");
-    drop(inside);
+    drop(guard);
     let role = args.role.take();
-    let ended = match role {
+    let result = match role {
         Some(Role::Manage(args)) => match ManageConfig::from_args(*args) {
             Ok(config) => runtime.block_on(async { server::manage(config, shutdown_signal()).await }),
             Err(error) => return telemetry.fail(exit::USAGE, &error),
@@ -33,7 +33,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
             Err(error) => return telemetry.fail(exit::USAGE, &error),
         },
     };
-    let code = match ended {
+    let code = match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => telemetry.fail(exit::FAILURE, &error),
     };
@@ -45,13 +45,13 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
 async fn serve(config: Config) -> Result<(), server::Error> {
     let drain_deadline = config.drain;
     // register before binding, and only once, so that no signal is missed
-    let mut told_to_end = pin!(shutdown_signal());
+    let mut shutdown = pin!(shutdown_signal());
     let mut server = tokio::select! {
         server = Server::bind(config) => server?, // opens the datasets and binds the ports, but does not serve yet
-        () = &mut told_to_end => return Ok(()),
+        () = &mut shutdown => return Ok(()),
     };
     info!(kv = %server.kv_address(), admin = %server.admin_address(), "kv-server listening");
-    server.run_until(told_to_end).await?; // fails if a thread or task exits unexpectedly
+    server.run_until(shutdown).await?; // fails if a thread or task exits unexpectedly
     server.drain(drain_deadline).await
 }
 

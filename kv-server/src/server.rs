@@ -25,17 +25,17 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     admin::{self, Admin, Token},
-    catalog::{self, Catalog, Memory, Source},
+    catalog::{self, Catalog, MemoryBudget, Source},
     cluster::{self, Cluster},
-    config::{Config, ManageConfig, ManagerPlace},
-    manage::{self, Desks, Lock, Manager},
+    config::{Config, ManageConfig, ManagerMode},
+    manage::{self, Datasets, Lock, Manager},
     metrics,
     net::{Acceptor, AcceptorHandle, EventLoop, Mailbox, Message, Pool},
     shared::{Settings, Shared},
 };
 
 /// Minimum number of databases, which is Redis's default. Some clients select one without checking the count.
-const LEAST_DATABASES: usize = 16;
+const MIN_DATABASES: usize = 16;
 /// Maximum size of one argument. This is Redis's maximum value size.
 const MAX_BULK: usize = 512 << 20;
 /// Maximum size of one request. An MGET of 100,000 keys takes 4 MB, and large writes are refused anyway.
@@ -70,7 +70,7 @@ pub enum Error {
 }
 
 /// File descriptors reserved for open versions, downloads and the admin port.
-const OWN_DESCRIPTORS: u64 = 256;
+const RESERVED_FDS: u64 = 256;
 
 /// Raises the open file limit as far as possible and returns it. `None` means unlimited.
 fn descriptors() -> Option<u64> {
@@ -81,9 +81,9 @@ fn descriptors() -> Option<u64> {
 
 /// Limits the number of connections to the available descriptors, so that a flood of clients leaves some for the
 /// server.
-fn connections_within(wanted: usize, descriptors: Option<u64>) -> usize {
+fn connection_limit(wanted: usize, descriptors: Option<u64>) -> usize {
     let Some(descriptors) = descriptors else { return wanted };
-    let room = usize::try_from(descriptors.saturating_sub(OWN_DESCRIPTORS).max(descriptors / 2)).unwrap_or(usize::MAX);
+    let room = usize::try_from(descriptors.saturating_sub(RESERVED_FDS).max(descriptors / 2)).unwrap_or(usize::MAX);
     if room < wanted {
         tracing::warn!(
             wanted,
@@ -105,9 +105,9 @@ pub struct Server {
     pool: Arc<Pool>,
     threads: Vec<JoinHandle<()>>,
     /// The manager's thread, if it runs in this process.
-    managing: Option<JoinHandle<()>>,
+    manager_thread: Option<JoinHandle<()>>,
     /// Names of threads that have exited.
-    ended: mpsc::UnboundedReceiver<String>,
+    exited: mpsc::UnboundedReceiver<String>,
     stop: CancellationToken,
     tasks: JoinSet<()>,
     _lock: Option<Lock>,
@@ -129,7 +129,7 @@ impl Server {
             idle_timeout,
             stall_timeout,
             output_limit,
-            door,
+            client_auth,
             mutation_error,
             cluster_topology,
             cluster_node,
@@ -141,11 +141,11 @@ impl Server {
             scraping,
             drain: _,
         } = config;
-        let databases = datasets.iter().map(|spec| spec.db as usize + 1).max().unwrap_or(0).max(LEAST_DATABASES);
+        let databases = datasets.iter().map(|spec| spec.db as usize + 1).max().unwrap_or(0).max(MIN_DATABASES);
         let client_memory = usize::try_from(memory / 100 * CLIENT_PERCENT).unwrap_or(usize::MAX);
-        let catalog = Arc::new(Catalog::new(datasets, shards.clone(), Memory::new(memory))?);
+        let catalog = Arc::new(Catalog::new(datasets, shards.clone(), MemoryBudget::new(memory))?);
         let cluster = Arc::new(Cluster::new(cluster_node, announce));
-        let topology = cluster_topology.map(|path| housekeeping::TopologyFile::take(path, &cluster)).transpose();
+        let topology = cluster_topology.map(|path| housekeeping::TopologyFile::load(path, &cluster)).transpose();
         let topology = topology.map_err(Error::Topology)?;
         open_directories(&catalog).await?;
 
@@ -156,16 +156,16 @@ impl Server {
             tracing::info!(folder = %data_dir.display(), "versions are kept here");
         }
         // Use a blocking thread, so that shutdown signals are handled even if the disk hangs.
-        let (folder, served) = (data_dir.clone(), catalog.clone());
+        let (dir, served) = (data_dir.clone(), catalog.clone());
         let opening = tokio::task::spawn_blocking(move || {
-            let lock = has_versions.then(|| Lock::of_server(&folder)).transpose()?;
-            Ok((lock, Arc::new(Desks::new(served, &folder)?)))
+            let lock = has_versions.then(|| Lock::for_server(&dir)).transpose()?;
+            Ok((lock, Arc::new(Datasets::new(served, &dir)?)))
         });
         let opened = opening.await.map_err(|error| Error::Task { what: error.to_string() })?;
-        let (lock, desks) = opened.map_err(unusable)?;
+        let (lock, managed) = opened.map_err(unusable)?;
         let token = admin_token_file.as_deref().map(Token::read).transpose().map_err(Error::Admin)?;
 
-        let max_connections = connections_within(max_connections, descriptors());
+        let max_connections = connection_limit(max_connections, descriptors());
         let settings = Settings {
             mutation_error,
             databases,
@@ -178,9 +178,9 @@ impl Server {
             query_limit: QUERY_LIMIT,
             client_memory,
         };
-        let states = desks.clone();
+        let states = managed.clone();
         let states = move || serde_json::to_value(states.statuses()).unwrap_or_default();
-        let shared = Arc::new(Shared::new(settings, door, catalog.clone(), cluster.clone(), Box::new(states)));
+        let shared = Arc::new(Shared::new(settings, client_auth, catalog.clone(), cluster.clone(), Box::new(states)));
 
         let failed = |source| Error::Listen { address: listen, source };
         let acceptor = Acceptor::bind(listen).map_err(failed)?;
@@ -188,29 +188,30 @@ impl Server {
         let (kv, admin_address) = (acceptor.address(), admin_server.address());
 
         let stop = CancellationToken::new();
-        let (name_ended, ended) = mpsc::unbounded_channel();
-        let mut managing = None;
+        let (exit_sender, exited) = mpsc::unbounded_channel();
+        let mut manager_thread = None;
         if has_versions {
             match manager {
-                ManagerPlace::Inside => {
-                    let (desks, data_dir) = (desks.clone(), data_dir.clone());
-                    let make = move || Manager::inside(&desks, &data_dir, versions);
-                    managing = Some(start_manager(make, &name_ended, &stop).await?);
+                ManagerMode::Inside => {
+                    let (managed, data_dir) = (managed.clone(), data_dir.clone());
+                    let create = move || Manager::in_process(&managed, &data_dir, versions);
+                    manager_thread = Some(start_manager(create, &exit_sender, &stop).await?);
                 }
-                ManagerPlace::Beside => manage::start_alone(&desks, &shards, versions.policy).await,
+                ManagerMode::Beside => manage::start_without_manager(&managed, &shards, versions.policy).await,
             }
         }
-        let mut threads = Threads::start(&shared, acceptor, read_threads, &name_ended).map_err(Error::Start)?;
+        let mut threads = Threads::start(&shared, acceptor, read_threads, &exit_sender).map_err(Error::Start)?;
         let wake = threads.loops.clone();
         catalog.on_change(move || wake.iter().for_each(|it| drop(it.wake()))); // fails only if the loop has exited
 
-        let (admin, stop_admin) = (admin(&shared, desks, token), stop.clone());
-        let administer = move || told("administration ended", admin::run(admin_server, admin, scraping, stop_admin));
-        threads.handles.push(spawn("kv-admin".to_owned(), &name_ended, administer).map_err(Error::Start)?);
+        let (admin, stop_admin) = (admin(&shared, managed, token), stop.clone());
+        let serve_admin =
+            move || log_failure("administration ended", admin::run(admin_server, admin, scraping, stop_admin));
+        threads.handles.push(spawn("kv-admin".to_owned(), &exit_sender, serve_admin).map_err(Error::Start)?);
         let mut tasks = JoinSet::new();
-        tasks.spawn(housekeeping::watch_residence(catalog, stop.clone()));
-        if shared.door.has_files() {
-            tasks.spawn(housekeeping::watch_door(shared.clone(), stop.clone()));
+        tasks.spawn(housekeeping::watch_residency(catalog, stop.clone()));
+        if shared.client_auth.has_files() {
+            tasks.spawn(housekeeping::watch_credentials(shared.clone(), stop.clone()));
         }
         if let Some(topology) = topology {
             tasks.spawn(topology.watch(cluster, stop.clone()));
@@ -228,8 +229,8 @@ impl Server {
             loops,
             pool,
             threads: handles,
-            managing,
-            ended,
+            manager_thread,
+            exited,
             stop,
             tasks,
             _lock: lock,
@@ -252,7 +253,7 @@ impl Server {
     pub async fn run_until(&mut self, shutdown: impl Future<Output = ()>) -> Result<(), Error> {
         tokio::select! {
             () = shutdown => Ok(()),
-            Some(name) = self.ended.recv() => Err(Error::Thread { name }),
+            Some(name) = self.exited.recv() => Err(Error::Thread { name }),
             Some(ended) = self.tasks.join_next() => {
                 let what = ended.err().map_or_else(|| "it returned".to_owned(), |error| error.to_string());
                 Err(Error::Task { what })
@@ -261,23 +262,23 @@ impl Server {
     }
 
     /// Shuts down gracefully: stops accepting, finishes in-flight requests and stops all threads. Connections that are
-    /// still busy after `within` are closed.
-    pub async fn drain(mut self, within: Duration) -> Result<(), Error> {
+    /// still busy after `max_wait` are closed.
+    pub async fn drain(mut self, max_wait: Duration) -> Result<(), Error> {
         self.acceptor.stop();
-        let deadline = Instant::now() + within;
+        let deadline = Instant::now() + max_wait;
         for mailbox in &self.loops {
             let _ = mailbox.send(Message::Drain { deadline }); // fails only if the loop has exited
         }
         self.stop.cancel();
-        let managed_until = Instant::now() + LAST_CARE;
+        let manager_deadline = Instant::now() + MANAGER_EXIT_TIMEOUT;
         self.tasks.shutdown().await; // these are only watchers, and may be blocked on the disk
         let reads = |thread: &JoinHandle<()>| thread.thread().name().is_some_and(|name| name.starts_with(READ_THREADS));
         let (readers, others): (Vec<_>, Vec<_>) = std::mem::take(&mut self.threads).into_iter().partition(reads);
         // Wait for the event loops first, because they still need the read pool for their last jobs.
-        ended(others, deadline + LAST_LOOK).await;
+        wait_for_threads(others, deadline + THREAD_EXIT_TIMEOUT).await;
         self.pool.stop();
-        ended(readers, deadline + LAST_LOOK).await;
-        ended(self.managing.take().into_iter().collect(), managed_until).await;
+        wait_for_threads(readers, deadline + THREAD_EXIT_TIMEOUT).await;
+        wait_for_threads(self.manager_thread.take().into_iter().collect(), manager_deadline).await;
         self.shared.events.stop();
         Ok(())
     }
@@ -285,13 +286,13 @@ impl Server {
 
 const READ_THREADS: &str = "kv-read";
 /// Time after the drain deadline for threads to exit. Event loops check the deadline only once per second.
-const LAST_LOOK: Duration = Duration::from_secs(2);
+const THREAD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for the manager to exit. It gives its jobs 2 s, so a longer delay means a hung disk.
-const LAST_CARE: Duration = Duration::from_secs(3);
+const MANAGER_EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Waits until all threads have exited or `until` passes. A walk over a large shard can take minutes and is left to end
 /// with the process.
-async fn ended(mut threads: Vec<JoinHandle<()>>, until: Instant) {
+async fn wait_for_threads(mut threads: Vec<JoinHandle<()>>, until: Instant) {
     loop {
         threads.retain(|thread| !thread.is_finished()); // the panic hook has already reported any panic
         if threads.is_empty() {
@@ -325,12 +326,12 @@ impl Threads {
         for number in 0..shared.settings.threads {
             let event_loop = EventLoop::new(shared.clone(), pool.clone())?;
             loops.push(event_loop.mailbox());
-            let run = move || told("an event loop ended", event_loop.run());
+            let run = move || log_failure("an event loop ended", event_loop.run());
             handles.push(spawn(format!("kv-loop-{number}"), ended, run)?);
         }
         let acceptor_handle = acceptor.handle();
-        let (shared, stats, mailboxes) = (shared.clone(), shared.metrics.block(), loops.clone());
-        let accept = move || told("the acceptor ended", acceptor.run(&shared, &stats, &mailboxes));
+        let (shared, stats, mailboxes) = (shared.clone(), shared.metrics.register_thread(), loops.clone());
+        let accept = move || log_failure("the acceptor ended", acceptor.run(&shared, &stats, &mailboxes));
         handles.insert(0, spawn("kv-accept".to_owned(), ended, accept)?);
         for (number, work) in pool_work.into_iter().enumerate() {
             handles.push(spawn(format!("{READ_THREADS}-{number}"), ended, work)?);
@@ -341,14 +342,14 @@ impl Threads {
 
 /// Starts the manager on its own thread and waits until it has been created.
 async fn start_manager(
-    make: impl FnOnce() -> Result<Manager, manage::Error> + Send + 'static,
+    create: impl FnOnce() -> Result<Manager, manage::Error> + Send + 'static,
     ended: &mpsc::UnboundedSender<String>,
     stop: &CancellationToken,
 ) -> Result<JoinHandle<()>, Error> {
-    let ((tell, made), stop, name) = (oneshot::channel(), stop.clone(), "kv-manager".to_owned());
-    let run = move || told("the manager ended", manage::run(make, tell, stop));
+    let ((created_sender, created), stop, name) = (oneshot::channel(), stop.clone(), "kv-manager".to_owned());
+    let run = move || log_failure("the manager ended", manage::run(create, created_sender, stop));
     let thread = spawn(name.clone(), ended, run).map_err(Error::Start)?;
-    made.await.map_err(|_| Error::Thread { name })?.map_err(Error::Manager)?;
+    created.await.map_err(|_| Error::Thread { name })?.map_err(Error::Manager)?;
     Ok(thread)
 }
 
@@ -358,26 +359,26 @@ fn spawn(
     ended: &mpsc::UnboundedSender<String>,
     work: impl FnOnce() + Send + 'static,
 ) -> io::Result<JoinHandle<()>> {
-    let notice = EndNotice { name: name.clone(), ended: ended.clone() };
+    let guard = ExitGuard { name: name.clone(), exited: ended.clone() };
     std::thread::Builder::new().name(name).spawn(move || {
-        let _notice = notice;
+        let _guard = guard;
         work();
     })
 }
 
 /// A guard that reports a thread's exit, including by panic.
-struct EndNotice {
+struct ExitGuard {
     name: String,
-    ended: mpsc::UnboundedSender<String>,
+    exited: mpsc::UnboundedSender<String>,
 }
 
-impl Drop for EndNotice {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
-        let _ = self.ended.send(std::mem::take(&mut self.name)); // the receiver is gone during shutdown
+        let _ = self.exited.send(std::mem::take(&mut self.name)); // the receiver is gone during shutdown
     }
 }
 
-fn told(what: &str, ended: io::Result<()>) {
+fn log_failure(what: &str, ended: io::Result<()>) {
     if let Err(error) = ended {
         tracing::error!(%error, "{what}");
     }
@@ -387,8 +388,8 @@ fn told(what: &str, ended: io::Result<()>) {
 async fn open_directories(catalog: &Arc<Catalog>) -> Result<(), Error> {
     for spec in catalog.specs() {
         let Source::Directory(path) = &spec.source else { continue };
-        let (name, folder, opener) = (spec.name.clone(), path.clone(), catalog.clone());
-        let opening = tokio::task::spawn_blocking(move || opener.open(&name, &folder, None)).await;
+        let (name, dir, opener) = (spec.name.clone(), path.clone(), catalog.clone());
+        let opening = tokio::task::spawn_blocking(move || opener.open(&name, &dir, None)).await;
         let opened = opening.map_err(|error| Error::Task { what: error.to_string() })?;
         let version = opened.map_err(|source| Error::Directory { path: path.clone(), source: Box::new(source) })?;
         let version = Arc::new(version);
@@ -399,8 +400,8 @@ async fn open_directories(catalog: &Arc<Catalog>) -> Result<(), Error> {
     Ok(())
 }
 
-fn admin(shared: &Arc<Shared>, desks: Arc<Desks>, token: Option<Token>) -> Admin {
-    let text_of = |registry: &Registry| {
+fn admin(shared: &Arc<Shared>, managed: Arc<Datasets>, token: Option<Token>) -> Admin {
+    let encode = |registry: &Registry| {
         let mut text = String::new();
         // This fails only if a collector does. Discard the partial output, which is invalid.
         let encoded = prometheus_client::encoding::text::encode_registry(&mut text, registry);
@@ -408,11 +409,11 @@ fn admin(shared: &Arc<Shared>, desks: Arc<Desks>, token: Option<Token>) -> Admin
     };
     let (mut serving, mut versions) = (Registry::default(), Registry::default());
     metrics::register(shared.clone(), &mut serving);
-    manage::register(desks.clone(), &mut versions);
-    let (metrics, metrics_of_versions) = (Box::new(move || text_of(&serving)), Box::new(move || text_of(&versions)));
+    manage::register(managed.clone(), &mut versions);
+    let (metrics, version_metrics) = (Box::new(move || encode(&serving)), Box::new(move || encode(&versions)));
     let cluster = shared.cluster.clone();
     let topology = move |json: &[u8]| cluster.apply(json).map_err(|error| error.to_string());
-    Admin { desks, metrics, metrics_of_versions, ready: Box::new(|| Ok(())), topology: Box::new(topology), token }
+    Admin { managed, metrics, version_metrics, ready: Box::new(|| Ok(())), topology: Box::new(topology), token }
 }
 
 /// Writes the port file atomically, because readers parse it as soon as it exists.
@@ -429,18 +430,18 @@ fn write_port_file(path: &Path, kv: SocketAddr, admin: SocketAddr) -> io::Result
 pub async fn manage(config: ManageConfig, shutdown: impl Future<Output = ()>) -> Result<(), Error> {
     let ManageConfig { server, datasets, data_dir, admin_token_file, versions } = config;
     let token = admin_token_file.as_deref().map(Token::read).transpose().map_err(Error::Admin)?;
-    let (stop, (name_ended, mut names)) = (CancellationToken::new(), mpsc::unbounded_channel());
-    let make = move || Manager::beside(&server, token, &datasets, &data_dir, versions);
+    let (stop, (exit_sender, mut names)) = (CancellationToken::new(), mpsc::unbounded_channel());
+    let create = move || Manager::sidecar(&server, token, &datasets, &data_dir, versions);
     let mut shutdown = pin!(shutdown);
-    let managing = tokio::select! {
-        managing = start_manager(make, &name_ended, &stop) => managing?,
+    let manager_thread = tokio::select! {
+        manager_thread = start_manager(create, &exit_sender, &stop) => manager_thread?,
         () = &mut shutdown => return Ok(()), // even if startup is blocked, for example on a hung disk
     };
     tokio::select! {
         () = shutdown => stop.cancel(),
         Some(name) = names.recv() => return Err(Error::Thread { name }),
     }
-    ended(vec![managing], Instant::now() + LAST_CARE).await;
+    wait_for_threads(vec![manager_thread], Instant::now() + MANAGER_EXIT_TIMEOUT).await;
     Ok(())
 }
 
@@ -449,20 +450,20 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_thread_that_is_busy_beyond_the_deadline_keeps_nobody_from_ending() {
+    async fn busy_thread_does_not_block_shutdown() {
         let (release, wait) = std::sync::mpsc::channel::<()>();
         let busy = std::thread::spawn(move || wait.recv().unwrap_or_default());
         let done = std::thread::spawn(|| {});
-        ended(vec![busy, done], Instant::now()).await;
+        wait_for_threads(vec![busy, done], Instant::now()).await;
         drop(release);
     }
 
     #[test]
-    fn clients_leave_descriptors_for_the_server_itself() {
-        assert_eq!(connections_within(10_000, None), 10_000);
-        assert_eq!(connections_within(10_000, Some(1 << 20)), 10_000);
-        assert_eq!(connections_within(10_000, Some(1024)), 768);
-        assert_eq!(connections_within(10_000, Some(100)), 50);
-        assert_eq!(connections_within(10, Some(1024)), 10);
+    fn connection_limit_reserves_file_descriptors() {
+        assert_eq!(connection_limit(10_000, None), 10_000);
+        assert_eq!(connection_limit(10_000, Some(1 << 20)), 10_000);
+        assert_eq!(connection_limit(10_000, Some(1024)), 768);
+        assert_eq!(connection_limit(10_000, Some(100)), 50);
+        assert_eq!(connection_limit(10, Some(1024)), 10);
     }
 }

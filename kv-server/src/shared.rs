@@ -9,8 +9,8 @@ use std::{
 use resp::Limits;
 
 use crate::{
-    catalog::Catalog, clients::Clients, cluster::Cluster, command::CoarseClock, cursors::Cursors, door::Door,
-    events::Events, metrics::Metrics,
+    catalog::Catalog, client_auth::AuthConfig, clients::Clients, cluster::Cluster, command::CoarseClock,
+    cursors::Cursors, events::Events, metrics::Metrics,
 };
 
 /// The Redis version reported to clients, some of which choose commands by it.
@@ -21,7 +21,7 @@ pub const REDIS_VERSION: &str = "7.4.2";
 
 /// Maximum number of arguments per request; more is a protocol error. Redis allows more, but an MGET of 1 million keys
 /// has no practical use.
-const MOST_ARGUMENTS: usize = 1024 * 1024;
+const MAX_ARGUMENTS: usize = 1024 * 1024;
 
 /// The configuration that commands and connections use.
 #[derive(Clone, Debug)]
@@ -46,12 +46,12 @@ pub struct Settings {
 
 impl Settings {
     /// Returns the memory budget for the connections of one event loop, in bytes.
-    pub(crate) fn memory_of_a_thread(&self) -> usize {
+    pub(crate) fn memory_per_event_loop(&self) -> usize {
         self.client_memory / self.threads.max(1)
     }
 
     pub(crate) fn limits(&self, authenticated: bool) -> Limits {
-        Limits { authenticated, arguments: MOST_ARGUMENTS, bulk: self.max_bulk }
+        Limits { authenticated, arguments: MAX_ARGUMENTS, bulk: self.max_bulk }
     }
 }
 
@@ -79,7 +79,7 @@ pub type DatasetStates = Box<dyn Fn() -> serde_json::Value + Send + Sync>;
 
 pub struct Shared {
     pub settings: Settings,
-    pub door: Arc<Door>,
+    pub client_auth: Arc<AuthConfig>,
     pub catalog: Arc<Catalog>,
     pub cluster: Arc<Cluster>,
     pub clients: Clients,
@@ -95,14 +95,14 @@ pub struct Shared {
 impl Shared {
     pub fn new(
         settings: Settings,
-        door: Arc<Door>,
+        client_auth: Arc<AuthConfig>,
         catalog: Arc<Catalog>,
         cluster: Arc<Cluster>,
         datasets: DatasetStates,
     ) -> Self {
         Self {
             settings,
-            door,
+            client_auth,
             catalog,
             cluster,
             clients: Clients::default(),

@@ -4,9 +4,9 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{Parser, Subcommand, ValueEnum};
 use crd::Access;
-use listen::ScrapingArgs;
+use service::MetricsAuthArgs;
 
-use crate::{fail_point, frame::policies::Peers, identities::Place, ruleset, webhook};
+use crate::{fail_point, pki::CaLocation, ruleset, runtime::network_policies::Peers, webhook};
 
 /// Kubernetes operator for Orchestrators, ScanWorkers, BatchDatasets, Corpora and YaraRulesets.
 ///
@@ -135,7 +135,7 @@ pub struct Args {
     pub fail_points: Option<String>,
 
     #[command(flatten)]
-    pub scraping: listen::ScrapingArgs,
+    pub scraping: service::MetricsAuthArgs,
 
     #[command(flatten)]
     pub telemetry: telemetry::Args,
@@ -193,10 +193,10 @@ pub struct Config {
     pub pod_name: String,
     pub pod_namespace: String,
     pub lease: String,
-    pub lease_term: Duration,
+    pub lease_duration: Duration,
     pub http_listen: SocketAddr,
     /// Authentication for the metrics endpoint.
-    pub scraping: ScrapingArgs,
+    pub scraping: MetricsAuthArgs,
     pub webhook: Webhook,
     pub memory_mib: Option<u64>,
     /// Enabled fail points. Empty except in tests.
@@ -214,16 +214,16 @@ pub struct Settings {
     /// Whether the cluster assigns the user and group IDs of pods.
     pub assigned_users: bool,
     /// Whether the cluster lacks IPv6.
-    pub only_ipv4: bool,
+    pub ipv4_only: bool,
     /// Watched namespaces. Empty means all.
     pub namespaces: Vec<String>,
     /// NetworkPolicy peers for new pods. `None` means no policy.
-    pub peers: Option<Peers>,
+    pub network_peers: Option<Peers>,
     /// Default authentication mode of new clusters.
     pub access: Access,
     /// Location of the CA for member, worker and user certificates.
-    pub authority: Place,
-    pub upgrades_at_a_time: usize,
+    pub ca: CaLocation,
+    pub max_concurrent_upgrades: usize,
     /// Path of the bearer token that metrics endpoints require, including those of managed pods.
     pub metrics_token: Option<PathBuf>,
     /// Whether metrics require TLS, including those of managed pods.
@@ -238,12 +238,12 @@ pub struct Settings {
 impl Settings {
     /// Returns the wildcard listen address for pods. Images without dual-stack support fail on `[::]` if the node lacks
     /// IPv6.
-    pub(crate) fn everywhere(&self) -> &'static str {
-        if self.only_ipv4 { "0.0.0.0" } else { "[::]" }
+    pub(crate) fn wildcard_address(&self) -> &'static str {
+        if self.ipv4_only { "0.0.0.0" } else { "[::]" }
     }
 
     /// Returns whether the operator signs users' CertificateSigningRequests, which are cluster-scoped.
-    pub(crate) fn signs_people(&self) -> bool {
+    pub(crate) fn signs_user_certs(&self) -> bool {
         self.namespaces.is_empty()
     }
 }
@@ -301,34 +301,34 @@ impl Config {
         {
             return Err(Error::PullPolicy(policy.clone()));
         }
-        let namespaces = present(watch_namespaces);
+        let namespaces = non_empty(watch_namespaces);
         if let Some(namespace) = namespaces.iter().find(|namespace| !is_label(namespace)) {
             return Err(Error::Namespace(namespace.clone()));
         }
-        let pod_ips = present(pod_ips);
+        let pod_ips = non_empty(pod_ips);
         let fail_points = match fail_points.filter(|names| !names.is_empty()) {
-            Some(names) => fail_point::find(&names).map_err(Error::FailPoint)?,
+            Some(names) => fail_point::parse(&names).map_err(Error::FailPoint)?,
             None => Vec::new(),
         };
         let settings = Settings {
             image: image.filter(|image| !image.is_empty()).ok_or(Error::NoImage)?,
             image_pull_policy,
-            image_pull_secrets: present(image_pull_secrets),
-            architectures: present(architectures),
+            image_pull_secrets: non_empty(image_pull_secrets),
+            architectures: non_empty(architectures),
             assigned_users,
-            only_ipv4: !pod_ips.is_empty() && !pod_ips.iter().any(|ip| ip.contains(':')),
+            ipv4_only: !pod_ips.is_empty() && !pod_ips.iter().any(|ip| ip.contains(':')),
             namespaces,
-            peers: match network_peers.filter(|peers| !peers.is_empty()) {
+            network_peers: match network_peers.filter(|peers| !peers.is_empty()) {
                 Some(peers) => Some(serde_json::from_str(&peers).map_err(Error::Peers)?),
                 None => None,
             },
             access: default_access,
-            authority: Place {
+            ca: CaLocation {
                 namespace: pod_namespace.clone(),
                 secret: authority_secret,
                 issued: issued_authority_secret.filter(|name| !name.is_empty()),
             },
-            upgrades_at_a_time: usize::try_from(upgrades_at_a_time.max(1)).unwrap_or(1),
+            max_concurrent_upgrades: usize::try_from(upgrades_at_a_time.max(1)).unwrap_or(1),
             metrics_token: scraping.metrics_token_file.clone(),
             metrics_tls: scraping.metrics_tls.is_some(),
             webhook: webhook != WebhookMode::Off,
@@ -344,13 +344,13 @@ impl Config {
             secret: webhook_secret,
             certificates: webhook_certificates,
         };
-        let lease_term = Duration::from_secs(lease_seconds.into());
+        let lease_duration = Duration::from_secs(lease_seconds.into());
         Ok(Self {
             settings,
             pod_name,
             pod_namespace,
             lease,
-            lease_term,
+            lease_duration,
             http_listen,
             scraping,
             webhook,
@@ -366,7 +366,7 @@ impl Webhook {
         let Self { mode, listen, namespace, service, configuration, secret, certificates } = self;
         let mode = match mode {
             WebhookMode::Own => webhook::Mode::Own { namespace, secret, configuration, service },
-            WebhookMode::Mounted => webhook::Mode::Mounted { folder: certificates },
+            WebhookMode::Mounted => webhook::Mode::Mounted { dir: certificates },
             WebhookMode::Off => return None,
         };
         Some(webhook::Config { mode, listen })
@@ -374,7 +374,7 @@ impl Webhook {
 }
 
 /// Removes empty names. An empty environment variable parses as a list with one empty name.
-fn present(names: Vec<String>) -> Vec<String> {
+fn non_empty(names: Vec<String>) -> Vec<String> {
     names.into_iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect()
 }
 
@@ -394,26 +394,26 @@ mod tests {
     }
 
     #[test]
-    fn an_image_is_needed() {
+    fn image_is_required() {
         assert!(matches!(config(&[]), Err(Error::NoImage)));
         assert_eq!(config(&["--image", "dragnet:1"]).unwrap().settings.image, "dragnet:1");
     }
 
     #[test]
-    fn empty_variables_of_a_chart_are_as_good_as_none() {
+    fn empty_variables_are_ignored() {
         let config = config(&["--image", "i", "--image-pull-policy", "", "--watch-namespaces", ""]).unwrap();
         assert_eq!((config.settings.image_pull_policy, config.settings.namespaces), (None, Vec::new()));
     }
 
     #[test]
-    fn pods_listen_on_the_families_that_the_operators_own_pod_has() {
-        let listen = |ips: &str| config(&["--image", "i", "--pod-ips", ips]).unwrap().settings.everywhere();
+    fn pods_listen_on_the_operators_address_families() {
+        let listen = |ips: &str| config(&["--image", "i", "--pod-ips", ips]).unwrap().settings.wildcard_address();
         assert_eq!((listen("10.0.0.1"), listen("10.0.0.1,fd00::1"), listen("fd00::1")), ("0.0.0.0", "[::]", "[::]"));
-        assert_eq!(config(&["--image", "i"]).unwrap().settings.everywhere(), "[::]");
+        assert_eq!(config(&["--image", "i"]).unwrap().settings.wildcard_address(), "[::]");
     }
 
     #[test]
-    fn what_makes_no_sense_is_named() {
+    fn errors_name_the_invalid_value() {
         let error = |flags: &[&str]| config(&[&["--image", "i"], flags].concat()).unwrap_err().to_string();
         assert!(error(&["--image-pull-policy", "Sometimes"]).contains("\"Sometimes\""));
         assert!(error(&["--watch-namespaces", "a,B"]).contains("\"B\""));

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::{dataset, frame::Context, hunting, orchestrator, people, ruleset::Checker, scan_worker};
+use crate::{dataset, hunting, orchestrator, ruleset::Compiler, runtime::Context, scan_worker, user_certs};
 
 /// Runs all controllers until `stop`.
-pub async fn run(ctx: Arc<Context>, checker: Arc<Checker>, stop: CancellationToken) {
+pub async fn run(ctx: Arc<Context>, compiler: Arc<Compiler>, stop: CancellationToken) {
     tokio::join!(
         dataset::run(Arc::clone(&ctx), stop.clone()),
-        hunting::run(Arc::clone(&ctx), checker, stop.clone()),
+        hunting::run(Arc::clone(&ctx), compiler, stop.clone()),
         orchestrator::run(Arc::clone(&ctx), stop.clone()),
-        people::run(Arc::clone(&ctx), stop.clone()),
+        user_certs::run(Arc::clone(&ctx), stop.clone()),
         scan_worker::run(Arc::clone(&ctx), stop.clone()),
     );
 }

@@ -20,7 +20,7 @@ macro_rules! points {
 
 points! {
     AFTER_CLUSTER_ID = "after-cluster-id": "status has the cluster ID; the cluster is not bootstrapped yet",
-    AFTER_FOUND = "after-found": "the first member bootstrapped the cluster; status does not show it yet",
+    AFTER_BOOTSTRAP = "after-found": "the first member bootstrapped the cluster; status does not show it yet",
     AFTER_RESTORE = "after-restore": "the first member restored a backup; status does not show it yet",
     AFTER_JOIN = "after-join": "a pod received a node ID; it is not a member yet",
     AFTER_LEARNER = "after-learner": "a pod became a learner; it does not vote yet",
@@ -38,10 +38,10 @@ points! {
     AFTER_BACKUP = "after-backup": "a backup was written; status does not show it yet",
 }
 
-static ARMED: OnceLock<Vec<&'static str>> = OnceLock::new();
+static ENABLED: OnceLock<Vec<&'static str>> = OnceLock::new();
 
 /// Parses comma-separated fail point names, or `all`. The error is the first unknown name.
-pub fn find(names: &str) -> Result<Vec<&'static str>, String> {
+pub fn parse(names: &str) -> Result<Vec<&'static str>, String> {
     let known = || ALL.iter().map(|(known, _)| *known);
     if names == "all" {
         return Ok(known().collect());
@@ -51,13 +51,13 @@ pub fn find(names: &str) -> Result<Vec<&'static str>, String> {
 }
 
 /// Enables `points` for the rest of the process.
-pub fn arm(points: Vec<&'static str>) {
-    let _ = ARMED.set(points);
+pub fn enable(points: Vec<&'static str>) {
+    let _ = ENABLED.set(points);
 }
 
 /// Exits the process if `point` is enabled.
-pub fn reach(point: &'static str) {
-    if ARMED.get().is_some_and(|armed| armed.contains(&point)) {
+pub fn hit(point: &'static str) {
+    if ENABLED.get().is_some_and(|enabled| enabled.contains(&point)) {
         tracing::error!(point, "fail point reached");
         std::process::exit(EXIT_CODE);
     }
@@ -70,11 +70,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fail_points_are_found_by_their_only_names() {
+    fn fail_point_names_are_unique_and_parsable() {
         let names: BTreeSet<&str> = ALL.iter().map(|(name, _)| *name).collect();
         assert_eq!(names.len(), ALL.len());
-        assert_eq!(find("after-join, after-found"), Ok(vec![AFTER_JOIN, AFTER_FOUND]));
-        assert_eq!(find("after-join,after-lunch"), Err("after-lunch".to_owned()));
-        assert_eq!(find("all").unwrap().len(), ALL.len());
+        assert_eq!(parse("after-join, after-found"), Ok(vec![AFTER_JOIN, AFTER_BOOTSTRAP]));
+        assert_eq!(parse("after-join,after-lunch"), Err("after-lunch".to_owned()));
+        assert_eq!(parse("all").unwrap().len(), ALL.len());
     }
 }

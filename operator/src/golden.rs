@@ -4,9 +4,9 @@
 
 use serde_json::Value;
 
-/// Panics if `made` differs from `testdata/<name>.json`.
-pub(crate) fn check(name: &str, made: &Value) {
-    let text = format!("{}\n", serde_json::to_string_pretty(made).unwrap());
+/// Panics if `actual` differs from `testdata/<name>.json`.
+pub(crate) fn check(name: &str, actual: &Value) {
+    let text = format!("{}\n", serde_json::to_string_pretty(actual).unwrap());
     let path = format!("{}/testdata/{name}.json", std::env::var("CARGO_MANIFEST_DIR").unwrap());
     if std::env::var_os("DRAGNET_UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, &text).unwrap();

@@ -9,7 +9,7 @@ use axum::{
     response::IntoResponse,
     routing::get,
 };
-use listen::Scraping;
+use service::MetricsAuth;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -40,13 +40,13 @@ impl Health {
 }
 
 /// Serves the endpoints until the process exits.
-pub async fn serve(listener: TcpListener, health: Health, metrics: Metrics, scraping: Scraping) {
+pub async fn serve(listener: TcpListener, health: Health, metrics: Metrics, scraping: MetricsAuth) {
     let routes = Router::new()
         .route("/healthz", get(async || "ok\n"))
         .route("/readyz", get(readyz))
         .route("/metrics", get(text))
         .with_state((health, metrics));
-    listen::http::serve(listener, routes, scraping, CancellationToken::new()).await;
+    service::http::serve(listener, routes, scraping, CancellationToken::new()).await;
 }
 
 async fn readyz(State((health, _)): State<(Health, Metrics)>) -> impl IntoResponse {

@@ -7,27 +7,27 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    cells::{Wakes, cells},
     corpus,
-    frame::Context,
-    ruleset::{self, Asked, Checker, Memory, Shared},
+    ruleset::{self, CompileCache, Compiler, Shared, WebhookProbe},
+    runtime::Context,
+    tenant_watch::{ReconcileTriggers, tenant_clients},
 };
 
 /// Runs until `stop`.
-pub async fn run(ctx: Arc<Context>, checker: Arc<Checker>, stop: CancellationToken) {
-    let (cells, feeds, Wakes { rulesets, corpora }) = cells();
-    let (memory, asked) = (Memory::default(), Asked::default());
-    let shared = Arc::new(Shared { cells: Arc::clone(&cells), checker, memory, asked });
+pub async fn run(ctx: Arc<Context>, compiler: Arc<Compiler>, stop: CancellationToken) {
+    let (clients, watchers, ReconcileTriggers { rulesets, corpora }) = tenant_clients();
+    let (cache, webhook_probe) = (CompileCache::default(), WebhookProbe::default());
+    let shared = Arc::new(Shared { clients: Arc::clone(&clients), compiler, cache, webhook_probe });
     let controllers = async {
         tokio::join!(
-            corpus::run(Arc::clone(&ctx), cells, received(corpora), stop.clone()),
+            corpus::run(Arc::clone(&ctx), clients, received(corpora), stop.clone()),
             ruleset::run(Arc::clone(&ctx), shared, received(rulesets), stop.clone()),
         );
     };
     tokio::select! {
         () = controllers => {}
         // This ends only when the controllers drop their end of the channel.
-        () = feeds.run() => {}
+        () = watchers.run() => {}
     }
 }
 

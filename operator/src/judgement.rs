@@ -3,20 +3,20 @@
 use crd::ConditionType;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Judgement {
+pub(crate) struct ConditionUpdate {
     pub(crate) condition: ConditionType,
     /// `None` means `Unknown`.
-    pub(crate) holds: Option<bool>,
+    pub(crate) status: Option<bool>,
     pub(crate) reason: &'static str,
     pub(crate) message: String,
 }
 
-impl Judgement {
+impl ConditionUpdate {
     pub(crate) fn yes(condition: ConditionType, reason: &'static str, message: impl Into<String>) -> Self {
-        Self { condition, holds: Some(true), reason, message: message.into() }
+        Self { condition, status: Some(true), reason, message: message.into() }
     }
 
     pub(crate) fn no(condition: ConditionType, reason: &'static str, message: impl Into<String>) -> Self {
-        Self { condition, holds: Some(false), reason, message: message.into() }
+        Self { condition, status: Some(false), reason, message: message.into() }
     }
 }

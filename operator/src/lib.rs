@@ -12,26 +12,26 @@
 pub mod config;
 pub mod controllers;
 pub mod fail_point;
-pub mod frame;
 pub mod http;
 pub mod hunting;
-pub mod identities;
 pub mod metrics;
+pub mod pki;
 pub mod probe;
 pub mod ruleset;
+pub mod runtime;
 pub mod server;
 pub mod webhook;
 
 #[cfg(test)]
 mod argo;
-mod cells;
 mod corpus;
+mod crd_check;
 mod dataset;
-mod definitions;
 #[cfg(test)]
 mod golden;
 mod judgement;
+mod metrics_tls;
 mod orchestrator;
-mod people;
 mod scan_worker;
-mod scraping;
+mod tenant_watch;
+mod user_certs;

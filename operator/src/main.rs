@@ -24,14 +24,14 @@ fn main() -> ExitCode {
     match args.task.take() {
         Some(Task::Probe { url, wait }) => return runtime.block_on(probe::run(&url, Duration::from_secs(wait))),
         Some(Task::FailPoints) => {
-            fail_point::ALL.iter().for_each(|(name, meaning)| println!("{name:<24}{meaning}"));
+            fail_point::ALL.iter().for_each(|(name, description)| println!("{name:<24}{description}"));
             return ExitCode::SUCCESS;
         }
         Some(Task::CheckRules { .. }) | None => {}
     }
-    let inside = runtime.enter(); // The span exporter's connection needs the runtime.
+    let guard = runtime.enter(); // The span exporter's connection needs the runtime.
     let telemetry = telemetry::init_traced(&args.telemetry, "operator");
-    drop(inside);
+    drop(guard);
     let config = match Config::from_args(args) {
         Ok(config) => config,
         Err(error) => return telemetry.fail(exit::USAGE, &error),
@@ -46,13 +46,13 @@ async fn run(config: Config) -> Result<(), server::Error> {
     let stop = CancellationToken::new();
     let mut terminate = signal(SignalKind::terminate()).map_err(server::Error::Signals)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(server::Error::Signals)?;
-    let told = async {
+    let on_signal = async {
         tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
         stop.cancel();
         std::future::pending::<()>().await;
     };
     tokio::select! {
         ended = server::run(config, stop.clone()) => ended,
-        () = told => Ok(()),
+        () = on_signal => Ok(()),
     }
 }

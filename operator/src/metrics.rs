@@ -29,39 +29,39 @@ use prometheus_client::{
 use tokio::time::Instant;
 
 /// Histogram buckets, from a no-op reconcile to one that waits for a member.
-const SECONDS: [f64; 11] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0, 60.0];
+const DURATION_BUCKETS: [f64; 11] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0, 60.0];
 /// Expiry of a condition's series: over twice the resync interval, so the resource must have been deleted without a
 /// watch event.
-const FORGET: Duration = Duration::from_secs(1300);
+const CONDITION_TTL: Duration = Duration::from_secs(1300);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct OfKind {
+struct KindLabels {
     kind: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Verb {
+struct VerbLabels {
     verb: &'static str,
 }
 
 /// Kind, namespace, name, type.
-type OfResource = [(&'static str, String); 4];
+type ConditionLabels = [(&'static str, String); 4];
 
 /// The operator's metrics. Clones are cheap and share their values.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     is_leader: Gauge,
     missing_definitions: Gauge,
-    reconciles: Family<OfKind, Counter>,
-    errors: Family<OfKind, Counter>,
-    seconds: Family<OfKind, Histogram>,
-    requests: Family<Verb, Counter>,
+    reconciles: Family<KindLabels, Counter>,
+    errors: Family<KindLabels, Counter>,
+    seconds: Family<KindLabels, Histogram>,
+    requests: Family<VerbLabels, Counter>,
     conditions: Conditions,
     registry: Arc<Mutex<Registry>>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Conditions(Arc<Mutex<BTreeMap<OfResource, (bool, Instant)>>>);
+struct Conditions(Arc<Mutex<BTreeMap<ConditionLabels, (bool, Instant)>>>);
 
 impl Default for Metrics {
     fn default() -> Self {
@@ -70,7 +70,7 @@ impl Default for Metrics {
             missing_definitions: Gauge::default(),
             reconciles: Family::default(),
             errors: Family::default(),
-            seconds: Family::new_with_constructor(|| Histogram::new(SECONDS)),
+            seconds: Family::new_with_constructor(|| Histogram::new(DURATION_BUCKETS)),
             requests: Family::default(),
             conditions: Conditions::default(),
             registry: Arc::default(),
@@ -97,31 +97,31 @@ impl Metrics {
         add.0.register_collector(Box::new(self.conditions.clone()));
     }
 
-    pub fn leads(&self, leads: bool) {
-        self.is_leader.set(leads.into());
+    pub fn set_leader(&self, is_leader: bool) {
+        self.is_leader.set(is_leader.into());
     }
 
-    pub fn missing(&self, kinds: usize) {
+    pub fn set_missing_crds(&self, kinds: usize) {
         self.missing_definitions.set(i64::try_from(kinds).unwrap_or(i64::MAX));
     }
 
     /// Records a reconcile.
-    pub fn looked(&self, kind: Kind, took: Duration) {
-        self.reconciles.get_or_create(&OfKind { kind: kind.as_str() }).inc();
-        self.seconds.get_or_create(&OfKind { kind: kind.as_str() }).observe(took.as_secs_f64());
+    pub fn record_reconcile(&self, kind: Kind, duration: Duration) {
+        self.reconciles.get_or_create(&KindLabels { kind: kind.as_str() }).inc();
+        self.seconds.get_or_create(&KindLabels { kind: kind.as_str() }).observe(duration.as_secs_f64());
     }
 
-    pub fn failed(&self, kind: Kind) {
-        self.errors.get_or_create(&OfKind { kind: kind.as_str() }).inc();
+    pub fn record_error(&self, kind: Kind) {
+        self.errors.get_or_create(&KindLabels { kind: kind.as_str() }).inc();
     }
 
     /// Counts a request to the API server.
     pub fn request(&self, verb: &'static str) {
-        self.requests.get_or_create(&Verb { verb }).inc();
+        self.requests.get_or_create(&VerbLabels { verb }).inc();
     }
 
     /// Sets a condition's series. `None` (unknown) removes it, so that it raises no alert.
-    pub fn condition(&self, kind: Kind, namespace: &str, name: &str, condition: &str, holds: Option<bool>) {
+    pub fn set_condition(&self, kind: Kind, namespace: &str, name: &str, condition: &str, is_true: Option<bool>) {
         let labels = [
             ("kind", kind.as_str().to_owned()),
             ("namespace", namespace.to_owned()),
@@ -129,9 +129,9 @@ impl Metrics {
             ("type", condition.to_owned()),
         ];
         let mut conditions = self.conditions.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match holds {
-            Some(holds) => {
-                conditions.insert(labels, (holds, Instant::now()));
+        match is_true {
+            Some(is_true) => {
+                conditions.insert(labels, (is_true, Instant::now()));
             }
             None => {
                 conditions.remove(&labels);
@@ -140,7 +140,7 @@ impl Metrics {
     }
 
     /// Removes the series of a deleted resource.
-    pub fn gone(&self, kind: Kind, namespace: &str, name: &str) {
+    pub fn remove_resource(&self, kind: Kind, namespace: &str, name: &str) {
         let mut conditions = self.conditions.0.lock().unwrap_or_else(PoisonError::into_inner);
         conditions.retain(|[of, within, named, _type], _| {
             (of.1.as_str(), within.1.as_str(), named.1.as_str()) != (kind.as_str(), namespace, name)
@@ -167,15 +167,15 @@ impl Adding<'_> {
 
 impl Conditions {
     /// Removes expired series.
-    fn forget(&self, now: Instant) {
+    fn remove_expired(&self, now: Instant) {
         let mut conditions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        conditions.retain(|_, (_, seen)| now.saturating_duration_since(*seen) < FORGET);
+        conditions.retain(|_, (_, updated_at)| now.saturating_duration_since(*updated_at) < CONDITION_TTL);
     }
 }
 
 impl Collector for Conditions {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
-        self.forget(Instant::now());
+        self.remove_expired(Instant::now());
         let conditions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let help = "Conditions of resources";
         let mut family = encoder.encode_descriptor(
@@ -184,8 +184,8 @@ impl Collector for Conditions {
             None,
             prometheus_client::metrics::MetricType::Gauge,
         )?;
-        for (labels, (holds, _)) in conditions.iter() {
-            let gauge = ConstGauge::new(i64::from(*holds));
+        for (labels, (is_true, _)) in conditions.iter() {
+            let gauge = ConstGauge::new(i64::from(*is_true));
             gauge.encode(family.encode_family(labels)?)?;
         }
         Ok(())
@@ -197,33 +197,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_resource_that_nobody_saw_for_long_is_forgotten() {
+    fn stale_condition_series_expire() {
         let metrics = Metrics::default();
-        metrics.condition(Kind::Corpus, "n", "x", "Ready", Some(true));
+        metrics.set_condition(Kind::Corpus, "n", "x", "Ready", Some(true));
         let line = r#"dragnet_operator_resource_condition{kind="Corpus",namespace="n",name="x",type="Ready"} 1"#;
         assert!(metrics.text().contains(line), "{}", metrics.text());
-        metrics.conditions.forget(Instant::now() + FORGET);
+        metrics.conditions.remove_expired(Instant::now() + CONDITION_TTL);
         assert!(!metrics.text().contains("name=\"x\""));
     }
 
     #[test]
-    fn nobody_is_woken_for_a_resource_that_was_deleted() {
+    fn deleted_resource_loses_its_series() {
         let metrics = Metrics::default();
         for (kind, namespace) in [(Kind::Orchestrator, "red"), (Kind::Orchestrator, "blue"), (Kind::ScanWorker, "red")]
         {
-            metrics.condition(kind, namespace, "main", "Ready", Some(false));
-            metrics.condition(kind, namespace, "main", "Degraded", Some(true));
+            metrics.set_condition(kind, namespace, "main", "Ready", Some(false));
+            metrics.set_condition(kind, namespace, "main", "Degraded", Some(true));
         }
-        metrics.gone(Kind::Orchestrator, "red", "main");
+        metrics.remove_resource(Kind::Orchestrator, "red", "main");
         let text = metrics.text();
         assert!(!text.contains(r#"kind="Orchestrator",namespace="red""#), "{text}");
         assert_eq!(text.matches("name=\"main\"").count(), 4, "the others are there: {text}");
     }
 
     #[test]
-    fn counters_carry_their_kind() {
+    fn counters_are_labelled() {
         let metrics = Metrics::default();
-        metrics.looked(Kind::ScanWorker, Duration::from_millis(5));
+        metrics.record_reconcile(Kind::ScanWorker, Duration::from_millis(5));
         metrics.request("apply");
         let text = metrics.text();
         assert!(text.contains(r#"dragnet_operator_reconciles_total{kind="ScanWorker"} 1"#), "{text}");

@@ -10,7 +10,7 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use crd::Orchestrator;
 use futures::future;
 use kube::{Api, Client, api::ListParams};
-use listen::Scraping;
+use service::MetricsAuth;
 use tokio::{
     net::TcpListener,
     task::JoinSet,
@@ -21,31 +21,31 @@ use tracing::{error, info, warn};
 
 use crate::{
     config::{Config, Settings},
-    controllers, definitions, fail_point,
-    frame::{
+    controllers, crd_check, fail_point,
+    http::{self, Health},
+    metrics::Metrics,
+    pki::Pki,
+    ruleset::Compiler,
+    runtime::{
         Context,
         leadership::{self, Leadership},
     },
-    http::{self, Health},
-    identities::Identities,
-    metrics::Metrics,
-    ruleset::Checker,
     webhook,
 };
 
 /// Interval for rechecking inaccessible namespaces.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
+const NAMESPACE_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// Time for running reconciles to finish at shutdown, within the 30 s that Kubernetes gives a pod.
-const STOP_DEADLINE: Duration = Duration::from_secs(20);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("failed to listen on {address}")]
     Listen { address: SocketAddr, source: io::Error },
     #[error(transparent)]
-    Scraping(#[from] listen::ScrapingError),
+    Scraping(#[from] service::MetricsAuthError),
     #[error("failed to issue the metrics certificate")]
-    Certificate(#[source] access::authority::Error),
+    Certificate(#[source] auth::authority::Error),
     #[error("failed to find the API server")]
     Client(#[source] Box<kube::Error>),
     #[error("failed to listen for signals")]
@@ -57,9 +57,9 @@ pub enum Error {
     #[error(transparent)]
     Leadership(#[from] leadership::Error),
     #[error("the initial cache sync timed out")]
-    FirstLook,
+    InitialSync,
     #[error("{0} stopped unexpectedly")]
-    Ended(&'static str),
+    TaskStopped(&'static str),
 }
 
 /// Runs the operator until `stop`. Fails if a background task ends or leadership is lost.
@@ -69,7 +69,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
         pod_name,
         pod_namespace,
         lease,
-        lease_term,
+        lease_duration,
         http_listen,
         scraping,
         webhook,
@@ -78,155 +78,161 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
     } = config;
     if !fail_points.is_empty() {
         warn!(?fail_points, "fail points are enabled");
-        fail_point::arm(fail_points);
+        fail_point::enable(fail_points);
     }
-    crate::scraping::begin(&scraping).map_err(Error::Certificate)?;
-    let door = Scraping::new(&scraping)?;
+    crate::metrics_tls::write_placeholder(&scraping).map_err(Error::Certificate)?;
+    let metrics_auth = MetricsAuth::new(&scraping)?;
     let listener = telemetry::listen(http_listen).and_then(TcpListener::from_std);
     let listener = listener.map_err(|source| Error::Listen { address: http_listen, source })?;
     info!(address = %http_listen, "serving metrics and health checks");
     let client = Client::try_default().await.map_err(|source| Error::Client(Box::new(source)))?;
     let (health, metrics) = (Health::default(), Metrics::default());
-    let checker = Arc::new(Checker::new(std::env::current_exe().map_err(Error::Program)?, memory_mib));
+    let compiler = Arc::new(Compiler::new(std::env::current_exe().map_err(Error::Program)?, memory_mib));
 
     let mut serving: JoinSet<Error> = JoinSet::new();
     {
         let (health, metrics) = (health.clone(), metrics.clone());
         serving.spawn(async move {
-            http::serve(listener, health, metrics, door).await;
-            Error::Ended("the http server")
+            http::serve(listener, health, metrics, metrics_auth).await;
+            Error::TaskStopped("the http server")
         });
     }
 
     {
-        let identities = Identities::new(client.clone(), metrics.clone(), settings.authority.clone());
+        let pki = Pki::new(client.clone(), metrics.clone(), settings.ca.clone());
         serving.spawn(async move {
-            crate::scraping::keep(scraping, identities).await;
-            Error::Ended("the renewal of the metrics certificate")
+            crate::metrics_tls::renew_forever(scraping, pki).await;
+            Error::TaskStopped("the renewal of the metrics certificate")
         });
     }
 
     if let Some(webhook) = webhook.config() {
-        let webhook = webhook::run(client.clone(), webhook, Arc::clone(&checker)).await?;
+        let webhook = webhook::run(client.clone(), webhook, Arc::clone(&compiler)).await?;
         serving.spawn(async move {
             webhook.await;
-            Error::Ended("the webhook")
+            Error::TaskStopped("the webhook")
         });
     }
 
     let lead = async {
         tokio::select! {
-            () = definitions::wait(&client, &health, &metrics) => {}
+            () = crd_check::wait(&client, &health, &metrics) => {}
             () = stop.cancelled() => return Ok(()),
         }
         health.ready();
-        let mut leadership = Leadership::new(client.clone(), &pod_namespace, &lease, &pod_name, lease_term);
+        let mut leadership = Leadership::new(client.clone(), &pod_namespace, &lease, &pod_name, lease_duration);
         if !leadership.acquire(&stop).await {
             return Ok(());
         }
-        metrics.leads(true);
+        metrics.set_leader(true);
         // Bounded, because the Lease is not renewed during this check.
-        let closed = timeout(lease_term / 3, closed(&client, &settings.namespaces)).await.unwrap_or_default();
-        let reopened = async {
-            reopened(&client, &closed).await;
+        let inaccessible = timeout(lease_duration / 3, inaccessible_namespaces(&client, &settings.namespaces))
+            .await
+            .unwrap_or_default();
+        let restart_on_access = async {
+            wait_for_access(&client, &inaccessible).await;
             stop.cancel();
             future::pending::<()>().await;
         };
-        let settings = without(settings.clone(), &closed);
-        let (ctx, keeping) = Context::new(client.clone(), settings, metrics.clone(), leadership.identity());
+        let settings = exclude_namespaces(settings.clone(), &inaccessible);
+        let (ctx, cache_tasks) = Context::new(client.clone(), settings, metrics.clone(), leadership.identity());
         tokio::select! {
-            ended = act(ctx, checker, keeping, &mut leadership, &stop) => ended,
-            () = reopened => Ok(()),
+            ended = run_controllers(ctx, compiler, cache_tasks, &mut leadership, &stop) => ended,
+            () = restart_on_access => Ok(()),
         }
     };
     tokio::select! {
         ended = lead => ended,
-        Some(ended) = serving.join_next() => Err(ended.unwrap_or(Error::Ended("a server"))),
+        Some(ended) = serving.join_next() => Err(ended.unwrap_or(Error::TaskStopped("a server"))),
     }
 }
 
 /// Returns the namespaces that do not exist or that the operator may not read.
-async fn closed(client: &Client, namespaces: &[String]) -> Vec<String> {
-    let answers = future::join_all(namespaces.iter().map(|namespace| ask(client, namespace))).await;
-    let mut closed = Vec::new();
-    for (namespace, answer) in namespaces.iter().zip(answers) {
-        if let Err(kube::Error::Api(status)) = answer
+async fn inaccessible_namespaces(client: &Client, namespaces: &[String]) -> Vec<String> {
+    let responses = future::join_all(namespaces.iter().map(|namespace| check_access(client, namespace))).await;
+    let mut inaccessible = Vec::new();
+    for (namespace, response) in namespaces.iter().zip(responses) {
+        if let Err(kube::Error::Api(status)) = response
             && matches!(status.code, 403 | 404)
         {
-            let why = status.message;
-            error!(namespace, why, "skipping inaccessible namespace; if it exists, `helm upgrade` recreates its Role");
-            closed.push(namespace.clone());
+            let cause = status.message;
+            error!(
+                namespace,
+                cause, "skipping inaccessible namespace; if it exists, `helm upgrade` recreates its Role"
+            );
+            inaccessible.push(namespace.clone());
         }
     }
-    closed
+    inaccessible
 }
 
 /// Returns when one of the namespaces becomes accessible. The operator then restarts, because caches are created at
 /// start-up.
-async fn reopened(client: &Client, closed: &[String]) {
-    if closed.is_empty() {
+async fn wait_for_access(client: &Client, inaccessible: &[String]) {
+    if inaccessible.is_empty() {
         return future::pending().await;
     }
     loop {
-        sleep(LOOK_AGAIN).await;
-        let answers = future::join_all(closed.iter().map(|namespace| ask(client, namespace))).await;
-        if answers.iter().any(Result::is_ok) {
+        sleep(NAMESPACE_POLL_INTERVAL).await;
+        let responses = future::join_all(inaccessible.iter().map(|namespace| check_access(client, namespace))).await;
+        if responses.iter().any(Result::is_ok) {
             return info!("a skipped namespace is now accessible; restarting");
         }
     }
 }
 
-async fn ask(client: &Client, namespace: &str) -> kube::Result<()> {
+async fn check_access(client: &Client, namespace: &str) -> kube::Result<()> {
     let orchestrators: Api<Orchestrator> = Api::namespaced(client.clone(), namespace);
     orchestrators.list_metadata(&ListParams::default().limit(1)).await.map(drop)
 }
 
 /// Removes inaccessible namespaces, so that they do not block the others.
-fn without(settings: Settings, closed: &[String]) -> Settings {
-    let open: Vec<_> = settings.namespaces.iter().filter(|namespace| !closed.contains(namespace)).cloned().collect();
+fn exclude_namespaces(settings: Settings, inaccessible: &[String]) -> Settings {
+    let open: Vec<_> =
+        settings.namespaces.iter().filter(|namespace| !inaccessible.contains(namespace)).cloned().collect();
     // An empty list would mean all namespaces.
     if open.is_empty() { settings } else { Settings { namespaces: open, ..settings } }
 }
 
-async fn act(
+async fn run_controllers(
     ctx: Arc<Context>,
-    checker: Arc<Checker>,
-    keeping: Vec<crate::frame::children::Keeping>,
+    compiler: Arc<Compiler>,
+    cache_tasks: Vec<crate::runtime::children::CacheTask>,
     leadership: &mut Leadership,
     stop: &CancellationToken,
 ) -> Result<(), Error> {
     let mut caches = JoinSet::new();
-    for keep in keeping {
+    for keep in cache_tasks {
         caches.spawn(keep);
     }
     // Controllers stop before the Lease is released, so that running reconciles end before another replica starts.
     let (controllers_stop, lease_stop) = (CancellationToken::new(), CancellationToken::new());
-    let mut acting = JoinSet::new();
+    let mut controller_tasks = JoinSet::new();
     {
         let (ctx, stop) = (Arc::clone(&ctx), controllers_stop.clone());
-        acting.spawn(async move {
-            let seen = ctx.children.wait_until_seen().await
-                && ctx.orchestrators.wait_until_seen().await
-                && ctx.datasets.wait_until_seen().await
-                && ctx.workers.wait_until_seen().await;
-            if !seen {
-                return Err(Error::FirstLook);
+        controller_tasks.spawn(async move {
+            let synced = ctx.children.wait_for_sync().await
+                && ctx.orchestrators.wait_for_sync().await
+                && ctx.datasets.wait_for_sync().await
+                && ctx.workers.wait_for_sync().await;
+            if !synced {
+                return Err(Error::InitialSync);
             }
             info!("acting");
-            controllers::run(ctx, checker, stop).await;
+            controllers::run(ctx, compiler, stop).await;
             Ok(())
         });
     }
     let ended = {
-        let mut keep = std::pin::pin!(leadership.keep(&lease_stop));
+        let mut keep = std::pin::pin!(leadership.hold(&lease_stop));
         tokio::select! {
             lost = &mut keep => lost.map_err(Error::from),
-            Some(ended) = acting.join_next() => ended.unwrap_or(Err(Error::Ended("a controller"))).and(Err(Error::Ended("the controllers"))),
-            Some(_) = caches.join_next() => Err(Error::Ended("a cache")),
+            Some(ended) = controller_tasks.join_next() => ended.unwrap_or(Err(Error::TaskStopped("a controller"))).and(Err(Error::TaskStopped("the controllers"))),
+            Some(_) = caches.join_next() => Err(Error::TaskStopped("a cache")),
             () = stop.cancelled() => {
                 info!("stopping; waiting for running reconciles");
                 controllers_stop.cancel();
-                let finish = timeout(STOP_DEADLINE, acting.join_next());
+                let finish = timeout(SHUTDOWN_TIMEOUT, controller_tasks.join_next());
                 tokio::select! {
                     lost = &mut keep => lost.map_err(Error::from),
                     _ = finish => Ok(()),
@@ -234,7 +240,7 @@ async fn act(
             }
         }
     };
-    acting.shutdown().await;
+    controller_tasks.shutdown().await;
     if ended.is_ok() {
         leadership.release().await;
     }

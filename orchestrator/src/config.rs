@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{Parser, ValueEnum};
-use listen::Scraping;
+use service::MetricsAuth;
 
 use crate::backup;
 
@@ -132,7 +132,7 @@ pub struct Args {
     drain_s: u64,
 
     #[command(flatten)]
-    pub scraping: listen::ScrapingArgs,
+    pub scraping: service::MetricsAuthArgs,
 
     #[command(flatten)]
     pub telemetry: telemetry::Args,
@@ -174,7 +174,7 @@ pub struct Config {
     pub storage_url: String,
     pub http_listen: Option<SocketAddr>,
     /// Authentication for the metrics endpoint.
-    pub scraping: Scraping,
+    pub scraping: MetricsAuth,
     pub backup: Option<backup::Schedule>,
     /// Location of on-demand backups that specify no URL.
     pub backup_default_url: Option<String>,
@@ -188,7 +188,7 @@ pub struct Config {
     pub snapshot_log_bytes: u64,
     pub snapshot_interval: Duration,
     pub keep_log_entries: u64,
-    pub drain_deadline: Duration,
+    pub drain_timeout: Duration,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -204,7 +204,7 @@ pub enum Error {
     #[error("--accounts-of asks for accounts of this machine, and --access for certificates: choose one")]
     Accounts,
     #[error(transparent)]
-    Scraping(#[from] listen::ScrapingError),
+    Scraping(#[from] service::MetricsAuthError),
 }
 
 impl Config {
@@ -276,7 +276,7 @@ impl Config {
             credentials: identity.filter(|_| access != Access::Open),
             storage_url: storage,
             http_listen,
-            scraping: Scraping::new(&scraping)?,
+            scraping: MetricsAuth::new(&scraping)?,
             backup,
             backup_default_url,
             session_ttl: Duration::from_millis(session_ttl_ms),
@@ -286,7 +286,7 @@ impl Config {
             snapshot_log_bytes: snapshot_log_mib.max(1) << 20,
             snapshot_interval: Duration::from_secs(snapshot_interval_s.max(1)),
             keep_log_entries,
-            drain_deadline: Duration::from_secs(drain_s),
+            drain_timeout: Duration::from_secs(drain_s),
         })
     }
 }

@@ -18,8 +18,8 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use listen::Scraping;
 use prometheus_client::{encoding::text::encode, registry::Registry};
+use service::MetricsAuth;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -35,23 +35,23 @@ struct Running {
 }
 
 impl Health {
-    pub(crate) fn begin(&self, node: &Arc<Node>) {
+    pub(crate) fn set_node(&self, node: &Arc<Node>) {
         let mut registry = Registry::default();
         node.metrics.register(registry.sub_registry_with_prefix("dragnet_orchestrator"));
         metrics::register_node(Arc::clone(node), &mut registry);
-        let began = self.0.set(Running { node: Arc::clone(node), registry });
-        assert!(began.is_ok(), "a process has one node");
+        let started = self.0.set(Running { node: Arc::clone(node), registry });
+        assert!(started.is_ok(), "a process has one node");
     }
 }
 
 /// Serves the endpoints until `stop` is cancelled.
-pub(crate) async fn serve(listener: TcpListener, health: Health, scraping: Scraping, stop: CancellationToken) {
+pub(crate) async fn serve(listener: TcpListener, health: Health, scraping: MetricsAuth, stop: CancellationToken) {
     let routes = Router::new()
         .route("/metrics", get(scrape))
         .route("/healthz", get(async || "ok\n"))
         .route("/readyz", get(readyz))
         .with_state(health);
-    listen::http::serve(listener, routes, scraping, stop).await;
+    service::http::serve(listener, routes, scraping, stop).await;
 }
 
 pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, crate::server::Error> {
@@ -61,13 +61,13 @@ pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, crate::server::Er
 
 async fn readyz(State(health): State<Health>) -> Response {
     let ready = match health.0.get() {
-        None => Err(crate::role::waiting::WAITING.to_owned()),
+        None => Err(crate::bootstrap::waiting::WAITING.to_owned()),
         Some(running) if running.node.stop.is_cancelled() => Err("stopping".to_owned()),
         Some(running) => running.node.readiness(),
     };
     match ready {
         Ok(()) => "ready\n".into_response(),
-        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
+        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     }
 }
 

@@ -101,16 +101,16 @@ pub fn random_cluster_id() -> Result<String, Error> {
     Ok(format!("{:016x}", u64::from_be_bytes(bytes)))
 }
 
-/// Validates and returns `wish`, or generates a random cluster ID if it is empty.
-pub(crate) fn cluster_id_or_random(wish: &str) -> Result<String, Error> {
-    if wish.is_empty() {
+/// Validates and returns `requested`, or generates a random cluster ID if it is empty.
+pub(crate) fn cluster_id_or_random(requested: &str) -> Result<String, Error> {
+    if requested.is_empty() {
         return random_cluster_id();
     }
     let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    if wish.len() > 63 || !wish.bytes().all(allowed) {
-        return Err(Error::ClusterId { cluster_id: wish.to_owned() });
+    if requested.len() > 63 || !requested.bytes().all(allowed) {
+        return Err(Error::ClusterId { cluster_id: requested.to_owned() });
     }
-    Ok(wish.to_owned())
+    Ok(requested.to_owned())
 }
 
 pub(crate) fn log_dir(dir: &Path) -> PathBuf {
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_without_its_log_is_not_used() {
+    fn rejects_identity_without_a_log() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Identity::load(dir.path()).unwrap(), None);
         let identity = Identity::new(random_cluster_id().unwrap(), 7, Origin::Founded);
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn an_identity_of_an_older_version_still_opens() {
+    fn loads_identity_without_an_origin() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(log_dir(dir.path())).unwrap();
         let old = r#"{"format": 1, "cluster_id": "00c0ffee00c0ffee", "node_id": 3}"#;
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wish_for_a_name_is_kept_or_refused() {
+    fn validates_or_generates_the_cluster_id() {
         assert_eq!(cluster_id_or_random("blue-7").unwrap(), "blue-7");
         assert_eq!(cluster_id_or_random("").unwrap().len(), 16);
         for bad in ["Blue", "a_b", "a/b", &"a".repeat(64)] {

@@ -11,17 +11,16 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use crate::{
-    backup,
+    backup, bootstrap,
     config::{Config, Start},
-    door::Door,
+    door::Authenticator,
     identity::{self, Identity, Origin},
-    role,
 };
 
 /// Timeout for reserving a node ID, long enough for an election or catch-up. The process exits if it expires.
-const JOIN_DEADLINE: Duration = Duration::from_secs(60);
-const ADD_MEMBER_DEADLINE: Duration = Duration::from_secs(90);
-const PAUSE: Duration = Duration::from_secs(1);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+const ADD_MEMBER_TIMEOUT: Duration = Duration::from_secs(90);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -41,22 +40,33 @@ pub enum Error {
 }
 
 /// Loads the node's identity or creates it as configured. With `--await-role`, serves `listener` while waiting.
-pub(crate) async fn identity(config: &Config, door: &Arc<Door>, listener: TcpListener) -> Result<Identity, Error> {
+pub(crate) async fn load_or_create_identity(
+    config: &Config,
+    authenticator: &Arc<Authenticator>,
+    listener: TcpListener,
+) -> Result<Identity, Error> {
     if let Some(identity) = Identity::load(&config.dir)? {
         return Ok(identity);
     }
     let identity = match &config.start {
         Start::Bootstrap => Identity::new(identity::random_cluster_id()?, 1, Origin::Founded),
         Start::Join(members) => {
-            allocate(&LeaderClient::new(members.clone()).through(door.dialer()), &config.advertise, "", JOIN_DEADLINE)
-                .await?
+            allocate_identity(
+                &LeaderClient::new(members.clone()).with_dialer(authenticator.dialer()),
+                &config.advertise,
+                "",
+                JOIN_TIMEOUT,
+            )
+            .await?
         }
         Start::AwaitRole => {
-            return role::await_role(config, door, listener).await.map_err(|source| Error::Await { source });
+            return bootstrap::wait_for_bootstrap(config, authenticator, listener)
+                .await
+                .map_err(|source| Error::Await { source });
         }
         Start::Restore(url) => {
-            let wish = backup::Wish { url, from_cluster_id: "", cluster_id: "" };
-            let restored = backup::restore(&config.dir, &config.advertise, wish).await;
+            let options = backup::RestoreOptions { url, from_cluster_id: "", cluster_id: "" };
+            let restored = backup::restore(&config.dir, &config.advertise, options).await;
             let restored = restored.map_err(|source| Error::Restore { url: url.clone(), source });
             return restored.map(|(identity, _)| identity);
         }
@@ -68,22 +78,22 @@ pub(crate) async fn identity(config: &Config, door: &Arc<Door>, listener: TcpLis
 }
 
 /// Reserves a node ID in the cluster that `client` reaches, which must be `cluster_id` unless that is empty.
-pub(crate) async fn allocate(
+pub(crate) async fn allocate_identity(
     client: &LeaderClient,
     address: &str,
     cluster_id: &str,
-    deadline: Duration,
+    timeout: Duration,
 ) -> Result<Identity, Error> {
     let allocate = |channel| async move {
         let request = v1::AllocateNodeRequest { address: address.to_owned(), cluster_id: cluster_id.to_owned() };
         ClusterClient::new(channel).allocate_node(request).await
     };
-    let answer = client.call(deadline, allocate).await.map_err(|source| Error::Join { source })?.into_inner();
-    Ok(Identity::new(answer.cluster_id, answer.node_id, Origin::Joined))
+    let response = client.call(timeout, allocate).await.map_err(|source| Error::Join { source })?.into_inner();
+    Ok(Identity::new(response.cluster_id, response.node_id, Origin::Joined))
 }
 
 /// Requests promotion to voter, retrying until it succeeds or the node has been removed.
-pub(crate) async fn ask_for_a_vote(node_id: u64, client: LeaderClient, stop: CancellationToken) {
+pub(crate) async fn request_promotion(node_id: u64, client: LeaderClient, stop: CancellationToken) {
     let promote = |channel| async move {
         let request = v1::PromoteMemberRequest { node_id, wait_ms: 60_000 };
         ClusterClient::new(channel).promote_member(request).await
@@ -91,25 +101,30 @@ pub(crate) async fn ask_for_a_vote(node_id: u64, client: LeaderClient, stop: Can
     loop {
         let promoted = tokio::select! {
             () = stop.cancelled() => return,
-            promoted = client.call(ADD_MEMBER_DEADLINE, promote) => promoted,
+            promoted = client.call(ADD_MEMBER_TIMEOUT, promote) => promoted,
         };
         match promoted {
             Ok(_) => return tracing::info!(node_id, "a voter of the cluster"),
-            Err(protocol::client::Error::Refused(status)) if status.code() == Code::NotFound => {
+            Err(protocol::client::Error::Rejected(status)) if status.code() == Code::NotFound => {
                 return tracing::warn!(error = status.message(), "it stays without a vote");
             }
             Err(error) => tracing::warn!(%error, "no voter yet; asking again"),
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = sleep(PAUSE) => {}
+            () = sleep(RETRY_INTERVAL) => {}
         }
     }
 }
 
 /// Requests membership, retrying until this node is a voter. The services must be running, because the leader connects
 /// to them.
-pub(crate) async fn become_member(identity: Identity, client: LeaderClient, address: String, stop: CancellationToken) {
+pub(crate) async fn request_membership(
+    identity: Identity,
+    client: LeaderClient,
+    address: String,
+    stop: CancellationToken,
+) {
     let add = |channel| {
         let request = v1::AddMemberRequest {
             node_id: identity.node_id,
@@ -122,7 +137,7 @@ pub(crate) async fn become_member(identity: Identity, client: LeaderClient, addr
     loop {
         let added = tokio::select! {
             () = stop.cancelled() => return,
-            added = client.call(ADD_MEMBER_DEADLINE, add) => added,
+            added = client.call(ADD_MEMBER_TIMEOUT, add) => added,
         };
         match added {
             Ok(_) => {
@@ -133,7 +148,7 @@ pub(crate) async fn become_member(identity: Identity, client: LeaderClient, addr
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = sleep(PAUSE) => {}
+            () = sleep(RETRY_INTERVAL) => {}
         }
     }
 }

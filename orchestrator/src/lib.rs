@@ -15,40 +15,40 @@
 //!
 //! The replicated state holds only digests and counts, not file contents, rules or findings.
 
-mod again;
 mod approvals;
 mod audit;
 pub mod backup;
+mod bootstrap;
+#[cfg(test)]
+mod compat;
 pub mod config;
-mod digests;
+mod consistency_check;
+mod dataset_warnings;
 mod door;
-pub mod drive;
-mod format;
+#[cfg(test)]
+mod fixtures;
 mod grpc;
 mod http;
 pub mod identity;
 mod join;
+pub mod leader;
+mod log_version;
+mod low_priority;
 mod membership;
 mod metrics;
 mod node;
-mod notes;
 mod on_demand;
-mod opinion;
+mod prefilter_misses;
 pub mod program;
-mod proofs;
-mod quiet;
 pub mod raft;
-mod reach;
+mod read_audit;
 mod readiness;
-mod readings;
-#[cfg(test)]
-mod releases;
+mod rescan;
 mod retention;
-mod role;
-#[cfg(test)]
-mod scene;
 pub mod server;
 #[cfg(test)]
 pub mod sim;
-mod snapshots;
+mod snapshot_policy;
+mod state_digest;
 mod storage;
+mod storage_health;

@@ -16,36 +16,36 @@ use tonic::{Code, Status};
 use crate::node::{Member, Node};
 
 /// Timeout for a learner to catch up. The joining node then retries its request.
-const CATCH_UP_DEADLINE: Duration = Duration::from_secs(60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a membership change, which needs two commits.
-const CHANGE_DEADLINE: Duration = Duration::from_secs(15);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum lag, in entries, at which a learner can be promoted. On a busy cluster the lag never reaches 0.
-const CAUGHT_UP: u64 = 1_000;
-const PAUSE: Duration = Duration::from_millis(50);
+const MAX_PROMOTION_LAG: u64 = 1_000;
+const LAG_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval between checks for an unfinished joint consensus.
-const UNFINISHED: Duration = Duration::from_secs(1);
+const JOINT_CONSENSUS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without contact after which a voter counts as unreachable.
-const SILENT: Duration = Duration::from_secs(5);
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// The membership lock, held until a change is committed or rejected.
-type Turn = OwnedMutexGuard<()>;
+type ChangeGuard = OwnedMutexGuard<()>;
 
 /// Completes any unfinished joint consensus while this node is the leader.
 pub(crate) async fn finish_changes(node: Arc<Node>) {
-    let mut tick = interval(UNFINISHED);
+    let mut tick = interval(JOINT_CONSENSUS_POLL_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             () = node.stop.cancelled() => return,
             _ = tick.tick() => {}
         }
-        let Ok(turn) = Arc::clone(&node.membership).try_lock_owned() else { continue };
-        if !node.raft.is_leader() || !node.voters_change() {
+        let Ok(guard) = Arc::clone(&node.membership).try_lock_owned() else { continue };
+        if !node.raft.is_leader() || !node.is_joint_consensus() {
             continue;
         }
         tracing::info!("a change of voters was left unfinished; it ends now");
-        let nobody_else = ChangeMembers::AddVoterIds(BTreeSet::new());
-        if let Err(status) = node.change(turn, nobody_else, false).await {
+        let no_change = ChangeMembers::AddVoterIds(BTreeSet::new());
+        if let Err(status) = node.change(guard, no_change, false).await {
             tracing::warn!(error = status.message(), "the change of voters cannot be ended yet");
         }
     }
@@ -54,91 +54,91 @@ pub(crate) async fn finish_changes(node: Arc<Node>) {
 impl Node {
     /// Adds a node as a learner, and returns once that is committed.
     pub(crate) async fn add_learner(&self, id: u64, address: String) -> Result<(), Status> {
-        let _turn = self.turn().await?;
+        let _guard = self.lock_changes().await?;
         match self.member(id) {
             Some(member) if member.address == address => return Ok(()),
             Some(Member { address, .. }) => {
                 let text = format!("node {id} is a member at {address} already; remove it first");
                 return Err(Status::already_exists(text));
             }
-            None => match self.check_newcomer(id, &address).await {
+            None => match self.check_joining_node(id, &address).await {
                 Err(status) if status.code() != Code::Unavailable => return Err(status),
                 Ok(()) | Err(_) => {} // the format is checked again before promotion
             },
         }
         tracing::info!(node_id = id, address, "a learner comes");
-        within(self.raft.add_learner(id, BasicNode::new(&address), false)).await.map(drop)
+        with_change_timeout(self.raft.add_learner(id, BasicNode::new(&address), false)).await.map(drop)
     }
 
     /// Adds a node as a learner, promotes it, and removes any previous member with the same address.
     pub(crate) async fn add_voter(self: &Arc<Self>, id: u64, address: String) -> Result<(), Status> {
         let failed = |error: &dyn Display| Status::unavailable(format!("cannot add node {id} yet: {error}"));
-        let mut turn = self.turn().await?;
+        let mut guard = self.lock_changes().await?;
         let members = self.members();
-        let voters = voters(&members);
-        let former = members.iter().filter(|member| member.address == address && member.id != id);
-        let former: BTreeSet<u64> = former.map(|member| member.id).collect();
+        let voters = voter_ids(&members);
+        let replaced = members.iter().filter(|member| member.address == address && member.id != id);
+        let replaced: BTreeSet<u64> = replaced.map(|member| member.id).collect();
         if !voters.contains(&id) {
-            self.check_newcomer(id, &address).await?;
+            self.check_joining_node(id, &address).await?;
             let learner = self.raft.add_learner(id, BasicNode::new(&address), true);
-            match timeout(CATCH_UP_DEADLINE, learner).await {
+            match timeout(CATCH_UP_TIMEOUT, learner).await {
                 Ok(added) => added.map_err(|error| failed(&error))?,
                 Err(_) => return Err(failed(&"it has not caught up in time")),
             };
         }
-        let wanted: BTreeSet<u64> = voters.difference(&former).copied().chain([id]).collect();
-        if wanted != voters {
-            tracing::info!(node_id = id, address, ?wanted, "voters change");
-            turn = self.change(turn, wanted, false).await?;
+        let desired: BTreeSet<u64> = voters.difference(&replaced).copied().chain([id]).collect();
+        if desired != voters {
+            tracing::info!(node_id = id, address, ?desired, "voters change");
+            guard = self.change(guard, desired, false).await?;
         }
-        let left: BTreeSet<u64> =
-            self.members().iter().map(|member| member.id).filter(|id| former.contains(id)).collect();
-        if !left.is_empty() {
-            self.change(turn, ChangeMembers::RemoveNodes(left), false).await?;
+        let stale: BTreeSet<u64> =
+            self.members().iter().map(|member| member.id).filter(|id| replaced.contains(id)).collect();
+        if !stale.is_empty() {
+            self.change(guard, ChangeMembers::RemoveNodes(stale), false).await?;
         }
         Ok(())
     }
 
     /// Promotes a learner once it has caught up, replacing any previous voter with the same address.
-    pub(crate) async fn promote(self: &Arc<Self>, id: u64, patience: Duration) -> Result<(), Status> {
-        let deadline = Instant::now() + patience;
+    pub(crate) async fn promote(self: &Arc<Self>, id: u64, max_wait: Duration) -> Result<(), Status> {
+        let deadline = Instant::now() + max_wait;
         loop {
-            if self.with_vote(id)?.is_none() {
+            if self.voters_after_promotion(id)?.is_none() {
                 return Ok(());
             }
             match self.lag(id) {
-                Some(lag) if lag <= CAUGHT_UP => break,
+                Some(lag) if lag <= MAX_PROMOTION_LAG => break,
                 lag if Instant::now() >= deadline => {
                     let behind =
                         lag.map_or("it has not answered yet".to_owned(), |lag| format!("{lag} entries behind"));
                     return Err(Status::failed_precondition(format!("node {id} has not caught up: {behind}")));
                 }
-                _ => sleep(PAUSE).await,
+                _ => sleep(LAG_POLL_INTERVAL).await,
             }
-            self.check_leads().await?;
+            self.ensure_leader().await?;
         }
         if let Some(Member { address, .. }) = self.member(id) {
-            self.check_newcomer(id, &address).await?;
+            self.check_joining_node(id, &address).await?;
         }
-        let turn = self.turn().await?;
-        let Some(wanted) = self.with_vote(id)? else { return Ok(()) };
-        tracing::info!(node_id = id, ?wanted, "a learner becomes a voter");
-        self.change(turn, wanted, false).await.map(drop)
+        let guard = self.lock_changes().await?;
+        let Some(desired) = self.voters_after_promotion(id)? else { return Ok(()) };
+        tracing::info!(node_id = id, ?desired, "a learner becomes a voter");
+        self.change(guard, desired, false).await.map(drop)
     }
 
     /// Returns the voter set that includes `id` and no other member with its address, or `None` if that is already the
     /// voter set.
-    fn with_vote(&self, id: u64) -> Result<Option<BTreeSet<u64>>, Status> {
+    fn voters_after_promotion(&self, id: u64) -> Result<Option<BTreeSet<u64>>, Status> {
         let members = self.members();
-        let own = members.iter().find(|member| member.id == id).ok_or_else(|| unknown(id))?;
+        let own = members.iter().find(|member| member.id == id).ok_or_else(|| unknown_member(id))?;
         let others = members.iter().filter(|member| member.voter && member.address != own.address);
-        let wanted: BTreeSet<u64> = others.map(|member| member.id).chain([id]).collect();
-        Ok(Some(wanted).filter(|wanted| *wanted != voters(&members)))
+        let desired: BTreeSet<u64> = others.map(|member| member.id).chain([id]).collect();
+        Ok(Some(desired).filter(|desired| *desired != voter_ids(&members)))
     }
 
     /// Removes a member. Refuses to remove the leader and, unless `force` is set, to leave no reachable majority.
     pub(crate) async fn remove(self: &Arc<Self>, id: u64, force: bool) -> Result<(), Status> {
-        let turn = self.turn().await?;
+        let guard = self.lock_changes().await?;
         let members = self.members();
         let Some(member) = members.iter().find(|member| member.id == id) else {
             return Ok(());
@@ -146,50 +146,50 @@ impl Node {
         if id == self.identity.node_id {
             return Err(Status::failed_precondition(format!("node {id} leads; hand leadership over first")));
         }
-        let voters = voters(&members);
+        let voters = voter_ids(&members);
         if !member.voter {
             tracing::info!(node_id = id, "a learner goes");
-            return self.change(turn, ChangeMembers::RemoveNodes([id].into()), true).await.map(drop);
+            return self.change(guard, ChangeMembers::RemoveNodes([id].into()), true).await.map(drop);
         }
-        let rest: BTreeSet<u64> = voters.into_iter().filter(|voter| *voter != id).collect();
-        let answering = rest.iter().filter(|voter| self.answers(**voter)).count();
-        if !force && answering <= rest.len() / 2 {
+        let remaining: BTreeSet<u64> = voters.into_iter().filter(|voter| *voter != id).collect();
+        let reachable = remaining.iter().filter(|voter| self.is_reachable(**voter)).count();
+        if !force && reachable <= remaining.len() / 2 {
             return Err(Status::failed_precondition(format!(
-                "only {answering} of the {} voters that would remain answer; bring others back first, or force it",
-                rest.len()
+                "only {reachable} of the {} voters that would remain answer; bring others back first, or force it",
+                remaining.len()
             )));
         }
-        tracing::info!(node_id = id, ?rest, "a voter goes");
-        self.change(turn, rest, false).await.map(drop)
+        tracing::info!(node_id = id, ?remaining, "a voter goes");
+        self.change(guard, remaining, false).await.map(drop)
     }
 
-    async fn turn(&self) -> Result<Turn, Status> {
-        let turn = timeout(CHANGE_DEADLINE, Arc::clone(&self.membership).lock_owned()).await;
-        turn.map_err(|_| Status::unavailable("another change of members is under way; does a majority answer?"))
+    async fn lock_changes(&self) -> Result<ChangeGuard, Status> {
+        let guard = timeout(CHANGE_TIMEOUT, Arc::clone(&self.membership).lock_owned()).await;
+        guard.map_err(|_| Status::unavailable("another change of members is under way; does a majority answer?"))
     }
 
     /// Changes the membership in a separate task, so that it completes even if the caller cancels between the two
     /// steps.
     async fn change(
         self: &Arc<Self>,
-        turn: Turn,
+        guard: ChangeGuard,
         members: impl Into<ChangeMembers<u64, BasicNode>>,
         retain: bool,
-    ) -> Result<Turn, Status> {
+    ) -> Result<ChangeGuard, Status> {
         let (node, members) = (Arc::clone(self), members.into());
         let change = self.tasks.spawn(async move {
             tokio::select! {
                 changed = node.raft.change_membership(members, retain) => {
-                    changed.map(|_| turn).map_err(|error| error.to_string())
+                    changed.map(|_| guard).map_err(|error| error.to_string())
                 }
                 () = node.stop.cancelled() => Err("this node is stopping".to_owned()),
             }
         });
-        within(async { change.await.map_err(|error| error.to_string())? }).await
+        with_change_timeout(async { change.await.map_err(|error| error.to_string())? }).await
     }
 
     /// Returns whether the cluster is in joint consensus.
-    pub(crate) fn voters_change(&self) -> bool {
+    pub(crate) fn is_joint_consensus(&self) -> bool {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().get_joint_config().len() > 1
@@ -208,31 +208,31 @@ impl Node {
     }
 
     /// Returns the time since a member last responded, or `None` if it has not in this term. Leader only.
-    pub(crate) fn silent_for(&self, id: u64) -> Option<Duration> {
+    pub(crate) fn time_since_contact(&self, id: u64) -> Option<Duration> {
         if id == self.identity.node_id {
             return Some(Duration::ZERO);
         }
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let heard = metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?;
-        Some(openraft::Instant::elapsed(&**heard))
+        let last_contact = metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?;
+        Some(openraft::Instant::elapsed(&**last_contact))
     }
 
-    fn answers(&self, id: u64) -> bool {
-        self.silent_for(id).is_some_and(|silent| silent < SILENT)
+    fn is_reachable(&self, id: u64) -> bool {
+        self.time_since_contact(id).is_some_and(|elapsed| elapsed < UNREACHABLE_AFTER)
     }
 }
 
-fn voters(members: &[Member]) -> BTreeSet<u64> {
+fn voter_ids(members: &[Member]) -> BTreeSet<u64> {
     members.iter().filter(|member| member.voter).map(|member| member.id).collect()
 }
 
-fn unknown(id: u64) -> Status {
+fn unknown_member(id: u64) -> Status {
     Status::not_found(format!("no member has the id {id}"))
 }
 
-async fn within<T, E: Display>(change: impl Future<Output = Result<T, E>>) -> Result<T, Status> {
-    match timeout(CHANGE_DEADLINE, change).await {
+async fn with_change_timeout<T, E: Display>(change: impl Future<Output = Result<T, E>>) -> Result<T, Status> {
+    match timeout(CHANGE_TIMEOUT, change).await {
         Ok(Ok(changed)) => Ok(changed),
         Ok(Err(error)) => Err(Status::unavailable(format!("the members were not changed: {error}"))),
         Err(_) => Err(Status::unavailable("the change of members was not committed in time; does a majority answer?")),

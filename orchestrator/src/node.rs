@@ -15,18 +15,18 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::{
     audit::AuditLog,
     backup,
-    digests::Digests,
-    drive,
-    format::CommonFormat,
+    dataset_warnings::DatasetWarnings,
     identity::Identity,
+    leader,
+    log_version::NegotiatedVersion,
     metrics::Metrics,
-    notes::Notes,
     on_demand,
     raft::{HEARTBEAT, Raft, log_store::LogStore, machine::StateView},
-    reach::Reach,
-    readiness::Pulse,
-    readings::Readings,
+    read_audit::ReadAuditDedup,
+    readiness::LastLeaderContact,
+    state_digest::StateDigests,
     storage::{Adoption, Damage},
+    storage_health::StorageHealth,
 };
 
 pub(crate) struct Node {
@@ -34,32 +34,32 @@ pub(crate) struct Node {
     pub(crate) raft: Raft,
     pub(crate) view: StateView,
     pub(crate) log: LogStore,
-    pub(crate) drive: drive::Handle,
+    pub(crate) driver: leader::Handle,
     pub(crate) store: Store,
     pub(crate) adoption: Adoption,
     pub(crate) damage: Damage,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) digests: Digests,
-    pub(crate) backups: backup::Desk,
-    pub(crate) notes: Notes,
-    pub(crate) format: Arc<CommonFormat>,
-    pub(crate) on_demand: on_demand::Desk,
-    pub(crate) readings: Readings,
+    pub(crate) digests: StateDigests,
+    pub(crate) backups: backup::BackupRunner,
+    pub(crate) dataset_warnings: DatasetWarnings,
+    pub(crate) negotiated_version: Arc<NegotiatedVersion>,
+    pub(crate) on_demand: on_demand::Dispatcher,
+    pub(crate) read_audit: ReadAuditDedup,
     pub(crate) audit: AuditLog,
     /// Opens connections to other members.
     pub(crate) dialer: Dialer,
     /// Name of the authentication mode.
-    pub(crate) access: &'static str,
-    pub(crate) reach: Reach,
+    pub(crate) auth_mode: &'static str,
+    pub(crate) storage_health: StorageHealth,
     /// The `host:port` that this node advertises.
     pub(crate) advertise: String,
-    pub(crate) pulse: Pulse,
+    pub(crate) leader_contact: LastLeaderContact,
     /// Whether this process has ever seen itself in the membership.
     pub(crate) was_member: AtomicBool,
     /// Serializes membership changes, because each is computed from the current members.
     pub(crate) membership: Arc<Mutex<()>>,
     /// Serializes pushes of the same sources, so that all get the units of the first. Sharded by digest.
-    pub(crate) storing: [Mutex<()>; 16],
+    pub(crate) artifact_locks: [Mutex<()>; 16],
     /// Cancelled on shutdown to end every stream and task.
     pub(crate) stop: CancellationToken,
     /// Per-connection tasks, which are joined on shutdown.
@@ -94,7 +94,7 @@ impl Node {
     }
 
     /// Transfers leadership to `to`, or to the most up-to-date voter. Returns the ID of the target.
-    pub(crate) async fn hand_over(&self, to: Option<u64>, deadline: Duration) -> Result<u64, String> {
+    pub(crate) async fn transfer_leadership(&self, to: Option<u64>, deadline: Duration) -> Result<u64, String> {
         let own = self.identity.node_id;
         let voters = self.members().into_iter().filter(|member| member.voter && member.id != own);
         let voters: Vec<u64> = voters.map(|member| member.id).collect();
@@ -102,47 +102,50 @@ impl Node {
             Some(to) if to == own && self.raft.is_leader() => return Ok(own),
             Some(to) if voters.contains(&to) => to,
             Some(to) => return Err(format!("node {to} is no other voter")),
-            None => self.furthest(&voters).ok_or("there is no other voter that answers")?,
+            None => self.most_up_to_date(&voters).ok_or("there is no other voter that answers")?,
         };
         self.raft.trigger().transfer_leader(to).await.map_err(|error| error.to_string())?;
         let wait = self.raft.wait(Some(deadline));
-        let handed = wait.metrics(|metrics| metrics.current_leader.is_some_and(|id| id != own), "another leader");
+        let transferred = wait.metrics(|metrics| metrics.current_leader.is_some_and(|id| id != own), "another leader");
         tokio::select! {
-            handed = handed => handed.map(|_| to).map_err(|error| error.to_string()),
-            () = self.is_left_alone(&voters) => Err("the other voters have gone".to_owned()),
+            transferred = transferred => transferred.map(|_| to).map_err(|error| error.to_string()),
+            () = self.all_voters_unreachable(&voters) => Err("the other voters have gone".to_owned()),
         }
     }
 
     /// Completes when this leader has had no recent response from any of `voters`. Never completes on a follower.
-    async fn is_left_alone(&self, voters: &[u64]) {
-        let mut look = interval(HEARTBEAT);
+    async fn all_voters_unreachable(&self, voters: &[u64]) {
+        let mut tick = interval(HEARTBEAT);
         loop {
-            look.tick().await;
-            if self.raft.is_leader() && !voters.iter().any(|voter| self.hears(*voter)) {
+            tick.tick().await;
+            if self.raft.is_leader() && !voters.iter().any(|voter| self.responded_recently(*voter)) {
                 return;
             }
         }
     }
 
     /// Returns whether a voter responded within the last 4 heartbeat intervals.
-    fn hears(&self, voter: u64) -> bool {
+    fn responded_recently(&self, voter: u64) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let heard = metrics.heartbeat.as_ref().and_then(|heard| heard.get(&voter)?.as_ref().map(|at| at.elapsed()));
-        heard.is_some_and(|silent| silent < HEARTBEAT * 4)
+        let last_contact = metrics
+            .heartbeat
+            .as_ref()
+            .and_then(|last_contact| last_contact.get(&voter)?.as_ref().map(|at| at.elapsed()));
+        last_contact.is_some_and(|elapsed| elapsed < HEARTBEAT * 4)
     }
 
-    fn furthest(&self, voters: &[u64]) -> Option<u64> {
+    fn most_up_to_date(&self, voters: &[u64]) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let replication = metrics.replication.as_ref()?;
-        let heard = metrics.heartbeat.as_ref()?;
+        let last_contact = metrics.heartbeat.as_ref()?;
         // Break ties by the most recent response.
-        let at = |id: &u64| heard.get(id).and_then(|at| at.as_ref()).map(|at| **at);
+        let at = |id: &u64| last_contact.get(id).and_then(|at| at.as_ref()).map(|at| **at);
         voters
             .iter()
             .copied()
-            .filter(|voter| self.hears(*voter))
+            .filter(|voter| self.responded_recently(*voter))
             .max_by_key(|id| (replication.get(id).copied().flatten().map(|id| id.index), at(id)))
     }
 }

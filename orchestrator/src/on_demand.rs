@@ -17,14 +17,14 @@ use tokio::{
 use types::{Digest, Tenant};
 
 /// Maximum number of callers waiting for a worker. Further callers are rejected as busy.
-const MOST_WAITING: usize = 256;
+const MAX_WAITING: usize = 256;
 /// Timeout for finding a free worker. Long enough for other scans to finish and for workers to reconnect after a
 /// failover.
-const WORKER_WITHIN: Duration = Duration::from_secs(10);
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) type Orders = mpsc::Sender<v1::ScanOrder>;
+pub(crate) type OrderSender = mpsc::Sender<v1::ScanOrder>;
 /// Receives a worker's result, or an error if the worker disconnects first.
-pub(crate) type Answer = oneshot::Receiver<v1::scan_done_report::Result>;
+pub(crate) type ResultReceiver = oneshot::Receiver<v1::scan_done_report::Result>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoWorker {
@@ -35,7 +35,7 @@ pub(crate) enum NoWorker {
 }
 
 #[derive(Default)]
-pub(crate) struct Desk {
+pub(crate) struct Dispatcher {
     inner: Mutex<Inner>,
     freed: Notify,
 }
@@ -52,9 +52,9 @@ struct Worker {
     name: String,
     /// The only tenant that it serves, if it is restricted to one.
     tenant: Option<Tenant>,
-    orders: Orders,
+    orders: OrderSender,
     /// The current request's ID and the channel for its result.
-    at: Option<(u64, oneshot::Sender<v1::scan_done_report::Result>)>,
+    current: Option<(u64, oneshot::Sender<v1::scan_done_report::Result>)>,
     /// Digests of the rulesets that its scanner has compiled.
     rules: Vec<Digest>,
 }
@@ -66,41 +66,45 @@ impl Worker {
 }
 
 /// A worker's registration. Removes the worker when dropped.
-pub(crate) struct OfStream<'d> {
-    desk: &'d Desk,
+pub(crate) struct Registration<'d> {
+    dispatcher: &'d Dispatcher,
     stream: u64,
 }
 
 /// A worker reserved for one file. Dropping it before the result arrives cancels the scan.
-pub(crate) struct Taken<'d> {
-    desk: &'d Desk,
+pub(crate) struct Assignment<'d> {
+    dispatcher: &'d Dispatcher,
     stream: u64,
     order: u64,
     pub(crate) worker: String,
-    orders: Orders,
+    orders: OrderSender,
 }
 
-impl Desk {
-    pub(crate) fn attach(&self, name: String, tenant: Option<Tenant>, orders: Orders) -> OfStream<'_> {
+impl Dispatcher {
+    pub(crate) fn register(&self, name: String, tenant: Option<Tenant>, orders: OrderSender) -> Registration<'_> {
         let mut inner = self.lock();
         inner.last_id += 1;
         let stream = inner.last_id;
-        inner.workers.insert(stream, Worker { name, tenant, orders, at: None, rules: Vec::new() });
+        inner.workers.insert(stream, Worker { name, tenant, orders, current: None, rules: Vec::new() });
         drop(inner);
         self.freed.notify_waiters();
-        OfStream { desk: self, stream }
+        Registration { dispatcher: self, stream }
     }
 
     /// Waits for a free worker that serves the tenant, preferring one whose scanner has compiled these rules.
-    pub(crate) async fn take(&self, tenant: &Tenant, rules: &[Digest]) -> Result<(Taken<'_>, Answer), NoWorker> {
-        let _waiting = Waiting::begin(self)?;
-        let deadline = Instant::now() + WORKER_WITHIN;
+    pub(crate) async fn assign(
+        &self,
+        tenant: &Tenant,
+        rules: &[Digest],
+    ) -> Result<(Assignment<'_>, ResultReceiver), NoWorker> {
+        let _waiting = WaitGuard::new(self)?;
+        let deadline = Instant::now() + ACQUIRE_TIMEOUT;
         loop {
             let freed = self.freed.notified();
             tokio::pin!(freed);
             freed.as_mut().enable(); // register before checking, so that no notification is missed
-            if let Some(taken) = self.try_take(tenant, rules) {
-                return Ok(taken);
+            if let Some(assignment) = self.try_assign(tenant, rules) {
+                return Ok(assignment);
             }
             if timeout_at(deadline, freed).await.is_err() {
                 let has_workers = self.lock().workers.values().any(|worker| worker.serves(tenant));
@@ -109,18 +113,18 @@ impl Desk {
         }
     }
 
-    fn try_take(&self, tenant: &Tenant, rules: &[Digest]) -> Option<(Taken<'_>, Answer)> {
+    fn try_assign(&self, tenant: &Tenant, rules: &[Digest]) -> Option<(Assignment<'_>, ResultReceiver)> {
         let mut inner = self.lock();
         let order = inner.last_id + 1;
-        let free = inner.workers.iter_mut().filter(|(_, worker)| worker.at.is_none() && worker.serves(tenant));
+        let free = inner.workers.iter_mut().filter(|(_, worker)| worker.current.is_none() && worker.serves(tenant));
         let rank = |worker: &Worker| (worker.rules == rules, worker.tenant.is_some(), worker.rules.is_empty());
         let (stream, worker) = free.max_by_key(|(_, worker)| rank(worker))?;
-        let (reply, answer) = oneshot::channel();
-        worker.at = Some((order, reply));
+        let (reply, receiver) = oneshot::channel();
+        worker.current = Some((order, reply));
         worker.rules = rules.to_vec();
         let (stream, worker, orders) = (*stream, worker.name.clone(), worker.orders.clone());
         inner.last_id = order;
-        Some((Taken { desk: self, stream, order, worker, orders }, answer))
+        Some((Assignment { dispatcher: self, stream, order, worker, orders }, receiver))
     }
 
     /// Ignores poisoning: each change is a single assignment, so the data stays consistent.
@@ -129,58 +133,58 @@ impl Desk {
     }
 }
 
-struct Waiting<'d>(&'d Desk);
+struct WaitGuard<'d>(&'d Dispatcher);
 
-impl<'d> Waiting<'d> {
-    fn begin(desk: &'d Desk) -> Result<Self, NoWorker> {
-        let mut inner = desk.lock();
-        if inner.waiting >= MOST_WAITING {
+impl<'d> WaitGuard<'d> {
+    fn new(dispatcher: &'d Dispatcher) -> Result<Self, NoWorker> {
+        let mut inner = dispatcher.lock();
+        if inner.waiting >= MAX_WAITING {
             return Err(NoWorker::Busy);
         }
         inner.waiting += 1;
-        Ok(Self(desk))
+        Ok(Self(dispatcher))
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().waiting -= 1;
     }
 }
 
-impl OfStream<'_> {
-    pub(crate) fn done(&self, report: v1::ScanDoneReport) {
+impl Registration<'_> {
+    pub(crate) fn complete(&self, report: v1::ScanDoneReport) {
         let v1::ScanDoneReport { order, result } = report;
-        let mut inner = self.desk.lock();
+        let mut inner = self.dispatcher.lock();
         let Some(worker) = inner.workers.get_mut(&self.stream) else { return };
-        if let Some((_, reply)) = worker.at.take_if(|(at, _)| *at == order) {
+        if let Some((_, reply)) = worker.current.take_if(|(current_order, _)| *current_order == order) {
             drop(inner);
             if let Some(result) = result {
                 let _ = reply.send(result); // the caller may have disconnected
             }
-            self.desk.freed.notify_waiters();
+            self.dispatcher.freed.notify_waiters();
         }
     }
 }
 
-impl Drop for OfStream<'_> {
+impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        self.desk.lock().workers.remove(&self.stream);
+        self.dispatcher.lock().workers.remove(&self.stream);
     }
 }
 
-impl Taken<'_> {
+impl Assignment<'_> {
     /// Sends a message to the worker. Fails if it has disconnected.
     pub(crate) async fn send(&self, part: v1::scan_order::Part) -> Result<(), ()> {
         self.orders.send(v1::ScanOrder { order: self.order, part: Some(part) }).await.map_err(drop)
     }
 }
 
-impl Drop for Taken<'_> {
+impl Drop for Assignment<'_> {
     fn drop(&mut self) {
-        let mut inner = self.desk.lock();
+        let mut inner = self.dispatcher.lock();
         let Some(worker) = inner.workers.get_mut(&self.stream) else { return };
-        if worker.at.take_if(|(at, _)| *at == self.order).is_none() {
+        if worker.current.take_if(|(current_order, _)| *current_order == self.order).is_none() {
             return; // the scan has already finished
         }
         let dropped = v1::scan_order::Part::Dropped(v1::ScanDropped {});
@@ -188,7 +192,7 @@ impl Drop for Taken<'_> {
             inner.workers.remove(&self.stream); // the worker is not reading: close its stream so that it reconnects
         }
         drop(inner);
-        self.desk.freed.notify_waiters();
+        self.dispatcher.freed.notify_waiters();
     }
 }
 
@@ -196,9 +200,9 @@ impl Drop for Taken<'_> {
 mod tests {
     use super::*;
 
-    fn worker<'d>(desk: &'d Desk, name: &str) -> (OfStream<'d>, mpsc::Receiver<v1::ScanOrder>) {
+    fn worker<'d>(dispatcher: &'d Dispatcher, name: &str) -> (Registration<'d>, mpsc::Receiver<v1::ScanOrder>) {
         let (orders, inbox) = mpsc::channel(8);
-        (desk.attach(name.to_owned(), None, orders), inbox)
+        (dispatcher.register(name.to_owned(), None, orders), inbox)
     }
 
     fn missing(order: u64) -> v1::ScanDoneReport {
@@ -206,30 +210,30 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_worker_has_one_file_at_a_time_and_the_next_one_waits_for_it() {
-        let desk = Desk::default();
-        assert!(desk.try_take(&Tenant::default(), &[]).is_none(), "there is no worker");
-        let (stream, _inbox) = worker(&desk, "a");
-        let (first, answer) = desk.take(&Tenant::default(), &[]).await.unwrap();
-        assert!(desk.try_take(&Tenant::default(), &[]).is_none(), "it is busy");
+    async fn busy_worker_makes_the_next_caller_wait() {
+        let dispatcher = Dispatcher::default();
+        assert!(dispatcher.try_assign(&Tenant::default(), &[]).is_none(), "there is no worker");
+        let (stream, _inbox) = worker(&dispatcher, "a");
+        let (first, receiver) = dispatcher.assign(&Tenant::default(), &[]).await.unwrap();
+        assert!(dispatcher.try_assign(&Tenant::default(), &[]).is_none(), "it is busy");
         let order = first.order;
         let tenant = Tenant::default();
-        let (second, ()) = tokio::join!(desk.take(&tenant, &[]), async { stream.done(missing(order)) });
-        assert_eq!(answer.await.ok(), missing(order).result);
+        let (second, ()) = tokio::join!(dispatcher.assign(&tenant, &[]), async { stream.complete(missing(order)) });
+        assert_eq!(receiver.await.ok(), missing(order).result);
         assert_ne!(second.unwrap().0.order, order);
     }
 
     #[tokio::test]
-    async fn who_has_the_rules_already_is_asked_before_others() {
-        let desk = Desk::default();
+    async fn prefers_a_worker_that_has_compiled_the_rules() {
+        let dispatcher = Dispatcher::default();
         let rules = |name: &[u8]| vec![Digest::of(name)];
-        let _workers = ["a", "b", "c"].map(|name| worker(&desk, name));
-        let name = desk.take(&Tenant::default(), &rules(b"x")).await.unwrap().0.worker.clone();
+        let _workers = ["a", "b", "c"].map(|name| worker(&dispatcher, name));
+        let name = dispatcher.assign(&Tenant::default(), &rules(b"x")).await.unwrap().0.worker.clone();
         for _ in 0..3 {
-            assert_eq!(desk.take(&Tenant::default(), &rules(b"x")).await.unwrap().0.worker, name);
+            assert_eq!(dispatcher.assign(&Tenant::default(), &rules(b"x")).await.unwrap().0.worker, name);
         }
         assert_ne!(
-            desk.take(&Tenant::default(), &rules(b"y")).await.unwrap().0.worker,
+            dispatcher.assign(&Tenant::default(), &rules(b"y")).await.unwrap().0.worker,
             name,
             "another one has no rules to lose"
         );
@@ -237,30 +241,30 @@ mod tests {
 
     #[test]
     fn worker_of_one_tenant_scans_only_that_tenants_files() {
-        let (desk, (orders, _inbox)) = (Desk::default(), mpsc::channel(8));
+        let (dispatcher, (orders, _inbox)) = (Dispatcher::default(), mpsc::channel(8));
         let red: Tenant = "red".parse().unwrap();
-        let _dedicated = desk.attach("dedicated".to_owned(), Some(red.clone()), orders);
-        assert!(desk.try_take(&Tenant::default(), &[]).is_none());
-        let _shared = worker(&desk, "shared");
-        assert_eq!(desk.try_take(&red, &[]).unwrap().0.worker, "dedicated");
-        assert_eq!(desk.try_take(&Tenant::default(), &[]).unwrap().0.worker, "shared");
+        let _dedicated = dispatcher.register("dedicated".to_owned(), Some(red.clone()), orders);
+        assert!(dispatcher.try_assign(&Tenant::default(), &[]).is_none());
+        let _shared = worker(&dispatcher, "shared");
+        assert_eq!(dispatcher.try_assign(&red, &[]).unwrap().0.worker, "dedicated");
+        assert_eq!(dispatcher.try_assign(&Tenant::default(), &[]).unwrap().0.worker, "shared");
     }
 
     #[tokio::test]
-    async fn what_nobody_waits_for_is_dropped() {
-        let desk = Desk::default();
-        let (_stream, mut inbox) = worker(&desk, "a");
-        drop(desk.take(&Tenant::default(), &[]).await.unwrap());
+    async fn dropped_assignment_cancels_the_scan() {
+        let dispatcher = Dispatcher::default();
+        let (_stream, mut inbox) = worker(&dispatcher, "a");
+        drop(dispatcher.assign(&Tenant::default(), &[]).await.unwrap());
         assert!(matches!(inbox.recv().await.unwrap().part, Some(v1::scan_order::Part::Dropped(_))));
-        assert!(desk.take(&Tenant::default(), &[]).await.is_ok());
+        assert!(dispatcher.assign(&Tenant::default(), &[]).await.is_ok());
     }
 
     #[tokio::test]
-    async fn a_worker_that_goes_takes_its_file_with_it() {
-        let desk = Desk::default();
-        let (stream, _inbox) = worker(&desk, "a");
-        let (_taken, answer) = desk.take(&Tenant::default(), &[]).await.unwrap();
+    async fn disconnected_worker_fails_its_scan() {
+        let dispatcher = Dispatcher::default();
+        let (stream, _inbox) = worker(&dispatcher, "a");
+        let (_assignment, receiver) = dispatcher.assign(&Tenant::default(), &[]).await.unwrap();
         drop(stream);
-        assert!(answer.await.is_err());
+        assert!(receiver.await.is_err());
     }
 }

@@ -12,14 +12,14 @@ use crate::{
 
 /// Runs the orchestrator and returns its exit code. `args` starts with the program name.
 pub fn run(args: Vec<OsString>) -> ExitCode {
-    let args: Args = command_line::read(args);
+    let args: Args = command_line::parse(args);
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return telemetry::init(&args.telemetry).fail(exit::FAILURE, &error),
     };
-    let inside = runtime.enter(); // the span exporter needs the runtime for its connection
+    let guard = runtime.enter(); // the span exporter needs the runtime for its connection
     let telemetry = telemetry::init_traced(&args.telemetry, "orchestrator");
-    drop(inside);
+    drop(guard);
     let config = match Config::from_args(args) {
         Ok(config) => config,
         Err(error) => return telemetry.fail(exit::USAGE, &error), // a restart cannot fix invalid flags
@@ -31,14 +31,14 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
 }
 
 async fn serve(config: Config) -> Result<(), server::Error> {
-    let drain_deadline = config.drain_deadline;
-    let mut told_to_end = pin!(shutdown_signal()); // a single listener, so that no signal is missed
+    let drain_timeout = config.drain_timeout;
+    let mut shutdown = pin!(shutdown_signal()); // a single listener, so that no signal is missed
     let mut server = tokio::select! {
         server = Server::bind(config) => server?, // opens the disk and binds the ports before any work starts
-        () = &mut told_to_end => return Ok(()),
+        () = &mut shutdown => return Ok(()),
     };
-    server.run_until(told_to_end).await?; // fails if a task exits unexpectedly
-    server.drain(drain_deadline).await
+    server.run_until(shutdown).await?; // fails if a task exits unexpectedly
+    server.drain(drain_timeout).await
 }
 
 /// Returns a future that completes on SIGTERM or SIGINT, including a signal received before the first poll.

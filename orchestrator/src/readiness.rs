@@ -7,34 +7,34 @@ use openraft::async_runtime::WatchReceiver;
 use protocol::v1::MemberRole;
 use tokio::time::Instant;
 
-use crate::{drive, node::Node, raft::HEARTBEAT};
+use crate::{leader, node::Node, raft::HEARTBEAT};
 
 /// Maximum number of committed, unapplied entries on a ready member. A busy leader has about this many in flight
 /// between two heartbeats.
-const UNDER_WAY: u64 = 1_000;
+const MAX_APPLY_LAG: u64 = 1_000;
 /// Time without leader contact after which a follower is not ready. Several times as long as an election.
-const SILENCE_MS: u64 = 5_000;
+const LEADER_CONTACT_TIMEOUT_MS: u64 = 5_000;
 
 /// The time of the last contact with a leader.
 #[derive(Debug)]
-pub(crate) struct Pulse {
+pub(crate) struct LastLeaderContact {
     started: Instant,
     /// Milliseconds after `started`, or 0 before the first contact.
-    heard_ms: AtomicU64,
+    contact_ms: AtomicU64,
 }
 
-impl Pulse {
+impl LastLeaderContact {
     pub(crate) fn new() -> Self {
-        Self { started: Instant::now(), heard_ms: AtomicU64::new(0) }
+        Self { started: Instant::now(), contact_ms: AtomicU64::new(0) }
     }
 
-    pub(crate) fn beat(&self) {
-        self.heard_ms.store(self.now_ms().max(1), Ordering::Relaxed);
+    pub(crate) fn record(&self) {
+        self.contact_ms.store(self.now_ms().max(1), Ordering::Relaxed);
     }
 
-    fn silent_ms(&self) -> Option<u64> {
-        let heard = self.heard_ms.load(Ordering::Relaxed);
-        (heard > 0).then(|| self.now_ms().saturating_sub(heard))
+    fn elapsed_ms(&self) -> Option<u64> {
+        let last_contact = self.contact_ms.load(Ordering::Relaxed);
+        (last_contact > 0).then(|| self.now_ms().saturating_sub(last_contact))
     }
 
     fn now_ms(&self) -> u64 {
@@ -74,14 +74,14 @@ impl Node {
             }
         }
         if self.raft.is_leader() {
-            if !drive::quorum_is_fresh(&self.raft, HEARTBEAT * 8) {
+            if !leader::quorum_is_fresh(&self.raft, HEARTBEAT * 8) {
                 return Err("leads, but a majority does not answer".to_owned());
             }
         } else {
-            match self.pulse.silent_ms() {
+            match self.leader_contact.elapsed_ms() {
                 None => return Err("no leader has been heard of since the start".to_owned()),
-                Some(silent) if silent > SILENCE_MS => {
-                    return Err(format!("no leader has been heard of for {} s", silent / 1_000));
+                Some(elapsed) if elapsed > LEADER_CONTACT_TIMEOUT_MS => {
+                    return Err(format!("no leader has been heard of for {} s", elapsed / 1_000));
                 }
                 Some(_) => {}
             }
@@ -93,7 +93,7 @@ impl Node {
         };
         let applied = self.view.last_applied().map_or(0, |id| id.index);
         let behind = committed.saturating_sub(applied);
-        if committed == 0 || behind > UNDER_WAY {
+        if committed == 0 || behind > MAX_APPLY_LAG {
             return Err(format!("catching up: {behind} entries behind what is committed"));
         }
         Ok(())

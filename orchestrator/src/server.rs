@@ -35,27 +35,27 @@ use tonic::{
 };
 
 use crate::{
-    again,
     audit::{self, AuditLog},
     backup,
     config::{Config, Start},
-    digests::Digests,
-    door::{self, Door},
-    drive::{self, Driver},
-    format::{self, CommonFormat},
+    dataset_warnings::DatasetWarnings,
+    door::{self, Authenticator},
     grpc, http,
     identity::{self, Origin},
-    join, membership,
+    join,
+    leader::{self, Driver},
+    log_version::{self, NegotiatedVersion},
+    membership,
     metrics::Metrics,
     node::Node,
-    notes::Notes,
-    on_demand, proofs,
-    raft::{self, Raft, log_store::LogStore, machine::Machine, network::Network, snapshot::SnapshotFolder},
-    reach::{self, Reach},
-    readiness::Pulse,
-    readings::Readings,
-    retention, snapshots,
+    on_demand, prefilter_misses,
+    raft::{self, Raft, log_store::LogStore, machine::Machine, network::Network, snapshot::SnapshotDir},
+    read_audit::ReadAuditDedup,
+    readiness::LastLeaderContact,
+    rescan, retention, snapshot_policy,
+    state_digest::StateDigests,
     storage::{self, Adoption, Damage},
+    storage_health::{self, StorageHealth},
 };
 
 /// TCP listen backlog, sized for a whole fleet that reconnects at once. A dropped connection attempt is retried only
@@ -63,7 +63,7 @@ use crate::{
 const BACKLOG: i32 = 16_384;
 
 /// Minimum interval between checks of Raft's metrics, which change several times per entry.
-const LOOK_AT_RAFT: Duration = Duration::from_millis(100);
+const RAFT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -74,7 +74,7 @@ pub enum Error {
     #[error("failed to listen on {address}: is the port taken?")]
     Listen { address: SocketAddr, source: io::Error },
     #[error("no certificate to show, which --access both and strict need")]
-    Credentials { source: access::credentials::Error },
+    Credentials { source: auth::credentials::Error },
     #[error("failed to open the object storage {url}")]
     Storage { url: String, source: store::Error },
     #[error(transparent)]
@@ -86,14 +86,14 @@ pub enum Error {
     #[error("raft cannot run with this configuration")]
     RaftConfig { source: openraft::ConfigError },
     /// A fatal error. The process exits, and all acknowledged entries are on disk for the restart.
-    #[error("raft has stopped: {what}")]
-    Raft { what: String },
-    #[error("failed to found the cluster: {what}")]
-    Bootstrap { what: String },
+    #[error("raft has stopped: {reason}")]
+    Raft { reason: String },
+    #[error("failed to found the cluster: {reason}")]
+    Bootstrap { reason: String },
     #[error("the service on {address} has stopped")]
     Serve { address: SocketAddr, source: tonic::transport::Error },
-    #[error("a background task ended: {what}")]
-    Task { what: String },
+    #[error("a background task ended: {reason}")]
+    Task { reason: String },
 }
 
 /// A bound and running member.
@@ -125,77 +125,87 @@ impl Server {
         // Do not create the storage on a restart: it may only be unmounted.
         let open = if identity::log_dir(&config.dir).is_dir() { Store::open_existing } else { Store::open };
         let store = open(&config.storage_url)
-            .map(Store::heeding_conditions)
+            .map(Store::requiring_conditional_writes)
             .map_err(|source| Error::Storage { url: config.storage_url.clone(), source })?;
-        let (listener, waiting) = twice(listener).map_err(listen)?;
-        let door = Door::new(&config).map_err(|source| Error::Credentials { source })?;
-        let identity = join::identity(&config, &door, waiting).await?;
+        let (listener, waiting) = duplicate_listener(listener).map_err(listen)?;
+        let authenticator = Authenticator::new(&config).map_err(|source| Error::Credentials { source })?;
+        let identity = join::load_or_create_identity(&config, &authenticator, waiting).await?;
         let storage_marker = store::keys::marker(&identity.cluster_id);
         let store = store.requiring_marker(&storage_marker);
 
         let (log, machine) = open_disk(&config)?;
-        let former = log.last_term().map_err(|source| Error::Log { dir: identity::log_dir(&config.dir), source })?;
+        let startup_term =
+            log.last_term().map_err(|source| Error::Log { dir: identity::log_dir(&config.dir), source })?;
         let view = machine.view();
-        let network =
-            Network { cluster_id: identity.cluster_id.clone(), own_id: identity.node_id, dialer: door.dialer() };
+        let network = Network {
+            cluster_id: identity.cluster_id.clone(),
+            own_id: identity.node_id,
+            dialer: authenticator.dialer(),
+        };
         let raft_config = raft::config(&identity.cluster_id, config.keep_log_entries)
             .map_err(|source| Error::RaftConfig { source })?;
         let raft = Raft::new(identity.node_id, raft_config, network, log.clone(), machine)
             .await
-            .map_err(|fatal| Error::Raft { what: fatal.to_string() })?;
+            .map_err(|fatal| Error::Raft { reason: fatal.to_string() })?;
 
-        let drive_config = drive::Config {
+        let driver_config = leader::Config {
             session_ttl: config.session_ttl,
             heartbeat: config.session_ttl / 3,
             storage_url: config.storage_url.clone(),
             storage_marker,
         };
         let metrics = Arc::new(Metrics::default());
-        let format = Arc::<CommonFormat>::default();
-        let (driver, drive) =
-            Driver::new(raft.clone(), view.clone(), drive_config, former, Arc::clone(&format), Arc::clone(&metrics));
+        let negotiated_version = Arc::<NegotiatedVersion>::default();
+        let (driver, driver_handle) = Driver::new(
+            raft.clone(),
+            view.clone(),
+            driver_config,
+            startup_term,
+            Arc::clone(&negotiated_version),
+            Arc::clone(&metrics),
+        );
         let tracker = TaskTracker::new();
         let node = Arc::new(Node {
             identity,
             raft,
             view,
             log,
-            drive,
+            driver: driver_handle,
             adoption: Adoption::load(&config.dir, &store),
             damage: Damage::default(),
             store,
             metrics,
-            digests: Digests::default(),
-            backups: backup::Desk::new(config.backup_default_url.clone()),
-            notes: Notes::default(),
-            format,
-            on_demand: on_demand::Desk::default(),
-            readings: Readings::default(),
+            digests: StateDigests::default(),
+            backups: backup::BackupRunner::new(config.backup_default_url.clone()),
+            dataset_warnings: DatasetWarnings::default(),
+            negotiated_version,
+            on_demand: on_demand::Dispatcher::default(),
+            read_audit: ReadAuditDedup::default(),
             audit: AuditLog::default(),
-            dialer: door.dialer(),
-            access: door.word(),
-            reach: Reach::default(),
+            dialer: authenticator.dialer(),
+            auth_mode: authenticator.mode_name(),
+            storage_health: StorageHealth::default(),
             advertise: config.advertise.clone(),
-            pulse: Pulse::new(),
+            leader_contact: LastLeaderContact::new(),
             was_member: AtomicBool::new(false),
             membership: Arc::default(),
-            storing: Default::default(),
+            artifact_locks: Default::default(),
             stop: stop.clone(),
             tasks: tracker,
         });
 
-        health.begin(&node);
-        tasks.spawn(serve(Arc::clone(&node), door, listener, address));
+        health.set_node(&node);
+        tasks.spawn(serve(Arc::clone(&node), authenticator, listener, address));
         let driver_stop = stop.clone();
         tasks.spawn(async move {
             driver.run(driver_stop).await;
             Ok(())
         });
         tasks.spawn(watch_raft(Arc::clone(&node)));
-        tasks.spawn(snapshots::keep(Arc::clone(&node), config.clone()));
+        tasks.spawn(snapshot_policy::snapshot_loop(Arc::clone(&node), config.clone()));
         let formats = Arc::clone(&node);
         tasks.spawn(async move {
-            format::keep(formats).await;
+            log_version::negotiate_loop(formats).await;
             Ok(())
         });
         let auditing = Arc::clone(&node);
@@ -205,10 +215,10 @@ impl Server {
         });
         let reaching = Arc::clone(&node);
         tasks.spawn(async move {
-            reach::watch(reaching).await;
+            storage_health::probe_loop(reaching).await;
             Ok(())
         });
-        let verifying = storage::keep_verifying(Arc::clone(&node), config.verify_objects_per_s);
+        let verifying = storage::scrub_loop(Arc::clone(&node), config.verify_objects_per_s);
         tasks.spawn(async move {
             verifying.await;
             Ok(())
@@ -221,31 +231,31 @@ impl Server {
         if let Some(wait) = config.retry_exceptions {
             let node = Arc::clone(&node);
             tasks.spawn(async move {
-                again::keep_asking(node, wait).await;
+                rescan::retry_failed_files(node, wait).await;
                 Ok(())
             });
         }
         let looking = Arc::clone(&node);
         tasks.spawn(async move {
-            proofs::keep_looking(looking).await;
+            prefilter_misses::poll_loop(looking).await;
             Ok(())
         });
         let signing = Arc::clone(&node);
         tasks.spawn(async move {
-            retention::keep_signing(signing).await;
+            retention::heartbeat_loop(signing).await;
             Ok(())
         });
         if let Some(after) = config.forget_after {
             let node = Arc::clone(&node);
             tasks.spawn(async move {
-                retention::keep_forgetting(node, after).await;
+                retention::gc_loop(node, after).await;
                 Ok(())
             });
         }
         if let Some(schedule) = config.backup.clone() {
             let node = Arc::clone(&node);
             tasks.spawn(async move {
-                backup::keep(node, schedule).await;
+                backup::backup_loop(node, schedule).await;
                 Ok(())
             });
         }
@@ -254,9 +264,9 @@ impl Server {
         } else if let (Start::Join(members), MemberRole::Learner | MemberRole::Joining) = (&config.start, node.role()) {
             // The previous run stopped between joining and promotion. The local log may not show the membership yet.
             let (id, stop) = (node.identity.node_id, node.stop.clone());
-            let client = LeaderClient::new(members.clone()).through(node.dialer.clone());
+            let client = LeaderClient::new(members.clone()).with_dialer(node.dialer.clone());
             tasks.spawn(async move {
-                join::ask_for_a_vote(id, client, stop).await;
+                join::request_promotion(id, client, stop).await;
                 Ok(())
             });
         }
@@ -281,40 +291,40 @@ impl Server {
                 Some(ended) = self.tasks.join_next() => match ended {
                     Ok(Ok(())) => {} // a task such as joining the cluster may finish normally
                     Ok(Err(error)) => return Err(error),
-                    Err(error) => return Err(Error::Task { what: error.to_string() }),
+                    Err(error) => return Err(Error::Task { reason: error.to_string() }),
                 },
             }
         }
     }
 
     /// Shuts down gracefully: transfers leadership, closes all streams, and stops Raft.
-    pub async fn drain(mut self, deadline: Duration) -> Result<(), Error> {
+    pub async fn drain(mut self, time_limit: Duration) -> Result<(), Error> {
         let started = Instant::now();
         self.node.flush_audit().await;
         let has_others = self.node.members().iter().any(|it| it.voter && it.id != self.node.identity.node_id);
         if self.node.raft.is_leader() && has_others {
-            match self.node.hand_over(None, deadline / 2).await {
+            match self.node.transfer_leadership(None, time_limit / 2).await {
                 Ok(to) => tracing::info!(to, "leadership handed over"),
                 Err(error) => tracing::warn!(error, "leaving without handing leadership over"),
             }
         }
         self.node.stop.cancel();
         self.node.tasks.close();
-        let rest = deadline.saturating_sub(started.elapsed()).max(Duration::from_secs(1));
+        let remaining = time_limit.saturating_sub(started.elapsed()).max(Duration::from_secs(1));
         let all = async {
             self.node.tasks.wait().await;
             while self.tasks.join_next().await.is_some() {}
         };
-        if timeout(rest, all).await.is_err() {
+        if timeout(remaining, all).await.is_err() {
             tracing::warn!("some connections did not end in time");
         }
-        self.node.raft.shutdown().await.map_err(|error| Error::Raft { what: error.to_string() })
+        self.node.raft.shutdown().await.map_err(|error| Error::Raft { reason: error.to_string() })
     }
 }
 
 impl Node {
     async fn is_initialized(&self) -> Result<bool, Error> {
-        self.raft.is_initialized().await.map_err(|fatal| Error::Raft { what: fatal.to_string() })
+        self.raft.is_initialized().await.map_err(|fatal| Error::Raft { reason: fatal.to_string() })
     }
 
     /// Bootstraps a cluster, requests membership, or waits to be added, depending on the node's origin. Also resumes
@@ -323,15 +333,15 @@ impl Node {
         match (&config.start, self.identity.origin) {
             (Start::Bootstrap, Origin::Unknown) | (_, Origin::Founded) => {
                 let members = BTreeMap::from([(self.identity.node_id, BasicNode::new(&config.advertise))]);
-                let founded = self.raft.initialize(members).await;
-                founded.map_err(|error| Error::Bootstrap { what: error.to_string() })
+                let initialized = self.raft.initialize(members).await;
+                initialized.map_err(|error| Error::Bootstrap { reason: error.to_string() })
             }
             (Start::Join(members), _) => {
                 let (identity, stop) = (self.identity.clone(), self.stop.clone());
-                let client = LeaderClient::new(members.clone()).through(self.dialer.clone());
+                let client = LeaderClient::new(members.clone()).with_dialer(self.dialer.clone());
                 let address = config.advertise.clone();
                 tasks.spawn(async move {
-                    join::become_member(identity, client, address, stop).await;
+                    join::request_membership(identity, client, address, stop).await;
                     Ok(())
                 });
                 Ok(())
@@ -350,7 +360,7 @@ fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 /// Duplicates a listener for two servers that run in sequence. Connections that arrive in between wait for the second.
-fn twice(listener: TcpListener) -> io::Result<(TcpListener, TcpListener)> {
+fn duplicate_listener(listener: TcpListener) -> io::Result<(TcpListener, TcpListener)> {
     let listener = listener.into_std()?;
     let other = listener.try_clone()?;
     Ok((TcpListener::from_std(listener)?, TcpListener::from_std(other)?))
@@ -369,14 +379,19 @@ fn lock(config: &Config) -> Result<File, Error> {
 
 fn open_disk(config: &Config) -> Result<(LogStore, Machine), Error> {
     let dir = identity::snapshot_dir(&config.dir);
-    let snapshots = SnapshotFolder::open(dir.clone()).and_then(Machine::open);
+    let snapshots = SnapshotDir::open(dir.clone()).and_then(Machine::open);
     let machine = snapshots.map_err(|source| Error::Snapshots { dir, source })?;
     let dir = identity::log_dir(&config.dir);
     let log = LogStore::open(&dir).map_err(|source| Error::Log { dir, source })?;
     Ok((log, machine))
 }
 
-async fn serve(node: Arc<Node>, door: Arc<Door>, listener: TcpListener, address: SocketAddr) -> Result<(), Error> {
+async fn serve(
+    node: Arc<Node>,
+    authenticator: Arc<Authenticator>,
+    listener: TcpListener,
+    address: SocketAddr,
+) -> Result<(), Error> {
     macro_rules! service {
         ($server:ident, $module:ident) => {
             $server::new(grpc::$module::Service(Arc::clone(&node)))
@@ -386,28 +401,41 @@ async fn serve(node: Arc<Node>, door: Arc<Door>, listener: TcpListener, address:
     }
     let routes = Routes::new(service!(RaftServer, raft))
         .add_service(service!(ClusterServer, cluster))
-        .add_service(InterceptedService::new(service!(ScanServer, scan), meant_for(node.advertise.clone())))
-        .add_service(InterceptedService::new(service!(TablesServer, tables), meant_for(node.advertise.clone())))
-        .add_service(InterceptedService::new(service!(ReceiptsServer, receipts), meant_for(node.advertise.clone())))
-        .add_service(InterceptedService::new(service!(RetentionServer, retention), meant_for(node.advertise.clone())))
-        .add_service(InterceptedService::new(service!(OnDemandServer, on_demand), meant_for(node.advertise.clone())))
-        .add_service(InterceptedService::new(service!(StorageServer, storage), meant_for(node.advertise.clone())))
-        .add_service(InterceptedService::new(service!(ApprovalsServer, approvals), meant_for(node.advertise.clone())))
+        .add_service(InterceptedService::new(service!(ScanServer, scan), check_addressee(node.advertise.clone())))
+        .add_service(InterceptedService::new(service!(TablesServer, tables), check_addressee(node.advertise.clone())))
+        .add_service(InterceptedService::new(
+            service!(ReceiptsServer, receipts),
+            check_addressee(node.advertise.clone()),
+        ))
+        .add_service(InterceptedService::new(
+            service!(RetentionServer, retention),
+            check_addressee(node.advertise.clone()),
+        ))
+        .add_service(InterceptedService::new(
+            service!(OnDemandServer, on_demand),
+            check_addressee(node.advertise.clone()),
+        ))
+        .add_service(InterceptedService::new(service!(StorageServer, storage), check_addressee(node.advertise.clone())))
+        .add_service(InterceptedService::new(
+            service!(ApprovalsServer, approvals),
+            check_addressee(node.advertise.clone()),
+        ))
         .add_service(service!(WorkerServer, worker));
-    let routes = audit::record_denials(Arc::clone(&node), door::guard(routes));
+    let routes = audit::record_denials(Arc::clone(&node), door::authorize(routes));
     let router = door::server().trace_fn(|request| call_span(request.uri().path())).add_routes(routes);
-    let served =
-        router.serve_with_incoming_shutdown(door.incoming(listener), node.stop.clone().cancelled_owned()).await;
+    let served = router
+        .serve_with_incoming_shutdown(authenticator.incoming(listener), node.stop.clone().cancelled_owned())
+        .await;
     served.map_err(|source| Error::Serve { address, source })
 }
 
 /// Returns an interceptor that rejects calls whose addressee metadata does not match `address`.
-fn meant_for(address: String) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone {
+fn check_addressee(address: String) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone {
     move |request| {
         let addressee = request.metadata().get(ADDRESSEE_METADATA);
-        let is_meant = addressee.is_none_or(|end| end.to_str().is_ok_and(|end| address.ends_with(end)));
+        let is_addressee = addressee.is_none_or(|end| end.to_str().is_ok_and(|end| address.ends_with(end)));
         let refused = || Status::unavailable(format!("{address} is of another cluster than was meant"));
-        if is_meant { Ok(request) } else { Err(refused()) }
+        if is_addressee { Ok(request) } else { Err(refused()) }
     }
 }
 
@@ -425,17 +453,17 @@ async fn watch_raft(node: Arc<Node>) -> Result<(), Error> {
     let mut metrics = node.raft.metrics();
     loop {
         if let Err(fatal) = &metrics.borrow_watched().running_state {
-            return Err(Error::Raft { what: fatal.to_string() });
+            return Err(Error::Raft { reason: fatal.to_string() });
         }
         let changed = async {
-            sleep(LOOK_AT_RAFT).await;
+            sleep(RAFT_POLL_INTERVAL).await;
             metrics.changed().await
         };
         tokio::select! {
             () = node.stop.cancelled() => return Ok(()),
             changed = changed => {
                 if changed.is_err() {
-                    return if node.stop.is_cancelled() { Ok(()) } else { Err(Error::Raft { what: "its core is gone".to_owned() }) };
+                    return if node.stop.is_cancelled() { Ok(()) } else { Err(Error::Raft { reason: "its core is gone".to_owned() }) };
                 }
             }
         }

@@ -2,12 +2,12 @@
 
 use std::{net::SocketAddr, num::NonZeroU32, path::PathBuf, time::Duration};
 
-use access::{accounts::Accounts, credentials::Credentials};
+use auth::{accounts::Accounts, credentials::Credentials};
 use clap::Parser;
 use enrichment::Source;
-use listen::Scraping;
 use protocol::dialer::Dialer;
 use scanner::Sandbox;
+use service::MetricsAuth;
 
 /// Run a worker that scans files with YARA rules for a Dragnet cluster
 ///
@@ -91,7 +91,7 @@ pub struct Args {
     pub accounts_of: Option<PathBuf>,
 
     #[command(flatten)]
-    pub scraping: listen::ScrapingArgs,
+    pub scraping: service::MetricsAuthArgs,
 
     #[command(flatten)]
     pub telemetry: telemetry::Args,
@@ -107,9 +107,9 @@ pub enum Error {
     #[error("--memory-limit-mib: {mib} MiB are too little for a scanner, it needs at least {MIN_MEMORY_LIMIT_MIB}")]
     Memory { mib: u32 },
     #[error("--identity: no certificate to show")]
-    Identity(#[from] access::credentials::Error),
+    Identity(#[from] auth::credentials::Error),
     #[error(transparent)]
-    Scraping(#[from] listen::ScrapingError),
+    MetricsAuth(#[from] service::MetricsAuthError),
     #[error("--name: a name has 1 to 253 bytes")]
     Name,
     #[error("failed to find out how many CPUs there are; give --scanners")]
@@ -125,16 +125,16 @@ pub struct Config {
     pub scanners: u32,
     pub file_timeout: Duration,
     pub sandbox: Sandbox,
-    pub sieve: bool,
+    pub prefilter: bool,
     /// Whether work stealing is enabled.
-    pub pieces: bool,
-    pub never_list: Vec<PathBuf>,
+    pub work_stealing: bool,
+    pub excluded_dirs: Vec<PathBuf>,
     pub keep: Option<PathBuf>,
     pub buckets_only: bool,
     pub datasets: Vec<Source>,
     pub metrics_listen: Option<SocketAddr>,
     /// Access control for the metrics endpoint.
-    pub scraping: Scraping,
+    pub scraping: MetricsAuth,
     pub drain: Duration,
 }
 
@@ -168,7 +168,7 @@ impl Config {
         }
         let credentials = identity.as_deref().map(Credentials::read).transpose()?;
         let name = name.unwrap_or_else(|| match &credentials {
-            Some(credentials) => format!("{}-{}", credentials.own().identity.name, host_name()),
+            Some(credentials) => format!("{}-{}", credentials.certificate().identity.name, host_name()),
             None => host_name(),
         });
         if name.is_empty() || name.len() > 253 {
@@ -176,20 +176,20 @@ impl Config {
         }
         Ok(Self {
             orchestrators,
-            dialer: credentials.map_or_else(Dialer::default, Dialer::with),
+            dialer: credentials.map_or_else(Dialer::default, Dialer::mtls),
             name,
             scanners: scanners.map_or_else(cpus, |scanners| Ok(scanners.get()))?,
             // Long enough for the largest file at the slowest rate measured (512 MiB at 24 MB/s is 22 s).
             file_timeout: Duration::from_secs(file_timeout_s.map_or(60, NonZeroU32::get).into()),
             sandbox: Sandbox { memory_limit_bytes: u64::from(memory_limit_mib) << 20 },
-            sieve: !no_sieve,
-            pieces: !no_pieces,
-            never_list: never_list.into_iter().chain(keep.clone()).collect(),
+            prefilter: !no_sieve,
+            work_stealing: !no_pieces,
+            excluded_dirs: never_list.into_iter().chain(keep.clone()).collect(),
             keep,
             buckets_only,
             datasets,
             metrics_listen,
-            scraping: Scraping::new(&scraping)?.restricted_to(accounts_of.map(Accounts::of_folder)),
+            scraping: MetricsAuth::new(&scraping)?.restricted_to(accounts_of.map(Accounts::for_dir)),
             // Fits within the default termination grace period of a Kubernetes pod (30 s).
             drain: Duration::from_secs(drain_s.unwrap_or(20).into()),
         })
@@ -222,14 +222,14 @@ mod tests {
     }
 
     #[test]
-    fn addresses_may_come_as_one_list() {
+    fn accepts_comma_separated_addresses() {
         let config = config(&["--orchestrators", "a:1,b:2", "--orchestrators", "[::1]:3"]).unwrap();
         assert_eq!(config.orchestrators, ["a:1", "b:2", "[::1]:3"]);
         assert!(config.scanners >= 1);
     }
 
     #[test]
-    fn datasets_may_come_as_one_list() {
+    fn accepts_space_separated_datasets() {
         let config = config(&[
             "--orchestrators",
             "a:1",
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn rejects_invalid_arguments() {
         assert!(matches!(config(&["--orchestrators", "host"]), Err(Error::Address { .. })));
         assert!(matches!(config(&["--orchestrators", "h:1", "--memory-limit-mib", "1"]), Err(Error::Memory { .. })));
         assert!(Args::try_parse_from(["scan-worker"]).is_err());

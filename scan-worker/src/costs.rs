@@ -11,7 +11,7 @@ use std::{
 };
 
 use scanner::wire;
-use store::{Store, Swap, keys};
+use store::{CasResult, Store, keys};
 use tokio::time::{Instant, timeout};
 use tracing::{debug, info};
 use types::{Digest, UnitCost, UnitCosts};
@@ -19,106 +19,106 @@ use types::{Digest, UnitCost, UnitCosts};
 use crate::pool::{Part, Program};
 
 /// Minimum interval between writes.
-const EVERY: Duration = Duration::from_mins(1);
-const DEADLINE: Duration = Duration::from_secs(10);
+const WRITE_INTERVAL: Duration = Duration::from_mins(1);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum compare-and-swap attempts per write. If other workers win them all, the costs wait for the next write.
-const ATTEMPTS: u32 = 5;
+const MAX_ATTEMPTS: u32 = 5;
 /// Number of buffered units (about 20 MB) above which those that never ran are dropped.
 const MAX_UNITS: usize = 200_000;
 
 #[derive(Debug, Default)]
-pub struct Costs(Mutex<Tally>);
+pub struct Costs(Mutex<PendingCosts>);
 
 /// Costs that have not been written yet.
 #[derive(Debug, Default)]
-struct Tally {
+struct PendingCosts {
     /// Number of files scanned with each part. It is credited to each of the part's units at write time.
     files: HashMap<(Option<Digest>, Digest), (Arc<Part>, u64)>,
     units: BTreeMap<Digest, UnitCost>,
-    written: Option<Instant>,
+    last_write: Option<Instant>,
 }
 
 impl Costs {
     /// Records the costs that a scanner reported for `files` files scanned with `program`.
-    pub(crate) fn note(&self, program: &Program, files: usize, costs: &[wire::UnitCost]) {
-        let mut tally = self.lock();
+    pub(crate) fn record(&self, program: &Program, files: usize, costs: &[wire::UnitCost]) {
+        let mut pending = self.lock();
         for part in &program.parts {
-            tally.files.entry((part.from, part.to)).or_insert_with(|| (Arc::clone(part), 0)).1 += files as u64;
+            pending.files.entry((part.from, part.to)).or_insert_with(|| (Arc::clone(part), 0)).1 += files as u64;
         }
-        for wire::UnitCost { part, place, files, time_ns } in costs {
-            let Some(units) = program.parts.get(*part).map(|part| part.units.now().1) else { continue };
-            let Some(unit) = units.iter().nth(*place) else { continue };
+        for wire::UnitCost { part, unit_index: index, files, time_ns } in costs {
+            let Some(units) = program.parts.get(*part).map(|part| part.units.snapshot().1) else { continue };
+            let Some(unit) = units.iter().nth(*index) else { continue };
             let cost = UnitCost { files: 0, ran: u64::from(*files), time_ns: *time_ns };
-            tally.units.entry(unit.digest).or_default().add(cost);
+            pending.units.entry(unit.digest).or_default().add(cost);
         }
     }
 
     /// Returns whether there are unwritten costs and the write interval has elapsed.
-    pub fn are_due(&self) -> bool {
-        let tally = self.lock();
-        !tally.files.is_empty() && tally.written.is_none_or(|written| written.elapsed() >= EVERY)
+    pub fn is_write_due(&self) -> bool {
+        let pending = self.lock();
+        !pending.files.is_empty() && pending.last_write.is_none_or(|last_write| last_write.elapsed() >= WRITE_INTERVAL)
     }
 
     /// Adds the buffered costs to the stored object. On failure they are kept for the next write.
     pub async fn write(&self, store: &Store) {
-        let mut fresh = self.take();
-        if fresh.values().any(|cost| cost.ran > 0) {
-            match timeout(DEADLINE, add(store, &mut fresh)).await {
+        let mut unwritten = self.take();
+        if unwritten.values().any(|cost| cost.ran > 0) {
+            match timeout(WRITE_TIMEOUT, merge_into_store(store, &mut unwritten)).await {
                 Ok(Ok(true)) => {}
                 Ok(Ok(false)) => debug!("other workers write what rules cost; it is tried again later"),
-                Ok(Err(error)) => info!(error = error.in_brief(), "what rules cost cannot be written"),
+                Ok(Err(error)) => info!(error = error.summary(), "what rules cost cannot be written"),
                 Err(_) => info!("the object storage does not answer; what rules cost is written later"),
             }
         }
-        self.put_back(fresh);
+        self.restore(unwritten);
     }
 
     fn take(&self) -> BTreeMap<Digest, UnitCost> {
-        let mut tally = self.lock();
-        tally.written = Some(Instant::now());
-        let (files, mut units) = (mem::take(&mut tally.files), mem::take(&mut tally.units));
-        drop(tally);
+        let mut pending = self.lock();
+        pending.last_write = Some(Instant::now());
+        let (files, mut units) = (mem::take(&mut pending.files), mem::take(&mut pending.units));
+        drop(pending);
         for (part, files) in files.into_values() {
-            for unit in part.units.now().1.iter() {
+            for unit in part.units.snapshot().1.iter() {
                 units.entry(unit.digest).or_default().add(UnitCost { files, ..UnitCost::default() });
             }
         }
         units
     }
 
-    fn put_back(&self, mut fresh: BTreeMap<Digest, UnitCost>) {
-        if fresh.len() > MAX_UNITS {
-            fresh.retain(|_, cost| cost.ran > 0);
+    fn restore(&self, mut unwritten: BTreeMap<Digest, UnitCost>) {
+        if unwritten.len() > MAX_UNITS {
+            unwritten.retain(|_, cost| cost.ran > 0);
         }
-        let mut tally = self.lock();
-        for (unit, cost) in mem::take(&mut tally.units) {
-            fresh.entry(unit).or_default().add(cost);
+        let mut pending = self.lock();
+        for (unit, cost) in mem::take(&mut pending.units) {
+            unwritten.entry(unit).or_default().add(cost);
         }
-        tally.units = fresh;
+        pending.units = unwritten;
     }
 
-    fn lock(&self) -> MutexGuard<'_, Tally> {
+    fn lock(&self) -> MutexGuard<'_, PendingCosts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Merges `fresh` into the stored object and removes the written entries from it. Returns `false` if every attempt lost
+/// Merges `unwritten` into the stored object and removes the written entries from it. Returns `false` if every attempt lost
 /// to a concurrent writer.
-async fn add(store: &Store, fresh: &mut BTreeMap<Digest, UnitCost>) -> Result<bool, store::Error> {
-    for _ in 0..ATTEMPTS {
-        let found = store.get_tagged(keys::UNIT_COSTS).await?;
-        let (bytes, tag) = found.map_or((None, None), |(bytes, tag)| (Some(bytes), Some(tag)));
+async fn merge_into_store(store: &Store, unwritten: &mut BTreeMap<Digest, UnitCost>) -> Result<bool, store::Error> {
+    for _ in 0..MAX_ATTEMPTS {
+        let stored = store.get_versioned(keys::UNIT_COSTS).await?;
+        let (bytes, version) = stored.map_or((None, None), |(bytes, version)| (Some(bytes), Some(version)));
         // A corrupt object is replaced.
         let costs = bytes.and_then(|bytes| serde_json::from_slice::<UnitCosts>(&bytes).ok());
         let mut costs = costs.unwrap_or_default();
         if costs.format != UnitCosts::FORMAT {
             return Ok(true); // written by a newer release; leave it to those workers
         }
-        let mut left = fresh.clone();
-        costs.add(&mut left);
+        let mut remaining = unwritten.clone();
+        costs.add(&mut remaining);
         let bytes = serde_json::to_vec(&costs).expect("numbers by digest are JSON");
-        if store.compare_and_swap(keys::UNIT_COSTS, tag.as_ref(), bytes.into()).await? == Swap::Done {
-            *fresh = left;
+        if store.compare_and_swap(keys::UNIT_COSTS, version.as_ref(), bytes.into()).await? == CasResult::Done {
+            *unwritten = remaining;
             return Ok(true);
         }
     }

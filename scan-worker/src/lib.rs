@@ -17,13 +17,13 @@ pub mod metrics;
 pub mod program;
 pub mod server;
 
+mod dataset_probe;
 pub mod leader;
-mod survey;
 
 pub mod job;
 pub mod listing;
 mod on_demand;
 pub mod origin;
-mod piece;
+mod work_stealing;
 
 pub mod pool;

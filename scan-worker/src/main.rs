@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    match scanner::take_over() {
+    match scanner::run_if_child() {
         Some(code) => code,
         None => scan_worker::program::run(std::env::args_os().collect()),
     }

@@ -31,18 +31,18 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use listen::Scraping;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text::encode},
     metrics::{counter::Counter, family::Family, gauge::Gauge},
     registry::{Registry, Unit},
 };
+use service::MetricsAuth;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 use types::Exception;
 
-use crate::{leader::Answered, pool::FileFate};
+use crate::{leader::RequestOutcome, pool::FileOutcome};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -75,7 +75,7 @@ struct VersionLabels {
 
 /// The reason for a scanner restart.
 #[derive(Clone, Copy, Debug)]
-pub enum Restart {
+pub enum RestartReason {
     Crashed,
     Hung,
     /// The scanner failed to start.
@@ -92,12 +92,12 @@ pub enum JobEnd {
     Dropped,
 }
 
-impl From<Answered> for JobEnd {
-    fn from(answered: Answered) -> Self {
-        match answered {
-            Answered::Accepted => Self::Settled,
-            Answered::Refused(_) => Self::Refused,
-            Answered::SessionEnded => Self::Dropped,
+impl From<RequestOutcome> for JobEnd {
+    fn from(outcome: RequestOutcome) -> Self {
+        match outcome {
+            RequestOutcome::Accepted => Self::Settled,
+            RequestOutcome::Rejected(_) => Self::Refused,
+            RequestOutcome::SessionEnded => Self::Dropped,
         }
     }
 }
@@ -107,11 +107,11 @@ impl From<Answered> for JobEnd {
 pub struct Metrics {
     files: Family<OutcomeLabels, Counter>,
     scanned_bytes: Counter,
-    lent_files: Counter,
+    stolen_files: Counter,
     findings: Counter,
     engine_seconds: Counter<f64, AtomicU64>,
     scanner_restarts: Family<ReasonLabels, Counter>,
-    wrong_proofs: Counter,
+    false_negatives: Counter,
     jobs_ended: Family<JobLabels, Counter>,
     jobs: Gauge,
     scanners: Gauge,
@@ -125,11 +125,11 @@ impl Metrics {
         let Self {
             files,
             scanned_bytes,
-            lent_files,
+            stolen_files,
             findings,
             engine_seconds,
             scanner_restarts,
-            wrong_proofs,
+            false_negatives,
             jobs_ended,
             jobs,
             scanners,
@@ -139,13 +139,17 @@ impl Metrics {
         let registry = registry.sub_registry_with_prefix("worker");
         registry.register("files", "Files whose scan ended, by outcome", files.clone());
         registry.register_with_unit("scanned", "Bytes given to the engine", Unit::Bytes, scanned_bytes.clone());
-        registry.register("lent_files", "Files of this worker's jobs that another worker answered", lent_files.clone());
+        registry.register(
+            "lent_files",
+            "Files of this worker's jobs that another worker answered",
+            stolen_files.clone(),
+        );
         registry.register("findings", "Findings written to object storage", findings.clone());
         let help = "Time that scanners spent on files, over all of them";
         registry.register_with_unit("engine", help, Unit::Seconds, engine_seconds.clone());
         registry.register("scanner_restarts", "Scanners started anew, by reason", scanner_restarts.clone());
         let help = "Rules that a check found to be left out of a file that they match";
-        registry.register("wrong_proofs", help, wrong_proofs.clone());
+        registry.register("wrong_proofs", help, false_negatives.clone());
         registry.register("jobs", "Jobs under way", jobs.clone());
         registry.register("jobs_ended", "Jobs that ended, by kind and result", jobs_ended.clone());
         registry.register("scanners", "Scanner processes this worker may run", scanners.clone());
@@ -158,13 +162,13 @@ impl Metrics {
             // export an initial 0, so that rates include the first increment
             drop(files.get_or_create(&OutcomeLabels { outcome }));
         }
-        for restart in [Restart::Crashed, Restart::Hung, Restart::Failed] {
+        for restart in [RestartReason::Crashed, RestartReason::Hung, RestartReason::Failed] {
             drop(scanner_restarts.get_or_create(&ReasonLabels { reason: restart.reason() }));
         }
     }
 
     /// Counts a processed file.
-    pub(crate) fn file(&self, outcome: Outcome) {
+    pub(crate) fn record_file(&self, outcome: Outcome) {
         let outcome = match outcome {
             Outcome::Matched => "matched",
             Outcome::Clean => "clean",
@@ -173,31 +177,31 @@ impl Metrics {
         self.files.get_or_create(&OutcomeLabels { outcome }).inc();
     }
 
-    pub(crate) fn scanned(&self, bytes: u64) {
+    pub(crate) fn record_scanned_bytes(&self, bytes: u64) {
         self.scanned_bytes.inc_by(bytes);
     }
 
-    pub(crate) fn borrower_answered(&self, files: u64) {
-        self.lent_files.inc_by(files);
+    pub(crate) fn record_stolen_files(&self, files: u64) {
+        self.stolen_files.inc_by(files);
     }
 
-    pub(crate) fn found(&self, findings: u64) {
+    pub(crate) fn record_findings(&self, findings: u64) {
         self.findings.inc_by(findings);
     }
 
-    pub(crate) fn engine_ran(&self, time: Duration) {
+    pub(crate) fn record_engine_time(&self, time: Duration) {
         self.engine_seconds.inc_by(time.as_secs_f64());
     }
 
-    pub(crate) fn restarted(&self, why: Restart) {
-        self.scanner_restarts.get_or_create(&ReasonLabels { reason: why.reason() }).inc();
+    pub(crate) fn record_restart(&self, reason: RestartReason) {
+        self.scanner_restarts.get_or_create(&ReasonLabels { reason: reason.reason() }).inc();
     }
 
-    pub(crate) fn proof_was_wrong(&self) {
-        self.wrong_proofs.inc();
+    pub(crate) fn record_false_negative(&self) {
+        self.false_negatives.inc();
     }
 
-    pub(crate) fn job_began(&self) {
+    pub(crate) fn job_started(&self) {
         self.jobs.inc();
     }
 
@@ -211,15 +215,15 @@ impl Metrics {
         self.jobs_ended.get_or_create(&JobLabels { kind, result }).inc();
     }
 
-    pub(crate) fn has_scanners(&self, scanners: u32) {
+    pub(crate) fn set_scanners(&self, scanners: u32) {
         self.scanners.set(scanners.into());
     }
 
-    pub(crate) fn is_connected(&self, connected: bool) {
+    pub(crate) fn set_connected(&self, connected: bool) {
         self.connected.set(connected.into());
     }
 
-    pub(crate) fn drains(&self) {
+    pub(crate) fn set_draining(&self) {
         self.draining.set(1);
     }
 
@@ -241,19 +245,19 @@ pub(crate) enum Outcome {
     Matched,
 }
 
-impl From<&FileFate> for Outcome {
-    fn from(fate: &FileFate) -> Self {
-        match fate {
-            FileFate::Scanned { hits, unanswered, .. } if hits.is_empty() => {
-                unanswered.first().map_or(Self::Clean, |unanswered| Self::Excepted(unanswered.exception))
+impl From<&FileOutcome> for Outcome {
+    fn from(outcome: &FileOutcome) -> Self {
+        match outcome {
+            FileOutcome::Scanned { hits, rule_failures, .. } if hits.is_empty() => {
+                rule_failures.first().map_or(Self::Clean, |rule_failures| Self::Excepted(rule_failures.exception))
             }
-            FileFate::Scanned { .. } => Self::Matched,
-            FileFate::Excepted(exception) => Self::Excepted(*exception),
+            FileOutcome::Scanned { .. } => Self::Matched,
+            FileOutcome::Excepted(exception) => Self::Excepted(*exception),
         }
     }
 }
 
-impl Restart {
+impl RestartReason {
     fn reason(self) -> &'static str {
         match self {
             Self::Crashed => "crashed",
@@ -267,12 +271,12 @@ impl Restart {
 #[derive(Debug)]
 pub struct Endpoint {
     listener: Option<TcpListener>,
-    scraping: Scraping,
-    desk: Arc<Desk>,
+    scraping: MetricsAuth,
+    state: Arc<HttpState>,
 }
 
 #[derive(Debug)]
-struct Desk {
+struct HttpState {
     registry: Registry,
     metrics: Metrics,
 }
@@ -281,7 +285,7 @@ impl Endpoint {
     /// Binds the port, if an address is given. Called before any work starts.
     pub async fn bind(
         address: Option<SocketAddr>,
-        scraping: Scraping,
+        scraping: MetricsAuth,
         metrics: &Metrics,
         enrichment: &enrichment::Metrics,
     ) -> Result<Self, Error> {
@@ -297,34 +301,34 @@ impl Endpoint {
             }
             None => None,
         };
-        Ok(Self { listener, scraping, desk: Arc::new(Desk { registry, metrics: metrics.clone() }) })
+        Ok(Self { listener, scraping, state: Arc::new(HttpState { registry, metrics: metrics.clone() }) })
     }
 
     /// Serves requests. Returns only if the server fails.
     pub async fn serve(self) -> Error {
-        let Self { listener, scraping, desk } = self;
+        let Self { listener, scraping, state } = self;
         let Some(listener) = listener else { return std::future::pending().await };
         let routes = Router::new()
             .route("/metrics", get(metrics))
             .route("/healthz", get(async || "ok\n"))
             .route("/readyz", get(readyz));
-        listen::http::serve(listener, routes.with_state(desk), scraping, CancellationToken::new()).await;
+        service::http::serve(listener, routes.with_state(state), scraping, CancellationToken::new()).await;
         Error::Ended
     }
 }
 
-async fn metrics(State(desk): State<Arc<Desk>>, headers: HeaderMap) -> impl IntoResponse {
+async fn metrics(State(state): State<Arc<HttpState>>, headers: HeaderMap) -> impl IntoResponse {
     let mut text = String::new();
     // Writing to a string does not fail.
-    let _ = encode(&mut text, &desk.registry);
+    let _ = encode(&mut text, &state.registry);
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let (kind, text) = telemetry::exposition(accept, text);
     ([(header::CONTENT_TYPE, kind)], text)
 }
 
-async fn readyz(State(desk): State<Arc<Desk>>) -> Response {
-    match desk.metrics.readiness() {
+async fn readyz(State(state): State<Arc<HttpState>>) -> Response {
+    match state.metrics.readiness() {
         Ok(()) => "ready\n".into_response(),
-        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
+        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     }
 }

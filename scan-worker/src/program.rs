@@ -19,9 +19,9 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return telemetry::init(&args.telemetry).fail(exit::FAILURE, &error),
     };
-    let inside = runtime.enter(); // the span exporter needs the runtime
+    let runtime_guard = runtime.enter(); // the span exporter needs the runtime
     let telemetry = telemetry::init_traced(&args.telemetry, "scan-worker");
-    drop(inside);
+    drop(runtime_guard);
     let config = match Config::from_args(args) {
         Ok(config) => config,
         Err(error) => return telemetry.fail(exit::USAGE, &error),

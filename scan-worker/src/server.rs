@@ -20,20 +20,20 @@ use types::LeaseId;
 use crate::{
     config::Config,
     costs::Costs,
-    job::{Corpus, Inputs, Kept, Runner, ScanJob},
-    leader::{self, Answered, Event, PieceEvent, Session},
+    dataset_probe::DatasetProbe,
+    job::{Corpus, Inputs, RulesetDiskCache, Runner, ScanJob},
+    leader::{self, Event, RequestOutcome, Session, StealEvent},
     listing::Lister,
     metrics::{self, Endpoint, JobEnd, Metrics},
     on_demand,
     origin::Buckets,
-    piece,
     pool::{self, Meter, Pool},
-    survey::Surveyor,
+    work_stealing,
 };
 
 /// Interval between checks for rule costs to write. It determines how soon the first costs become visible.
-const LOOK_AT_COSTS_EVERY: Duration = Duration::from_secs(2);
-const LAST_COSTS_WITHIN: Duration = Duration::from_secs(2);
+const COSTS_POLL_INTERVAL: Duration = Duration::from_secs(2);
+const FINAL_COSTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -60,20 +60,20 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         scanners,
         file_timeout,
         sandbox,
-        sieve,
-        pieces,
-        never_list,
-        keep,
+        prefilter,
+        work_stealing,
+        excluded_dirs,
+        keep: cache_dir,
         buckets_only,
         datasets,
         metrics_listen,
         scraping,
         drain,
     } = config;
-    let (surveyor, survey) = Surveyor::new(datasets.clone())?;
+    let (probe, dataset_report) = DatasetProbe::new(datasets.clone())?;
     let datasets = Arc::new(Datasets::new(datasets, enrichment::Options::default())?);
     let metrics = Metrics::default();
-    metrics.has_scanners(scanners);
+    metrics.set_scanners(scanners);
     let endpoint = Endpoint::bind(metrics_listen, scraping, &metrics, datasets.metrics()).await?;
     let launcher = Launcher {
         executable: PathBuf::from("/proc/self/exe"),
@@ -81,19 +81,19 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         sandbox,
         file_timeout,
         settings: Settings::default(),
-        sieve,
+        prefilter,
     };
     let costs = Arc::new(Costs::default());
     let limits = Limits::for_file_timeout(file_timeout);
     let pool = Pool::start(scanners, &launcher, limits, &metrics, &costs)?;
     // The scanner for on-demand scans starts with its first file, then stays running.
-    let mut kept_free = Pool::start(1, &launcher, limits, &metrics, &costs)?;
-    let kept = Kept::new(keep);
+    let mut reserved = Pool::start(1, &launcher, limits, &metrics, &costs)?;
+    let disk_cache = RulesetDiskCache::new(cache_dir);
     let on_demand = on_demand::Server {
-        leader: Arc::new(LeaderClient::new(orchestrators.clone()).through(dialer.clone())),
+        leader: Arc::new(LeaderClient::new(orchestrators.clone()).with_dialer(dialer.clone())),
         worker: name.clone(),
-        pool: kept_free.handle(),
-        kept: kept.clone(),
+        pool: reserved.handle(),
+        disk_cache: disk_cache.clone(),
         datasets: Arc::clone(&datasets),
         buckets: Arc::new(Buckets::new(buckets_only)),
         metrics: metrics.clone(),
@@ -103,10 +103,10 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         addresses: orchestrators.clone(),
         dialer: dialer.clone(),
         worker: name.clone(),
-        piece_format: if pieces { piece::format(sieve) } else { String::new() },
+        piece_format: if work_stealing { work_stealing::format_token(prefilter) } else { String::new() },
         capacity: scanners.saturating_add(1),
         metrics: metrics.clone(),
-        survey,
+        dataset_report,
     };
     let (session, handle, events) = Session::new(session);
     info!(worker = name, scanners, orchestrators = orchestrators.join(","), "scan worker started");
@@ -116,8 +116,8 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         metrics,
         addresses: orchestrators,
         dialer,
-        never_list,
-        kept,
+        excluded_dirs,
+        disk_cache,
         buckets_only,
         datasets,
         costs,
@@ -126,12 +126,12 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         events,
         tasks,
         jobs: JoinSet::new(),
-        tools: None,
+        runners: None,
         storage_url: String::new(),
         storage_marker: String::new(),
         scans: CancellationToken::new(),
         listings: CancellationToken::new(),
-        borrowed: CancellationToken::new(),
+        stolen: CancellationToken::new(),
     };
     let work = async {
         let result = worker.run(shutdown).await;
@@ -144,12 +144,12 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
     let result = tokio::select! {
         result = work => result,
         error = endpoint.serve() => Err(error.into()),
-        never = surveyor.run() => match never {},
+        never = probe.run() => match never {},
         never = on_demand.run() => match never {},
-        () = kept_free.damaged() => Err(Error::SlotEnded),
+        () = reserved.slot_exited() => Err(Error::SlotEnded),
     };
-    worker.end().await;
-    let _ = tokio::task::spawn_blocking(move || kept_free.stop()).await;
+    worker.shut_down().await;
+    let _ = tokio::task::spawn_blocking(move || reserved.stop()).await;
     result
 }
 
@@ -157,8 +157,8 @@ struct Worker {
     metrics: Metrics,
     addresses: Vec<String>,
     dialer: Dialer,
-    never_list: Vec<PathBuf>,
-    kept: Kept,
+    excluded_dirs: Vec<PathBuf>,
+    disk_cache: RulesetDiskCache,
     buckets_only: bool,
     datasets: Arc<Datasets>,
     costs: Arc<Costs>,
@@ -168,19 +168,19 @@ struct Worker {
     /// Holds only the session task. The worker stops when it ends.
     tasks: JoinSet<()>,
     jobs: JoinSet<()>,
-    tools: Option<Tools>,
+    runners: Option<JobRunners>,
     storage_url: String,
     storage_marker: String,
     /// Cancels scan jobs when the session ends.
     scans: CancellationToken,
     listings: CancellationToken,
     /// Cancels the piece that is being scanned for another worker.
-    borrowed: CancellationToken,
+    stolen: CancellationToken,
 }
 
 /// The runner and lister shared by the jobs of one session.
 #[derive(Clone)]
-struct Tools {
+struct JobRunners {
     runner: Arc<Runner>,
     lister: Arc<Lister>,
 }
@@ -188,93 +188,97 @@ struct Tools {
 impl Worker {
     async fn run(&mut self, shutdown: impl Future<Output = ()>) -> Result<(), Error> {
         tokio::pin!(shutdown);
-        let mut look_at_costs = interval(LOOK_AT_COSTS_EVERY);
-        let mut look_at_corpora = interval(crate::listing::cache::FIRST_CHECK);
+        let mut costs_poll = interval(COSTS_POLL_INTERVAL);
+        let mut corpora_poll = interval(crate::listing::cache::MIN_CHECK_INTERVAL);
         loop {
             tokio::select! {
                 () = &mut shutdown => return Ok(()),
                 event = self.events.recv() => match event {
-                    Some(event) => self.take(event),
+                    Some(event) => self.handle_event(event),
                     None => return Err(Error::SessionEnded),
                 },
                 Some(ended) = self.jobs.join_next() => ended.map_err(Error::JobPanicked)?,
                 _ = self.tasks.join_next() => return Err(Error::SessionEnded),
-                () = self.pool.damaged() => return Err(Error::SlotEnded),
-                _ = look_at_costs.tick() => if self.costs.are_due() { self.write_costs() },
-                _ = look_at_corpora.tick() => self.release_removed_corpora(),
+                () = self.pool.slot_exited() => return Err(Error::SlotEnded),
+                _ = costs_poll.tick() => if self.costs.is_write_due() { self.write_costs() },
+                _ = corpora_poll.tick() => self.release_removed_corpora(),
             }
         }
     }
 
-    fn take(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         match event {
             Event::Opened { storage_url } => {
-                self.drop_jobs();
+                self.cancel_jobs();
                 self.storage_url = storage_url;
                 self.storage_marker.clear();
-                self.tools = None; // cached corpus state is stale if the cluster was restored from a backup
+                self.runners = None; // cached corpus state is stale if the cluster was restored from a backup
             }
             // During an upgrade, a leader of the earlier release may follow one that had a marker.
             Event::StorageMarker(marker) if marker.is_empty() || marker == self.storage_marker => {}
-            Event::StorageMarker(marker) => (self.storage_marker, self.tools) = (marker, None),
-            Event::Ended => self.drop_jobs(),
-            Event::Granted(grant) => self.begin(*grant),
-            Event::Piece(event) => self.take_piece(event),
+            Event::StorageMarker(marker) => (self.storage_marker, self.runners) = (marker, None),
+            Event::Ended => self.cancel_jobs(),
+            Event::Granted(grant) => self.start_job(*grant),
+            Event::Steal(event) => self.handle_steal_event(event),
         }
     }
 
-    fn take_piece(&mut self, event: PieceEvent) {
+    fn handle_steal_event(&mut self, event: StealEvent) {
         let session = self.session.clone();
         match event {
-            PieceEvent::Asked(ask) => {
-                let offer = piece::offer(&self.pool.handle(), ask);
+            StealEvent::OfferRequested(request) => {
+                let offer = work_stealing::offer(&self.pool.handle(), request);
                 self.jobs.spawn(async move { session.offer_piece(offer).await });
             }
-            PieceEvent::Answered(done) => piece::take_answers(&self.pool.handle(), &self.metrics, &done),
-            PieceEvent::Borrowed(piece) => {
-                std::mem::replace(&mut self.borrowed, self.scans.child_token()).cancel();
-                let tools = self.tools();
-                self.jobs.spawn(borrow(tools, session, *piece, self.borrowed.clone()));
+            StealEvent::Completed(done) => work_stealing::accept_results(&self.pool.handle(), &self.metrics, &done),
+            StealEvent::Assigned(piece) => {
+                std::mem::replace(&mut self.stolen, self.scans.child_token()).cancel();
+                let runners = self.runners();
+                self.jobs.spawn(scan_stolen(runners, session, *piece, self.stolen.clone()));
             }
-            PieceEvent::Dropped => self.borrowed.cancel(),
+            StealEvent::Cancelled => self.stolen.cancel(),
         }
     }
 
-    fn drop_jobs(&mut self) {
+    fn cancel_jobs(&mut self) {
         self.scans.cancel();
         self.listings.cancel();
         self.scans = CancellationToken::new();
         self.listings = CancellationToken::new();
     }
 
-    fn begin(&mut self, grant: v1::Grant) {
+    fn start_job(&mut self, grant: v1::Grant) {
         let v1::Grant { lease, attempt, job } = grant;
         let Some(lease) = lease.map(LeaseId::from) else { return };
-        let tools = self.tools();
+        let runners = self.runners();
         let session = self.session.clone();
         let metrics = self.metrics.clone();
         match job {
             Some(v1::grant::Job::Scan(job)) => {
                 let cancel = self.scans.clone();
                 let span = info_span!("scan", %lease, attempt);
-                self.jobs.spawn(counted("scan", metrics, scan(tools, session, lease, job, cancel)).instrument(span));
+                self.jobs.spawn(
+                    with_job_metrics("scan", metrics, scan(runners, session, lease, job, cancel)).instrument(span),
+                );
             }
             Some(v1::grant::Job::List(job)) => {
                 let cancel = self.listings.clone();
                 let span = info_span!("list", %lease, attempt);
-                self.jobs.spawn(counted("list", metrics, list(tools, session, lease, job, cancel)).instrument(span));
+                self.jobs.spawn(
+                    with_job_metrics("list", metrics, list(runners, session, lease, job, cancel)).instrument(span),
+                );
             }
             None => warn!(%lease, "a grant without a job that this version knows"),
         }
     }
 
     /// Returns the session's tools, opening the storage on first use. A failure is retried with the next job.
-    fn tools(&mut self) -> Result<Tools, String> {
-        if let Some(tools) = &self.tools {
-            return Ok(tools.clone());
+    fn runners(&mut self) -> Result<JobRunners, String> {
+        if let Some(runners) = &self.runners {
+            return Ok(runners.clone());
         }
         let store = Store::open_marked(&self.storage_url, &self.storage_marker)
-            .map(Store::heeding_conditions)
+            .map(Store::requiring_conditional_writes)
             .map_err(|error| {
                 let reason = chain(&error);
                 error!(storage_url = self.storage_url, reason, "cannot open the object storage");
@@ -283,8 +287,8 @@ impl Worker {
         let datasets = Arc::clone(&self.datasets);
         let metrics = self.metrics.clone();
         let buckets = Arc::new(Buckets::new(self.buckets_only));
-        let inputs = Inputs::new(store.clone(), self.kept.clone());
-        let leader = Arc::new(LeaderClient::new(self.addresses.clone()).through(self.dialer.clone()));
+        let inputs = Inputs::new(store.clone(), self.disk_cache.clone());
+        let leader = Arc::new(LeaderClient::new(self.addresses.clone()).with_dialer(self.dialer.clone()));
         let runner = Runner {
             inputs,
             pool: self.pool.handle(),
@@ -293,14 +297,14 @@ impl Worker {
             buckets: Arc::clone(&buckets),
             metrics,
         };
-        let lister = Lister::new(store, leader, self.never_list.clone(), buckets);
-        let tools = Tools { runner: Arc::new(runner), lister: Arc::new(lister) };
-        self.tools = Some(tools.clone());
-        Ok(tools)
+        let lister = Lister::new(store, leader, self.excluded_dirs.clone(), buckets);
+        let runners = JobRunners { runner: Arc::new(runner), lister: Arc::new(lister) };
+        self.runners = Some(runners.clone());
+        Ok(runners)
     }
 
     fn release_removed_corpora(&mut self) {
-        let Some(lister) = self.tools.as_ref().map(|tools| Arc::clone(&tools.lister)) else { return };
+        let Some(lister) = self.runners.as_ref().map(|runners| Arc::clone(&runners.lister)) else { return };
         let idle = lister.idle_corpora();
         if !idle.is_empty() {
             self.jobs.spawn(async move { lister.release_removed(idle).await });
@@ -308,28 +312,28 @@ impl Worker {
     }
 
     fn write_costs(&mut self) {
-        let Some(Tools { runner, lister: _ }) = &self.tools else { return };
+        let Some(JobRunners { runner, lister: _ }) = &self.runners else { return };
         let (costs, store) = (Arc::clone(&self.costs), runner.inputs.store().clone());
         self.jobs.spawn(async move { costs.write(&store).await });
     }
 
-    /// Finishes running scans within `patience` and releases the remaining leases. Listings are cancelled, because they
+    /// Finishes running scans within `grace_period` and releases the remaining leases. Listings are cancelled, because they
     /// can take long and the next one finds whatever was missed.
-    async fn drain(&mut self, patience: Duration) {
-        info!(jobs = self.jobs.len(), ?patience, "draining");
-        self.metrics.drains();
-        let deadline = Instant::now() + patience;
+    async fn drain(&mut self, grace_period: Duration) {
+        info!(jobs = self.jobs.len(), ?grace_period, "draining");
+        self.metrics.set_draining();
+        let deadline = Instant::now() + grace_period;
         self.session.drain().await;
         self.listings.cancel();
-        self.borrowed.cancel();
+        self.stolen.cancel();
         let finished = async {
             loop {
                 tokio::select! {
                     ended = self.jobs.join_next() => if ended.is_none() { return },
                     // Keep receiving events, so that the session does not block on a full queue.
                     Some(event) = self.events.recv() => match event {
-                        Event::Piece(event @ (PieceEvent::Asked(_) | PieceEvent::Answered(_))) => self.take_piece(event),
-                        Event::Piece(PieceEvent::Borrowed(_) | PieceEvent::Dropped) => {}
+                        Event::Steal(event @ (StealEvent::OfferRequested(_) | StealEvent::Completed(_))) => self.handle_steal_event(event),
+                        Event::Steal(StealEvent::Assigned(_) | StealEvent::Cancelled) => {}
                         event @ (Event::Opened { .. } | Event::StorageMarker(_) | Event::Granted(_) | Event::Ended) => {
                             debug!(?event, "ignored while draining");
                         }
@@ -342,9 +346,9 @@ impl Worker {
         }
         self.jobs.abort_all();
         self.events.close(); // events are no longer read, and the session must not block on them
-        if let Some(Tools { runner, lister: _ }) = &self.tools {
+        if let Some(JobRunners { runner, lister: _ }) = &self.runners {
             // Best effort: the last minute of costs is not worth waiting for slow storage.
-            let _ = timeout(LAST_COSTS_WITHIN, self.costs.write(runner.inputs.store())).await;
+            let _ = timeout(FINAL_COSTS_TIMEOUT, self.costs.write(runner.inputs.store())).await;
         }
         let goodbye = self.session.goodbye();
         // Without `Goodbye`, the session still expires, only later.
@@ -353,7 +357,7 @@ impl Worker {
         }
     }
 
-    async fn end(mut self) {
+    async fn shut_down(mut self) {
         self.jobs.shutdown().await;
         self.tasks.shutdown().await;
         let pool = self.pool;
@@ -363,7 +367,7 @@ impl Worker {
 }
 
 /// Tracks a job in the metrics from start to end, even if it is aborted.
-async fn counted(kind: &'static str, metrics: Metrics, job: impl Future<Output = JobEnd>) {
+async fn with_job_metrics(kind: &'static str, metrics: Metrics, job: impl Future<Output = JobEnd>) {
     struct Count {
         kind: &'static str,
         metrics: Metrics,
@@ -374,20 +378,20 @@ async fn counted(kind: &'static str, metrics: Metrics, job: impl Future<Output =
             self.metrics.job_ended(self.kind, self.end);
         }
     }
-    metrics.job_began();
+    metrics.job_started();
     let mut count = Count { kind, metrics, end: JobEnd::Dropped };
     count.end = job.await;
 }
 
 async fn scan(
-    tools: Result<Tools, String>,
+    runners: Result<JobRunners, String>,
     session: leader::Handle,
     lease: LeaseId,
     job: v1::ScanJob,
     cancel: CancellationToken,
 ) -> JobEnd {
     let (started, meter) = (Instant::now(), Meter::default());
-    let everywhere = |verdict: v1::ruleset_result::Verdict| {
+    let for_all_targets = |verdict: v1::ruleset_result::Verdict| {
         let result = |target: &v1::ScanTarget| v1::RulesetResult {
             ruleset_id: target.ruleset_id,
             to: target.to.as_ref().map_or(0, |to| to.number),
@@ -395,23 +399,23 @@ async fn scan(
         };
         job.targets.iter().map(result).collect::<Vec<_>>()
     };
-    let results = match (ScanJob::from_wire(lease, job.clone()), tools) {
-        (Ok(job), Ok(tools)) => Box::pin(tools.runner.run(&job, &meter, &cancel)).await,
-        (Err(error), _) => everywhere(v1::ruleset_result::Verdict::Failed(chain(&error))),
-        (Ok(_), Err(reason)) => everywhere(v1::ruleset_result::Verdict::Hindered(reason)),
+    let results = match (ScanJob::from_wire(lease, job.clone()), runners) {
+        (Ok(job), Ok(runners)) => Box::pin(runners.runner.run(&job, &meter, &cancel)).await,
+        (Err(error), _) => for_all_targets(v1::ruleset_result::Verdict::Failed(chain(&error))),
+        (Ok(_), Err(reason)) => for_all_targets(v1::ruleset_result::Verdict::Hindered(reason)),
     };
     if cancel.is_cancelled() {
         debug!("scan dropped");
         return JobEnd::Dropped;
     }
-    tell(&job, &results, started.elapsed());
+    log_summary(&job, &results, started.elapsed());
     match session.settle(lease, results, meter.cost(started.elapsed())).await {
-        Answered::Accepted => JobEnd::Settled,
-        Answered::Refused(refusal) => {
-            info!(refusal, "the settlement was refused; applied before, or the lease is lost");
+        RequestOutcome::Accepted => JobEnd::Settled,
+        RequestOutcome::Rejected(rejection) => {
+            info!(rejection, "the settlement was refused; applied before, or the lease is lost");
             JobEnd::Refused
         }
-        Answered::SessionEnded => {
+        RequestOutcome::SessionEnded => {
             debug!("the session ended before the settlement");
             JobEnd::Dropped
         }
@@ -419,27 +423,32 @@ async fn scan(
 }
 
 /// Scans a piece of another worker's job.
-async fn borrow(tools: Result<Tools, String>, session: leader::Handle, piece: v1::Piece, cancel: CancellationToken) {
+async fn scan_stolen(
+    runners: Result<JobRunners, String>,
+    session: leader::Handle,
+    piece: v1::Piece,
+    cancel: CancellationToken,
+) {
     let v1::Piece { lease: Some(wire_lease), job: Some(job), piece } = piece else { return };
     let lease = LeaseId::from(wire_lease);
-    let answers = async {
+    let results = async {
         let job = ScanJob::from_wire(lease, job).map_err(|error| chain(&error))?;
         let piece = rmp_serde::from_slice(&piece).map_err(|error| chain(&error))?;
-        Box::pin(tools?.runner.run_piece(&job, piece, &cancel)).await
+        Box::pin(runners?.runner.run_stolen(&job, piece, &cancel)).await
     };
-    let answers = match answers.instrument(info_span!("piece", %lease)).await {
+    let results = match results.instrument(info_span!("piece", %lease)).await {
         _ if cancel.is_cancelled() => return,
-        Ok(answers) => answers.encode(),
+        Ok(results) => results.encode(),
         Err(reason) => {
             info!(%lease, reason, "a piece of another worker's job cannot be scanned here");
             Vec::new()
         }
     };
-    session.piece_done(v1::PieceDone { lease: Some(wire_lease), answers }).await;
+    session.piece_done(v1::PieceDone { lease: Some(wire_lease), answers: results }).await;
 }
 
 /// Logs a summary of the job, and a warning for each failed ruleset.
-fn tell(job: &v1::ScanJob, results: &[v1::RulesetResult], elapsed: Duration) {
+fn log_summary(job: &v1::ScanJob, results: &[v1::RulesetResult], elapsed: Duration) {
     let (mut findings, mut excepted, mut scanned_bytes) = (0, 0, 0);
     for v1::RulesetResult { ruleset_id, to, verdict } in results {
         match verdict {
@@ -459,7 +468,7 @@ fn tell(job: &v1::ScanJob, results: &[v1::RulesetResult], elapsed: Duration) {
 }
 
 async fn list(
-    tools: Result<Tools, String>,
+    runners: Result<JobRunners, String>,
     session: leader::Handle,
     lease: LeaseId,
     job: v1::ListJob,
@@ -467,8 +476,8 @@ async fn list(
 ) -> JobEnd {
     let corpus = job.corpus.ok_or_else(|| "the job names no corpus".to_owned());
     let corpus = corpus.and_then(|corpus| Corpus::from_wire(corpus).map_err(|error| chain(&error)));
-    match corpus.and_then(|corpus| Ok((corpus, tools?))) {
-        Ok((corpus, tools)) => tools.lister.run(lease, &corpus, job.confirm_only, &session, &cancel).await,
+    match corpus.and_then(|corpus| Ok((corpus, runners?))) {
+        Ok((corpus, runners)) => runners.lister.run(lease, &corpus, job.confirm_only, &session, &cancel).await,
         Err(reason) => {
             warn!(reason, "listing failed");
             JobEnd::from(session.settle_listing(lease, v1::settle_listing::Result::Failed(reason)).await)

@@ -17,23 +17,23 @@ use file::File;
 
 /// Default datagram size for UDP, as in DogStatsD clients. Fits in an Ethernet frame with room for IP, UDP and tunnel
 /// headers.
-const MAX_DATAGRAM_BYTES_UDP: usize = 1432;
+const DEFAULT_UDP_DATAGRAM_BYTES: usize = 1432;
 /// Default datagram size for Unix sockets. Matches the default read buffer of agents.
-const MAX_DATAGRAM_BYTES_UNIX: usize = 8192;
+const DEFAULT_UNIX_DATAGRAM_BYTES: usize = 8192;
 /// Default line length limit. An agent with the default read buffer would truncate a longer line.
-const MAX_LINE_BYTES: usize = 8192;
+const DEFAULT_MAX_LINE_BYTES: usize = 8192;
 /// Maximum UDP payload over IPv4.
-pub const LARGEST_DATAGRAM_BYTES: usize = 65_507;
-const PACK_DELAY: Duration = Duration::from_millis(1);
+pub const MAX_UDP_PAYLOAD_BYTES: usize = 65_507;
+const DEFAULT_PACK_DELAY: Duration = Duration::from_millis(1);
 /// Maximum packing delay. A longer delay would skew the timestamps that the agent assigns.
-const LONGEST_PACK_DELAY: Duration = Duration::from_secs(1);
+const MAX_PACK_DELAY: Duration = Duration::from_secs(1);
 /// Default receive buffer size. Holds 5,000 small datagrams including kernel overhead, or 10 ms of traffic from one
 /// core.
-const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
+const DEFAULT_RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 /// Default interval between DNS lookups of the target, chosen with the TTL of Kubernetes DNS records in mind.
-const RESOLVE_INTERVAL: Duration = Duration::from_secs(30);
-const LISTEN_HOST: &str = "127.0.0.1";
-const LISTEN_PORT: u16 = 8125;
+const DEFAULT_RESOLVE_INTERVAL: Duration = Duration::from_secs(30);
+const DEFAULT_LISTEN_HOST: &str = "127.0.0.1";
+const DEFAULT_LISTEN_PORT: u16 = 8125;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -42,13 +42,13 @@ pub enum Error {
     #[error("no target: set target_host and target_port, or target_socket")]
     NoTarget,
     #[error("target_host and target_port belong together")]
-    HalfTarget,
+    IncompleteTarget,
     #[error("both target_socket and target_host are set: there is one target")]
-    TwoTargets,
+    ConflictingTargets,
     #[error("{name} is {value}; it must lie between {least} and {most}")]
     OutOfRange { name: &'static str, value: u64, least: u64, most: u64 },
     #[error("the allow list is empty, which would drop everything")]
-    AllowsNothing,
+    EmptyAllowList,
     #[error("a prefix given by flag is refused")]
     Prefix(#[from] PrefixListError),
     #[error("failed to compile {list}")]
@@ -64,7 +64,7 @@ pub enum Error {
 /// The complete, validated configuration.
 #[derive(Debug)]
 pub struct Config {
-    pub fixed: Fixed,
+    pub fixed: StaticConfig,
     pub target: Target,
     pub policy: Policy,
     pub pack: Pack,
@@ -72,7 +72,7 @@ pub struct Config {
 
 /// Settings that a reload cannot change, because the sockets stay open.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fixed {
+pub struct StaticConfig {
     pub listen: Vec<Listen>,
     pub multi_thread: bool,
     pub receive_buffer_bytes: usize,
@@ -110,26 +110,26 @@ impl Config {
 
     fn from_parts(file: File, settings: Settings) -> Result<Self, Error> {
         let target = target(&file, &settings)?;
-        let fixed = Fixed {
+        let fixed = StaticConfig {
             listen: listen(&file, &settings)?,
             multi_thread: settings.multi_thread.or(file.multi_thread).unwrap_or(false),
             receive_buffer_bytes: in_range(
                 "receive_buffer_bytes",
-                settings.receive_buffer_bytes.or(file.receive_buffer_bytes).unwrap_or(RECEIVE_BUFFER_BYTES),
+                settings.receive_buffer_bytes.or(file.receive_buffer_bytes).unwrap_or(DEFAULT_RECEIVE_BUFFER_BYTES),
                 4096..=1 << 30,
             )?,
             resolve_interval: duration(
                 "resolve_interval_ms",
                 settings.resolve_interval_ms.or(file.resolve_interval_ms),
-                RESOLVE_INTERVAL,
+                DEFAULT_RESOLVE_INTERVAL,
                 Duration::from_millis,
                 10..=86_400_000,
             )?,
             metrics_listen: settings.metrics_listen.or(file.metrics_listen),
         };
         let pack = pack(&file, &settings, &target)?;
-        let max_line_bytes = settings.max_line_bytes.or(file.max_line_bytes).unwrap_or(MAX_LINE_BYTES);
-        let max_line_bytes = in_range("max_line_bytes", max_line_bytes, 1..=LARGEST_DATAGRAM_BYTES)?;
+        let max_line_bytes = settings.max_line_bytes.or(file.max_line_bytes).unwrap_or(DEFAULT_MAX_LINE_BYTES);
+        let max_line_bytes = in_range("max_line_bytes", max_line_bytes, 1..=MAX_UDP_PAYLOAD_BYTES)?;
         let dry_run = settings.dry_run.or(file.dry_run).unwrap_or(false);
         let join_datagrams = !pack.delay.is_zero();
         let policy = Policy { rules: rules(file, &settings)?, dry_run, max_line_bytes, join_datagrams };
@@ -137,7 +137,7 @@ impl Config {
     }
 }
 
-impl Fixed {
+impl StaticConfig {
     /// Returns the configuration key of the first field that differs between `self` and `other`.
     pub(crate) fn first_difference(&self, other: &Self) -> &'static str {
         let Self { listen, multi_thread, receive_buffer_bytes, resolve_interval, metrics_listen } = self;
@@ -162,9 +162,9 @@ impl Target {
     pub fn check(address: SocketAddr, listen: &[Listen]) -> Result<(), Error> {
         let is_ours = |listen: &Listen| match listen {
             Listen::Udp(ours) => {
-                let anywhere =
+                let is_wildcard =
                     ours.ip().is_unspecified() && (address.ip().is_loopback() || address.ip().is_unspecified());
-                ours.port() == address.port() && (ours.ip() == address.ip() || anywhere)
+                ours.port() == address.port() && (ours.ip() == address.ip() || is_wildcard)
             }
             Listen::Unix(_) => false,
         };
@@ -203,10 +203,10 @@ fn target(file: &File, settings: &Settings) -> Result<Target, Error> {
     };
     match (socket, host, port) {
         (Some(path), None, None) => Ok(Target::Unix(path.clone())),
-        (Some(_), ..) => Err(Error::TwoTargets),
+        (Some(_), ..) => Err(Error::ConflictingTargets),
         (None, Some(host), Some(port)) if port > 0 => Ok(Target::Udp { host: host.clone(), port }),
         (None, None, None) => Err(Error::NoTarget),
-        (None, ..) => Err(Error::HalfTarget),
+        (None, ..) => Err(Error::IncompleteTarget),
     }
 }
 
@@ -216,8 +216,8 @@ fn listen(file: &File, settings: &Settings) -> Result<Vec<Listen>, Error> {
     let socket = settings.listen_socket.as_ref().or(file.listen_socket.as_ref());
     let mut listen = Vec::new();
     if socket.is_none() || host.is_some() || port.is_some() {
-        let host = host.map_or(LISTEN_HOST, String::as_str);
-        let addresses = (without_brackets(host), port.unwrap_or(LISTEN_PORT)).to_socket_addrs();
+        let host = host.map_or(DEFAULT_LISTEN_HOST, String::as_str);
+        let addresses = (without_brackets(host), port.unwrap_or(DEFAULT_LISTEN_PORT)).to_socket_addrs();
         let mut addresses = addresses.map_err(|source| Error::ListenHost { host: host.to_owned(), source })?;
         let first = addresses.next().ok_or_else(|| Error::NoListenAddress { host: host.to_owned() })?;
         listen.push(Listen::Udp(first));
@@ -227,16 +227,16 @@ fn listen(file: &File, settings: &Settings) -> Result<Vec<Listen>, Error> {
 }
 
 fn pack(file: &File, settings: &Settings, target: &Target) -> Result<Pack, Error> {
-    let usual = match target {
-        Target::Udp { .. } => MAX_DATAGRAM_BYTES_UDP,
-        Target::Unix(_) => MAX_DATAGRAM_BYTES_UNIX,
+    let default = match target {
+        Target::Udp { .. } => DEFAULT_UDP_DATAGRAM_BYTES,
+        Target::Unix(_) => DEFAULT_UNIX_DATAGRAM_BYTES,
     };
-    let max_datagram_bytes = settings.max_datagram_bytes.or(file.max_datagram_bytes).unwrap_or(usual);
+    let max_datagram_bytes = settings.max_datagram_bytes.or(file.max_datagram_bytes).unwrap_or(default);
     let delay = settings.pack_delay_us.or(file.pack_delay_us);
-    let longest = u64::try_from(LONGEST_PACK_DELAY.as_micros()).expect("a second has 10^6");
+    let max_delay_us = u64::try_from(MAX_PACK_DELAY.as_micros()).expect("a second has 10^6");
     Ok(Pack {
-        max_datagram_bytes: in_range("max_datagram_bytes", max_datagram_bytes, 1..=LARGEST_DATAGRAM_BYTES)?,
-        delay: duration("pack_delay_us", delay, PACK_DELAY, Duration::from_micros, 0..=longest)?,
+        max_datagram_bytes: in_range("max_datagram_bytes", max_datagram_bytes, 1..=MAX_UDP_PAYLOAD_BYTES)?,
+        delay: duration("pack_delay_us", delay, DEFAULT_PACK_DELAY, Duration::from_micros, 0..=max_delay_us)?,
     })
 }
 
@@ -251,7 +251,7 @@ fn rules(mut file: File, settings: &Settings) -> Result<Rules, Error> {
     settings.allow.iter().try_for_each(|prefix| allowed.push(prefix))?;
     let allowed_patterns = file.metric_allowlist_regex.take().unwrap_or_default();
     if has_allow_list && allowed.is_empty() && allowed_patterns.0.is_empty() {
-        return Err(Error::AllowsNothing);
+        return Err(Error::EmptyAllowList);
     }
     let allowed_patterns = patterns("metric_allowlist_regex", &allowed_patterns.0)?;
     let allowed = has_allow_list.then(|| Allowed { prefixes: allowed.compile(), patterns: allowed_patterns });
@@ -273,12 +273,12 @@ fn in_range(name: &'static str, value: usize, range: std::ops::RangeInclusive<us
 fn duration(
     name: &'static str,
     value: Option<u64>,
-    usual: Duration,
+    default: Duration,
     unit: fn(u64) -> Duration,
     range: std::ops::RangeInclusive<u64>,
 ) -> Result<Duration, Error> {
     match value {
-        None => Ok(usual),
+        None => Ok(default),
         Some(value) if range.contains(&value) => Ok(unit(value)),
         Some(value) => Err(Error::OutOfRange { name, value, least: *range.start(), most: *range.end() }),
     }

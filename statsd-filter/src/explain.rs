@@ -1,21 +1,21 @@
 //! `statsd-filter explain`: reports which rule applies to a metric.
 
-use crate::rules::{Reason, Rules, Verdict};
+use crate::rules::{Decision, Reason, Rules};
 
 /// Returns one line that states whether `line` is dropped or forwarded, and why. `line` may be just a metric name.
 pub fn explain(rules: &Rules, line: &str) -> String {
     let bytes = line.as_bytes();
     match rules.decide(bytes) {
-        Verdict::Drop(Reason::BlockedPrefix(entry)) => {
+        Decision::Drop(Reason::BlockedPrefix(entry)) => {
             let prefix = rules.blocked.entry(entry);
             format!("{line}: dropped by metric_blocklist, entry {}: {prefix:?}", entry + 1)
         }
-        Verdict::Drop(Reason::BlockedPattern) => {
+        Decision::Drop(Reason::BlockedPattern) => {
             let (entry, pattern) = rules.blocked_patterns.first_match(bytes).expect("a pattern matched a moment ago");
             format!("{line}: dropped by metric_blocklist_regex, entry {}: {pattern}", entry + 1)
         }
-        Verdict::Drop(Reason::NotAllowed) => format!("{line}: dropped, nothing in the allow list matches"),
-        Verdict::Forward => format!("{line}: forwarded, {}", why_forwarded(rules, bytes)),
+        Decision::Drop(Reason::NotAllowed) => format!("{line}: dropped, nothing in the allow list matches"),
+        Decision::Forward => format!("{line}: forwarded, {}", why_forwarded(rules, bytes)),
     }
 }
 
@@ -34,7 +34,7 @@ mod tests {
     use crate::rules::{Allowed, Patterns, PrefixList};
 
     #[test]
-    fn the_rule_that_decides_is_named_with_its_entry() {
+    fn names_the_matching_rule_and_entry() {
         let allowed = Allowed { prefixes: list(&["app.", "web."]), patterns: Patterns::new(["^db[0-9]"]).unwrap() };
         let blocked = Patterns::new(["x$", r"debug\b"]).unwrap();
         let mut prefixes = PrefixList::default();

@@ -4,7 +4,7 @@ use memchr::memchr_iter;
 
 use crate::metrics::{Count, Tally};
 use crate::pack::Packer;
-use crate::rules::{Reason, Rules, Verdict};
+use crate::rules::{Decision, Reason, Rules};
 
 /// Filtering settings. A reload replaces them atomically.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct Policy {
 pub struct Received<'a> {
     pub bytes: &'a [u8],
     /// The datagram was larger than the buffer, so its last line is incomplete.
-    pub cut_off: bool,
+    pub truncated: bool,
 }
 
 /// Adds the wanted lines of one datagram to `packer`, calling `send` to empty it whenever it is full.
@@ -41,9 +41,9 @@ pub fn filter_datagram(
     tally.add(Count::BytesReceived, received.bytes.len() as u64);
     let ends = received.bytes.ends_with(b"\n");
     let mut lines = 0;
-    for (line, is_whole) in lines_of(received) {
+    for (line, is_complete) in split_lines(received) {
         lines += 1;
-        if is_whole && line.len() <= policy.max_line_bytes {
+        if is_complete && line.len() <= policy.max_line_bytes {
             if is_forwarded(policy, line, tally) && packer.push(line, ends).is_err() {
                 send(packer, tally);
                 packer.push(line, ends).expect("an empty packer takes any line");
@@ -59,19 +59,19 @@ pub fn filter_datagram(
 }
 
 /// Returns each non-empty line, and whether it is complete.
-fn lines_of(received: Received<'_>) -> impl Iterator<Item = (&[u8], bool)> {
-    let Received { bytes, cut_off } = received;
-    let ends = memchr_iter(b'\n', bytes).map(|end| (end, true)).chain([(bytes.len(), !cut_off)]);
+fn split_lines(received: Received<'_>) -> impl Iterator<Item = (&[u8], bool)> {
+    let Received { bytes, truncated } = received;
+    let ends = memchr_iter(b'\n', bytes).map(|end| (end, true)).chain([(bytes.len(), !truncated)]);
     let mut start = 0;
-    ends.filter_map(move |(end, is_whole)| {
+    ends.filter_map(move |(end, is_complete)| {
         let line = &bytes[start..end];
         start = end + 1;
-        (!line.is_empty()).then_some((line, is_whole))
+        (!line.is_empty()).then_some((line, is_complete))
     })
 }
 
 fn is_forwarded(policy: &Policy, line: &[u8], tally: &mut Tally) -> bool {
-    let Verdict::Drop(reason) = policy.rules.decide(line) else { return true };
+    let Decision::Drop(reason) = policy.rules.decide(line) else { return true };
     if let Reason::BlockedPrefix(entry) = reason {
         policy.rules.hits.add(entry);
     }
@@ -103,16 +103,16 @@ mod tests {
     use crate::rules::{Patterns, PrefixList};
 
     #[test]
-    fn unwanted_lines_go_and_the_others_keep_their_order() {
-        let story = Story::new(&["no."]);
-        let (sent, tally) = story.run(&[b"a:1|c\nno.x:1|c\nb:2|g|@0.5|#t:v\n", b"c:3|ms"]);
+    fn drops_blocked_lines_and_preserves_order() {
+        let scenario = Scenario::new(&["no."]);
+        let (sent, tally) = scenario.run(&[b"a:1|c\nno.x:1|c\nb:2|g|@0.5|#t:v\n", b"c:3|ms"]);
         assert_eq!(sent, [b"a:1|c\nb:2|g|@0.5|#t:v\nc:3|ms"]);
         assert_eq!((tally.get(Count::LinesReceived), tally.get(Count::DroppedByPrefix)), (4, 1));
     }
 
     #[test]
-    fn a_datagram_that_ended_with_a_newline_still_does() {
-        let story = Story::new(&["no."]);
+    fn preserves_a_trailing_newline() {
+        let scenario = Scenario::new(&["no."]);
         let cases: [(&[&[u8]], &[u8]); 5] = [
             (&[b"a:1|c\n"], b"a:1|c\n"),
             (&[b"a:1|c\nno.x:1|c\n"], b"a:1|c\n"),
@@ -121,29 +121,29 @@ mod tests {
             (&[b"a:1|c\n", b"b:1|c"], b"a:1|c\nb:1|c"),
         ];
         for (received, expected) in cases {
-            assert_eq!(story.run(received).0, [expected]);
+            assert_eq!(scenario.run(received).0, [expected]);
         }
-        let alone = Story { join_datagrams: false, ..story };
-        assert_eq!(alone.run(&[b"a:1|c\n", b"b:1|c"]).0, [&b"a:1|c\n"[..], b"b:1|c"]);
+        let separate = Scenario { join_datagrams: false, ..scenario };
+        assert_eq!(separate.run(&[b"a:1|c\n", b"b:1|c"]).0, [&b"a:1|c\n"[..], b"b:1|c"]);
     }
 
     #[test]
     fn a_dry_run_counts_and_forwards() {
-        let story = Story { dry_run: true, ..Story::new(&["no."]) };
-        let (sent, tally) = story.run(&[b"no.x:1|c"]);
+        let scenario = Scenario { dry_run: true, ..Scenario::new(&["no."]) };
+        let (sent, tally) = scenario.run(&[b"no.x:1|c"]);
         assert_eq!(sent, [b"no.x:1|c"]);
         assert_eq!((tally.get(Count::DroppedByPrefix), tally.get(Count::WouldDropByPrefix)), (0, 1));
     }
 
     #[test]
-    fn without_joining_each_datagram_stays_its_own() {
-        let story = Story { join_datagrams: false, ..Story::new(&["no."]) };
-        let (sent, _) = story.run(&[b"a:1|c\nb:1|c", b"no.x:1|c", b"c:1|c"]);
+    fn datagrams_stay_separate_without_joining() {
+        let scenario = Scenario { join_datagrams: false, ..Scenario::new(&["no."]) };
+        let (sent, _) = scenario.run(&[b"a:1|c\nb:1|c", b"no.x:1|c", b"c:1|c"]);
         assert_eq!(sent, [&b"a:1|c\nb:1|c"[..], b"c:1|c"]);
     }
 
     #[test]
-    fn bad_input_harms_nobody() {
+    fn handles_malformed_input() {
         let long = [b'x'; 65_507];
         let inputs: [(&[u8], &[&[u8]]); 7] = [
             (b"", &[]),
@@ -155,23 +155,23 @@ mod tests {
             (b"::::\n||||\n_sc|\n_e{", &[b"::::\n||||\n_sc|\n_e{"]),
         ];
         for (input, expected) in inputs {
-            let (sent, _) = Story::new(&["no."]).run(&[input]);
+            let (sent, _) = Scenario::new(&["no."]).run(&[input]);
             assert_eq!(sent, expected, "{}", input.escape_ascii());
         }
     }
 
     #[test]
-    fn a_line_beyond_the_limit_is_counted_and_its_neighbours_pass() {
-        let story = Story { max_line_bytes: 5, ..Story::new(&[]) };
-        let (sent, tally) = story.run(&[b"a:1|c\nbb:1|c\nc:1|c"]);
+    fn drops_and_counts_only_the_overlong_line() {
+        let scenario = Scenario { max_line_bytes: 5, ..Scenario::new(&[]) };
+        let (sent, tally) = scenario.run(&[b"a:1|c\nbb:1|c\nc:1|c"]);
         assert_eq!((sent, tally.get(Count::LinesTooLong)), (vec![b"a:1|c\nc:1|c".to_vec()], 1));
     }
 
     #[test]
-    fn the_broken_last_line_of_a_datagram_that_was_cut_off_is_not_forwarded() {
-        let policy = Story::new(&[]).policy();
+    fn drops_the_last_line_of_a_truncated_datagram() {
+        let policy = Scenario::new(&[]).policy();
         let (mut packer, mut tally) = (Packer::new(100), Tally::default());
-        let received = Received { bytes: b"a:1|c\nb:1", cut_off: true };
+        let received = Received { bytes: b"a:1|c\nb:1", truncated: true };
         filter_datagram(&policy, received, &mut packer, &mut tally, |_, _| unreachable!("there is room"));
         assert_eq!((packer.datagram(0), tally.get(Count::LinesTooLong)), ((&b"a:1|c"[..], 1), 1));
     }
@@ -179,14 +179,14 @@ mod tests {
     proptest! {
         /// Compares with a reference model that splits at newlines and keeps, in order, the lines that match no prefix.
         #[test]
-        fn no_line_is_lost_doubled_cut_or_moved(
+        fn matches_the_reference_model(
             datagrams in prop::collection::vec(prop::collection::vec(prop::sample::select(&b"ab:|\n\n\xff"[..]), 0..60), 0..150),
             limit in 1_usize..40,
             join_datagrams: bool,
         ) {
-            let story = Story { limit, join_datagrams, ..Story::new(&["ab", "b:"]) };
+            let scenario = Scenario { limit, join_datagrams, ..Scenario::new(&["ab", "b:"]) };
             let datagrams: Vec<&[u8]> = datagrams.iter().map(Vec::as_slice).collect();
-            let (sent, tally) = story.run(&datagrams);
+            let (sent, tally) = scenario.run(&datagrams);
 
             let all = || datagrams.iter().flat_map(|datagram| datagram.split(|byte| *byte == b'\n')).filter(|line| !line.is_empty());
             let wanted: Vec<&[u8]> = all().filter(|line| !line.starts_with(b"ab") && !line.starts_with(b"b:")).collect();
@@ -201,7 +201,7 @@ mod tests {
         }
     }
 
-    struct Story {
+    struct Scenario {
         blocked: PrefixList,
         limit: usize,
         max_line_bytes: usize,
@@ -209,7 +209,7 @@ mod tests {
         dry_run: bool,
     }
 
-    impl Story {
+    impl Scenario {
         fn new(prefixes: &[&str]) -> Self {
             let mut blocked = PrefixList::default();
             prefixes.iter().for_each(|prefix| blocked.push(prefix).unwrap());
@@ -234,7 +234,7 @@ mod tests {
                 packer.clear();
             };
             for bytes in datagrams {
-                let received = Received { bytes, cut_off: false };
+                let received = Received { bytes, truncated: false };
                 filter_datagram(&policy, received, &mut packer, &mut tally, &mut send);
             }
             send(&mut packer, &mut tally);

@@ -16,9 +16,9 @@ use crate::metrics::Metrics;
 use crate::shared::Shared;
 
 /// Timeout for each read or write. A stalled client blocks other clients for this long.
-const DEADLINE: Duration = Duration::from_secs(2);
+const IO_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of the request line and headers. The rest is not read.
-const REQUEST_BYTES: usize = 4096;
+const MAX_REQUEST_BYTES: usize = 4096;
 
 pub(crate) struct Http {
     pub(crate) listener: TcpListener,
@@ -46,12 +46,12 @@ impl Http {
 
     fn serve(&self, mut stream: TcpStream) -> io::Result<()> {
         stream.set_nonblocking(false)?;
-        stream.set_read_timeout(Some(DEADLINE))?;
-        stream.set_write_timeout(Some(DEADLINE))?;
-        let mut buffer = [0; REQUEST_BYTES];
+        stream.set_read_timeout(Some(IO_TIMEOUT))?;
+        stream.set_write_timeout(Some(IO_TIMEOUT))?;
+        let mut buffer = [0; MAX_REQUEST_BYTES];
         let request = read_head(&mut stream, &mut buffer)?;
         let (status, body) = match path(request) {
-            Some(b"/metrics") => ("200 OK", self.metrics.page(&self.shared.current().policy.rules)),
+            Some(b"/metrics") => ("200 OK", self.metrics.render(&self.shared.current().policy.rules)),
             Some(b"/healthz") => ("200 OK", "ok\n".to_owned()),
             Some(_) => ("404 Not Found", "there is /metrics and /healthz\n".to_owned()),
             None => ("400 Bad Request", "only GET is understood\n".to_owned()),
@@ -88,14 +88,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_path_is_found_without_its_query() {
+    fn path_excludes_the_query() {
         assert_eq!(path(b"GET /metrics?x=1 HTTP/1.1\r\n\r\n"), Some(&b"/metrics"[..]));
         assert_eq!(path(b"POST /metrics HTTP/1.1\r\n\r\n"), None);
         assert_eq!(path(b""), None);
     }
 
     #[test]
-    fn a_head_without_end_stops_at_the_bound() {
+    fn request_head_is_bounded() {
         let mut endless = io::repeat(b'x');
         assert_eq!(read_head(&mut endless, &mut [0; 100]).unwrap().len(), 100);
     }

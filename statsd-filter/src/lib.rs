@@ -20,9 +20,9 @@ pub mod rules;
 pub mod server;
 
 mod http;
-mod inbox;
 mod listener;
-mod outbox;
+mod receiver;
 mod resolver;
+mod sender;
 mod shared;
 mod worker;

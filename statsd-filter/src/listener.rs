@@ -25,7 +25,7 @@ pub enum Error {
     #[error("{path} exists and is no socket")]
     NotASocket { path: PathBuf },
     #[error("another process listens on {path}")]
-    SocketTaken { path: PathBuf },
+    SocketInUse { path: PathBuf },
 }
 
 /// A listening socket, read by one worker.
@@ -35,7 +35,7 @@ pub(crate) struct Listener {
     /// Maximum time the worker may sleep without reading: the time to fill half the receive buffer at 1 GB/s, which is
     /// more than one core can send over loopback. Zero for a Unix socket, whose queue may hold only 10 datagrams and
     /// blocks clients when full.
-    pub(crate) safe_nap: Duration,
+    pub(crate) max_sleep: Duration,
     /// The socket file to remove on drop.
     path: Option<PathBuf>,
 }
@@ -59,27 +59,27 @@ impl Listener {
                         sockets.push(udp(address, true).map_err(bind_error)?);
                     }
                 }
-                let listeners = sockets.into_iter().map(|fd| Self::of_udp(fd, buffer_bytes)).collect();
+                let listeners = sockets.into_iter().map(|fd| Self::from_udp(fd, buffer_bytes)).collect();
                 Ok((Listen::Udp(address), listeners))
             }
             Listen::Unix(path) => {
                 remove_stale(path)?;
                 let socket = UnixDatagram::bind(path).map_err(bind_error)?;
                 fs::set_permissions(path, Permissions::from_mode(SOCKET_MODE)).map_err(bind_error)?;
-                let listener = Self { fd: socket.into(), safe_nap: Duration::ZERO, path: Some(path.clone()) };
+                let listener = Self { fd: socket.into(), max_sleep: Duration::ZERO, path: Some(path.clone()) };
                 Ok((listen.clone(), vec![listener]))
             }
         }
     }
 
-    fn of_udp(fd: OwnedFd, buffer_bytes: usize) -> Self {
+    fn from_udp(fd: OwnedFd, buffer_bytes: usize) -> Self {
         // Exceeding the system maximum requires CAP_NET_ADMIN. Without it, the kernel silently caps the size.
         if setsockopt(&fd, sockopt::RcvBufForce, &buffer_bytes).is_err() {
             let _unchanged_is_fine = setsockopt(&fd, sockopt::RcvBuf, &buffer_bytes);
         }
-        let _never_refused_on_linux = setsockopt(&fd, sockopt::RxqOvfl, &1);
+        let _infallible_on_linux = setsockopt(&fd, sockopt::RxqOvfl, &1);
         let granted = nix::sys::socket::getsockopt(&fd, sockopt::RcvBuf).unwrap_or(0);
-        Self { fd, safe_nap: Duration::from_nanos(granted as u64 / 2), path: None }
+        Self { fd, max_sleep: Duration::from_nanos(granted as u64 / 2), path: None }
     }
 }
 
@@ -127,8 +127,8 @@ fn remove_stale(path: &Path) -> Result<(), Error> {
     }
     let is_served = UnixDatagram::unbound().and_then(|socket| socket.connect(path)).is_ok();
     if is_served {
-        return Err(Error::SocketTaken { path: path.to_owned() });
+        return Err(Error::SocketInUse { path: path.to_owned() });
     }
-    let _bind_says_why_not = fs::remove_file(path);
+    let _bind_reports_failure = fs::remove_file(path);
     Ok(())
 }

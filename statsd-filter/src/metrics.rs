@@ -140,13 +140,13 @@ pub struct Metrics {
 
 impl Metrics {
     /// Renders the metrics in the Prometheus text exposition format, version 0.0.4.
-    pub fn page(&self, rules: &Rules) -> String {
+    pub fn render(&self, rules: &Rules) -> String {
         let mut page = String::with_capacity(4096);
         for Metric { name, help, counts } in METRICS {
-            head(&mut page, name, "counter", help);
+            write_header(&mut page, name, "counter", help);
             for (labels, count) in *counts {
                 let sum: u64 = self.workers.iter().map(|worker| worker.get(*count)).sum();
-                line(&mut page, &format!("{name}_total{labels}"), sum);
+                write_sample(&mut page, &format!("{name}_total{labels}"), sum);
             }
         }
         self.reloads_and_target(&mut page);
@@ -155,39 +155,39 @@ impl Metrics {
     }
 
     fn reloads_and_target(&self, page: &mut String) {
-        head(page, "config_reloads", "counter", "Reloads of the configuration, by how they ended.");
-        line(page, r#"config_reloads_total{result="applied"}"#, self.reloads.applied.load(Ordering::Relaxed));
-        line(page, r#"config_reloads_total{result="refused"}"#, self.reloads.refused.load(Ordering::Relaxed));
-        head(page, "target_changes", "counter", "Times that the target's name led to another address.");
-        line(page, "target_changes_total", self.target_changes.load(Ordering::Relaxed));
+        write_header(page, "config_reloads", "counter", "Reloads of the configuration, by how they ended.");
+        write_sample(page, r#"config_reloads_total{result="applied"}"#, self.reloads.applied.load(Ordering::Relaxed));
+        write_sample(page, r#"config_reloads_total{result="refused"}"#, self.reloads.refused.load(Ordering::Relaxed));
+        write_header(page, "target_changes", "counter", "Times that the target's name led to another address.");
+        write_sample(page, "target_changes_total", self.target_changes.load(Ordering::Relaxed));
     }
 }
 
 fn top_entries(page: &mut String, rules: &Rules) {
-    head(page, "rules", "gauge", "Entries in each list of rules.");
-    line(page, r#"rules{list="metric_blocklist"}"#, rules.blocked.len() as u64);
-    line(page, r#"rules{list="metric_blocklist_regex"}"#, rules.blocked_patterns.len() as u64);
+    write_header(page, "rules", "gauge", "Entries in each list of rules.");
+    write_sample(page, r#"rules{list="metric_blocklist"}"#, rules.blocked.len() as u64);
+    write_sample(page, r#"rules{list="metric_blocklist_regex"}"#, rules.blocked_patterns.len() as u64);
     let allowed = rules.allowed.as_ref().map_or((0, 0), |allowed| (allowed.prefixes.len(), allowed.patterns.len()));
-    line(page, r#"rules{list="metric_allowlist"}"#, allowed.0 as u64);
-    line(page, r#"rules{list="metric_allowlist_regex"}"#, allowed.1 as u64);
-    head(
+    write_sample(page, r#"rules{list="metric_allowlist"}"#, allowed.0 as u64);
+    write_sample(page, r#"rules{list="metric_allowlist_regex"}"#, allowed.1 as u64);
+    write_header(
         page,
         "prefix_hits",
         "counter",
         "Lines that an entry of metric_blocklist decided about since these rules were loaded; the 100 with most.",
     );
     for (entry, hits) in rules.hits.top(TOP_ENTRIES) {
-        line(page, &format!("prefix_hits_total{{prefix=\"{}\"}}", escaped(rules.blocked.entry(entry))), hits);
+        write_sample(page, &format!("prefix_hits_total{{prefix=\"{}\"}}", escaped(rules.blocked.entry(entry))), hits);
     }
 }
 
-fn head(page: &mut String, name: &str, kind: &str, help: &str) {
+fn write_header(page: &mut String, name: &str, kind: &str, help: &str) {
     let suffix = if kind == "counter" { "_total" } else { "" };
     let _infallible =
         writeln!(page, "# HELP statsd_filter_{name}{suffix} {help}\n# TYPE statsd_filter_{name}{suffix} {kind}");
 }
 
-fn line(page: &mut String, name_and_labels: &str, number: u64) {
+fn write_sample(page: &mut String, name_and_labels: &str, number: u64) {
     let _infallible = writeln!(page, "statsd_filter_{name_and_labels} {number}");
 }
 
@@ -201,20 +201,20 @@ mod tests {
     use crate::rules::{Patterns, PrefixList};
 
     #[test]
-    fn the_page_adds_up_the_workers() {
+    fn sums_the_counters_of_all_workers() {
         let metrics = Metrics { workers: vec![Arc::default(), Arc::default()], ..Metrics::default() };
         for (worker, number) in metrics.workers.iter().zip([2, 5]) {
             let mut tally = Tally::default();
             tally.add(Count::DroppedByPattern, number);
             worker.publish(&tally);
         }
-        let page = metrics.page(&rules(&[]));
+        let page = metrics.render(&rules(&[]));
         assert!(page.contains("statsd_filter_lines_dropped_total{rule=\"metric_blocklist_regex\"} 7\n"), "{page}");
         assert!(page.contains("# TYPE statsd_filter_kernel_drops_total counter\n"), "{page}");
     }
 
     #[test]
-    fn every_count_is_on_the_page_once() {
+    fn every_counter_is_exported_once() {
         let shown: Vec<Count> = METRICS.iter().flat_map(|metric| metric.counts).map(|(_, count)| *count).collect();
         assert_eq!(shown.len(), COUNTS);
         for count in &shown {
@@ -223,10 +223,10 @@ mod tests {
     }
 
     #[test]
-    fn prefixes_that_decided_are_named_and_escaped() {
+    fn exports_matched_prefixes_with_escaping() {
         let rules = rules(&["quiet.", "a\"b\\"]);
         rules.hits.add(1);
-        let page = Metrics::default().page(&rules);
+        let page = Metrics::default().render(&rules);
         assert!(page.contains("statsd_filter_prefix_hits_total{prefix=\"a\\\"b\\\\\"} 1\n"), "{page}");
         assert!(!page.contains("quiet."), "{page}");
     }

@@ -5,11 +5,11 @@
 use std::ops::Range;
 
 /// Total buffer size. Holds 2 datagrams of the maximum size, or at least 45 of the default 1,432 bytes.
-const ROOM_BYTES: usize = 128 * 1024;
+const BUFFER_BYTES: usize = 128 * 1024;
 /// Maximum number of datagrams per `sendmmsg` call.
-pub const MOST_DATAGRAMS: usize = 64;
+pub const MAX_DATAGRAMS: usize = 64;
 
-/// A buffer of outgoing datagrams, limited to `ROOM_BYTES` and `MOST_DATAGRAMS`. Allocates only when created.
+/// A buffer of outgoing datagrams, limited to `BUFFER_BYTES` and `MAX_DATAGRAMS`. Allocates only when created.
 #[derive(Debug)]
 pub struct Packer {
     limit: usize,
@@ -32,31 +32,31 @@ pub struct Full;
 impl Packer {
     /// Creates a packer that joins lines into datagrams of up to `limit` bytes.
     pub fn new(limit: usize) -> Self {
-        let (bytes, datagrams) = (Vec::with_capacity(ROOM_BYTES), Vec::with_capacity(MOST_DATAGRAMS));
+        let (bytes, datagrams) = (Vec::with_capacity(BUFFER_BYTES), Vec::with_capacity(MAX_DATAGRAMS));
         Self { limit, bytes, datagrams, open: false }
     }
 
     /// Adds a line, given without its newline. A line longer than the limit gets its own datagram.
     ///
-    /// If `ends` is true, the line keeps its newline even at the end of a datagram. Some agents treat a final line
+    /// If `has_newline` is true, the line keeps its newline even at the end of a datagram. Some agents treat a final line
     /// without one as truncated.
-    pub fn push(&mut self, line: &[u8], ends: bool) -> Result<(), Full> {
-        debug_assert!(line.len() < ROOM_BYTES / 2, "an empty packer takes any line");
-        let size = line.len() + usize::from(ends);
-        let joint = usize::from(self.bytes.last().is_some_and(|last| *last != b'\n'));
+    pub fn push(&mut self, line: &[u8], has_newline: bool) -> Result<(), Full> {
+        debug_assert!(line.len() < BUFFER_BYTES / 2, "an empty packer takes any line");
+        let size = line.len() + usize::from(has_newline);
+        let separator = usize::from(self.bytes.last().is_some_and(|last| *last != b'\n'));
         let last = self.datagrams.last_mut().filter(|_| self.open);
         match last {
-            Some(last) if self.bytes.len() - last.start + joint + size <= self.limit => {
-                if self.bytes.len() + joint + size > ROOM_BYTES {
+            Some(last) if self.bytes.len() - last.start + separator + size <= self.limit => {
+                if self.bytes.len() + separator + size > BUFFER_BYTES {
                     return Err(Full);
                 }
-                if joint > 0 {
+                if separator > 0 {
                     self.bytes.push(b'\n');
                 }
                 last.lines += 1;
             }
             _no_room => {
-                if self.datagrams.len() == MOST_DATAGRAMS || self.bytes.len() + size > ROOM_BYTES {
+                if self.datagrams.len() == MAX_DATAGRAMS || self.bytes.len() + size > BUFFER_BYTES {
                     return Err(Full);
                 }
                 self.datagrams.push(Datagram { start: self.bytes.len(), lines: 1 });
@@ -64,7 +64,7 @@ impl Packer {
             }
         }
         self.bytes.extend_from_slice(line);
-        if ends {
+        if has_newline {
             self.bytes.push(b'\n');
         }
         Ok(())
@@ -115,16 +115,17 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_ends_as_its_last_line_did() {
+    fn datagram_keeps_the_newline_of_its_last_line() {
         let mut packer = Packer::new(7);
-        for (line, ends) in [("a", true), ("b", true), ("c", false), ("d", true), ("eee", true), ("fff", false)] {
-            packer.push(line.as_bytes(), ends).unwrap();
+        for (line, has_newline) in [("a", true), ("b", true), ("c", false), ("d", true), ("eee", true), ("fff", false)]
+        {
+            packer.push(line.as_bytes(), has_newline).unwrap();
         }
         assert_eq!(datagrams(&packer), [("a\nb\nc", 3), ("d\neee\n", 2), ("fff", 1)], "a line end takes room, too");
     }
 
     #[test]
-    fn a_line_longer_than_the_limit_travels_alone() {
+    fn overlong_line_gets_its_own_datagram() {
         let mut packer = Packer::new(3);
         for line in ["a", "bbbbbb", "c"] {
             packer.push(line.as_bytes(), false).unwrap();
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_datagram_takes_no_more() {
+    fn closed_datagram_accepts_no_more_lines() {
         let mut packer = Packer::new(100);
         packer.push(b"a", false).unwrap();
         packer.close();
@@ -142,9 +143,9 @@ mod tests {
     }
 
     #[test]
-    fn a_full_packer_refuses_and_an_emptied_one_takes_again() {
+    fn full_packer_rejects_lines_until_cleared() {
         let mut packer = Packer::new(1);
-        (0..MOST_DATAGRAMS).for_each(|_| packer.push(b"a", false).unwrap());
+        (0..MAX_DATAGRAMS).for_each(|_| packer.push(b"a", false).unwrap());
         assert_eq!(packer.push(b"b", false), Err(Full));
         packer.clear();
         assert!(packer.is_empty());
@@ -153,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_bounded_as_well() {
+    fn buffer_size_is_bounded() {
         let line = vec![b'x'; 60_000];
         let mut packer = Packer::new(65_507);
         packer.push(&line, false).unwrap();

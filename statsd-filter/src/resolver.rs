@@ -12,10 +12,10 @@ use tracing::{info, warn};
 
 use crate::config::{Listen, Target};
 use crate::metrics::Metrics;
-use crate::shared::{Destination, Doubt, Shared};
+use crate::shared::{Destination, ResolveTrigger, Shared};
 
 /// Minimum interval between lookups. Protects the DNS server while the agent is down and sends keep failing.
-const SHORTEST_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Resolver {
     pub(crate) shared: Arc<Shared>,
@@ -28,22 +28,22 @@ impl Resolver {
     /// Runs until the process stops.
     pub(crate) fn run(self) {
         while !self.shared.is_stopping() {
-            let doubt = self.shared.wait_for_doubt(self.interval);
+            let trigger = self.shared.wait_for_trigger(self.interval);
             if self.shared.is_stopping() {
                 return;
             }
-            self.look(doubt);
-            self.rest();
+            self.refresh(trigger);
+            self.wait_min_interval();
         }
     }
 
-    fn look(&self, doubt: Doubt) {
+    fn refresh(&self, trigger: ResolveTrigger) {
         let current = self.shared.current();
-        let (Target::Udp { .. }, was) = (&current.target, current.destination) else { return };
-        match resolve(&current.target, was.as_ref(), doubt, &self.listen) {
-            Ok(found) if Some(&found) != was.as_ref() => {
-                let (agent, refused) = (&current.target, doubt == Doubt::Refused);
-                let from = was.as_ref().map(display);
+        let (Target::Udp { .. }, previous) = (&current.target, current.destination) else { return };
+        match resolve(&current.target, previous.as_ref(), trigger, &self.listen) {
+            Ok(found) if Some(&found) != previous.as_ref() => {
+                let (agent, refused) = (&current.target, trigger == ResolveTrigger::Refused);
+                let from = previous.as_ref().map(display);
                 info!(%agent, from, to = %found, refused, "the target has another address");
                 self.metrics.target_changes.fetch_add(1, Ordering::Relaxed);
                 self.shared.redirect(&current.target, found);
@@ -55,9 +55,9 @@ impl Resolver {
         }
     }
 
-    fn rest(&self) {
-        let shortest = SHORTEST_INTERVAL.min(self.interval);
-        self.shared.wait_for_stop(shortest);
+    fn wait_min_interval(&self) {
+        let interval = MIN_INTERVAL.min(self.interval);
+        self.shared.wait_for_stop(interval);
     }
 }
 
@@ -68,7 +68,7 @@ impl Resolver {
 pub(crate) fn resolve(
     target: &Target,
     before: Option<&Destination>,
-    doubt: Doubt,
+    trigger: ResolveTrigger,
     listen: &[Listen],
 ) -> Result<Destination, Box<dyn Error>> {
     match target {
@@ -80,16 +80,16 @@ pub(crate) fn resolve(
             if let (true, Some(address)) = (good.is_empty(), ours.first()) {
                 Target::check(*address, listen)?;
             }
-            Ok(Destination::Udp(choose(&good, before, doubt).ok_or("no address")?))
+            Ok(Destination::Udp(choose(&good, before, trigger).ok_or("no address")?))
         }
     }
 }
 
 /// Picks the address to use, or returns `None` if `addresses` is empty.
-fn choose(addresses: &[SocketAddr], before: Option<&Destination>, doubt: Doubt) -> Option<SocketAddr> {
+fn choose(addresses: &[SocketAddr], before: Option<&Destination>, trigger: ResolveTrigger) -> Option<SocketAddr> {
     let at = addresses.iter().position(|address| Some(&Destination::Udp(*address)) == before);
     let next = match at {
-        Some(at) if doubt == Doubt::Refused => (at + 1) % addresses.len(),
+        Some(at) if trigger == ResolveTrigger::Refused => (at + 1) % addresses.len(),
         Some(at) => at,
         None => 0,
     };
@@ -104,33 +104,33 @@ mod tests {
     use crate::config::Pack;
     use crate::filter::Policy;
     use crate::rules::{Patterns, PrefixList, Rules};
-    use crate::shared::Current;
+    use crate::shared::ActiveConfig;
 
     #[test]
-    fn an_address_that_the_name_no_longer_has_is_replaced() {
+    fn replaces_an_address_that_is_no_longer_listed() {
         let resolver = resolver("localhost", Some(udp([192, 0, 2, 1])));
-        resolver.look(Doubt::None);
+        resolver.refresh(ResolveTrigger::None);
         let Some(Destination::Udp(address)) = resolver.shared.current().destination else { unreachable!("it is UDP") };
         assert!(address.ip().is_loopback());
         assert_eq!((resolver.metrics.target_changes.load(Ordering::Relaxed), resolver.shared.generation()), (1, 1));
     }
 
     #[test]
-    fn an_address_that_the_name_still_has_stays() {
+    fn keeps_an_address_that_is_still_listed() {
         let resolver = resolver("127.0.0.1", Some(udp([127, 0, 0, 1])));
-        resolver.look(Doubt::None);
+        resolver.refresh(ResolveTrigger::None);
         assert_eq!(resolver.shared.generation(), 0);
     }
 
     #[test]
-    fn the_last_address_stays_while_the_name_leads_nowhere() {
+    fn keeps_the_last_address_if_the_lookup_fails() {
         let resolver = resolver("agent.invalid", Some(udp([192, 0, 2, 1])));
-        resolver.look(Doubt::None);
+        resolver.refresh(ResolveTrigger::None);
         assert_eq!(resolver.shared.current().destination, Some(udp([192, 0, 2, 1])));
     }
 
     #[test]
-    fn a_reload_beats_an_answer_for_the_target_before_it() {
+    fn ignores_a_lookup_for_a_replaced_target() {
         let resolver = resolver("127.0.0.1", None);
         let old = Target::Udp { host: "before".to_owned(), port: 8125 };
         resolver.shared.redirect(&old, udp([192, 0, 2, 1]));
@@ -138,21 +138,27 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_leads_back_to_us_is_no_target() {
+    fn rejects_a_target_that_is_the_filter_itself() {
         let ours = [Listen::Udp(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 8125)))];
         let target = Target::Udp { host: "127.0.0.1".to_owned(), port: 8125 };
-        assert!(resolve(&target, None, Doubt::None, &ours).is_err());
+        assert!(resolve(&target, None, ResolveTrigger::None, &ours).is_err());
         let other = Target::Udp { host: "127.0.0.1".to_owned(), port: 8126 };
-        assert!(resolve(&other, None, Doubt::None, &ours).is_ok());
+        assert!(resolve(&other, None, ResolveTrigger::None, &ours).is_ok());
     }
 
     #[test]
-    fn an_address_that_refuses_gives_way_to_the_next() {
+    fn moves_to_the_next_address_after_a_refusal() {
         let (first, second) = (SocketAddr::from(([192, 0, 2, 1], 8125)), SocketAddr::from(([192, 0, 2, 2], 8125)));
-        let from = |before: SocketAddr, doubt| choose(&[first, second], Some(&Destination::Udp(before)), doubt);
-        assert_eq!((from(first, Doubt::Refused), from(second, Doubt::Refused)), (Some(second), Some(first)));
-        assert_eq!((from(second, Doubt::None), from(second, Doubt::Failed)), (Some(second), Some(second)));
-        assert_eq!(choose(&[first], Some(&Destination::Udp(first)), Doubt::Refused), Some(first));
+        let from = |before: SocketAddr, trigger| choose(&[first, second], Some(&Destination::Udp(before)), trigger);
+        assert_eq!(
+            (from(first, ResolveTrigger::Refused), from(second, ResolveTrigger::Refused)),
+            (Some(second), Some(first))
+        );
+        assert_eq!(
+            (from(second, ResolveTrigger::None), from(second, ResolveTrigger::Failed)),
+            (Some(second), Some(second))
+        );
+        assert_eq!(choose(&[first], Some(&Destination::Udp(first)), ResolveTrigger::Refused), Some(first));
     }
 
     fn udp(ip: [u8; 4]) -> Destination {
@@ -161,7 +167,7 @@ mod tests {
 
     fn resolver(host: &str, destination: Option<Destination>) -> Resolver {
         let rules = Rules::new(PrefixList::default(), Patterns::default(), None);
-        let current = Current {
+        let current = ActiveConfig {
             policy: Arc::new(Policy { rules, dry_run: false, max_line_bytes: 8192, join_datagrams: true }),
             pack: Pack { max_datagram_bytes: 1432, delay: Duration::ZERO },
             target: Target::Udp { host: host.to_owned(), port: 8125 },

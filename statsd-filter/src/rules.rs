@@ -37,7 +37,7 @@ pub struct Allowed {
 
 /// The decision for one line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Decision {
     Forward,
     Drop(Reason),
 }
@@ -70,16 +70,16 @@ impl Rules {
     ///
     /// Costs one trie walk over the start of the line, regardless of the number of prefixes. Patterns add one DFA run
     /// over the name.
-    pub fn decide(&self, line: &[u8]) -> Verdict {
+    pub fn decide(&self, line: &[u8]) -> Decision {
         if let Some(entry) = self.blocked.find(line) {
-            return Verdict::Drop(Reason::BlockedPrefix(entry));
+            return Decision::Drop(Reason::BlockedPrefix(entry));
         }
-        if self.blocked_patterns.match_name_of(line) {
-            return Verdict::Drop(Reason::BlockedPattern);
+        if self.blocked_patterns.matches_name(line) {
+            return Decision::Drop(Reason::BlockedPattern);
         }
         match &self.allowed {
-            Some(allowed) if !allowed.allow(line) => Verdict::Drop(Reason::NotAllowed),
-            _allowed => Verdict::Forward,
+            Some(allowed) if !allowed.allow(line) => Decision::Drop(Reason::NotAllowed),
+            _allowed => Decision::Forward,
         }
     }
 }
@@ -89,19 +89,19 @@ impl Hits {
         self.0[entry as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Returns up to `most` entries with the highest hit counts, and those counts. Omits entries without hits.
-    pub(crate) fn top(&self, most: usize) -> Vec<(u32, u64)> {
+    /// Returns up to `max` entries with the highest hit counts, and those counts. Omits entries without hits.
+    pub(crate) fn top(&self, max: usize) -> Vec<(u32, u64)> {
         let counts = (0..).zip(&self.0).map(|(entry, count)| (entry, count.load(Ordering::Relaxed)));
         let mut hit: Vec<(u32, u64)> = counts.filter(|(_, count)| *count > 0).collect();
         hit.sort_unstable_by_key(|(entry, count)| (Reverse(*count), *entry));
-        hit.truncate(most);
+        hit.truncate(max);
         hit
     }
 }
 
 impl Allowed {
     fn allow(&self, line: &[u8]) -> bool {
-        self.prefixes.find(line).is_some() || self.patterns.match_name_of(line)
+        self.prefixes.find(line).is_some() || self.patterns.matches_name(line)
     }
 }
 
@@ -109,7 +109,7 @@ impl Allowed {
 ///
 /// This is `name` for `name:1|c`, `_sc|name` for a service check, `_e{5,4}` for an event, and the whole line if it has
 /// no separator.
-pub fn name_of(line: &[u8]) -> &[u8] {
+pub fn metric_name(line: &[u8]) -> &[u8] {
     let end = match line.strip_prefix(b"_sc|") {
         Some(check) => memchr(b'|', check).map(|at| at + b"_sc|".len()),
         None => memchr2(b':', b'|', line),
@@ -122,45 +122,45 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocking_beats_allowing() {
+    fn block_rules_take_precedence_over_allow_rules() {
         let rules = rules(&["foo.secret"], &[], Some((&["foo."], &[])));
-        assert_eq!(rules.decide(b"foo.secret.x:1|c"), Verdict::Drop(Reason::BlockedPrefix(0)));
-        assert_eq!(rules.decide(b"foo.open:1|c"), Verdict::Forward);
-        assert_eq!(rules.decide(b"bar:1|c"), Verdict::Drop(Reason::NotAllowed));
+        assert_eq!(rules.decide(b"foo.secret.x:1|c"), Decision::Drop(Reason::BlockedPrefix(0)));
+        assert_eq!(rules.decide(b"foo.open:1|c"), Decision::Forward);
+        assert_eq!(rules.decide(b"bar:1|c"), Decision::Drop(Reason::NotAllowed));
     }
 
     #[test]
-    fn a_pattern_sees_the_name_and_not_the_tags() {
+    fn patterns_match_the_name_but_not_the_tags() {
         let rules = rules(&[], &["debug$", "^tmp"], None);
-        assert_eq!(rules.decide(b"app.debug:1|c"), Verdict::Drop(Reason::BlockedPattern));
-        assert_eq!(rules.decide(b"app.x:1|c|#level:debug"), Verdict::Forward);
-        assert_eq!(rules.decide(b"tmp.x:1|c"), Verdict::Drop(Reason::BlockedPattern));
+        assert_eq!(rules.decide(b"app.debug:1|c"), Decision::Drop(Reason::BlockedPattern));
+        assert_eq!(rules.decide(b"app.x:1|c|#level:debug"), Decision::Forward);
+        assert_eq!(rules.decide(b"tmp.x:1|c"), Decision::Drop(Reason::BlockedPattern));
     }
 
     #[test]
-    fn a_pattern_alone_can_allow() {
+    fn allow_list_accepts_a_pattern_match() {
         let rules = rules(&[], &[], Some((&["a."], &["^b[0-9]+$"])));
-        assert_eq!(rules.decide(b"b12:1|c"), Verdict::Forward);
-        assert_eq!(rules.decide(b"bx:1|c"), Verdict::Drop(Reason::NotAllowed));
+        assert_eq!(rules.decide(b"b12:1|c"), Decision::Forward);
+        assert_eq!(rules.decide(b"bx:1|c"), Decision::Drop(Reason::NotAllowed));
     }
 
     #[test]
-    fn events_and_service_checks_are_named_by_how_they_begin() {
+    fn prefixes_match_events_and_service_checks() {
         let rules = rules(&["_e{", "_sc|db."], &[], None);
-        assert_eq!(rules.decide(b"_e{5,4}:title|text"), Verdict::Drop(Reason::BlockedPrefix(0)));
-        assert_eq!(rules.decide(b"_sc|db.up|0|#a:b"), Verdict::Drop(Reason::BlockedPrefix(1)));
-        assert_eq!(rules.decide(b"_sc|web.up|0"), Verdict::Forward);
+        assert_eq!(rules.decide(b"_e{5,4}:title|text"), Decision::Drop(Reason::BlockedPrefix(0)));
+        assert_eq!(rules.decide(b"_sc|db.up|0|#a:b"), Decision::Drop(Reason::BlockedPrefix(1)));
+        assert_eq!(rules.decide(b"_sc|web.up|0"), Decision::Forward);
     }
 
     #[test]
     fn a_prefix_with_a_colon_names_exactly_one_metric() {
         let rules = rules(&["foo:"], &[], None);
-        assert_eq!(rules.decide(b"foo:1|c"), Verdict::Drop(Reason::BlockedPrefix(0)));
-        assert_eq!(rules.decide(b"foo.bar:1|c"), Verdict::Forward);
+        assert_eq!(rules.decide(b"foo:1|c"), Decision::Drop(Reason::BlockedPrefix(0)));
+        assert_eq!(rules.decide(b"foo.bar:1|c"), Decision::Forward);
     }
 
     #[test]
-    fn names_end_where_each_kind_of_line_says() {
+    fn extracts_the_name_of_each_line_type() {
         let names = [
             (&b"a.b:1|c|#x:y"[..], &b"a.b"[..]),
             (b"_sc|db.up|0", b"_sc|db.up"),
@@ -171,12 +171,12 @@ mod tests {
             (b"\xff\xfe:1|c", b"\xff\xfe"),
         ];
         for (line, name) in names {
-            assert_eq!(name_of(line), name, "{}", line.escape_ascii());
+            assert_eq!(metric_name(line), name, "{}", line.escape_ascii());
         }
     }
 
     #[test]
-    fn the_entries_that_dropped_most_come_first() {
+    fn top_sorts_entries_by_hit_count() {
         let rules = rules(&["a", "b", "c"], &[], None);
         [2, 0, 2].into_iter().for_each(|entry| rules.hits.add(entry));
         assert_eq!(rules.hits.top(10), [(2, 2), (0, 1)]);

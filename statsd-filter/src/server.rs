@@ -12,12 +12,12 @@ use nix::sys::signal::{SigSet, Signal};
 use telemetry::chain;
 use tracing::{info, warn};
 
-use crate::config::{self, Config, Fixed, Listen, Settings};
+use crate::config::{self, Config, Listen, Settings, StaticConfig};
 use crate::http::Http;
 use crate::listener::{self, Listener};
 use crate::metrics::{Counters, Metrics};
 use crate::resolver::{Resolver, resolve};
-use crate::shared::{Current, Destination, Doubt, Shared};
+use crate::shared::{ActiveConfig, Destination, ResolveTrigger, Shared};
 use crate::worker::{self, Worker};
 
 /// Stack size per thread, 20 times what a batch's arrays need. The default would reserve 2 MiB, mostly untouched.
@@ -47,7 +47,7 @@ pub enum Error {
 #[derive(Debug)]
 pub struct Server {
     settings: Settings,
-    fixed: Fixed,
+    fixed: StaticConfig,
     /// The bound addresses, with port 0 replaced by the assigned port.
     listen: Vec<Listen>,
     listeners: Vec<Listener>,
@@ -69,10 +69,10 @@ impl Server {
         signals.thread_block().map_err(Error::Signals)?;
         let Config { fixed, target, policy, pack } = config;
         let (mut listen, mut listeners) = (Vec::new(), Vec::new());
-        for place in &fixed.listen {
-            let (place, opened) = Listener::bind(place, fixed.multi_thread, fixed.receive_buffer_bytes)?;
-            info!(address = %place, threads = opened.len(), "listening");
-            listen.push(place);
+        for address in &fixed.listen {
+            let (address, opened) = Listener::bind(address, fixed.multi_thread, fixed.receive_buffer_bytes)?;
+            info!(address = %address, threads = opened.len(), "listening");
+            listen.push(address);
             listeners.extend(opened);
         }
         let metrics_listener = fixed.metrics_listen.map(bind_metrics).transpose()?;
@@ -80,14 +80,14 @@ impl Server {
         info!(agent = %target, rules = policy.rules.len(), dry_run = policy.dry_run, "forwarding");
         let workers = listeners.iter().map(|_| Arc::<Counters>::default()).collect();
         let metrics = Arc::new(Metrics { workers, ..Metrics::default() });
-        let shared = Arc::new(Shared::new(Current { policy: Arc::new(policy), pack, target, destination }));
+        let shared = Arc::new(Shared::new(ActiveConfig { policy: Arc::new(policy), pack, target, destination }));
         Ok(Self { settings, fixed, listen, listeners, metrics_listener, metrics, shared, signals })
     }
 
     /// Runs until SIGTERM or SIGINT, then forwards the datagrams already received. Returns an error if a thread exits
     /// early.
     pub fn run(mut self) -> Result<(), Error> {
-        let (events, inbox) = mpsc::channel();
+        let (events, event_receiver) = mpsc::channel();
         let (stop_reader, stop) = io::pipe().map_err(Error::Start)?;
         let mut threads = Vec::new();
         for (listener, counters) in self.listeners.drain(..).zip(&self.metrics.workers) {
@@ -108,12 +108,12 @@ impl Server {
             Ok(())
         })?);
         watch_signals(self.signals, events)?;
-        self.act_on(&inbox);
-        self.end(threads, stop)
+        self.handle_events(&event_receiver);
+        self.shut_down(threads, stop)
     }
 
     /// Handles events until the server must shut down.
-    fn act_on(&self, events: &Receiver<Event>) {
+    fn handle_events(&self, events: &Receiver<Event>) {
         while let Ok(event) = events.recv() {
             match event {
                 Event::Signal(Signal::SIGHUP) => self.reload(),
@@ -146,17 +146,17 @@ impl Server {
             return Err(format!("{name} cannot change while sockets are open; restart to apply it"));
         }
         let before = self.shared.current();
-        let destination = match resolve(&target, before.destination.as_ref(), Doubt::None, &self.listen) {
+        let destination = match resolve(&target, before.destination.as_ref(), ResolveTrigger::None, &self.listen) {
             Ok(destination) => Some(destination),
             Err(error) if target != before.target => return Err(format!("the target {target}: {error}")),
-            Err(_name_server_is_away) => before.destination,
+            Err(_lookup_failed) => before.destination,
         };
         let rules = policy.rules.len();
-        self.shared.replace(Current { policy: Arc::new(policy), pack, target, destination });
+        self.shared.replace(ActiveConfig { policy: Arc::new(policy), pack, target, destination });
         Ok(rules)
     }
 
-    fn end(self, threads: Vec<JoinHandle<Result<(), Error>>>, stop: PipeWriter) -> Result<(), Error> {
+    fn shut_down(self, threads: Vec<JoinHandle<Result<(), Error>>>, stop: PipeWriter) -> Result<(), Error> {
         self.shared.stop();
         drop(stop); // wakes every thread that polls
         let outcomes: Vec<_> =
@@ -176,10 +176,10 @@ fn bind_metrics(address: SocketAddr) -> Result<TcpListener, Error> {
 /// Resolves the target at startup. A failed lookup is not fatal, because the agent may start later. A forwarding loop
 /// is fatal.
 fn first_destination(target: &config::Target, listen: &[Listen]) -> Result<Option<Destination>, Error> {
-    match resolve(target, None, Doubt::None, listen) {
+    match resolve(target, None, ResolveTrigger::None, listen) {
         Ok(destination) => Ok(Some(destination)),
         Err(error) => match error.downcast::<config::Error>() {
-            Ok(is_a_loop) => Err(Error::Config(*is_a_loop)),
+            Ok(loop_error) => Err(Error::Config(*loop_error)),
             Err(error) => {
                 warn!(agent = %target, %error, "the target's name leads nowhere yet");
                 Ok(None)
@@ -193,16 +193,16 @@ fn start<F>(name: &str, events: &Sender<Event>, work: F) -> Result<JoinHandle<Re
 where
     F: FnOnce() -> Result<(), Error> + Send + 'static,
 {
-    struct SayEnded(Sender<Event>);
-    impl Drop for SayEnded {
+    struct ExitGuard(Sender<Event>);
+    impl Drop for ExitGuard {
         fn drop(&mut self) {
-            let _nobody_listens_in_the_end = self.0.send(Event::ThreadEnded);
+            let _closed_at_shutdown = self.0.send(Event::ThreadEnded);
         }
     }
-    let say_ended = SayEnded(events.clone());
+    let guard = ExitGuard(events.clone());
     let named = thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES);
     let started = named.spawn(move || {
-        let _say_ended = say_ended;
+        let _guard = guard;
         work()
     });
     started.map_err(Error::Start)

@@ -13,7 +13,7 @@ use crate::config::{Pack, Target};
 use crate::filter::Policy;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Current {
+pub(crate) struct ActiveConfig {
     pub(crate) policy: Arc<Policy>,
     pub(crate) pack: Pack,
     pub(crate) target: Target,
@@ -38,7 +38,7 @@ impl fmt::Display for Destination {
 
 /// The reason to resolve the target before the next scheduled lookup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Doubt {
+pub(crate) enum ResolveTrigger {
     #[default]
     None,
     /// Sending failed.
@@ -52,20 +52,20 @@ pub(crate) struct Shared {
     /// Incremented on every change to `current`, and on shutdown.
     generation: AtomicU64,
     stopping: AtomicBool,
-    current: Mutex<Current>,
+    current: Mutex<ActiveConfig>,
     /// The pending request to resolve the target. Shutdown also takes this lock, so one condition variable wakes the
     /// resolver for both.
-    doubt: Mutex<Doubt>,
+    trigger: Mutex<ResolveTrigger>,
     woken: Condvar,
 }
 
 impl Shared {
-    pub(crate) fn new(current: Current) -> Self {
+    pub(crate) fn new(current: ActiveConfig) -> Self {
         Self {
             generation: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
             current: Mutex::new(current),
-            doubt: Mutex::default(),
+            trigger: Mutex::default(),
             woken: Condvar::new(),
         }
     }
@@ -74,12 +74,12 @@ impl Shared {
         self.generation.load(Ordering::Acquire)
     }
 
-    pub(crate) fn current(&self) -> Current {
+    pub(crate) fn current(&self) -> ActiveConfig {
         self.lock().clone()
     }
 
     /// Replaces the whole configuration after a reload.
-    pub(crate) fn replace(&self, new: Current) {
+    pub(crate) fn replace(&self, new: ActiveConfig) {
         *self.lock() = new;
         self.generation.fetch_add(1, Ordering::Release);
     }
@@ -96,7 +96,7 @@ impl Shared {
     pub(crate) fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
         self.generation.fetch_add(1, Ordering::Release);
-        self.wake(Doubt::Failed);
+        self.wake(ResolveTrigger::Failed);
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
@@ -105,34 +105,34 @@ impl Shared {
 
     /// Asks the resolver for an immediate lookup. Ignored if `generation` is stale, since the error concerns an old
     /// destination.
-    pub(crate) fn doubt_destination(&self, generation: u64, doubt: Doubt) {
+    pub(crate) fn request_resolve(&self, generation: u64, trigger: ResolveTrigger) {
         if generation == self.generation() {
-            self.wake(doubt);
+            self.wake(trigger);
         }
     }
 
-    fn wake(&self, why: Doubt) {
-        let mut doubt = self.doubt.lock().unwrap_or_else(PoisonError::into_inner);
-        *doubt = why.max(*doubt);
+    fn wake(&self, reason: ResolveTrigger) {
+        let mut trigger = self.trigger.lock().unwrap_or_else(PoisonError::into_inner);
+        *trigger = reason.max(*trigger);
         self.woken.notify_all();
     }
 
-    /// Waits until a worker requests a lookup, for at most `longest`.
-    pub(crate) fn wait_for_doubt(&self, longest: Duration) -> Doubt {
-        let doubt = self.doubt.lock().unwrap_or_else(PoisonError::into_inner);
-        let woken = self.woken.wait_timeout_while(doubt, longest, |doubt| *doubt == Doubt::None);
+    /// Waits until a worker requests a lookup, for at most `timeout`.
+    pub(crate) fn wait_for_trigger(&self, timeout: Duration) -> ResolveTrigger {
+        let trigger = self.trigger.lock().unwrap_or_else(PoisonError::into_inner);
+        let woken = self.woken.wait_timeout_while(trigger, timeout, |trigger| *trigger == ResolveTrigger::None);
         std::mem::take(&mut *woken.unwrap_or_else(PoisonError::into_inner).0)
     }
 
-    /// Waits until shutdown, for at most `longest`.
-    pub(crate) fn wait_for_stop(&self, longest: Duration) {
-        let doubt = self.doubt.lock().unwrap_or_else(PoisonError::into_inner);
-        drop(self.woken.wait_timeout_while(doubt, longest, |_| !self.is_stopping()));
+    /// Waits until shutdown, for at most `timeout`.
+    pub(crate) fn wait_for_stop(&self, timeout: Duration) {
+        let trigger = self.trigger.lock().unwrap_or_else(PoisonError::into_inner);
+        drop(self.woken.wait_timeout_while(trigger, timeout, |_| !self.is_stopping()));
     }
 
     /// Locks `current`, ignoring poisoning. Every update is a single assignment, so a panic cannot leave it
     /// inconsistent.
-    fn lock(&self) -> MutexGuard<'_, Current> {
+    fn lock(&self) -> MutexGuard<'_, ActiveConfig> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -15,16 +15,16 @@ use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::time::TimeSpec;
 
 use crate::filter::filter_datagram;
-use crate::inbox::Inbox;
 use crate::listener::Listener;
 use crate::metrics::{Count, Counters, Tally};
-use crate::outbox::Outbox;
 use crate::pack::Packer;
-use crate::shared::{Current, Doubt, Shared};
+use crate::receiver::BatchReceiver;
+use crate::sender::BatchSender;
+use crate::shared::{ActiveConfig, ResolveTrigger, Shared};
 
 /// Maximum number of batches read during shutdown. That is 32,768 datagrams, several times the capacity of a receive
 /// buffer.
-const LAST_TURNS: usize = 1024;
+const MAX_SHUTDOWN_BATCHES: usize = 1024;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -43,12 +43,12 @@ pub(crate) struct Worker {
 }
 
 /// A worker's mutable state.
-struct Hands {
+struct WorkerState {
     generation: u64,
-    current: Current,
-    inbox: Inbox,
+    current: ActiveConfig,
+    receiver: BatchReceiver,
     packer: Packer,
-    outbox: Outbox,
+    sender: BatchSender,
     tally: Tally,
     /// When the oldest unsent line was received. May be slightly early, but never late.
     held_since: Option<Instant>,
@@ -57,30 +57,30 @@ struct Hands {
 impl Worker {
     /// Runs until shutdown, then forwards the datagrams already received.
     pub(crate) fn run(self) -> Result<(), Error> {
-        let mut hands = self.hands();
+        let mut state = self.initial_state();
         while !self.shared.is_stopping() {
-            let has_more = self.turn(&mut hands)?;
+            let has_more = self.process_batch(&mut state)?;
             if !has_more {
-                self.wait(&hands)?;
+                self.wait(&state)?;
             }
         }
-        for _ in 0..LAST_TURNS {
-            if !self.turn(&mut hands)? {
+        for _ in 0..MAX_SHUTDOWN_BATCHES {
+            if !self.process_batch(&mut state)? {
                 break;
             }
         }
-        self.flush(&mut hands);
-        self.counters.publish(&hands.tally);
+        self.flush(&mut state);
+        self.counters.publish(&state.tally);
         Ok(())
     }
 
-    fn hands(&self) -> Hands {
+    fn initial_state(&self) -> WorkerState {
         let (generation, current) = (self.shared.generation(), self.shared.current());
-        Hands {
+        WorkerState {
             generation,
-            inbox: Inbox::new(),
+            receiver: BatchReceiver::new(),
             packer: Packer::new(current.pack.max_datagram_bytes),
-            outbox: Outbox::new(current.destination.clone()),
+            sender: BatchSender::new(current.destination.clone()),
             current,
             tally: Tally::default(),
             held_since: None,
@@ -88,71 +88,71 @@ impl Worker {
     }
 
     /// Receives one batch and sends the lines that are due. Returns whether more datagrams may be queued.
-    fn turn(&self, hands: &mut Hands) -> Result<bool, Error> {
-        if hands.generation != self.shared.generation() {
-            self.adopt_changes(hands);
+    fn process_batch(&self, state: &mut WorkerState) -> Result<bool, Error> {
+        if state.generation != self.shared.generation() {
+            self.apply_changes(state);
         }
         let received_at = Instant::now();
-        let Hands { generation, current, inbox, packer, outbox, tally, .. } = hands;
+        let WorkerState { generation, current, receiver, packer, sender, tally, .. } = state;
         let mut send = |packer: &mut Packer, tally: &mut Tally| {
-            self.doubt(*generation, outbox.send(packer, tally));
+            self.request_resolve(*generation, sender.send(packer, tally));
         };
-        let received = inbox.receive(&self.listener, received_at, |datagram| {
+        let received = receiver.receive(&self.listener, received_at, |datagram| {
             filter_datagram(&current.policy, datagram, packer, tally, &mut send);
         });
         let has_more = received.map_err(Error::Receive)?;
-        let drops = inbox.kernel_drops - tally.get(Count::KernelDrops);
+        let drops = receiver.kernel_drops - tally.get(Count::KernelDrops);
         tally.add(Count::KernelDrops, drops);
 
-        if !hands.packer.is_empty() {
-            let held_since = *hands.held_since.get_or_insert(received_at);
-            if held_since.elapsed() >= hands.current.pack.delay {
-                self.flush(hands);
+        if !state.packer.is_empty() {
+            let held_since = *state.held_since.get_or_insert(received_at);
+            if held_since.elapsed() >= state.current.pack.delay {
+                self.flush(state);
             }
         }
-        self.counters.publish(&hands.tally);
+        self.counters.publish(&state.tally);
         Ok(has_more)
     }
 
-    fn adopt_changes(&self, hands: &mut Hands) {
-        self.flush(hands);
+    fn apply_changes(&self, state: &mut WorkerState) {
+        self.flush(state);
         // Read the generation first, so that a change between these two lines is picked up on the next iteration.
-        hands.generation = self.shared.generation();
-        hands.current = self.shared.current();
-        hands.packer = Packer::new(hands.current.pack.max_datagram_bytes);
-        hands.outbox.redirect(hands.current.destination.clone());
+        state.generation = self.shared.generation();
+        state.current = self.shared.current();
+        state.packer = Packer::new(state.current.pack.max_datagram_bytes);
+        state.sender.redirect(state.current.destination.clone());
     }
 
-    fn flush(&self, hands: &mut Hands) {
-        hands.held_since = None;
-        if !hands.packer.is_empty() {
-            self.doubt(hands.generation, hands.outbox.send(&mut hands.packer, &mut hands.tally));
+    fn flush(&self, state: &mut WorkerState) {
+        state.held_since = None;
+        if !state.packer.is_empty() {
+            self.request_resolve(state.generation, state.sender.send(&mut state.packer, &mut state.tally));
         }
     }
 
-    fn doubt(&self, generation: u64, doubt: Doubt) {
-        if doubt != Doubt::None {
-            self.shared.doubt_destination(generation, doubt);
+    fn request_resolve(&self, generation: u64, trigger: ResolveTrigger) {
+        if trigger != ResolveTrigger::None {
+            self.shared.request_resolve(generation, trigger);
         }
     }
 
     /// Waits until a datagram arrives, the held lines are due, or shutdown begins.
-    fn wait(&self, hands: &Hands) -> Result<(), Error> {
-        let patience = hands.held_since.map(|since| hands.current.pack.delay.saturating_sub(since.elapsed()));
-        match patience {
-            Some(patience) if patience.is_zero() => Ok(()),
-            Some(patience) if !self.listener.safe_nap.is_zero() => {
-                std::thread::sleep(patience.min(self.listener.safe_nap));
+    fn wait(&self, state: &WorkerState) -> Result<(), Error> {
+        let remaining = state.held_since.map(|since| state.current.pack.delay.saturating_sub(since.elapsed()));
+        match remaining {
+            Some(remaining) if remaining.is_zero() => Ok(()),
+            Some(remaining) if !self.listener.max_sleep.is_zero() => {
+                std::thread::sleep(remaining.min(self.listener.max_sleep));
                 Ok(())
             }
-            patience => self.wait_for_input(patience),
+            remaining => self.wait_for_input(remaining),
         }
     }
 
-    fn wait_for_input(&self, longest: Option<Duration>) -> Result<(), Error> {
+    fn wait_for_input(&self, timeout: Option<Duration>) -> Result<(), Error> {
         let mut watched =
             [PollFd::new(self.listener.as_fd(), PollFlags::POLLIN), PollFd::new(self.stop.as_fd(), PollFlags::POLLIN)];
-        match ppoll(&mut watched, longest.map(TimeSpec::from), None) {
+        match ppoll(&mut watched, timeout.map(TimeSpec::from), None) {
             Ok(_) | Err(Errno::EINTR) => Ok(()),
             Err(errno) => Err(Error::Wait(errno)),
         }

@@ -17,7 +17,7 @@ pub(crate) enum Version {
 }
 
 impl Version {
-    pub(crate) fn mark(self) -> u8 {
+    pub(crate) fn marker(self) -> u8 {
         match self {
             Self::First => b'a',
             Self::Second => b'b',
@@ -38,15 +38,15 @@ pub(crate) fn write_key(number: u64, key: &mut [u8; KEY_BYTES]) {
 /// Writes random characters with 6 bits of entropy per byte, so compression can save at most 25%.
 pub(crate) fn write_value(number: u64, version: Version, value: &mut [u8; VALUE_BYTES]) {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let mut random = Random::new(number ^ u64::from(version.mark()) << 56);
+    let mut random = Random::new(number ^ u64::from(version.marker()) << 56);
     for ten in value.chunks_mut(10) {
         let mut bits = random.next();
-        for letter in ten {
-            *letter = LETTERS[usize::try_from(bits & 63).expect("6 bits")];
+        for character in ten {
+            *character = LETTERS[usize::try_from(bits & 63).expect("6 bits")];
             bits >>= 6;
         }
     }
-    value[0] = version.mark();
+    value[0] = version.marker();
 }
 
 /// Writes a dataset source with one line per key, in key order.
@@ -91,14 +91,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_its_number_in_twelve_digits() {
+    fn key_has_twelve_digits() {
         let mut key = [0; KEY_BYTES];
         write_key(1_234_567, &mut key);
         assert_eq!(&key, b"key:000001234567");
     }
 
     #[test]
-    fn versions_differ_in_their_mark_and_in_the_rest() {
+    fn versions_have_different_markers_and_values() {
         let [mut first, mut second] = [[0; VALUE_BYTES]; 2];
         write_value(7, Version::First, &mut first);
         write_value(7, Version::Second, &mut second);

@@ -30,7 +30,7 @@ use rustix::io::Errno;
 use rustix::thread::set_current_timer_slack;
 
 use super::data::{KEY_BYTES, Random, Version, write_key};
-use crate::machine::{cores_of_clients, on};
+use crate::machine::{client_cores, pinned_to};
 
 const REQUEST: &[u8] = b"*2\r\n$3\r\nGET\r\n$16\r\n";
 /// Length of every request.
@@ -38,7 +38,7 @@ pub(crate) const REQUEST_BYTES: usize = REQUEST.len() + KEY_BYTES + 2;
 /// Size of the read buffer.
 const BUFFER: usize = 64 << 10;
 /// Timeout for outstanding replies at the end of a run.
-const GRACE: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
@@ -63,13 +63,13 @@ pub(crate) struct Outcome {
     /// Number of error replies, unexpected hits and unexpected misses.
     pub(crate) failed: u64,
     /// The completion time, relative to the start, and the latency of each batch, in completion order.
-    pub(crate) answers: Vec<Answer>,
+    pub(crate) completions: Vec<Completion>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Completion {
     pub(crate) at_us: u32,
-    pub(crate) took_us: u32,
+    pub(crate) latency_us: u32,
     /// The version marker of the batch's last hit, or 0 if it had no hits.
     pub(crate) version: u8,
 }
@@ -80,12 +80,16 @@ impl Outcome {
         self.requests as f64 / self.seconds
     }
 
-    /// Returns the `share` quantile (such as 0.99) of the latency of the batches that match `when`, in milliseconds.
-    pub(crate) fn percentile(&self, share: f64, when: impl Fn(&Answer) -> bool) -> f64 {
-        let mut took: Vec<u32> =
-            self.answers.iter().filter(|answer| when(answer)).map(|answer| answer.took_us).collect();
-        took.sort_unstable();
-        if took.is_empty() {
+    /// Returns the `per_thread` quantile (such as 0.99) of the latency of the batches that match `filter`, in milliseconds.
+    pub(crate) fn percentile(&self, per_thread: f64, filter: impl Fn(&Completion) -> bool) -> f64 {
+        let mut latencies: Vec<u32> = self
+            .completions
+            .iter()
+            .filter(|completion| filter(completion))
+            .map(|completion| completion.latency_us)
+            .collect();
+        latencies.sort_unstable();
+        if latencies.is_empty() {
             return f64::NAN;
         }
         #[expect(
@@ -94,14 +98,14 @@ impl Outcome {
             clippy::cast_possible_truncation,
             reason = "an index"
         )]
-        let index = ((took.len() as f64 * share).ceil() as usize).clamp(1, took.len()) - 1;
-        f64::from(took[index]) / 1e3
+        let index = ((latencies.len() as f64 * per_thread).ceil() as usize).clamp(1, latencies.len()) - 1;
+        f64::from(latencies[index]) / 1e3
     }
 
     fn add(&mut self, other: Self) {
         self.requests += other.requests;
         self.failed += other.failed;
-        self.answers.extend(other.answers);
+        self.completions.extend(other.completions);
     }
 }
 
@@ -118,27 +122,27 @@ pub(crate) fn open(load: &Load, rate: f64, stop: &AtomicBool) -> Result<Outcome>
 fn run(load: &Load, rate: Option<f64>, stop: &AtomicBool) -> Result<Outcome> {
     ensure!(load.pipeline <= 64, "a batch has at most 64 requests");
     let load = &Load { threads: load.threads.min(load.connections), ..*load };
-    let cores = cores_of_clients()?;
-    on(&cores, || {
+    let cores = client_cores()?;
+    pinned_to(&cores, || {
         let clients = (0..load.connections).map(|_| Client::connect(load.address)).collect::<Result<Vec<_>>>()?;
         let mut clients = clients.into_iter();
-        let share = load.connections.div_ceil(load.threads);
+        let per_thread = load.connections.div_ceil(load.threads);
         let started = Instant::now();
         let mut outcome = Outcome::default();
         thread::scope(|scope| {
-            let mut asking = Vec::new();
+            let mut sessions = Vec::new();
             for number in 0..load.threads {
-                let clients: Vec<_> = clients.by_ref().take(share).collect();
-                let pace = rate.map(|rate| Pace::new(load, rate, number, started));
-                let session = Session::new(load, clients, started, number as u64, pace);
-                asking.push(scope.spawn(move || session.run(stop)));
+                let clients: Vec<_> = clients.by_ref().take(per_thread).collect();
+                let schedule = rate.map(|rate| Schedule::new(load, rate, number, started));
+                let session = Session::new(load, clients, started, number as u64, schedule);
+                sessions.push(scope.spawn(move || session.run(stop)));
             }
-            for session in asking {
+            for session in sessions {
                 outcome.add(session.join().expect("a session does not panic")?);
             }
             anyhow::Ok(())
         })?;
-        let last = outcome.answers.iter().map(|answer| answer.at_us).max().unwrap_or(1);
+        let last = outcome.completions.iter().map(|completion| completion.at_us).max().unwrap_or(1);
         outcome.seconds = f64::from(last) / 1e6;
         Ok(outcome)
     })?
@@ -148,22 +152,22 @@ fn run(load: &Load, rate: Option<f64>, stop: &AtomicBool) -> Result<Outcome> {
 ///
 /// A client that falls behind catches up at twice the rate. Sending the backlog at once would create an artificial
 /// burst and inflate the server's latency.
-struct Pace {
-    every: Duration,
+struct Schedule {
+    interval: Duration,
     due: Instant,
     /// The earliest time for the next batch, which limits the catch-up rate.
     earliest: Instant,
 }
 
-impl Pace {
+impl Schedule {
     /// Creates one thread's schedule. Threads are staggered so that together they send at `rate`.
     fn new(load: &Load, rate: f64, thread: usize, started: Instant) -> Self {
         #[expect(clippy::cast_precision_loss, reason = "at most 64 requests in a batch")]
         let between = Duration::from_secs_f64(load.pipeline as f64 / rate);
-        let turn = u32::try_from(thread).expect("at most 64 threads");
+        let next_client = u32::try_from(thread).expect("at most 64 threads");
         let threads = u32::try_from(load.threads).expect("at most 64 threads");
-        let due = started + between * turn;
-        Self { every: between * threads, due, earliest: due }
+        let due = started + between * next_client;
+        Self { interval: between * threads, due, earliest: due }
     }
 
     fn next(&self) -> Instant {
@@ -171,8 +175,8 @@ impl Pace {
     }
 
     fn sent(&mut self, now: Instant) {
-        self.due += self.every;
-        self.earliest = now + self.every / 2;
+        self.due += self.interval;
+        self.earliest = now + self.interval / 2;
     }
 }
 
@@ -216,7 +220,7 @@ struct Client {
     sent: VecDeque<Batch>,
     received: Vec<u8>,
     /// Number of replies received for the oldest batch. `version` is the marker of its last hit.
-    answered: usize,
+    replies: usize,
     version: u8,
 }
 
@@ -230,24 +234,24 @@ impl Client {
     fn connect(address: SocketAddr) -> Result<Self> {
         let stream = TcpStream::connect(address).with_context(|| format!("failed to connect to {address}"))?;
         stream.set_nodelay(true).context("failed to set up a connection")?;
-        stream.set_write_timeout(Some(GRACE)).context("failed to set up a connection")?;
+        stream.set_write_timeout(Some(REPLY_TIMEOUT)).context("failed to set up a connection")?;
         setsockopt(&stream, ReceiveTimestampns, &true).context("failed to ask when packets arrive")?;
-        Ok(Self { stream, sent: VecDeque::new(), received: Vec::with_capacity(BUFFER), answered: 0, version: 0 })
+        Ok(Self { stream, sent: VecDeque::new(), received: Vec::with_capacity(BUFFER), replies: 0, version: 0 })
     }
 
     /// Reads the available data and returns its arrival time, or `None` if there is no data.
     fn receive(&mut self, buffer: &mut [u8]) -> Result<Option<SystemTime>> {
-        let mut notes = nix::cmsg_space!(nix::sys::time::TimeSpec);
+        let mut control = nix::cmsg_space!(nix::sys::time::TimeSpec);
         let mut into = [IoSliceMut::new(buffer)];
-        let message = recvmsg::<()>(self.stream.as_raw_fd(), &mut into, Some(&mut notes), MsgFlags::MSG_DONTWAIT);
+        let message = recvmsg::<()>(self.stream.as_raw_fd(), &mut into, Some(&mut control), MsgFlags::MSG_DONTWAIT);
         let (bytes, at) = match message {
             Ok(message) => {
-                let noted =
-                    message.cmsgs().context("failed to read when packets arrived")?.find_map(|note| match note {
+                let timestamp =
+                    message.cmsgs().context("failed to read when packets arrived")?.find_map(|cmsg| match cmsg {
                         ControlMessageOwned::ScmTimestampns(at) => Some(SystemTime::UNIX_EPOCH + Duration::from(at)),
                         _other => None,
                     });
-                (message.bytes, noted)
+                (message.bytes, timestamp)
             }
             Err(nix::Error::EAGAIN | nix::Error::EINTR) => return Ok(None),
             Err(error) => return Err(error).context("failed to receive replies"),
@@ -266,15 +270,15 @@ struct Session<'a> {
     requests: Requests,
     started: Instant,
     /// The open-loop schedule, or `None` for a closed loop.
-    pace: Option<Pace>,
+    schedule: Option<Schedule>,
     buffer: Vec<u8>,
     outcome: Outcome,
 }
 
 impl<'a> Session<'a> {
-    fn new(load: &'a Load, clients: Vec<Client>, started: Instant, number: u64, pace: Option<Pace>) -> Self {
+    fn new(load: &'a Load, clients: Vec<Client>, started: Instant, number: u64, schedule: Option<Schedule>) -> Self {
         let (requests, buffer) = (Requests::new(load, number), vec![0; BUFFER]);
-        Self { load, clients, requests, started, pace, buffer, outcome: Outcome::default() }
+        Self { load, clients, requests, started, schedule, buffer, outcome: Outcome::default() }
     }
 
     fn run(mut self, stop: &AtomicBool) -> Result<Outcome> {
@@ -285,27 +289,27 @@ impl<'a> Session<'a> {
         for (number, client) in self.clients.iter_mut().enumerate() {
             let data = epoll::EventData::new_u64(number as u64);
             epoll::add(&epoll, &client.stream, data, epoll::EventFlags::IN).context("failed to watch a connection")?;
-            if self.pace.is_none() {
+            if self.schedule.is_none() {
                 self.requests.send(client)?;
             }
         }
         let mut events = Vec::with_capacity(64);
-        let mut turn = 0;
-        let mut over_at = None;
+        let mut next_client = 0;
+        let mut ended_at = None;
         loop {
             let is_over = self.started.elapsed() >= self.load.time || stop.load(Ordering::Relaxed);
             if !is_over {
-                self.send_due(&mut turn)?;
+                self.send_due(&mut next_client)?;
             }
             events.clear();
-            match epoll::wait(&epoll, spare_capacity(&mut events), Some(&self.patience())) {
+            match epoll::wait(&epoll, spare_capacity(&mut events), Some(&self.poll_timeout())) {
                 Ok(_) | Err(Errno::INTR) => {}
                 Err(error) => return Err(error).context("failed to wait for replies"),
             }
             for event in &events {
                 // Keep sending between replies. Otherwise a burst of replies would cause a burst of overdue batches.
                 if !is_over {
-                    self.send_due(&mut turn)?;
+                    self.send_due(&mut next_client)?;
                 }
                 self.receive(usize::try_from(event.data.u64()).expect("an index"), is_over)?;
             }
@@ -313,30 +317,30 @@ impl<'a> Session<'a> {
                 if self.clients.iter().all(|client| client.sent.is_empty()) {
                     return Ok(self.outcome);
                 }
-                let since: Instant = *over_at.get_or_insert_with(Instant::now);
-                ensure!(since.elapsed() < GRACE, "replies are missing");
+                let since: Instant = *ended_at.get_or_insert_with(Instant::now);
+                ensure!(since.elapsed() < REPLY_TIMEOUT, "replies are missing");
             }
         }
     }
 
-    fn send_due(&mut self, turn: &mut usize) -> Result<()> {
-        let Some(pace) = &mut self.pace else { return Ok(()) };
+    fn send_due(&mut self, next_client: &mut usize) -> Result<()> {
+        let Some(schedule) = &mut self.schedule else { return Ok(()) };
         loop {
             let now = Instant::now();
-            if now < pace.next() {
+            if now < schedule.next() {
                 return Ok(());
             }
-            self.requests.send(&mut self.clients[*turn])?;
-            *turn = (*turn + 1) % self.clients.len();
-            pace.sent(now);
+            self.requests.send(&mut self.clients[*next_client])?;
+            *next_client = (*next_client + 1) % self.clients.len();
+            schedule.sent(now);
         }
     }
 
     /// Returns how long to wait for replies before the next batch is due, at most 20 ms.
-    fn patience(&self) -> Timespec {
-        let most = Duration::from_millis(20);
-        let until_due = |pace: &Pace| pace.next().saturating_duration_since(Instant::now());
-        let wait = self.pace.as_ref().map_or(most, |pace| until_due(pace).min(most));
+    fn poll_timeout(&self) -> Timespec {
+        let max = Duration::from_millis(20);
+        let until_due = |schedule: &Schedule| schedule.next().saturating_duration_since(Instant::now());
+        let wait = self.schedule.as_ref().map_or(max, |schedule| until_due(schedule).min(max));
         Timespec { tv_sec: 0, tv_nsec: i64::from(wait.subsec_nanos()) }
     }
 
@@ -347,22 +351,22 @@ impl<'a> Session<'a> {
         while let Some((reply, length)) = Reply::parse(&client.received[at..]) {
             at += length;
             let batch = client.sent.front().context("a reply that nobody asked for")?;
-            let is_hit = batch.hits >> client.answered & 1 == 1;
+            let is_hit = batch.hits >> client.replies & 1 == 1;
             match reply {
-                Reply::Value(mark) if is_hit => client.version = mark,
-                Reply::Nothing if !is_hit => {}
+                Reply::Value(marker) if is_hit => client.version = marker,
+                Reply::Nil if !is_hit => {}
                 _ => self.outcome.failed += 1,
             }
-            client.answered += 1;
+            client.replies += 1;
             self.outcome.requests += 1;
-            if client.answered == self.load.pipeline {
-                let us = |time: Duration| u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
-                let took = arrived.duration_since(batch.sent).unwrap_or_default();
-                let (at_us, took_us) = (us(self.started.elapsed()), us(took));
-                self.outcome.answers.push(Answer { at_us, took_us, version: client.version });
-                (client.answered, client.version) = (0, 0);
+            if client.replies == self.load.pipeline {
+                let micros = |time: Duration| u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
+                let latencies = arrived.duration_since(batch.sent).unwrap_or_default();
+                let (at_us, latency_us) = (micros(self.started.elapsed()), micros(latencies));
+                self.outcome.completions.push(Completion { at_us, latency_us, version: client.version });
+                (client.replies, client.version) = (0, 0);
                 client.sent.pop_front();
-                if self.pace.is_none() && !is_over {
+                if self.schedule.is_none() && !is_over {
                     self.requests.send(client)?;
                 }
             }
@@ -375,7 +379,7 @@ impl<'a> Session<'a> {
 enum Reply {
     /// A value, represented by its first byte.
     Value(u8),
-    Nothing,
+    Nil,
     Error,
 }
 
@@ -385,13 +389,13 @@ impl Reply {
         let end = bytes.iter().take(256).position(|byte| *byte == b'\n')? + 1;
         let header = bytes.get(1..end - 2)?;
         match bytes[0] {
-            b'$' if header.first() == Some(&b'-') => Some((Self::Nothing, end)),
+            b'$' if header.first() == Some(&b'-') => Some((Self::Nil, end)),
             b'$' => {
                 let length = header.iter().fold(0, |length, digit| length * 10 + usize::from(digit - b'0'));
-                let whole = end + length + 2;
-                (bytes.len() >= whole).then(|| (Self::Value(bytes[end]), whole))
+                let total = end + length + 2;
+                (bytes.len() >= total).then(|| (Self::Value(bytes[end]), total))
             }
-            b'_' => Some((Self::Nothing, end)),
+            b'_' => Some((Self::Nil, end)),
             _ => Some((Self::Error, end)),
         }
     }

@@ -14,18 +14,18 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::data::{KEY_BYTES, VALUE_BYTES, write_key};
-use crate::machine::{cores_of_servers, on};
-use crate::measure::{Cpu, tree_of};
+use crate::machine::{pinned_to, server_cores};
+use crate::measure::{Cpu, process_tree};
 
 /// Startup timeout. Allows for loading or fetching and verifying 10 million keys on a busy machine.
-const READY_DEADLINE: Duration = Duration::from_secs(600);
-const STOP_DEADLINE: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(600);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running server.
 pub(crate) struct Server {
     pub(crate) address: SocketAddr,
     /// Time from process start to the first successful GET.
-    pub(crate) opened_in: Duration,
+    pub(crate) startup_time: Duration,
     child: Child,
 }
 
@@ -39,9 +39,9 @@ pub(crate) struct Memory {
 }
 
 impl Server {
-    pub(crate) fn redis(folder: &Path) -> Result<Self> {
+    pub(crate) fn redis(dir: &Path) -> Result<Self> {
         let address = free_address()?;
-        Self::start(redis(address, folder), address, &folder.join("redis.log"))
+        Self::start(redis(address, dir), address, &dir.join("redis.log"))
     }
 
     pub(crate) fn id(&self) -> u32 {
@@ -49,12 +49,12 @@ impl Server {
     }
 
     /// Starts kv-server with default settings for the dataset at `url`.
-    pub(crate) fn ours(program: &Path, url: &str, folder: &Path) -> Result<Self> {
+    pub(crate) fn kv_server(program: &Path, url: &str, dir: &Path) -> Result<Self> {
         let (address, admin) = (free_address()?, free_address()?);
         let mut command = Command::new(program);
         command.args(["--dataset", url, "--listen", &address.to_string(), "--admin-listen", &admin.to_string()]);
-        command.arg("--data-dir").arg(folder.join("served"));
-        Self::start(command, address, &folder.join("kv-server.log"))
+        command.arg("--data-dir").arg(dir.join("served"));
+        Self::start(command, address, &dir.join("kv-server.log"))
     }
 
     fn start(mut command: Command, address: SocketAddr, log: &Path) -> Result<Self> {
@@ -62,39 +62,39 @@ impl Server {
         let errors = output.try_clone().context("failed to share a log")?;
         command.stdin(Stdio::null()).stdout(output).stderr(errors);
         let started = Instant::now();
-        let spawned = on(&cores_of_servers()?, || command.spawn())?;
+        let spawned = pinned_to(&server_cores()?, || command.spawn())?;
         let child = spawned.with_context(|| format!("failed to start {}", command.get_program().display()))?;
-        let mut server = Self { address, opened_in: Duration::ZERO, child };
+        let mut server = Self { address, startup_time: Duration::ZERO, child };
         loop {
-            if is_answering(address) {
-                server.opened_in = started.elapsed();
+            if is_serving(address) {
+                server.startup_time = started.elapsed();
                 return Ok(server);
             }
             if let Some(status) = server.child.try_wait().context("failed to look after a server")? {
                 bail!("the server ended with {status}; it logged:\n{}", tail(log));
             }
-            ensure!(started.elapsed() < READY_DEADLINE, "the server is not ready; it logged:\n{}", tail(log));
+            ensure!(started.elapsed() < READY_TIMEOUT, "the server is not ready; it logged:\n{}", tail(log));
             sleep(Duration::from_millis(2));
         }
     }
 
     /// Starts an empty Redis and waits only until it listens, since it has no key to probe.
-    pub(crate) fn empty_redis(folder: &Path) -> Result<Self> {
+    pub(crate) fn empty_redis(dir: &Path) -> Result<Self> {
         let address = free_address()?;
-        let mut command = redis(address, folder);
+        let mut command = redis(address, dir);
         command.stdin(Stdio::null()).stdout(Stdio::null());
         let child = command.spawn().context("failed to start redis-server; `make setup` installs it")?;
-        let server = Self { address, opened_in: Duration::ZERO, child };
+        let server = Self { address, startup_time: Duration::ZERO, child };
         let started = Instant::now();
         while TcpStream::connect(address).is_err() {
-            ensure!(started.elapsed() < READY_DEADLINE, "redis-server does not listen");
+            ensure!(started.elapsed() < READY_TIMEOUT, "redis-server does not listen");
             sleep(Duration::from_millis(10));
         }
         Ok(server)
     }
 
     pub(crate) fn cpu(&self) -> Result<Cpu> {
-        Ok(tree_of(self.child.id())?.values().map(|process| process.own).sum())
+        Ok(process_tree(self.child.id())?.values().map(|process| process.own).sum())
     }
 
     pub(crate) fn memory(&self) -> Result<Memory> {
@@ -116,7 +116,7 @@ impl Server {
         terminate(&self.child);
         let started = Instant::now();
         while self.child.try_wait().context("failed to wait for a server")?.is_none() {
-            ensure!(started.elapsed() < STOP_DEADLINE, "a server does not stop");
+            ensure!(started.elapsed() < STOP_TIMEOUT, "a server does not stop");
             sleep(Duration::from_millis(10));
         }
         Ok(())
@@ -130,41 +130,41 @@ impl Drop for Server {
     }
 }
 
-fn redis(address: SocketAddr, folder: &Path) -> Command {
+fn redis(address: SocketAddr, dir: &Path) -> Command {
     let mut command = Command::new("redis-server");
     // An empty `save` disables automatic snapshots.
     command.args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--port", &address.port().to_string()]);
-    command.arg("--dir").arg(folder);
+    command.arg("--dir").arg(dir);
     command
 }
 
 /// Sends one command and returns the first line of the reply.
-pub(crate) fn ask(address: SocketAddr, command: &str, deadline: Duration) -> Result<String> {
+pub(crate) fn send_command(address: SocketAddr, command: &str, timeout: Duration) -> Result<String> {
     let mut stream = TcpStream::connect(address).with_context(|| format!("failed to connect to {address}"))?;
-    stream.set_read_timeout(Some(deadline)).context("failed to set up a connection")?;
+    stream.set_read_timeout(Some(timeout)).context("failed to set up a connection")?;
     stream.write_all(format!("{command}\r\n").as_bytes()).context("failed to send a command")?;
-    let mut answer = Vec::new();
+    let mut reply = Vec::new();
     let mut byte = [0];
-    while !answer.ends_with(b"\r\n") {
+    while !reply.ends_with(b"\r\n") {
         ensure!(stream.read(&mut byte).with_context(|| format!("{command}: no answer"))? > 0, "{command}: no answer");
-        answer.push(byte[0]);
+        reply.push(byte[0]);
     }
-    Ok(String::from_utf8_lossy(&answer).trim().to_owned())
+    Ok(String::from_utf8_lossy(&reply).trim().to_owned())
 }
 
 /// Returns the path of a binary in this executable's directory.
 pub(crate) fn program(name: &str) -> Result<PathBuf> {
-    let ours = std::env::current_exe().context("failed to find this program")?;
-    let program = ours.with_file_name(name);
+    let current_exe = std::env::current_exe().context("failed to find this program")?;
+    let program = current_exe.with_file_name(name);
     ensure!(program.is_file(), "{} is missing; build it with `make build`", program.display());
     Ok(program)
 }
 
-fn is_answering(address: SocketAddr) -> bool {
+fn is_serving(address: SocketAddr) -> bool {
     let mut key = [0; KEY_BYTES];
     write_key(0, &mut key);
     let command = format!("GET {}", String::from_utf8_lossy(&key));
-    ask(address, &command, Duration::from_secs(10)).is_ok_and(|answer| answer == format!("${VALUE_BYTES}"))
+    send_command(address, &command, Duration::from_secs(10)).is_ok_and(|reply| reply == format!("${VALUE_BYTES}"))
 }
 
 fn terminate(child: &Child) {

@@ -23,37 +23,38 @@ impl Metrics {
         Self(samples.collect())
     }
 
-    fn of(&self, name: &str) -> impl Iterator<Item = (&str, f64)> {
+    fn samples_of(&self, name: &str) -> impl Iterator<Item = (&str, f64)> {
         let samples = self.0.iter().filter(move |(sample, _)| sample.split('{').next() == Some(name));
         samples.map(|(sample, value)| (sample.as_str(), *value))
     }
 
     /// Returns the total number of API server requests.
     pub(super) fn requests(&self) -> f64 {
-        self.of(REQUESTS).map(|(_, value)| value).sum()
+        self.samples_of(REQUESTS).map(|(_, value)| value).sum()
     }
 
     pub(super) fn requests_by_verb(&self, before: &Self) -> String {
-        let grown = self.of(REQUESTS).map(|(sample, value)| (sample, value - before.0.get(sample).unwrap_or(&0.0)));
-        let shown = grown.filter(|(_, count)| *count > 0.0).map(|(sample, count)| format!("{count} {sample}"));
-        shown.collect::<Vec<_>>().join(", ")
+        let increase =
+            self.samples_of(REQUESTS).map(|(sample, value)| (sample, value - before.0.get(sample).unwrap_or(&0.0)));
+        let display = increase.filter(|(_, count)| *count > 0.0).map(|(sample, count)| format!("{count} {sample}"));
+        display.collect::<Vec<_>>().join(", ")
     }
 
     /// Returns the p95 reconcile time since `before`, in seconds, rounded up to its bucket's upper bound.
     pub(super) fn reconcile_p95_since(&self, before: &Self) -> Option<f64> {
-        let mut by_edge: Vec<(f64, f64)> = Vec::new();
-        for (sample, value) in self.of(RECONCILES) {
-            let edge = sample.split("le=\"").nth(1)?.split('"').next()?;
-            let edge = if edge == "+Inf" { f64::INFINITY } else { edge.parse().ok()? };
-            let grown = value - before.0.get(sample).unwrap_or(&0.0);
-            match by_edge.iter_mut().find(|(known, _)| known.total_cmp(&edge).is_eq()) {
-                Some((_, sum)) => *sum += grown,
-                None => by_edge.push((edge, grown)),
+        let mut by_bound: Vec<(f64, f64)> = Vec::new();
+        for (sample, value) in self.samples_of(RECONCILES) {
+            let bound = sample.split("le=\"").nth(1)?.split('"').next()?;
+            let bound = if bound == "+Inf" { f64::INFINITY } else { bound.parse().ok()? };
+            let increase = value - before.0.get(sample).unwrap_or(&0.0);
+            match by_bound.iter_mut().find(|(known, _)| known.total_cmp(&bound).is_eq()) {
+                Some((_, sum)) => *sum += increase,
+                None => by_bound.push((bound, increase)),
             }
         }
-        by_edge.sort_by(|one, other| one.0.total_cmp(&other.0));
-        let all = by_edge.last()?.1;
-        let bucket = by_edge.iter().find(|(_, below)| all > 0.0 && *below >= 0.95 * all)?;
+        by_bound.sort_by(|one, other| one.0.total_cmp(&other.0));
+        let all = by_bound.last()?.1;
+        let bucket = by_bound.iter().find(|(_, below)| all > 0.0 && *below >= 0.95 * all)?;
         Some(bucket.0)
     }
 }
@@ -95,13 +96,13 @@ dragnet_operator_reconcile_seconds_bucket{kind=\"Corpus\",le=\"+Inf\"} 110
 ";
 
     #[test]
-    fn requests_of_all_verbs_are_added_up() {
+    fn sums_requests_of_all_verbs() {
         let (before, after) = (Metrics::parse(BEFORE), Metrics::parse(AFTER));
         assert!((after.requests() - before.requests() - 14.0).abs() < f64::EPSILON);
     }
 
     #[test]
-    fn the_percentile_is_of_what_came_since() {
+    fn percentile_covers_only_new_samples() {
         let p95 = Metrics::parse(AFTER).reconcile_p95_since(&Metrics::parse(BEFORE)).unwrap();
         assert!((p95 - 1.0).abs() < f64::EPSILON);
         assert_eq!(Metrics::parse(AFTER).reconcile_p95_since(&Metrics::parse(AFTER)), None);

@@ -12,10 +12,10 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use tempfile::TempDir;
 
-use super::peers::{Peer, Turn, pairs_of};
+use super::peers::{Measurement, Peer, count_matches};
 use super::ruleset::Ruleset;
 use super::samples::{Amount, Sample, is_pe};
-use super::{EXAMPLES, Question};
+use super::{Benchmark, EXAMPLES};
 use crate::cluster::{Cluster, Corpora};
 use crate::machine;
 use crate::report::{Better, Report, Row, median};
@@ -24,24 +24,24 @@ const GENERATED: u32 = 10_000;
 const GROWTH: [u32; 4] = [10, 100, 1_000, GENERATED];
 
 /// The peers scan 1 in this many files.
-const SHARE: usize = 8;
+const SUBSET_DIVISOR: usize = 8;
 /// Like `SHARE`, for PE files. The peers scan those quickly, so startup time would dominate a smaller subset.
-const PE_SHARE: usize = 2;
+const PE_SUBSET_DIVISOR: usize = 2;
 /// Number of times a peer scans its subset if one pass is shorter than its startup.
 const REPEATS: u8 = 8;
 /// A program gets no more rounds once its total time exceeds this. Long rounds vary little.
-const ENOUGH_SECONDS: f64 = 5.0;
+const TIME_BUDGET_SECONDS: f64 = 5.0;
 
-/// Target speedup over `yara` with the example rules. `NO_SLOWER` is the target against a worker without the prefilter,
+/// Target speedup over `yara` with the example rules. `MIN_RATIO_WITH_PREFILTER` is the target against a worker without the prefilter,
 /// and allows for the 5% noise between identical runs.
 const EXAMPLES_TARGET: f64 = 4.0;
-const NO_SLOWER: f64 = 0.95;
+const MIN_RATIO_WITH_PREFILTER: f64 = 0.95;
 
 /// The name of the benchmark's ruleset.
 const RULES: &str = "rules";
 
 pub(super) struct Options<'a> {
-    pub(super) only: &'a [Question],
+    pub(super) only: &'a [Benchmark],
     /// The rules to use, or `None` for generated rules.
     pub(super) rules: Option<&'a Path>,
     pub(super) files: &'a [PathBuf],
@@ -53,91 +53,91 @@ pub(super) struct Options<'a> {
 }
 
 impl Options<'_> {
-    fn asks(&self, one_of: &[Question]) -> bool {
-        one_of.iter().any(|question| self.only.contains(question))
+    fn selects(&self, one_of: &[Benchmark]) -> bool {
+        one_of.iter().any(|benchmark| self.only.contains(benchmark))
     }
 }
 
 pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
-    use Question::{Examples, FewRules, FirstAnswer, Growth, Memory, Ordinary, Pe, Small, Sources};
+    use Benchmark::{Examples, FewRules, FirstAnswer, Growth, Memory, Ordinary, Pe, Small, Sources};
     if options.only == [FewRules] {
         return Ok(Vec::new());
     }
-    let folder = tempfile::tempdir().context("failed to create a folder for files and rules")?;
+    let dir = tempfile::tempdir().context("failed to create a folder for files and rules")?;
     let mut peers = vec![Peer::Yara, Peer::Libyara];
-    let mut left_out = Vec::new();
+    let mut skipped = Vec::new();
     if Command::new("yr").arg("--version").output().is_ok() {
         println!("yr {}", machine::version_of("yr")?);
         peers.push(Peer::Yr);
     } else {
-        left_out.push(Row::left_out("yr (YARA-X) is not installed, so yara alone is the peer"));
+        skipped.push(Row::skipped("yr (YARA-X) is not installed, so yara alone is the peer"));
     }
     let ruleset = match options.rules {
-        Some(rules) => Ruleset::of(rules, folder.path().join("given"), &peers)?,
-        None => Ruleset::generated(GENERATED, folder.path().join("given"), &peers)?,
+        Some(rules) => Ruleset::prepare(rules, dir.path().join("given"), &peers)?,
+        None => Ruleset::generated(GENERATED, dir.path().join("given"), &peers)?,
     };
 
-    let to = folder.path().join("files");
+    let to = dir.path().join("files");
     let bytes = options.sample_bytes;
     let mut samples = Vec::new();
-    if options.asks(&[Ordinary, Growth, Examples, Memory]) {
-        let ordinary = Sample::of("ordinary files", 20.0, options.files, (bytes, SHARE), |_| true, &to)?;
+    if options.selects(&[Ordinary, Growth, Examples, Memory]) {
+        let ordinary = Sample::collect("ordinary files", 20.0, options.files, (bytes, SUBSET_DIVISOR), |_| true, &to)?;
         samples.push((Ordinary, ordinary.context("there are no files to scan; name a folder with --files")?));
     }
-    if options.asks(&[Small, Examples]) {
-        samples.push((Small, Sample::small(40.0, (bytes, SHARE), &to)?));
+    if options.selects(&[Small, Examples]) {
+        samples.push((Small, Sample::small(40.0, (bytes, SUBSET_DIVISOR), &to)?));
     }
-    if options.asks(&[Pe, Examples]) {
-        let pe: Vec<_> = options.pe.iter().filter(|folder| folder.is_dir()).cloned().collect();
-        match Sample::of("PE files", 10.0, &pe, (bytes, PE_SHARE), is_pe, &to)? {
+    if options.selects(&[Pe, Examples]) {
+        let pe: Vec<_> = options.pe.iter().filter(|dir| dir.is_dir()).cloned().collect();
+        match Sample::collect("PE files", 10.0, &pe, (bytes, PE_SUBSET_DIVISOR), is_pe, &to)? {
             Some(sample) => samples.push((Pe, sample)),
-            None => left_out.push(Row::left_out(
+            None => skipped.push(Row::skipped(
                 "there are no PE files here; Debian's libwine has some, or name a folder with --pe",
             )),
         }
     }
-    if options.asks(&[Sources, Examples]) {
+    if options.selects(&[Sources, Examples]) {
         // This sample is small enough for the peers to scan all of it.
         let from = std::slice::from_ref(&ruleset.rules);
-        let sources = Sample::of("rule sources", 4.0, from, (bytes, 1), |_| true, &to)?;
+        let sources = Sample::collect("rule sources", 4.0, from, (bytes, 1), |_| true, &to)?;
         samples.extend(sources.map(|sample| (Sources, sample)));
     }
 
-    let bench = Many { options, folder, peers, samples };
+    let bench = Many { options, dir, peers, samples };
     let mut rows = Vec::new();
-    if options.asks(&[Ordinary, Small, Pe, Sources]) {
+    if options.selects(&[Ordinary, Small, Pe, Sources]) {
         if options.cores.get() > 1 {
             let one = machine::one_core()?;
-            rows.extend(machine::on(&one, || bench.all_samples(&ruleset, NonZeroUsize::MIN))??);
+            rows.extend(machine::pinned_to(&one, || bench.all_samples(&ruleset, NonZeroUsize::MIN))??);
         }
         rows.extend(bench.all_samples(&ruleset, options.cores)?);
     }
-    if options.asks(&[Growth]) {
+    if options.selects(&[Growth]) {
         rows.extend(bench.growth()?);
     }
-    if options.asks(&[Examples]) {
+    if options.selects(&[Examples]) {
         rows.extend(bench.examples()?);
     }
-    if options.asks(&[FirstAnswer]) {
-        rows.push(bench.first_answer(&ruleset)?);
+    if options.selects(&[FirstAnswer]) {
+        rows.push(bench.first_result(&ruleset)?);
     }
-    if options.asks(&[Memory]) {
+    if options.selects(&[Memory]) {
         rows.push(bench.memory(&ruleset)?);
     }
-    rows.extend(left_out);
+    rows.extend(skipped);
     Ok(rows)
 }
 
 struct Many<'a> {
     options: &'a Options<'a>,
-    folder: TempDir,
+    dir: TempDir,
     peers: Vec<Peer>,
     /// Each sample and its benchmark, with ordinary files first.
-    samples: Vec<(Question, Sample)>,
+    samples: Vec<(Benchmark, Sample)>,
 }
 
 /// A warmed-up cluster. It has scanned all files once, so its rules are compiled and the file hashes are known.
-struct Ready<'a> {
+struct WarmCluster<'a> {
     cluster: Cluster,
     samples: Vec<(&'a Sample, Corpora)>,
 }
@@ -146,7 +146,7 @@ struct Ready<'a> {
 struct Side<'a> {
     name: String,
     amount: Amount,
-    scan: Box<dyn Fn() -> Result<Turn> + 'a>,
+    scan: Box<dyn Fn() -> Result<Measurement> + 'a>,
 }
 
 /// A program's median result.
@@ -158,7 +158,7 @@ struct Outcome {
     pairs: u64,
 }
 
-impl<'a> Ready<'a> {
+impl<'a> WarmCluster<'a> {
     fn new(
         cores: NonZeroUsize,
         options: &[&str],
@@ -167,8 +167,8 @@ impl<'a> Ready<'a> {
     ) -> Result<Self> {
         let cluster = Cluster::start(cores, options)?;
         let corpora = |sample: &'a Sample| {
-            let name = sample.what.to_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-            Ok((sample, cluster.add_corpora(&name, std::slice::from_ref(&sample.folder))?))
+            let name = sample.label.to_lowercase().replace(|character: char| !character.is_ascii_alphanumeric(), "-");
+            Ok((sample, cluster.add_corpora(&name, std::slice::from_ref(&sample.dir))?))
         };
         let samples = samples.map(corpora).collect::<Result<Vec<_>>>()?;
         let sweep = cluster.sweep(RULES, rules, &Corpora::all(samples.iter().map(|(_, corpora)| corpora)))?;
@@ -177,37 +177,37 @@ impl<'a> Ready<'a> {
     }
 
     fn side<'s>(&'s self, name: &str, sample: &Sample, corpora: &'s Corpora) -> Side<'s> {
-        let scan = || Ok(Turn { seconds: self.cluster.sweep_again(RULES, corpora)?.as_secs_f64(), pairs: 0 });
+        let scan = || Ok(Measurement { seconds: self.cluster.rescan(RULES, corpora)?.as_secs_f64(), pairs: 0 });
         Side { name: name.to_owned(), amount: sample.all, scan: Box::new(scan) }
     }
 
     /// Returns the number of (rule, file) matches in the subset that the peers scan.
     fn pairs(&self, sample: &Sample) -> Result<u64> {
         let mut found = self.cluster.findings(RULES)?;
-        found.retain(|line| line["path"].as_str().is_some_and(|path| Path::new(path).starts_with(&sample.part)));
-        Ok(pairs_of(&found))
+        found.retain(|line| line["path"].as_str().is_some_and(|path| Path::new(path).starts_with(&sample.subset)));
+        Ok(count_matches(&found))
     }
 }
 
 impl Many<'_> {
     fn all_samples(&self, ruleset: &Ruleset, cores: NonZeroUsize) -> Result<Vec<Row>> {
-        let wanted = self.samples.iter().filter(|(question, _)| self.options.asks(&[*question]));
-        let ready = Ready::new(cores, &[], &ruleset.rules, wanted.map(|(_, sample)| sample))?;
+        let selected = self.samples.iter().filter(|(benchmark, _)| self.options.selects(&[*benchmark]));
+        let ready = WarmCluster::new(cores, &[], &ruleset.rules, selected.map(|(_, sample)| sample))?;
         let mut rows = Vec::new();
         for (sample, corpora) in &ready.samples {
-            let title = format!("{}, {} rules, {}", sample.what, ruleset.count, cores_of(cores));
+            let title = format!("{}, {} rules, {}", sample.label, ruleset.count, format_cores(cores));
             let mut sides = vec![ready.side("ours", sample, corpora)];
             for peer in &self.peers {
                 sides.push(self.peer(*peer, ruleset, sample, cores)?);
             }
-            let outcomes = self.take_turns(&title, sides)?;
+            let outcomes = self.measure_alternately(&title, sides)?;
             let before = rows.len();
             for (peer, outcome) in self.peers.iter().zip(&outcomes[1..]) {
                 let row = compare(&title, &outcomes[0], outcome);
                 rows.push(if *peer == Peer::Libyara { row } else { row.with_ratio_at_least(sample.target) });
                 if *peer == Peer::Libyara {
-                    let what = format!("{title}: findings");
-                    rows.push(Row::to_be_equal(&what, "pairs", ready.pairs(sample)?, outcome.pairs));
+                    let label = format!("{title}: findings");
+                    rows.push(Row::expect_equal(&label, "pairs", ready.pairs(sample)?, outcome.pairs));
                 }
             }
             print!("{}", Report(rows[before..].to_vec()));
@@ -220,12 +220,12 @@ impl Many<'_> {
         let cores = self.options.cores;
         let (_, sample) = &self.samples[0];
         let rows = GROWTH.iter().map(|count| {
-            let ruleset =
-                Ruleset::generated(*count, self.folder.path().join(format!("growth-{count}")), &[Peer::Yara])?;
-            let ready = Ready::new(cores, &[], &ruleset.rules, std::iter::once(sample))?;
-            let title = format!("{}, {count} generated rules, {}", sample.what, cores_of(cores));
+            let ruleset = Ruleset::generated(*count, self.dir.path().join(format!("growth-{count}")), &[Peer::Yara])?;
+            let ready = WarmCluster::new(cores, &[], &ruleset.rules, std::iter::once(sample))?;
+            let title = format!("{}, {count} generated rules, {}", sample.label, format_cores(cores));
             let ours = ready.side("ours", sample, &ready.samples[0].1);
-            let outcomes = self.take_turns(&title, vec![ours, self.peer(Peer::Yara, &ruleset, sample, cores)?])?;
+            let outcomes =
+                self.measure_alternately(&title, vec![ours, self.peer(Peer::Yara, &ruleset, sample, cores)?])?;
             Ok(compare(&title, &outcomes[0], &outcomes[1]))
         });
         rows.collect()
@@ -234,34 +234,34 @@ impl Many<'_> {
     /// Compares the example rules against `yara` and against a worker without the prefilter.
     fn examples(&self) -> Result<Vec<Row>> {
         let cores = self.options.cores;
-        let ruleset = Ruleset::of(Path::new(EXAMPLES), self.folder.path().join("examples"), &[Peer::Yara])?;
+        let ruleset = Ruleset::prepare(Path::new(EXAMPLES), self.dir.path().join("examples"), &[Peer::Yara])?;
         let samples = || self.samples.iter().map(|(_, sample)| sample);
-        let ready = |options: &[&str]| Ready::new(cores, options, &ruleset.rules, samples());
+        let ready = |options: &[&str]| WarmCluster::new(cores, options, &ruleset.rules, samples());
         let (with, without) = (ready(&[])?, ready(&["--no-sieve"])?);
         let mut rows = Vec::new();
         for ((sample, corpora), (_, corpora_without)) in with.samples.iter().zip(&without.samples) {
-            let title = format!("{}, {} example rules, {}", sample.what, ruleset.count, cores_of(cores));
+            let title = format!("{}, {} example rules, {}", sample.label, ruleset.count, format_cores(cores));
             let sides = vec![
                 with.side("ours", sample, corpora),
                 without.side("ours with --no-sieve", sample, corpora_without),
                 self.peer(Peer::Yara, &ruleset, sample, cores)?,
             ];
-            let outcomes = self.take_turns(&title, sides)?;
+            let outcomes = self.measure_alternately(&title, sides)?;
             rows.push(compare(&title, &outcomes[0], &outcomes[2]).with_ratio_at_least(EXAMPLES_TARGET));
-            rows.push(compare(&title, &outcomes[0], &outcomes[1]).with_ratio_at_least(NO_SLOWER));
+            rows.push(compare(&title, &outcomes[0], &outcomes[1]).with_ratio_at_least(MIN_RATIO_WITH_PREFILTER));
         }
         Ok(rows)
     }
 
     /// Measures the time from `dragnet rules push` to the first committed result, with uncached rules and a one-file
     /// corpus.
-    fn first_answer(&self, ruleset: &Ruleset) -> Result<Row> {
-        let file = self.folder.path().join("one-file");
+    fn first_result(&self, ruleset: &Ruleset) -> Result<Row> {
+        let file = self.dir.path().join("one-file");
         fs::create_dir(&file).and_then(|()| fs::write(file.join("file"), "text")).context("failed to write a file")?;
         let cluster = Cluster::start(self.options.cores, &[])?;
         let corpora = cluster.add_corpora("one-file", &[file])?;
         let times = (1..=self.options.rounds).map(|version| {
-            ruleset.renew(version)?;
+            ruleset.bump_version(version)?;
             let name = format!("{RULES}-{version}");
             let sweep = cluster.sweep(&name, &ruleset.rules, &corpora)?;
             cluster.retire(&name)?;
@@ -269,8 +269,8 @@ impl Many<'_> {
         });
         let times: Vec<f64> = times.collect::<Result<_>>()?;
         println!("\npush to the first answer: {times:.2?} s");
-        let what = format!("push of {} rules to the first answer", ruleset.count);
-        Ok(Row::of_ours(&what, "s", median(&times)).with_ours_below(10.0))
+        let label = format!("push of {} rules to the first answer", ruleset.count);
+        Ok(Row::standalone(&label, "s", median(&times)).with_ours_below(10.0))
     }
 
     /// Compares a scanner's peak memory on ordinary files with and without the prefilter.
@@ -278,16 +278,16 @@ impl Many<'_> {
         let (_, sample) = &self.samples[0];
         let peak = |options: &[&str]| {
             let cluster = Cluster::start(NonZeroUsize::MIN, options)?;
-            let corpora = cluster.add_corpora("part", std::slice::from_ref(&sample.part))?;
+            let corpora = cluster.add_corpora("part", std::slice::from_ref(&sample.subset))?;
             cluster.sweep(RULES, &ruleset.rules, &corpora)?;
-            cluster.peak_memory_of_scanners()
+            cluster.peak_scanner_memory()
         };
-        let what = format!("memory of a scanner with {} rules, beside one with --no-sieve", ruleset.count);
-        Ok(Row::against_peer(&what, "MiB", peak(&[])?, peak(&["--no-sieve"])?, Better::Less).with_ratio_at_least(1.0))
+        let label = format!("memory of a scanner with {} rules, beside one with --no-sieve", ruleset.count);
+        Ok(Row::against_peer(&label, "MiB", peak(&[])?, peak(&["--no-sieve"])?, Better::Lower).with_ratio_at_least(1.0))
     }
 
     fn peer<'s>(&self, peer: Peer, ruleset: &'s Ruleset, sample: &'s Sample, cores: NonZeroUsize) -> Result<Side<'s>> {
-        let (file, list) = (self.folder.path().join("a-byte"), self.folder.path().join("a-byte.list"));
+        let (file, list) = (self.dir.path().join("a-byte"), self.dir.path().join("a-byte.list"));
         fs::write(&file, "x")
             .and_then(|()| fs::write(&list, format!("{}\n", file.display())))
             .context("failed to write a file")?;
@@ -300,37 +300,37 @@ impl Many<'_> {
         let paths = fs::read(&sample.list).context("failed to read a list of files")?;
         fs::write(&list, paths.repeat(times.into())).context("failed to write a list of files")?;
         let scan = move || {
-            let Turn { seconds, pairs } = scan(&list)?;
-            Ok(Turn { seconds: (seconds - start) / f64::from(times), pairs: pairs / u64::from(times) })
+            let Measurement { seconds, pairs } = scan(&list)?;
+            Ok(Measurement { seconds: (seconds - start) / f64::from(times), pairs: pairs / u64::from(times) })
         };
-        Ok(Side { name: peer.to_string(), amount: sample.of_part, scan: Box::new(scan) })
+        Ok(Side { name: peer.to_string(), amount: sample.subset_amount, scan: Box::new(scan) })
     }
 
-    fn take_turns(&self, title: &str, sides: Vec<Side<'_>>) -> Result<Vec<Outcome>> {
+    fn measure_alternately(&self, title: &str, sides: Vec<Side<'_>>) -> Result<Vec<Outcome>> {
         println!("\n{title}");
-        let mut turns: Vec<Vec<Turn>> = vec![Vec::new(); sides.len()];
+        let mut measurements: Vec<Vec<Measurement>> = vec![Vec::new(); sides.len()];
         for _ in 0..self.options.rounds {
-            for (side, turns) in sides.iter().zip(&mut turns) {
-                if turns.iter().map(|turn| turn.seconds).sum::<f64>() < ENOUGH_SECONDS {
-                    turns.push((side.scan)()?);
+            for (side, measurements) in sides.iter().zip(&mut measurements) {
+                if measurements.iter().map(|measurement| measurement.seconds).sum::<f64>() < TIME_BUDGET_SECONDS {
+                    measurements.push((side.scan)()?);
                 }
             }
         }
-        let outcomes = sides.into_iter().zip(turns).map(|(Side { name, amount, .. }, turns)| {
-            let seconds: Vec<f64> = turns.iter().map(|turn| turn.seconds).collect();
+        let outcomes = sides.into_iter().zip(measurements).map(|(Side { name, amount, .. }, measurements)| {
+            let seconds: Vec<f64> = measurements.iter().map(|measurement| measurement.seconds).collect();
             println!("  {name}: {seconds:.2?} s");
-            let (count, unit) = amount.counted();
-            Outcome { name, speed: count / median(&seconds), unit, pairs: turns[0].pairs }
+            let (count, unit) = amount.with_unit();
+            Outcome { name, speed: count / median(&seconds), unit, pairs: measurements[0].pairs }
         });
         Ok(outcomes.collect())
     }
 }
 
 fn compare(title: &str, ours: &Outcome, peer: &Outcome) -> Row {
-    let what = format!("{title}: beside {}", peer.name);
-    Row::against_peer(&what, ours.unit, ours.speed, peer.speed, Better::More)
+    let label = format!("{title}: beside {}", peer.name);
+    Row::against_peer(&label, ours.unit, ours.speed, peer.speed, Better::Higher)
 }
 
-fn cores_of(cores: NonZeroUsize) -> String {
+fn format_cores(cores: NonZeroUsize) -> String {
     if cores.get() == 1 { "1 core".to_owned() } else { format!("{cores} cores") }
 }

@@ -47,14 +47,14 @@ const CODE: [&str; 6] = [
     "8B 45 08 33 D2",
 ];
 
-/// Writes `count` rules under `folder`. Each rule depends only on its number, so a smaller set is a prefix of a larger
+/// Writes `count` rules under `dir`. Each rule depends only on its number, so a smaller set is a prefix of a larger
 /// one.
-pub(super) fn write(folder: &Path, count: u32) -> Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
+pub(super) fn write(dir: &Path, count: u32) -> Result<()> {
+    fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     for first in (0..count).step_by(RULES_PER_FILE as usize) {
         let mut source = "import \"pe\"\n".to_owned();
         (first..count.min(first + RULES_PER_FILE)).for_each(|number| source.push_str(&rule(number)));
-        let file = folder.join(format!("generated_{first:05}.yar"));
+        let file = dir.join(format!("generated_{first:05}.yar"));
         fs::write(&file, source).with_context(|| format!("failed to write {}", file.display()))?;
     }
     Ok(())
@@ -63,14 +63,14 @@ pub(super) fn write(folder: &Path, count: u32) -> Result<()> {
 fn rule(number: u32) -> String {
     let mut random = Random::from_seed(u64::from(number) << 20);
     let strings = 1 + random.below(8) + random.below(4);
-    let is_code = random.is_in_percent(30);
+    let is_code = random.chance(30);
     let mut source = format!("\nrule mixture_{number:05} {{\n  strings:\n");
     for string in 0..strings {
         let pattern = match random.below(100) {
             0..3 => expression(&mut random),
             _ if is_code => code(&mut random),
             // A common string is never a rule's only pattern.
-            _ => text(string == 0 && strings > 1 && random.is_in_percent(30), &mut random),
+            _ => text(string == 0 && strings > 1 && random.chance(30), &mut random),
         };
         writeln!(source, "    $s{string} = {pattern}").expect("writing to a string cannot fail");
     }
@@ -88,7 +88,7 @@ fn text(is_common: bool, random: &mut Random) -> String {
         6..8 => format!("{one} {other} failed: {tag}"),
         _ => format!("http://{one}-{other}{tag}.example/"),
     };
-    let how = match random.below(100) {
+    let modifiers = match random.below(100) {
         0..45 => "fullword ascii",
         45..65 => "ascii",
         65..75 => "ascii wide",
@@ -96,7 +96,7 @@ fn text(is_common: bool, random: &mut Random) -> String {
         90..95 => "nocase",
         _ => "ascii wide nocase",
     };
-    format!("\"{text}\" {how}")
+    format!("\"{text}\" {modifiers}")
 }
 
 fn code(random: &mut Random) -> String {
@@ -153,18 +153,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fewer_rules_are_the_first_ones_of_more() {
+    fn smaller_ruleset_is_a_prefix_of_a_larger_one() {
         let (few, more) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         write(few.path(), 10).unwrap();
         write(more.path(), 25).unwrap();
-        let read = |folder: &Path, name| fs::read_to_string(folder.join(name)).unwrap();
+        let read = |dir: &Path, name| fs::read_to_string(dir.join(name)).unwrap();
         assert_eq!(read(few.path(), "generated_00000.yar"), read(more.path(), "generated_00000.yar"));
         assert_eq!(read(more.path(), "generated_00020.yar").matches("\nrule ").count(), 5);
         assert_eq!(fs::read_dir(more.path()).unwrap().count(), 3);
     }
 
     #[test]
-    fn libyara_takes_every_form() {
+    fn libyara_compiles_all_generated_rules() {
         let rules: String = (0..2_000).map(rule).collect();
         let compiler = yara::Compiler::new().unwrap().add_rules_str(&format!("import \"pe\"\n{rules}")).unwrap();
         assert_eq!(compiler.compile_rules().unwrap().get_rules().len(), 2_000);

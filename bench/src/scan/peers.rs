@@ -21,13 +21,13 @@ pub(super) enum Peer {
     Yara,
     /// YARA-X.
     Yr,
-    /// See [`super::bare`].
+    /// See [`super::libyara`].
     Libyara,
 }
 
 /// The result of one program's scan of a sample.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Turn {
+pub(super) struct Measurement {
     pub(super) seconds: f64,
     /// Number of (rule, file) matches.
     pub(super) pairs: u64,
@@ -44,9 +44,9 @@ impl fmt::Display for Peer {
 }
 
 impl Peer {
-    /// Compiles the rules under `folder` into `output` and returns the files that have errors. `output` is valid only
+    /// Compiles the rules under `dir` into `output` and returns the files that have errors. `output` is valid only
     /// if there are none.
-    pub(super) fn compile(self, folder: &Path, files: &[PathBuf], output: &Path) -> Result<Vec<PathBuf>> {
+    pub(super) fn compile(self, dir: &Path, files: &[PathBuf], output: &Path) -> Result<Vec<PathBuf>> {
         let mut command = match self {
             Self::Yara => {
                 let mut yarac = Command::new("yarac");
@@ -55,7 +55,7 @@ impl Peer {
                     files
                         .iter()
                         .enumerate()
-                        .map(|(number, file)| format!("{}:{}", namespace(folder, number, file), file.display())),
+                        .map(|(number, file)| format!("{}:{}", namespace(dir, number, file), file.display())),
                 );
                 yarac.arg(output);
                 yarac
@@ -64,26 +64,26 @@ impl Peer {
                 let mut yr = Command::new("yr");
                 yr.args(["compile", "--disable-warnings", "--relaxed-re-syntax", "--path-as-namespace", "-o"])
                     .arg(output);
-                yr.args(EXTERNALS.iter().flat_map(|value| ["-d".to_owned(), as_json(value)])).arg(folder);
+                yr.args(EXTERNALS.iter().flat_map(|value| ["-d".to_owned(), as_json(value)])).arg(dir);
                 yr
             }
-            Self::Libyara => return compile_here(folder, files, output).map(|()| Vec::new()),
+            Self::Libyara => return compile_with_libyara(dir, files, output).map(|()| Vec::new()),
         };
         let result = run(&mut command)?;
         if result.status.success() {
             return Ok(Vec::new());
         }
-        let said = String::from_utf8_lossy(&result.stderr);
+        let output_text = String::from_utf8_lossy(&result.stderr);
         // Errors look like `FILE(LINE): ...` or `--> FILE:LINE:COLUMN`.
         let is_named =
-            |file: &&PathBuf| ["(", ":"].iter().any(|end| said.contains(&format!("{}{end}", file.display())));
-        let faulty: Vec<_> = files.iter().filter(is_named).cloned().collect();
-        ensure!(!faulty.is_empty(), "{self} does not compile the rules: {}", said.trim());
-        Ok(faulty)
+            |file: &&PathBuf| ["(", ":"].iter().any(|end| output_text.contains(&format!("{}{end}", file.display())));
+        let invalid: Vec<_> = files.iter().filter(is_named).cloned().collect();
+        ensure!(!invalid.is_empty(), "{self} does not compile the rules: {}", output_text.trim());
+        Ok(invalid)
     }
 
     /// Scans the files named in `list` with `threads` threads.
-    pub(super) fn scan(self, rules: &Path, list: &Path, threads: usize) -> Result<Turn> {
+    pub(super) fn scan(self, rules: &Path, list: &Path, threads: usize) -> Result<Measurement> {
         let threads = threads.to_string();
         let mut command;
         match self {
@@ -105,8 +105,8 @@ impl Peer {
             command.arg(&threads);
         }
         let (output, time) = timed(|| run(&mut command))?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "{self} ended with {}: {}", output.status, said.trim());
+        let output_text = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{self} ended with {}: {}", output.status, output_text.trim());
         let pairs = match self {
             Self::Libyara => return serde_json::from_slice(&output.stdout).context("libyara's turn is not readable"),
             Self::Yara => {
@@ -115,15 +115,15 @@ impl Peer {
             }
             Self::Yr => {
                 let lines = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
-                pairs_of(&lines.collect::<Result<Vec<Value>, _>>().context("failed to read what yr found")?)
+                count_matches(&lines.collect::<Result<Vec<Value>, _>>().context("failed to read what yr found")?)
             }
         };
-        Ok(Turn { seconds: time.as_secs_f64(), pairs })
+        Ok(Measurement { seconds: time.as_secs_f64(), pairs })
     }
 }
 
 /// Counts the (rule, file) matches in the JSON output of `yr` or `dragnet`.
-pub(super) fn pairs_of(lines: &[Value]) -> u64 {
+pub(super) fn count_matches(lines: &[Value]) -> u64 {
     let rules = lines.iter().filter_map(|line| line["rules"].as_array()).flatten();
     rules.filter(|rule| rule["namespace"].as_str().is_some_and(is_compared)).count() as u64
 }
@@ -135,12 +135,12 @@ pub(super) fn is_compared(namespace: &str) -> bool {
 }
 
 /// Returns a unique namespace for a file, because rule names may repeat across files.
-fn namespace(folder: &Path, number: usize, file: &Path) -> String {
-    let kind = file.strip_prefix(folder).ok().and_then(|below| below.iter().next()).unwrap_or_default();
+fn namespace(dir: &Path, number: usize, file: &Path) -> String {
+    let kind = file.strip_prefix(dir).ok().and_then(|below| below.iter().next()).unwrap_or_default();
     format!("{}/{number}", kind.display())
 }
 
-fn compile_here(folder: &Path, files: &[PathBuf], output: &Path) -> Result<()> {
+fn compile_with_libyara(dir: &Path, files: &[PathBuf], output: &Path) -> Result<()> {
     let mut compiler = Compiler::new()?;
     for external in EXTERNALS {
         let (name, value) = external.split_once('=').context("a variable without a value")?;
@@ -151,7 +151,7 @@ fn compile_here(folder: &Path, files: &[PathBuf], output: &Path) -> Result<()> {
         }
     }
     for (number, file) in files.iter().enumerate() {
-        let added = compiler.add_rules_file_with_namespace(file, &namespace(folder, number, file));
+        let added = compiler.add_rules_file_with_namespace(file, &namespace(dir, number, file));
         compiler = added.with_context(|| format!("libyara does not compile {}", file.display()))?;
     }
     compiler.compile_rules()?.save(output.to_str().context("the folder's path is not UTF-8")?)?;
@@ -183,11 +183,11 @@ mod tests {
         assert!(!is_compared("with-variables/3:rule /files/x"));
         let line =
             serde_json::json!({ "rules": [{ "namespace": "plain/a" }, { "namespace": "/rules/with-variables/b" }] });
-        assert_eq!(pairs_of(&[line]), 1);
+        assert_eq!(count_matches(&[line]), 1);
     }
 
     #[test]
-    fn variables_are_written_as_each_peer_wants_them() {
+    fn quotes_string_variables_for_yr() {
         assert_eq!(
             (as_json("filename=x"), as_json("file_size=0")),
             ("filename=\"x\"".to_owned(), "file_size=0".to_owned())

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use cpu_time::ThreadTime;
-use engine::{FileFacts, Hit, Program, ProgramPart, ProgramScanner, Sieving, UnitCost};
-use rules::{Folder, Links, Severity, Units};
+use engine::{FileVars, Hit, PrefilterMode, Program, ProgramPart, ProgramScanner, UnitCost};
+use rules::{RuleLoader, Severity, SymlinkPolicy, Units};
 
 use super::samples::{is_pe, shuffled};
-use super::{Question, as_f64, mixture};
+use super::{Benchmark, as_f64, mixture};
 use crate::report::{Better, Report, Row};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -27,22 +27,22 @@ const MAX_BYTES: u64 = 64 << 20;
 const SMALL_FILE_BYTES: usize = 4 << 10;
 const GENERATED: u32 = 10_000;
 /// Number of rules to list as the most expensive in libyara.
-const MOST_EXPENSIVE: usize = 8;
+const TOP_RULES: usize = 8;
 
 /// A category of files to measure.
-struct Kind {
+struct Category {
     name: &'static str,
     from: Vec<PathBuf>,
     is_wanted: fn(&Path) -> bool,
     /// Number of files per round.
     files: usize,
     /// Files are truncated to this size.
-    most_bytes: usize,
+    max_bytes: usize,
 }
 
 struct File {
     path: PathBuf,
-    facts: FileFacts,
+    facts: FileVars,
     bytes: Vec<u8>,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct Options<'a> {
     pub(super) pe: &'a [PathBuf],
     pub(super) rounds: u32,
     /// The benchmarks to run. Empty means all.
-    pub(super) only: &'a [Question],
+    pub(super) only: &'a [Benchmark],
 }
 
 pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
@@ -62,37 +62,37 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
     if options.rules.is_none() {
         mixture::write(rules, GENERATED)?;
     }
-    let (units, seconds) = timed(|| units_of(rules))?;
+    let (units, seconds) = timed(|| load_units(rules))?;
     println!("{} rules, read and understood in {seconds:.1} s", units.len());
-    let program = |sieving| {
+    let program = |mode| {
         let part = ProgramPart { name: "rules".to_owned(), units: Arc::clone(&units) };
-        timed(|| Program::new(vec![part], sieving).context("the rules do not compile together"))
+        timed(|| Program::new(vec![part], mode).context("the rules do not compile together"))
     };
     // Disable the prefilter's spot checks. They take 1% of the time overall, but so few files would get one check or
     // none.
-    let (ours, seconds) = program(Sieving::On { check_every: 0 })?;
-    let (libyara, seconds_of_libyara) = program(Sieving::Off)?;
-    println!("ready to scan in {seconds:.1} s, libyara in {seconds_of_libyara:.1} s\n");
+    let (ours, seconds) = program(PrefilterMode::On { check_every: 0 })?;
+    let (libyara, libyara_seconds) = program(PrefilterMode::Off)?;
+    println!("ready to scan in {seconds:.1} s, libyara in {libyara_seconds:.1} s\n");
 
     let mut rows = Vec::new();
-    let mut kind = |question, name, from: &[PathBuf], is_wanted, files, most_bytes| {
-        if options.only.is_empty() || options.only.contains(&question) {
-            let kind = Kind { name, from: from.to_vec(), is_wanted, files, most_bytes };
+    let mut kind = |benchmark, name, from: &[PathBuf], is_wanted, files, max_bytes| {
+        if options.only.is_empty() || options.only.contains(&benchmark) {
+            let kind = Category { name, from: from.to_vec(), is_wanted, files, max_bytes };
             rows.extend(kind.measure(&ours, &libyara, &units, options.rounds)?);
         }
         anyhow::Ok(())
     };
-    kind(Question::Ordinary, "ordinary files", options.files, |_| true, 1_000, usize::MAX)?;
-    kind(Question::Small, "their first 4 KiB", options.files, |_| true, 1_500, SMALL_FILE_BYTES)?;
-    kind(Question::Pe, "PE files", options.pe, is_pe, 250, usize::MAX)?;
-    kind(Question::Sources, "rule sources", &[rules.to_owned()], |_| true, 300, usize::MAX)?;
+    kind(Benchmark::Ordinary, "ordinary files", options.files, |_| true, 1_000, usize::MAX)?;
+    kind(Benchmark::Small, "their first 4 KiB", options.files, |_| true, 1_500, SMALL_FILE_BYTES)?;
+    kind(Benchmark::Pe, "PE files", options.pe, is_pe, 250, usize::MAX)?;
+    kind(Benchmark::Sources, "rule sources", &[rules.to_owned()], |_| true, 300, usize::MAX)?;
     ensure!(!rows.is_empty(), "--quick measures `ordinary`, `small`, `pe` and `sources` alone");
     Ok(rows)
 }
 
 /// Returns the units of the rule files in a directory that compile.
-fn units_of(rules: &Path) -> Result<Arc<Units>> {
-    let mut sources = Folder::open(rules, Links::Name)?.sources()?;
+fn load_units(rules: &Path) -> Result<Arc<Units>> {
+    let mut sources = RuleLoader::open(rules, SymlinkPolicy::Report)?.sources()?;
     let problems = engine::check_each(&sources, &[]);
     let mut is_good = problems.iter().map(|found| found.iter().all(|problem| problem.severity != Severity::Error));
     sources.retain(|_| is_good.next().unwrap_or(false));
@@ -107,13 +107,13 @@ struct Speeds {
     libyara: f64,
 }
 
-impl Kind {
+impl Category {
     fn measure(&self, ours: &Program, libyara: &Program, units: &Units, rounds: u32) -> Result<Vec<Row>> {
         let rounds = usize::try_from(rounds)? + 1;
         let files = self.choose(rounds * self.files)?;
         let in_round = files.len() / rounds;
         if in_round == 0 {
-            return Ok(vec![Row::left_out(&format!("there are no {} here; name a folder with them", self.name))]);
+            return Ok(vec![Row::skipped(&format!("there are no {} here; name a folder with them", self.name))]);
         }
         let (mut ours, mut libyara) = (ours.scanner(), libyara.scanner());
         let mut speeds = Vec::new();
@@ -121,10 +121,10 @@ impl Kind {
         // Time and run count in libyara, by unit.
         let mut spent: BTreeMap<usize, (Duration, u32)> = BTreeMap::new();
         for files in files.chunks_exact(in_round) {
-            let (mut seconds, mut seconds_of_libyara) = (0.0, 0.0);
+            let (mut seconds, mut libyara_seconds) = (0.0, 0.0);
             for batch in files.chunks(BATCH) {
                 let (found, time) = timed(|| scan(&mut ours, batch))?;
-                let (expected, time_of_libyara) = timed(|| scan(&mut libyara, batch))?;
+                let (expected, libyara_time) = timed(|| scan(&mut libyara, batch))?;
                 for ((file, found), expected) in batch.iter().zip(&found).zip(&expected) {
                     let rules = |hits: &[Hit]| hits.iter().map(|hit| hit.rule.clone()).collect::<Vec<_>>().join(", ");
                     let is_same = found == expected;
@@ -132,22 +132,22 @@ impl Kind {
                     findings += found.len();
                 }
                 seconds += time;
-                seconds_of_libyara += time_of_libyara;
+                libyara_seconds += libyara_time;
             }
             let mut in_libyara = Duration::ZERO;
-            for UnitCost { place, files, time, .. } in ours.take_costs() {
-                let (of_unit, runs) = spent.entry(place).or_default();
-                (*of_unit, *runs, in_libyara) = (*of_unit + time, *runs + files, in_libyara + time);
+            for UnitCost { index: position, files, time, .. } in ours.take_costs() {
+                let (unit_time, runs) = spent.entry(position).or_default();
+                (*unit_time, *runs, in_libyara) = (*unit_time + time, *runs + files, in_libyara + time);
             }
-            println!("  {seconds:.2} s, {:.2} s of it in libyara; {seconds_of_libyara:.2} s", in_libyara.as_secs_f64());
+            println!("  {seconds:.2} s, {:.2} s of it in libyara; {libyara_seconds:.2} s", in_libyara.as_secs_f64());
             let amount = self.amount(files);
-            speeds.push(Speeds { ours: amount / seconds, libyara: amount / seconds_of_libyara });
+            speeds.push(Speeds { ours: amount / seconds, libyara: amount / libyara_seconds });
         }
         let bytes: usize = files.iter().map(|file| file.bytes.len()).sum();
         println!("{} {}: {bytes} bytes, {findings} findings, the same on both sides", files.len(), self.name);
         let mut spent: Vec<_> = spent.into_iter().collect();
         spent.sort_by_key(|(_, (time, _))| std::cmp::Reverse(*time));
-        for (unit, (time, runs)) in spent.iter().take(MOST_EXPENSIVE) {
+        for (unit, (time, runs)) in spent.iter().take(TOP_RULES) {
             println!("  {}: {runs} files, {:.2} s", units.get(*unit).rules.join(", "), time.as_secs_f64());
         }
         let first = speeds.remove(0);
@@ -160,13 +160,13 @@ impl Kind {
         Ok(rows)
     }
 
-    fn row(&self, what: &str, Speeds { ours, libyara }: Speeds) -> Row {
+    fn row(&self, label: &str, Speeds { ours, libyara }: Speeds) -> Row {
         let unit = if self.is_small() { "files/s" } else { "MB/s" };
-        Row::against_peer(what, unit, ours, libyara, Better::More)
+        Row::against_peer(label, unit, ours, libyara, Better::Higher)
     }
 
     fn is_small(&self) -> bool {
-        self.most_bytes == SMALL_FILE_BYTES
+        self.max_bytes == SMALL_FILE_BYTES
     }
 
     fn amount(&self, files: &[File]) -> f64 {
@@ -179,13 +179,13 @@ impl Kind {
 
     /// Reads up to `count` files in a deterministic pseudorandom order.
     fn choose(&self, count: usize) -> Result<Vec<File>> {
-        let least = if self.is_small() { SMALL_FILE_BYTES as u64 } else { 1 };
-        let there: Vec<_> = self.from.iter().filter(|folder| folder.is_dir()).cloned().collect();
-        let paths = shuffled(&there)?.into_iter().filter(|(_, size)| (least..MAX_BYTES).contains(size));
+        let min_bytes = if self.is_small() { SMALL_FILE_BYTES as u64 } else { 1 };
+        let existing: Vec<_> = self.from.iter().filter(|dir| dir.is_dir()).cloned().collect();
+        let paths = shuffled(&existing)?.into_iter().filter(|(_, size)| (min_bytes..MAX_BYTES).contains(size));
         let read = |(path, _): (PathBuf, u64)| {
             let mut bytes = fs::read(&path).ok()?; // deleted or unreadable
-            bytes.truncate(self.most_bytes);
-            let facts = FileFacts::new(path.as_os_str().as_encoded_bytes(), bytes.len() as u64);
+            bytes.truncate(self.max_bytes);
+            let facts = FileVars::new(path.as_os_str().as_encoded_bytes(), bytes.len() as u64);
             Some(File { path, facts, bytes })
         };
         Ok(paths.filter(|(path, _)| (self.is_wanted)(path)).filter_map(read).take(count).collect())
@@ -201,7 +201,7 @@ fn scan(scanner: &mut ProgramScanner<'_>, files: &[File]) -> Result<Vec<Vec<Hit>
 
 /// Runs `work` and returns its result and this thread's CPU time in seconds.
 fn timed<T>(work: impl FnOnce() -> Result<T>) -> Result<(T, f64)> {
-    let began = ThreadTime::now();
-    let done = work()?;
-    Ok((done, began.elapsed().as_secs_f64()))
+    let start = ThreadTime::now();
+    let result = work()?;
+    Ok((result, start.elapsed().as_secs_f64()))
 }

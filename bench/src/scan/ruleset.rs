@@ -18,58 +18,58 @@ pub(super) struct Ruleset {
     pub(super) rules: PathBuf,
     /// Number of rules.
     pub(super) count: u64,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Ruleset {
     /// Copies the rules at `source`, omitting files that any program fails to compile.
-    pub(super) fn of(source: &Path, folder: PathBuf, peers: &[Peer]) -> Result<Self> {
-        let rules = folder.join("rules");
+    pub(super) fn prepare(source: &Path, dir: PathBuf, peers: &[Peer]) -> Result<Self> {
+        let rules = dir.join("rules");
         let root = if source.is_dir() { source } else { source.parent().unwrap_or(source) };
         for file in rule_files(source)? {
             let text = fs::read(&file).with_context(|| format!("failed to read {}", file.display()))?;
-            let kind = if asks_variables(&String::from_utf8_lossy(&text)) { WITH_VARIABLES } else { "plain" };
+            let kind = if uses_variables(&String::from_utf8_lossy(&text)) { WITH_VARIABLES } else { "plain" };
             let copy = rules.join(kind).join(file.strip_prefix(root).unwrap_or(&file));
             fs::create_dir_all(copy.parent().context("a file without a folder")?)?;
             fs::write(&copy, text).with_context(|| format!("failed to write {}", copy.display()))?;
         }
         let mut files = rule_files(&rules)?;
         ensure!(!files.is_empty(), "there are no rules in {}", source.display());
-        let (all, ruleset) = (files.len(), Self { rules, count: 0, folder });
+        let (all, ruleset) = (files.len(), Self { rules, count: 0, dir });
         let count = until_all_compile(&mut files, || ruleset.check())?;
         // All programs must use the same files, so a peer recompiles whenever more files have been removed.
         let mut compiled = vec![0; peers.len()];
-        while let Some(place) = compiled.iter().position(|count| *count != files.len()) {
-            let peer = peers[place];
+        while let Some(position) = compiled.iter().position(|count| *count != files.len()) {
+            let peer = peers[position];
             until_all_compile(&mut files, || {
-                let faulty = peer.compile(&ruleset.rules, &rule_files(&ruleset.rules)?, &ruleset.compiled(peer))?;
-                Ok((faulty, 0))
+                let invalid = peer.compile(&ruleset.rules, &rule_files(&ruleset.rules)?, &ruleset.compiled(peer))?;
+                Ok((invalid, 0))
             })?;
-            compiled[place] = files.len();
+            compiled[position] = files.len();
         }
-        let left_out = all - files.len();
+        let skipped = all - files.len();
         // The first count still includes the rules in files that the peers rejected.
-        let count = if left_out == 0 { count } else { ruleset.check()?.1 };
+        let count = if skipped == 0 { count } else { ruleset.check()?.1 };
         println!(
-            "{}: {count} rules; {left_out} of {all} files are left out, as not all sides compile them",
+            "{}: {count} rules; {skipped} of {all} files are left out, as not all sides compile them",
             source.display()
         );
         Ok(Self { count, ..ruleset })
     }
 
-    pub(super) fn generated(count: u32, folder: PathBuf, peers: &[Peer]) -> Result<Self> {
-        let source = folder.join("generated");
+    pub(super) fn generated(count: u32, dir: PathBuf, peers: &[Peer]) -> Result<Self> {
+        let source = dir.join("generated");
         mixture::write(&source, count)?;
-        Self::of(&source, folder, peers)
+        Self::prepare(&source, dir, peers)
     }
 
     /// Returns the path of a peer's compiled rules.
     pub(super) fn compiled(&self, peer: Peer) -> PathBuf {
-        self.folder.join(format!("{peer:?}.compiled"))
+        self.dir.join(format!("{peer:?}.compiled"))
     }
 
     /// Adds or changes a rule that never matches, so that the ruleset misses any compilation cache.
-    pub(super) fn renew(&self, version: u32) -> Result<()> {
+    pub(super) fn bump_version(&self, version: u32) -> Result<()> {
         let file = self.rules.join("plain").join("version.yar");
         let rule = format!("rule version_{version} {{ condition: filesize == 0 and filesize == {} }}\n", version + 1);
         fs::write(&file, rule).with_context(|| format!("failed to write {}", file.display()))
@@ -77,47 +77,48 @@ impl Ruleset {
 
     /// Returns the files that `dragnet` rejects or, if there are none, the number of rules.
     fn check(&self) -> Result<(Vec<PathBuf>, u64)> {
-        let mut command = Command::new(cluster::beside_us()?.join("dragnet"));
+        let mut command = Command::new(cluster::binary_dir()?.join("dragnet"));
         let output =
             command.args(["--json", "rules", "check"]).arg(&self.rules).output().context("failed to run dragnet")?;
         // Errors go to standard error, one JSON object per line.
-        let told = if output.status.success() { &output.stdout } else { &output.stderr };
-        let told = String::from_utf8_lossy(told);
-        let objects: Vec<Value> = told.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+        let printed = if output.status.success() { &output.stdout } else { &output.stderr };
+        let printed = String::from_utf8_lossy(printed);
+        let objects: Vec<Value> = printed.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
         if output.status.success() {
             let count = objects.iter().find_map(|object| object["rules"].as_u64());
             return Ok((Vec::new(), count.context("dragnet does not say how many rules there are")?));
         }
         let errors = objects.iter().filter(|object| object["severity"] == "error");
-        let faulty: BTreeSet<PathBuf> =
+        let invalid: BTreeSet<PathBuf> =
             errors.filter_map(|object| object["file"].as_str().map(PathBuf::from)).collect();
-        ensure!(!faulty.is_empty(), "dragnet does not take the rules: {}", told.trim());
-        Ok((faulty.into_iter().collect(), 0))
+        ensure!(!invalid.is_empty(), "dragnet does not take the rules: {}", printed.trim());
+        Ok((invalid.into_iter().collect(), 0))
     }
 }
 
 /// Removes the files that `compile` rejects until it succeeds, and returns its final count.
 fn until_all_compile(files: &mut Vec<PathBuf>, compile: impl Fn() -> Result<(Vec<PathBuf>, u64)>) -> Result<u64> {
     loop {
-        let (faulty, said) = compile()?;
-        if faulty.is_empty() {
-            return Ok(said);
+        let (invalid, count) = compile()?;
+        if invalid.is_empty() {
+            return Ok(count);
         }
-        for file in &faulty {
+        for file in &invalid {
             fs::remove_file(file).with_context(|| format!("failed to remove {}", file.display()))?;
         }
-        files.retain(|file| !faulty.contains(file));
+        files.retain(|file| !invalid.contains(file));
         ensure!(!files.is_empty(), "none of the rule files compiles on all sides");
     }
 }
 
 /// Returns whether an unquoted word is the name of an external variable. A false positive only excludes the file from
 /// the comparison of findings.
-fn asks_variables(text: &str) -> bool {
+fn uses_variables(text: &str) -> bool {
     let names: Vec<&str> = EXTERNALS.iter().filter_map(|external| Some(external.split_once('=')?.0)).collect();
     text.lines().any(|line| {
         let outside = line.split('"').step_by(2);
-        let mut words = outside.flat_map(|part| part.split(|letter: char| !letter.is_alphanumeric() && letter != '_'));
+        let mut words =
+            outside.flat_map(|part| part.split(|character: char| !character.is_alphanumeric() && character != '_'));
         words.any(|word| names.contains(&word))
     })
 }
@@ -127,8 +128,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_variable_is_told_from_a_word_in_quotes() {
-        assert!(asks_variables("condition:\n  uint16(0) == 0x5a4d and filename == \"a.exe\""));
-        assert!(!asks_variables("meta:\n  description = \"looks at the filename\"\n  original_filename = 1"));
+    fn ignores_variable_names_in_quotes() {
+        assert!(uses_variables("condition:\n  uint16(0) == 0x5a4d and filename == \"a.exe\""));
+        assert!(!uses_variables("meta:\n  description = \"looks at the filename\"\n  original_filename = 1"));
     }
 }

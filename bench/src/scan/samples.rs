@@ -11,19 +11,19 @@ use crate::generate::{self, Random};
 const SMALL_FILES: u64 = 20_000;
 const SMALL_FILE_BYTES: usize = 4 << 10;
 const SEED: u64 = 20_240_301;
-/// Files larger than 1/`MAX_SHARE` of a sample are skipped, because they would dominate it.
-const MAX_SHARE: u64 = 32;
-const PART: &str = "part";
-const REST: &str = "rest";
+/// Files larger than 1/`MAX_FILE_DIVISOR` of a sample are skipped, because they would dominate it.
+const MAX_FILE_DIVISOR: u64 = 32;
+const SUBSET_DIR: &str = "part";
+const REST_DIR: &str = "rest";
 
 pub(super) struct Sample {
     /// The sample's label in the report.
-    pub(super) what: &'static str,
-    pub(super) folder: PathBuf,
+    pub(super) label: &'static str,
+    pub(super) dir: PathBuf,
     pub(super) all: Amount,
     /// A subdirectory with a subset of the files, for peers that would take minutes to scan all of them.
-    pub(super) part: PathBuf,
-    pub(super) of_part: Amount,
+    pub(super) subset: PathBuf,
+    pub(super) subset_amount: Amount,
     /// A file that lists the subset's paths, one per line.
     pub(super) list: PathBuf,
     /// Target speedup over `yara` and `yr`.
@@ -37,69 +37,69 @@ pub(super) struct Amount {
 }
 
 impl Sample {
-    /// Copies up to `bytes` of files from `from`, chosen by a hash of their paths. One in `share` files goes into the
+    /// Copies up to `bytes` of files from `from`, chosen by a hash of their paths. One in `divisor` files goes into the
     /// subset.
-    pub(super) fn of(
-        what: &'static str,
+    pub(super) fn collect(
+        label: &'static str,
         target: f64,
         from: &[PathBuf],
-        (bytes, share): (u64, usize),
+        (bytes, divisor): (u64, usize),
         is_wanted: fn(&Path) -> bool,
         to: &Path,
     ) -> Result<Option<Self>> {
         let files = shuffled(from)?;
-        let folder = to.join(what.replace(' ', "-"));
-        let (mut left, mut count) = (bytes, 0);
+        let dir = to.join(label.replace(' ', "-"));
+        let (mut remaining, mut count) = (bytes, 0);
         for (path, size) in files {
-            if size > left.min(bytes / MAX_SHARE) || !is_wanted(&path) {
+            if size > remaining.min(bytes / MAX_FILE_DIVISOR) || !is_wanted(&path) {
                 continue;
             }
-            left -= size;
-            let below = folder.join(if count % share == 0 { PART } else { REST });
+            remaining -= size;
+            let below = dir.join(if count % divisor == 0 { SUBSET_DIR } else { REST_DIR });
             count += 1;
             let copy = below.join(path.strip_prefix("/").unwrap_or(&path));
             fs::create_dir_all(copy.parent().context("a file without a folder")?)?;
             fs::copy(&path, &copy).with_context(|| format!("failed to copy {}", path.display()))?;
         }
-        if !folder.is_dir() {
+        if !dir.is_dir() {
             return Ok(None);
         }
-        Self::in_folder(what, target, folder).map(Some)
+        Self::from_dir(label, target, dir).map(Some)
     }
 
     /// Generates a sample of 4 KiB files that are half text and half random bytes.
-    pub(super) fn small(target: f64, (bytes, share): (u64, usize), to: &Path) -> Result<Self> {
-        let folder = to.join("small");
+    pub(super) fn small(target: f64, (bytes, divisor): (u64, usize), to: &Path) -> Result<Self> {
+        let dir = to.join("small");
         let count = usize::try_from((bytes / SMALL_FILE_BYTES as u64).clamp(1, SMALL_FILES))?;
-        let of_part = count.div_ceil(share);
-        generate::files(&folder.join(PART), of_part, SMALL_FILE_BYTES, SEED)?;
-        generate::files(&folder.join(REST), count - of_part, SMALL_FILE_BYTES, SEED + 1)?;
-        Self::in_folder("files of 4 KiB", target, folder)
+        let subset_amount = count.div_ceil(divisor);
+        generate::files(&dir.join(SUBSET_DIR), subset_amount, SMALL_FILE_BYTES, SEED)?;
+        generate::files(&dir.join(REST_DIR), count - subset_amount, SMALL_FILE_BYTES, SEED + 1)?;
+        Self::from_dir("files of 4 KiB", target, dir)
     }
 
-    fn in_folder(what: &'static str, target: f64, folder: PathBuf) -> Result<Self> {
+    fn from_dir(label: &'static str, target: f64, dir: PathBuf) -> Result<Self> {
         let (mut all, mut files) = (Vec::new(), Vec::new());
-        let part = folder.join(PART);
-        self::list(&folder, &mut all)?;
-        self::list(&part, &mut files)?;
-        ensure!(!files.is_empty(), "there are no files in {}", part.display());
+        let subset = dir.join(SUBSET_DIR);
+        self::list(&dir, &mut all)?;
+        self::list(&subset, &mut files)?;
+        ensure!(!files.is_empty(), "there are no files in {}", subset.display());
         let paths: Vec<_> = files.iter().map(|(path, _)| path.display().to_string()).collect();
-        let list = folder.with_extension("list");
+        let list = dir.with_extension("list");
         fs::write(&list, paths.join("\n") + "\n").with_context(|| format!("failed to write {}", list.display()))?;
-        let (all, of_part) = (Amount::of(&all), Amount::of(&files));
-        println!("{what}: {} files, {} bytes; {} of them for the others", all.files, all.bytes, of_part.files);
-        Ok(Self { what, folder, all, part, of_part, list, target })
+        let (all, subset_amount) = (Amount::from_files(&all), Amount::from_files(&files));
+        println!("{label}: {} files, {} bytes; {} of them for the others", all.files, all.bytes, subset_amount.files);
+        Ok(Self { label, dir, all, subset, subset_amount, list, target })
     }
 }
 
 impl Amount {
-    fn of(files: &[(PathBuf, u64)]) -> Self {
+    fn from_files(files: &[(PathBuf, u64)]) -> Self {
         Self { files: files.len() as u64, bytes: files.iter().map(|(_, size)| size).sum() }
     }
 
     /// Returns the amount and the throughput unit: files for 4 KiB samples, otherwise MB.
     #[expect(clippy::cast_precision_loss, reason = "2^53 bytes are more than any bench reads")]
-    pub(super) fn counted(self) -> (f64, &'static str) {
+    pub(super) fn with_unit(self) -> (f64, &'static str) {
         if self.bytes == self.files * SMALL_FILE_BYTES as u64 {
             (self.files as f64, "files/s")
         } else {
@@ -111,7 +111,7 @@ impl Amount {
 /// Returns the files in these directories and their sizes, in a deterministic pseudorandom order.
 pub(super) fn shuffled(from: &[PathBuf]) -> Result<Vec<(PathBuf, u64)>> {
     let mut files = Vec::new();
-    from.iter().try_for_each(|folder| list(folder, &mut files))?;
+    from.iter().try_for_each(|dir| list(dir, &mut files))?;
     files.sort_by_cached_key(|(path, _)| {
         let bytes = path.as_os_str().as_encoded_bytes();
         bytes.iter().fold(SEED, |hash, byte| Random::from_seed(hash ^ u64::from(*byte)).next())
@@ -126,9 +126,9 @@ pub(super) fn is_pe(path: &Path) -> bool {
 
 /// Lists regular files and their sizes recursively. Skips empty files, and paths that are not UTF-8 or contain a
 /// newline.
-fn list(folder: &Path, files: &mut Vec<(PathBuf, u64)>) -> Result<()> {
-    for entry in fs::read_dir(folder).with_context(|| format!("failed to list {}", folder.display()))? {
-        let entry = entry.with_context(|| format!("failed to list {}", folder.display()))?;
+fn list(dir: &Path, files: &mut Vec<(PathBuf, u64)>) -> Result<()> {
+    for entry in fs::read_dir(dir).with_context(|| format!("failed to list {}", dir.display()))? {
+        let entry = entry.with_context(|| format!("failed to list {}", dir.display()))?;
         let path = entry.path();
         let Ok(metadata) = fs::symlink_metadata(&path) else { continue }; // deleted since the listing
         if metadata.is_dir() {
@@ -145,20 +145,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sample_is_the_same_again_and_no_larger_than_wanted() {
+    fn sample_is_deterministic_and_within_its_size() {
         let (from, one, other) =
             (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         generate::files(from.path(), 80, 100, 7).unwrap();
         fs::write(from.path().join("large"), vec![0; 900]).unwrap();
         let sample = |to: &Path| {
-            let (from, most) = ([from.path().to_owned()], (4_000, 4));
-            let sample = Sample::of("some files", 1.0, &from, most, |_| true, to).unwrap().unwrap();
+            let (from, limits) = ([from.path().to_owned()], (4_000, 4));
+            let sample = Sample::collect("some files", 1.0, &from, limits, |_| true, to).unwrap().unwrap();
             assert_eq!(sample.all, Amount { files: 40, bytes: 4_000 });
-            assert_eq!(sample.of_part, Amount { files: 10, bytes: 1_000 });
+            assert_eq!(sample.subset_amount, Amount { files: 10, bytes: 1_000 });
             fs::read_to_string(sample.list).unwrap().replace(&to.display().to_string(), "")
         };
         assert_eq!(sample(one.path()), sample(other.path()));
-        let pe = Sample::of("PE files", 1.0, &[from.path().to_owned()], (4_000, 4), is_pe, one.path());
+        let pe = Sample::collect("PE files", 1.0, &[from.path().to_owned()], (4_000, 4), is_pe, one.path());
         assert!(pe.unwrap().is_none());
     }
 }

@@ -15,17 +15,17 @@ use tokio::runtime::Runtime;
 
 use super::control;
 use crate::{
-    cluster::{Running, beside_us, free_address},
-    measure::{Cpu, tree_of},
+    cluster::{ChildProcess, binary_dir, free_address},
+    measure::{Cpu, process_tree},
 };
 
-const START_DEADLINE: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Members {
     program: PathBuf,
     pub(crate) addresses: Vec<String>,
-    running: Vec<Running>,
-    folder: TempDir,
+    running: Vec<ChildProcess>,
+    dir: TempDir,
     /// Directory of the certificate that all members share.
     identity: Option<PathBuf>,
 }
@@ -35,11 +35,11 @@ impl Members {
     pub(crate) fn start(runtime: &Runtime, program: Option<PathBuf>, identity: Option<PathBuf>) -> Result<Self> {
         let program = match program {
             Some(program) => program,
-            None => beside_us()?.join("orchestrator"),
+            None => binary_dir()?.join("orchestrator"),
         };
-        let folder = tempfile::tempdir().context("failed to create a folder for the cluster")?;
+        let dir = tempfile::tempdir().context("failed to create a folder for the cluster")?;
         let addresses = (0..3).map(|_| free_address()).collect::<Result<_>>()?;
-        let mut members = Self { program, addresses, running: Vec::new(), folder, identity };
+        let mut members = Self { program, addresses, running: Vec::new(), dir, identity };
         for number in 0..3 {
             let member = members.spawn(number)?;
             members.running.push(member);
@@ -48,12 +48,12 @@ impl Members {
         Ok(members)
     }
 
-    fn spawn(&self, number: usize) -> Result<Running> {
+    fn spawn(&self, number: usize) -> Result<ChildProcess> {
         let name = format!("orchestrator-{}", number + 1);
         let mut command = Command::new(&self.program);
-        command.arg("--dir").arg(self.folder.path().join(&name));
+        command.arg("--dir").arg(self.dir.path().join(&name));
         command.args(["--listen", &self.addresses[number]]);
-        command.arg("--storage").arg(format!("file://{}", self.folder.path().join("objects").display()));
+        command.arg("--storage").arg(format!("file://{}", self.dir.path().join("objects").display()));
         // Disable object verification. Simulated workers write no objects, so all would be reported as lost.
         command.env("DRAGNET_VERIFY_OBJECTS_PER_S", "0");
         if let Some(identity) = &self.identity {
@@ -66,21 +66,21 @@ impl Members {
             let others = self.addresses.iter().filter(|address| **address != self.addresses[number]);
             command.args(["--join", &others.map(String::as_str).collect::<Vec<_>>().join(",")]);
         }
-        Running::start(command, &self.folder.path().join(name).with_extension("log"))
+        ChildProcess::start(command, &self.dir.path().join(name).with_extension("log"))
     }
 
     /// Waits until `voters` voters are ready.
     fn wait(&mut self, runtime: &Runtime, voters: usize) -> Result<()> {
-        let deadline = Instant::now() + START_DEADLINE;
+        let deadline = Instant::now() + START_TIMEOUT;
         loop {
-            self.running.iter_mut().try_for_each(Running::check_alive)?;
+            self.running.iter_mut().try_for_each(ChildProcess::check_alive)?;
             let states = self.addresses.iter().filter_map(|address| runtime.block_on(control::status(address)));
             let ready = states
                 .filter(|status| status.ready && status.members.iter().filter(|member| member.voter).count() >= voters);
             if ready.count() >= voters {
                 return Ok(());
             }
-            ensure!(Instant::now() < deadline, "{voters} members were not ready within {START_DEADLINE:?}");
+            ensure!(Instant::now() < deadline, "{voters} members were not ready within {START_TIMEOUT:?}");
             sleep(Duration::from_millis(50));
         }
     }
@@ -92,7 +92,7 @@ impl Members {
     }
 
     /// Restarts killed members and waits until all 3 voters are ready.
-    pub(super) fn revive(&mut self, runtime: &Runtime) -> Result<()> {
+    pub(super) fn restart_killed(&mut self, runtime: &Runtime) -> Result<()> {
         for number in 0..self.running.len() {
             if self.running[number].check_alive().is_err() {
                 self.running[number] = self.spawn(number)?;
@@ -103,7 +103,7 @@ impl Members {
 
     /// Returns the total CPU time of the members since they started.
     pub(super) fn cpu(&self) -> Result<Cpu> {
-        let own = |member: &Running| Ok(tree_of(member.id())?.values().map(|process| process.own).sum());
+        let own = |member: &ChildProcess| Ok(process_tree(member.id())?.values().map(|process| process.own).sum());
         self.running.iter().map(own).sum()
     }
 }

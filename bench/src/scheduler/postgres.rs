@@ -32,15 +32,15 @@ COMMIT;
 
 /// The results of one `pgbench` run.
 #[derive(Debug)]
-pub(super) struct Turn {
+pub(super) struct Measurement {
     /// Sorted latencies in milliseconds.
-    waits: Vec<f64>,
+    latencies: Vec<f64>,
     pub(super) per_second: f64,
 }
 
-impl Turn {
-    pub(super) fn wait(&self, share: f64) -> f64 {
-        quantile(&self.waits, share)
+impl Measurement {
+    pub(super) fn latency(&self, fraction: f64) -> f64 {
+        quantile(&self.latencies, fraction)
     }
 }
 
@@ -48,7 +48,7 @@ impl Turn {
 pub(super) struct Postgres {
     programs: PathBuf,
     address: (String, String),
-    folder: TempDir,
+    dir: TempDir,
     pub(super) version: String,
 }
 
@@ -62,25 +62,25 @@ impl Postgres {
     /// Starts a server, or returns `None` if PostgreSQL is not installed.
     pub(super) fn start() -> Result<Option<Self>> {
         let Some(programs) = programs() else { return Ok(None) };
-        let folder = tempfile::tempdir().context("failed to create a folder for PostgreSQL")?;
+        let dir = tempfile::tempdir().context("failed to create a folder for PostgreSQL")?;
         let address = free_address()?;
         let (host, port) = address.rsplit_once(':').context("an address has a port")?;
-        let mut server = Self { programs, address: (host.to_owned(), port.to_owned()), folder, version: String::new() };
+        let mut server = Self { programs, address: (host.to_owned(), port.to_owned()), dir, version: String::new() };
         if rustix::process::geteuid().is_root() {
             let mut chown = Command::new("chown");
-            run(chown.arg(ACCOUNT).arg(server.folder.path()))?;
+            run(chown.arg(ACCOUNT).arg(server.dir.path()))?;
         }
         run(server.program("initdb").args(["--auth", "trust", "--pgdata"]).arg(server.data()))?;
         let options =
             format!("-p {port} -c listen_addresses={host} -c unix_socket_directories= -c max_connections=300");
-        let log = server.folder.path().join("log");
+        let log = server.dir.path().join("log");
         run(server.control().arg("--log").arg(log).args(["--options", &options, "start"]))?;
-        server.version = server.ask("SHOW server_version")?.trim().to_owned();
+        server.version = server.query("SHOW server_version")?.trim().to_owned();
         Ok(Some(server))
     }
 
     /// Runs `clients` clients that claim jobs at a total of `rate` per second, or as fast as possible.
-    pub(super) fn turn(&self, clients: u32, rate: Option<f64>, time: Duration) -> Result<Turn> {
+    pub(super) fn measure(&self, clients: u32, rate: Option<f64>, time: Duration) -> Result<Measurement> {
         for statement in [
             "DROP TABLE IF EXISTS jobs",
             "CREATE TABLE jobs (id bigint PRIMARY KEY, corpus int NOT NULL, segment int NOT NULL, state smallint NOT NULL DEFAULT 0, \
@@ -90,9 +90,9 @@ impl Postgres {
             "VACUUM ANALYZE jobs",
             "CHECKPOINT",
         ] {
-            self.ask(statement)?;
+            self.query(statement)?;
         }
-        let (script, log) = (self.folder.path().join("claim.sql"), self.folder.path().join("turn"));
+        let (script, log) = (self.dir.path().join("claim.sql"), self.dir.path().join("turn"));
         fs::write(&script, CLAIM).with_context(|| format!("failed to write {}", script.display()))?;
         let mut pgbench = self.program("pgbench");
         pgbench.args(["--no-vacuum", "--protocol", "prepared", "--define", "id=0", "--log", "--jobs", "1"]);
@@ -101,37 +101,37 @@ impl Postgres {
         if let Some(rate) = rate {
             pgbench.args(["--rate", &rate.to_string()]);
         }
-        run(self.at_server(&mut pgbench))?;
-        let mut waits = self.take_log()?;
-        ensure!(!waits.is_empty(), "no job was claimed");
-        waits.sort_by(f64::total_cmp);
-        let per_second = waits.len() as f64 / time.as_secs().max(1) as f64;
-        Ok(Turn { waits, per_second })
+        run(self.connect_args(&mut pgbench))?;
+        let mut latencies = self.take_log()?;
+        ensure!(!latencies.is_empty(), "no job was claimed");
+        latencies.sort_by(f64::total_cmp);
+        let per_second = latencies.len() as f64 / time.as_secs().max(1) as f64;
+        Ok(Measurement { latencies, per_second })
     }
 
     /// Reads and deletes the `pgbench` log. Returns each transaction's latency from its scheduled start, in
     /// milliseconds.
     fn take_log(&self) -> Result<Vec<f64>> {
-        let mut waits = Vec::new();
-        for entry in fs::read_dir(self.folder.path()).context("failed to look for the log of pgbench")? {
+        let mut latencies = Vec::new();
+        for entry in fs::read_dir(self.dir.path()).context("failed to look for the log of pgbench")? {
             let path = entry.context("failed to look for the log of pgbench")?.path();
             if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("turn.")) {
                 let text = fs::read_to_string(&path).with_context(|| format!("failed to read {}", path.display()))?;
                 // The columns are client, transaction, microseconds, script, and so on.
                 let micros = text.lines().filter_map(|line| line.split(' ').nth(2)?.parse::<f64>().ok());
-                waits.extend(micros.map(|micros| micros / 1e3));
+                latencies.extend(micros.map(|micros| micros / 1e3));
                 fs::remove_file(&path).with_context(|| format!("failed to remove {}", path.display()))?;
             }
         }
-        Ok(waits)
+        Ok(latencies)
     }
 
-    fn ask(&self, statement: &str) -> Result<String> {
+    fn query(&self, statement: &str) -> Result<String> {
         let mut psql = self.program("psql");
-        run(self.at_server(psql.args(["--no-psqlrc", "--tuples-only", "--no-align", "--command", statement])))
+        run(self.connect_args(psql.args(["--no-psqlrc", "--tuples-only", "--no-align", "--command", statement])))
     }
 
-    fn at_server<'c>(&self, command: &'c mut Command) -> &'c mut Command {
+    fn connect_args<'c>(&self, command: &'c mut Command) -> &'c mut Command {
         let (host, port) = &self.address;
         command.args(["--host", host, "--port", port, "postgres"])
     }
@@ -143,7 +143,7 @@ impl Postgres {
     }
 
     fn data(&self) -> PathBuf {
-        self.folder.path().join("data")
+        self.dir.path().join("data")
     }
 
     /// Returns a command for a PostgreSQL program, run as a non-root user.
@@ -168,12 +168,12 @@ impl Drop for Postgres {
 }
 
 fn run(command: &mut Command) -> Result<String> {
-    let shown = format!("{command:?}");
+    let display = format!("{command:?}");
     // The server must log to a file, or it would keep this pipe open.
-    let output = command.stdin(Stdio::null()).output().with_context(|| format!("failed to start {shown}"))?;
+    let output = command.stdin(Stdio::null()).output().with_context(|| format!("failed to start {display}"))?;
     ensure!(
         output.status.success(),
-        "{shown} ended with {}: {}",
+        "{display} ended with {}: {}",
         output.status,
         String::from_utf8_lossy(&output.stderr).trim()
     );

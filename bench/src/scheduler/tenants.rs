@@ -24,15 +24,15 @@ const TENANTS: u32 = 50;
 const WORKERS: u32 = 100;
 const MEASURED: Duration = Duration::from_secs(20);
 /// Demand of a heavy tenant: 3 times an equal share of the fleet.
-const HUNGRY: Duration = Duration::from_secs(120);
+const HEAVY_DEMAND: Duration = Duration::from_secs(120);
 /// Demand of a light tenant. Every fifth tenant is light.
-const MODEST: Duration = Duration::from_secs(10);
+const LIGHT_DEMAND: Duration = Duration::from_secs(10);
 
 struct Tenant {
     job: Duration,
     /// Number of jobs not yet started.
-    left: u32,
-    wanted: Duration,
+    remaining: u32,
+    demand: Duration,
     used: Duration,
     /// The end time of its latest job, which may be in the future.
     served_until: Instant,
@@ -41,52 +41,52 @@ struct Tenant {
 
 pub(super) async fn measure(members: &[String]) -> Result<Vec<Row>> {
     let key = |number: u32, name: &str| v1::Key { tenant: format!("t{number}"), name: name.to_owned() };
-    let mut appetites = Vec::new();
+    let mut demands = Vec::new();
     for number in 0..TENANTS {
         // Job durations range from 10 ms to about 1 s.
         let job = Duration::from_millis(u64::from(10 + number * number * 2 / 5));
-        let wanted = if number % 5 == 4 { MODEST } else { HUNGRY };
-        let jobs = u32::try_from(wanted.as_millis() / job.as_millis()).context("too many jobs")?;
+        let demand = if number % 5 == 4 { LIGHT_DEMAND } else { HEAVY_DEMAND };
+        let jobs = u32::try_from(demand.as_millis() / job.as_millis()).context("too many jobs")?;
         control::corpus(members, key(number, "files"), jobs).await?;
-        appetites.push((job, jobs));
+        demands.push((job, jobs));
     }
     for number in 0..TENANTS {
         control::ruleset(members, key(number, "rules"), "").await?;
     }
     let leader = control::leader(members).await.context("nobody leads")?;
-    let begin = Instant::now();
-    let tenant = |(job, left): (Duration, u32)| Tenant {
+    let start = Instant::now();
+    let tenant = |(job, remaining): (Duration, u32)| Tenant {
         job,
-        left,
-        wanted: job * left,
+        remaining,
+        demand: job * remaining,
         used: Duration::ZERO,
-        served_until: begin,
+        served_until: start,
         longest_wait: Duration::ZERO,
     };
-    let tenants = RefCell::new(appetites.into_iter().map(tenant).collect());
-    try_join_all((0..WORKERS).map(|number| work(&leader, number, &tenants, begin + MEASURED))).await?;
-    Ok(rows(&tenants.into_inner(), begin + MEASURED))
+    let tenants = RefCell::new(demands.into_iter().map(tenant).collect());
+    try_join_all((0..WORKERS).map(|number| work(&leader, number, &tenants, start + MEASURED))).await?;
+    Ok(rows(&tenants.into_inner(), start + MEASURED))
 }
 
 async fn work(leader: &str, number: u32, tenants: &RefCell<Vec<Tenant>>, end: Instant) -> Result<()> {
     let (outbox, messages) = mpsc::channel(16);
-    let say = async |message| outbox.send(WorkerMessage { message: Some(message) }).await.context("a stream ended");
-    say(Message::Hello(v1::Hello { worker: format!("shared-{number}"), ..Default::default() })).await?;
+    let send = async |message| outbox.send(WorkerMessage { message: Some(message) }).await.context("a stream ended");
+    send(Message::Hello(v1::Hello { worker: format!("shared-{number}"), ..Default::default() })).await?;
     let mut inbox = WorkerClient::new(channel(leader)?).work(ReceiverStream::new(messages)).await?.into_inner();
-    say(Message::Ask(v1::Ask { jobs: 2 })).await?;
+    send(Message::Ask(v1::Ask { jobs: 2 })).await?;
     // Held jobs and their completion times.
     let mut held: VecDeque<(Instant, v1::Settle)> = VecDeque::new();
     loop {
         let next = held.front().map_or(end, |(done, _)| end.min(*done));
         tokio::select! {
             () = sleep_until(next) => match held.pop_front().filter(|_| next < end) {
-                Some((_, settle)) => say(Message::Settle(settle)).await?,
+                Some((_, settle)) => send(Message::Settle(settle)).await?,
                 None => return Ok(()),
             },
             message = inbox.message() => match message?.context("a stream ended")?.message {
                 Some(leader_message::Message::Grant(grant)) => {
-                    let begins = held.back().map_or(Instant::now(), |(done, _)| Instant::now().max(*done));
-                    held.push_back(scan(grant, &mut tenants.borrow_mut(), begins, end)?);
+                    let starts_at = held.back().map_or(Instant::now(), |(done, _)| Instant::now().max(*done));
+                    held.push_back(scan(grant, &mut tenants.borrow_mut(), starts_at, end)?);
                 }
                 Some(leader_message::Message::SessionEnded(_)) => bail!("the leader ended a session"),
                 _ => {}
@@ -95,15 +95,15 @@ async fn work(leader: &str, number: u32, tenants: &RefCell<Vec<Tenant>>, end: In
     }
 }
 
-/// Records a job that starts at `begins`. Returns its completion time and its `Settle` message.
-fn scan(grant: v1::Grant, tenants: &mut [Tenant], begins: Instant, end: Instant) -> Result<(Instant, v1::Settle)> {
+/// Records a job that starts at `starts_at`. Returns its completion time and its `Settle` message.
+fn scan(grant: v1::Grant, tenants: &mut [Tenant], starts_at: Instant, end: Instant) -> Result<(Instant, v1::Settle)> {
     let Some(v1::grant::Job::Scan(job)) = grant.job else { bail!("a job that is no scan") };
     let number = job.corpus.and_then(|corpus| corpus.key?.tenant.strip_prefix('t')?.parse::<usize>().ok());
     let tenant = number.and_then(|number| tenants.get_mut(number)).context("a job of another tenant")?;
-    let done = begins + tenant.job;
-    tenant.left = tenant.left.checked_sub(1).context("a segment was granted twice")?;
-    tenant.used += done.min(end).saturating_duration_since(begins);
-    tenant.longest_wait = tenant.longest_wait.max(begins.min(end).saturating_duration_since(tenant.served_until));
+    let done = starts_at + tenant.job;
+    tenant.remaining = tenant.remaining.checked_sub(1).context("a segment was granted twice")?;
+    tenant.used += done.min(end).saturating_duration_since(starts_at);
+    tenant.longest_wait = tenant.longest_wait.max(starts_at.min(end).saturating_duration_since(tenant.served_until));
     tenant.served_until = tenant.served_until.max(done);
     let result = |target: v1::ScanTarget| v1::RulesetResult {
         ruleset_id: target.ruleset_id,
@@ -116,33 +116,33 @@ fn scan(grant: v1::Grant, tenants: &mut [Tenant], begins: Instant, end: Instant)
 }
 
 fn rows(tenants: &[Tenant], end: Instant) -> Vec<Row> {
-    let wanted: Vec<_> = tenants.iter().map(|tenant| tenant.wanted.as_secs_f64()).collect();
-    let level = fair_level(&wanted, tenants.iter().map(|tenant| tenant.used.as_secs_f64()).sum());
-    let got = |tenant: &Tenant| tenant.used.as_secs_f64() / level.min(tenant.wanted.as_secs_f64());
-    let got: Vec<_> = tenants.iter().map(got).collect();
-    let waited = |tenant: &Tenant| match tenant.left {
+    let demand: Vec<_> = tenants.iter().map(|tenant| tenant.demand.as_secs_f64()).collect();
+    let level = fair_level(&demand, tenants.iter().map(|tenant| tenant.used.as_secs_f64()).sum());
+    let shares = |tenant: &Tenant| tenant.used.as_secs_f64() / level.min(tenant.demand.as_secs_f64());
+    let shares: Vec<_> = tenants.iter().map(shares).collect();
+    let waited = |tenant: &Tenant| match tenant.remaining {
         0 => tenant.longest_wait,
         _ => tenant.longest_wait.max(end.saturating_duration_since(tenant.served_until)),
     };
     let longest_wait = tenants.iter().map(waited).max().unwrap_or_default();
     vec![
-        Row::of_ours("50 tenants: Jain's index of the scanners' time", "-", jain(&got)).with_ours_at_least(0.98),
-        Row::of_ours(
+        Row::standalone("50 tenants: Jain's index of the scanners' time", "-", jain(&shares)).with_ours_at_least(0.98),
+        Row::standalone(
             "50 tenants: the least that one got of its fair part",
             "%",
-            100.0 * got.into_iter().fold(1.0, f64::min),
+            100.0 * shares.into_iter().fold(1.0, f64::min),
         ),
-        Row::of_ours("50 tenants: the longest wait for a scanner", "s", longest_wait.as_secs_f64()),
+        Row::standalone("50 tenants: the longest wait for a scanner", "s", longest_wait.as_secs_f64()),
     ]
 }
 
 /// Returns the max-min fair share of `all`: the amount for each unsatisfied tenant once smaller demands are met in
 /// full.
-fn fair_level(wanted: &[f64], mut all: f64) -> f64 {
-    let mut wanted = wanted.to_vec();
-    wanted.sort_by(f64::total_cmp);
-    for (served, next) in wanted.iter().enumerate() {
-        let level = all / (wanted.len() - served) as f64;
+fn fair_level(demand: &[f64], mut all: f64) -> f64 {
+    let mut demand = demand.to_vec();
+    demand.sort_by(f64::total_cmp);
+    for (served, next) in demand.iter().enumerate() {
+        let level = all / (demand.len() - served) as f64;
         if *next >= level {
             return level;
         }
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_modest_tenants_leave_is_shared_by_the_others() {
+    fn unused_share_goes_to_the_other_tenants() {
         assert_eq!(fair_level(&[100.0, 2.0, 100.0, 8.0], 30.0), 10.0);
         assert_eq!(fair_level(&[1.0, 2.0], 30.0), f64::INFINITY);
         assert_eq!([jain(&[3.0; 4]), jain(&[7.0, 0.0, 0.0, 0.0])], [1.0, 0.25]);

@@ -44,7 +44,7 @@ impl Programs {
     /// Builds statsd-filter with the `sidecar` profile unless `ours` is given, and installs statsdproxy in the tools
     /// cache.
     pub(super) fn find(ours: Option<&Path>) -> Result<Self> {
-        let ours = ours.map_or_else(build_ours, |ours| Ok(ours.to_owned()))?;
+        let ours = ours.map_or_else(build_filter, |ours| Ok(ours.to_owned()))?;
         let proxy = proxy()?;
         let versions = format!(
             "{}; node {}; statsdproxy {PROXY_VERSION}",
@@ -95,9 +95,9 @@ pub(super) struct Rules {
 impl Rules {
     /// Writes the rule files. statsd-filter and Node.js block `names`. statsdproxy cannot filter by name, so it strips
     /// `tags`.
-    pub(super) fn write(folder: &Path, names: &[String], tags: &[String]) -> Result<Self> {
+    pub(super) fn write(dir: &Path, names: &[String], tags: &[String]) -> Result<Self> {
         let file = |name: &str, content: String| {
-            let path = folder.join(format!("{}-{name}", names.len()));
+            let path = dir.join(format!("{}-{name}", names.len()));
             fs::write(&path, content).with_context(|| format!("failed to write {}", path.display()))?;
             anyhow::Ok(path)
         };
@@ -148,8 +148,8 @@ impl Forwarder {
 
 impl Drop for Forwarder {
     fn drop(&mut self) {
-        let _ended_already_is_fine = self.child.kill();
-        let _reaped_already_is_fine = self.child.wait();
+        let _killed = self.child.kill();
+        let _reaped = self.child.wait();
     }
 }
 
@@ -178,24 +178,24 @@ pub(super) fn socket(port: u16) -> Result<Option<Socket>> {
 
 /// Runs `work` pinned to `core`. Processes that it starts inherit the affinity. Does not pin on a single-core machine.
 pub(super) fn on_core<T>(core: usize, work: impl FnOnce() -> Result<T>) -> Result<T> {
-    let us: Option<Pid> = None;
-    let before = sched_getaffinity(us).context("failed to ask for our cores")?;
+    let current_exe: Option<Pid> = None;
+    let before = sched_getaffinity(current_exe).context("failed to ask for our cores")?;
     let mut only = CpuSet::new();
     only.set(core);
-    let is_bound = before.count() > 1 && sched_setaffinity(us, &only).is_ok();
+    let is_bound = before.count() > 1 && sched_setaffinity(current_exe, &only).is_ok();
     let outcome = work();
     if is_bound {
-        sched_setaffinity(us, &before).context("failed to leave the core")?;
+        sched_setaffinity(current_exe, &before).context("failed to leave the core")?;
     }
     outcome
 }
 
-fn build_ours() -> Result<PathBuf> {
+fn build_filter() -> Result<PathBuf> {
     let arguments = ["build", "--locked", "--profile", "sidecar", "--package", "statsd-filter"];
     let status = Command::new("cargo").args(arguments).status().context("failed to run cargo")?;
     ensure!(status.success(), "cargo could not build statsd-filter");
-    let us = std::env::current_exe().context("failed to find our own program")?;
-    let target = us.ancestors().nth(2).context("our own program is in no target folder")?;
+    let current_exe = std::env::current_exe().context("failed to find our own program")?;
+    let target = current_exe.ancestors().nth(2).context("our own program is in no target folder")?;
     Ok(target.join("sidecar").join("statsd-filter"))
 }
 

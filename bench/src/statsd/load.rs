@@ -15,9 +15,9 @@ use super::forwarder::bind_sink;
 pub(super) const FORWARDER_PORT: u16 = 28_125;
 pub(super) const SINK_PORT: u16 = 28_126;
 
-const DEADLINE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Every fourth line is unwanted.
-const UNWANTED: usize = 4;
+const BLOCKED_EVERY: usize = 4;
 /// Number of distinct lines, so that no forwarder benefits from cached results.
 const LINES: usize = 4096;
 
@@ -36,7 +36,7 @@ pub(super) fn lines(rules: usize) -> Vec<Vec<u8>> {
     let (names, tags) = (names(rules), tags(rules));
     let line = |number: usize| {
         let chosen = (number * 7919) % rules;
-        if number.is_multiple_of(UNWANTED) {
+        if number.is_multiple_of(BLOCKED_EVERY) {
             format!("{}count:{}|c|#env:prod,{}:x,host:web-{}", names[chosen], number % 97, tags[chosen], number % 40)
         } else {
             let (service, value) = (number % 100, number % 1013);
@@ -50,13 +50,13 @@ pub(super) fn lines(rules: usize) -> Vec<Vec<u8>> {
 }
 
 /// Returns how many of the first `sent` lines pass the rules.
-pub(super) fn wanted(sent: u64) -> u64 {
-    sent - sent.div_ceil(UNWANTED as u64)
+pub(super) fn passing_lines(sent: u64) -> u64 {
+    sent - sent.div_ceil(BLOCKED_EVERY as u64)
 }
 
 /// Sends `rate` evenly spaced datagrams per second for `time`, from one thread. Returns the number sent and the actual
 /// duration.
-pub(super) fn offer(lines: &[Vec<u8>], rate: f64, time: Duration) -> Result<(u64, Duration)> {
+pub(super) fn send_at_rate(lines: &[Vec<u8>], rate: f64, time: Duration) -> Result<(u64, Duration)> {
     let socket = client()?;
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a few million")]
     let count = (rate * time.as_secs_f64()) as u64;
@@ -72,11 +72,11 @@ pub(super) fn offer(lines: &[Vec<u8>], rate: f64, time: Duration) -> Result<(u64
 }
 
 /// Sends `count` timestamped lines, `pause` apart.
-pub(super) fn stamp(to: u16, zero: Instant, count: usize, pause: Duration) -> Result<()> {
+pub(super) fn send_timestamps(to: u16, epoch: Instant, count: usize, pause: Duration) -> Result<()> {
     let socket = UdpSocket::bind("127.0.0.1:0").context("failed to open a socket")?;
     socket.connect(("127.0.0.1", to)).context("failed to connect")?;
     for _ in 0..count {
-        let line = format!("stamp:{}|g|#env:prod", zero.elapsed().as_nanos());
+        let line = format!("stamp:{}|g|#env:prod", epoch.elapsed().as_nanos());
         socket.send(line.as_bytes()).context("failed to send")?;
         thread::sleep(pause);
     }
@@ -94,29 +94,29 @@ pub(super) struct Sink {
     lines: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<Vec<u64>>>,
-    pub(super) zero: Instant,
+    pub(super) epoch: Instant,
 }
 
 impl Sink {
     pub(super) fn open() -> Result<Self> {
         let socket = bind_sink()?;
         socket.set_read_timeout(Some(Duration::from_millis(50))).context("failed to set a deadline")?;
-        let (lines, stop, zero) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default(), Instant::now());
+        let (lines, stop, epoch) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default(), Instant::now());
         let (counter, is_over) = (lines.clone(), stop.clone());
         let thread = thread::spawn(move || {
             let mut buffer = vec![0; 1 << 16];
             let mut latencies = Vec::new();
             while !is_over.load(Ordering::Relaxed) {
                 let Ok(length) = socket.recv(&mut buffer) else { continue };
-                let now = u64::try_from(zero.elapsed().as_nanos()).unwrap_or(u64::MAX);
+                let now = u64::try_from(epoch.elapsed().as_nanos()).unwrap_or(u64::MAX);
                 for line in buffer[..length].split(|byte| *byte == b'\n') {
                     counter.fetch_add(1, Ordering::Relaxed);
-                    latencies.extend(stamped(line).map(|sent| now.saturating_sub(sent)));
+                    latencies.extend(parse_timestamp(line).map(|sent| now.saturating_sub(sent)));
                 }
             }
             latencies
         });
-        Ok(Self { lines, stop, thread: Some(thread), zero })
+        Ok(Self { lines, stop, thread: Some(thread), epoch })
     }
 
     pub(super) fn lines(&self) -> u64 {
@@ -134,21 +134,21 @@ impl Drop for Sink {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            let _panicked_is_shown_already = thread.join();
+            let _joined = thread.join();
         }
     }
 }
 
-fn stamped(line: &[u8]) -> Option<u64> {
+fn parse_timestamp(line: &[u8]) -> Option<u64> {
     let digits = line.strip_prefix(b"stamp:")?.split(|byte| *byte == b'|').next()?;
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
-/// Polls `is_so` until it returns true, for at most `DEADLINE`.
-pub(super) fn wait_until(what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
-    let end = Instant::now() + DEADLINE;
-    while !is_so()? {
-        ensure!(Instant::now() < end, "never: {what}");
+/// Polls `condition` until it returns true, for at most `DEADLINE`.
+pub(super) fn wait_until(label: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
+    let end = Instant::now() + TIMEOUT;
+    while !condition()? {
+        ensure!(Instant::now() < end, "never: {label}");
         thread::sleep(Duration::from_millis(2));
     }
     Ok(())
@@ -164,24 +164,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_fourth_line_begins_with_a_name_that_is_dropped() {
+    fn every_fourth_line_has_a_blocked_name() {
         for rules in [10, 10_000] {
             let names = names(rules);
             let is_dropped = |line: &Vec<u8>| names.iter().any(|name| line.starts_with(name.as_bytes()));
-            let dropped = lines(rules).iter().step_by(UNWANTED).filter(|line| is_dropped(line)).count();
-            assert_eq!(dropped, LINES / UNWANTED);
-            assert!(!lines(rules).iter().skip(1).step_by(UNWANTED).any(is_dropped));
+            let dropped = lines(rules).iter().step_by(BLOCKED_EVERY).filter(|line| is_dropped(line)).count();
+            assert_eq!(dropped, LINES / BLOCKED_EVERY);
+            assert!(!lines(rules).iter().skip(1).step_by(BLOCKED_EVERY).any(is_dropped));
         }
     }
 
     #[test]
-    fn wanted_lines_are_all_but_every_fourth() {
-        assert_eq!([0, 1, 4, 5, 8].map(wanted), [0, 0, 3, 3, 6]);
+    fn three_of_four_lines_pass() {
+        assert_eq!([0, 1, 4, 5, 8].map(passing_lines), [0, 0, 3, 3, 6]);
     }
 
     #[test]
-    fn stamps_are_read_back() {
-        assert_eq!(stamped(b"stamp:123|g|#env:prod"), Some(123));
-        assert_eq!(stamped(b"other:1|c"), None);
+    fn parses_timestamps() {
+        assert_eq!(parse_timestamp(b"stamp:123|g|#env:prod"), Some(123));
+        assert_eq!(parse_timestamp(b"other:1|c"), None);
     }
 }

@@ -13,7 +13,7 @@ use crate::SETS;
 const REVIEWED: &[&str] = &["default", "everything", "scoped", "bare"];
 
 #[test]
-fn helm_has_nothing_to_say_about_the_charts() {
+fn charts_pass_helm_lint() {
     let Some(helm) = Helm::or_skip("helm_has_nothing_to_say_about_the_charts") else { return };
     for chart in ["dragnet", "dragnet-crds"] {
         helm.lint(chart).unwrap();
@@ -21,7 +21,7 @@ fn helm_has_nothing_to_say_about_the_charts() {
 }
 
 #[test]
-fn what_is_rendered_is_what_was_reviewed() {
+fn rendered_chart_matches_the_golden_files() {
     let Some(helm) = Helm::or_skip("what_is_rendered_is_what_was_reviewed") else { return };
     let mut different = Vec::new();
     for (name, chart, values) in SETS.iter().filter(|(name, ..)| REVIEWED.contains(name)) {
@@ -53,7 +53,7 @@ fn what_is_rendered_is_what_was_reviewed() {
 }
 
 #[test]
-fn names_fit_however_long_the_releases_name_is() {
+fn names_fit_with_a_long_release_name() {
     let Some(helm) = Helm::or_skip("names_fit_however_long_the_releases_name_is") else { return };
     let name = format!("fullnameOverride=\"{}\"", "a-long-name-".repeat(6).trim_end_matches('-'));
     for object in helm.template("dragnet", &[&name, r#"webhook={"certificate":"certManager"}"#]).unwrap() {
@@ -63,7 +63,7 @@ fn names_fit_however_long_the_releases_name_is() {
 }
 
 #[test]
-fn everything_is_labelled_as_of_this_chart() {
+fn every_object_has_the_chart_labels() {
     let Some(helm) = Helm::or_skip("everything_is_labelled_as_of_this_chart") else { return };
     for (set, chart, values) in SETS {
         for object in helm.template(chart, values).unwrap() {
@@ -79,7 +79,7 @@ fn everything_is_labelled_as_of_this_chart() {
 }
 
 #[test]
-fn no_label_of_a_user_replaces_one_that_selectors_rely_on() {
+fn user_labels_cannot_replace_selector_labels() {
     let Some(helm) = Helm::or_skip("no_label_of_a_user_replaces_one_that_selectors_rely_on") else { return };
     let mine = r#"{"app.kubernetes.io/name":"mine","app.kubernetes.io/part-of":"mine","team":"security"}"#;
     let objects = helm.template("dragnet", &[&format!("commonLabels={mine}"), &format!("podLabels={mine}")]).unwrap();

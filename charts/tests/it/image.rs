@@ -4,10 +4,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use testcluster::Place;
+use testcluster::Checkout;
 
 fn root() -> PathBuf {
-    Place::find().unwrap().repository().to_owned()
+    Checkout::find().unwrap().repository().to_owned()
 }
 
 fn read(path: &str) -> String {
@@ -16,7 +16,7 @@ fn read(path: &str) -> String {
 
 /// Returns whether `path` is in the build context. `.containerignore` excludes everything except its `!` entries and
 /// their contents.
-fn is_given(path: &str) -> bool {
+fn is_in_context(path: &str) -> bool {
     let text = read(".containerignore");
     let mut lines = text.lines().filter(|line| !line.is_empty());
     assert_eq!(lines.next(), Some("*"));
@@ -24,7 +24,7 @@ fn is_given(path: &str) -> bool {
 }
 
 #[test]
-fn dockers_builder_is_given_what_others_are() {
+fn dockerignore_matches_containerignore() {
     // BuildKit reads `<name of the Containerfile>.dockerignore` rather than `.containerignore`.
     assert_eq!(read("Containerfile.dockerignore"), read(".containerignore"));
     for line in read(".containerignore").lines().filter_map(|line| line.strip_prefix('!')) {
@@ -33,7 +33,7 @@ fn dockers_builder_is_given_what_others_are() {
 }
 
 #[test]
-fn every_crate_of_the_workspace_is_given() {
+fn build_context_has_every_crate() {
     let manifest = read("Cargo.toml");
     let members = manifest.lines().find_map(|line| line.strip_prefix("members = [")).unwrap();
     let members: Vec<&str> = members.split('"').skip(1).step_by(2).collect();
@@ -42,20 +42,20 @@ fn every_crate_of_the_workspace_is_given() {
         let member = member.trim_end_matches("/*");
         // The image build needs the `charts` crate, but not the Helm charts.
         let parts = if member == "charts" { vec!["charts/Cargo.toml", "charts/src"] } else { vec![member] };
-        assert!(parts.iter().all(|part| is_given(part)), "{member} is left out by .containerignore");
+        assert!(parts.iter().all(|part| is_in_context(part)), "{member} is left out by .containerignore");
     }
-    assert!(is_given("Cargo.lock") && is_given("Cargo.toml"));
+    assert!(is_in_context("Cargo.lock") && is_in_context("Cargo.toml"));
 }
 
 #[test]
-fn what_its_steps_name_is_there_and_given() {
+fn build_context_has_every_referenced_file() {
     let containerfile = read("Containerfile");
     let steps = containerfile.replace("\\\n", " ");
     let steps = steps.lines().filter(|line| line.starts_with("RUN ") || line.starts_with("COPY "));
     let mut seen = Vec::new();
     for word in steps.flat_map(str::split_whitespace).filter(|word| word.contains('/') && !word.contains(['=', ':'])) {
         if !word.starts_with('/') {
-            assert!(root().join(word).is_file() && is_given(word), "{word}");
+            assert!(root().join(word).is_file() && is_in_context(word), "{word}");
             seen.push(word.to_owned());
         }
     }
@@ -69,14 +69,14 @@ fn what_its_steps_name_is_there_and_given() {
             Some(path) => path.to_owned(),
             None => format!("tools/{word}"),
         };
-        assert!(root().join(&path).is_file() && is_given(&path), "{path}");
+        assert!(root().join(&path).is_file() && is_in_context(&path), "{path}");
         seen += 1;
     }
     assert!(seen >= 3, "only {seen} files");
 }
 
 #[test]
-fn it_is_built_by_a_compiler_that_is_new_enough() {
+fn image_uses_the_required_rust_version() {
     let version = |text: &str, before: &str| {
         let rest = text.split(before).nth(1).unwrap_or_else(|| panic!("no {before}"));
         rest.chars().take_while(|c| c.is_ascii_digit() || *c == '.').collect::<String>()

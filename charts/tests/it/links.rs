@@ -4,14 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use charts::files_below;
-use testcluster::Place;
+use testcluster::Checkout;
 
 fn pages() -> Vec<PathBuf> {
-    let root = Place::find().unwrap().repository().to_owned();
-    let mut pages: Vec<PathBuf> = ["docs", "charts", "examples"]
-        .iter()
-        .flat_map(|folder| files_below(&root.join(folder), "md").unwrap())
-        .collect();
+    let root = Checkout::find().unwrap().repository().to_owned();
+    let mut pages: Vec<PathBuf> =
+        ["docs", "charts", "examples"].iter().flat_map(|dir| files_below(&root.join(dir), "md").unwrap()).collect();
     pages.push(root.join("README.md"));
     pages
 }
@@ -28,35 +26,35 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn every_link_leads_to_a_file() {
     let mut broken = Vec::new();
-    let mut seen = 0;
+    let mut count = 0;
     for page in pages() {
         let text = fs::read_to_string(&page).unwrap();
         for target in links(&text) {
-            seen += 1;
+            count += 1;
             if !page.parent().unwrap().join(target).exists() {
                 broken.push(format!("{}: {target}", page.display()));
             }
         }
     }
     assert_eq!(broken, [""; 0]);
-    assert!(seen > 30, "only {seen} links");
+    assert!(count > 30, "only {count} links");
 }
 
 #[test]
-fn commands_name_charts_and_examples_that_are_there() {
-    let root = Place::find().unwrap().repository().to_owned();
-    let mut seen = 0;
+fn paths_in_commands_exist() {
+    let root = Checkout::find().unwrap().repository().to_owned();
+    let mut count = 0;
     for page in pages() {
         let text = fs::read_to_string(&page).unwrap();
         let commands = text
             .lines()
             .filter(|line| ["helm ", "kubectl "].iter().any(|program| line.trim_start().starts_with(program)));
         for word in commands.flat_map(|line| line.split_whitespace()) {
-            if ["charts/", "examples/"].iter().any(|folder| word.starts_with(folder)) {
+            if ["charts/", "examples/"].iter().any(|dir| word.starts_with(dir)) {
                 assert!(Path::new(&root).join(word).exists(), "{}: {word}", page.display());
-                seen += 1;
+                count += 1;
             }
         }
     }
-    assert!(seen > 8, "only {seen} paths");
+    assert!(count > 8, "only {count} paths");
 }

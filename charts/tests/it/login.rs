@@ -12,7 +12,7 @@ fn group(name: &str) -> Value {
 }
 
 #[test]
-fn a_new_installation_binds_only_the_subjects_that_are_named() {
+fn new_installation_binds_only_the_named_subjects() {
     let Some(helm) = Helm::or_skip("a_new_installation_binds_only_the_subjects_that_are_named") else { return };
     let subjects = |arguments: &[&str]| {
         let objects = documents(&helm.render_with("dragnet", arguments).unwrap()).unwrap();
@@ -26,9 +26,9 @@ fn a_new_installation_binds_only_the_subjects_that_are_named() {
     assert_eq!(subjects(&["--set-json", &named]), Some(json!([group("security"), account])));
     assert_eq!(subjects(&["--set-json", &named, "--set", "rbac.login=false"]), None);
     assert_eq!(subjects(&["--is-upgrade"]), Some(json!([group("system:authenticated")])), "no cluster is visible");
-    for mistaken in [r#""everyone""#, r#"[{"kind":"Team","name":"a"}]"#, r#"[{"kind":"ServiceAccount","name":"a"}]"#] {
-        let error = helm.render("dragnet", &[&format!("rbac.loginSubjects={mistaken}")]).unwrap_err().to_string();
-        assert!(error.contains("schema"), "{mistaken}: {error}");
+    for invalid in [r#""everyone""#, r#"[{"kind":"Team","name":"a"}]"#, r#"[{"kind":"ServiceAccount","name":"a"}]"#] {
+        let error = helm.render("dragnet", &[&format!("rbac.loginSubjects={invalid}")]).unwrap_err().to_string();
+        assert!(error.contains("schema"), "{invalid}: {error}");
     }
 }
 

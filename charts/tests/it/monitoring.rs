@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 
 use charts::{Helm, files_below};
 use serde_json::{Value, json};
-use testcluster::Place;
+use testcluster::Checkout;
 
 /// Directories searched for metric definitions.
 const SOURCES: &[&str] = &["orchestrator/src", "scan-worker/src", "kv-server/src", "operator/src", "crates"];
 /// Metrics exported by Kubernetes.
-const FOREIGN: &[&str] = &["kubelet_volume_stats_available_bytes", "kubelet_volume_stats_capacity_bytes"];
+const KUBERNETES_METRICS: &[&str] = &["kubelet_volume_stats_available_bytes", "kubelet_volume_stats_capacity_bytes"];
 
 pub(crate) fn root() -> PathBuf {
-    Place::find().unwrap().repository().to_owned()
+    Checkout::find().unwrap().repository().to_owned()
 }
 
-/// Returns the words that may be metric names: `dragnet_…` and those in [`FOREIGN`].
-fn words(text: &str) -> impl Iterator<Item = &str> {
+/// Returns the words that may be metric names: `dragnet_…` and those in [`KUBERNETES_METRICS`].
+fn metric_words(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
     words.filter(|word| word.starts_with("dragnet_") || word.starts_with("kubelet_"))
 }
@@ -30,7 +30,7 @@ fn base(name: &str) -> &str {
 
 /// Returns the path and text of each file named `metrics.rs` or in a `metrics` directory.
 pub(crate) fn sources() -> Vec<(PathBuf, String)> {
-    let files = SOURCES.iter().flat_map(|folder| files_below(&root().join(folder), "rs").unwrap());
+    let files = SOURCES.iter().flat_map(|dir| files_below(&root().join(dir), "rs").unwrap());
     let lists = files.filter(|file| {
         file.file_name().is_some_and(|name| name == "metrics.rs")
             || file.parent().and_then(Path::file_name).is_some_and(|name| name == "metrics")
@@ -39,12 +39,12 @@ pub(crate) fn sources() -> Vec<(PathBuf, String)> {
 }
 
 /// Returns the metric names in those files, including names in tables whose heading gives a common prefix.
-fn known() -> BTreeSet<String> {
+fn defined_metrics() -> BTreeSet<String> {
     sources().iter().flat_map(|(_file, text)| names_in(text)).collect()
 }
 
 fn names_in(text: &str) -> BTreeSet<String> {
-    let mut names: BTreeSet<String> = words(text).map(|word| base(word).to_owned()).collect();
+    let mut names: BTreeSet<String> = metric_words(text).map(|word| base(word).to_owned()).collect();
     let mut prefix = None;
     for line in text.lines().filter_map(|line| line.strip_prefix("//! |")) {
         let cell = line.split('|').next().unwrap_or_default();
@@ -65,10 +65,10 @@ pub(crate) fn alerts() -> Vec<Value> {
 }
 
 fn unknown<'a>(expressions: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let known = known();
+    let known = defined_metrics();
     let mut unknown: Vec<String> = expressions
-        .flat_map(words)
-        .filter(|name| !FOREIGN.contains(name) && !known.contains(base(name)))
+        .flat_map(metric_words)
+        .filter(|name| !KUBERNETES_METRICS.contains(name) && !known.contains(base(name)))
         .map(str::to_owned)
         .collect();
     unknown.sort();
@@ -77,12 +77,12 @@ fn unknown<'a>(expressions: impl Iterator<Item = &'a str>) -> Vec<String> {
 }
 
 #[test]
-fn alerts_look_at_metrics_that_exist() {
+fn alerts_use_existing_metrics() {
     let alerts = alerts();
     assert_eq!(unknown(alerts.iter().map(|alert| alert["expr"].as_str().unwrap())), [""; 0]);
     for alert in &alerts {
         let expression = alert["expr"].as_str().unwrap();
-        assert!(words(expression).next().is_some(), "{alert}");
+        assert!(metric_words(expression).next().is_some(), "{alert}");
     }
 }
 
@@ -103,7 +103,7 @@ fn every_alert_has_a_runbook_and_every_runbook_an_alert() {
 }
 
 #[test]
-fn every_runbook_says_what_it_means_and_what_to_do() {
+fn every_runbook_has_the_required_sections() {
     for path in files_below(&root().join("docs/runbooks"), "md").unwrap() {
         if path.ends_with("README.md") {
             continue;
@@ -117,7 +117,7 @@ fn every_runbook_says_what_it_means_and_what_to_do() {
 }
 
 #[test]
-fn every_alert_says_how_grave_it_is_and_for_whom() {
+fn every_alert_has_a_severity_and_a_summary() {
     for alert in alerts() {
         assert!(matches!(alert["labels"]["severity"].as_str(), Some("critical" | "warning")), "{alert}");
         assert!(alert["annotations"]["summary"].as_str().is_some_and(|text| text.len() > 20), "{alert}");
@@ -125,7 +125,7 @@ fn every_alert_says_how_grave_it_is_and_for_whom() {
 }
 
 #[test]
-fn prometheus_shows_what_metrics_ask_for() {
+fn pod_monitors_use_the_metrics_token_and_tls() {
     let Some(helm) = Helm::or_skip("prometheus_shows_what_metrics_ask_for") else { return };
     let values = [r#"podMonitor={"enabled":true}"#, r#"metrics={"tokenSecret":"scraping","tls":true}"#];
     let objects = helm.template("dragnet", &values).unwrap();

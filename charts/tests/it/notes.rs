@@ -5,7 +5,7 @@ use std::fs;
 use charts::{Helm, documents};
 
 #[test]
-fn missing_kinds_are_the_first_thing_said() {
+fn missing_crds_are_mentioned_first() {
     let Some(helm) = Helm::or_skip("missing_kinds_are_the_first_thing_said") else { return };
     let notes = helm.notes("dragnet", &[]).unwrap();
     let first = notes.find("FIRST: the kinds").unwrap();
@@ -16,7 +16,7 @@ fn missing_kinds_are_the_first_thing_said() {
 }
 
 #[test]
-fn what_is_switched_off_is_said() {
+fn disabled_features_are_mentioned() {
     let Some(helm) = Helm::or_skip("what_is_switched_off_is_said") else { return };
     let notes = helm.notes("dragnet", &[r#"webhook={"enabled":false}"#, r#"watchNamespaces=["red","blue"]"#]).unwrap();
     assert!(notes.contains("The webhook is off"), "{notes}");
@@ -25,7 +25,7 @@ fn what_is_switched_off_is_said() {
 }
 
 #[test]
-fn what_guards_the_quickstart_lets_it_reach_its_storage() {
+fn suggested_network_policy_lets_the_quickstart_reach_its_storage() {
     let Some(helm) = Helm::or_skip("what_guards_the_quickstart_lets_it_reach_its_storage") else { return };
     let notes = helm.notes("dragnet", &[]).unwrap();
     let settings = notes.split("--set '").nth(1).unwrap().split('\'').next().unwrap();
@@ -56,7 +56,7 @@ fn what_guards_the_quickstart_lets_it_reach_its_storage() {
 }
 
 #[test]
-fn ports_that_guarded_pods_do_not_reach_are_said() {
+fn blocked_storage_ports_are_mentioned() {
     let Some(helm) = Helm::or_skip("ports_that_guarded_pods_do_not_reach_are_said") else { return };
     let watched = r#"watchNamespaces=["dragnet-quickstart"]"#;
     let notes = helm.notes("dragnet", &[watched]).unwrap();
@@ -67,7 +67,7 @@ fn ports_that_guarded_pods_do_not_reach_are_said() {
 }
 
 #[test]
-fn an_operator_in_the_nodes_network_is_let_in_by_address() {
+fn host_network_operator_needs_an_ip_block() {
     let Some(helm) = Helm::or_skip("an_operator_in_the_nodes_network_is_let_in_by_address") else { return };
     let (host, guarded) = (r#"webhook={"hostNetwork":true}"#, r#"networkPolicy={"operandNamespaces":["red"]}"#);
     assert!(helm.notes("dragnet", &[host, guarded]).unwrap().contains("as `ipBlock`"));
@@ -76,7 +76,7 @@ fn an_operator_in_the_nodes_network_is_let_in_by_address() {
 }
 
 #[test]
-fn the_paths_and_names_in_it_exist() {
+fn paths_and_names_in_the_notes_exist() {
     let Some(helm) = Helm::or_skip("the_paths_and_names_in_it_exist") else { return };
     let notes = helm.notes("dragnet", &[]).unwrap();
     let root = helm.place().repository();

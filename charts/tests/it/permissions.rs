@@ -18,9 +18,9 @@ fn roles(objects: &[Object]) -> impl Iterator<Item = &Object> {
 }
 
 #[test]
-fn no_role_has_a_wildcard_or_a_verb_that_grants_more() {
+fn no_role_has_a_wildcard_or_an_escalating_verb() {
     let Some(helm) = Helm::or_skip("no_role_has_a_wildcard_or_a_verb_that_grants_more") else { return };
-    let mut seen = 0;
+    let mut count = 0;
     for (set, chart, values) in SETS {
         let objects = helm.template(chart, values).unwrap();
         for role in roles(&objects) {
@@ -46,11 +46,11 @@ fn no_role_has_a_wildcard_or_a_verb_that_grants_more() {
                 ] {
                     assert!(!touches.contains(&resource), "{what}");
                 }
-                seen += 1;
+                count += 1;
             }
         }
     }
-    assert!(seen > 20, "only {seen} rules were looked at");
+    assert!(count > 20, "only {count} rules were looked at");
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn secrets_are_never_listed() {
 }
 
 #[test]
-fn with_a_list_of_namespaces_nothing_is_granted_elsewhere() {
+fn namespaced_operator_has_no_permissions_elsewhere() {
     let Some(helm) = Helm::or_skip("with_a_list_of_namespaces_nothing_is_granted_elsewhere") else { return };
     let objects =
         helm.template("dragnet", &[r#"watchNamespaces=["red","blue"]"#, r#"rbac={"aggregate":false}"#]).unwrap();
@@ -98,7 +98,7 @@ fn with_a_list_of_namespaces_nothing_is_granted_elsewhere() {
 }
 
 #[test]
-fn scoped_or_not_the_operator_may_do_the_same_in_a_namespace() {
+fn namespaced_and_cluster_wide_rules_match() {
     let Some(helm) = Helm::or_skip("scoped_or_not_the_operator_may_do_the_same_in_a_namespace") else { return };
     let everywhere = helm.template("dragnet", &[]).unwrap();
     let scoped = helm.template("dragnet", &[r#"watchNamespaces=["red"]"#]).unwrap();
@@ -117,7 +117,7 @@ fn scoped_or_not_the_operator_may_do_the_same_in_a_namespace() {
 }
 
 #[test]
-fn analysts_edit_what_to_look_for_and_administrators_the_machinery() {
+fn edit_role_covers_hunts_and_admin_role_covers_infrastructure() {
     let Some(helm) = Helm::or_skip("analysts_edit_what_to_look_for_and_administrators_the_machinery") else { return };
     let objects = helm.template("dragnet", &[]).unwrap();
     let resources = |name: &str| -> Vec<String> {

@@ -4,7 +4,7 @@ use std::fs;
 
 use charts::{Helm, Object, documents, files_below};
 use serde_json::Value;
-use testcluster::Place;
+use testcluster::Checkout;
 
 use crate::SETS;
 
@@ -17,7 +17,7 @@ fn violations(pod: &Value) -> Vec<String> {
             found.push(field.to_owned());
         }
     }
-    let of_pod = &spec["securityContext"];
+    let pod_context = &spec["securityContext"];
     for volume in spec["volumes"].as_array().into_iter().flatten() {
         let kinds = [
             "configMap",
@@ -36,9 +36,10 @@ fn violations(pod: &Value) -> Vec<String> {
     let containers =
         ["initContainers", "containers"].into_iter().flat_map(|key| spec[key].as_array().into_iter().flatten());
     for container in containers {
-        let of_container = &container["securityContext"];
-        let either =
-            |key: &str| if of_container[key].is_null() { of_pod[key].clone() } else { of_container[key].clone() };
+        let container_context = &container["securityContext"];
+        let either = |key: &str| {
+            if container_context[key].is_null() { pod_context[key].clone() } else { container_context[key].clone() }
+        };
         let wanted = [
             ("runAsNonRoot", either("runAsNonRoot") == true),
             ("runAsUser", either("runAsUser") != 0),
@@ -46,26 +47,26 @@ fn violations(pod: &Value) -> Vec<String> {
                 "seccompProfile",
                 matches!(either("seccompProfile")["type"].as_str(), Some("RuntimeDefault" | "Localhost")),
             ),
-            ("allowPrivilegeEscalation", of_container["allowPrivilegeEscalation"] == false),
+            ("allowPrivilegeEscalation", container_context["allowPrivilegeEscalation"] == false),
             (
                 "capabilities",
-                of_container["capabilities"]["drop"] == serde_json::json!(["ALL"])
-                    && of_container["capabilities"]["add"].is_null(),
+                container_context["capabilities"]["drop"] == serde_json::json!(["ALL"])
+                    && container_context["capabilities"]["add"].is_null(),
             ),
-            ("privileged", of_container["privileged"] != true),
+            ("privileged", container_context["privileged"] != true),
             // Not part of the standard, but Dragnet guarantees it.
-            ("readOnlyRootFilesystem", of_container["readOnlyRootFilesystem"] == true),
+            ("readOnlyRootFilesystem", container_context["readOnlyRootFilesystem"] == true),
         ];
-        let broken = wanted.into_iter().filter(|(_, kept)| !kept);
+        let broken = wanted.into_iter().filter(|(_, satisfied)| !satisfied);
         found.extend(broken.map(|(name, _)| format!("{name} of container {}", container["name"])));
     }
     found
 }
 
-fn check(where_from: &str, objects: &[Object]) -> usize {
+fn check(origin: &str, objects: &[Object]) -> usize {
     let pods: Vec<(&Object, &Value)> = objects.iter().filter_map(|object| Some((object, object.pod()?))).collect();
     for (object, pod) in &pods {
-        assert_eq!(violations(pod), [""; 0], "{where_from}: {} {}", object.kind(), object.name());
+        assert_eq!(violations(pod), [""; 0], "{origin}: {} {}", object.kind(), object.name());
     }
     pods.len()
 }
@@ -80,7 +81,7 @@ fn the_charts_pods_are_restricted() {
 
 #[test]
 fn the_examples_pods_are_restricted() {
-    let examples = Place::find().unwrap().repository().join("examples/quickstart");
+    let examples = Checkout::find().unwrap().repository().join("examples/quickstart");
     let mut pods = 0;
     for file in files_below(&examples, "yaml").unwrap() {
         pods += check(&file.display().to_string(), &documents(&fs::read_to_string(&file).unwrap()).unwrap());
@@ -89,7 +90,7 @@ fn the_examples_pods_are_restricted() {
 }
 
 #[test]
-fn a_pod_that_may_do_more_is_found() {
+fn privileged_pod_is_detected() {
     let pod = serde_json::json!({"spec": {"hostNetwork": true, "volumes": [{"name": "h", "hostPath": {"path": "/"}}], "containers": [{"name": "c"}]}});
     let found = violations(&pod).join(", ");
     for word in [
@@ -106,15 +107,15 @@ fn a_pod_that_may_do_more_is_found() {
 }
 
 #[test]
-fn the_operator_runs_what_the_values_name() {
+fn operator_runs_the_configured_image() {
     let Some(helm) = Helm::or_skip("the_operator_runs_what_the_values_name") else { return };
     let image = |values: &[&str]| {
         let objects = helm.template("dragnet", values).unwrap();
         let operator = objects.iter().find(|object| object.kind() == "Deployment").unwrap();
         let container = operator.0["spec"]["template"]["spec"]["containers"][0].clone();
-        let given =
+        let entries =
             container["env"].as_array().unwrap().iter().find(|variable| variable["name"] == "DRAGNET_IMAGE").unwrap();
-        (container["image"].as_str().unwrap().to_owned(), given["value"].as_str().unwrap().to_owned())
+        (container["image"].as_str().unwrap().to_owned(), entries["value"].as_str().unwrap().to_owned())
     };
     let both = |name: &str| (name.to_owned(), name.to_owned());
     assert_eq!(image(&[]), both("dragnet:0.1.0"));
@@ -126,7 +127,7 @@ fn the_operator_runs_what_the_values_name() {
 }
 
 #[test]
-fn the_operator_knows_every_variable_that_it_is_given() {
+fn operator_reads_every_variable_that_the_chart_sets() {
     let Some(helm) = Helm::or_skip("the_operator_knows_every_variable_that_it_is_given") else { return };
     let root = helm.place().repository();
     let read = |path: &str| fs::read_to_string(root.join(path)).unwrap();
@@ -155,7 +156,7 @@ fn variable(operator: &Value, name: &str) -> Option<String> {
 }
 
 #[test]
-fn openshift_chooses_users_itself() {
+fn openshift_assigns_user_ids() {
     let Some(helm) = Helm::or_skip("openshift_chooses_users_itself") else { return };
     let ids = |values: &[&str]| {
         let operator = operator(&helm, values);
@@ -169,7 +170,7 @@ fn openshift_chooses_users_itself() {
 }
 
 #[test]
-fn the_webhook_may_have_another_port_and_the_nodes_network() {
+fn webhook_port_and_host_network_are_configurable() {
     let Some(helm) = Helm::or_skip("the_webhook_may_have_another_port_and_the_nodes_network") else { return };
     let operator = operator(&helm, &[r#"webhook={"port":10250,"hostNetwork":true}"#, "httpPort=18080"]);
     assert_eq!(variable(&operator, "DRAGNET_WEBHOOK_LISTEN").as_deref(), Some("[::]:10250"));
@@ -183,7 +184,7 @@ fn the_webhook_may_have_another_port_and_the_nodes_network() {
 }
 
 #[test]
-fn where_nobody_names_an_architecture_the_usual_one_is_preferred() {
+fn amd64_is_preferred_by_default() {
     let Some(helm) = Helm::or_skip("where_nobody_names_an_architecture_the_usual_one_is_preferred") else { return };
     let usual = serde_json::json!({"key": "kubernetes.io/arch", "operator": "In", "values": ["amd64"]});
     let preferred = serde_json::json!([{"weight": 100, "preference": {"matchExpressions": [usual]}}]);
@@ -192,7 +193,7 @@ fn where_nobody_names_an_architecture_the_usual_one_is_preferred() {
 }
 
 #[test]
-fn an_image_of_one_architecture_is_kept_from_other_nodes() {
+fn single_architecture_image_requires_matching_nodes() {
     let Some(helm) = Helm::or_skip("an_image_of_one_architecture_is_kept_from_other_nodes") else { return };
     let operator = operator(&helm, &[r#"image={"architectures":["arm64"]}"#]);
     assert_eq!(variable(&operator, "DRAGNET_ARCHITECTURES").as_deref(), Some("arm64"));
@@ -204,7 +205,7 @@ fn an_image_of_one_architecture_is_kept_from_other_nodes() {
 }
 
 #[test]
-fn an_image_of_one_architecture_is_kept_from_other_nodes_whatever_else_the_values_say_of_them() {
+fn architecture_requirement_is_merged_with_user_affinity() {
     let test = "an_image_of_one_architecture_is_kept_from_other_nodes_whatever_else_the_values_say_of_them";
     let Some(helm) = Helm::or_skip(test) else { return };
     let affinity = r#"affinity={"podAntiAffinity":{"x":1},"nodeAffinity":{"requiredDuringSchedulingIgnoredDuringExecution":{
@@ -225,7 +226,7 @@ fn an_image_of_one_architecture_is_kept_from_other_nodes_whatever_else_the_value
 
 /// A namespace with a resource quota rejects containers without requests.
 #[test]
-fn every_container_asks_for_memory_and_cpu() {
+fn every_container_requests_memory_and_cpu() {
     let Some(helm) = Helm::or_skip("every_container_asks_for_memory_and_cpu") else { return };
     let examples = helm.place().repository().join("examples/quickstart");
     let mut objects = helm.template("dragnet", &[]).unwrap();

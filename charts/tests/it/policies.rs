@@ -4,7 +4,7 @@ use std::fs;
 
 use charts::{Helm, Object};
 use serde_json::Value;
-use testcluster::Place;
+use testcluster::Checkout;
 
 fn policies(objects: &[Object]) -> Vec<&Object> {
     objects.iter().filter(|object| object.kind() == "NetworkPolicy").collect()
@@ -24,7 +24,7 @@ fn ports(rules: &Value) -> Vec<i64> {
 }
 
 #[test]
-fn every_pod_begins_with_nothing_allowed() {
+fn every_namespace_has_a_default_deny_policy() {
     let Some(helm) = Helm::or_skip("every_pod_begins_with_nothing_allowed") else { return };
     let objects = helm.template("dragnet", &[r#"networkPolicy={"operandNamespaces":["red","blue"]}"#]).unwrap();
     let denies: Vec<&Object> =
@@ -43,16 +43,16 @@ fn every_pod_begins_with_nothing_allowed() {
 fn no_rule_allows_every_port() {
     let Some(helm) = Helm::or_skip("no_rule_allows_every_port") else { return };
     let objects = helm.template("dragnet", &[r#"networkPolicy={"operandNamespaces":["red"]}"#]).unwrap();
-    let mut seen = 0;
+    let mut count = 0;
     for policy in policies(&objects) {
         for direction in ["ingress", "egress"] {
             for rule in policy.0["spec"][direction].as_array().into_iter().flatten() {
                 assert!(rule["ports"].as_array().is_some_and(|ports| !ports.is_empty()), "{}: {rule}", policy.name());
-                seen += 1;
+                count += 1;
             }
         }
     }
-    assert!(seen > 10, "only {seen} rules");
+    assert!(count > 10, "only {count} rules");
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn each_component_reaches_what_it_needs_and_no_more() {
 }
 
 fn source(path: &str) -> String {
-    fs::read_to_string(Place::find().unwrap().repository().join(path)).unwrap()
+    fs::read_to_string(Checkout::find().unwrap().repository().join(path)).unwrap()
 }
 
 /// Reads a port of the managed pods from a constant such as `const NAME: i32 = 7601;`.
@@ -109,7 +109,7 @@ fn default_of(path: &str, variable: &str) -> i64 {
 
 /// The EKS credentials agent serves plain HTTP on a node-local address. No other metadata endpoint may be reachable.
 #[test]
-fn pods_reach_who_gives_them_keys_on_eks_and_no_other_metadata() {
+fn pods_reach_only_the_eks_credentials_agent() {
     let Some(helm) = Helm::or_skip("pods_reach_who_gives_them_keys_on_eks_and_no_other_metadata") else { return };
     let objects = helm.template("dragnet", &[r#"networkPolicy={"operandNamespaces":["red"]}"#]).unwrap();
     for name in ["dragnet-orchestrator", "dragnet-scan-worker", "dragnet-kv-server", "dragnet-dataset-build"] {
@@ -126,7 +126,7 @@ fn pods_reach_who_gives_them_keys_on_eks_and_no_other_metadata() {
 /// The GKE metadata server issues credentials for the pod's ServiceAccount. It has one of two addresses, depending on
 /// the network type.
 #[test]
-fn pods_reach_the_metadata_server_of_gke_and_of_no_other_cloud() {
+fn metadata_server_is_reachable_only_on_gke() {
     let Some(helm) = Helm::or_skip("pods_reach_the_metadata_server_of_gke_and_of_no_other_cloud") else { return };
     let reached = |version: &str, gke: &str| {
         let namespaces = r#"networkPolicy={"operandNamespaces":["red"]}"#;
@@ -142,24 +142,24 @@ fn pods_reach_the_metadata_server_of_gke_and_of_no_other_cloud() {
 }
 
 #[test]
-fn nobody_is_not_everybody() {
+fn empty_peer_list_allows_no_traffic() {
     let Some(helm) = Helm::or_skip("nobody_is_not_everybody") else { return };
-    let nobody = r#"networkPolicy={"operandNamespaces":["red"],"metricsFrom":[],"clientsFrom":[]}"#;
-    let objects = helm.template("dragnet", &[nobody]).unwrap();
-    let mut seen = 0;
+    let no_peers = r#"networkPolicy={"operandNamespaces":["red"],"metricsFrom":[],"clientsFrom":[]}"#;
+    let objects = helm.template("dragnet", &[no_peers]).unwrap();
+    let mut count = 0;
     for policy in policies(&objects) {
         for rule in policy.0["spec"]["ingress"].as_array().into_iter().flatten() {
             // The API server may call the webhook from any address.
             let is_closed = rule["from"].as_array().is_some_and(|from| !from.is_empty());
             assert!(is_closed || rule["ports"][0]["port"] == 9443, "{}: {rule}", policy.name());
-            seen += 1;
+            count += 1;
         }
     }
-    assert!(seen > 3, "only {seen} rules");
+    assert!(count > 3, "only {count} rules");
 }
 
 #[test]
-fn known_addresses_of_the_api_server_are_the_only_ones() {
+fn api_server_rules_use_the_configured_cidrs() {
     let Some(helm) = Helm::or_skip("known_addresses_of_the_api_server_are_the_only_ones") else { return };
     let objects =
         helm.template("dragnet", &[r#"networkPolicy={"apiServer":{"cidrs":["10.0.0.1/32"],"ports":[6443]}}"#]).unwrap();
@@ -174,7 +174,7 @@ fn known_addresses_of_the_api_server_are_the_only_ones() {
 }
 
 #[test]
-fn every_address_may_be_named() {
+fn catch_all_cidrs_are_accepted() {
     let Some(helm) = Helm::or_skip("every_address_may_be_named") else { return };
     let all = r#"["::/0","0.0.0.0/0"]"#;
     let values = format!(

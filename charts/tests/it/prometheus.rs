@@ -8,17 +8,17 @@ use std::process::Command;
 
 use charts::{Helm, Object};
 use serde_json::{Value, json};
-use testcluster::{Place, skip};
+use testcluster::{Checkout, skip};
 
 use crate::monitoring::{alerts, expressions, root, sources};
 
-const TOLD: &str = "charts/tests/alerts.yaml";
+const ALERT_TESTS: &str = "charts/tests/alerts.yaml";
 /// Target labels that Prometheus attaches. They override a metric's own labels unless the monitor sets `honorLabels`.
-const OF_THE_TARGET: &[&str] = &["namespace", "pod", "container", "endpoint", "instance", "job"];
+const TARGET_LABELS: &[&str] = &["namespace", "pod", "container", "endpoint", "instance", "job"];
 
 /// Runs `promtool`, or skips the test if it is not built.
 fn promtool(test: &str, arguments: &[&str], file: &Path) {
-    let program = match Place::find().and_then(|place| place.tool("promtool")) {
+    let program = match Checkout::find().and_then(|place| place.tool("promtool")) {
         Ok(program) => program,
         Err(reason) => return skip(test, reason),
     };
@@ -29,39 +29,39 @@ fn promtool(test: &str, arguments: &[&str], file: &Path) {
 
 #[test]
 fn every_alert_fires_when_it_should_and_not_before() {
-    promtool("every_alert_fires_when_it_should_and_not_before", &["test", "rules"], &root().join(TOLD));
+    promtool("every_alert_fires_when_it_should_and_not_before", &["test", "rules"], &root().join(ALERT_TESTS));
 }
 
 #[test]
-fn each_alert_is_told_once_firing_and_once_silent() {
-    let told: Value = yaml_serde::from_str(&fs::read_to_string(root().join(TOLD)).unwrap()).unwrap();
+fn each_alert_is_tested_firing_and_silent() {
+    let tests: Value = yaml_serde::from_str(&fs::read_to_string(root().join(ALERT_TESTS)).unwrap()).unwrap();
     let mut seen: BTreeMap<String, BTreeSet<bool>> = BTreeMap::new();
-    for case in told["tests"].as_array().unwrap().iter().flat_map(|test| test["alert_rule_test"].as_array().unwrap()) {
+    for case in tests["tests"].as_array().unwrap().iter().flat_map(|test| test["alert_rule_test"].as_array().unwrap()) {
         let name = case["alertname"].as_str().unwrap().to_owned();
         seen.entry(name).or_default().insert(case["exp_alerts"].as_array().unwrap().is_empty());
     }
     for alert in alerts() {
         let name = alert["alert"].as_str().unwrap();
         let ways = seen.remove(name).unwrap_or_default();
-        assert_eq!(ways, [false, true].into(), "{name}: whether {TOLD} has it silent");
+        assert_eq!(ways, [false, true].into(), "{name}: whether {ALERT_TESTS} has it silent");
     }
     assert!(seen.is_empty(), "no such alerts: {seen:?}");
 }
 
 #[test]
-fn what_is_rendered_is_read_by_prometheus() {
+fn rendered_rules_pass_promtool() {
     let test = "what_is_rendered_is_read_by_prometheus";
     let Some(helm) = Helm::or_skip(test) else { return };
     let objects = helm.template("dragnet", &[r#"prometheusRule={"enabled":true}"#]).unwrap();
     let rule = objects.iter().find(|object| object.kind() == "PrometheusRule").unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("rules.yaml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("rules.yaml");
     fs::write(&file, yaml_serde::to_string(&rule.0["spec"]).unwrap()).unwrap();
     promtool(test, &["check", "rules"], &file);
 }
 
 #[test]
-fn the_dashboard_asks_what_prometheus_understands() {
+fn dashboard_queries_pass_promtool() {
     let text = fs::read_to_string(root().join("charts/dragnet/files/dashboard.json")).unwrap();
     let mut rules = Vec::new();
     for (number, expression) in expressions(&serde_json::from_str(&text).unwrap()).iter().enumerate() {
@@ -74,8 +74,8 @@ fn the_dashboard_asks_what_prometheus_understands() {
         }
     }
     assert!(rules.len() > 30, "only {} questions", rules.len());
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("panels.yaml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("panels.yaml");
     let groups = json!({"groups": [{"name": "dashboard", "rules": rules}]});
     fs::write(&file, yaml_serde::to_string(&groups).unwrap()).unwrap();
     promtool("the_dashboard_asks_what_prometheus_understands", &["check", "rules"], &file);
@@ -103,7 +103,7 @@ fn a_metric_keeps_its_own_labels_when_it_is_scraped() {
     for (path, source) in sources() {
         let monitor =
             if path.starts_with(root().join("operator")) { "dragnet-operator" } else { "dragnet-operator-operands" };
-        for label in labels(&source).into_iter().filter(|label| OF_THE_TARGET.contains(&label.as_str())) {
+        for label in labels(&source).into_iter().filter(|label| TARGET_LABELS.contains(&label.as_str())) {
             assert!(honours(monitor), "{}: its label {label} would be that of the pod: see {monitor}", path.display());
             own.insert(label, monitor);
         }

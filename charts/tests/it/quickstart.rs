@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use charts::{Object, documents, files_below};
 use crd::{BatchDataset, Corpus, Orchestrator, ScanWorker, YaraRuleset};
-use engine::{FileFacts, Known, Part};
+use engine::{EnrichmentVars, FileVars, Part};
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
-use testcluster::Place;
+use testcluster::Checkout;
 use types::RulesetSource;
 
 fn folder() -> PathBuf {
-    Place::find().unwrap().repository().join("examples/quickstart")
+    Checkout::find().unwrap().repository().join("examples/quickstart")
 }
 
 /// Returns the objects that `kubectl apply -f examples/quickstart/` applies, which excludes subdirectories.
@@ -44,7 +44,7 @@ fn typed<T: DeserializeOwned>(object: &Object) -> T {
 }
 
 #[test]
-fn every_resource_keeps_the_rules_of_its_kind() {
+fn every_resource_passes_validation() {
     let mut kinds = BTreeSet::new();
     for object in applied().into_iter().filter(|object| object.0["apiVersion"] == "dragnet.dev/v1alpha1") {
         let checked = match object.kind() {
@@ -63,7 +63,7 @@ fn every_resource_keeps_the_rules_of_its_kind() {
 }
 
 #[test]
-fn everything_lies_in_the_quickstarts_namespace_which_comes_first() {
+fn namespace_comes_first_and_holds_every_object() {
     let objects = applied();
     assert_eq!((objects[0].kind(), objects[0].name()), ("Namespace", "dragnet-quickstart"));
     assert_eq!(objects[0].0["metadata"]["labels"]["pod-security.kubernetes.io/enforce"], "restricted");
@@ -73,7 +73,7 @@ fn everything_lies_in_the_quickstarts_namespace_which_comes_first() {
 }
 
 #[test]
-fn what_is_referred_to_is_there() {
+fn referenced_objects_exist() {
     let objects = applied();
     let text = objects.iter().map(|object| object.0.to_string()).collect::<String>();
     for (kind, name, named) in [
@@ -106,7 +106,7 @@ fn the_image_is_the_one_that_the_chart_runs() {
 }
 
 #[test]
-fn samples_are_those_of_the_examples() {
+fn samples_match_the_examples() {
     let samples = one(&applied(), "ConfigMap", "samples");
     let data = samples.0["data"].as_object().unwrap();
     assert_eq!(data.len(), files_below(&folder().join("../samples"), "txt").unwrap().len());
@@ -134,7 +134,8 @@ fn findings(ruleset: &YaraRuleset) -> BTreeMap<String, Vec<String>> {
         let content = content.as_str().unwrap().as_bytes();
         let digest: String = Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect();
         let is_known = known.iter().any(|entry| entry["sha256"] == digest && entry["known_good"] == true);
-        let facts = FileFacts::new(name.as_bytes(), content.len() as u64).with(Known::new(is_known, "", "", 0));
+        let facts = FileVars::new(name.as_bytes(), content.len() as u64)
+            .with_enrichment(EnrichmentVars::new(is_known, "", "", 0));
         let hits = scanner.scan_mem(content, &facts, Duration::from_secs(10)).unwrap();
         if !hits.is_empty() {
             found.insert(name.clone(), hits.into_iter().map(|hit| hit.rule).collect());
@@ -148,7 +149,7 @@ fn expected(pairs: &[(&str, &str)]) -> BTreeMap<String, Vec<String>> {
 }
 
 #[test]
-fn the_rules_find_what_the_readme_says() {
+fn findings_match_the_readme() {
     let first = [("private-key.txt", "private_key"), ("ransom-note.txt", "ransom_note")];
     assert_eq!(findings(&ruleset("40-hunt.yaml")), expected(&first));
     let readme = fs::read_to_string(folder().join("README.md")).unwrap();

@@ -12,10 +12,10 @@ use serde_json::Value;
 
 use crate::monitoring::{alerts, root};
 
-const MADE: &str = "charts/dragnet/files/runbooks.yaml";
-const HEAD: &str = "# Made of docs/runbooks, see charts/tests/it/runbooks.rs; not to be edited.\n";
+const GENERATED_FILE: &str = "charts/dragnet/files/runbooks.yaml";
+const HEADER: &str = "# Made of docs/runbooks, see charts/tests/it/runbooks.rs; not to be edited.\n";
 /// Placeholders in the runbooks, and the alert labels that supply their values.
-const KNOWN_BY: &[(&str, &str)] = &[
+const PLACEHOLDERS: &[(&str, &str)] = &[
     ("NAMESPACE", "namespace"),
     ("NAME", "name"),
     ("NAME", "app_kubernetes_io_instance"),
@@ -28,7 +28,7 @@ const KNOWN_BY: &[(&str, &str)] = &[
 fn steps(page: &str, summary: &str) -> String {
     let steps = &page[page.find("## What to look at").unwrap()..];
     let mut text = without_links(steps).replace("## ", "");
-    for (word, label) in KNOWN_BY {
+    for (word, label) in PLACEHOLDERS {
         let label = format!("$labels.{label} }}}}");
         if summary.contains(&label) {
             text = replace_word(&text, word, &format!("{{{{ {label}"));
@@ -52,21 +52,21 @@ fn without_links(text: &str) -> String {
     plain
 }
 
-fn replace_word(text: &str, word: &str, by: &str) -> String {
+fn replace_word(text: &str, word: &str, replacement: &str) -> String {
     let mut replaced = String::new();
     let mut rest = text;
     while let Some(at) = rest.find(word) {
         let (before, after) = (&rest[..at], &rest[at + word.len()..]);
-        let whole =
+        let is_whole_word =
             !before.ends_with(char::is_alphanumeric) && !after.starts_with(|c: char| c.is_alphanumeric() || c == ':');
         replaced.push_str(before);
-        replaced.push_str(if whole { by } else { word });
+        replaced.push_str(if is_whole_word { replacement } else { word });
         rest = after;
     }
     replaced + rest
 }
 
-fn made() -> String {
+fn generate() -> String {
     let mut pages = BTreeMap::new();
     for alert in alerts() {
         let name = alert["alert"].as_str().unwrap().to_owned();
@@ -75,24 +75,24 @@ fn made() -> String {
         let text = steps(&page, alert["annotations"]["summary"].as_str().unwrap());
         pages.insert(name, text);
     }
-    HEAD.to_owned() + &yaml_serde::to_string(&pages).unwrap()
+    HEADER.to_owned() + &yaml_serde::to_string(&pages).unwrap()
 }
 
 #[test]
-fn the_charts_runbooks_are_those_of_the_documentation() {
-    let path = root().join(MADE);
-    let made = made();
+fn chart_runbooks_match_the_documentation() {
+    let path = root().join(GENERATED_FILE);
+    let generated = generate();
     if env::var_os("DRAGNET_UPDATE_GOLDEN").is_some() {
-        fs::write(&path, &made).unwrap();
+        fs::write(&path, &generated).unwrap();
     }
     assert!(
-        fs::read_to_string(&path).unwrap_or_default() == made,
-        "{MADE} is not current; run this test with DRAGNET_UPDATE_GOLDEN=1"
+        fs::read_to_string(&path).unwrap_or_default() == generated,
+        "{GENERATED_FILE} is not current; run this test with DRAGNET_UPDATE_GOLDEN=1"
     );
 }
 
 #[test]
-fn an_alert_says_what_to_do_without_any_page_being_published() {
+fn alerts_embed_their_runbook() {
     let Some(helm) = Helm::or_skip("an_alert_says_what_to_do_without_any_page_being_published") else { return };
     let objects = helm.template("dragnet", &[r#"prometheusRule={"enabled":true}"#]).unwrap();
     let rule = objects.iter().find(|object| object.kind() == "PrometheusRule").unwrap();
@@ -108,16 +108,16 @@ fn an_alert_says_what_to_do_without_any_page_being_published() {
 
 /// Kubernetes releases the volumes of an unresponsive node only after it is tainted as out of service.
 #[test]
-fn who_is_woken_for_a_dead_node_is_told_how_to_free_its_volumes() {
-    let pages: BTreeMap<String, String> = yaml_serde::from_str(&made()).unwrap();
+fn dead_node_runbooks_explain_the_out_of_service_taint() {
+    let pages: BTreeMap<String, String> = yaml_serde::from_str(&generate()).unwrap();
     for alert in ["DragnetMemberSilent", "DragnetQuorumLost"] {
-        let told = "kubectl taint nodes NODE node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
-        assert!(pages[alert].contains(told), "{alert}");
+        let command = "kubectl taint nodes NODE node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
+        assert!(pages[alert].contains(command), "{alert}");
     }
 }
 
 #[test]
-fn commands_in_an_alert_name_what_it_is_about() {
+fn placeholders_are_filled_from_alert_labels() {
     let page = "# X\n\n## What it means\n\nA.\n\n## What to look at\n\n```sh\nkubectl -n NAMESPACE get x NAME -o custom-columns=NAME:.metadata.name\n```\n\n## What to do\n\nSee [Y](Y.md), RENAMED.\n";
     let text = steps(page, "{{ $labels.namespace }}/{{ $labels.name }} is bad");
     let expected = "What to look at\n\nkubectl -n {{ $labels.namespace }} get x {{ $labels.name }} -o custom-columns=NAME:.metadata.name\n\nWhat to do\n\nSee Y, RENAMED.\n";

@@ -10,7 +10,7 @@ use charts::Helm;
 use testcluster::{ApiServer, Deadline, Kubectl, eventually};
 
 /// Timeout for changes that the API server applies asynchronously, such as new CRDs and RBAC rules.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const OPERATOR: &str = "system:serviceaccount:dragnet-system:dragnet-operator";
 const CORPUS: &str = "{apiVersion: dragnet.dev/v1alpha1, kind: Corpus, metadata: {name: kept, namespace: default}, spec: {url: 's3://bucket/files'}}";
 
@@ -53,7 +53,7 @@ impl Server {
 }
 
 /// Counts Dragnet's CRDs, excluding any that are being deleted, because deletion is asynchronous.
-fn kept_kinds(kubectl: &Kubectl) -> usize {
+fn count_crds(kubectl: &Kubectl) -> usize {
     let ours = kubectl.list("crd", Some("app.kubernetes.io/part-of=dragnet")).unwrap();
     ours.iter().filter(|kind| kind["metadata"]["deletionTimestamp"].is_null()).count()
 }
@@ -63,7 +63,7 @@ fn path(path: &Path) -> &str {
 }
 
 #[test]
-fn uninstalling_keeps_kinds_and_resources_and_installing_again_takes_them_over() {
+fn uninstall_keeps_crds_and_reinstall_adopts_them() {
     let test = "uninstalling_keeps_kinds_and_resources_and_installing_again_takes_them_over";
     let Some(server) = Server::or_skip(test) else { return };
     server.install("dragnet-crds", "dragnet-crds", &[]);
@@ -78,7 +78,7 @@ fn uninstalling_keeps_kinds_and_resources_and_installing_again_takes_them_over()
             "--timeout=30s",
         ])
         .unwrap();
-    eventually("corpora are served", Deadline::after(SOON), || Ok(kubectl.apply(CORPUS).ok())).unwrap();
+    eventually("corpora are served", Deadline::after(TIMEOUT), || Ok(kubectl.apply(CORPUS).ok())).unwrap();
     let notes = server.install("dragnet", "dragnet", &[]);
     assert!(!notes.contains("FIRST"), "the kinds are there: {notes}");
 
@@ -87,7 +87,7 @@ fn uninstalling_keeps_kinds_and_resources_and_installing_again_takes_them_over()
 
     let corpus = kubectl.get("corpora", "kept").unwrap();
     assert!(corpus["metadata"]["deletionTimestamp"].is_null(), "{corpus}");
-    assert_eq!(kept_kinds(&kubectl), 5);
+    assert_eq!(count_crds(&kubectl), 5);
     assert!(kubectl.try_get("clusterrole", "dragnet-operator").unwrap().is_none(), "the rest is gone");
 
     server.install("dragnet-crds", "dragnet-crds", &[]);
@@ -96,36 +96,36 @@ fn uninstalling_keeps_kinds_and_resources_and_installing_again_takes_them_over()
 }
 
 #[test]
-fn one_chart_can_bring_the_kinds_and_leaves_them_behind() {
+fn crds_installed_by_the_main_chart_survive_uninstall() {
     let Some(server) = Server::or_skip("one_chart_can_bring_the_kinds_and_leaves_them_behind") else { return };
     let notes = server.install("dragnet", "dragnet", &["--set", "installCrds=true"]);
     assert!(!notes.contains("FIRST"), "they are there: {notes}");
     let kubectl = server.kubectl();
-    eventually("corpora are served", Deadline::after(SOON), || Ok(kubectl.apply(CORPUS).ok())).unwrap();
+    eventually("corpora are served", Deadline::after(TIMEOUT), || Ok(kubectl.apply(CORPUS).ok())).unwrap();
 
     server.helm(&["uninstall", "dragnet"]);
 
     assert!(kubectl.get("corpora", "kept").unwrap()["metadata"]["deletionTimestamp"].is_null());
-    assert_eq!(kept_kinds(&kubectl), 5);
+    assert_eq!(count_crds(&kubectl), 5);
     // Migrate to two separate charts, as docs/operator.md describes.
     server.install("dragnet-crds", "dragnet-crds", &["--take-ownership"]);
     server.install("dragnet", "dragnet", &[]);
-    assert_eq!(kept_kinds(&kubectl), 5);
+    assert_eq!(count_crds(&kubectl), 5);
 }
 
 #[test]
-fn no_two_operators_look_after_one_namespace() {
+fn two_operators_cannot_watch_one_namespace() {
     let Some(server) = Server::or_skip("no_two_operators_look_after_one_namespace") else { return };
     let (red, blue) = (["--set", "watchNamespaces={default}"], ["--set", "watchNamespaces={kube-public}"]);
-    let refused = |release: &str, more: &[&str]| {
-        let refusal = server.try_install(release, "dragnet", more).expect_err("it is refused").to_string();
-        assert!(refusal.contains("looks after the same namespaces"), "{refusal}");
+    let rejected = |release: &str, more: &[&str]| {
+        let rejection = server.try_install(release, "dragnet", more).expect_err("it is refused").to_string();
+        assert!(rejection.contains("looks after the same namespaces"), "{rejection}");
     };
     server.install("dragnet", "dragnet", &[]);
-    refused("second", &[]);
-    refused("second", &red);
+    rejected("second", &[]);
+    rejected("second", &red);
     server.install("dragnet", "dragnet", &red);
-    refused("second", &red);
+    rejected("second", &red);
     server.install("second", "dragnet", &blue);
     // Only one release can own the namespace's NetworkPolicies.
     let allowed = ["--set", "refuseNeighbours=false", "--set", "networkPolicy.enabled=false"];
@@ -133,7 +133,7 @@ fn no_two_operators_look_after_one_namespace() {
 }
 
 #[test]
-fn an_upgrade_keeps_what_the_operator_wrote_into_the_webhook() {
+fn upgrade_keeps_the_injected_ca_bundle() {
     let Some(server) = Server::or_skip("an_upgrade_keeps_what_the_operator_wrote_into_the_webhook") else { return };
     server.install("dragnet", "dragnet", &[]);
     // Patch the CA bundle as the operator does, with its ServiceAccount.
@@ -141,7 +141,7 @@ fn an_upgrade_keeps_what_the_operator_wrote_into_the_webhook() {
     let patch = format!(r#"[{{"op": "add", "path": "/webhooks/0/clientConfig/caBundle", "value": "{certificate}"}}]"#);
     let operator = server.kubectl().as_user(OPERATOR);
     let patch = ["patch", "validatingwebhookconfiguration", "dragnet-operator", "--type=json", "--patch", &patch];
-    eventually("the API server knows its rights", Deadline::after(SOON), || Ok(operator.run(&patch).ok())).unwrap();
+    eventually("the API server knows its rights", Deadline::after(TIMEOUT), || Ok(operator.run(&patch).ok())).unwrap();
 
     server.install("dragnet", "dragnet", &["--set", "webhook.failurePolicy=Fail"]);
 
@@ -152,13 +152,13 @@ fn an_upgrade_keeps_what_the_operator_wrote_into_the_webhook() {
 }
 
 #[test]
-fn the_operators_account_may_do_its_work_and_nothing_beside() {
+fn operator_account_has_only_the_required_permissions() {
     let Some(server) = Server::or_skip("the_operators_account_may_do_its_work_and_nothing_beside") else { return };
     server.install("dragnet-crds", "dragnet-crds", &[]);
     server.install("dragnet", "dragnet", &["--set", "watchNamespaces={default}"]);
     let can = |arguments: &[&str]| {
         let operator = server.kubectl().as_user(OPERATOR);
-        operator.run(&[&["auth", "can-i"], arguments].concat()).is_ok_and(|answer| answer.trim() == "yes")
+        operator.run(&[&["auth", "can-i"], arguments].concat()).is_ok_and(|response| response.trim() == "yes")
     };
     for allowed in [
         &["create", "statefulsets.apps", "-n", "default"][..],
@@ -168,9 +168,10 @@ fn the_operators_account_may_do_its_work_and_nothing_beside() {
         &["create", "events.events.k8s.io", "-n", "default"],
         &["update", "leases.coordination.k8s.io/dragnet-operator", "-n", "dragnet-system"],
     ] {
-        eventually(&format!("it may {allowed:?}"), Deadline::after(SOON), || Ok(can(allowed).then_some(()))).unwrap();
+        eventually(&format!("it may {allowed:?}"), Deadline::after(TIMEOUT), || Ok(can(allowed).then_some(())))
+            .unwrap();
     }
-    for refused in [
+    for rejected in [
         &["get", "secrets", "-n", "default"][..],
         &["patch", "secrets/other", "-n", "default"],
         &["list", "secrets", "-n", "default"],
@@ -186,6 +187,6 @@ fn the_operators_account_may_do_its_work_and_nothing_beside() {
         &["get", "storageclasses.storage.k8s.io"],
         &["delete", "namespaces"],
     ] {
-        assert!(!can(refused), "{refused:?}");
+        assert!(!can(rejected), "{rejected:?}");
     }
 }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use charts::{Helm, Schemas, files_below};
-use testcluster::Place;
+use testcluster::Checkout;
 
 use crate::SETS;
 
@@ -20,7 +20,7 @@ fn every_rendered_object_fits_its_schema() {
 #[test]
 fn every_example_fits_its_schema() {
     let Some(schemas) = Schemas::or_skip("every_example_fits_its_schema") else { return };
-    let examples = Place::find().unwrap().repository().join("examples/quickstart");
+    let examples = Checkout::find().unwrap().repository().join("examples/quickstart");
     for file in files_below(&examples, "yaml").unwrap() {
         schemas
             .validate(&fs::read_to_string(&file).unwrap())
@@ -29,7 +29,7 @@ fn every_example_fits_its_schema() {
 }
 
 #[test]
-fn what_the_api_does_not_know_is_found() {
+fn schema_violations_are_detected() {
     let Some(schemas) = Schemas::or_skip("what_the_api_does_not_know_is_found") else { return };
     let service =
         "apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec:\n  ports: [{port: 80, targetPort: http}]\n";

@@ -4,10 +4,10 @@ use std::fs;
 
 use charts::Helm;
 use serde_json::Value;
-use testcluster::Place;
+use testcluster::Checkout;
 
 #[test]
-fn mistaken_values_are_refused_by_name() {
+fn invalid_values_are_rejected_by_name() {
     let Some(helm) = Helm::or_skip("mistaken_values_are_refused_by_name") else { return };
     for (value, named) in [
         ("replica=3", "replica"),
@@ -44,8 +44,8 @@ fn mistaken_values_are_refused_by_name() {
 }
 
 #[test]
-fn the_schema_knows_exactly_the_values_there_are() {
-    let charts = Place::find().unwrap().repository().join("charts");
+fn schema_matches_the_default_values() {
+    let charts = Checkout::find().unwrap().repository().join("charts");
     for chart in ["dragnet", "dragnet-crds"] {
         let read = |name: &str| fs::read_to_string(charts.join(chart).join(name)).unwrap();
         let values: Value = yaml_serde::from_str(&read("values.yaml")).unwrap();

@@ -20,7 +20,7 @@ fn configuration(objects: &[Object]) -> Option<&Object> {
 }
 
 #[test]
-fn the_operators_own_certificate_is_left_to_the_operator() {
+fn chart_does_not_create_the_operators_own_certificate() {
     let Some(helm) = Helm::or_skip("the_operators_own_certificate_is_left_to_the_operator") else { return };
     let objects = helm.template("dragnet", &[]).unwrap();
     let expected = [
@@ -41,7 +41,7 @@ fn the_operators_own_certificate_is_left_to_the_operator() {
 }
 
 #[test]
-fn cert_managers_certificate_is_asked_for_and_mounted() {
+fn cert_manager_certificate_is_requested_and_mounted() {
     let Some(helm) = Helm::or_skip("cert_managers_certificate_is_asked_for_and_mounted") else { return };
     let objects = helm.template("dragnet", &[r#"webhook={"certificate":"certManager"}"#]).unwrap();
     assert!(environment(&objects).contains(&("DRAGNET_WEBHOOK".to_owned(), "mounted".to_owned())));
@@ -61,11 +61,11 @@ fn cert_managers_certificate_is_asked_for_and_mounted() {
 }
 
 #[test]
-fn a_given_certificate_is_mounted_and_who_signed_it_is_told_to_the_api_server() {
+fn existing_certificate_is_mounted_with_its_ca_bundle() {
     let test = "a_given_certificate_is_mounted_and_who_signed_it_is_told_to_the_api_server";
     let Some(helm) = Helm::or_skip(test) else { return };
-    let given = r#"webhook={"certificate":"existingSecret","existingSecret":{"name":"given","caBundle":"-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n"}}"#;
-    let objects = helm.template("dragnet", &[given]).unwrap();
+    let entries = r#"webhook={"certificate":"existingSecret","existingSecret":{"name":"given","caBundle":"-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n"}}"#;
+    let objects = helm.template("dragnet", &[entries]).unwrap();
     assert!(environment(&objects).contains(&("DRAGNET_WEBHOOK".to_owned(), "mounted".to_owned())));
     let operator = objects.iter().find(|object| object.kind() == "Deployment").unwrap();
     let pod = &operator.0["spec"]["template"]["spec"];
@@ -83,7 +83,7 @@ fn a_given_certificate_is_mounted_and_who_signed_it_is_told_to_the_api_server() 
 }
 
 #[test]
-fn switched_off_nothing_of_it_is_left() {
+fn disabled_webhook_leaves_no_objects() {
     let Some(helm) = Helm::or_skip("switched_off_nothing_of_it_is_left") else { return };
     let objects = helm.template("dragnet", &[r#"webhook={"enabled":false}"#]).unwrap();
     assert_eq!(environment(&objects), pairs(&[("DRAGNET_WEBHOOK", "off")]));
@@ -93,7 +93,7 @@ fn switched_off_nothing_of_it_is_left() {
 }
 
 #[test]
-fn only_watched_namespaces_are_asked_about() {
+fn webhook_selects_only_watched_namespaces() {
     let Some(helm) = Helm::or_skip("only_watched_namespaces_are_asked_about") else { return };
     let objects = helm.template("dragnet", &[r#"watchNamespaces=["red"]"#]).unwrap();
     let selector = &configuration(&objects).unwrap().0["webhooks"][0]["namespaceSelector"];

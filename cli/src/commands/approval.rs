@@ -62,7 +62,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 }
 
 async fn add(location: &Path, ctx: &mut Context) -> Result<()> {
-    let url = resolve(location)?;
+    let url = resolve_url(location)?;
     let request = v1::ApproveRequest { tenant: ctx.cluster.tenant().to_string(), url: url.clone() };
     let response = call(ctx, request, async |mut client, request| client.approve(request).await).await;
     let v1::ApproveResponse { resumed } = response.context("could not approve the location")?;
@@ -78,14 +78,14 @@ async fn add(location: &Path, ctx: &mut Context) -> Result<()> {
 
 async fn revoke(location: &Path, ctx: &mut Context) -> Result<()> {
     // The directory may be gone, or be a link by now, so the name as written takes precedence.
-    let written = match location.to_str().filter(|text| text.contains("://")) {
+    let literal_url = match location.to_str().filter(|text| text.contains("://")) {
         Some(url) => url.to_owned(),
-        None => corpus::url_of(&path::absolute(location).context("invalid location")?)?,
+        None => corpus::file_url(&path::absolute(location).context("invalid location")?)?,
     };
-    let is_written = |approval: &v1::Approval| approval.url.trim_end_matches('/') == written.trim_end_matches('/');
-    let url = match approvals(ctx).await?.iter().any(is_written) {
-        true => written,
-        false => resolve(location).unwrap_or(written),
+    let is_literal = |approval: &v1::Approval| approval.url.trim_end_matches('/') == literal_url.trim_end_matches('/');
+    let url = match fetch_approvals(ctx).await?.iter().any(is_literal) {
+        true => literal_url,
+        false => resolve_url(location).unwrap_or(literal_url),
     };
     let request = v1::RevokeRequest { tenant: ctx.cluster.tenant().to_string(), url: url.clone() };
     let response = call(ctx, request, async |mut client, request| client.revoke(request).await).await;
@@ -111,7 +111,7 @@ pub(super) fn report_suspended(corpora: &[String], ctx: &mut Context) -> Result<
 }
 
 async fn list(ctx: &mut Context) -> Result<()> {
-    let approvals = approvals(ctx).await?;
+    let approvals = fetch_approvals(ctx).await?;
     if ctx.out.is_json() {
         return approvals.iter().try_for_each(|approval| {
             let v1::Approval { tenant, url, approved_by, approved_at_ms, corpus, used_by } = approval;
@@ -134,15 +134,15 @@ async fn list(ctx: &mut Context) -> Result<()> {
     ctx.out.line(table)
 }
 
-async fn approvals(ctx: &Context) -> Result<Vec<v1::Approval>> {
+async fn fetch_approvals(ctx: &Context) -> Result<Vec<v1::Approval>> {
     let request = v1::ListApprovalsRequest { tenant: ctx.cluster.tenant().to_string() };
     let response = call(ctx, request, async |mut client, request| client.list_approvals(request).await).await;
     Ok(response.context("could not list approvals")?.approvals)
 }
 
 /// Returns the URL that `dragnet corpus add` would use for the location.
-fn resolve(location: &Path) -> Result<String> {
-    corpus::bucket(location).map_or_else(|| corpus::url_of(&corpus::folder(location)?), Ok)
+fn resolve_url(location: &Path) -> Result<String> {
+    corpus::bucket_url(location).map_or_else(|| corpus::file_url(&corpus::resolve_dir(location)?), Ok)
 }
 
 async fn call<Request: Clone, Answer, Fut: Future<Output = Result<Response<Answer>, Status>>>(
@@ -156,7 +156,7 @@ async fn call<Request: Clone, Answer, Fut: Future<Output = Result<Response<Answe
         async move { response.await.map(Response::into_inner) }
     });
     match response.await {
-        Err(client::Error::Refused(status)) if status.code() == Code::Unimplemented => {
+        Err(client::Error::Rejected(status)) if status.code() == Code::Unimplemented => {
             bail!("the leader runs a release without approvals; upgrade every orchestrator first")
         }
         response => Ok(response?),

@@ -10,9 +10,9 @@ use types::Digest;
 
 use super::Context;
 use crate::{
-    client::{is_refused, next_message},
+    client::{is_rejected, next_message},
     render::{Align, Out, Table, count, utc},
-    report::remark,
+    report::notify,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -66,7 +66,7 @@ struct Gap {
 }
 
 /// The outcome of one request for records.
-enum End {
+enum BatchOutcome {
     Complete,
     /// The archive could not be read, for this reason.
     ArchiveUnreadable(String),
@@ -85,26 +85,26 @@ struct Printer {
 pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let Args { after, follow } = args;
     let mut printer = Printer::new(after, follow);
-    let mut last_answer: Option<Instant> = None;
+    let mut last_response: Option<Instant> = None;
     let mut is_waiting = false;
     loop {
-        let end = printer.print_new_records(ctx).await?;
-        printer.flush(matches!(end, End::Complete) && !follow, &mut ctx.out)?;
-        match end {
-            End::Complete if !follow => return Ok(()),
-            End::Complete => (last_answer, is_waiting) = (Some(Instant::now()), false),
-            End::ArchiveUnreadable(_) if !follow => {
+        let outcome = printer.print_new_records(ctx).await?;
+        printer.flush(matches!(outcome, BatchOutcome::Complete) && !follow, &mut ctx.out)?;
+        match outcome {
+            BatchOutcome::Complete if !follow => return Ok(()),
+            BatchOutcome::Complete => (last_response, is_waiting) = (Some(Instant::now()), false),
+            BatchOutcome::ArchiveUnreadable(_) if !follow => {
                 bail!("the output is incomplete; check the cluster's object storage and run the command again")
             }
-            End::ArchiveUnreadable(reason) => {
+            BatchOutcome::ArchiveUnreadable(reason) => {
                 if !is_waiting {
-                    remark(format!("warning: {reason}; waiting for the archive (a later --after skips these records)"));
+                    notify(format!("warning: {reason}; waiting for the archive (a later --after skips these records)"));
                 }
-                (last_answer, is_waiting) = (Some(Instant::now()), true);
+                (last_response, is_waiting) = (Some(Instant::now()), true);
             }
-            End::Failed(error) if is_refused(&error) => return Err(error),
-            End::Failed(_) if last_answer.is_some_and(|at| at.elapsed() < RECONNECT_TIMEOUT) => {}
-            End::Failed(error) => return Err(error),
+            BatchOutcome::Failed(error) if is_rejected(&error) => return Err(error),
+            BatchOutcome::Failed(_) if last_response.is_some_and(|at| at.elapsed() < RECONNECT_TIMEOUT) => {}
+            BatchOutcome::Failed(error) => return Err(error),
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -125,27 +125,27 @@ impl Printer {
     }
 
     /// Requests and prints the records after the last printed one. Returns an error only if printing fails.
-    async fn print_new_records(&mut self, ctx: &mut Context) -> Result<End> {
+    async fn print_new_records(&mut self, ctx: &mut Context) -> Result<BatchOutcome> {
         let mut stream = match ctx.cluster.audit(self.after).await {
             Ok(stream) => stream,
-            Err(error) => return Ok(End::Failed(error)),
+            Err(error) => return Ok(BatchOutcome::Failed(error)),
         };
-        let mut end = End::Complete;
+        let mut outcome = BatchOutcome::Complete;
         // A request can resume only after a whole log entry, so the records of one entry are printed together.
         let mut entry: Vec<v1::AuditRecord> = Vec::new();
         loop {
             let record = match next_message(&mut stream).await {
                 Ok(Some(record)) => record,
-                Ok(None) => return self.print(&entry, &mut ctx.out).map(|()| end),
-                Err(error) => return Ok(End::Failed(error)),
+                Ok(None) => return self.print(&entry, &mut ctx.out).map(|()| outcome),
+                Err(error) => return Ok(BatchOutcome::Failed(error)),
             };
             if entry.last().is_some_and(|last| last.index != record.index) {
                 self.print(&std::mem::take(&mut entry), &mut ctx.out)?;
             }
             if record.gap.is_some_and(|gap| gap.retryable) {
-                end = End::ArchiveUnreadable(record.about.clone());
+                outcome = BatchOutcome::ArchiveUnreadable(record.about.clone());
                 if self.follow {
-                    return Ok(end);
+                    return Ok(outcome);
                 }
             }
             entry.push(record);
@@ -158,12 +158,12 @@ impl Printer {
             if record.gap.is_some() {
                 let tenant =
                     if record.tenant.is_empty() { String::new() } else { format!("tenant {}: ", record.tenant) };
-                remark(format!("warning: gap in the audit log: {tenant}{}", record.about));
+                notify(format!("warning: gap in the audit log: {tenant}{}", record.about));
             }
             if out.is_json() {
-                out.object(&json(record))?;
+                out.object(&to_json(record))?;
             } else {
-                self.table.row(row(record));
+                self.table.row(table_row(record));
                 self.table.print_full_page(out)?;
                 self.has_rows = true;
             }
@@ -180,7 +180,7 @@ impl Printer {
     }
 }
 
-fn row(record: &v1::AuditRecord) -> [String; 7] {
+fn table_row(record: &v1::AuditRecord) -> [String; 7] {
     let v1::AuditRecord { index, at_ms, caller, tenant, call, about, digest: _, refused, change, folded, gap } = record;
     let (about, result) = match (gap, refused.as_str(), change.as_str()) {
         (Some(_), ..) => (String::new(), format!("gap: {about}")),
@@ -193,7 +193,7 @@ fn row(record: &v1::AuditRecord) -> [String; 7] {
     [index.to_string(), utc(*at_ms), caller.clone(), call.clone(), tenant.clone(), about, result]
 }
 
-fn json(record: &v1::AuditRecord) -> Record<'_> {
+fn to_json(record: &v1::AuditRecord) -> Record<'_> {
     fn text(text: &str) -> Option<&str> {
         Some(text).filter(|text| !text.is_empty())
     }
@@ -224,16 +224,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_result_shows_the_change_the_count_or_the_gap() {
-        let result = |record: v1::AuditRecord| row(&record)[6].clone();
+    fn result_column_shows_change_count_or_gap() {
+        let result = |record: v1::AuditRecord| table_row(&record)[6].clone();
         let done = v1::AuditRecord { change: "state active -> paused".to_owned(), ..v1::AuditRecord::default() };
         assert_eq!(result(done), "done: state active -> paused");
         let denied = v1::AuditRecord { refused: "no".to_owned(), folded: 1_200, ..v1::AuditRecord::default() };
-        assert_eq!(serde_json::to_value(json(&denied)).unwrap()["folded"], 1_200);
+        assert_eq!(serde_json::to_value(to_json(&denied)).unwrap()["folded"], 1_200);
         assert_eq!(result(denied), "refused 1,200 times: no");
         let gap = Some(v1::AuditGap { after_index: 2, through_index: 9, records: 3, retryable: false });
         let gap = v1::AuditRecord { about: "3 records are missing".to_owned(), gap, ..v1::AuditRecord::default() };
-        assert_eq!(serde_json::to_value(json(&gap)).unwrap()["gap"]["records"], 3);
+        assert_eq!(serde_json::to_value(to_json(&gap)).unwrap()["gap"]["records"], 3);
         assert_eq!(result(gap), "gap: 3 records are missing");
     }
 }

@@ -17,15 +17,15 @@ use tokio::time::{Instant, sleep};
 use types::{Name, Skipped};
 use url::Url;
 
-use super::{Context, known, skipped};
+use super::{Context, names, skipped};
 use crate::{
     parse,
     render::{Align, Table, bytes, count, one_line, plural, utc},
-    report::remark,
+    report::notify,
 };
 
 /// Time to wait for transient dataset warnings to clear, as when the servers have just started.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DATASET_WARNING_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -106,7 +106,7 @@ struct Row<'a> {
     max_file_bytes: u64,
     listing_interval_ms: u64,
     datasets: &'a [String],
-    dataset_notes: Vec<Note<'a>>,
+    dataset_notes: Vec<DatasetWarning<'a>>,
     include: &'a [String],
     exclude: &'a [String],
     skipped: Skipped,
@@ -117,22 +117,26 @@ struct Row<'a> {
 
 /// A warning about one of a corpus's datasets.
 #[derive(Debug, Serialize)]
-struct Note<'a> {
+struct DatasetWarning<'a> {
     dataset: &'a str,
     note: &'a str,
 }
 
-fn notes(notes: &[v1::DatasetNote]) -> Vec<Note<'_>> {
-    notes.iter().map(|v1::DatasetNote { dataset, note, passing: _ }| Note { dataset, note }).collect()
+fn dataset_warnings(notes: &[v1::DatasetNote]) -> Vec<DatasetWarning<'_>> {
+    notes.iter().map(|v1::DatasetNote { dataset, note, passing: _ }| DatasetWarning { dataset, note }).collect()
 }
 
 /// Polls until no dataset note is transient or `PATIENCE` has elapsed, and returns the notes.
-async fn settled(name: &Name, mut notes: Vec<v1::DatasetNote>, ctx: &Context) -> Result<Vec<v1::DatasetNote>> {
-    let begun = Instant::now();
-    while notes.iter().any(|note| note.passing) && begun.elapsed() < PATIENCE {
-        sleep(PATIENCE / 20).await;
+async fn wait_for_stable_warnings(
+    name: &Name,
+    mut notes: Vec<v1::DatasetNote>,
+    ctx: &Context,
+) -> Result<Vec<v1::DatasetNote>> {
+    let started = Instant::now();
+    while notes.iter().any(|note| note.passing) && started.elapsed() < DATASET_WARNING_TIMEOUT {
+        sleep(DATASET_WARNING_TIMEOUT / 20).await;
         let corpora = ctx.cluster.corpora().await?;
-        let corpus = corpora.into_iter().find(|corpus| known::is(corpus.key.as_ref(), name.as_str()));
+        let corpus = corpora.into_iter().find(|corpus| names::has_name(corpus.key.as_ref(), name.as_str()));
         notes = corpus.map(|corpus| corpus.dataset_notes).unwrap_or_default();
     }
     Ok(notes)
@@ -149,16 +153,16 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 }
 
 async fn add(args: Add, ctx: &mut Context) -> Result<()> {
-    let Add { name, place, max_file_size, list_every, datasets, include, exclude } = args;
-    let url = match bucket(&place) {
+    let Add { name, place: location, max_file_size, list_every, datasets, include, exclude } = args;
+    let url = match bucket_url(&location) {
         Some(url) => url,
         None => {
-            let folder = folder(&place)?;
+            let folder = resolve_dir(&location)?;
             if let Err(error) = fs::read_dir(&folder) {
                 // Only a warning, because the workers may run as a user that can read it.
-                remark(format!("warning: you cannot read {} ({error}); the workers have to", folder.display()));
+                notify(format!("warning: you cannot read {} ({error}); the workers have to", folder.display()));
             }
-            url_of(&folder)?
+            file_url(&folder)?
         }
     };
     let request = v1::PutCorpusRequest {
@@ -170,38 +174,38 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
         include,
         exclude,
     };
-    let answer = ctx.cluster.put_corpus(request).await?;
-    let told = settled(&name, answer.dataset_notes, ctx).await?;
-    for Note { dataset, note } in notes(&told) {
-        remark(format!("warning: dataset {dataset}: {note}"));
+    let response = ctx.cluster.put_corpus(request).await?;
+    let warnings = wait_for_stable_warnings(&name, response.dataset_notes, ctx).await?;
+    for DatasetWarning { dataset, note } in dataset_warnings(&warnings) {
+        notify(format!("warning: dataset {dataset}: {note}"));
     }
     if ctx.out.is_json() {
-        let created = answer.created;
-        let answer = serde_json::json!({
-            "name": name, "id": answer.id, "url": url, "created": created, "datasets": datasets,
-            "dataset_notes": notes(&told)
+        let created = response.created;
+        let response = serde_json::json!({
+            "name": name, "id": response.id, "url": url, "created": created, "datasets": datasets,
+            "dataset_notes": dataset_warnings(&warnings)
         });
-        return ctx.out.object(&answer);
+        return ctx.out.object(&response);
     }
-    let looked_up = match datasets.is_empty() {
+    let enrichment = match datasets.is_empty() {
         true => String::new(),
-        false => format!("; its files are looked up in {}", known(&datasets)),
+        false => format!("; its files are looked up in {}", join_names(&datasets)),
     };
-    if answer.created {
-        ctx.out.line(format!("corpus {name} added: {url}{looked_up}"))?;
+    if response.created {
+        ctx.out.line(format!("corpus {name} added: {url}{enrichment}"))?;
         ctx.out.line("its files are listed now; see `dragnet corpus list` and `dragnet hunt watch`")
     } else {
-        ctx.out.line(format!("corpus {name} was there already; its limits are as you said now{looked_up}"))
+        ctx.out.line(format!("corpus {name} was there already; its limits are as you said now{enrichment}"))
     }
 }
 
-fn known<T: ToString>(datasets: &[T]) -> String {
+fn join_names<T: ToString>(datasets: &[T]) -> String {
     datasets.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns `place` as a bucket URL if it is one. Access is not checked, because only the workers need it.
-pub(super) fn bucket(place: &Path) -> Option<String> {
-    let text = place.to_str()?;
+/// Returns `location` as a bucket URL if it is one. Access is not checked, because only the workers need it.
+pub(super) fn bucket_url(location: &Path) -> Option<String> {
+    let text = location.to_str()?;
     let is_bucket = ["s3://", "gs://", "az://"].iter().any(|scheme| text.starts_with(scheme));
     is_bucket.then(|| text.trim_end_matches('/').to_owned())
 }
@@ -209,9 +213,9 @@ pub(super) fn bucket(place: &Path) -> Option<String> {
 /// Resolves a path or `file://` URL to an absolute directory path without symbolic links.
 ///
 /// Links are resolved here because a listing does not follow them, and `/bin` is a link on most systems.
-pub fn folder(place: &Path) -> Result<PathBuf> {
-    let path = match place.to_str().filter(|text| text.contains("://")) {
-        None => place.to_owned(),
+pub fn resolve_dir(location: &Path) -> Result<PathBuf> {
+    let path = match location.to_str().filter(|text| text.contains("://")) {
+        None => location.to_owned(),
         Some(text) => {
             let url = Url::parse(text).with_context(|| format!("{text} is no URL"))?;
             if url.scheme() != "file" {
@@ -239,7 +243,7 @@ pub fn folder(place: &Path) -> Result<PathBuf> {
     Ok(folder)
 }
 
-pub fn url_of(folder: &Path) -> Result<String> {
+pub fn file_url(folder: &Path) -> Result<String> {
     match Url::from_file_path(folder) {
         Ok(url) => Ok(url.into()),
         Err(()) => bail!("{} cannot be written as a file:// URL", folder.display()),
@@ -275,8 +279,8 @@ async fn list(ctx: &mut Context) -> Result<()> {
             bytes(size),
             count(gone_files),
             count(skipped.total()),
-            listing(corpus),
-            if datasets.is_empty() { "-".to_owned() } else { known(datasets) },
+            listing_status(corpus),
+            if datasets.is_empty() { "-".to_owned() } else { join_names(datasets) },
             url.to_owned(),
         ]);
     }
@@ -293,7 +297,7 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
     }
     let skipped = skipped::text(row.skipped);
     let gone = if row.gone_files == 1 { "file is" } else { "files are" };
-    let every = Duration::from_millis(row.listing_interval_ms);
+    let interval = Duration::from_millis(row.listing_interval_ms);
     let last = row.last_listed_at_ms.map_or("never yet".to_owned(), utc);
     let mut lines = vec![
         format!("corpus       {}/{}", row.tenant, row.name),
@@ -306,13 +310,18 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
         ),
         format!("gone         {} {gone} gone or changed since", count(row.gone_files)),
         format!("largest      files up to {} are scanned", bytes(row.max_file_bytes)),
-        format!("listed       {last}, again every {every:?}{}", if row.listing_now { "; under way now" } else { "" }),
-        format!("datasets     {}", if row.datasets.is_empty() { "none".to_owned() } else { known(row.datasets) }),
+        format!(
+            "listed       {last}, again every {interval:?}{}",
+            if row.listing_now { "; under way now" } else { "" }
+        ),
+        format!("datasets     {}", if row.datasets.is_empty() { "none".to_owned() } else { join_names(row.datasets) }),
         format!("skipped      {}", if skipped.is_empty() { "nothing" } else { &skipped }),
     ];
     lines.extend(row.include.iter().map(|pattern| format!("include      {}", one_line(pattern))));
     lines.extend(row.exclude.iter().map(|pattern| format!("exclude      {}", one_line(pattern))));
-    lines.extend(row.dataset_notes.iter().map(|Note { dataset, note }| format!("note         {dataset}: {note}")));
+    lines.extend(
+        row.dataset_notes.iter().map(|DatasetWarning { dataset, note }| format!("note         {dataset}: {note}")),
+    );
     if let Some(error) = row.listing_error {
         lines.push(format!("failed       the last listing: {}", one_line(error)));
     }
@@ -320,7 +329,7 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
 }
 
 async fn remove(name: &Name, ctx: &mut Context) -> Result<()> {
-    known::check(&ctx.cluster, None, Some(name)).await?;
+    names::ensure_exists(&ctx.cluster, None, Some(name)).await?;
     let suspended = ctx.cluster.delete_corpus(name).await?.suspended;
     if ctx.out.is_json() {
         return ctx.out.object(&serde_json::json!({ "name": name, "removed": true, "suspended": suspended }));
@@ -329,7 +338,7 @@ async fn remove(name: &Name, ctx: &mut Context) -> Result<()> {
     super::approval::report_suspended(&suspended, ctx)
 }
 
-fn listing(corpus: &v1::Corpus) -> String {
+fn listing_status(corpus: &v1::Corpus) -> String {
     match (corpus.listing_now, corpus.listing_error.as_str(), corpus.last_listed_at_ms) {
         (_, error, _) if !error.is_empty() => format!("failed: {error}"),
         (true, _, None) => "first one under way".to_owned(),
@@ -352,7 +361,7 @@ fn row(corpus: &v1::Corpus) -> Row<'_> {
         max_file_bytes: corpus.max_file_bytes,
         listing_interval_ms: corpus.listing_interval_ms,
         datasets: &corpus.datasets,
-        dataset_notes: notes(&corpus.dataset_notes),
+        dataset_notes: dataset_warnings(&corpus.dataset_notes),
         include: &corpus.include,
         exclude: &corpus.exclude,
         skipped: corpus.skipped.unwrap_or_default().into(),
@@ -367,28 +376,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folders_are_told_from_everything_else() {
+    fn resolve_dir_rejects_non_directories() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("a file");
         fs::write(&file, "x").unwrap();
-        let refusal = |place: &Path| format!("{:#}", folder(place).unwrap_err());
-        assert!(refusal(&file).contains("is a file"));
-        assert!(refusal(&dir.path().join("nothing")).contains("does not exist"));
-        assert!(refusal(Path::new("/dev/null")).contains("neither"));
-        assert!(refusal(Path::new("http://host/x")).contains("file://"));
-        assert_eq!(bucket(Path::new("s3://bucket/x/")).as_deref(), Some("s3://bucket/x"));
-        assert_eq!(bucket(Path::new("gs://bucket/x")).as_deref(), Some("gs://bucket/x"));
-        assert_eq!(bucket(dir.path()), None);
-        assert_eq!(folder(dir.path()).unwrap(), fs::canonicalize(dir.path()).unwrap());
+        let error_for = |location: &Path| format!("{:#}", resolve_dir(location).unwrap_err());
+        assert!(error_for(&file).contains("is a file"));
+        assert!(error_for(&dir.path().join("nothing")).contains("does not exist"));
+        assert!(error_for(Path::new("/dev/null")).contains("neither"));
+        assert!(error_for(Path::new("http://host/x")).contains("file://"));
+        assert_eq!(bucket_url(Path::new("s3://bucket/x/")).as_deref(), Some("s3://bucket/x"));
+        assert_eq!(bucket_url(Path::new("gs://bucket/x")).as_deref(), Some("gs://bucket/x"));
+        assert_eq!(bucket_url(dir.path()), None);
+        assert_eq!(resolve_dir(dir.path()).unwrap(), fs::canonicalize(dir.path()).unwrap());
     }
 
     #[test]
-    fn urls_and_paths_mean_the_same_folder() {
+    fn file_url_round_trips() {
         let dir = tempfile::tempdir().unwrap();
         let spaced = fs::canonicalize(dir.path()).unwrap().join("with space%");
         fs::create_dir(&spaced).unwrap();
-        let url = url_of(&spaced).unwrap();
+        let url = file_url(&spaced).unwrap();
         assert!(url.ends_with("with%20space%25"), "{url}");
-        assert_eq!(folder(Path::new(&url)).unwrap(), spaced);
+        assert_eq!(resolve_dir(Path::new(&url)).unwrap(), spaced);
     }
 }

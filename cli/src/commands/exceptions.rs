@@ -9,10 +9,10 @@ use protocol::v1;
 use serde::Serialize;
 use types::{Exception, FileOrdinal, Name};
 
-use super::{Context, known};
+use super::{Context, names};
 use crate::{
     render::{Out, file_name, one_line, plural},
-    report::remark,
+    report::notify,
 };
 pub(super) use source::Exceptions;
 
@@ -37,11 +37,11 @@ struct Row<'a> {
     last_error: Option<&'a str>,
     /// Rules that have no result for the file although other rules do.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    rules: Vec<Missing<'a>>,
+    rules: Vec<RuleFailure<'a>>,
 }
 
 #[derive(Debug, Serialize)]
-struct Missing<'a> {
+struct RuleFailure<'a> {
     rule: &'a str,
     why: &'a str,
 }
@@ -56,27 +56,27 @@ struct Totals {
 }
 
 pub(super) async fn list(name: Option<&Name>, corpus: Option<&Name>, ctx: &mut Context) -> Result<()> {
-    known::check(&ctx.cluster, name, corpus).await?;
+    names::ensure_exists(&ctx.cluster, name, corpus).await?;
     let text = |name: Option<&Name>| name.map(ToString::to_string).unwrap_or_default();
     let tenant = ctx.cluster.tenant().to_string();
     let request = v1::ReadExceptionsRequest { tenant, ruleset: text(name), corpus: text(corpus), with_gaps: true };
     let mut exceptions = Exceptions::read(&ctx.cluster, request).await?;
     let (mut totals, mut errors) = (Totals::default(), BTreeSet::new());
     while let Some(details) = exceptions.next().await? {
-        show(&details, &mut totals, &mut ctx.out)?;
+        print_segment(&details, &mut totals, &mut ctx.out)?;
         if !details.error.is_empty() {
             totals.incomplete += 1;
             if errors.len() < MAX_ERRORS && errors.insert(details.error.clone()) {
-                remark(format!("warning: {}", one_line(&details.error)));
+                notify(format!("warning: {}", one_line(&details.error)));
             }
         }
     }
-    let no_gaps = exceptions.why_no_gaps();
-    if let Some(reason) = no_gaps {
-        remark(format!("note: which rules have no answer about files that others match is not shown: {reason}"));
+    let omitted_reason = exceptions.why_rule_failures_omitted();
+    if let Some(reason) = omitted_reason {
+        notify(format!("note: which rules have no answer about files that others match is not shown: {reason}"));
     }
     if !ctx.out.is_json() {
-        summarize(&totals, no_gaps.is_none() && totals.incomplete == 0, &mut ctx.out)?;
+        summarize(&totals, omitted_reason.is_none() && totals.incomplete == 0, &mut ctx.out)?;
     }
     if totals.incomplete > 0 {
         bail!("the list is incomplete: the details of {} could not be read", plural(totals.incomplete, "segment"));
@@ -97,45 +97,45 @@ fn summarize(totals: &Totals, is_complete: bool, out: &mut Out) -> Result<()> {
 }
 
 /// Prints the files of one segment.
-fn show(details: &v1::ReadExceptionsResponse, totals: &mut Totals, out: &mut Out) -> Result<()> {
+fn print_segment(details: &v1::ReadExceptionsResponse, totals: &mut Totals, out: &mut Out) -> Result<()> {
     let invalid = "the leader's answer is not valid";
     let listed = details.segment.as_ref().context(invalid)?;
-    let (ruleset, corpus) = (known::name(listed.ruleset.as_ref()), known::name(listed.corpus.as_ref()));
+    let (ruleset, corpus) = (names::key_name(listed.ruleset.as_ref()), names::key_name(listed.corpus.as_ref()));
     let version = listed.version.as_ref().context(invalid)?.number;
     let segment = listed.segment.as_ref().context(invalid)?.ordinal;
     let last_error = Some(listed.last_error.as_str()).filter(|error| !error.is_empty());
-    let mut files: BTreeMap<u32, (Option<Exception>, Vec<Missing<'_>>)> = BTreeMap::new();
+    let mut files: BTreeMap<u32, (Option<Exception>, Vec<RuleFailure<'_>>)> = BTreeMap::new();
     for excepted in &listed.files {
         let (FileOrdinal(file), reason) = excepted.try_into().context(invalid)?;
         files.insert(file, (Some(reason), Vec::new()));
     }
     for v1::RuleGap { file, rule, why } in &details.gaps {
         let (reason, rules) = files.entry(*file).or_default();
-        if reason.is_none_or(can_be_of_rules) {
-            rules.push(Missing { rule, why });
+        if reason.is_none_or(can_result_from_rule_failure) {
+            rules.push(RuleFailure { rule, why });
         }
     }
-    for (place, (exception, rules)) in files {
-        let of_storage = listed.reasons.iter().find(|reason| reason.files.binary_search(&place).is_ok());
-        let last_error = of_storage.map(|reason| reason.reason.as_str()).or(last_error);
+    for (file_index, (exception, rules)) in files {
+        let storage_reason = listed.reasons.iter().find(|reason| reason.files.binary_search(&file_index).is_ok());
+        let last_error = storage_reason.map(|reason| reason.reason.as_str()).or(last_error);
         match exception {
             Some(_) => totals.excepted += 1,
             None => totals.matched += 1,
         }
         let reason = exception.map_or_else(|| MATCHED.to_owned(), |exception| exception.to_string());
-        let key = details.names.get(&place);
+        let key = details.names.get(&file_index);
         if out.is_json() {
             let name = key.map(|key| file_name(key));
             let file = name.as_ref().map(|(file, _)| &**file);
             let file_hex = name.as_ref().and_then(|(_, hex)| hex.as_deref());
             out.object(&Row { ruleset, version, corpus, file, file_hex, reason: &reason, segment, last_error, rules })?;
         } else {
-            let unnamed = || format!("<file {place} of segment {segment}>");
+            let unnamed = || format!("<file {file_index} of segment {segment}>");
             let file = key.map_or_else(unnamed, |key| corpus::display_key(key));
             let cause = last_error
-                .filter(|_| of_storage.is_some() || exception == Some(Exception::Abandoned))
+                .filter(|_| storage_reason.is_some() || exception == Some(Exception::Abandoned))
                 .map(ToOwned::to_owned);
-            let why = rules.iter().map(|Missing { rule, why }| format!("{rule} has no answer, {why}")).chain(cause);
+            let why = rules.iter().map(|RuleFailure { rule, why }| format!("{rule} has no answer, {why}")).chain(cause);
             let why = why.collect::<Vec<_>>().join("; ");
             let because = if why.is_empty() { why } else { format!(": {}", one_line(&why)) };
             out.line(format!("{reason:<10}  {corpus}/{file}  ({ruleset} v{version}){because}"))?;
@@ -145,6 +145,6 @@ fn show(details: &v1::ReadExceptionsResponse, totals: &mut Totals, out: &mut Out
 }
 
 /// Returns whether a file can get this outcome because some rules have no result for it and none matches.
-fn can_be_of_rules(reason: Exception) -> bool {
+fn can_result_from_rule_failure(reason: Exception) -> bool {
     matches!(reason, Exception::TimedOut | Exception::Crashed | Exception::Unreadable)
 }

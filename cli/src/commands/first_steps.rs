@@ -6,14 +6,14 @@ use futures::future::select_ok;
 use tokio::time::timeout;
 
 use crate::{
-    client::NotLetIn,
-    up::{self, local::status_of},
+    client::PermissionDenied,
+    up::{self, cluster::member_status},
 };
 
 /// Timeout for detecting a cluster. Local members respond in milliseconds, and the hint is not worth a longer wait.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-const NOTHING_RUNS: &str = "\
+const NO_CLUSTER_HINTS: &str = "\
 Dragnet scans files with YARA rules and accounts for every file. No cluster is running here. To begin:
 
   dragnet scan ~/Downloads     scan once; use your own rules with --rules PATH
@@ -23,7 +23,7 @@ Dragnet scans files with YARA rules and accounts for every file. No cluster is r
 dragnet --help lists every command.
 ";
 
-const IT_RUNS: &str = "
+const CLUSTER_HINTS: &str = "
   dragnet corpus add programs /usr/bin    add files
   dragnet rules examples my-rules         write the example rules
   dragnet rules push my-rules             start hunting
@@ -37,21 +37,21 @@ dragnet --help lists every command.
 /// Returns the text to print when no command is given.
 pub async fn text() -> String {
     let cluster = std::env::var("DRAGNET_CLUSTER").unwrap_or_else(|_unset| up::DEFAULT_CLUSTER.to_owned());
-    match answering(cluster.split(',')).await {
-        Some(address) => format!("Dragnet runs, and {address} answers.\n{IT_RUNS}"),
-        None => NOTHING_RUNS.to_owned(),
+    match first_reachable(cluster.split(',')).await {
+        Some(address) => format!("Dragnet runs, and {address} answers.\n{CLUSTER_HINTS}"),
+        None => NO_CLUSTER_HINTS.to_owned(),
     }
 }
 
-async fn answering<'a>(members: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let ask = |address: &'a str| {
+async fn first_reachable<'a>(members: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let probe = |address: &'a str| {
         Box::pin(async move {
-            match status_of(address).await {
-                Err(error) if !error.is::<NotLetIn>() => Err(error),
+            match member_status(address).await {
+                Err(error) if !error.is::<PermissionDenied>() => Err(error),
                 _ => Ok(address), // a member that denies access is running too
             }
         })
     };
-    let (address, _others) = timeout(PATIENCE, select_ok(members.map(ask))).await.ok()?.ok()?;
+    let (address, _others) = timeout(PROBE_TIMEOUT, select_ok(members.map(probe))).await.ok()?.ok()?;
     Some(address)
 }

@@ -16,10 +16,10 @@ use types::Name;
 
 use super::{
     Context,
-    gaps::Gaps,
-    known::{self, name},
-    outlook::{Expected, Outlook},
+    eta::{EtaEstimator, HuntEta},
+    names::{self, key_name},
     receipt::{Receipt, is_caught_up, state_name},
+    rule_failures::RuleFailures,
 };
 use crate::{
     parse,
@@ -95,59 +95,61 @@ struct Row<'a> {
     units_new: u32,
     units_carried: u32,
     #[serde(flatten)]
-    expected: Option<Expected>,
+    expected: Option<HuntEta>,
 }
 
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::List(args) => list(&args, ctx).await,
         Command::Watch(args) => watch(args, ctx).await,
-        Command::Again(args) => again(&args, ctx).await,
+        Command::Again(args) => rescan(&args, ctx).await,
     }
 }
 
-async fn again(args: &Again, ctx: &mut Context) -> Result<()> {
+async fn rescan(args: &Again, ctx: &mut Context) -> Result<()> {
     let Again { ruleset, corpus, exceptions } = args;
-    known::check(&ctx.cluster, Some(ruleset), corpus.as_ref()).await?;
-    let segments = ctx.cluster.hunt_again(ruleset, corpus.as_ref(), *exceptions).await?;
+    names::ensure_exists(&ctx.cluster, Some(ruleset), corpus.as_ref()).await?;
+    let segments = ctx.cluster.rescan(ruleset, corpus.as_ref(), *exceptions).await?;
     if ctx.out.is_json() {
         return ctx.out.object(&serde_json::json!({ "ruleset": ruleset, "corpus": corpus, "segments": segments }));
     }
     if segments > 0 {
-        let owed = plural(segments, "segment");
-        return ctx.out.line(format!("{owed} owed again; to follow: dragnet hunt watch {ruleset}"));
+        let pending = plural(segments, "segment");
+        return ctx.out.line(format!("{pending} owed again; to follow: dragnet hunt watch {ruleset}"));
     }
     // Older releases do not rescan files for which some rules have a result.
     let hunts = if *exceptions { ctx.cluster.hunts(false).await? } else { Vec::new() };
-    let is_meant = |key: Option<&v1::Key>, wanted: &Name| key.is_some_and(|key| key.name == wanted.as_str());
-    let is_asked = |hunt: &&v1::Hunt| {
-        is_meant(hunt.ruleset.as_ref(), ruleset)
-            && corpus.as_ref().is_none_or(|corpus| is_meant(hunt.corpus.as_ref(), corpus))
+    let has_name = |key: Option<&v1::Key>, wanted: &Name| key.is_some_and(|key| key.name == wanted.as_str());
+    let is_selected = |hunt: &&v1::Hunt| {
+        has_name(hunt.ruleset.as_ref(), ruleset)
+            && corpus.as_ref().is_none_or(|corpus| has_name(hunt.corpus.as_ref(), corpus))
     };
-    let why = match hunts.iter().filter(is_asked).find_map(|hunt| Gaps::of(hunt.gaps.as_ref())) {
+    let reason = match hunts.iter().filter(is_selected).find_map(|hunt| RuleFailures::from_proto(hunt.gaps.as_ref())) {
         Some(gaps) => format!("{}; to ask them with all others: dragnet hunt again {ruleset}", gaps.text()),
         None if *exceptions => "no file is without an answer".to_owned(),
         None => "every file is owed already".to_owned(),
     };
-    ctx.out.line(format!("nothing to scan again: {why}"))
+    ctx.out.line(format!("nothing to scan again: {reason}"))
 }
 
 async fn list(args: &List, ctx: &mut Context) -> Result<()> {
     let hunts = ctx.cluster.hunts(args.all).await?;
     let (status, rulesets) = (ctx.cluster.leader_status().await?, ctx.cluster.rulesets().await?);
-    let outlook = Outlook::new(ctx.cluster.tenant().0.as_str(), &status, &rulesets);
+    let estimator = EtaEstimator::new(ctx.cluster.tenant().0.as_str(), &status, &rulesets);
     if ctx.out.is_json() {
-        return hunts.iter().try_for_each(|hunt| ctx.out.object(&Row { expected: outlook.of(hunt), ..row(hunt)? }));
+        return hunts
+            .iter()
+            .try_for_each(|hunt| ctx.out.object(&Row { expected: estimator.estimate(hunt), ..row(hunt)? }));
     }
     if hunts.is_empty() {
-        return ctx.out.line(known::NO_HUNTS);
+        return ctx.out.line(names::NO_HUNTS);
     }
-    let (left, right) = (Align::Left, Align::Right);
+    let (remaining, right) = (Align::Left, Align::Right);
     let mut table = Table::new(&[
-        ("ruleset", left),
+        ("ruleset", remaining),
         ("version", right),
-        ("corpus", left),
-        ("state", left),
+        ("corpus", remaining),
+        ("state", remaining),
         ("done", right),
         ("files", right),
         ("size", right),
@@ -156,7 +158,7 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
         ("exceptions", right),
         ("rescanned", right),
         ("carried", right),
-        ("done in", left),
+        ("done in", remaining),
     ]);
     for hunt in &hunts {
         let Row { receipt, units_new, units_carried, expected: _ } = row(hunt)?;
@@ -165,7 +167,7 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
             receipt.version.to_string(),
             receipt.corpus.to_owned(),
             state(hunt),
-            percent(receipt.answered(), receipt.stored_files),
+            percent(receipt.done_files(), receipt.stored_files),
             count(receipt.stored_files),
             bytes(receipt.stored_bytes),
             count(receipt.outcomes.matched),
@@ -173,16 +175,16 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
             count(receipt.exceptions()),
             count(units_new.into()),
             count(units_carried.into()),
-            outlook.of(hunt).map_or("-".to_owned(), |expected| expected.text()),
+            estimator.estimate(hunt).map_or("-".to_owned(), |expected| expected.text()),
         ]);
     }
     ctx.out.line(table)?;
     for hunt in &hunts {
-        let (ruleset, corpus) = (name(hunt.ruleset.as_ref()), name(hunt.corpus.as_ref()));
-        if let Some(failure) = outlook.of(hunt).and_then(|expected| expected.failure()) {
+        let (ruleset, corpus) = (key_name(hunt.ruleset.as_ref()), key_name(hunt.corpus.as_ref()));
+        if let Some(failure) = estimator.estimate(hunt).and_then(|expected| expected.failure_text()) {
             ctx.out.line(format!("{ruleset} in {corpus}: {failure}"))?;
         }
-        if let Some(gaps) = Gaps::of(hunt.gaps.as_ref()) {
+        if let Some(gaps) = RuleFailures::from_proto(hunt.gaps.as_ref()) {
             ctx.out.line(format!("{ruleset} in {corpus}: {}: dragnet receipt {ruleset} --exceptions", gaps.text()))?;
         }
     }
@@ -200,7 +202,7 @@ fn state(hunt: &v1::Hunt) -> String {
 fn row(hunt: &v1::Hunt) -> Result<Row<'_>> {
     let units = hunt.version.as_ref().map(|version| (version.units_new, version.units_carried));
     let (units_new, units_carried) = units.unwrap_or_default();
-    Ok(Row { receipt: Receipt::of(hunt)?, units_new, units_carried, expected: None })
+    Ok(Row { receipt: Receipt::from_hunt(hunt)?, units_new, units_carried, expected: None })
 }
 
 async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
@@ -217,8 +219,8 @@ async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
     let mut failing = BTreeMap::new();
     loop {
         tokio::select! {
-            Some(answer) = watch.next() => {
-                let selected = select(answer?, &names)?;
+            Some(update) = watch.next() => {
+                let selected = select_hunts(update?, &names)?;
                 let failing_now = failing_listings(&selected);
                 for (corpus, error) in failing_now.iter().filter(|(corpus, error)| failing.get(*corpus) != Some(*error)) {
                     view.print(&format!("listing corpus {corpus} fails: {error}"), &mut ctx.out)?;
@@ -233,7 +235,7 @@ async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
                     break;
                 }
             }
-            interrupted = interrupt.asked() => return Err(interrupted.into()), // clears the progress bars
+            interrupted = interrupt.recv() => return Err(interrupted.into()), // clears the progress bars
             _ = tick.tick() => if let Some(hunts) = &hunts {
                 view.show(hunts, &mut ctx.out)?;
             },
@@ -242,7 +244,7 @@ async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
                 let Some(hunts) = &hunts else {
                     bail!("the cluster has not answered within {}", elapsed(started.elapsed()));
                 };
-                match too_late(hunts, started.elapsed()) {
+                match timeout_message(hunts, started.elapsed()) {
                     Some(text) => bail!(text),
                     None => break,
                 }
@@ -267,27 +269,27 @@ async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
 /// Returns the corpora whose last listing failed, with the error.
 fn failing_listings(hunts: &[v1::Hunt]) -> BTreeMap<String, String> {
     let failing = hunts.iter().filter(|hunt| !hunt.listing_error.is_empty());
-    failing.map(|hunt| (name(hunt.corpus.as_ref()).to_owned(), one_line(&hunt.listing_error))).collect()
+    failing.map(|hunt| (key_name(hunt.corpus.as_ref()).to_owned(), one_line(&hunt.listing_error))).collect()
 }
 
 /// Returns the error message for a timeout, or `None` if all hunts have caught up.
-fn too_late(hunts: &[v1::Hunt], waited: Duration) -> Option<String> {
-    let left = hunts.iter().filter(|hunt| !is_caught_up(hunt)).count() as u64;
-    let have = if left == 1 { "has" } else { "have" };
-    let mut text = format!("{} {have} not caught up within {}", plural(left, "hunt"), elapsed(waited));
+fn timeout_message(hunts: &[v1::Hunt], waited: Duration) -> Option<String> {
+    let remaining = hunts.iter().filter(|hunt| !is_caught_up(hunt)).count() as u64;
+    let have = if remaining == 1 { "has" } else { "have" };
+    let mut text = format!("{} {have} not caught up within {}", plural(remaining, "hunt"), elapsed(waited));
     for (corpus, error) in failing_listings(hunts) {
         text.push_str(&format!("; listing corpus {corpus} fails: {error}"));
     }
-    (left > 0).then_some(text)
+    (remaining > 0).then_some(text)
 }
 
 /// Returns the requested hunts that can make progress. Fails if there are none, because waiting for nothing would look
 /// like success.
-fn select(hunts: Vec<v1::Hunt>, names: &BTreeSet<&str>) -> Result<Vec<v1::Hunt>> {
-    let live = |hunt: &v1::Hunt| matches!(hunt.state(), v1::HuntState::Running | v1::HuntState::CaughtUp);
+fn select_hunts(hunts: Vec<v1::Hunt>, names: &BTreeSet<&str>) -> Result<Vec<v1::Hunt>> {
+    let is_live = |hunt: &v1::Hunt| matches!(hunt.state(), v1::HuntState::Running | v1::HuntState::CaughtUp);
     for name in names {
-        let states = || hunts.iter().filter(|hunt| known::is(hunt.ruleset.as_ref(), name));
-        match states().find(|hunt| live(hunt)).or(states().next()).map(v1::Hunt::state) {
+        let states = || hunts.iter().filter(|hunt| names::has_name(hunt.ruleset.as_ref(), name));
+        match states().find(|hunt| is_live(hunt)).or(states().next()).map(v1::Hunt::state) {
             None => bail!("there is no hunt of {name}; `dragnet hunt list` shows all"),
             Some(v1::HuntState::Paused) => bail!("{name} is paused; to go on: dragnet rules resume {name}"),
             Some(v1::HuntState::Retired) => bail!("{name} is retired; push it again to hunt with it"),
@@ -295,8 +297,8 @@ fn select(hunts: Vec<v1::Hunt>, names: &BTreeSet<&str>) -> Result<Vec<v1::Hunt>>
             Some(v1::HuntState::Running | v1::HuntState::CaughtUp) => {}
         }
     }
-    let chosen = |hunt: &v1::Hunt| names.is_empty() || names.contains(name(hunt.ruleset.as_ref()));
-    let selected: Vec<_> = hunts.into_iter().filter(|hunt| live(hunt) && chosen(hunt)).collect();
+    let is_selected = |hunt: &v1::Hunt| names.is_empty() || names.contains(key_name(hunt.ruleset.as_ref()));
+    let selected: Vec<_> = hunts.into_iter().filter(|hunt| is_live(hunt) && is_selected(hunt)).collect();
     if selected.is_empty() {
         bail!("there is nothing to watch: no active ruleset hunts in any corpus");
     }
@@ -306,7 +308,7 @@ fn select(hunts: Vec<v1::Hunt>, names: &BTreeSet<&str>) -> Result<Vec<v1::Hunt>>
 /// The output mode of `hunt watch`: progress bars on a terminal, one line per second for each changed hunt, or JSON.
 enum View {
     Bars(HuntBars),
-    Lines { seen: BTreeMap<(u32, u32), (v1::Hunt, Speed)>, started: Instant },
+    Lines { last_printed: BTreeMap<(u32, u32), (v1::Hunt, Speed)>, started: Instant },
     Objects,
 }
 
@@ -315,7 +317,7 @@ impl View {
         match (ctx.out.is_json(), ctx.out.has_bars()) {
             (true, _) => Self::Objects,
             (false, true) => Self::Bars(HuntBars::new()),
-            (false, false) => Self::Lines { seen: BTreeMap::new(), started },
+            (false, false) => Self::Lines { last_printed: BTreeMap::new(), started },
         }
     }
 
@@ -331,15 +333,15 @@ impl View {
         match self {
             Self::Bars(bars) => bars.update(hunts, now),
             Self::Objects => hunts.iter().try_for_each(|hunt| out.object(&row(hunt)?))?,
-            Self::Lines { seen, started } => {
+            Self::Lines { last_printed, started } => {
                 for hunt in hunts {
-                    let (last, speed) = seen.entry((hunt.ruleset_id, hunt.corpus_id)).or_default();
+                    let (last, speed) = last_printed.entry((hunt.ruleset_id, hunt.corpus_id)).or_default();
                     speed.sample(now, hunt.done_bytes);
                     if last == hunt {
                         continue;
                     }
                     *last = hunt.clone();
-                    out.line(line(hunt, speed, now.duration_since(*started)))?;
+                    out.line(progress_line(hunt, speed, now.duration_since(*started)))?;
                 }
             }
         }
@@ -350,7 +352,7 @@ impl View {
     fn print(&self, text: &str, out: &mut Out) -> Result<()> {
         match self {
             Self::Bars(bars) => {
-                bars.step_aside();
+                bars.hide();
                 out.line(text)?;
             }
             Self::Lines { started, .. } => out.line(format!("[{:>4} s] {text}", started.elapsed().as_secs()))?,
@@ -366,8 +368,8 @@ impl View {
     }
 }
 
-fn line(hunt: &v1::Hunt, speed: &Speed, elapsed: Duration) -> String {
-    let progress = Progress::of(hunt);
+fn progress_line(hunt: &v1::Hunt, speed: &Speed, elapsed: Duration) -> String {
+    let progress = Progress::from_hunt(hunt);
     let state = match (is_caught_up(hunt), hunt.listing_error.is_empty()) {
         (true, true) => "caught up".to_owned(),
         (_, false) => "listing fails".to_owned(),
@@ -378,8 +380,8 @@ fn line(hunt: &v1::Hunt, speed: &Speed, elapsed: Duration) -> String {
     format!(
         "[{:>4} s] {} v{version} in {}: {}  {state}",
         elapsed.as_secs(),
-        name(hunt.ruleset.as_ref()),
-        name(hunt.corpus.as_ref()),
+        key_name(hunt.ruleset.as_ref()),
+        key_name(hunt.corpus.as_ref()),
         progress.amounts("files")
     )
 }
@@ -394,25 +396,27 @@ mod tests {
     }
 
     #[test]
-    fn only_hunts_that_can_move_are_watched() {
+    fn only_active_hunts_are_watched() {
         let hunts = vec![hunt("a", v1::HuntState::Running), hunt("b", v1::HuntState::Paused)];
-        assert_eq!(select(hunts.clone(), &BTreeSet::new()).unwrap().len(), 1);
-        let refusal = |name| select(hunts.clone(), &BTreeSet::from([name])).unwrap_err().to_string();
-        assert_eq!(refusal("b"), "b is paused; to go on: dragnet rules resume b");
-        assert!(refusal("c").contains("no hunt of c"));
-        assert!(select(hunts[1..].to_vec(), &BTreeSet::new()).unwrap_err().to_string().contains("nothing to watch"));
+        assert_eq!(select_hunts(hunts.clone(), &BTreeSet::new()).unwrap().len(), 1);
+        let error_for = |name| select_hunts(hunts.clone(), &BTreeSet::from([name])).unwrap_err().to_string();
+        assert_eq!(error_for("b"), "b is paused; to go on: dragnet rules resume b");
+        assert!(error_for("c").contains("no hunt of c"));
+        assert!(
+            select_hunts(hunts[1..].to_vec(), &BTreeSet::new()).unwrap_err().to_string().contains("nothing to watch")
+        );
     }
 
     #[test]
-    fn who_waited_too_long_learns_for_what() {
+    fn timeout_message_counts_hunts_and_listing_errors() {
         let second = Duration::from_secs(12);
-        let (done, mut open) = (hunt("a", v1::HuntState::CaughtUp), hunt("b", v1::HuntState::Running));
-        assert_eq!(too_late(std::slice::from_ref(&done), second), None);
-        assert_eq!(too_late(&[done, open.clone()], second).unwrap(), "1 hunt has not caught up within 12 s");
-        open.corpus = Some(v1::Key { tenant: "default".to_owned(), name: "files".to_owned() });
-        open.listing_error = "it is gone".to_owned();
+        let (done, mut running) = (hunt("a", v1::HuntState::CaughtUp), hunt("b", v1::HuntState::Running));
+        assert_eq!(timeout_message(std::slice::from_ref(&done), second), None);
+        assert_eq!(timeout_message(&[done, running.clone()], second).unwrap(), "1 hunt has not caught up within 12 s");
+        running.corpus = Some(v1::Key { tenant: "default".to_owned(), name: "files".to_owned() });
+        running.listing_error = "it is gone".to_owned();
         let text = "2 hunts have not caught up within 12 s; listing corpus files fails: it is gone";
-        assert_eq!(too_late(&[open.clone(), open.clone()], second).unwrap(), text);
-        assert_eq!(state(&open), "listing fails");
+        assert_eq!(timeout_message(&[running.clone(), running.clone()], second).unwrap(), text);
+        assert_eq!(state(&running), "listing fails");
     }
 }

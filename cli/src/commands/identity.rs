@@ -2,17 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
-use access::{
-    authority::{Authority, Replaced},
+use anyhow::{Context as _, Result};
+use auth::{
+    authority::{Authority, RotationStep},
     credentials::Credentials,
     identity::{Identity, Role},
 };
-use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use jiff::{SignedDuration, Timestamp};
 use types::{Name, Tenant};
 
-use crate::{render::Out, report::Usage};
+use crate::{render::Out, report::UsageError};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -79,22 +79,22 @@ pub fn run(command: Command, tenant: Option<Tenant>, identity: Option<PathBuf>, 
         Command::Authority { dir, domain, replace: false } => {
             Authority::create(&dir, domain, Timestamp::now())?;
             if out.is_json() {
-                return made(&dir, "signs", out);
+                return print_ca_state(&dir, "signs", out);
             }
             out.line(format!("{} holds a new authority; keep ca.key to yourself", dir.display()))
         }
-        Command::Authority { dir, domain: _, replace: true } => replace(&dir, out),
+        Command::Authority { dir, domain: _, replace: true } => rotate(&dir, out),
         Command::Issue { role, name, authority, out: folder, days } => {
             let authority = Authority::open(&authority)?;
-            let is_for_all = matches!(role, Role::Admin | Role::Worker | Role::Member);
-            let tenant = tenant.or_else(|| (!is_for_all).then(Tenant::default));
+            let is_cluster_wide = matches!(role, Role::Admin | Role::Worker | Role::Member);
+            let tenant = tenant.or_else(|| (!is_cluster_wide).then(Tenant::default));
             let identity = Identity { domain: authority.domain().clone(), tenant, role, name };
             let lifetime = SignedDuration::from_hours(i64::from(days) * 24);
             authority.issue(&identity, Timestamp::now(), lifetime)?.write(&folder)?;
             show(&folder, out)
         }
         Command::Show => {
-            let folder = identity.context(Usage("say which: --identity DIR, or DRAGNET_IDENTITY".to_owned()))?;
+            let folder = identity.context(UsageError("say which: --identity DIR, or DRAGNET_IDENTITY".to_owned()))?;
             show(&folder, out)
         }
     }?;
@@ -102,32 +102,36 @@ pub fn run(command: Command, tenant: Option<Tenant>, identity: Option<PathBuf>, 
 }
 
 /// Prints the state of the newest CA as JSON: `signs`, or `trusted` if it does not sign yet.
-fn made(dir: &Path, next: &str, out: &mut Out) -> Result<()> {
-    out.object(&serde_json::json!({ "folder": dir.to_string_lossy(), "newest": next }))?;
+fn print_ca_state(dir: &Path, state: &str, out: &mut Out) -> Result<()> {
+    out.object(&serde_json::json!({ "folder": dir.to_string_lossy(), "newest": state }))?;
     out.flush()
 }
 
-fn replace(dir: &Path, out: &mut Out) -> Result<()> {
-    let replaced = Authority::replace(dir, Timestamp::now())?;
+fn rotate(dir: &Path, out: &mut Out) -> Result<()> {
+    let replaced = Authority::rotate(dir, Timestamp::now())?;
     if out.is_json() {
-        return made(dir, if matches!(replaced, Replaced::Trusted) { "trusted" } else { "signs" }, out);
+        return print_ca_state(
+            dir,
+            if matches!(replaced, RotationStep::NewCaTrusted) { "trusted" } else { "signs" },
+            out,
+        );
     }
     out.line(match replaced {
-        Replaced::Trusted => {
+        RotationStep::NewCaTrusted => {
             "the next authority is made, and certificates from now on come with it; issue all of them anew, then run this again"
         }
-        Replaced::Signs => {
+        RotationStep::NewCaSigns => {
             "the next authority signs from now on; issue all certificates anew, and the one before is needed no more"
         }
     })
 }
 
-pub(super) fn show(folder: &Path, out: &mut Out) -> Result<()> {
-    let own = Credentials::read(folder)?.own();
+pub(super) fn show(dir: &Path, out: &mut Out) -> Result<()> {
+    let own = Credentials::read(dir)?.certificate();
     if out.is_json() {
         return out.object(&serde_json::json!({
-            "identity": own.identity.to_string(), "until": own.until.to_string(), "folder": folder.to_string_lossy()
+            "identity": own.identity.to_string(), "until": own.expires_at.to_string(), "folder": dir.to_string_lossy()
         }));
     }
-    out.line(format!("{} in {}, until {}", own.identity, folder.display(), own.until))
+    out.line(format!("{} in {}, until {}", own.identity, dir.display(), own.expires_at))
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use types::RulesetSource;
 
 use super::Context;
-use crate::{render::plural, report::Shown};
+use crate::{render::plural, report::AlreadyReported};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -30,8 +30,8 @@ pub struct Args {
 }
 
 pub fn run(args: &Args, ctx: &mut Context) -> Result<()> {
-    let (mut checked, mut wrong) = (0_u64, 0_u64);
-    for (name, text) in read(&args.files)? {
+    let (mut checked, mut invalid) = (0_u64, 0_u64);
+    for (name, text) in read_inputs(&args.files)? {
         for document in yaml_serde::Deserializer::from_str(&text) {
             let document = Value::deserialize(document).with_context(|| format!("{name} is no YAML"))?;
             // `kubectl get` wraps several objects in a `List`.
@@ -40,37 +40,38 @@ pub fn run(args: &Args, ctx: &mut Context) -> Result<()> {
                 _ => std::slice::from_ref(&document),
             };
             for object in objects {
-                let Some(mistakes) = mistakes(object)? else { continue };
+                let Some(errors_found) = validate(object)? else { continue };
                 checked += 1;
-                wrong += u64::from(!mistakes.is_empty());
-                let called = object["metadata"]["name"].as_str().unwrap_or("without a name");
+                invalid += u64::from(!errors_found.is_empty());
+                let object_name = object["metadata"]["name"].as_str().unwrap_or("without a name");
                 let kind = object["kind"].as_str().unwrap_or_default();
-                for mistake in mistakes {
+                for mistake in errors_found {
                     if ctx.out.is_json() {
-                        ctx.out.object(&json!({ "file": name, "kind": kind, "name": called, "mistake": mistake }))?;
+                        ctx.out
+                            .object(&json!({ "file": name, "kind": kind, "name": object_name, "mistake": mistake }))?;
                     } else {
-                        ctx.out.line(format!("{name}: {kind} {called}: {mistake}"))?;
+                        ctx.out.line(format!("{name}: {kind} {object_name}: {mistake}"))?;
                     }
                 }
             }
         }
     }
     if !ctx.out.is_json() {
-        ctx.out.line(match (checked, wrong) {
+        ctx.out.line(match (checked, invalid) {
             (0, _) => {
                 "nothing was checked: there is no object of Dragnet (`dragnet rules check` takes YARA rules)".to_owned()
             }
             (_, 0) => format!("{} of Dragnet, nothing wrong", plural(checked, "object")),
-            _ => format!("{} of Dragnet, {wrong} with mistakes", plural(checked, "object")),
+            _ => format!("{} of Dragnet, {invalid} with mistakes", plural(checked, "object")),
         })?;
     }
-    if wrong == 0 { Ok(()) } else { Err(Shown.into()) }
+    if invalid == 0 { Ok(()) } else { Err(AlreadyReported.into()) }
 }
 
 /// Returns an object's validation errors, or `None` if it is not a Dragnet resource.
-fn mistakes(object: &Value) -> Result<Option<Vec<String>>> {
-    let Some(mistakes) = crd::manifest::check(object) else { return Ok(None) };
-    let mut mistakes: Vec<String> = mistakes.iter().map(ToString::to_string).collect();
+fn validate(object: &Value) -> Result<Option<Vec<String>>> {
+    let Some(errors_found) = crd::manifest::check(object) else { return Ok(None) };
+    let mut errors_found: Vec<String> = errors_found.iter().map(ToString::to_string).collect();
     let spec = &object["spec"];
     let list = |field: &str| spec[field].as_array().map_or(&[][..], Vec::as_slice);
     let mut definitions = Vec::new();
@@ -78,37 +79,38 @@ fn mistakes(object: &Value) -> Result<Option<Vec<String>>> {
         let (Some(name), Some(value)) = (variable["name"].as_str(), variable["value"].as_str()) else { continue };
         match Definition::new(name, value) {
             Ok(definition) => definitions.push(definition),
-            Err(error) => mistakes.push(format!("spec.variables: {error}")),
+            Err(error) => errors_found.push(format!("spec.variables: {error}")),
         }
     }
     if let Err(error) = engine::check_definitions(&definitions) {
-        mistakes.push(format!("spec.variables: {error}"));
-        return Ok(Some(mistakes));
+        errors_found.push(format!("spec.variables: {error}"));
+        return Ok(Some(errors_found));
     }
     // As in the operator, the namespace is the file name without its extension.
     let sources = list("sources").iter().filter_map(|source| {
         let name = source["name"].as_str()?;
         let namespace = name.strip_suffix(".yar").or(name.strip_suffix(".yara")).unwrap_or(name).to_owned();
-        let text = rules::readable_metadata(source["inline"].as_str()?).into_owned();
-        Some(LoadedSource::plain(&RulesetSource { namespace, text }))
+        let text = rules::sanitize_metadata(source["inline"].as_str()?).into_owned();
+        Some(LoadedSource::from_source(&RulesetSource { namespace, text }))
     });
     let sources: Vec<_> = sources.collect();
     if spec["skipInvalid"] == true {
         // The rules in ConfigMaps may be valid.
         let has_others = sources.len() < list("sources").len();
         let skipped = scanner::compiler::skip_invalid(&sources, &definitions)?;
-        if has_others || sources.iter().zip(&skipped).any(|(source, skipped)| skipped.keeps_a_rule_of(source)) {
-            return Ok(Some(mistakes));
+        if has_others || sources.iter().zip(&skipped).any(|(source, skipped)| skipped.keeps_any_rule(source)) {
+            return Ok(Some(errors_found));
         }
     }
-    let problems = engine::summary(scanner::compiler::check_each(&sources, &definitions)?).err().unwrap_or_default();
+    let problems = engine::summarize(scanner::compiler::check_each(&sources, &definitions)?).err().unwrap_or_default();
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
-    mistakes.extend(errors.map(|it| format!("spec.sources: {}:{}:{}: {}", it.file, it.line, it.column, it.message)));
-    Ok(Some(mistakes))
+    errors_found
+        .extend(errors.map(|it| format!("spec.sources: {}:{}:{}: {}", it.file, it.line, it.column, it.message)));
+    Ok(Some(errors_found))
 }
 
 /// Returns the name and content of each input.
-fn read(files: &[PathBuf]) -> Result<Vec<(String, String)>> {
+fn read_inputs(files: &[PathBuf]) -> Result<Vec<(String, String)>> {
     let mut texts = Vec::new();
     for file in files {
         if file.as_os_str() == "-" {
@@ -125,13 +127,14 @@ fn read(files: &[PathBuf]) -> Result<Vec<(String, String)>> {
     Ok(texts)
 }
 
-/// Returns the manifests directly in `folder`, as `kubectl apply -f` selects them.
-fn manifests_in(folder: &Path) -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder).with_context(|| format!("failed to list {}", folder.display()))?;
-    let is_manifest =
-        |path: &PathBuf| path.extension().is_some_and(|ending| ["yaml", "yml", "json"].iter().any(|it| ending == *it));
+/// Returns the manifests directly in `dir`, as `kubectl apply -f` selects them.
+fn manifests_in(dir: &Path) -> Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(dir).with_context(|| format!("failed to list {}", dir.display()))?;
+    let is_manifest = |path: &PathBuf| {
+        path.extension().is_some_and(|extension| ["yaml", "yml", "json"].iter().any(|it| extension == *it))
+    };
     let paths: Result<Vec<_>, _> = entries.map(|entry| entry.map(|entry| entry.path())).collect();
-    let paths = paths.with_context(|| format!("failed to list {}", folder.display()))?;
+    let paths = paths.with_context(|| format!("failed to list {}", dir.display()))?;
     let mut paths: Vec<_> = paths.into_iter().filter(is_manifest).collect();
     paths.sort_unstable();
     Ok(paths)

@@ -37,8 +37,8 @@ pub fn run(args: Args, out: &mut Out) -> Result<()> {
     let given = given.into_iter().filter_map(|(name, value)| Some([OsString::from(name), value?]));
     let kubectl = Kubectl { options: given.flatten().collect() };
     let orchestrator = kubectl.orchestrator(orchestrator.as_deref())?;
-    match login::another(&kubectl, &orchestrator)? {
-        Some(identified) => super::identity::show(&identified.folder, out)?,
+    match login::renew_certificate(&kubectl, &orchestrator)? {
+        Some(identified) => super::identity::show(&identified.dir, out)?,
         None => out.line("this cluster lets in whoever reaches it, and needs no certificate")?,
     }
     out.flush()

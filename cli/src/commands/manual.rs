@@ -26,25 +26,25 @@ pub struct Args {
 
 /// Writes a page for each command and for each of `programs`, the other programs in the multi-call binary.
 pub fn run(args: &Args, programs: Vec<clap::Command>, out: &mut Out) -> Result<()> {
-    let Args { folder } = args;
-    let failed = || format!("failed to write manual pages to {}", folder.display());
-    fs::create_dir_all(folder).with_context(failed)?;
+    let Args { folder: dir } = args;
+    let failed = || format!("failed to write manual pages to {}", dir.display());
+    fs::create_dir_all(dir).with_context(failed)?;
     let mut pages = 0;
     for mut program in std::iter::once(crate::args::Args::command()).chain(programs) {
         program = program.disable_help_subcommand(true);
         program.build(); // sets full command names, such as dragnet-rules-push
-        write_pages(&program, folder, &mut pages).with_context(failed)?;
+        write_pages(&program, dir, &mut pages).with_context(failed)?;
     }
     if out.is_json() {
-        return out.object(&serde_json::json!({ "folder": folder.to_string_lossy(), "pages": pages }));
+        return out.object(&serde_json::json!({ "folder": dir.to_string_lossy(), "pages": pages }));
     }
-    out.line(format!("{} written to {}", plural(pages, "manual page"), folder.display()))
+    out.line(format!("{} written to {}", plural(pages, "manual page"), dir.display()))
 }
 
-fn write_pages(command: &clap::Command, folder: &Path, pages: &mut u64) -> io::Result<()> {
-    command.get_subcommands().try_for_each(|command| write_pages(command, folder, pages))?;
+fn write_pages(command: &clap::Command, dir: &Path, pages: &mut u64) -> io::Result<()> {
+    command.get_subcommands().try_for_each(|command| write_pages(command, dir, pages))?;
     let page = Man::new(command.clone()).manual("Dragnet").source(concat!("Dragnet ", env!("CARGO_PKG_VERSION")));
-    let mut file = File::create(folder.join(page.get_filename()))?;
+    let mut file = File::create(dir.join(page.get_filename()))?;
     page.render_title(&mut file)?;
     page.render_name_section(&mut file)?;
     page.render_synopsis_section(&mut file)?;
@@ -56,14 +56,14 @@ fn write_pages(command: &clap::Command, folder: &Path, pages: &mut u64) -> io::R
         page.render_subcommands_section(&mut file)?;
     }
     if let Some(notes) = command.get_after_help() {
-        examples(&notes.to_string()).to_writer(&mut file)?;
+        notes_to_roff(&notes.to_string()).to_writer(&mut file)?;
     }
     *pages += 1;
     file.flush()
 }
 
 /// Converts after-help text to roff. Paragraphs are reflowed, and indented example lines are kept verbatim.
-fn examples(notes: &str) -> Roff {
+fn notes_to_roff(notes: &str) -> Roff {
     let mut roff = Roff::new();
     roff.control("SH", ["NOTES AND EXAMPLES"]);
     let mut is_example = false;
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_command_has_a_page_with_its_examples_line_by_line() {
+    fn every_command_has_a_page_with_verbatim_examples() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("man1");
         let other = clap::Command::new("kv-server").about("Serves").after_help("Example:\n  kv-server --dataset x");

@@ -6,18 +6,18 @@ pub mod cluster;
 pub mod completions;
 pub mod corpus;
 pub mod dataset;
+mod eta;
 mod exceptions;
 pub mod findings;
 pub mod first_steps;
-mod gaps;
 pub mod hunt;
 pub mod identity;
-mod known;
 pub mod lint;
 pub mod login;
 pub mod manual;
-mod outlook;
+mod names;
 pub mod receipt;
+mod rule_failures;
 pub mod rules;
 pub mod scan;
 mod skipped;
@@ -27,15 +27,15 @@ pub mod yara;
 
 use std::sync::Arc;
 
-use access::credentials::Credentials;
 use anyhow::{Context as _, Result};
+use auth::credentials::Credentials;
 use protocol::dialer::{Dialer, Tunnel};
 
 use crate::{
     args::{Args, Command, Global},
     client::Cluster,
     demo,
-    login::when_asked,
+    login::credentials_if_required,
     render::Out,
     up,
 };
@@ -60,13 +60,13 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, programs: fn() -> 
         return login::run(args, &mut Out::new(json));
     }
     let credentials = match &identity {
-        Some(folder) => Some(Credentials::read(folder).context("there is no certificate to show")?),
-        None if command.asks_cluster() && tunnel.is_none() => when_asked(&cluster).await?,
+        Some(dir) => Some(Credentials::read(dir).context("there is no certificate to show")?),
+        None if command.needs_cluster() && tunnel.is_none() => credentials_if_required(&cluster).await?,
         None => None,
     };
-    let tenant = tenant.or_else(|| credentials.as_ref()?.own().identity.tenant).unwrap_or_default();
-    let dialer = credentials.map_or_else(Dialer::default, Dialer::with).via(tunnel);
-    let cluster = Cluster::new(cluster, tenant).through(dialer).reading_bucket(read_bucket);
+    let tenant = tenant.or_else(|| credentials.as_ref()?.certificate().identity.tenant).unwrap_or_default();
+    let dialer = credentials.map_or_else(Dialer::default, Dialer::mtls).with_tunnel(tunnel);
+    let cluster = Cluster::new(cluster, tenant).with_dialer(dialer).with_bucket_access(read_bucket);
     let mut ctx = Context { cluster, out: Out::new(json) };
     // Boxed: the futures of some commands are large, and only one of them runs.
     let result = match command {

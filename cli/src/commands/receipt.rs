@@ -7,7 +7,7 @@ use protocol::v1;
 use serde::Serialize;
 use types::{Digest, Name, OutcomeCounts, Skipped};
 
-use super::{Context, exceptions, gaps::Gaps, known, skipped};
+use super::{Context, exceptions, names, rule_failures::RuleFailures, skipped};
 use crate::render::{bytes, count, elapsed, plural, utc};
 
 #[derive(Debug, clap::Args)]
@@ -57,11 +57,11 @@ pub struct Receipt<'a> {
     pub listing_error: Option<&'a str>,
     /// Files of any outcome for which only some rules have a result. Not a term of the sum.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub without_some_rules: Option<Gaps<'a>>,
+    pub without_some_rules: Option<RuleFailures<'a>>,
 }
 
 impl<'a> Receipt<'a> {
-    pub fn of(hunt: &'a v1::Hunt) -> Result<Self> {
+    pub fn from_hunt(hunt: &'a v1::Hunt) -> Result<Self> {
         let missing = || "the leader's answer does not name the hunt";
         let (ruleset, corpus) = hunt.ruleset.as_ref().zip(hunt.corpus.as_ref()).with_context(missing)?;
         let version = hunt.version.as_ref().and_then(|version| version.version.as_ref()).with_context(missing)?;
@@ -84,7 +84,7 @@ impl<'a> Receipt<'a> {
             missing_files: hunt.missing_files,
             not_listed: hunt.skipped.unwrap_or_default().into(),
             listing_error: Some(hunt.listing_error.as_str()).filter(|error| !error.is_empty()),
-            without_some_rules: Gaps::of(hunt.gaps.as_ref()),
+            without_some_rules: RuleFailures::from_proto(hunt.gaps.as_ref()),
         })
     }
 
@@ -114,7 +114,7 @@ impl<'a> Receipt<'a> {
     }
 
     /// Returns the number of files that have an outcome.
-    pub fn answered(&self) -> u64 {
+    pub fn done_files(&self) -> u64 {
         self.stored_files.saturating_sub(self.pending_files)
     }
 
@@ -147,8 +147,8 @@ impl<'a> Receipt<'a> {
             lines.push(format!("  not confirmed gone: {missing}; those that a listing still finds are scanned again"));
         }
         if self.not_listed.total() > 0 {
-            let met = skipped::text(self.not_listed);
-            lines.push(format!("  not listed: {met} (dragnet corpus show {})", self.corpus));
+            let skipped_text = skipped::text(self.not_listed);
+            lines.push(format!("  not listed: {skipped_text} (dragnet corpus show {})", self.corpus));
         }
         if let Some(error) = self.listing_error {
             lines.push(format!("  listing failed: {error}"));
@@ -163,27 +163,29 @@ impl<'a> Receipt<'a> {
         let from = utc(self.started_at_ms);
         // No rate is shown, because the interval includes an unknown amount of idle time.
         match (self.time(), self.caught_up_at_ms) {
-            (Some(time), Some(at)) => format!("started {from}, last caught up {} ({} later)", utc(at), elapsed(time)),
+            (Some(time), Some(index)) => {
+                format!("started {from}, last caught up {} ({} later)", utc(index), elapsed(time))
+            }
             _ => format!("started {from}, not caught up yet"),
         }
     }
 }
 
-/// Formats terms and their total as lines. `whole` is the expected total, and `stored` is its label.
-pub fn sum(terms: &[(u64, &str)], whole: u64, stored: &str) -> Vec<String> {
+/// Formats terms and their total as lines. `expected_total` is the expected total, and `stored` is its label.
+pub fn sum(terms: &[(u64, &str)], expected_total: u64, stored: &str) -> Vec<String> {
     let sum: u64 = terms.iter().map(|(files, _)| files).sum();
-    let width = count(whole.max(sum)).len() + 2;
-    let term = |(at, (files, what)): (usize, &(u64, &str))| {
-        let (head, sign) = if at == 0 { ("files", ' ') } else { ("", '+') };
-        format!("  {head:5}  {sign} {:>width$} {what}", count(*files))
+    let width = count(expected_total.max(sum)).len() + 2;
+    let term = |(index, (files, label)): (usize, &(u64, &str))| {
+        let (head, sign) = if index == 0 { ("files", ' ') } else { ("", '+') };
+        format!("  {head:5}  {sign} {:>width$} {label}", count(*files))
     };
     let mut lines: Vec<_> = terms.iter().enumerate().map(term).collect();
     lines.push(format!("           {}", "─".repeat(width)));
-    let verdict = match sum == whole {
+    let conclusion = match sum == expected_total {
         true => format!("{stored}; the sum adds up"),
-        false => format!("is the sum, but {} are {stored}: THE RECEIPT DOES NOT ADD UP", count(whole)),
+        false => format!("is the sum, but {} are {stored}: THE RECEIPT DOES NOT ADD UP", count(expected_total)),
     };
-    lines.push(format!("         = {:>width$} {verdict}", count(sum)));
+    lines.push(format!("         = {:>width$} {conclusion}", count(sum)));
     lines
 }
 
@@ -208,22 +210,22 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if exceptions {
         return exceptions::list(name.as_ref(), corpus.as_ref(), ctx).await;
     }
-    known::check(&ctx.cluster, name.as_ref(), corpus.as_ref()).await?;
+    names::ensure_exists(&ctx.cluster, name.as_ref(), corpus.as_ref()).await?;
     let hunts = ctx.cluster.hunts(false).await?;
     if hunts.is_empty() && name.is_none() && corpus.is_none() {
-        return if ctx.out.is_json() { Ok(()) } else { ctx.out.line(known::NO_HUNTS) };
+        return if ctx.out.is_json() { Ok(()) } else { ctx.out.line(names::NO_HUNTS) };
     }
-    let all: Result<Vec<_>> = hunts.iter().map(Receipt::of).collect();
-    let wanted = |receipt: &Receipt<'_>| {
+    let all: Result<Vec<_>> = hunts.iter().map(Receipt::from_hunt).collect();
+    let is_selected = |receipt: &Receipt<'_>| {
         name.as_ref().is_none_or(|name| name.as_str() == receipt.ruleset)
             && corpus.as_ref().is_none_or(|corpus| corpus.as_str() == receipt.corpus)
     };
-    let receipts: Vec<_> = all?.into_iter().filter(wanted).collect();
+    let receipts: Vec<_> = all?.into_iter().filter(is_selected).collect();
     if receipts.is_empty() {
         bail!("there is no such hunt; `dragnet hunt list` shows all");
     }
-    for (at, receipt) in receipts.iter().enumerate() {
-        match (ctx.out.is_json(), at) {
+    for (index, receipt) in receipts.iter().enumerate() {
+        match (ctx.out.is_json(), index) {
             (true, _) => ctx.out.object(receipt)?,
             (false, 0) => ctx.out.line(receipt.text())?,
             (false, _) => ctx.out.line(format!("\n{}", receipt.text()))?,
@@ -266,9 +268,9 @@ mod tests {
     }
 
     #[test]
-    fn a_receipt_shows_its_sum() {
+    fn text_shows_terms_and_total() {
         let hunt = hunt();
-        let receipt = Receipt::of(&hunt).unwrap();
+        let receipt = Receipt::from_hunt(&hunt).unwrap();
         assert!(receipt.adds_up());
         let text = receipt.text();
         let expected = "\
@@ -289,11 +291,11 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_listed_stands_below_the_sum() {
+    fn unlisted_entries_follow_the_total() {
         let mut hunt = hunt();
         hunt.skipped = Some(v1::Skipped { unreadable: 1, symlinks: 2, ..v1::Skipped::default() });
         hunt.listing_error = "the folder is gone".to_owned();
-        let receipt = Receipt::of(&hunt).unwrap();
+        let receipt = Receipt::from_hunt(&hunt).unwrap();
         let expected = "\
  stored; the sum adds up
   not listed: 1 folder or file unreadable, 2 symbolic links (dragnet corpus show programs)
@@ -305,12 +307,12 @@ mod tests {
     }
 
     #[test]
-    fn rules_without_an_answer_are_named_with_the_command_that_lists_all() {
+    fn rule_failures_are_shown_with_a_hint() {
         let mut hunt = hunt();
-        assert!(serde_json::to_value(Receipt::of(&hunt).unwrap()).unwrap().get("without_some_rules").is_none());
+        assert!(serde_json::to_value(Receipt::from_hunt(&hunt).unwrap()).unwrap().get("without_some_rules").is_none());
         let rules = vec![v1::RuleWithoutAnswer { rule: "slow".to_owned(), why: "it took too long".to_owned() }];
         hunt.gaps = Some(v1::Gaps { files: 2, rules });
-        let receipt = Receipt::of(&hunt).unwrap();
+        let receipt = Receipt::from_hunt(&hunt).unwrap();
         let expected = "some rules have no answer about 2 files (slow, it took too long): dragnet receipt --exceptions";
         assert!(receipt.text().ends_with(expected), "{}", receipt.text());
         let object = serde_json::to_value(receipt).unwrap();
@@ -318,18 +320,18 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_that_does_not_add_up_says_so_loudly() {
+    fn mismatched_total_is_flagged() {
         let mut hunt = hunt();
         hunt.stored_files += 1;
-        let receipt = Receipt::of(&hunt).unwrap();
+        let receipt = Receipt::from_hunt(&hunt).unwrap();
         assert!(!receipt.adds_up());
         assert!(receipt.text().contains("DOES NOT ADD UP"));
     }
 
     #[test]
-    fn the_object_for_programs_has_every_term_of_the_sum() {
+    fn json_has_every_term() {
         let hunt = hunt();
-        let object = serde_json::to_value(Receipt::of(&hunt).unwrap()).unwrap();
+        let object = serde_json::to_value(Receipt::from_hunt(&hunt).unwrap()).unwrap();
         let terms = [
             "matched",
             "clean",

@@ -15,15 +15,15 @@ use anyhow::{Context as _, Result, anyhow};
 use clap::{Subcommand, ValueEnum};
 use protocol::v1;
 use serde::Serialize;
-use types::{Digest, LeftOut, Name, RulesetArtifact, RulesetSource};
+use types::{Digest, Name, RulesetArtifact, RulesetSource, SkippedSource};
 
 use self::compile::Compiled;
 pub use self::compile::Options;
-use super::{Context, known};
+use super::{Context, names};
 use crate::{
     examples,
-    render::{Align, Out, Table, bytes, count, plural, utc, word},
-    report::{Usage, remark},
+    render::{Align, Out, Table, bytes, count, plural, shell_quote, utc},
+    report::{UsageError, notify},
 };
 
 #[derive(Debug, Subcommand)]
@@ -140,11 +140,11 @@ struct Row<'a> {
 
 /// One ruleset as `rules show --json` prints it.
 #[derive(Debug, Serialize)]
-struct ShownRuleset<'a> {
+struct RulesetDetails<'a> {
     #[serde(flatten)]
     row: Row<'a>,
     /// Rules and files that were skipped when the latest version was pushed.
-    left_out: &'a [LeftOut],
+    left_out: &'a [SkippedSource],
 }
 
 #[derive(Debug, Serialize)]
@@ -161,7 +161,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::Check { path, options } => check(&path, &options, ctx),
         Command::Push(args) => push(args, ctx).await,
-        Command::Examples { folder } => write_examples(&folder, &mut ctx.out),
+        Command::Examples { folder: dir } => write_examples(&dir, &mut ctx.out),
         Command::List => list(ctx).await,
         Command::Show { name } => show(&name, ctx).await,
         Command::Explain(args) => explain::run(args, ctx).await,
@@ -173,13 +173,13 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 
 fn check(path: &Path, options: &Options, ctx: &mut Context) -> Result<()> {
     let started = tokio::time::Instant::now();
-    let Compiled { artifact, left_out, unused } = compile::compile(path, options, ctx.out.is_json())?;
-    let place = word(&path.to_string_lossy()).unwrap_or_else(|| "PATH".to_owned());
-    let list = format!("dragnet rules explain --rules {place}{}", options.words());
-    weak::warn(&artifact, path, &list, ctx.out.is_json())?;
+    let Compiled { artifact, skipped, unused } = compile::compile(path, options, ctx.out.is_json())?;
+    let quoted_path = shell_quote(&path.to_string_lossy()).unwrap_or_else(|| "PATH".to_owned());
+    let explain_command = format!("dragnet rules explain --rules {quoted_path}{}", options.to_shell_args());
+    weak::warn(&artifact, path, &explain_command, ctx.out.is_json())?;
     let rules: usize = artifact.units.iter().map(|unit| unit.rules.len()).sum();
-    let sources = artifact.sources.len() - left_out_sources(&artifact);
-    warn_of(&unused);
+    let sources = artifact.sources.len() - count_skipped_sources(&artifact);
+    warn_unused(&unused);
     if ctx.out.is_json() {
         return ctx.out.object(&serde_json::json!({
             "ok": true,
@@ -188,11 +188,11 @@ fn check(path: &Path, options: &Options, ctx: &mut Context) -> Result<()> {
             "units": artifact.units.len(),
             "sources": sources,
             "source_bytes": artifact.source_bytes(),
-            "left_out": left_out,
+            "left_out": skipped,
             "unused_definitions": unused,
         }));
     }
-    for line in without(&left_out) {
+    for line in describe_skipped(&skipped) {
         ctx.out.line(line)?;
     }
     ctx.out.line(format!(
@@ -205,76 +205,74 @@ fn check(path: &Path, options: &Options, ctx: &mut Context) -> Result<()> {
 }
 
 /// Writes the example rules. Requires a new or empty directory, so that the user's edits are never overwritten.
-fn write_examples(folder: &Path, out: &mut Out) -> Result<()> {
-    let is_new = fs::read_dir(folder)
-        .map_or_else(|error| error.kind() == ErrorKind::NotFound, |mut in_it| in_it.next().is_none());
+fn write_examples(dir: &Path, out: &mut Out) -> Result<()> {
+    let is_new = fs::read_dir(dir)
+        .map_or_else(|error| error.kind() == ErrorKind::NotFound, |mut entries| entries.next().is_none());
     if !is_new {
         return Err(
-            Usage(format!("{} is there already and is no empty folder; name a new one", folder.display())).into()
+            UsageError(format!("{} is there already and is no empty folder; name a new one", dir.display())).into()
         );
     }
-    examples::write_rules(folder)?;
+    examples::write_rules(dir)?;
     if out.is_json() {
-        return out.object(&serde_json::json!({ "folder": folder.to_string_lossy() }));
+        return out.object(&serde_json::json!({ "folder": dir.to_string_lossy() }));
     }
-    out.line(format!(
-        "written to {}, one folder for each ruleset; README.md there says what they find",
-        folder.display()
-    ))
+    out.line(format!("written to {}, one folder for each ruleset; README.md there says what they find", dir.display()))
 }
 
 /// Compiles rules for local use, and reports skipped rules on standard error.
 pub fn compile(path: &Path, options: &Options, json: bool) -> Result<RulesetArtifact> {
-    let Compiled { artifact, left_out, unused } = compile::compile(path, options, json)?;
-    warn_of(&unused);
-    without(&left_out).into_iter().for_each(remark);
+    let Compiled { artifact, skipped, unused } = compile::compile(path, options, json)?;
+    warn_unused(&unused);
+    describe_skipped(&skipped).into_iter().for_each(notify);
     Ok(artifact)
 }
 
 /// Counts the sources that were skipped entirely and contain only the comment that records this.
-fn left_out_sources(artifact: &RulesetArtifact) -> usize {
-    let is_remark = |source: &&RulesetSource| {
-        !LeftOut::of(std::slice::from_ref(source)).is_empty() && rules::rule_names(&source.text).is_empty()
+fn count_skipped_sources(artifact: &RulesetArtifact) -> usize {
+    let is_placeholder = |source: &&RulesetSource| {
+        !SkippedSource::from_sources(std::slice::from_ref(source)).is_empty()
+            && rules::rule_names(&source.text).is_empty()
     };
-    artifact.sources.iter().filter(is_remark).count()
+    artifact.sources.iter().filter(is_placeholder).count()
 }
 
-fn warn_of(unused: &[String]) {
+fn warn_unused(unused: &[String]) {
     for name in unused {
-        remark(format!("warning: --define {name}: no rule uses it"));
+        notify(format!("warning: --define {name}: no rule uses it"));
     }
 }
 
 /// Lists the rules, other statements and files that a ruleset lacks, one per line.
-fn without(left_out: &[LeftOut]) -> Vec<String> {
-    let files = left_out.iter().filter(|part| part.whole_file).count();
-    let rules = left_out.iter().filter(|part| part.rule.is_some()).count();
-    let counts = [(files, "file"), (rules, "rule"), (left_out.len().saturating_sub(files + rules), "other statement")];
+fn describe_skipped(skipped: &[SkippedSource]) -> Vec<String> {
+    let files = skipped.iter().filter(|part| part.whole_file).count();
+    let rules = skipped.iter().filter(|part| part.rule.is_some()).count();
+    let counts = [(files, "file"), (rules, "rule"), (skipped.len().saturating_sub(files + rules), "other statement")];
     let counts: Vec<_> = counts
         .into_iter()
         .filter(|(number, _)| *number > 0)
-        .map(|(number, what)| plural(number as u64, what))
+        .map(|(number, noun)| plural(number as u64, noun))
         .collect();
     let head = (!counts.is_empty()).then(|| format!("left out: {}", counts.join(", ")));
-    head.into_iter().chain(left_out.iter().map(|part| compile::shown(&format!("  {part}")))).collect()
+    head.into_iter().chain(skipped.iter().map(|part| compile::replace_control(&format!("  {part}")))).collect()
 }
 
 async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     let Push { path, options, name, corpora, priority } = args;
     let name = match name {
         Some(name) => name,
-        None => name_of(&path)?,
+        None => default_name(&path)?,
     };
-    let Compiled { artifact, left_out, unused } = compile::compile(&path, &options, ctx.out.is_json())?;
-    warn_of(&unused);
+    let Compiled { artifact, skipped, unused } = compile::compile(&path, &options, ctx.out.is_json())?;
+    warn_unused(&unused);
     let rulesets = ctx.cluster.rulesets().await?;
-    let before = rulesets.iter().find(|ruleset| known::is(ruleset.key.as_ref(), name.as_str()));
+    let before = rulesets.iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
     let pushed = put(&ctx.cluster, &name, &artifact, &corpora, priority).await?;
     // Warn after the push, because analyzing thousands of rules takes about 1 s and would delay the hunt.
     weak::warn(&artifact, &path, &format!("dragnet rules explain {name}"), ctx.out.is_json())?;
-    let missing = missing(&ctx.cluster, &corpora).await?;
+    let missing = missing_corpora(&ctx.cluster, &corpora).await?;
     for corpus in &missing {
-        remark(format!("warning: there is no corpus {corpus} yet; it hunts once that is added"));
+        notify(format!("warning: there is no corpus {corpus} yet; it hunts once that is added"));
     }
     let version = pushed.version.clone().unwrap_or_default();
     let digest = version.digest().context("the leader's answer is not valid")?;
@@ -289,18 +287,18 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
             "units_carried": pushed.units_carried,
             "missing_corpora": missing,
             "state_before": before.map(|before| state_name(before.state())),
-            "left_out": left_out,
+            "left_out": skipped,
             "unused_definitions": unused,
         }));
     }
-    let named = format!("version {} ({})", version.number, digest.short());
+    let version_ref = format!("version {} ({})", version.number, digest.short());
     let mut corpora: Vec<String> = corpora.iter().map(ToString::to_string).collect();
     corpora.sort();
     corpora.dedup();
-    for line in changes(&name, &named, before, &pushed, &corpora, priority) {
+    for line in describe_changes(&name, &version_ref, before, &pushed, &corpora, priority) {
         ctx.out.line(line)?;
     }
-    for line in without(&left_out) {
+    for line in describe_skipped(&skipped) {
         ctx.out.line(line)?;
     }
     let hunts_somewhere = corpora.is_empty() || missing.len() < corpora.len();
@@ -311,19 +309,19 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
 }
 
 /// Returns those of `corpora` that do not exist yet.
-async fn missing<'a>(cluster: &crate::client::Cluster, corpora: &'a [Name]) -> Result<BTreeSet<&'a Name>> {
+async fn missing_corpora<'a>(cluster: &crate::client::Cluster, corpora: &'a [Name]) -> Result<BTreeSet<&'a Name>> {
     if corpora.is_empty() {
         return Ok(BTreeSet::new());
     }
-    let there = cluster.corpora().await?;
-    let missing = |name: &&Name| !there.iter().any(|corpus| known::is(corpus.key.as_ref(), name.as_str()));
+    let existing = cluster.corpora().await?;
+    let missing = |name: &&Name| !existing.iter().any(|corpus| names::has_name(corpus.key.as_ref(), name.as_str()));
     Ok(corpora.iter().filter(missing).collect())
 }
 
 /// Describes what a push changed: sources, corpora, priority and state.
 ///
 /// `corpora` must be sorted. Empty means all corpora.
-fn changes(
+fn describe_changes(
     name: &Name,
     version: &str,
     before: Option<&v1::Ruleset>,
@@ -331,33 +329,33 @@ fn changes(
     corpora: &[String],
     priority: Priority,
 ) -> Vec<String> {
-    let elsewhere = before.filter(|before| {
-        let mut chosen = before.corpora.clone();
-        chosen.sort();
-        chosen != corpora
+    let corpora_changed = before.filter(|before| {
+        let mut previous = before.corpora.clone();
+        previous.sort();
+        previous != corpora
     });
-    let moved = elsewhere.map_or(String::new(), |before| {
-        format!("; it hunts in {} now, before: {}", selection(corpora), selection(&before.corpora))
+    let corpora_note = corpora_changed.map_or(String::new(), |before| {
+        format!("; it hunts in {} now, before: {}", format_corpora(corpora), format_corpora(&before.corpora))
     });
-    let back = before.filter(|before| before.state() != v1::RulesetState::Active);
-    let moved_up = before.filter(|before| priority_name(before.priority()) != priority_name(priority.into()));
+    let reactivated = before.filter(|before| before.state() != v1::RulesetState::Active);
+    let priority_changed = before.filter(|before| priority_name(before.priority()) != priority_name(priority.into()));
     let mut lines = Vec::new();
     lines.push(if pushed.created {
         let (new, carried) = (plural(pushed.units_new.into(), "unit"), count(pushed.units_carried.into()));
-        format!("{name} {version}: {new} new, {carried} carried over{moved}")
-    } else if elsewhere.is_none() && back.is_none() && moved_up.is_none() {
+        format!("{name} {version}: {new} new, {carried} carried over{corpora_note}")
+    } else if corpora_changed.is_none() && reactivated.is_none() && priority_changed.is_none() {
         format!("{name} has these sources already as {version}; nothing changed")
     } else {
-        format!("{name}: same sources as {version}{moved}")
+        format!("{name}: same sources as {version}{corpora_note}")
     });
-    lines.extend(moved_up.map(|before| {
+    lines.extend(priority_changed.map(|before| {
         format!("its priority is {} now, before: {}", priority_name(priority.into()), priority_name(before.priority()))
     }));
-    lines.extend(back.map(|before| format!("it was {} and is active again", state_name(before.state()))));
+    lines.extend(reactivated.map(|before| format!("it was {} and is active again", state_name(before.state()))));
     lines
 }
 
-fn selection(corpora: &[String]) -> String {
+fn format_corpora(corpora: &[String]) -> String {
     if corpora.is_empty() { "all corpora".to_owned() } else { corpora.join(", ") }
 }
 
@@ -379,17 +377,17 @@ pub async fn put(
 }
 
 /// Derives a ruleset name from a directory name or file stem.
-pub fn name_of(path: &Path) -> Result<Name> {
+pub fn default_name(path: &Path) -> Result<Name> {
     anyhow::ensure!(!rules::is_stream(path), "{} is a pipe; give the ruleset a name with --name", path.display());
     let absolute = fs::canonicalize(path).with_context(|| format!("cannot reach {}", path.display()))?;
     let part = if absolute.is_dir() { absolute.file_name() } else { absolute.file_stem() };
     let part = part.with_context(|| format!("{} suggests no name; give one with --name", path.display()))?;
-    let name = nearest_name(&part.to_string_lossy()).parse::<Name>();
+    let name = sanitize_name(&part.to_string_lossy()).parse::<Name>();
     name.map_err(|error| anyhow!(error).context("the file's name cannot be the ruleset's; give one with --name"))
 }
 
 /// Converts text to a valid name, for example `Yara_Rules (old)` to `yara-rules-old`.
-fn nearest_name(text: &str) -> String {
+fn sanitize_name(text: &str) -> String {
     let text = text.to_ascii_lowercase();
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '.' && letter != '-');
     let mut name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
@@ -422,7 +420,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
             row.state.to_owned(),
             row.priority.to_owned(),
             utc(current.pushed_at_ms),
-            selection(row.corpora),
+            format_corpora(row.corpora),
         ]);
     }
     ctx.out.line(table)
@@ -432,11 +430,11 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
     let found = ctx.cluster.ruleset(name).await?;
     let ruleset = found.with_context(|| format!("there is no ruleset {name}; `dragnet rules list` shows all"))?;
     let row = row(&ruleset)?;
-    let left_out: Vec<_> = ruleset.left_out.iter().cloned().map(LeftOut::from).collect();
+    let skipped: Vec<_> = ruleset.left_out.iter().cloned().map(SkippedSource::from).collect();
     if ctx.out.is_json() {
-        return ctx.out.object(&ShownRuleset { row, left_out: &left_out });
+        return ctx.out.object(&RulesetDetails { row, left_out: &skipped });
     }
-    let corpora = selection(row.corpora);
+    let corpora = format_corpora(row.corpora);
     ctx.out.line(format!("ruleset  {}/{}, {}, hunts in {corpora}\n", row.tenant, row.name, row.state))?;
     let right = Align::Right;
     let mut table = Table::new(&[
@@ -458,7 +456,7 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
         ]);
     }
     ctx.out.line(table)?;
-    without(&left_out).into_iter().try_for_each(|line| ctx.out.line(line))
+    describe_skipped(&skipped).into_iter().try_for_each(|line| ctx.out.line(line))
 }
 
 async fn set_state(name: &Name, state: v1::RulesetState, ctx: &mut Context) -> Result<()> {
@@ -485,10 +483,10 @@ fn row(ruleset: &v1::Ruleset) -> Result<Row<'_>> {
 }
 
 fn version_row(version: &v1::RulesetVersion) -> Result<VersionRow> {
-    let named = version.version.as_ref().context("the leader's answer names no version")?;
+    let version_ref = version.version.as_ref().context("the leader's answer names no version")?;
     Ok(VersionRow {
-        version: named.number,
-        digest: named.digest().context("the leader's answer is not valid")?,
+        version: version_ref.number,
+        digest: version_ref.digest().context("the leader's answer is not valid")?,
         pushed_at_ms: version.put_at_ms,
         units_new: version.units_new,
         units_carried: version.units_carried,
@@ -518,12 +516,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_push_says_what_it_changed() {
+    fn push_reports_what_changed() {
         let name: Name = "web".parse().unwrap();
-        let said = |before: Option<&v1::Ruleset>, created, corpora: &[&str]| {
+        let describe = |before: Option<&v1::Ruleset>, created, corpora: &[&str]| {
             let pushed = v1::PutRulesetResponse { created, units_new: 1, ..v1::PutRulesetResponse::default() };
             let corpora: Vec<_> = corpora.iter().map(ToString::to_string).collect();
-            changes(&name, "version 2 (ab)", before, &pushed, &corpora, Priority::Sweep)
+            describe_changes(&name, "version 2 (ab)", before, &pushed, &corpora, Priority::Sweep)
         };
         let ruleset = |state: v1::RulesetState, corpora: &[&str]| v1::Ruleset {
             state: state.into(),
@@ -532,37 +530,37 @@ mod tests {
         };
         let active = ruleset(v1::RulesetState::Active, &["b", "a"]);
         let retired = ruleset(v1::RulesetState::Retired, &[]);
-        assert_eq!(said(None, true, &[]), ["web version 2 (ab): 1 unit new, 0 carried over"]);
+        assert_eq!(describe(None, true, &[]), ["web version 2 (ab): 1 unit new, 0 carried over"]);
         let unchanged = ["web has these sources already as version 2 (ab); nothing changed"];
-        assert_eq!(said(Some(&active), false, &["a", "b"]), unchanged);
-        let moved = ["web: same sources as version 2 (ab); it hunts in all corpora now, before: b, a"];
-        assert_eq!(said(Some(&active), false, &[]), moved);
-        let back = ["web: same sources as version 2 (ab)", "it was retired and is active again"];
-        assert_eq!(said(Some(&retired), false, &[]), back);
+        assert_eq!(describe(Some(&active), false, &["a", "b"]), unchanged);
+        let corpora_note = ["web: same sources as version 2 (ab); it hunts in all corpora now, before: b, a"];
+        assert_eq!(describe(Some(&active), false, &[]), corpora_note);
+        let reactivated = ["web: same sources as version 2 (ab)", "it was retired and is active again"];
+        assert_eq!(describe(Some(&retired), false, &[]), reactivated);
         let urgent = v1::Ruleset { priority: v1::RulesetPriority::Urgent.into(), ..active };
-        let calmer = ["web: same sources as version 2 (ab)", "its priority is sweep now, before: urgent"];
-        assert_eq!(said(Some(&urgent), false, &["a", "b"]), calmer);
+        let lowered = ["web: same sources as version 2 (ab)", "its priority is sweep now, before: urgent"];
+        assert_eq!(describe(Some(&urgent), false, &["a", "b"]), lowered);
     }
 
     #[test]
-    fn a_ruleset_is_called_like_its_folder_or_file() {
+    fn default_name_comes_from_directory_or_file() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("web-shells");
         fs::create_dir(&folder).unwrap();
         let file = folder.join("php.yar");
         fs::write(&file, "").unwrap();
-        assert_eq!(name_of(&folder).unwrap().as_str(), "web-shells");
-        assert_eq!(name_of(&folder.join(".")).unwrap().as_str(), "web-shells");
-        assert_eq!(name_of(&file).unwrap().as_str(), "php");
+        assert_eq!(default_name(&folder).unwrap().as_str(), "web-shells");
+        assert_eq!(default_name(&folder.join(".")).unwrap().as_str(), "web-shells");
+        assert_eq!(default_name(&file).unwrap().as_str(), "php");
         for (written, name) in
             [("Neo23x0+signature-base", "neo23x0-signature-base"), ("Yara_Rules (old)", "yara-rules-old")]
         {
             let folder = dir.path().join(written);
             fs::create_dir(&folder).unwrap();
-            assert_eq!(name_of(&folder).unwrap().as_str(), name);
+            assert_eq!(default_name(&folder).unwrap().as_str(), name);
         }
         let bad = dir.path().join("§§.yar");
         fs::write(&bad, "").unwrap();
-        assert!(format!("{:#}", name_of(&bad).unwrap_err()).contains("--name"));
+        assert!(format!("{:#}", default_name(&bad).unwrap_err()).contains("--name"));
     }
 }

@@ -18,7 +18,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use findings::{Finding, Match};
-use scanner::wire::{HashWish, Hit, PatternMatch, Settings, Unanswered, metadata_as_json};
+use scanner::wire::{HashPolicy, Hit, PatternMatch, RuleFailure, Settings, metadata_as_json};
 use serde::Serialize;
 use tokio::time::Instant;
 use types::{Digest, Name, Skipped};
@@ -30,14 +30,14 @@ use super::{
 };
 use crate::{
     examples,
-    render::{Closed, Out, Progress, ScanBar, bytes, elapsed, plural, rate, word},
-    report::remark,
-    scan::{self, Answer, Listed, ListedFile, Plan, Trouble, Verdict},
+    render::{Out, Progress, ScanBar, StdoutClosed, bytes, elapsed, plural, rate, shell_quote},
+    report::notify,
+    scan::{self, FileReport, ListedFile, ListingTotals, Outcome, ScanFailure, ScanPlan},
     signals::{Interrupt, Interrupted},
 };
 
 /// Maximum delay before buffered findings are printed.
-const FLUSH_EVERY: Duration = Duration::from_millis(100);
+const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 const UNREADABLE: &str = "it cannot be read to its end, or shrank meanwhile";
 
 #[derive(Debug, clap::Args)]
@@ -127,7 +127,7 @@ struct Receipt {
 
 /// The reason why a file is neither matched nor clean. A file with several reasons counts under the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum NoAnswer {
+enum Unscanned {
     /// No corpus has the file.
     NotFound,
     TooLarge,
@@ -141,15 +141,15 @@ enum NoAnswer {
 }
 
 impl Receipt {
-    fn count(&mut self, outcome: NoAnswer) {
+    fn count(&mut self, outcome: Unscanned) {
         let counter = match outcome {
-            NoAnswer::NotFound => &mut self.not_found,
-            NoAnswer::TooLarge => &mut self.too_large,
-            NoAnswer::Gone => &mut self.gone,
-            NoAnswer::Unreadable => &mut self.unreadable,
-            NoAnswer::TimedOut => &mut self.timed_out,
-            NoAnswer::Crashed => &mut self.crashed,
-            NoAnswer::RulesetFailed => &mut self.ruleset_failed,
+            Unscanned::NotFound => &mut self.not_found,
+            Unscanned::TooLarge => &mut self.too_large,
+            Unscanned::Gone => &mut self.gone,
+            Unscanned::Unreadable => &mut self.unreadable,
+            Unscanned::TimedOut => &mut self.timed_out,
+            Unscanned::Crashed => &mut self.crashed,
+            Unscanned::RulesetFailed => &mut self.ruleset_failed,
         };
         *counter += 1;
     }
@@ -179,11 +179,11 @@ impl Receipt {
 }
 
 pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
-    let result = if args.on_cluster { on_cluster::run(&args, ctx).await } else { here(&args, &mut ctx.out) };
+    let result = if args.on_cluster { on_cluster::run(&args, ctx).await } else { run_locally(&args, &mut ctx.out) };
     result.map_err(|error| args.fail_on.check_aborted(error))
 }
 
-fn here(args: &Args, out: &mut Out) -> Result<()> {
+fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let Args { rules, options, targets, selection, threads, timeout_s, no_sieve, .. } = args;
     let rules = rules.as_deref();
     let mut listed = Vec::new();
@@ -192,55 +192,57 @@ fn here(args: &Args, out: &mut Out) -> Result<()> {
         listed.push((target.as_path(), metadata));
     }
     let (name, artifact) = match rules {
-        Some(path) => (super::rules::name_of(path).ok(), compile(path, options, out.is_json())?),
+        Some(path) => (super::rules::default_name(path).ok(), compile(path, options, out.is_json())?),
         None => {
-            let written = tempfile::tempdir().context("failed to make a temporary folder")?;
-            examples::write_rules(written.path())?;
-            remark(
+            let examples_dir = tempfile::tempdir().context("failed to make a temporary folder")?;
+            examples::write_rules(examples_dir.path())?;
+            notify(
                 "no --rules given: these are the example rules that come with Dragnet; they find traits, not every malware",
             );
-            ("examples".parse().ok(), compile(written.path(), options, out.is_json())?)
+            ("examples".parse().ok(), compile(examples_dir.path(), options, out.is_json())?)
         }
     };
     let name = name.map_or_else(|| "rules".to_owned(), |name: types::Name| name.to_string());
     let program = ::rules::program(&artifact, None);
-    let plan = Plan {
+    let plan = ScanPlan {
         units: program.units.into(),
         scanners: threads.map_or_else(scan::cores, NonZeroUsize::get),
         launcher: scan::launcher(Duration::from_secs(timeout_s.get().into()), Settings::default(), !no_sieve),
-        hash: HashWish::IfMatched,
+        hash: HashPolicy::IfMatched,
         deadline: None,
         interrupt: Some(Arc::new(Interrupt::listen()?)),
     };
-    let mut show = Show::new(out, args);
-    let (tell, unread) = channel();
-    let mut left_out = Skipped::default();
+    let mut reporter = Reporter::new(out, args);
+    let (error_sender, dir_errors) = channel();
+    let mut skipped = Skipped::default();
     let list = |put: &mut dyn FnMut(ListedFile) -> bool| {
-        left_out = selection.list(&listed, put, &|folder, error| {
-            let _ = tell.send(format!("cannot read the whole folder {}: {error}", escaped(folder)));
+        skipped = selection.list(&listed, put, &|dir, error| {
+            let _ = error_sender.send(format!("cannot read the whole folder {}: {error}", escaped(dir)));
         });
     };
-    let interrupted = scan::scan(&plan, list, |answer, listed| {
-        show.folders(&unread);
-        let Some(answer) = answer else { return show.tick(listed) };
-        for warning in answer.prefilter_warnings() {
-            show.receipt.prefilter_false_negatives += 1;
-            show.warn(&warning);
+    let interrupted = scan::scan(&plan, list, |report, listed| {
+        reporter.unreadable_dirs(&dir_errors);
+        let Some(report) = report else { return reporter.tick(listed) };
+        for warning in report.prefilter_warnings() {
+            reporter.receipt.prefilter_false_negatives += 1;
+            reporter.warn(&warning);
         }
-        let Answer { place, path, verdict, false_negatives: _ } = answer;
-        match verdict {
+        let FileReport { index, path, outcome, false_negatives: _ } = report;
+        match outcome {
             // Some rules have no result, so the file cannot be counted as clean.
-            Verdict::Scanned { hits, unanswered, .. } if hits.is_empty() && !unanswered.is_empty() => {
-                let why = unanswered.iter().map(|unanswered| format!("{}: {}", unanswered.rule, unanswered.why));
-                show.trouble(&path, &Trouble::Failed(why.collect::<Vec<_>>().join("; ")));
+            Outcome::Scanned { hits, rule_failures, .. } if hits.is_empty() && !rule_failures.is_empty() => {
+                let reason = rule_failures
+                    .iter()
+                    .map(|rule_failures| format!("{}: {}", rule_failures.rule, rule_failures.reason));
+                reporter.scan_failed(&path, &ScanFailure::Failed(reason.collect::<Vec<_>>().join("; ")));
             }
-            Verdict::Scanned { size, sha256, hits, unanswered, output: _ } => {
-                show.receipt.partly_scanned += u64::from(!unanswered.is_empty());
-                for Unanswered { rule, why, .. } in &unanswered {
-                    show.warn(&format!("rule {rule} has no answer for {}: {why}", escaped(&path)));
+            Outcome::Scanned { size, sha256, hits, rule_failures, output: _ } => {
+                reporter.receipt.partly_scanned += u64::from(!rule_failures.is_empty());
+                for RuleFailure { rule, reason, .. } in &rule_failures {
+                    reporter.warn(&format!("rule {rule} has no answer for {}: {reason}", escaped(&path)));
                 }
                 let file = ScannedFile {
-                    place,
+                    index,
                     path: &path,
                     size,
                     sha256: sha256.map_or(Digest::of(b""), Digest::from_bytes),
@@ -248,23 +250,23 @@ fn here(args: &Args, out: &mut Out) -> Result<()> {
                 let unit = |hit: &Hit| program.owners.get(&hit.namespace, &hit.rule);
                 let rows = hits.into_iter().filter_map(|hit| Some((unit(&hit)?, hit)));
                 let rows: Vec<_> = rows.map(|(unit, hit)| finding(&name, &file, unit, hit)).collect();
-                show.scanned(size, &rows)?;
+                reporter.scanned(size, &rows)?;
             }
-            Verdict::Trouble(trouble) => show.trouble(&path, &trouble),
+            Outcome::Failed(failure) => reporter.scan_failed(&path, &failure),
         }
-        show.tick(listed)
+        reporter.tick(listed)
     })?;
-    show.folders(&unread);
-    show.receipt.not_listed = left_out;
-    let mut next = for_ever(rules, options, targets, selection);
-    if rules.is_none() && show.receipt.findings == 0 {
+    reporter.unreadable_dirs(&dir_errors);
+    reporter.receipt.not_listed = skipped;
+    let mut next = hunt_hint(rules, options, targets, selection);
+    if rules.is_none() && reporter.receipt.findings == 0 {
         next.insert_str(0, "to see what findings look like: dragnet scan /usr/bin\n");
     }
-    show.end(&next, interrupted)
+    reporter.finish(&next, interrupted)
 }
 
 struct ScannedFile<'a> {
-    place: u64,
+    index: u64,
     path: &'a Path,
     size: u64,
     /// Computed only for files with findings.
@@ -282,7 +284,7 @@ fn finding(ruleset: &str, file: &ScannedFile<'_>, unit: Digest, hit: Hit) -> Fin
         version: 0,
         corpus: String::new(),
         segment: 0,
-        file: u32::try_from(file.place).unwrap_or(u32::MAX),
+        file: u32::try_from(file.index).unwrap_or(u32::MAX),
         key: path.to_vec(),
         path: path.to_vec(),
         size: file.size,
@@ -303,24 +305,34 @@ fn finding(ruleset: &str, file: &ScannedFile<'_>, unit: Digest, hit: Hit) -> Fin
 }
 
 /// Prints scan results and accumulates the receipt.
-struct Show<'a> {
+struct Reporter<'a> {
     out: &'a mut Out,
     all_matches: bool,
     fail_on: &'a FailOn,
     bar: Option<ScanBar>,
-    by_rule: shown::ByRule,
+    by_rule: shown::RuleSummary,
     receipt: Receipt,
-    listed: Listed,
+    listed: ListingTotals,
     started: Instant,
     flushed: Instant,
 }
 
-impl<'a> Show<'a> {
+impl<'a> Reporter<'a> {
     fn new(out: &'a mut Out, args: &'a Args) -> Self {
         let (all_matches, fail_on) = (args.matches, &args.fail_on);
         let bar = out.has_bars().then(ScanBar::new);
-        let (by_rule, receipt, started) = (shown::ByRule::default(), Receipt::default(), Instant::now());
-        Self { out, all_matches, fail_on, bar, by_rule, receipt, listed: Listed::default(), started, flushed: started }
+        let (by_rule, receipt, started) = (shown::RuleSummary::default(), Receipt::default(), Instant::now());
+        Self {
+            out,
+            all_matches,
+            fail_on,
+            bar,
+            by_rule,
+            receipt,
+            listed: ListingTotals::default(),
+            started,
+            flushed: started,
+        }
     }
 
     fn scanned(&mut self, size: u64, rows: &[Finding]) -> Result<()> {
@@ -328,57 +340,57 @@ impl<'a> Show<'a> {
         *(if rows.is_empty() { &mut self.receipt.clean } else { &mut self.receipt.matched }) += 1;
         self.receipt.findings += rows.len() as u64;
         if self.out.is_json() {
-            return shown::files(rows, self.out);
+            return shown::print_ndjson(rows, self.out);
         }
         for row in rows {
             self.by_rule.add(row);
-            let block = shown::block(row, &self.by_rule.name(row), self.all_matches);
-            self.make_room();
+            let block = shown::format_finding(row, &self.by_rule.name(row), self.all_matches);
+            self.clear_bar();
             self.out.line(block)?;
         }
         if self.bar.is_some() { self.out.flush() } else { Ok(()) }
     }
 
-    fn make_room(&self) {
+    fn clear_bar(&self) {
         if let Some(bar) = &self.bar {
-            bar.step_aside();
+            bar.hide();
         }
     }
 
-    fn trouble(&mut self, path: &Path, trouble: &Trouble) {
-        let (outcome, why) = match trouble {
-            Trouble::TimedOut => (NoAnswer::TimedOut, "it took too long".to_owned()),
-            Trouble::Crashed(how) => (NoAnswer::Crashed, format!("the scanner died at it ({how})")),
-            Trouble::Failed(why) => (NoAnswer::Crashed, why.clone()),
-            Trouble::Unreadable => (NoAnswer::Unreadable, UNREADABLE.to_owned()),
-            Trouble::NotOpened(error) => (NoAnswer::Unreadable, error.to_string()),
+    fn scan_failed(&mut self, path: &Path, failure: &ScanFailure) {
+        let (outcome, reason) = match failure {
+            ScanFailure::TimedOut => (Unscanned::TimedOut, "it took too long".to_owned()),
+            ScanFailure::Crashed(how) => (Unscanned::Crashed, format!("the scanner died at it ({how})")),
+            ScanFailure::Failed(reason) => (Unscanned::Crashed, reason.clone()),
+            ScanFailure::Unreadable => (Unscanned::Unreadable, UNREADABLE.to_owned()),
+            ScanFailure::NotOpened(error) => (Unscanned::Unreadable, error.to_string()),
         };
-        self.no_answer(path, outcome, &why);
+        self.unscanned(path, outcome, &reason);
     }
 
-    fn no_answer(&mut self, path: &Path, outcome: NoAnswer, why: &str) {
+    fn unscanned(&mut self, path: &Path, outcome: Unscanned, reason: &str) {
         self.receipt.count(outcome);
-        self.warn(&format!("no answer for {}: {why}", escaped(path)));
+        self.warn(&format!("no answer for {}: {reason}", escaped(path)));
     }
 
     /// Counts and reports the directories that could not be listed completely.
-    fn folders(&mut self, unread: &Receiver<String>) {
-        for why in unread.try_iter() {
+    fn unreadable_dirs(&mut self, dir_errors: &Receiver<String>) {
+        for reason in dir_errors.try_iter() {
             self.receipt.folders_unreadable += 1;
-            self.warn(&why);
+            self.warn(&reason);
         }
     }
 
-    fn warn(&self, what: &str) {
-        self.make_room();
-        remark(format!("warning: {what}"));
+    fn warn(&self, message: &str) {
+        self.clear_bar();
+        notify(format!("warning: {message}"));
     }
 
-    fn tick(&mut self, listed: Listed) -> Result<()> {
+    fn tick(&mut self, listed: ListingTotals) -> Result<()> {
         self.listed = listed;
         let now = Instant::now();
         // Flush periodically, so that a pipe's reader does not wait for the buffer to fill.
-        if now.duration_since(self.flushed) >= FLUSH_EVERY {
+        if now.duration_since(self.flushed) >= FLUSH_INTERVAL {
             self.flushed = now;
             self.out.flush()?;
         }
@@ -392,20 +404,20 @@ impl<'a> Show<'a> {
     }
 
     /// Prints the receipt. An interruption or a `--fail-on` condition is an error, even if the output was closed.
-    fn end(mut self, what_next: &str, interrupted: Option<Interrupted>) -> Result<()> {
+    fn finish(mut self, hint: &str, interrupted: Option<Interrupted>) -> Result<()> {
         drop(self.bar.take());
         self.receipt.interrupted = interrupted.is_some();
         if self.listed.files == 0 && self.receipt.not_listed.filtered > 0 {
             self.warn("the patterns leave out every file; they are case-sensitive, and only '**' matches '/'");
         }
-        match (interrupted, self.tell_receipt(what_next).and_then(|()| self.out.flush())) {
+        match (interrupted, self.print_receipt(hint).and_then(|()| self.out.flush())) {
             (Some(interrupted), _) => Err(interrupted.into()),
-            (None, Err(error)) if !error.is::<Closed>() => Err(error),
+            (None, Err(error)) if !error.is::<StdoutClosed>() => Err(error),
             (None, _) => self.fail_on.check(&self.receipt),
         }
     }
 
-    fn tell_receipt(&mut self, what_next: &str) -> Result<()> {
+    fn print_receipt(&mut self, hint: &str) -> Result<()> {
         let time = self.started.elapsed();
         self.receipt.files = self.listed.files;
         self.receipt.elapsed_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
@@ -442,8 +454,8 @@ impl<'a> Show<'a> {
             self.out
                 .line(format!("  prefilter: {missed}; clean files may match too, so scan again with --no-sieve"))?;
         }
-        match (interrupted, self.listed.is_whole) {
-            (false, _) => self.out.line(format!("\n{what_next}")),
+        match (interrupted, self.listed.is_complete) {
+            (false, _) => self.out.line(format!("\n{hint}")),
             (true, false) => self.out.line("  not listed: the rest, as folders were not searched to their end"),
             (true, true) => Ok(()),
         }
@@ -456,18 +468,19 @@ fn escaped(path: &Path) -> String {
 }
 
 /// Returns a hint with the commands that hunt continuously with the same rules in the same directory.
-fn for_ever(rules: Option<&Path>, options: &Options, targets: &[PathBuf], selection: &Selection) -> String {
-    let word = |path: PathBuf, otherwise: &str| path.to_str().and_then(word).unwrap_or_else(|| otherwise.to_owned());
-    let folder = targets.iter().find(|target| target.is_dir()).and_then(|target| fs::canonicalize(target).ok());
-    let folder = folder.map_or_else(|| "FOLDER".to_owned(), |folder| word(folder, "FOLDER"));
+fn hunt_hint(rules: Option<&Path>, options: &Options, targets: &[PathBuf], selection: &Selection) -> String {
+    let word =
+        |path: PathBuf, otherwise: &str| path.to_str().and_then(shell_quote).unwrap_or_else(|| otherwise.to_owned());
+    let dir = targets.iter().find(|target| target.is_dir()).and_then(|target| fs::canonicalize(target).ok());
+    let dir = dir.map_or_else(|| "FOLDER".to_owned(), |dir| word(dir, "FOLDER"));
     let (first, rules) = match rules {
         Some(rules) => ("", word(rules.to_owned(), "RULES")),
         None => ("dragnet rules examples my-rules && ", "my-rules".to_owned()),
     };
     format!(
         "to hunt for ever, in files to come too: dragnet up, and beside it \
-         {first}dragnet corpus add files {folder}{} && dragnet rules push {rules}{}",
-        selection.words(),
-        options.words()
+         {first}dragnet corpus add files {dir}{} && dragnet rules push {rules}{}",
+        selection.to_shell_args(),
+        options.to_shell_args()
     )
 }

@@ -8,16 +8,16 @@ use crate::render::{count, plural};
 /// empty string if nothing was skipped.
 pub(super) fn text(skipped: Skipped) -> String {
     let Skipped { special, symlinks, unreadable, vanished, filtered } = skipped;
-    let folders = if unreadable == 1 { "folder or file" } else { "folders or files" };
+    let dirs = if unreadable == 1 { "folder or file" } else { "folders or files" };
     let parts = [
-        (unreadable, format!("{} {folders} unreadable", count(unreadable))),
+        (unreadable, format!("{} {dirs} unreadable", count(unreadable))),
         (special, plural(special, "special file")),
         (symlinks, plural(symlinks, "symbolic link")),
         (vanished, format!("{} vanished while they were listed", count(vanished))),
         (filtered, format!("{} left out by include and exclude patterns", plural(filtered, "file"))),
     ];
-    let met: Vec<_> = parts.into_iter().filter(|(number, _)| *number > 0).map(|(_, part)| part).collect();
-    met.join(", ")
+    let nonzero: Vec<_> = parts.into_iter().filter(|(number, _)| *number > 0).map(|(_, part)| part).collect();
+    nonzero.join(", ")
 }
 
 #[cfg(test)]
@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_there_was_is_told() {
+    fn zero_counts_are_omitted() {
         let skipped = Skipped { special: 2, symlinks: 1, unreadable: 1, vanished: 0, filtered: 0 };
         assert_eq!(text(skipped), "1 folder or file unreadable, 2 special files, 1 symbolic link");
         assert_eq!(text(Skipped::default()), "");

@@ -9,14 +9,14 @@ use protocol::v1;
 use serde::Serialize;
 use types::Digest;
 
-use super::{Context, gaps::Gaps};
+use super::{Context, rule_failures::RuleFailures};
 use crate::{
-    client::NotLetIn,
+    client::PermissionDenied,
     render::{Align, Out, Table, count, elapsed, one_line, plural},
-    report::remark,
+    report::notify,
     up::DEFAULT_CLUSTER,
 };
-use survey::{Answers, Survey, leads};
+use survey::{Responses, Survey, is_leader};
 
 /// The status of one member, as `--json` prints it.
 #[derive(Debug, Default, Serialize)]
@@ -67,7 +67,7 @@ struct Summary<'a> {
     listings: u64,
     sessions: Vec<Session<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    without_some_rules: Option<Gaps<'a>>,
+    without_some_rules: Option<RuleFailures<'a>>,
 }
 
 #[derive(Debug, Serialize)]
@@ -78,21 +78,21 @@ struct Session<'a> {
 }
 
 pub(super) async fn run(ctx: &mut Context) -> Result<()> {
-    let Survey { answers, heard_by_leader } = survey::run(&ctx.cluster).await;
-    let Some(best) = most_informed(&answers) else {
-        let errors = answers.values().filter_map(|answer| answer.as_ref().err());
-        if let Some(refused) = errors.filter_map(|error| error.downcast_ref::<NotLetIn>()).next() {
-            bail!("{refused}");
+    let Survey { responses, reachable_by_leader } = survey::run(&ctx.cluster).await;
+    let Some(reference) = most_recent_status(&responses) else {
+        let errors = responses.values().filter_map(|response| response.as_ref().err());
+        if let Some(denied) = errors.filter_map(|error| error.downcast_ref::<PermissionDenied>()).next() {
+            bail!("{denied}");
         }
-        for (address, answer) in &answers {
-            if let Err(error) = answer {
-                remark(format!("{address} does not answer: {}", error.root_cause()));
+        for (address, response) in &responses {
+            if let Err(error) = response {
+                notify(format!("{address} does not answer: {}", error.root_cause()));
             }
         }
         bail!("no member answers; start a cluster here with `dragnet up`, or name one with --cluster HOST:PORT");
     };
-    let rows = rows(&answers, best, &heard_by_leader);
-    let summary = summary(best, &rows);
+    let rows = rows(&responses, reference, &reachable_by_leader);
+    let summary = summary(reference, &rows);
     if ctx.out.is_json() {
         ctx.out.object(&serde_json::json!({ "cluster": &summary }))?;
         rows.iter().try_for_each(|row| ctx.out.object(&serde_json::json!({ "member": row })))?;
@@ -109,26 +109,26 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
 }
 
 /// Returns the status with the highest term, preferring the leader and then the highest applied index.
-fn most_informed(answers: &Answers) -> Option<&v1::StatusResponse> {
-    answers.values().flatten().max_by_key(|status| (status.term, leads(status), status.applied_index))
+fn most_recent_status(responses: &Responses) -> Option<&v1::StatusResponse> {
+    responses.values().flatten().max_by_key(|status| (status.term, is_leader(status), status.applied_index))
 }
 
-fn rows(answers: &Answers, best: &v1::StatusResponse, heard_by_leader: &BTreeSet<u64>) -> Vec<Row> {
+fn rows(responses: &Responses, reference: &v1::StatusResponse, heard_by_leader: &BTreeSet<u64>) -> Vec<Row> {
     let mut seen = BTreeSet::new();
     let mut rows: Vec<Row> = Vec::new();
     // A member that responds at any of its addresses is up.
-    let (answered, failed): (Vec<_>, Vec<_>) = answers.iter().partition(|(_, answer)| answer.is_ok());
-    for (address, answer) in answered.into_iter().chain(failed) {
-        let member = match answer {
-            Ok(status) => best.members.iter().find(|member| member.node_id == status.node_id),
-            Err(_) => best.members.iter().find(|member| member.address == *address),
+    let (responded, failed): (Vec<_>, Vec<_>) = responses.iter().partition(|(_, response)| response.is_ok());
+    for (address, response) in responded.into_iter().chain(failed) {
+        let member = match response {
+            Ok(status) => reference.members.iter().find(|member| member.node_id == status.node_id),
+            Err(_) => reference.members.iter().find(|member| member.address == *address),
         };
-        if answer.is_err() && member.is_some_and(|member| heard_by_leader.contains(&member.node_id)) {
+        if response.is_err() && member.is_some_and(|member| heard_by_leader.contains(&member.node_id)) {
             continue;
         }
         // The default lists 3 addresses, but the cluster may be smaller.
-        let is_usual = DEFAULT_CLUSTER.split(',').any(|usual| usual == address);
-        if is_usual && answer.is_err() && member.is_none() && !best.members.is_empty() {
+        let is_default = DEFAULT_CLUSTER.split(',').any(|default| default == address);
+        if is_default && response.is_err() && member.is_none() && !reference.members.is_empty() {
             continue;
         }
         // One member may be reached under two addresses, as `localhost` and as 127.0.0.1.
@@ -138,16 +138,16 @@ fn rows(answers: &Answers, best: &v1::StatusResponse, heard_by_leader: &BTreeSet
             continue;
         }
         let address = member.map_or(address, |member| &member.address).clone();
-        rows.push(row(address, answer, member, best));
+        rows.push(row(address, response, member, reference));
     }
-    let unseen = best.members.iter().filter(|member| !seen.contains(&member.node_id));
-    rows.extend(unseen.map(|member| leaders_row(member, best, heard_by_leader.contains(&member.node_id))));
+    let unseen = reference.members.iter().filter(|member| !seen.contains(&member.node_id));
+    rows.extend(unseen.map(|member| row_from_leader(member, reference, heard_by_leader.contains(&member.node_id))));
     rows.sort_by_key(|row| (row.node_id.unwrap_or(u64::MAX), row.address.clone()));
     rows
 }
 
 /// Returns the row of a member as the leader sees it.
-fn leaders_row(member: &v1::Member, leader: &v1::StatusResponse, is_up: bool) -> Row {
+fn row_from_leader(member: &v1::Member, leader: &v1::StatusResponse, is_up: bool) -> Row {
     let silence = match member.silent_ms {
         Some(ms) => format!("the leader last heard from it {} ago", elapsed(std::time::Duration::from_millis(ms))),
         None => "the leader has not heard from it".to_owned(),
@@ -171,14 +171,14 @@ fn leaders_row(member: &v1::Member, leader: &v1::StatusResponse, is_up: bool) ->
 
 fn row(
     address: String,
-    answer: &Result<v1::StatusResponse>,
+    response: &Result<v1::StatusResponse>,
     member: Option<&v1::Member>,
-    best: &v1::StatusResponse,
+    reference: &v1::StatusResponse,
 ) -> Row {
-    let status = answer.as_ref().ok();
+    let status = response.as_ref().ok();
     let role = match (status, member) {
         (None, _) => "down",
-        (Some(status), Some(_)) if status.node_id == best.leader_id => "leader",
+        (Some(status), Some(_)) if status.node_id == reference.leader_id => "leader",
         (Some(_), Some(member)) if member.voter => "follower",
         (Some(_), Some(_)) => "learner",
         (Some(status), None) if status.role() == v1::MemberRole::Awaiting => "awaiting",
@@ -192,7 +192,7 @@ fn row(
         role,
         reachable: status.is_some(),
         reported_by_leader: false,
-        error: answer.as_ref().err().map(|error| format!("{:#}", error.root_cause())),
+        error: response.as_ref().err().map(|error| format!("{:#}", error.root_cause())),
         ready: status.map(|status| status.ready),
         term: status.map(|status| status.term),
         last_log_index: status.map(|status| status.last_log_index),
@@ -205,8 +205,9 @@ fn row(
     }
 }
 
-fn summary<'a>(best: &'a v1::StatusResponse, rows: &[Row]) -> Summary<'a> {
-    let voters: BTreeSet<_> = best.members.iter().filter(|member| member.voter).map(|member| member.node_id).collect();
+fn summary<'a>(reference: &'a v1::StatusResponse, rows: &[Row]) -> Summary<'a> {
+    let voters: BTreeSet<_> =
+        reference.members.iter().filter(|member| member.voter).map(|member| member.node_id).collect();
     let reachable = rows.iter().filter(|row| row.reachable && row.node_id.is_some_and(|id| voters.contains(&id)));
     let session = |session: &'a v1::SessionInfo| Session {
         worker: &session.worker,
@@ -214,23 +215,23 @@ fn summary<'a>(best: &'a v1::StatusResponse, rows: &[Row]) -> Summary<'a> {
         opened_at_ms: session.opened_at_ms,
     };
     Summary {
-        cluster_id: &best.cluster_id,
-        leader_id: Some(best.leader_id).filter(|id| *id != 0),
-        leader_address: &best.leader_address,
+        cluster_id: &reference.cluster_id,
+        leader_id: Some(reference.leader_id).filter(|id| *id != 0),
+        leader_address: &reference.leader_address,
         leader_answers: rows.iter().any(|row| row.reachable && row.role == "leader"),
-        term: best.term,
+        term: reference.term,
         voters: voters.len(),
         reachable_voters: reachable.count(),
-        storage_url: &best.storage_url,
-        storage_trouble: best.storage_trouble.as_deref().filter(|trouble| !trouble.is_empty()),
-        worker_storage_trouble: Some(best.worker_storage_trouble.as_str()).filter(|trouble| !trouble.is_empty()),
-        damaged_objects: best.damaged_objects,
-        access: &best.access,
-        owed_segments: best.owed_segments,
-        leased_segments: best.leased_segments,
-        listings: best.listings,
-        sessions: best.open_sessions.iter().map(session).collect(),
-        without_some_rules: Gaps::of(best.gaps.as_ref()),
+        storage_url: &reference.storage_url,
+        storage_trouble: reference.storage_trouble.as_deref().filter(|error| !error.is_empty()),
+        worker_storage_trouble: Some(reference.worker_storage_trouble.as_str()).filter(|error| !error.is_empty()),
+        damaged_objects: reference.damaged_objects,
+        access: &reference.access,
+        owed_segments: reference.owed_segments,
+        leased_segments: reference.leased_segments,
+        listings: reference.listings,
+        sessions: reference.open_sessions.iter().map(session).collect(),
+        without_some_rules: RuleFailures::from_proto(reference.gaps.as_ref()),
     }
 }
 
@@ -357,24 +358,24 @@ mod tests {
         v1::StatusResponse { node_id, leader_id, applied_index, term: 4, members, ..v1::StatusResponse::default() }
     }
 
-    fn rows(answers: &Answers, best: &v1::StatusResponse) -> Vec<Row> {
-        super::rows(answers, best, &BTreeSet::new())
+    fn rows(responses: &Responses, reference: &v1::StatusResponse) -> Vec<Row> {
+        super::rows(responses, reference, &BTreeSet::new())
     }
 
     #[test]
-    fn members_out_of_reach_are_shown_as_the_leader_sees_them() {
+    fn unreachable_members_use_the_leaders_view() {
         let mut leader = v1::StatusResponse { last_log_index: 80, ..status(2, 2, 80) };
         (leader.members[0].lag, leader.members[2].silent_ms) = (Some(3), Some(9_000));
         let unresolved = |address: &str| (address.to_owned(), Err(anyhow::anyhow!("no such host")));
-        let answers = Answers::from([unresolved("h:1"), unresolved("h:2"), ("tunnel:1".to_owned(), Ok(leader))]);
-        let best = most_informed(&answers).unwrap();
-        let rows = super::rows(&answers, best, &BTreeSet::from([1]));
+        let responses = Responses::from([unresolved("h:1"), unresolved("h:2"), ("tunnel:1".to_owned(), Ok(leader))]);
+        let reference = most_recent_status(&responses).unwrap();
+        let rows = super::rows(&responses, reference, &BTreeSet::from([1]));
         let seen: Vec<_> = rows.iter().map(|row| (row.role, row.reported_by_leader, row.last_log_index)).collect();
         assert_eq!(seen, [("follower", true, Some(77)), ("leader", false, Some(80)), ("down", true, None)]);
-        assert_eq!(summary(best, &rows).reachable_voters, 2);
+        assert_eq!(summary(reference, &rows).reachable_voters, 2);
     }
 
-    fn answers() -> Answers {
+    fn responses() -> Responses {
         BTreeMap::from([
             ("h:1".to_owned(), Ok(status(1, 2, 90))),
             ("localhost:2".to_owned(), Ok(status(2, 2, 80))),
@@ -384,32 +385,32 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_is_believed_and_members_appear_once() {
-        let answers = answers();
-        let best = most_informed(&answers).unwrap();
-        assert_eq!(best.node_id, 2);
-        let rows = rows(&answers, best);
+    fn leader_status_wins_and_members_appear_once() {
+        let responses = responses();
+        let reference = most_recent_status(&responses).unwrap();
+        assert_eq!(reference.node_id, 2);
+        let rows = rows(&responses, reference);
         let roles: Vec<_> = rows.iter().map(|row| (row.node_id.unwrap(), row.role)).collect();
         assert_eq!(roles, [(1, "follower"), (2, "leader"), (3, "down")]);
-        assert_eq!(summary(best, &rows).reachable_voters, 2);
+        assert_eq!(summary(reference, &rows).reachable_voters, 2);
     }
 
     #[test]
-    fn a_leader_that_is_only_named_does_not_count() {
-        let mut answers = answers();
-        let best = most_informed(&answers).unwrap();
-        assert!(summary(best, &rows(&answers, best)).leader_answers);
-        answers.retain(|_, answer| answer.as_ref().is_ok_and(|status| status.node_id == 1));
-        answers.insert("h:2".to_owned(), Err(anyhow::anyhow!("no answer within 2 s")));
-        let best = most_informed(&answers).unwrap();
-        let summary = summary(best, &rows(&answers, best));
+    fn unreachable_leader_is_reported() {
+        let mut responses = responses();
+        let reference = most_recent_status(&responses).unwrap();
+        assert!(summary(reference, &rows(&responses, reference)).leader_answers);
+        responses.retain(|_, response| response.as_ref().is_ok_and(|status| status.node_id == 1));
+        responses.insert("h:2".to_owned(), Err(anyhow::anyhow!("no answer within 2 s")));
+        let reference = most_recent_status(&responses).unwrap();
+        let summary = summary(reference, &rows(&responses, reference));
         assert_eq!((summary.leader_id, summary.leader_answers), (Some(2), false));
     }
 
     #[test]
-    fn two_states_at_one_index_are_noticed() {
-        let answers = answers();
-        let mut rows = rows(&answers, most_informed(&answers).unwrap());
+    fn detects_diverged_state() {
+        let responses = responses();
+        let mut rows = rows(&responses, most_recent_status(&responses).unwrap());
         for (row, digest) in rows.iter_mut().zip(["a", "b"]) {
             row.applied_index = Some(7);
             row.state_digest = Some(digest.to_owned());

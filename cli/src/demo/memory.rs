@@ -4,35 +4,35 @@ use std::{cell::RefCell, collections::BTreeMap, fs, time::Duration};
 
 use tokio::time::sleep;
 
-use crate::up::local::Local;
+use crate::up::cluster::LocalCluster;
 
 /// Sampling interval. The kernel tracks each process's peak, so this only limits how late a new process is noticed.
-const PERIOD: Duration = Duration::from_millis(500);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Peak memory use since the start of the demo.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct MemoryTracker {
     state: RefCell<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     /// The highest single-process peak and the highest process count, by program.
-    kinds: BTreeMap<&'static str, (u64, usize)>,
+    by_program: BTreeMap<&'static str, (u64, usize)>,
     /// The highest sum of the peaks of concurrent processes, which is an upper bound on total use.
-    together: u64,
+    total: u64,
 }
 
-impl Memory {
+impl MemoryTracker {
     /// Samples periodically. Never returns.
-    pub(super) async fn watch(&self, local: &Local) {
+    pub(super) async fn watch(&self, local: &LocalCluster) {
         loop {
-            self.look(&local.pids());
-            sleep(PERIOD).await;
+            self.sample(&local.pids());
+            sleep(SAMPLE_INTERVAL).await;
         }
     }
 
-    fn look(&self, pids: &BTreeMap<String, u32>) {
+    fn sample(&self, pids: &BTreeMap<String, u32>) {
         let mut found: Vec<(&'static str, u32)> = Vec::new();
         for (name, pid) in pids {
             let kinds = ["orchestrator", "kv-server"];
@@ -43,25 +43,25 @@ impl Memory {
         found.push(("dragnet", std::process::id()));
         let peaks: Vec<_> = found.into_iter().filter_map(|(kind, pid)| Some((kind, peak(pid)?))).collect();
         let mut state = self.state.borrow_mut();
-        state.together = state.together.max(peaks.iter().map(|(_, bytes)| bytes).sum());
+        state.total = state.total.max(peaks.iter().map(|(_, bytes)| bytes).sum());
         let mut by_kind: BTreeMap<&'static str, (u64, usize)> = BTreeMap::new();
         for (kind, bytes) in peaks {
             let entry = by_kind.entry(kind).or_default();
             *entry = (entry.0.max(bytes), entry.1 + 1);
         }
         for (kind, (bytes, processes)) in by_kind {
-            let entry = state.kinds.entry(kind).or_default();
+            let entry = state.by_program.entry(kind).or_default();
             *entry = (entry.0.max(bytes), entry.1.max(processes));
         }
     }
 
     /// Returns the highest single-process peak and the highest process count, by program.
-    pub(super) fn kinds(&self) -> BTreeMap<&'static str, (u64, usize)> {
-        self.state.borrow().kinds.clone()
+    pub(super) fn by_program(&self) -> BTreeMap<&'static str, (u64, usize)> {
+        self.state.borrow().by_program.clone()
     }
 
-    pub(super) fn together(&self) -> u64 {
-        self.state.borrow().together
+    pub(super) fn total(&self) -> u64 {
+        self.state.borrow().total
     }
 }
 
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernel_says_how_much() {
+    fn reads_peak_memory_from_proc() {
         assert_eq!(field_kib("VmPeak:\t  10 kB\nVmHWM:\t   2048 kB\n", "VmHWM:"), Some(2048));
         assert!(peak(std::process::id()).unwrap() > 1 << 20);
     }

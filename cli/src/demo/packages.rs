@@ -22,7 +22,7 @@ const READ_BYTES: usize = 256 << 10;
 
 /// The dataset row for one file content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) struct Fact {
+pub(super) struct Row {
     /// The key, in lowercase hex.
     sha256: String,
     pub(super) package: String,
@@ -38,17 +38,17 @@ pub(super) struct Fact {
 #[derive(Debug, Default)]
 pub(super) struct Packages {
     /// Rows by SHA-256. If several packages have the same content, the first by name wins.
-    facts: BTreeMap<[u8; 32], Fact>,
+    rows: BTreeMap<[u8; 32], Row>,
     pub(super) packages: usize,
     pub(super) files: u64,
     pub(super) bytes: u64,
     /// Number of recorded files that are missing, unreadable or modified.
-    pub(super) others: u64,
+    pub(super) skipped: u64,
 }
 
 /// A file in the dpkg database.
 #[derive(Debug, PartialEq, Eq)]
-struct Recorded {
+struct PackagedFile {
     path: PathBuf,
     md5: [u8; 16],
     package: usize,
@@ -62,28 +62,28 @@ struct Package {
 }
 
 /// Returns whether this machine has a dpkg database.
-pub(super) fn is_dpkg_here() -> bool {
+pub(super) fn has_dpkg() -> bool {
     Path::new(DPKG).join("status").is_file()
 }
 
 impl Packages {
     /// Hashes the packaged files below the given directories. Blocks, and uses all cores.
-    pub(super) fn read(below: &[PathBuf]) -> Result<Self> {
-        Self::read_from(Path::new(DPKG), Path::new("/"), below)
+    pub(super) fn read(dirs: &[PathBuf]) -> Result<Self> {
+        Self::read_from(Path::new(DPKG), Path::new("/"), dirs)
     }
 
-    fn read_from(dpkg: &Path, root: &Path, below: &[PathBuf]) -> Result<Self> {
+    fn read_from(dpkg: &Path, root: &Path, dirs: &[PathBuf]) -> Result<Self> {
         let status = dpkg.join("status");
         let status = fs::read_to_string(&status).with_context(|| format!("failed to read {}", status.display()))?;
-        let packages = installed(&status);
+        let packages = installed_packages(&status);
         let mut recorded = Vec::new();
         for (number, package) in packages.iter().enumerate() {
-            recorded.extend(files_of(dpkg, root, number, package, below)?);
+            recorded.extend(package_files(dpkg, root, number, package, dirs)?);
         }
         let next = AtomicUsize::new(0);
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
         let read = std::thread::scope(|scope| {
-            let threads: Vec<_> = (0..threads).map(|_| scope.spawn(|| read_some(&recorded, &next))).collect();
+            let threads: Vec<_> = (0..threads).map(|_| scope.spawn(|| hash_files(&recorded, &next))).collect();
             threads
                 .into_iter()
                 .map(|thread| thread.join().map_err(|_| anyhow!("a reading thread panicked")))
@@ -92,14 +92,14 @@ impl Packages {
         let mut found: Vec<_> = read.into_iter().flatten().collect();
         // Sort, so that the result does not depend on thread scheduling.
         found.sort_unstable_by_key(|(number, ..)| *number);
-        let mut all = Self { others: (recorded.len() - found.len()) as u64, ..Self::default() };
+        let mut all = Self { skipped: (recorded.len() - found.len()) as u64, ..Self::default() };
         let mut seen = BTreeSet::new();
         for (number, sha256, bytes) in found {
             let index = recorded[number].package;
             let Package { name, version, arch } = &packages[index];
             seen.insert(index);
             (all.files, all.bytes) = (all.files + 1, all.bytes + bytes);
-            let fact = all.facts.entry(sha256).or_insert_with(|| Fact {
+            let row = all.rows.entry(sha256).or_insert_with(|| Row {
                 sha256: types::Digest::from_bytes(sha256).to_string(),
                 package: name.clone(),
                 version: version.clone(),
@@ -107,23 +107,23 @@ impl Packages {
                 known_good: true,
                 prevalence: Some(0),
             });
-            fact.prevalence = fact.prevalence.map(|files| files + 1);
+            row.prevalence = row.prevalence.map(|files| files + 1);
         }
         all.packages = seen.len();
         Ok(all)
     }
 
-    pub(super) fn contents(&self) -> usize {
-        self.facts.len()
+    pub(super) fn unique_contents(&self) -> usize {
+        self.rows.len()
     }
 
     /// Writes the rows as JSON Lines, ordered by digest. `prevalence` includes the column of that name.
     pub(super) fn write(&self, path: &Path, prevalence: bool) -> Result<()> {
         let failed = || format!("failed to write {}", path.display());
         let mut file = BufWriter::new(File::create(path).with_context(failed)?);
-        for fact in self.facts.values() {
-            let fact = Fact { prevalence: fact.prevalence.filter(|_| prevalence), ..fact.clone() };
-            serde_json::to_writer(&mut file, &fact).with_context(failed)?;
+        for row in self.rows.values() {
+            let row = Row { prevalence: row.prevalence.filter(|_| prevalence), ..row.clone() };
+            serde_json::to_writer(&mut file, &row).with_context(failed)?;
             file.write_all(b"\n").with_context(failed)?;
         }
         file.into_inner().map_err(io::IntoInnerError::into_error).and_then(|file| file.sync_all()).with_context(failed)
@@ -131,7 +131,7 @@ impl Packages {
 }
 
 /// Parses the installed packages from dpkg's `status` file.
-fn installed(status: &str) -> Vec<Package> {
+fn installed_packages(status: &str) -> Vec<Package> {
     let paragraph = |text: &str| {
         let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
         (field("Status")? == "install ok installed").then_some(())?;
@@ -142,7 +142,13 @@ fn installed(status: &str) -> Vec<Package> {
 }
 
 /// Returns a package's recorded files. dpkg does not list configuration files here, since users change them.
-fn files_of(dpkg: &Path, root: &Path, number: usize, package: &Package, below: &[PathBuf]) -> Result<Vec<Recorded>> {
+fn package_files(
+    dpkg: &Path,
+    root: &Path,
+    number: usize,
+    package: &Package,
+    dirs: &[PathBuf],
+) -> Result<Vec<PackagedFile>> {
     let Package { name, arch, .. } = package;
     let info = dpkg.join("info");
     // Multi-arch packages have the architecture in the file name.
@@ -150,8 +156,8 @@ fn files_of(dpkg: &Path, root: &Path, number: usize, package: &Package, below: &
         let path = info.join(file);
         match fs::read_to_string(&path) {
             Ok(text) => {
-                let files = text.lines().filter_map(|line| recorded(line, root, number));
-                return Ok(files.filter(|file| is_below(&file.path, root, below)).collect());
+                let files = text.lines().filter_map(|line| parse_md5sums_line(line, root, number));
+                return Ok(files.filter(|file| is_below(&file.path, root, dirs)).collect());
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error).with_context(|| format!("failed to read {}", path.display())),
@@ -161,26 +167,26 @@ fn files_of(dpkg: &Path, root: &Path, number: usize, package: &Package, below: &
 }
 
 /// Parses a line of the form `MD5  PATH`, where the path has no leading slash.
-fn recorded(line: &str, root: &Path, package: usize) -> Option<Recorded> {
+fn parse_md5sums_line(line: &str, root: &Path, package: usize) -> Option<PackagedFile> {
     let (digits, path) = line.split_once("  ")?;
     let mut md5 = [0; 16];
-    for (byte, place) in md5.iter_mut().zip((0..).step_by(2)) {
-        *byte = u8::from_str_radix(digits.get(place..place + 2)?, 16).ok()?;
+    for (byte, offset) in md5.iter_mut().zip((0..).step_by(2)) {
+        *byte = u8::from_str_radix(digits.get(offset..offset + 2)?, 16).ok()?;
     }
-    (digits.len() == 32).then(|| Recorded { path: root.join(path), md5, package })
+    (digits.len() == 32).then(|| PackagedFile { path: root.join(path), md5, package })
 }
 
 /// Returns whether `path` is in one of the directories. Allows for a merged `/usr`, where `/bin/ls` is in `/usr/bin`.
-fn is_below(path: &Path, root: &Path, below: &[PathBuf]) -> bool {
+fn is_below(path: &Path, root: &Path, dirs: &[PathBuf]) -> bool {
     let Ok(relative) = path.strip_prefix(root) else { return false };
     let first = relative.iter().next().and_then(|name| name.to_str());
     let merged = matches!(first, Some("bin" | "sbin" | "lib" | "lib32" | "lib64" | "libx32"))
         .then(|| root.join("usr").join(relative));
-    below.iter().any(|folder| path.starts_with(folder) || merged.as_ref().is_some_and(|path| path.starts_with(folder)))
+    dirs.iter().any(|dir| path.starts_with(dir) || merged.as_ref().is_some_and(|path| path.starts_with(dir)))
 }
 
 /// Hashes files from the shared list until none is left. Returns the index, SHA-256 and size of each unmodified file.
-fn read_some(recorded: &[Recorded], next: &AtomicUsize) -> Vec<(usize, [u8; 32], u64)> {
+fn hash_files(recorded: &[PackagedFile], next: &AtomicUsize) -> Vec<(usize, [u8; 32], u64)> {
     let mut found = Vec::new();
     let mut buffer = vec![0; READ_BYTES];
     loop {
@@ -254,15 +260,15 @@ mod tests {
     }
 
     #[test]
-    fn files_as_their_package_installed_them_are_known() {
+    fn only_unmodified_files_get_rows() {
         let machine = machine();
         let root = machine.path();
         let packages = Packages::read_from(&root.join("dpkg"), root, &[root.join("usr")]).unwrap();
-        assert_eq!((packages.packages, packages.files, packages.others, packages.contents()), (1, 2, 2, 1));
+        assert_eq!((packages.packages, packages.files, packages.skipped, packages.unique_contents()), (1, 2, 2, 1));
         let sha256 = hex(&Sha256::digest("as installed"));
-        let fact = packages.facts.values().next().unwrap();
+        let row = packages.rows.values().next().unwrap();
         assert_eq!(
-            (fact.sha256.as_str(), fact.package.as_str(), fact.version.as_str()),
+            (row.sha256.as_str(), row.package.as_str(), row.version.as_str()),
             (sha256.as_str(), "tool", "2:1.0-3")
         );
         let file = root.join("facts.jsonl");
@@ -276,15 +282,15 @@ mod tests {
     }
 
     #[test]
-    fn a_file_at_the_old_place_of_a_merged_folder_is_found() {
-        let below = [PathBuf::from("/usr/bin")];
-        assert!(is_below(Path::new("/bin/ls"), Path::new("/"), &below));
-        assert!(is_below(Path::new("/usr/bin/ls"), Path::new("/"), &below));
-        assert!(!is_below(Path::new("/usr/lib/x"), Path::new("/"), &below));
+    fn merged_usr_paths_are_recognized() {
+        let dirs = [PathBuf::from("/usr/bin")];
+        assert!(is_below(Path::new("/bin/ls"), Path::new("/"), &dirs));
+        assert!(is_below(Path::new("/usr/bin/ls"), Path::new("/"), &dirs));
+        assert!(!is_below(Path::new("/usr/lib/x"), Path::new("/"), &dirs));
     }
 
     #[test]
-    fn links_and_folders_are_not_read() {
+    fn links_and_directories_are_not_hashed() {
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("link");
         std::os::unix::fs::symlink("/bin/true", &link).unwrap();

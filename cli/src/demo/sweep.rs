@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 const RULES: usize = 48;
 
 /// System call names. Each rule looks for two of them in one file.
-const WORDS: [&str; 12] = [
+const SYSCALLS: [&str; 12] = [
     "ptrace",
     "memfd_create",
     "setns",
@@ -23,9 +23,9 @@ const WORDS: [&str; 12] = [
     "perf_event_open",
 ];
 
-pub(super) const UNKNOWN_RULE: &str = "program_of_no_package";
+pub(super) const UNPACKAGED_RULE_NAME: &str = "program_of_no_package";
 /// A rule that depends on the package dataset and on only the first 4 bytes of a file.
-const UNKNOWN: &str = "
+const UNPACKAGED_RULE: &str = "
 rule program_of_no_package
 {
     meta:
@@ -36,16 +36,16 @@ rule program_of_no_package
 }
 ";
 
-/// Writes the rules to a file in `folder`. `looked_up` adds the rule that uses the dataset, which without a dataset
+/// Writes the rules to a file in `dir`. `has_dataset` adds the rule that uses the dataset, which without a dataset
 /// would match every program.
-pub(super) fn write(folder: &Path, looked_up: bool) -> Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
-    let path = folder.join("sweep.yar");
-    fs::write(&path, text(looked_up)).with_context(|| format!("failed to write {}", path.display()))
+pub(super) fn write(dir: &Path, has_dataset: bool) -> Result<()> {
+    fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
+    let path = dir.join("sweep.yar");
+    fs::write(&path, text(has_dataset)).with_context(|| format!("failed to write {}", path.display()))
 }
 
-fn text(looked_up: bool) -> String {
-    let pairs = (0..WORDS.len()).flat_map(|a| (a + 1..WORDS.len()).map(move |b| (WORDS[a], WORDS[b])));
+fn text(has_dataset: bool) -> String {
+    let pairs = (0..SYSCALLS.len()).flat_map(|a| (a + 1..SYSCALLS.len()).map(move |b| (SYSCALLS[a], SYSCALLS[b])));
     let mut text = String::from("// Written by `dragnet up --demo`: pairs of system calls named in one program.\n");
     for (number, (first, second)) in pairs.take(RULES).enumerate() {
         let _ = write!(
@@ -56,8 +56,8 @@ fn text(looked_up: bool) -> String {
              ($first and $second))\n}}\n"
         );
     }
-    if looked_up {
-        text.push_str(UNKNOWN);
+    if has_dataset {
+        text.push_str(UNPACKAGED_RULE);
     }
     text
 }
@@ -68,15 +68,15 @@ mod tests {
 
     #[test]
     fn the_generated_rules_compile() {
-        for looked_up in [true, false] {
+        for has_dataset in [true, false] {
             let dir = tempfile::tempdir().unwrap();
-            write(dir.path(), looked_up).unwrap();
+            write(dir.path(), has_dataset).unwrap();
             let sources = rules::load(dir.path()).unwrap();
             let problems =
                 engine::check(&sources).unwrap_or_else(|problems| panic!("{}", rules::render(&problems, false)));
             assert!(problems.is_empty(), "{}", rules::render(&problems, false));
             let artifact = rules::split(sources.into_iter().map(rules::LoadedSource::into_source).collect());
-            assert_eq!(artifact.units.len(), RULES + usize::from(looked_up));
+            assert_eq!(artifact.units.len(), RULES + usize::from(has_dataset));
         }
     }
 }

@@ -55,11 +55,11 @@ impl HuntBars {
                 0 => String::new(),
                 matched => format!("  {} matched", super::count(matched)),
             };
-            entry.show(&format!("{label:width$}"), &Progress::of(hunt), "files", &note, now);
+            entry.show(&format!("{label:width$}"), &Progress::from_hunt(hunt), "files", &note, now);
         }
-        let together = format!("{:width$}", plural(hunts.len() as u64, "hunt"));
+        let total_label = format!("{:width$}", plural(hunts.len() as u64, "hunt"));
         let note = format!("  {} caught up", hunts.len() - running.len());
-        self.total.show(&together, &Progress::sum(hunts), "answers", &note, now);
+        self.total.show(&total_label, &Progress::sum(hunts), "answers", &note, now);
     }
 
     /// Removes the bars. Printed lines remain.
@@ -70,7 +70,7 @@ impl HuntBars {
     }
 
     /// Hides the bars until the next update, so that lines can be printed.
-    pub fn step_aside(&self) {
+    pub fn hide(&self) {
         // Fails only if the terminal is closed.
         let _ = self.screen.clear();
     }
@@ -109,7 +109,7 @@ impl ScanBar {
     }
 
     /// Hides the bar until the next update, so that lines can be printed.
-    pub fn step_aside(&self) {
+    pub fn hide(&self) {
         // Fails only if the terminal is closed.
         let _ = self.screen.clear();
     }

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, fmt::Write as _};
 
 /// Escapes all but printable ASCII as `\xNN`, `\n` and so on. Truncates to `limit` bytes and then appends `…`.
-pub fn escaped(bytes: &[u8], limit: usize) -> String {
+pub fn escape_bytes(bytes: &[u8], limit: usize) -> String {
     let mut text: String =
         bytes.iter().take(limit).flat_map(|&byte| std::ascii::escape_default(byte)).map(char::from).collect();
     if bytes.len() > limit {
@@ -22,7 +22,7 @@ pub fn file_name(name: &[u8]) -> (Cow<'_, str>, Option<String>) {
 }
 
 /// Formats bytes like a hex dump, as in `4d 5a 90 00 |MZ..|`. Truncates to `limit` bytes and then appends `…`.
-pub fn hex_and_text(bytes: &[u8], limit: usize) -> String {
+pub fn hex_dump(bytes: &[u8], limit: usize) -> String {
     let shown = &bytes[..bytes.len().min(limit)];
     let mut text = String::with_capacity(shown.len() * 4 + 8);
     for byte in shown {
@@ -43,21 +43,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_reaches_the_terminal_unescaped() {
-        assert_eq!(escaped(b"a\x1b[31m\n\xff\"", 64), "a\\x1b[31m\\n\\xff\\\"");
-        assert_eq!(escaped(b"abcdef", 3), "abc…");
+    fn escapes_unprintable_bytes() {
+        assert_eq!(escape_bytes(b"a\x1b[31m\n\xff\"", 64), "a\\x1b[31m\\n\\xff\\\"");
+        assert_eq!(escape_bytes(b"abcdef", 3), "abc…");
     }
 
     #[test]
-    fn a_file_can_be_opened_by_its_name() {
+    fn file_name_is_lossless() {
         assert_eq!(file_name(b"a\\b\x1b"), ("a\\b\x1b".into(), None));
         assert_eq!(file_name(b"a\\\xff"), (r"a\\\xff".into(), Some("615cff".to_owned())));
     }
 
     #[test]
-    fn a_dump_shows_both_views() {
-        assert_eq!(hex_and_text(b"MZ\x90 ", 16), "4d 5a 90 20 |MZ. |");
-        assert_eq!(hex_and_text(b"MZ", 1), "4d |M|…");
-        assert_eq!(hex_and_text(b"", 4), "||");
+    fn hex_dump_shows_hex_and_text() {
+        assert_eq!(hex_dump(b"MZ\x90 ", 16), "4d 5a 90 20 |MZ. |");
+        assert_eq!(hex_dump(b"MZ", 1), "4d |M|…");
+        assert_eq!(hex_dump(b"", 4), "||");
     }
 }

@@ -2,20 +2,21 @@
 
 mod bar;
 mod bytes;
-mod harmless;
+mod escape;
 mod number;
 mod out;
 mod progress;
+mod shell_quote;
 mod table;
-mod word;
 
 pub use bar::{HuntBars, ScanBar};
-pub use bytes::{escaped, file_name, hex_and_text};
-pub use harmless::{harmless, harmless_bytes, harmless_json, one_line};
+pub use bytes::{escape_bytes, file_name, hex_dump};
+pub use escape::{escape_control, escape_control_bytes, escape_control_json, one_line};
 pub use number::{bytes, count, elapsed, percent, plural, rate, utc};
 pub use out::{
-    Closed, Out, are_answers_watched, are_errors_watched, print_bytes, tell, tell_bytes, tell_coloured, tell_json,
+    Out, StdoutClosed, eprint_bytes, eprint_colored, eprint_json, eprint_line, print_bytes, stderr_is_terminal,
+    stdout_is_terminal,
 };
 pub use progress::{Progress, Speed};
+pub use shell_quote::shell_quote;
 pub use table::{Align, Table};
-pub use word::word;

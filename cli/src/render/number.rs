@@ -6,8 +6,8 @@ use std::time::Duration;
 pub fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             text.push(',');
         }
         text.push(digit);
@@ -45,8 +45,8 @@ pub fn rate(amount: u64, time: Duration) -> String {
 }
 
 /// Formats a percentage, rounded down so that 100% means complete.
-pub fn percent(part: u64, whole: u64) -> String {
-    if whole == 0 { "-".to_owned() } else { format!("{}%", u128::from(part) * 100 / u128::from(whole)) }
+pub fn percent(part: u64, total: u64) -> String {
+    if total == 0 { "-".to_owned() } else { format!("{}%", u128::from(part) * 100 / u128::from(total)) }
 }
 
 /// Formats a duration, as in `0.4 s`, `12 s`, `3 min 05 s`, `2 h 10 min` or `3 d 4 h`.
@@ -107,21 +107,21 @@ mod tests {
     }
 
     #[test]
-    fn rates_and_shares_survive_nothing() {
+    fn rate_and_percent_handle_zero() {
         assert_eq!(rate(10 << 20, Duration::from_secs(2)), "5.0 MiB/s");
         assert_eq!(rate(10, Duration::ZERO), "");
         assert_eq!((percent(999, 1000), percent(0, 0)), ("99%".to_owned(), "-".to_owned()));
     }
 
     #[test]
-    fn times() {
+    fn formats_durations() {
         for (millis, text) in [(430, "0.4 s"), (12_000, "12 s"), (185_000, "3 min 05 s"), (7_800_000, "2 h 10 min")] {
             assert_eq!(elapsed(Duration::from_millis(millis)), text);
         }
     }
 
     #[test]
-    fn dates_across_leap_days() {
+    fn formats_dates_across_leap_days() {
         for (seconds, text) in [
             (0, "1970-01-01 00:00:00Z"),
             (951_782_400, "2000-02-29 00:00:00Z"),

@@ -11,19 +11,19 @@ use anyhow::{Context as _, Result};
 use indicatif::ProgressDrawTarget;
 use serde::Serialize;
 
-use super::{harmless, harmless_bytes, harmless_json};
+use super::{escape_control, escape_control_bytes, escape_control_json};
 
 /// The error for a closed standard output, as when `head` exits.
 #[derive(Debug)]
-pub struct Closed;
+pub struct StdoutClosed;
 
-impl Display for Closed {
+impl Display for StdoutClosed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("standard output was closed by its reader")
     }
 }
 
-impl std::error::Error for Closed {}
+impl std::error::Error for StdoutClosed {}
 
 #[expect(clippy::disallowed_methods, reason = "everybody else comes here")]
 fn stdout() -> Stdout {
@@ -36,42 +36,43 @@ fn stderr() -> Stderr {
 }
 
 /// Writes an escaped line to standard error. Ignores write errors, which could not be reported anywhere.
-pub fn tell(text: impl Display) {
-    let _ = writeln!(stderr(), "{}", harmless(&text.to_string()));
+pub fn eprint_line(text: impl Display) {
+    let _ = writeln!(stderr(), "{}", escape_control(&text.to_string()));
 }
 
 /// Writes a line of JSON to standard error.
-pub fn tell_json(text: &str) {
-    let _ = writeln!(stderr(), "{}", harmless_json(text));
+pub fn eprint_json(text: &str) {
+    let _ = writeln!(stderr(), "{}", escape_control_json(text));
 }
 
 /// Writes text with color codes to standard error. The caller must escape untrusted parts, and should use color only if
-/// [`are_errors_watched`].
-pub fn tell_coloured(text: &str) -> Result<()> {
+/// [`stderr_is_terminal`].
+pub fn eprint_colored(text: &str) -> Result<()> {
     stderr().write_all(text.as_bytes()).context("failed to write to standard error")
 }
 
 /// Returns whether standard error is a terminal.
-pub fn are_errors_watched() -> bool {
+pub fn stderr_is_terminal() -> bool {
     stderr().is_terminal()
 }
 
 /// Returns whether standard output is a terminal.
-pub fn are_answers_watched() -> bool {
+pub fn stdout_is_terminal() -> bool {
     stdout().is_terminal()
 }
 
 /// Writes bytes to standard output. They are escaped only if it is a terminal.
 pub fn print_bytes(bytes: &[u8]) -> Result<()> {
     let mut stdout = stdout().lock();
-    let written = if stdout.is_terminal() { stdout.write_all(&harmless_bytes(bytes)) } else { stdout.write_all(bytes) };
-    written.and_then(|()| stdout.flush()).map_err(closed)
+    let written =
+        if stdout.is_terminal() { stdout.write_all(&escape_control_bytes(bytes)) } else { stdout.write_all(bytes) };
+    written.and_then(|()| stdout.flush()).map_err(write_error)
 }
 
 /// Writes a line of bytes to standard error. They are escaped only if it is a terminal.
-pub fn tell_bytes(line: &[u8]) {
+pub fn eprint_bytes(line: &[u8]) {
     let mut stderr = stderr().lock();
-    let line = if stderr.is_terminal() { harmless_bytes(line) } else { line.to_vec() };
+    let line = if stderr.is_terminal() { escape_control_bytes(line) } else { line.to_vec() };
     let _ = stderr.write_all(&[&line, &b"\n"[..]].concat());
 }
 
@@ -87,7 +88,7 @@ pub struct Out {
 impl Out {
     pub fn new(json: bool) -> Self {
         let bars = !json && !ProgressDrawTarget::stdout().is_hidden();
-        Self { stdout: BufWriter::new(stdout()), json, terminal: are_answers_watched(), bars }
+        Self { stdout: BufWriter::new(stdout()), json, terminal: stdout_is_terminal(), bars }
     }
 
     /// Returns whether the user passed `--json`.
@@ -108,8 +109,8 @@ impl Out {
 
     /// Writes a line of text with control characters escaped.
     pub fn line(&mut self, text: impl Display) -> Result<()> {
-        let written = writeln!(self.stdout, "{}", harmless(&text.to_string()));
-        written.map_err(closed)
+        let written = writeln!(self.stdout, "{}", escape_control(&text.to_string()));
+        written.map_err(write_error)
     }
 
     pub fn object(&mut self, object: &impl Serialize) -> Result<()> {
@@ -119,24 +120,24 @@ impl Out {
 
     /// Writes a line of JSON.
     pub fn json(&mut self, text: &str) -> Result<()> {
-        let written = writeln!(self.stdout, "{}", harmless_json(text));
-        written.map_err(closed)
+        let written = writeln!(self.stdout, "{}", escape_control_json(text));
+        written.map_err(write_error)
     }
 
     /// Writes bytes without escaping and without a trailing newline.
     pub fn raw(&mut self, bytes: &[u8]) -> Result<()> {
-        self.stdout.write_all(bytes).map_err(closed)
+        self.stdout.write_all(bytes).map_err(write_error)
     }
 
     /// Flushes the buffer. Call this before waiting, so that the user sees all output so far.
     pub fn flush(&mut self) -> Result<()> {
-        self.stdout.flush().map_err(closed)
+        self.stdout.flush().map_err(write_error)
     }
 }
 
-fn closed(error: std::io::Error) -> anyhow::Error {
+fn write_error(error: std::io::Error) -> anyhow::Error {
     match error.kind() {
-        ErrorKind::BrokenPipe => Closed.into(),
+        ErrorKind::BrokenPipe => StdoutClosed.into(),
         _ => anyhow::Error::new(error).context("failed to write to standard output"),
     }
 }

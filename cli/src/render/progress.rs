@@ -20,7 +20,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub fn of(hunt: &v1::Hunt) -> Self {
+    pub fn from_hunt(hunt: &v1::Hunt) -> Self {
         Self {
             files_done: hunt.stored_files.saturating_sub(hunt.pending_files),
             files: hunt.stored_files,
@@ -30,7 +30,7 @@ impl Progress {
     }
 
     pub fn sum<'a>(hunts: impl IntoIterator<Item = &'a v1::Hunt>) -> Self {
-        hunts.into_iter().map(Self::of).fold(Self::default(), |a, b| Self {
+        hunts.into_iter().map(Self::from_hunt).fold(Self::default(), |a, b| Self {
             files_done: a.files_done + b.files_done,
             files: a.files + b.files,
             bytes_done: a.bytes_done + b.bytes_done,
@@ -41,8 +41,8 @@ impl Progress {
     /// Returns the progress from 0 to 1000. Uses bytes, which determine the scan time, or file counts if all files are
     /// empty.
     pub fn per_mille(&self) -> u64 {
-        let (part, whole) = if self.bytes > 0 { (self.bytes_done, self.bytes) } else { (self.files_done, self.files) };
-        let share = u128::from(part) * 1000 / u128::from(whole.max(1));
+        let (part, total) = if self.bytes > 0 { (self.bytes_done, self.bytes) } else { (self.files_done, self.files) };
+        let share = u128::from(part) * 1000 / u128::from(total.max(1));
         u64::try_from(share).unwrap_or(1000).min(1000)
     }
 
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn speed_is_that_of_the_last_seconds() {
+    fn speed_covers_only_the_window() {
         let start = Instant::now();
         let mut speed = Speed::default();
         for second in 0..=20_u64 {
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_version_starts_a_new_measurement() {
+    fn new_version_resets_the_speed() {
         let start = Instant::now();
         let mut speed = Speed::default();
         speed.sample(start, 500);
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_of_bytes_and_of_empty_files() {
+    fn progress_uses_bytes_or_else_file_counts() {
         let progress = Progress { files_done: 1, files: 2, bytes_done: 999, bytes: 1000 };
         assert_eq!(progress.per_mille(), 999);
         assert_eq!(Progress { files_done: 1, files: 2, ..Progress::default() }.per_mille(), 500);

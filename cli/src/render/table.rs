@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_stand_to_the_right_and_lines_end_without_blanks() {
+    fn aligns_columns_without_trailing_spaces() {
         let mut table = table();
         table.row(["programs".to_owned(), "1,234".to_owned()]);
         table.row(["x".to_owned(), "5".to_owned()]);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_bounded_by_rows_and_the_next_one_keeps_its_widths() {
+    fn page_is_bounded_by_rows_and_keeps_widths() {
         let mut table = table();
         for _ in 0..PAGE_ROWS {
             assert!(!table.is_page_full());
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_cell_ends_its_page_and_does_not_pad_the_next() {
+    fn huge_cell_ends_its_page_and_does_not_pad_the_next() {
         let mut table = table();
         table.row(["x".repeat(PAGE_BYTES), "1".to_owned()]);
         assert!(table.is_page_full());

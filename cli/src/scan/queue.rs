@@ -7,15 +7,15 @@ use std::{
 
 use scanner::wire::{MAX_BYTES_PER_BATCH, MAX_FILES_PER_BATCH};
 
-use super::{Listed, ListedFile};
+use super::{ListedFile, ListingTotals};
 
 /// Maximum number of queued files. Allows a few batches per core on large machines, and about 1 MB of paths.
-const MAX_WAITING: usize = 8192;
+const MAX_QUEUED: usize = 8192;
 
 /// A file and its index in the listing.
 #[derive(Clone, Debug)]
 pub(super) struct QueuedFile {
-    pub(super) place: u64,
+    pub(super) index: u64,
     pub(super) file: ListedFile,
 }
 
@@ -30,7 +30,7 @@ pub(super) struct Queue {
 #[derive(Debug, Default)]
 struct State {
     files: VecDeque<QueuedFile>,
-    listed: Listed,
+    listed: ListingTotals,
     taken: u64,
     /// True once no more files will be added.
     closed: bool,
@@ -38,9 +38,9 @@ struct State {
 }
 
 /// A guard that stops the queue on drop.
-pub(super) struct StopAtEnd<'q>(&'q Queue);
+pub(super) struct StopOnDrop<'q>(&'q Queue);
 
-impl Drop for StopAtEnd<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.stop();
     }
@@ -54,13 +54,13 @@ impl Queue {
     /// Adds a file, blocking while the queue is full. Returns `false` if the queue has been stopped.
     pub(super) fn put(&self, file: ListedFile) -> bool {
         let mut state = self.lock();
-        while state.files.len() >= MAX_WAITING && !state.stopped {
+        while state.files.len() >= MAX_QUEUED && !state.stopped {
             state = self.wait(state);
         }
-        let place = state.listed.files;
+        let index = state.listed.files;
         state.listed.files += 1;
         state.listed.bytes += file.size;
-        state.files.push_back(QueuedFile { place, file });
+        state.files.push_back(QueuedFile { index, file });
         self.changed.notify_all();
         !state.stopped
     }
@@ -78,9 +78,9 @@ impl Queue {
             return Vec::new();
         }
         let share = usize::try_from(state.taken).unwrap_or(usize::MAX) / (2 * self.slots);
-        let most = share.clamp(1, MAX_FILES_PER_BATCH);
+        let max_files = share.clamp(1, MAX_FILES_PER_BATCH);
         let (mut count, mut bytes) = (0, 0_u64);
-        for waiting in state.files.iter().take(most) {
+        for waiting in state.files.iter().take(max_files) {
             bytes = bytes.saturating_add(waiting.file.size);
             if count > 0 && bytes > MAX_BYTES_PER_BATCH {
                 break;
@@ -93,14 +93,14 @@ impl Queue {
         batch
     }
 
-    pub(super) fn listed(&self) -> Listed {
+    pub(super) fn listed(&self) -> ListingTotals {
         self.lock().listed
     }
 
     pub(super) fn close(&self) {
         let mut state = self.lock();
         state.closed = true;
-        state.listed.is_whole = !state.stopped;
+        state.listed.is_complete = !state.stopped;
         drop(state);
         self.changed.notify_all();
     }
@@ -114,8 +114,8 @@ impl Queue {
         self.lock().stopped
     }
 
-    pub(super) fn stop_at_end(&self) -> StopAtEnd<'_> {
-        StopAtEnd(self)
+    pub(super) fn stop_on_drop(&self) -> StopOnDrop<'_> {
+        StopOnDrop(self)
     }
 
     fn wait<'s>(&self, state: MutexGuard<'s, State>) -> MutexGuard<'s, State> {

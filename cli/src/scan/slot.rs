@@ -17,9 +17,11 @@ use rules::Units;
 use rustix::fs::makedev;
 use scanner::{
     Launcher, Process,
-    wire::{self, FileToScan, FileVerdict, HashWish, Hit, LoadPart, ProgramId, Received, Reply, Request, Unanswered},
+    wire::{
+        self, FileToScan, HashPolicy, Hit, LoadPart, ProgramId, Received, Reply, Request, RuleFailure, ScanOutcome,
+    },
 };
-use supervision::{Action, Death, Fate, Life, Limits, Seen, after_death};
+use supervision::{Action, Event, ExitCause, Lifecycle, Limits, RetryDecision, retry_decisions};
 use tokio::time::Instant;
 use types::Exception;
 
@@ -40,11 +42,11 @@ const PROGRAM: ProgramId = ProgramId(1);
 
 /// The rules and settings of a local scan.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct ScanPlan {
     pub units: Arc<Units>,
     pub scanners: usize,
     pub launcher: Launcher,
-    pub hash: HashWish,
+    pub hash: HashPolicy,
     /// The time at which the scan stops, even if files remain.
     pub deadline: Option<Instant>,
     /// A signal listener that can stop the scan early.
@@ -53,18 +55,18 @@ pub struct Plan {
 
 /// The scan result of one file.
 #[derive(Debug)]
-pub struct Answer {
+pub struct FileReport {
     /// The file's index in the listing, from 0.
-    pub place: u64,
+    pub index: u64,
     /// The path as it was listed.
     pub path: PathBuf,
-    pub verdict: Verdict,
+    pub outcome: Outcome,
     /// Rules that match the file although the prefilter skipped them, as detected by the self-check. The verdict
     /// includes their hits, but the prefilter may have skipped them for other files too.
     pub false_negatives: Vec<String>,
 }
 
-impl Answer {
+impl FileReport {
     /// Returns a warning for each false negative of the prefilter.
     pub fn prefilter_warnings(&self) -> impl Iterator<Item = String> {
         self.false_negatives.iter().map(|rule| {
@@ -78,22 +80,22 @@ impl Answer {
 }
 
 #[derive(Debug)]
-pub enum Verdict {
+pub enum Outcome {
     Scanned {
         size: u64,
         sha256: Option<[u8; 32]>,
         hits: Vec<Hit>,
         /// Rules that have no result for the file.
-        unanswered: Vec<Unanswered>,
+        rule_failures: Vec<RuleFailure>,
         /// The text of [`wire::Settings::trace`].
         output: Vec<u8>,
     },
-    Trouble(Trouble),
+    Failed(ScanFailure),
 }
 
 /// The reason why a file has no result.
 #[derive(Debug)]
-pub enum Trouble {
+pub enum ScanFailure {
     NotOpened(io::Error),
     TimedOut,
     /// The file could not be read to its end.
@@ -105,8 +107,8 @@ pub enum Trouble {
 }
 
 /// A message from a slot to the main thread.
-pub(super) enum Told {
-    Answer(Answer),
+pub(super) enum SlotEvent {
+    FileReport(FileReport),
     RulesFailed(String),
     NoScanner(String),
 }
@@ -121,11 +123,11 @@ struct InFlight {
 
 /// One scanner process and the state of the thread that drives it.
 pub(super) struct Slot<'a> {
-    plan: &'a Plan,
+    plan: &'a ScanPlan,
     queue: &'a Queue,
-    tell: SyncSender<Told>,
+    sender: SyncSender<SlotEvent>,
     born: Instant,
-    life: Life,
+    life: Lifecycle,
     process: Option<Process>,
     /// True while the scanner compiles the rules.
     is_loading: bool,
@@ -141,17 +143,17 @@ pub(super) struct Slot<'a> {
 }
 
 /// Signals that the slot must stop. Any error has already been reported.
-struct Over;
+struct Stopped;
 
 impl<'a> Slot<'a> {
-    pub(super) fn new(plan: &'a Plan, queue: &'a Queue, tell: SyncSender<Told>) -> Self {
-        let limits = Limits { load_within: LOAD_WITHIN, ..Limits::for_file_timeout(plan.launcher.file_timeout) };
+    pub(super) fn new(plan: &'a ScanPlan, queue: &'a Queue, sender: SyncSender<SlotEvent>) -> Self {
+        let limits = Limits { load_timeout: LOAD_WITHIN, ..Limits::for_file_timeout(plan.launcher.file_timeout) };
         Self {
             plan,
             queue,
-            tell,
+            sender,
             born: Instant::now(),
-            life: Life::new(limits),
+            life: Lifecycle::new(limits),
             process: None,
             is_loading: false,
             load_deaths: 0,
@@ -175,12 +177,12 @@ impl<'a> Slot<'a> {
         }
         if let Some(mut process) = self.process.take() {
             process.kill(); // it has no state to save
-            let _ = process.bury();
+            let _ = process.reap();
         }
     }
 
     /// Sends the scanner files until it is at capacity. Blocks for more only if it is idle.
-    fn fill(&mut self) -> Result<(), Over> {
+    fn fill(&mut self) -> Result<(), Stopped> {
         while self.has_room() {
             // A file suspected of a crash is retried alone and ahead of the other files.
             if let Some(file) = self.suspects.pop_front_if(|_| self.flight.is_empty()) {
@@ -206,12 +208,12 @@ impl<'a> Slot<'a> {
         self.flight.is_empty() || (!alone && batches < MAX_BATCHES_IN_FLIGHT)
     }
 
-    fn send(&mut self, files: Vec<QueuedFile>, suspect: bool) -> Result<(), Over> {
+    fn send(&mut self, files: Vec<QueuedFile>, suspect: bool) -> Result<(), Stopped> {
         let mut opened = Vec::with_capacity(files.len());
         for queued in files {
             match open(&queued.file.path) {
                 Ok((open, size)) => opened.push((queued, open, size)),
-                Err(error) => self.answer(queued, Trouble::NotOpened(error).into())?,
+                Err(error) => self.answer(queued, ScanFailure::NotOpened(error).into())?,
             }
         }
         if opened.is_empty() {
@@ -228,7 +230,7 @@ impl<'a> Slot<'a> {
                 sequence,
                 size,
                 hash: self.plan.hash,
-                known: None,
+                enrichment: None,
                 owner: wire::owner_of(&open),
                 path: path.as_os_str().as_bytes().to_vec(),
             });
@@ -236,65 +238,65 @@ impl<'a> Slot<'a> {
             self.flight.push_back(InFlight { sequence, queued, suspect, begins_batch: wanted.len() == 1 });
         }
         self.request(&Request::Scan { program: PROGRAM, files: wanted }, descriptors)?;
-        self.life.see(self.born.elapsed(), Seen::SentFiles);
+        self.life.on_event(self.born.elapsed(), Event::SentFiles);
         Ok(())
     }
 
-    fn answer(&self, queued: QueuedFile, verdict: Verdict) -> Result<(), Over> {
-        let QueuedFile { place, file } = queued;
-        self.say(Told::Answer(Answer { place, path: file.path, verdict, false_negatives: Vec::new() }))
+    fn answer(&self, queued: QueuedFile, outcome: Outcome) -> Result<(), Stopped> {
+        let QueuedFile { index, file } = queued;
+        self.say(SlotEvent::FileReport(FileReport { index, path: file.path, outcome, false_negatives: Vec::new() }))
     }
 
-    fn say(&self, told: Told) -> Result<(), Over> {
-        self.tell.send(told).map_err(|_| Over)
+    fn say(&self, events: SlotEvent) -> Result<(), Stopped> {
+        self.sender.send(events).map_err(|_| Stopped)
     }
 
-    fn request(&mut self, request: &Request, descriptors: Vec<Arc<File>>) -> Result<(), Over> {
+    fn request(&mut self, request: &Request, descriptors: Vec<Arc<File>>) -> Result<(), Stopped> {
         let Some(process) = &mut self.process else { return Ok(()) };
         match process.connection.queue(request, descriptors) {
             Ok(()) => Ok(()),
             Err(error) => {
-                self.say(Told::NoScanner(error.to_string()))?;
-                Err(Over)
+                self.say(SlotEvent::NoScanner(error.to_string()))?;
+                Err(Stopped)
             }
         }
     }
 
     /// Starts the scanner if it is not running, after any restart backoff, and sends it the rules.
-    fn start_scanner(&mut self) -> Result<(), Over> {
+    fn start_scanner(&mut self) -> Result<(), Stopped> {
         if self.process.is_some() {
             return Ok(());
         }
         loop {
             let now = self.born.elapsed();
-            if self.life.see(now, Seen::Wanted).contains(&Action::Start) {
+            if self.life.on_event(now, Event::WorkAvailable).contains(&Action::Start) {
                 break;
             }
             let pause = self.life.deadline().map_or(LOOK_EVERY, |deadline| deadline.saturating_sub(now));
             std::thread::sleep(pause.min(LOOK_EVERY));
             if self.queue.is_stopped() {
-                return Err(Over);
+                return Err(Stopped);
             }
         }
         match Process::start(&self.plan.launcher) {
             Ok(process) => self.process = Some(process),
             Err(error) => {
                 let reason = anyhow::Error::new(error);
-                self.say(Told::NoScanner(format!("{reason:#}")))?;
-                return Err(Over);
+                self.say(SlotEvent::NoScanner(format!("{reason:#}")))?;
+                return Err(Stopped);
             }
         }
         (self.last_sequence, self.seen_progress, self.is_loading) = (0, 0, true);
-        self.life.see(self.born.elapsed(), Seen::Started);
+        self.life.on_event(self.born.elapsed(), Event::Started);
         let part = LoadPart { name: "the rules".to_owned(), units: Arc::clone(&self.plan.units) };
-        let load = Request::Load { program: PROGRAM, parts: vec![part], sieve: self.plan.launcher.sieve };
+        let load = Request::Load { program: PROGRAM, parts: vec![part], prefilter: self.plan.launcher.prefilter };
         self.request(&load, Vec::new())?;
-        self.life.see(self.born.elapsed(), Seen::SentRules);
+        self.life.on_event(self.born.elapsed(), Event::SentRules);
         Ok(())
     }
 
     /// Flushes requests, waits briefly, handles replies, and checks for timeouts.
-    fn exchange(&mut self) -> Result<(), Over> {
+    fn exchange(&mut self) -> Result<(), Stopped> {
         let now = self.born.elapsed();
         let Some(process) = &mut self.process else { return Ok(()) };
         let patience = self.life.deadline().map_or(LOOK_EVERY, |deadline| deadline.saturating_sub(now));
@@ -303,22 +305,22 @@ impl<'a> Slot<'a> {
         while is_alive {
             let Some(process) = &mut self.process else { break };
             match process.connection.receive::<Reply>() {
-                Ok(Received::Frame(Reply::Scanned { answers, engine_us: _, missed, costs: _ })) => {
-                    for wire::Answer { sequence, verdict } in answers {
-                        let of_file = missed.iter().filter(|missed| missed.sequence == sequence);
-                        self.take_answer(sequence, verdict, of_file.map(|missed| missed.rule.clone()).collect())?;
+                Ok(Received::Frame(Reply::Scanned { results, engine_us: _, false_negatives, costs: _ })) => {
+                    for wire::FileResult { sequence, outcome } in results {
+                        let of_file = false_negatives.iter().filter(|missed| missed.sequence == sequence);
+                        self.take_answer(sequence, outcome, of_file.map(|missed| missed.rule.clone()).collect())?;
                     }
-                    let seen = if self.flight.is_empty() { Seen::Drained } else { Seen::Progressed };
-                    self.life.see(self.born.elapsed(), Seen::Progressed);
-                    self.life.see(self.born.elapsed(), seen);
+                    let seen = if self.flight.is_empty() { Event::Drained } else { Event::Progressed };
+                    self.life.on_event(self.born.elapsed(), Event::Progressed);
+                    self.life.on_event(self.born.elapsed(), seen);
                 }
-                Ok(Received::Frame(Reply::Loaded { program: _, guilty })) => {
+                Ok(Received::Frame(Reply::Loaded { program: _, failures })) => {
                     (self.is_loading, self.load_deaths) = (false, 0);
-                    if let Some(guilty) = guilty.into_iter().next() {
-                        self.say(Told::RulesFailed(guilty.message))?;
-                        return Err(Over);
+                    if let Some(guilty) = failures.into_iter().next() {
+                        self.say(SlotEvent::RulesFailed(guilty.message))?;
+                        return Err(Stopped);
                     }
-                    self.life.see(self.born.elapsed(), Seen::Progressed);
+                    self.life.on_event(self.born.elapsed(), Event::Progressed);
                 }
                 Ok(Received::Nothing) => break,
                 Ok(Received::Closed) | Err(_) => is_alive = false,
@@ -327,29 +329,34 @@ impl<'a> Slot<'a> {
         if is_alive { self.look() } else { self.bury() }
     }
 
-    fn take_answer(&mut self, sequence: u64, verdict: FileVerdict, false_negatives: Vec<String>) -> Result<(), Over> {
+    fn take_answer(
+        &mut self,
+        sequence: u64,
+        outcome: ScanOutcome,
+        false_negatives: Vec<String>,
+    ) -> Result<(), Stopped> {
         let Some(file) = self.flight.pop_front_if(|file| file.sequence == sequence) else { return Ok(()) };
-        let verdict = match verdict {
-            FileVerdict::Scanned { size, sha256, hits, unanswered, output } => {
-                Verdict::Scanned { size, sha256, hits, unanswered, output }
+        let outcome = match outcome {
+            ScanOutcome::Scanned { size, sha256, hits, rule_failures, output } => {
+                Outcome::Scanned { size, sha256, hits, rule_failures, output }
             }
-            FileVerdict::TimedOut => Trouble::TimedOut.into(),
-            FileVerdict::Unreadable => Trouble::Unreadable.into(),
-            FileVerdict::Failed { message } => Trouble::Failed(message).into(),
+            ScanOutcome::TimedOut => ScanFailure::TimedOut.into(),
+            ScanOutcome::Unreadable => ScanFailure::Unreadable.into(),
+            ScanOutcome::Failed { message } => ScanFailure::Failed(message).into(),
         };
-        let QueuedFile { place, file } = file.queued;
-        self.say(Told::Answer(Answer { place, path: file.path, verdict, false_negatives }))
+        let QueuedFile { index, file } = file.queued;
+        self.say(SlotEvent::FileReport(FileReport { index, path: file.path, outcome, false_negatives }))
     }
 
     /// Checks the scanner's progress, and kills it if it hangs.
-    fn look(&mut self) -> Result<(), Over> {
+    fn look(&mut self) -> Result<(), Stopped> {
         let now = self.born.elapsed();
         let Some(process) = &mut self.process else { return Ok(()) };
         let progress = process.progress.last();
         if progress != self.seen_progress {
             self.seen_progress = progress;
             if !self.flight.is_empty() {
-                self.life.see(now, Seen::Progressed);
+                self.life.on_event(now, Event::Progressed);
             }
         }
         if self.life.tick(now).contains(&Action::Kill) {
@@ -360,34 +367,36 @@ impl<'a> Slot<'a> {
     }
 
     /// Reaps a dead scanner, and retries or fails its in-flight files.
-    fn bury(&mut self) -> Result<(), Over> {
+    fn bury(&mut self) -> Result<(), Stopped> {
         let Some(mut process) = self.process.take() else { return Ok(()) };
         let at = process.progress.last();
         process.kill(); // it may only have closed its socket
-        let how = process.bury();
-        let actions = self.life.see(self.born.elapsed(), Seen::Exited);
-        let death = if actions.contains(&Action::Died(Death::Hung)) { Death::Hung } else { Death::Crashed };
+        let how = process.reap();
+        let actions = self.life.on_event(self.born.elapsed(), Event::Exited);
+        let death = if actions.contains(&Action::Died(ExitCause::Hung)) { ExitCause::Hung } else { ExitCause::Crashed };
         let flight = mem::take(&mut self.flight);
         let in_flight: Vec<_> = flight
             .iter()
             .map(|file| supervision::InFlight { sequence: file.sequence, suspect: file.suspect })
             .collect();
-        for (file, fate) in flight.into_iter().zip(after_death(death, at, &in_flight)) {
+        for (file, fate) in flight.into_iter().zip(retry_decisions(death, at, &in_flight)) {
             match fate {
-                Fate::SendAgain => self.again.push_back(file.queued),
-                Fate::TryAlone => self.suspects.push_back(file.queued),
-                Fate::Excepted(Exception::TimedOut) => self.answer(file.queued, Trouble::TimedOut.into())?,
-                Fate::Excepted(_) => self.answer(file.queued, Trouble::Crashed(how.clone()).into())?,
+                RetryDecision::Resend => self.again.push_back(file.queued),
+                RetryDecision::RetryIsolated => self.suspects.push_back(file.queued),
+                RetryDecision::Excepted(Exception::TimedOut) => {
+                    self.answer(file.queued, ScanFailure::TimedOut.into())?
+                }
+                RetryDecision::Excepted(_) => self.answer(file.queued, ScanFailure::Crashed(how.clone()).into())?,
             }
         }
         self.load_deaths += u32::from(self.is_loading);
         if self.load_deaths >= MAX_LOAD_DEATHS {
-            self.say(Told::RulesFailed(format!("the scanner died compiling the rules: {how}")))?;
-            return Err(Over);
+            self.say(SlotEvent::RulesFailed(format!("the scanner died compiling the rules: {how}")))?;
+            return Err(Stopped);
         }
-        if self.life.deaths_in_row() >= MAX_DEATHS_IN_ROW && !in_flight.iter().any(|file| file.sequence == at) {
-            self.say(Told::NoScanner(format!("they die before they begin: {how}")))?;
-            return Err(Over);
+        if self.life.consecutive_failures() >= MAX_DEATHS_IN_ROW && !in_flight.iter().any(|file| file.sequence == at) {
+            self.say(SlotEvent::NoScanner(format!("they die before they begin: {how}")))?;
+            return Err(Stopped);
         }
         Ok(())
     }
@@ -396,7 +405,7 @@ impl<'a> Slot<'a> {
     fn give_up_in_time(&mut self) {
         let at = self.process.as_mut().map_or(0, |process| process.progress.last());
         if let Some(file) = mem::take(&mut self.flight).into_iter().find(|file| file.sequence == at) {
-            let _ = self.answer(file.queued, Trouble::TimedOut.into());
+            let _ = self.answer(file.queued, ScanFailure::TimedOut.into());
         }
         self.queue.stop();
     }
@@ -417,8 +426,8 @@ fn open(path: &Path) -> io::Result<(File, u64)> {
     }
 }
 
-impl From<Trouble> for Verdict {
-    fn from(trouble: Trouble) -> Self {
-        Self::Trouble(trouble)
+impl From<ScanFailure> for Outcome {
+    fn from(failure: ScanFailure) -> Self {
+        Self::Failed(failure)
     }
 }

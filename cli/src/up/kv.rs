@@ -14,25 +14,25 @@ use serde_json::json;
 use types::Name;
 
 use super::layout::{Layout, Settings};
-use crate::{parse, report::Usage};
+use crate::{parse, report::UsageError};
 
-pub const MOST_SERVERS: u16 = 8;
+pub const MAX_SERVERS: u16 = 8;
 /// Offset of the first client port from the first orchestrator's port. The next two constants are also offsets.
-const CLIENT_PORTS: u16 = 20;
-const ADMIN_PORTS: u16 = 40;
-const METRICS_PORT: u16 = 10;
+const CLIENT_PORT_OFFSET: u16 = 20;
+const ADMIN_PORT_OFFSET: u16 = 40;
+const METRICS_PORT_OFFSET: u16 = 10;
 /// Timeout for reading a dataset's announcement, which is one small object.
-const ASK_WITHIN: Duration = Duration::from_secs(20);
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns the ports that `servers` servers and the worker need, as offsets from the first orchestrator's port.
-pub fn offsets(servers: u16) -> Vec<u16> {
-    let servers = (0..servers).flat_map(|server| [CLIENT_PORTS + server, ADMIN_PORTS + server]);
-    servers.chain([METRICS_PORT]).collect()
+pub fn port_offsets(servers: u16) -> Vec<u16> {
+    let servers = (0..servers).flat_map(|server| [CLIENT_PORT_OFFSET + server, ADMIN_PORT_OFFSET + server]);
+    servers.chain([METRICS_PORT_OFFSET]).collect()
 }
 
 /// A locally served dataset.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Served {
+pub struct LocalDataset {
     pub url: String,
     pub name: Name,
     /// The prefix that clients prepend to keys.
@@ -42,10 +42,10 @@ pub struct Served {
 
 /// The datasets of a local cluster and the servers that hold them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Kv {
-    pub datasets: Vec<Served>,
+pub struct KvConfig {
+    pub datasets: Vec<LocalDataset>,
     /// Externally served datasets, as values of the worker's `--kv` flag.
-    pub elsewhere: Vec<String>,
+    pub external: Vec<String>,
     pub servers: u16,
     /// True if each server holds only the shard for its own hash slots. Every version must then have one shard per
     /// server.
@@ -53,20 +53,20 @@ pub struct Kv {
     port: u16,
 }
 
-impl Kv {
+impl KvConfig {
     /// Reads the name and key prefix of each dataset in `settings`, and assigns database numbers.
-    pub async fn of(settings: &Settings) -> Result<Self> {
-        let mut datasets: Vec<Served> = Vec::new();
+    pub async fn from_settings(settings: &Settings) -> Result<Self> {
+        let mut datasets: Vec<LocalDataset> = Vec::new();
         for url in &settings.datasets {
-            let served = resolve(url).await.with_context(|| {
+            let dataset = resolve(url).await.with_context(|| {
                 format!("cannot serve the dataset {url}; if it is one of the last start, `dragnet up --no-datasets` forgets it")
             })?;
-            datasets.push(served);
+            datasets.push(dataset);
         }
         let servers = settings.kv_servers.max(1);
-        place(&mut datasets, servers)?;
-        let elsewhere = settings.kv.clone();
-        Ok(Self { datasets, elsewhere, servers, own_shards: false, port: settings.port })
+        assign_databases(&mut datasets, servers)?;
+        let external = settings.kv.clone();
+        Ok(Self { datasets, external, servers, own_shards: false, port: settings.port })
     }
 
     /// Makes each server fetch only the shard for its own hash slots. Every version must have one shard per server.
@@ -82,40 +82,40 @@ impl Kv {
 
     /// Returns all required ports other than the orchestrators'.
     pub fn ports(&self) -> Vec<u16> {
-        let servers = (0..self.servers()).flat_map(|server| [self.client(server), self.admin(server)]);
-        servers.chain(self.metrics()).collect()
+        let servers = (0..self.servers()).flat_map(|server| [self.client_port(server), self.admin_port(server)]);
+        servers.chain(self.metrics_port()).collect()
     }
 
     /// Returns the worker's metrics port, which is opened only if datasets are configured.
-    pub fn metrics(&self) -> Option<u16> {
-        (!self.datasets.is_empty() || !self.elsewhere.is_empty()).then_some(self.port + METRICS_PORT)
+    pub fn metrics_port(&self) -> Option<u16> {
+        (!self.datasets.is_empty() || !self.external.is_empty()).then_some(self.port + METRICS_PORT_OFFSET)
     }
 
     /// Returns the address of each server's HTTP admin endpoint.
-    pub fn admins(&self) -> Vec<String> {
-        (0..self.servers()).map(|server| address(self.admin(server))).collect()
+    pub fn admin_addresses(&self) -> Vec<String> {
+        (0..self.servers()).map(|server| address(self.admin_port(server))).collect()
     }
 
-    fn client(&self, server: u16) -> u16 {
-        self.port + CLIENT_PORTS + server
+    fn client_port(&self, server: u16) -> u16 {
+        self.port + CLIENT_PORT_OFFSET + server
     }
 
-    fn admin(&self, server: u16) -> u16 {
-        self.port + ADMIN_PORTS + server
+    fn admin_port(&self, server: u16) -> u16 {
+        self.port + ADMIN_PORT_OFFSET + server
     }
 
     /// Returns the worker's additional arguments for datasets.
     pub(super) fn worker_args(&self) -> Vec<OsString> {
-        let addresses: Vec<_> = (0..self.servers()).map(|server| address(self.client(server))).collect();
-        let here = self.datasets.iter().map(|Served { name, prefix, database, .. }| {
+        let addresses: Vec<_> = (0..self.servers()).map(|server| address(self.client_port(server))).collect();
+        let local = self.datasets.iter().map(|LocalDataset { name, prefix, database, .. }| {
             let cluster = if self.servers > 1 { "&cluster=true" } else { "" };
             format!("{name}=redis://{}/{database}?prefix={prefix}{cluster}", addresses.join(","))
         });
         let mut args: Vec<OsString> = Vec::new();
-        for source in here.chain(self.elsewhere.iter().cloned()) {
+        for source in local.chain(self.external.iter().cloned()) {
             args.extend(["--kv".into(), source.into()]);
         }
-        if let Some(port) = self.metrics() {
+        if let Some(port) = self.metrics_port() {
             args.extend(["--metrics-listen".into(), address(port).into()]);
         }
         args
@@ -125,12 +125,12 @@ impl Kv {
     pub(super) fn server_args(&self, layout: &Layout, server: u16) -> Vec<OsString> {
         let mut args: Vec<OsString> = Vec::new();
         let mut flag = |name: &str, value: OsString| args.extend([name.into(), value]);
-        for Served { url, name, prefix, database } in &self.datasets {
+        for LocalDataset { url, name, prefix, database } in &self.datasets {
             flag("--dataset", format!("{url},name={name},db={database},prefix={prefix}").into());
         }
         flag("--data-dir", layout.kv_server(server + 1).into());
-        flag("--listen", address(self.client(server)).into());
-        flag("--admin-listen", address(self.admin(server)).into());
+        flag("--listen", address(self.client_port(server)).into());
+        flag("--admin-listen", address(self.admin_port(server)).into());
         flag("--accounts-of", layout.objects().into());
         if self.servers > 1 {
             flag("--cluster-topology", layout.topology().into());
@@ -155,7 +155,7 @@ impl Kv {
             .map(|server| {
                 let (first, last) = slots(server, self.servers);
                 json!({
-                    "id": node_id(server), "host": "127.0.0.1", "port": self.client(server),
+                    "id": node_id(server), "host": "127.0.0.1", "port": self.client_port(server),
                     "slots": [[first, last]], "replica_of": null
                 })
             })
@@ -179,42 +179,47 @@ fn node_id(server: u16) -> String {
 
 /// Returns the first and last hash slot of a server.
 fn slots(server: u16, servers: u16) -> (u16, u16) {
-    let begin = |server: u16| u32::from(server) * 16384 / u32::from(servers);
+    let first_slot = |server: u16| u32::from(server) * 16384 / u32::from(servers);
     let slot = |slot| u16::try_from(slot).unwrap_or(u16::MAX);
-    (slot(begin(server)), slot(begin(server + 1) - 1))
+    (slot(first_slot(server)), slot(first_slot(server + 1) - 1))
 }
 
 fn write(path: &Path, text: &str) -> Result<()> {
     fs::write(path, text).with_context(|| format!("failed to write {}", path.display()))
 }
 
-async fn resolve(url: &str) -> Result<Served> {
-    if let Some(folder) = parse::missing_folder(url) {
-        bail!("there is no folder {}; `dragnet dataset build` makes a dataset", folder.display());
+async fn resolve(url: &str) -> Result<LocalDataset> {
+    if let Some(dir) = parse::missing_dir(url) {
+        bail!("there is no folder {}; `dragnet dataset build` makes a dataset", dir.display());
     }
     let repository = Repository::open(url)?;
-    let announced = tokio::time::timeout(ASK_WITHIN, repository.announcement());
+    let announced = tokio::time::timeout(ANNOUNCEMENT_TIMEOUT, repository.announcement());
     let announced = announced.await.map_err(|_| anyhow!("its object storage does not answer"))??;
     let Some(version) = announced.target() else {
         bail!("it has no announced version; build one with `dragnet dataset build`, or announce one that is there")
     };
     let manifest = repository.manifest(&version).await?;
-    Ok(Served { url: repository.url().to_owned(), name: manifest.dataset, prefix: manifest.key_prefix, database: 0 })
+    Ok(LocalDataset {
+        url: repository.url().to_owned(),
+        name: manifest.dataset,
+        prefix: manifest.key_prefix,
+        database: 0,
+    })
 }
 
 /// Assigns separate databases to datasets with the same key prefix. Fails if that needs cluster mode, which has only
 /// one database.
-fn place(datasets: &mut [Served], servers: u16) -> Result<()> {
+fn assign_databases(datasets: &mut [LocalDataset], servers: u16) -> Result<()> {
     for index in 0..datasets.len() {
         let (before, rest) = datasets.split_at_mut(index);
         let Some(dataset) = rest.first_mut() else { break };
         if before.iter().any(|other| other.name == dataset.name) {
-            return Err(Usage(format!("two datasets are called {}", dataset.name)).into());
+            return Err(UsageError(format!("two datasets are called {}", dataset.name)).into());
         }
         let same = before.iter().filter(|other| other.prefix == dataset.prefix).count();
         if same > 0 && servers > 1 {
             let (name, prefix) = (&dataset.name, &dataset.prefix);
-            return Err(Usage(format!(
+            return Err(UsageError(format!(
                 "several key-value servers tell datasets apart by the prefix of their keys, and {name} has {prefix:?} like another \
                  one; build it with another --prefix, or use --kv-servers 1"
             ))
@@ -229,47 +234,47 @@ fn place(datasets: &mut [Served], servers: u16) -> Result<()> {
 mod tests {
     use super::*;
 
-    fn served(name: &str, prefix: &str) -> Served {
+    fn dataset(name: &str, prefix: &str) -> LocalDataset {
         let name = Name::new(name).unwrap();
-        Served { url: format!("file:///data/{name}"), name, prefix: prefix.to_owned(), database: 0 }
+        LocalDataset { url: format!("file:///data/{name}"), name, prefix: prefix.to_owned(), database: 0 }
     }
 
-    fn kv(datasets: Vec<Served>, servers: u16) -> Kv {
-        Kv { datasets, servers, port: 7601, ..Kv::default() }
+    fn kv(datasets: Vec<LocalDataset>, servers: u16) -> KvConfig {
+        KvConfig { datasets, servers, port: 7601, ..KvConfig::default() }
     }
 
-    fn words(args: Vec<OsString>) -> String {
+    fn joined(args: Vec<OsString>) -> String {
         args.into_iter().map(|arg| arg.into_string().unwrap()).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
-    fn without_datasets_nothing_is_started_and_nothing_is_asked() {
+    fn no_datasets_need_no_servers_or_ports() {
         let kv = kv(Vec::new(), 2);
         assert_eq!((kv.servers(), kv.ports().len(), kv.worker_args().len()), (0, 0, 0));
     }
 
     #[test]
-    fn a_server_alone_has_datasets_by_number_and_several_are_a_cluster() {
-        let mut two = vec![served("packages", ""), served("senders", "")];
-        place(&mut two, 1).unwrap();
+    fn one_server_uses_databases_and_several_use_cluster_mode() {
+        let mut two = vec![dataset("packages", ""), dataset("senders", "")];
+        assign_databases(&mut two, 1).unwrap();
         assert_eq!(
-            words(kv(two.clone(), 1).worker_args()),
+            joined(kv(two.clone(), 1).worker_args()),
             "--kv packages=redis://127.0.0.1:7621/0?prefix= --kv senders=redis://127.0.0.1:7621/1?prefix= \
              --metrics-listen 127.0.0.1:7611"
         );
-        assert!(place(&mut two, 2).unwrap_err().is::<Usage>());
-        let mut prefixed = vec![served("packages", "p:"), served("senders", "s:")];
-        place(&mut prefixed, 2).unwrap();
+        assert!(assign_databases(&mut two, 2).unwrap_err().is::<UsageError>());
+        let mut prefixed = vec![dataset("packages", "p:"), dataset("senders", "s:")];
+        assign_databases(&mut prefixed, 2).unwrap();
         assert!(
-            words(kv(prefixed, 2).worker_args())
+            joined(kv(prefixed, 2).worker_args())
                 .contains("senders=redis://127.0.0.1:7621,127.0.0.1:7622/0?prefix=s:&cluster=true")
         );
-        assert!(place(&mut [served("a", ""), served("a", "x")], 1).is_err());
+        assert!(assign_databases(&mut [dataset("a", ""), dataset("a", "x")], 1).is_err());
     }
 
     #[test]
-    fn slots_are_shared_out_without_a_gap() {
-        for servers in 1..=MOST_SERVERS {
+    fn slot_ranges_have_no_gaps() {
+        for servers in 1..=MAX_SERVERS {
             let ranges: Vec<_> = (0..servers).map(|server| slots(server, servers)).collect();
             assert_eq!((ranges[0].0, ranges.last().unwrap().1), (0, 16383));
             assert!(ranges.windows(2).all(|pair| pair[0].1 + 1 == pair[1].0), "{ranges:?}");
@@ -277,10 +282,10 @@ mod tests {
     }
 
     #[test]
-    fn the_topology_names_every_server() {
+    fn topology_lists_every_server() {
         let dir = tempfile::tempdir().unwrap();
         let layout = Layout::create(dir.path()).unwrap();
-        kv(vec![served("packages", "")], 2).write_topology(&layout).unwrap();
+        kv(vec![dataset("packages", "")], 2).write_topology(&layout).unwrap();
         let text = fs::read_to_string(layout.topology()).unwrap();
         let read: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!((&read["epoch"], &read["nodes"][1]["slots"]), (&json!(1), &json!([[8192, 16383]])));

@@ -22,10 +22,10 @@ use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
-use crate::report::Usage;
+use crate::report::UsageError;
 
 /// The supported member counts. More than 3 members on one machine would add nothing.
-pub const MEMBERS: [u16; 2] = [1, 3];
+pub const MEMBER_COUNTS: [u16; 2] = [1, 3];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
@@ -83,14 +83,14 @@ impl Settings {
         }
         if port.is_some_and(|port| port != stored.port) {
             let port = stored.port;
-            return Err(Usage(format!(
+            return Err(UsageError(format!(
                 "the cluster in this folder uses port {port} and its members know each other by it; leave out --port, \
                  or start a second cluster in another folder with --dir"
             ))
             .into());
         }
         match orchestrators {
-            Some(fewer) if fewer < stored.orchestrators => Err(Usage(format!(
+            Some(fewer) if fewer < stored.orchestrators => Err(UsageError(format!(
                 "the cluster in this folder has {} orchestrators, fewer would have no majority; leave out \
                  --orchestrators, or start another cluster with --dir",
                 stored.orchestrators
@@ -101,13 +101,13 @@ impl Settings {
         }
     }
 
-    /// Replaces each dataset setting that is given and keeps the others. `none` removes all datasets.
+    /// Replaces each dataset setting that is given and keeps the others. `clear` removes all datasets.
     #[must_use]
-    pub fn with_datasets(self, datasets: Vec<String>, kv: Vec<String>, kv_servers: Option<u16>, none: bool) -> Self {
-        if none {
+    pub fn with_datasets(self, datasets: Vec<String>, kv: Vec<String>, kv_servers: Option<u16>, clear: bool) -> Self {
+        if clear {
             return Self { datasets: Vec::new(), kv: Vec::new(), ..self };
         }
-        let or = |said: Vec<String>, before| if said.is_empty() { before } else { said };
+        let or = |given: Vec<String>, stored| if given.is_empty() { stored } else { given };
         Self {
             datasets: or(datasets, self.datasets),
             kv: or(kv, self.kv),
@@ -116,10 +116,10 @@ impl Settings {
         }
     }
 
-    /// Replaces the group if one is given. `none` removes it.
+    /// Replaces the group if one is given. `clear` removes it.
     #[must_use]
-    pub fn with_group(self, group: Option<String>, none: bool) -> Self {
-        Self { group: group.or(self.group).filter(|_| !none), ..self }
+    pub fn with_group(self, group: Option<String>, clear: bool) -> Self {
+        Self { group: group.or(self.group).filter(|_| !clear), ..self }
     }
 
     /// Returns the `HOST:PORT` of each member.
@@ -144,12 +144,12 @@ impl Layout {
 
     /// Returns `$XDG_DATA_HOME/dragnet`, or else `~/.local/share/dragnet`.
     pub fn default_root() -> Result<PathBuf> {
-        base("XDG_DATA_HOME", ".local/share")
+        xdg_dir("XDG_DATA_HOME", ".local/share")
     }
 
     /// Returns `$XDG_CACHE_HOME/dragnet/demo`, or else `~/.cache/dragnet/demo`.
     pub fn demo_root() -> Result<PathBuf> {
-        Ok(cache()?.join("demo"))
+        Ok(cache_dir()?.join("demo"))
     }
 
     pub fn root(&self) -> &Path {
@@ -175,7 +175,7 @@ impl Layout {
         self.root.join(super::kv::server_name(server))
     }
 
-    pub fn worked_out(&self) -> PathBuf {
+    pub fn ruleset_cache(&self) -> PathBuf {
         self.root.join("worked-out")
     }
 
@@ -265,11 +265,11 @@ impl Layout {
 }
 
 /// Returns `$XDG_CACHE_HOME/dragnet`, or else `~/.cache/dragnet`.
-pub fn cache() -> Result<PathBuf> {
-    base("XDG_CACHE_HOME", ".cache")
+pub fn cache_dir() -> Result<PathBuf> {
+    xdg_dir("XDG_CACHE_HOME", ".cache")
 }
 
-fn base(variable: &str, below_home: &str) -> Result<PathBuf> {
+fn xdg_dir(variable: &str, below_home: &str) -> Result<PathBuf> {
     let base = std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
     let base = base.or_else(|| Some(std::env::home_dir()?.join(below_home)));
     Ok(base.context("no home folder is known; say where to keep the data with --dir")?.join("dragnet"))
@@ -294,62 +294,62 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_decided_when_the_folder_is_new() {
+    fn ports_are_fixed_at_bootstrap() {
         let fresh = Settings::merge(None, Some(7701), Some(1)).unwrap();
         assert_eq!((fresh.port, fresh.orchestrators, fresh.bootstrapped), (7701, 1, false));
         assert_eq!(fresh.addresses(), ["127.0.0.1:7701"]);
 
         let later = Settings::merge(stored(true), None, None).unwrap();
         assert_eq!(later.addresses(), ["127.0.0.1:7701", "127.0.0.1:7702", "127.0.0.1:7703"]);
-        let refused = Settings::merge(stored(true), Some(7601), None).unwrap_err();
-        assert!(refused.is::<Usage>() && refused.to_string().contains("--dir"));
+        let error = Settings::merge(stored(true), Some(7601), None).unwrap_err();
+        assert!(error.is::<UsageError>() && error.to_string().contains("--dir"));
     }
 
     #[test]
-    fn datasets_stay_until_others_are_named_or_none_are_wanted() {
-        let again = |datasets: &[&str], servers, none| {
+    fn datasets_persist_until_replaced_or_cleared() {
+        let merged = |datasets: &[&str], servers, clear| {
             let datasets = datasets.iter().map(ToString::to_string).collect();
-            let settings = stored(true).unwrap().with_datasets(datasets, Vec::new(), servers, none);
+            let settings = stored(true).unwrap().with_datasets(datasets, Vec::new(), servers, clear);
             (settings.datasets, settings.kv_servers)
         };
-        assert_eq!(again(&[], None, false), (vec!["file:///data/packages".to_owned()], 2));
-        assert_eq!(again(&["file:///a"], Some(1), false), (vec!["file:///a".to_owned()], 1));
-        assert_eq!(again(&[], None, true), (Vec::new(), 2));
+        assert_eq!(merged(&[], None, false), (vec!["file:///data/packages".to_owned()], 2));
+        assert_eq!(merged(&["file:///a"], Some(1), false), (vec!["file:///a".to_owned()], 1));
+        assert_eq!(merged(&[], None, true), (Vec::new(), 2));
     }
 
     #[test]
-    fn settings_from_before_there_were_datasets_open() {
-        let before = r#"{"format":1,"port":7601,"orchestrators":3,"bootstrapped":true}"#;
-        let settings: Settings = serde_json::from_str(before).unwrap();
+    fn reads_settings_without_dataset_fields() {
+        let stored = r#"{"format":1,"port":7601,"orchestrators":3,"bootstrapped":true}"#;
+        let settings: Settings = serde_json::from_str(stored).unwrap();
         assert_eq!((settings.datasets, settings.kv_servers, settings.kv), (Vec::new(), 0, Vec::new()));
     }
 
     #[test]
-    fn a_start_that_never_succeeded_binds_nobody() {
-        let again = Settings::merge(stored(false), Some(7801), Some(1)).unwrap();
-        assert_eq!((again.port, again.orchestrators), (7801, 1));
+    fn settings_can_change_before_bootstrap() {
+        let merged = Settings::merge(stored(false), Some(7801), Some(1)).unwrap();
+        assert_eq!((merged.port, merged.orchestrators), (7801, 1));
     }
 
     #[test]
-    fn a_cluster_may_grow_and_not_shrink() {
+    fn cluster_can_grow_but_not_shrink() {
         let one = Some(Settings { orchestrators: 1, ..stored(true).unwrap() });
         assert_eq!(Settings::merge(one, None, Some(3)).unwrap().orchestrators, 3);
         assert!(Settings::merge(stored(true), None, Some(1)).unwrap_err().to_string().contains("majority"));
     }
 
     #[test]
-    fn the_second_to_lock_learns_who_was_first() {
+    fn lock_error_names_the_holder() {
         let dir = tempfile::tempdir().unwrap();
         let layout = Layout::create(dir.path()).unwrap();
         let lock = layout.lock().unwrap();
-        let refused = layout.lock().unwrap_err().to_string();
-        assert!(refused.contains(&format!("process id {}", std::process::id())), "{refused}");
+        let error = layout.lock().unwrap_err().to_string();
+        assert!(error.contains(&format!("process id {}", std::process::id())), "{error}");
         drop(lock);
         layout.lock().unwrap();
     }
 
     #[test]
-    fn settings_survive_and_clearing_leaves_the_lock() {
+    fn settings_round_trip_and_clear_keeps_the_lock() {
         let dir = tempfile::tempdir().unwrap();
         let layout = Layout::create(dir.path()).unwrap();
         let lock = layout.lock().unwrap();

@@ -8,12 +8,12 @@
 //! Each component is a separate process, as in a real cluster, so the others keep running if one is killed. State
 //! persists across restarts.
 
+pub mod cluster;
 pub mod kv;
 pub mod layout;
-pub mod leash;
-pub mod local;
+pub mod parent_death;
+mod permissions;
 mod ports;
-mod private;
 mod process;
 
 use std::{
@@ -28,17 +28,17 @@ use nix::sys::signal::Signal;
 use tokio::signal::unix::{self, SignalKind, signal};
 
 pub use ports::free_base;
-pub use process::Announce;
+pub use process::StatusCallback;
 
 use self::{
-    kv::Kv,
-    layout::{Layout, MEMBERS, Settings},
-    local::{Local, Plan},
+    cluster::{ClusterConfig, LocalCluster},
+    kv::KvConfig,
+    layout::{Layout, MEMBER_COUNTS, Settings},
 };
 use crate::{
     parse,
-    render::{Out, plural, tell},
-    report::Usage,
+    render::{Out, eprint_line, plural},
+    report::UsageError,
     signals::is_ignored,
 };
 
@@ -46,7 +46,7 @@ pub const DEFAULT_PORT: u16 = 7601;
 /// The default addresses of `up`, which other commands also use by default.
 pub const DEFAULT_CLUSTER: &str = "127.0.0.1:7601,127.0.0.1:7602,127.0.0.1:7603";
 /// Maximum time for which the children of a killed `up` keep draining.
-const ORPHAN_PATIENCE: Duration = Duration::from_secs(20);
+const ORPHAN_DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -68,7 +68,7 @@ pub struct Args {
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
     /// Number of orchestrators, 1 or 3; with 3 the cluster tolerates one failure [default: 3]
-    #[arg(long, value_name = "N", value_parser = members)]
+    #[arg(long, value_name = "N", value_parser = parse_member_count)]
     pub orchestrators: Option<u16>,
     /// Number of files to scan in parallel [default: one per core]
     #[arg(long, value_name = "N", value_parser = parse::scanners)]
@@ -81,10 +81,10 @@ pub struct Args {
     #[arg(long = "dataset", value_name = "URL")]
     pub datasets: Vec<String>,
     /// Number of key-value servers across which the datasets are sharded [default: 1]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(kv::MOST_SERVERS)))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(kv::MAX_SERVERS)))]
     pub kv_servers: Option<u16>,
     /// Dataset on an external Redis-compatible server. May be repeated. Remembered like --dataset
-    #[arg(long, value_name = "NAME=redis://HOST:PORT[,..][/DB][?prefix=P&cluster=true]", value_parser = source)]
+    #[arg(long, value_name = "NAME=redis://HOST:PORT[,..][/DB][?prefix=P&cluster=true]", value_parser = parse_kv_source)]
     pub kv: Vec<String>,
     /// Clear the remembered datasets
     #[arg(long, conflicts_with_all = ["datasets", "kv"])]
@@ -107,17 +107,17 @@ pub struct Args {
     pub places: Vec<PathBuf>,
 }
 
-fn members(text: &str) -> Result<u16, String> {
-    let members = text.parse().ok().filter(|members| MEMBERS.contains(members));
+fn parse_member_count(text: &str) -> Result<u16, String> {
+    let members = text.parse().ok().filter(|members| MEMBER_COUNTS.contains(members));
     members.ok_or_else(|| "1 or 3: two have no majority when one fails".to_owned())
 }
 
 /// Validates a `--kv` value and returns it unchanged.
-fn source(text: &str) -> Result<String, enrichment::SourceError> {
+fn parse_kv_source(text: &str) -> Result<String, enrichment::SourceError> {
     text.parse::<enrichment::Source>().map(|_| text.to_owned())
 }
 
-pub fn scanners(given: Option<std::num::NonZeroUsize>) -> usize {
+pub fn scanner_count(given: Option<std::num::NonZeroUsize>) -> usize {
     given.or_else(|| std::thread::available_parallelism().ok()).map_or(1, std::num::NonZeroUsize::get)
 }
 
@@ -125,7 +125,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<()> {
     let Args {
         dir,
         orchestrators,
-        scanners: wanted,
+        scanners: requested_scanners,
         port,
         datasets,
         kv_servers,
@@ -145,74 +145,74 @@ pub async fn run(args: Args, out: &mut Out) -> Result<()> {
     let _lock = layout.lock()?;
     let settings = Settings::merge(layout.settings()?, port, orchestrators)?;
     let settings = settings.with_datasets(datasets, kv, kv_servers, no_datasets).with_group(group, no_group);
-    let kv = Kv::of(&settings).await?;
+    let kv = KvConfig::from_settings(&settings).await?;
     prepare(&layout, &settings, &kv).await?;
-    for folder in kv.datasets.iter().filter_map(|dataset| private::world_readable_dataset(&dataset.url)) {
-        say(&format!(
-            "warning: other accounts can read the dataset's files in {folder:?}; `chmod o=` on it stops that"
+    for dataset_dir in kv.datasets.iter().filter_map(|dataset| permissions::world_readable_dataset(&dataset.url)) {
+        print_status(&format!(
+            "warning: other accounts can read the dataset's files in {dataset_dir:?}; `chmod o=` on it stops that"
         ));
     }
-    let mut stop = Stop::listen()?;
-    let plan = Plan { layout, settings, scanners: scanners(wanted), kv };
-    let mut local = Local::new(plan, Arc::new(say));
+    let mut stop = StopSignals::listen()?;
+    let config = ClusterConfig { layout, settings, scanners: scanner_count(requested_scanners), kv };
+    let mut cluster = LocalCluster::new(config, Arc::new(print_status));
     let started = tokio::select! {
-        started = local.start() => Some(started),
-        () = stop.asked() => None,
+        started = cluster.start() => Some(started),
+        () = stop.recv() => None,
     };
     let result = match started {
         None => Ok(()),
         Some(Err(error)) => Err(error),
-        Some(Ok(())) => serve(&local, &mut stop, out).await,
+        Some(Ok(())) => serve(&cluster, &mut stop, out).await,
     };
-    shut_down(&local, &mut stop).await;
+    shut_down(&cluster, &mut stop).await;
     result
 }
 
 /// Runs preflight checks and creates the directories.
-pub async fn prepare(layout: &Layout, settings: &Settings, kv: &Kv) -> Result<()> {
+pub async fn prepare(layout: &Layout, settings: &Settings, kv: &KvConfig) -> Result<()> {
     layout.storage_url()?;
-    let patience = if settings.bootstrapped { ORPHAN_PATIENCE } else { Duration::ZERO };
-    ports::probe(settings.port, settings.orchestrators, &kv.ports(), patience, settings.bootstrapped)
+    let timeout = if settings.bootstrapped { ORPHAN_DRAIN_TIMEOUT } else { Duration::ZERO };
+    ports::check_free(settings.port, settings.orchestrators, &kv.ports(), timeout, settings.bootstrapped)
         .await
-        .context(Usage("the ports are not free".to_owned()))?;
-    private::create_folders(layout, settings)
+        .context(UsageError("the ports are not free".to_owned()))?;
+    permissions::create_dirs(layout, settings)
 }
 
-async fn serve(local: &Local, stop: &mut Stop, out: &mut Out) -> Result<()> {
-    summary(local.plan(), out)?;
+async fn serve(cluster: &LocalCluster, stop: &mut StopSignals, out: &mut Out) -> Result<()> {
+    print_summary(cluster.config(), out)?;
     out.flush()?;
     tokio::select! {
-        error = local.failed() => Err(error),
-        () = stop.asked() => Ok(()),
+        error = cluster.failed() => Err(error),
+        () = stop.recv() => Ok(()),
     }
 }
 
 /// Stops the processes in order. A second signal kills them immediately.
-pub async fn shut_down(local: &Local, stop: &mut Stop) {
-    say("stopping the worker, then the servers; Ctrl-C again kills");
+pub async fn shut_down(cluster: &LocalCluster, stop: &mut StopSignals) {
+    print_status("stopping the worker, then the servers; Ctrl-C again kills");
     let killed = tokio::select! {
-        () = local.stop() => false,
-        () = stop.asked() => true,
+        () = cluster.stop() => false,
+        () = stop.recv() => true,
     };
     if killed {
-        local.kill().await;
+        cluster.kill().await;
     }
-    say("stopped");
+    print_status("stopped");
 }
 
 /// Prints a status line. Ignores write errors, so that a closed terminal does not prevent shutdown.
-fn say(line: &str) {
-    tell(format!("dragnet up: {line}"));
+fn print_status(line: &str) {
+    eprint_line(format!("dragnet up: {line}"));
 }
 
-fn summary(plan: &Plan, out: &mut Out) -> Result<()> {
-    let Plan { layout, settings, scanners, kv } = plan;
+fn print_summary(config: &ClusterConfig, out: &mut Out) -> Result<()> {
+    let ClusterConfig { layout, settings, scanners, kv } = config;
     let addresses = settings.addresses();
     if out.is_json() {
         let dir = layout.root().to_string_lossy();
         return out.object(&serde_json::json!({
-            "ready": true, "cluster": addresses, "dir": dir, "scanners": scanners, "datasets": names(kv),
-            "kv_admin": kv.admins(), "metrics": kv.metrics().map(|port| format!("127.0.0.1:{port}"))
+            "ready": true, "cluster": addresses, "dir": dir, "scanners": scanners, "datasets": dataset_names(kv),
+            "kv_admin": kv.admin_addresses(), "metrics": kv.metrics_port().map(|port| format!("127.0.0.1:{port}"))
         }));
     }
     let members = plural(settings.orchestrators.into(), "orchestrator");
@@ -223,7 +223,7 @@ fn summary(plan: &Plan, out: &mut Out) -> Result<()> {
         let servers = plural(kv.servers().into(), "key-value server");
         out.line(format!(
             "datasets {}, on {servers}: name them with `dragnet corpus add .. --dataset`\n",
-            names(kv).join(", ")
+            dataset_names(kv).join(", ")
         ))?;
     }
     out.line("In another terminal:")?;
@@ -233,8 +233,8 @@ fn summary(plan: &Plan, out: &mut Out) -> Result<()> {
     out.line("\nCtrl-C stops it; everything is there again at the next `dragnet up`.")
 }
 
-fn names(kv: &Kv) -> Vec<String> {
-    kv.datasets.iter().map(|served| served.name.to_string()).collect()
+fn dataset_names(kv: &KvConfig) -> Vec<String> {
+    kv.datasets.iter().map(|dataset| dataset.name.to_string()).collect()
 }
 
 /// Returns suggested commands, preceded by an `export` line if the addresses are not the default.
@@ -260,11 +260,11 @@ pub fn hints(addresses: &[String]) -> Vec<String> {
 }
 
 /// A listener for SIGINT, SIGTERM and SIGHUP. SIGHUP is left alone if it is ignored, as under `nohup`.
-pub struct Stop {
+pub struct StopSignals {
     signals: Vec<unix::Signal>,
 }
 
-impl Stop {
+impl StopSignals {
     pub fn listen() -> Result<Self> {
         let hangup = (!is_ignored(Signal::SIGHUP)).then(SignalKind::hangup);
         let kinds = [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup);
@@ -273,13 +273,13 @@ impl Stop {
     }
 
     /// Waits for the next signal.
-    pub async fn asked(&mut self) {
+    pub async fn recv(&mut self) {
         select_all(self.signals.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
     }
 }
 
 /// Returns whether a directory already contains a cluster.
-pub fn is_used(root: &Path) -> bool {
+pub fn contains_cluster(root: &Path) -> bool {
     root.join("up.json").exists()
 }
 
@@ -288,16 +288,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hints_name_the_cluster_only_when_it_is_elsewhere() {
-        let usual: Vec<_> = DEFAULT_CLUSTER.split(',').map(str::to_owned).collect();
-        assert!(!hints(&usual)[0].starts_with("export"));
-        assert!(!hints(&usual[..1])[0].starts_with("export"));
+    fn hints_export_only_non_default_addresses() {
+        let default: Vec<_> = DEFAULT_CLUSTER.split(',').map(str::to_owned).collect();
+        assert!(!hints(&default)[0].starts_with("export"));
+        assert!(!hints(&default[..1])[0].starts_with("export"));
         assert!(hints(&["127.0.0.1:7701".to_owned()])[0].starts_with("export DRAGNET_CLUSTER=127.0.0.1:7701"));
     }
 
     #[test]
-    fn two_orchestrators_are_refused() {
-        assert_eq!((members("1"), members("3")), (Ok(1), Ok(3)));
-        assert!(members("2").is_err() && members("5").is_err());
+    fn member_count_must_be_one_or_three() {
+        assert_eq!((parse_member_count("1"), parse_member_count("3")), (Ok(1), Ok(3)));
+        assert!(parse_member_count("2").is_err() && parse_member_count("5").is_err());
     }
 }

@@ -10,27 +10,27 @@ const STEP: u16 = 10;
 
 /// Fails if a port is in use, with an error that names it and suggests a fix.
 ///
-/// Retries for `patience`, because the children of a killed `up` hold their ports until they exit. `fixed` means that
+/// Retries for `timeout`, because the children of a killed `up` hold their ports until they exit. `fixed` means that
 /// the cluster already exists and cannot change its ports.
-pub(super) async fn probe(first: u16, members: u16, others: &[u16], patience: Duration, fixed: bool) -> Result<()> {
+pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout: Duration, fixed: bool) -> Result<()> {
     if first.checked_add(members).is_none() {
         bail!("port {first} leaves no room for {members} orchestrators; choose a lower one with --port");
     }
     let started = Instant::now();
     loop {
         let Some(taken) = first_taken((first..first + members).chain(others.iter().copied()))? else { return Ok(()) };
-        if started.elapsed() >= patience && fixed {
+        if started.elapsed() >= timeout && fixed {
             bail!(
                 "port {taken} on 127.0.0.1 is taken by another program, and this cluster needs it: stop that program"
             );
         }
-        if started.elapsed() >= patience {
+        if started.elapsed() >= timeout {
             let offsets: Vec<_> = others.iter().map(|port| port.saturating_sub(first)).collect();
-            let way_out = match free_base(first, members, &offsets) {
+            let hint = match free_base(first, members, &offsets) {
                 Some(free) => format!("; choose others with --port, for example --port {free}"),
                 None => "; choose others with --port".to_owned(),
             };
-            bail!("port {taken} on 127.0.0.1 is taken by another program{way_out}");
+            bail!("port {taken} on 127.0.0.1 is taken by another program{hint}");
         }
         sleep(Duration::from_millis(200)).await;
     }
@@ -38,8 +38,8 @@ pub(super) async fn probe(first: u16, members: u16, others: &[u16], patience: Du
 
 /// Returns the first base port from `from` on at which `members` consecutive ports and all `offsets` are free.
 pub fn free_base(from: u16, members: u16, offsets: &[u16]) -> Option<u16> {
-    let room = offsets.iter().copied().max().unwrap_or(0).max(members);
-    let bases = (from..u16::MAX - room).step_by(STEP.into());
+    let span = offsets.iter().copied().max().unwrap_or(0).max(members);
+    let bases = (from..u16::MAX - span).step_by(STEP.into());
     let ports = |base: u16| (0..members).chain(offsets.iter().copied()).map(move |offset| base + offset);
     bases.take(200).find(|base| matches!(first_taken(ports(*base)), Ok(None)))
 }
@@ -60,19 +60,19 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_taken_port_is_named_with_a_way_out() {
+    async fn port_conflict_error_suggests_a_fix() {
         let holder = TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = holder.local_addr().unwrap().port();
-        let refused = probe(taken, 1, &[], Duration::ZERO, false).await.unwrap_err().to_string();
-        assert!(refused.contains(&format!("port {taken} ")) && refused.contains("--port"), "{refused}");
-        let refused = probe(taken, 1, &[], Duration::ZERO, true).await.unwrap_err().to_string();
-        assert!(refused.contains("stop that program"), "{refused}");
+        let error = check_free(taken, 1, &[], Duration::ZERO, false).await.unwrap_err().to_string();
+        assert!(error.contains(&format!("port {taken} ")) && error.contains("--port"), "{error}");
+        let error = check_free(taken, 1, &[], Duration::ZERO, true).await.unwrap_err().to_string();
+        assert!(error.contains("stop that program"), "{error}");
         drop(holder);
-        probe(taken, 1, &[], Duration::ZERO, false).await.unwrap();
+        check_free(taken, 1, &[], Duration::ZERO, false).await.unwrap();
         let other = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let _held = TcpListener::bind(("127.0.0.1", other)).unwrap();
         assert!(
-            probe(taken, 1, &[other], Duration::ZERO, false)
+            check_free(taken, 1, &[other], Duration::ZERO, false)
                 .await
                 .unwrap_err()
                 .to_string()

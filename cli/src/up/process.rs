@@ -20,7 +20,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::leash;
+use super::parent_death;
 
 /// Size above which a log is rotated when its process next starts.
 const MAX_LOG_BYTES: u64 = 16 << 20;
@@ -29,25 +29,25 @@ const TAIL_BYTES: u64 = 4096;
 const TAIL_LINES: usize = 12;
 
 /// Delay before a slow shutdown prints a message, so that it does not look stuck.
-const QUIET: Duration = Duration::from_secs(1);
+const SLOW_SHUTDOWN_NOTICE: Duration = Duration::from_secs(1);
 
 /// The exit code of clap for a usage error.
 const CLAP_USAGE: i32 = 2;
 
 /// The description of a child process.
 #[derive(Debug, Clone)]
-pub(super) struct Spec {
+pub(super) struct ProcessSpec {
     pub(super) name: String,
     /// The name of the program in the multi-call binary.
     pub(super) program: &'static str,
     pub(super) args: Vec<OsString>,
     pub(super) log: PathBuf,
     /// The grace period between SIGTERM and SIGKILL.
-    pub(super) patience: Duration,
+    pub(super) grace_period: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Order {
+pub(super) enum DesiredState {
     Run,
     /// Keep running, but do not restart after an exit.
     Hold,
@@ -58,43 +58,43 @@ pub(super) enum Order {
 }
 
 /// A callback that receives status lines about processes.
-pub type Announce = Arc<dyn Fn(&str) + Send + Sync>;
+pub type StatusCallback = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Restart backoff: 1 s, doubling up to 30 s. Resets after a process has run for 60 s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct BackOff {
+struct Backoff {
     last: Option<Duration>,
 }
 
-impl BackOff {
-    const FIRST: Duration = Duration::from_secs(1);
-    const LONGEST: Duration = Duration::from_secs(30);
-    const HEALTHY: Duration = Duration::from_secs(60);
+impl Backoff {
+    const INITIAL: Duration = Duration::from_secs(1);
+    const MAX: Duration = Duration::from_secs(30);
+    const RESET_AFTER: Duration = Duration::from_secs(60);
 
-    fn after(&mut self, alive: Duration) -> Duration {
-        let pause = match self.last {
-            Some(last) if alive < Self::HEALTHY => (last * 2).min(Self::LONGEST),
-            _ => Self::FIRST,
+    fn next_delay(&mut self, uptime: Duration) -> Duration {
+        let delay = match self.last {
+            Some(last) if uptime < Self::RESET_AFTER => (last * 2).min(Self::MAX),
+            _ => Self::INITIAL,
         };
-        self.last = Some(pause);
-        pause
+        self.last = Some(delay);
+        delay
     }
 }
 
 /// Keeps one process running until a stop is requested.
 ///
 /// Fails if the program cannot be started or rejects its arguments (exit code 64 or 2), which a restart cannot fix.
-pub(super) async fn keep_running(
-    spec: Spec,
-    mut orders: watch::Receiver<Order>,
+pub(super) async fn supervise(
+    spec: ProcessSpec,
+    mut desired: watch::Receiver<DesiredState>,
     pid: watch::Sender<Option<u32>>,
-    announce: Announce,
+    on_status: StatusCallback,
 ) -> Result<()> {
-    let mut back_off = BackOff::default();
+    let mut backoff = Backoff::default();
     loop {
         // Fails only if the sender was dropped.
-        let held = orders.wait_for(|order| *order != Order::Hold).await;
-        if held.map_or(Order::Stop, |order| *order) >= Order::Stop {
+        let held = desired.wait_for(|state| *state != DesiredState::Hold).await;
+        if held.map_or(DesiredState::Stop, |state| *state) >= DesiredState::Stop {
             return Ok(());
         }
         let started = Instant::now();
@@ -102,10 +102,10 @@ pub(super) async fn keep_running(
         pid.send_replace(child.id());
         let ended = tokio::select! {
             status = child.wait() => Some(status.with_context(|| format!("failed to wait for {}", spec.name))?),
-            _ = orders.wait_for(|order| *order >= Order::Stop) => None,
+            _ = desired.wait_for(|state| *state >= DesiredState::Stop) => None,
         };
         let Some(status) = ended else {
-            let stopped = stop(&spec, &mut child, &mut orders, &announce).await;
+            let stopped = stop(&spec, &mut child, &mut desired, &on_status).await;
             pid.send_replace(None);
             return stopped;
         };
@@ -113,24 +113,31 @@ pub(super) async fn keep_running(
         if status.code().is_some_and(|code| code == i32::from(exit::USAGE) || code == CLAP_USAGE) {
             return Err(failure(&spec, "refuses its command line"));
         }
-        let pause = back_off.after(started.elapsed());
-        let next = match *orders.borrow() {
-            Order::Hold => "as intended".to_owned(),
-            Order::Run | Order::Stop | Order::Kill => format!("starting it again in {} s", pause.as_secs()),
+        let delay = backoff.next_delay(started.elapsed());
+        let next = match *desired.borrow() {
+            DesiredState::Hold => "as intended".to_owned(),
+            DesiredState::Run | DesiredState::Stop | DesiredState::Kill => {
+                format!("starting it again in {} s", delay.as_secs())
+            }
         };
-        announce(&format!("{} ended ({}), {next}; its log is {}", spec.name, how(status), spec.log.display()));
+        on_status(&format!(
+            "{} ended ({}), {next}; its log is {}",
+            spec.name,
+            describe_exit(status),
+            spec.log.display()
+        ));
         tokio::select! {
-            () = sleep(pause) => {}
-            _ = orders.wait_for(|order| *order >= Order::Stop) => return Ok(()),
+            () = sleep(delay) => {}
+            _ = desired.wait_for(|state| *state >= DesiredState::Stop) => return Ok(()),
         }
     }
 }
 
-fn start(spec: &Spec) -> Result<Child> {
+fn start(spec: &ProcessSpec) -> Result<Child> {
     let failed = || format!("failed to start {}", spec.name);
     let log = open_log(&spec.log).with_context(|| format!("failed to open {}", spec.log.display()))?;
     let err = log.try_clone().with_context(failed)?;
-    leash::command(spec.program, &spec.args)
+    parent_death::command(spec.program, &spec.args)
         // Ctrl-C signals the whole process group. Only `up` should receive it, so that it can stop its children in
         // order.
         .process_group(0)
@@ -155,41 +162,46 @@ fn open_log(path: &Path) -> std::io::Result<File> {
 }
 
 /// Sends SIGTERM, waits for the grace period, and then sends SIGKILL.
-async fn stop(spec: &Spec, child: &mut Child, orders: &mut watch::Receiver<Order>, announce: &Announce) -> Result<()> {
+async fn stop(
+    spec: &ProcessSpec,
+    child: &mut Child,
+    desired: &mut watch::Receiver<DesiredState>,
+    on_status: &StatusCallback,
+) -> Result<()> {
     let name = &spec.name;
     // The child has not been reaped, so its ID cannot have been reused.
     if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
         // Fails only if the child has already exited.
         let _ = kill_process(pid, Signal::TERM);
     }
-    let told_to_kill = async {
+    let kill_requested = async {
         // Fails if the sender was dropped, which is treated as a kill request.
-        let _ = orders.wait_for(|order| *order == Order::Kill).await;
+        let _ = desired.wait_for(|state| *state == DesiredState::Kill).await;
     };
-    let waited_for = async {
-        sleep(QUIET).await;
-        let left = spec.patience.saturating_sub(QUIET).as_secs();
-        announce(&format!("{name} finishes what it has begun; waiting for it, at most {left} s more"));
+    let slow_notice = async {
+        sleep(SLOW_SHUTDOWN_NOTICE).await;
+        let left = spec.grace_period.saturating_sub(SLOW_SHUTDOWN_NOTICE).as_secs();
+        on_status(&format!("{name} finishes what it has begun; waiting for it, at most {left} s more"));
         std::future::pending().await
     };
     tokio::select! {
-        ended = timeout(spec.patience, child.wait()) => match ended {
+        ended = timeout(spec.grace_period, child.wait()) => match ended {
             Ok(status) => {
                 let status = status.with_context(|| format!("failed to wait for {name}"))?;
                 if !status.success() && status.signal() != Some(Signal::TERM.as_raw()) {
-                    announce(&format!("{name} stopped with {}; its log is {}", how(status), spec.log.display()));
+                    on_status(&format!("{name} stopped with {}; its log is {}", describe_exit(status), spec.log.display()));
                 }
                 return Ok(());
             }
-            Err(_) => announce(&format!("{name} has not stopped within {} s, killing it", spec.patience.as_secs())),
+            Err(_) => on_status(&format!("{name} has not stopped within {} s, killing it", spec.grace_period.as_secs())),
         },
-        () = told_to_kill => {}
-        () = waited_for => {}
+        () = kill_requested => {}
+        () = slow_notice => {}
     }
     child.kill().await.with_context(|| format!("failed to kill {name}"))
 }
 
-fn how(status: ExitStatus) -> String {
+fn describe_exit(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit code {code}"),
         (None, Some(signal)) => format!("signal {signal}"),
@@ -198,12 +210,12 @@ fn how(status: ExitStatus) -> String {
 }
 
 /// Returns an error that includes the tail of the process's log.
-pub(super) fn failure(spec: &Spec, what: &str) -> anyhow::Error {
+pub(super) fn failure(spec: &ProcessSpec, problem: &str) -> anyhow::Error {
     let log = spec.log.display();
     let tail = tail(&spec.log).unwrap_or_default();
     match tail.is_empty() {
-        true => anyhow!("{} {what}; its log {log} is empty", spec.name),
-        false => anyhow!("{} {what}; its log {log} ends with\n{tail}", spec.name),
+        true => anyhow!("{} {problem}; its log {log} is empty", spec.name),
+        false => anyhow!("{} {problem}; its log {log} ends with\n{tail}", spec.name),
     }
 }
 
@@ -225,16 +237,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_and_start_over_after_a_healthy_minute() {
-        let mut back_off = BackOff::default();
+    fn backoff_doubles_and_resets_after_a_minute() {
+        let mut backoff = Backoff::default();
         let short = Duration::from_secs(2);
-        let pauses: Vec<_> = (0..7).map(|_| back_off.after(short).as_secs()).collect();
-        assert_eq!(pauses, [1, 2, 4, 8, 16, 30, 30]);
-        assert_eq!(back_off.after(Duration::from_secs(61)).as_secs(), 1);
+        let delays: Vec<_> = (0..7).map(|_| backoff.next_delay(short).as_secs()).collect();
+        assert_eq!(delays, [1, 2, 4, 8, 16, 30, 30]);
+        assert_eq!(backoff.next_delay(Duration::from_secs(61)).as_secs(), 1);
     }
 
     #[test]
-    fn the_end_of_a_log_explains() {
+    fn tail_returns_the_last_lines() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("x.log");
         let lines: Vec<_> = (0..1000).map(|line| format!("line {line}")).collect();

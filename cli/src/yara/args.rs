@@ -57,7 +57,7 @@ pub(super) struct Args {
     pub(super) namespace: bool,
     pub(super) strings: bool,
     pub(super) string_length: bool,
-    pub(super) tags_shown: bool,
+    pub(super) print_tags: bool,
     pub(super) recursive: bool,
     pub(super) scan_list: bool,
     pub(super) skip_larger: i64,
@@ -130,7 +130,7 @@ const OPTIONS: &[Opt] = &[
     opt('S', "print-stats", "", "print libyara's statistics for the rules", Switch(|args| args.statistics = true)),
     opt('s', "print-strings", "", "print what matched", Switch(|args| args.strings = true)),
     opt('L', "print-string-length", "", "print how long each match is", Switch(|args| args.string_length = true)),
-    opt('g', "print-tags", "", "print the rules' tags", Switch(|args| args.tags_shown = true)),
+    opt('g', "print-tags", "", "print the rules' tags", Switch(|args| args.print_tags = true)),
     opt('X', "print-xor-key", "", "print the xor key and plain text of each match", Switch(|args| args.xor_key = true)),
     opt('r', "recursive", "", "scan folders in folders too", Switch(|args| args.recursive = true)),
     opt(' ', "scan-list", "", "scan the files that FILE lists, one a line", Switch(|args| args.scan_list = true)),
@@ -155,7 +155,7 @@ const YARAC_OPTIONS: [&str; 8] = [
 ];
 
 impl Opt {
-    fn may_come(&self) -> usize {
+    fn max_uses(&self) -> usize {
         match self.long {
             "define" | "identifier" | "module-data" | "tag" => MAX_REPEATED,
             _ => 1,
@@ -201,21 +201,21 @@ fn number(text: &[u8]) -> Option<i64> {
 }
 
 /// Parses the arguments after the program name. The error is the line to print.
-pub(super) fn parse(tool: Tool, given: &[OsString]) -> Result<Args, Vec<u8>> {
+pub(super) fn parse(tool: Tool, argv: &[OsString]) -> Result<Args, Vec<u8>> {
     let mut args = Args { tool, ..Args::default() };
-    let mut seen = vec![0; OPTIONS.len()];
-    let mut at = 0;
-    while let Some(arg) = given.get(at) {
-        at += 1;
-        let complain = |what: &str| [b"option `", arg.as_bytes(), b"` ", what.as_bytes()].concat();
+    let mut uses = vec![0; OPTIONS.len()];
+    let mut next = 0;
+    while let Some(arg) = argv.get(next) {
+        next += 1;
+        let print_error = |what: &str| [b"option `", arg.as_bytes(), b"` ", what.as_bytes()].concat();
         let unknown = || [b"unknown option `", arg.as_bytes(), b"`"].concat();
         let mut apply = |index: usize, value: Option<&OsStr>| {
             let option = &OPTIONS[index];
-            if seen[index] == option.may_come() {
+            if uses[index] == option.max_uses() {
                 return Err([b"too many `", arg.as_bytes(), b"` options"].concat());
             }
-            seen[index] += 1;
-            option.apply(&mut args, value).map_err(complain)
+            uses[index] += 1;
+            option.apply(&mut args, value).map_err(print_error)
         };
         match arg.as_bytes() {
             [b'-', b'-', long @ ..] if !long.is_empty() => {
@@ -229,13 +229,13 @@ pub(super) fn parse(tool: Tool, given: &[OsString]) -> Result<Args, Vec<u8>> {
                 apply(index, value)?;
             }
             [b'-', short @ ..] if !short.is_empty() => {
-                for (place, letter) in short.iter().enumerate() {
-                    let is_it = |option: &Opt| option.short == Some(char::from(*letter)) && tool.has(option);
-                    let index = OPTIONS.iter().position(is_it).ok_or_else(unknown)?;
+                for (position, letter) in short.iter().enumerate() {
+                    let is_match = |option: &Opt| option.short == Some(char::from(*letter)) && tool.has(option);
+                    let index = OPTIONS.iter().position(is_match).ok_or_else(unknown)?;
                     // In a group of short options only the last can take a value, which is the next argument.
-                    let value = given.get(at).filter(|_| place + 1 == short.len());
+                    let value = argv.get(next).filter(|_| position + 1 == short.len());
                     if apply(index, value.map(OsString::as_os_str))? {
-                        at += 1;
+                        next += 1;
                     }
                 }
             }
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn options_stand_anywhere_and_several_in_one_word() {
+    fn options_may_appear_anywhere_and_be_combined() {
         let args = parsed("rules -wsp 0x10 --skip-larger=010 -t a file -t b -").unwrap();
         assert!(args.no_warnings && args.strings);
         assert_eq!((args.threads, args.skip_larger), (Some(16), 8));
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named_as_yara_names_them() {
+    fn usage_errors_match_those_of_yara() {
         for (line, expected) in [
             ("-wz5", "option `-wz5` requires an integer argument"),
             ("--skip-larger 5", "option `--skip-larger` requires an integer argument"),
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn every_option_is_known_by_one_name() {
+    fn option_names_are_unique() {
         let mut names: Vec<_> = OPTIONS.iter().map(|option| option.long).collect();
         names.extend(OPTIONS.iter().filter_map(|option| option.short).map(|short| &*String::from(short).leak()));
         let all = names.len();

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use engine::Message;
-use rules::{Gathered, GatheredSource};
+use rules::{YaraCliSource, YaraCliSources};
 use scanner::compiler;
 
 use super::{
@@ -10,7 +10,7 @@ use super::{
     as_limit,
     input::Rules,
 };
-use crate::{render::tell_bytes as tell, report::Shown};
+use crate::{render::eprint_bytes as tell, report::AlreadyReported};
 
 /// One message, as `yara` prints it on standard error.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,17 +39,17 @@ fn compiler_input(args: &Args, rules: &Rules) -> compiler::Input {
 }
 
 /// Prints warnings and errors, and fails if `yara` would stop.
-pub(super) fn show(args: &Args, lines: &[Line]) -> Result<()> {
+pub(super) fn print_diagnostics(args: &Args, lines: &[Line]) -> Result<()> {
     let mut failed = false;
     for line in lines.iter().filter(|line| line.is_error || !args.no_warnings) {
         tell(line.text.as_bytes());
         failed |= line.is_error || args.fail_on_warnings;
     }
-    if failed { Err(Shown.into()) } else { Ok(()) }
+    if failed { Err(AlreadyReported.into()) } else { Ok(()) }
 }
 
 /// Formats compiler messages. `messages` has one list per source.
-fn lines(tool: Tool, gathered: &Gathered, messages: &[Vec<Message>]) -> Vec<Line> {
+fn lines(tool: Tool, gathered: &YaraCliSources, messages: &[Vec<Message>]) -> Vec<Line> {
     let mut lines = Vec::new();
     for (source, messages) in gathered.sources.iter().zip(messages) {
         lines.extend(messages.iter().map(|message| line(tool, source, message)));
@@ -64,28 +64,28 @@ fn lines(tool: Tool, gathered: &Gathered, messages: &[Vec<Message>]) -> Vec<Line
     includes.chain(lines.into_iter().take_while(|line| line.file <= last)).collect()
 }
 
-fn line(tool: Tool, source: &GatheredSource, message: &Message) -> Line {
+fn line(tool: Tool, source: &YaraCliSource, message: &Message) -> Line {
     let Message { is_error, line, rule, text } = message;
     let origin = source.source.origin(*line);
-    let place = format!("{}({})", origin.file, origin.line);
+    let location = format!("{}({})", origin.file, origin.line);
     let kind = if *is_error { "error" } else { "warning" };
     let text = match rule {
-        Some(rule) => format!("{kind}: rule \"{rule}\" in {place}: {text}"),
-        None => outside_rule(tool, kind, &place, text),
+        Some(rule) => format!("{kind}: rule \"{rule}\" in {location}: {text}"),
+        None => outside_rule(tool, kind, &location, text),
     };
     Line { file: source.file_at(source.source.line_start(*line)), is_error: *is_error, text }
 }
 
-fn outside_rule(tool: Tool, kind: &str, place: &str, text: &str) -> String {
+fn outside_rule(tool: Tool, kind: &str, location: &str, text: &str) -> String {
     match tool {
-        Tool::Yara => format!("{place}: {kind}: {text}"),
-        Tool::Yarac => format!("{kind}: {place}: {text}"),
+        Tool::Yara => format!("{location}: {kind}: {text}"),
+        Tool::Yarac => format!("{kind}: {location}: {text}"),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use rules::{RuleFile, gather};
+    use rules::{RuleFile, load_yara_cli};
 
     use super::*;
 
@@ -95,7 +95,7 @@ mod tests {
             path: (*path).to_owned(),
             bytes: text.as_bytes().to_vec(),
         };
-        let gathered = gather(files.iter().map(file).collect());
+        let gathered = load_yara_cli(files.iter().map(file).collect());
         let messages = gathered.sources.iter().map(|source| engine::messages(&source.source.text, &[], false).unwrap());
         lines(Tool::Yara, &gathered, &messages.collect::<Vec<_>>()).into_iter().map(|line| line.text).collect()
     }
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_may_name_those_of_files_before() {
+    fn rules_may_reference_rules_of_earlier_files() {
         let text = "rule b { condition: a }";
         assert_eq!(checked(&[("one", "rule a { condition: true }"), ("two", text)]), Vec::<String>::new());
     }

@@ -3,7 +3,7 @@
 //! It holds checked sources with their includes resolved, as JSON after a header. The prefilter is built from sources,
 //! and libyara's own binary format is not safe to load from an untrusted file.
 
-use rules::{Gathered, RuleFile};
+use rules::{RuleFile, YaraCliSources};
 use serde::{Deserialize, Serialize};
 
 /// The file header. It has libyara's magic and a version that libyara never used, so the real `yara -C` gives a clear
@@ -31,14 +31,14 @@ pub(super) fn is_compiled(bytes: &[u8]) -> bool {
 }
 
 impl CompiledRules {
-    pub(super) fn new(gathered: &Gathered, defines: Vec<Vec<u8>>, max_strings_per_rule: Option<i64>) -> Self {
+    pub(super) fn new(gathered: &YaraCliSources, defines: Vec<Vec<u8>>, max_strings_per_rule: Option<i64>) -> Self {
         let mut files = Vec::new();
-        for of_namespace in &gathered.sources {
+        for namespace_source in &gathered.sources {
             let source =
-                |text: &str| Source { namespace: of_namespace.source.namespace.clone(), text: text.to_owned() };
-            files.extend(of_namespace.files().map(|(place, text)| (place, source(text))));
+                |text: &str| Source { namespace: namespace_source.source.namespace.clone(), text: text.to_owned() };
+            files.extend(namespace_source.files().map(|(index, text)| (index, source(text))));
         }
-        files.sort_by_key(|(place, _)| *place);
+        files.sort_by_key(|(index, _)| *index);
         Self { sources: files.into_iter().map(|(_, source)| source).collect(), defines, max_strings_per_rule }
     }
 

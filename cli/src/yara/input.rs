@@ -14,21 +14,21 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use rules::{Gathered, RuleFile, gather};
+use rules::{RuleFile, YaraCliSources, load_yara_cli};
 use scanner::wire::ModuleData;
 
 use super::{
     args::Args,
-    check::{check, show},
+    check::{check, print_diagnostics},
     compiled::{CompiledRules, is_compiled},
-    complain,
-    variables::{Mistake, Variables},
+    print_error,
+    variables::{DefineError, Variables},
 };
-use crate::render::tell_bytes as tell;
+use crate::render::eprint_bytes as tell;
 
 /// Rules that are read but not yet checked.
 pub(super) struct Rules {
-    pub(super) gathered: Gathered,
+    pub(super) gathered: YaraCliSources,
     pub(super) variables: Variables,
 }
 
@@ -36,15 +36,15 @@ pub(super) struct Rules {
 pub(super) fn sources(args: &Args, names: &[OsString]) -> Result<Rules> {
     let variables = variables(&args.defines)?;
     if args.atom_quality_table.as_ref().is_some_and(|path| File::open(OsStr::from_bytes(path)).is_err()) {
-        return Err(complain(b"error loading atom quality table: could not open file"));
+        return Err(print_error(b"error loading atom quality table: could not open file"));
     }
     let mut files = Vec::new();
     let read = names.iter().try_for_each(|name| rule_file(name).map(|file| files.push(file)));
-    let rules = Rules { gathered: gather(files), variables };
+    let rules = Rules { gathered: load_yara_cli(files), variables };
     if let Err(line) = read {
         // `yara` has compiled the earlier files by now.
-        show(args, &check(args, &rules)?)?;
-        return Err(complain(&line));
+        print_diagnostics(args, &check(args, &rules)?)?;
+        return Err(print_error(&line));
     }
     Ok(rules)
 }
@@ -71,24 +71,24 @@ fn rule_file(name: &OsStr) -> Result<RuleFile, Vec<u8>> {
 /// Reads a file of `yarac`, and applies the options that it was compiled with to `args`.
 pub(super) fn compiled(args: &mut Args, names: &[OsString]) -> Result<Rules> {
     let [name] = names else {
-        return Err(complain(b"error: can't accept multiple rules files if one of them is in compiled form."));
+        return Err(print_error(b"error: can't accept multiple rules files if one of them is in compiled form."));
     };
-    let bytes = fs::read(name).map_err(|_| complain(b"could not open file"))?;
-    let compiled = CompiledRules::decode(&bytes).map_err(|line| complain(line.as_bytes()))?;
+    let bytes = fs::read(name).map_err(|_| print_error(b"could not open file"))?;
+    let compiled = CompiledRules::decode(&bytes).map_err(|line| print_error(line.as_bytes()))?;
     let (mut stored, _) = Variables::read(&compiled.defines);
-    stored.update(variables(&args.defines)?).map_err(|line| complain(line.as_bytes()))?;
+    stored.update(variables(&args.defines)?).map_err(|line| print_error(line.as_bytes()))?;
     args.max_strings_per_rule = compiled.max_strings_per_rule;
     // `yarac` has already printed the warnings.
     args.no_warnings = true;
-    Ok(Rules { gathered: gather(compiled.files(&name.to_string_lossy())), variables: stored })
+    Ok(Rules { gathered: load_yara_cli(compiled.files(&name.to_string_lossy())), variables: stored })
 }
 
 fn variables(defines: &[Vec<u8>]) -> Result<Variables> {
-    let (variables, mistake) = Variables::read(defines);
-    match mistake {
+    let (variables, error) = Variables::read(defines);
+    match error {
         None => {}
-        Some(Mistake::NoValue) => tell(b"error: wrong syntax for `-d` option."),
-        Some(Mistake::Repeated) => return Err(complain(b"error: a variable is defined twice")),
+        Some(DefineError::NoValue) => tell(b"error: wrong syntax for `-d` option."),
+        Some(DefineError::Repeated) => return Err(print_error(b"error: a variable is defined twice")),
     }
     Ok(variables)
 }
@@ -97,11 +97,11 @@ fn variables(defines: &[Vec<u8>]) -> Result<Variables> {
 pub(super) fn module_data(args: &Args) -> Result<Vec<ModuleData>> {
     let read = |value: &Vec<u8>| {
         let Some(equals) = value.iter().position(|byte| *byte == b'=') else {
-            return Err(complain(b"error: wrong syntax for `-x` option."));
+            return Err(print_error(b"error: wrong syntax for `-x` option."));
         };
         let path = &value[equals + 1..];
         let bytes = fs::read(OsStr::from_bytes(path))
-            .map_err(|_| complain(&[b"error: could not open file \"", path, b"\"."].concat()))?;
+            .map_err(|_| print_error(&[b"error: could not open file \"", path, b"\"."].concat()))?;
         Ok(ModuleData { module: String::from_utf8_lossy(&value[..equals]).into_owned(), bytes })
     };
     args.module_data.iter().map(read).collect()
@@ -111,12 +111,12 @@ pub(super) fn module_data(args: &Args) -> Result<Vec<ModuleData>> {
 pub(super) struct Spooled(File);
 
 impl Spooled {
-    /// Reads `path` to its end if it is a pipe. That may take long, so it first waits until the rules are `checked`.
-    pub(super) fn if_pipe(path: &Path, checked: &mut dyn FnMut() -> Result<()>) -> Result<Option<Self>> {
+    /// Reads `path` to its end if it is a pipe. That may take long, so it first waits until the rules are `wait_for_check`.
+    pub(super) fn if_pipe(path: &Path, wait_for_check: &mut dyn FnMut() -> Result<()>) -> Result<Option<Self>> {
         if !fs::metadata(path).is_ok_and(|metadata| metadata.file_type().is_fifo()) {
             return Ok(None);
         }
-        checked()?;
+        wait_for_check()?;
         let copy = || -> io::Result<File> {
             let mut file = tempfile::tempfile()?;
             io::copy(&mut File::open(path)?, &mut file)?;

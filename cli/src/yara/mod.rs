@@ -30,26 +30,26 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use rules::Units;
-use scanner::wire::{HashWish, ModuleData, Settings, Unanswered};
+use scanner::wire::{HashPolicy, ModuleData, RuleFailure, Settings};
 use tokio::time::Instant;
 
 use crate::{
-    render::{are_answers_watched, print_bytes as say, tell_bytes as tell},
-    report::Shown,
-    scan::{self, Answer, ListedFile, NotListed, Plan, RulesFailed, Trouble, Verdict, Walk},
+    render::{eprint_bytes as tell, print_bytes as say, stdout_is_terminal},
+    report::AlreadyReported,
+    scan::{self, FileReport, ListedFile, Outcome, RulesFailed, ScanFailure, ScanPlan, SkipReason, Walk},
 };
 
 pub use args::Tool;
 
 use args::Args;
-use check::{check, show};
+use check::{check, print_diagnostics};
 use input::{Rules, Spooled};
 use print::{Printer, escaped_path};
 
 /// The default for `--timeout`, the same as in yara.
-const TIMEOUT_S: i64 = 1_000_000;
+const DEFAULT_TIMEOUT_S: i64 = 1_000_000;
 /// Size below which a single file is scanned without the prefilter, because preparing it would not pay off.
-const WORTH_PREPARING_BYTES: u64 = 16 << 20;
+const MIN_PREFILTER_BYTES: u64 = 16 << 20;
 
 /// A command line of `yara` or `yarac`.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ pub struct Invocation {
 }
 
 /// Returns the tool and its arguments if this process was started as one: by its name, or by its first argument.
-pub fn asked_for() -> Option<Invocation> {
+pub fn detect_invocation() -> Option<Invocation> {
     let mut args = std::env::args_os();
     let program = PathBuf::from(args.next()?);
     let tool = program.file_name().and_then(Tool::named).or_else(|| Tool::named(&args.next()?))?;
@@ -69,7 +69,7 @@ pub fn asked_for() -> Option<Invocation> {
 /// Runs with the arguments of `yara` or `yarac`. Most errors are printed here, in their format.
 pub fn run(invocation: &Invocation) -> Result<()> {
     let tool = invocation.tool;
-    let mut args = args::parse(tool, &invocation.args).map_err(|line| complain(&line))?;
+    let mut args = args::parse(tool, &invocation.args).map_err(|line| print_error(&line))?;
     args.negate &= !args.count; // with both flags, yara counts the matching rules
     if args.version {
         return say(format!("{}\n", engine::engine_version()).as_bytes());
@@ -84,7 +84,7 @@ pub fn run(invocation: &Invocation) -> Result<()> {
     let Some((last, rule_files)) = files.split_last().filter(|(_, rule_files)| !rule_files.is_empty()) else {
         let (name, usage) = (tool.name(), usage(tool));
         let text = format!("{name}: wrong number of arguments\n{usage}\n\nTry `--help` for more options");
-        return Err(complain(text.as_bytes()));
+        return Err(print_error(text.as_bytes()));
     };
     if tool == Tool::Yarac {
         return yarac::compile(&args, rule_files, Path::new(last));
@@ -118,15 +118,15 @@ fn check_and_scan(args: &Args, rules: &Rules, module_data: Vec<ModuleData>, targ
     std::thread::scope(|scope| {
         let checking = std::thread::Builder::new().spawn_scoped(scope, || check(args, rules));
         let mut checking = Some(checking.context("failed to start a thread")?);
-        let mut checked = || {
+        let mut wait_for_check = || {
             let Some(checking) = checking.take() else { return Ok(()) };
-            show(args, &checking.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)?;
+            print_diagnostics(args, &checking.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)?;
             if args.statistics { say(check::statistics(args, rules)?.as_bytes()) } else { Ok(()) }
         };
-        let result = scan_target(args, rules, module_data, target, &mut checked);
-        checked()?;
+        let result = scan_target(args, rules, module_data, target, &mut wait_for_check);
+        wait_for_check()?;
         match result {
-            Err(error) if error.is::<RulesFailed>() => Err(complain(format!("error: {error:#}").as_bytes())),
+            Err(error) if error.is::<RulesFailed>() => Err(print_error(format!("error: {error:#}").as_bytes())),
             other => other,
         }
     })
@@ -137,7 +137,7 @@ fn scan_target(
     rules: &Rules,
     module_data: Vec<ModuleData>,
     target: &Path,
-    checked: &mut dyn FnMut() -> Result<()>,
+    wait_for_check: &mut dyn FnMut() -> Result<()>,
 ) -> Result<()> {
     let (sources, table) = table::prepare(&rules.gathered, &rules.variables);
     let settings = Settings {
@@ -149,138 +149,144 @@ fn scan_target(
         module_data,
         trace: trace::needed(args, &sources),
     };
-    let is_folder = target.is_dir();
-    if args.scan_list && is_folder {
-        checked()?;
-        return Err(complain(b"error: cannot use a directory as scan list."));
+    let is_dir = target.is_dir();
+    if args.scan_list && is_dir {
+        wait_for_check()?;
+        return Err(print_error(b"error: cannot use a directory as scan list."));
     }
     let list = match args.scan_list.then(|| fs::read(target)) {
         None => None,
         Some(Ok(list)) => Some(list),
         Some(Err(_)) => {
-            checked()?;
-            return Err(complain(&[b"error: could not open file \"", target.as_os_str().as_bytes(), b"\"."].concat()));
+            wait_for_check()?;
+            return Err(print_error(
+                &[b"error: could not open file \"", target.as_os_str().as_bytes(), b"\"."].concat(),
+            ));
         }
     };
-    let is_one = !is_folder && list.is_none();
-    let spooled = if is_one { Spooled::if_pipe(target, checked)? } else { None };
-    let one_file = spooled.as_ref().map_or_else(|| target.to_owned(), Spooled::path);
-    let is_small = is_one && fs::metadata(&one_file).is_ok_and(|metadata| metadata.len() < WORTH_PREPARING_BYTES);
+    let is_single_file = !is_dir && list.is_none();
+    let spooled = if is_single_file { Spooled::if_pipe(target, wait_for_check)? } else { None };
+    let single_file = spooled.as_ref().map_or_else(|| target.to_owned(), Spooled::path);
+    let is_small =
+        is_single_file && fs::metadata(&single_file).is_ok_and(|metadata| metadata.len() < MIN_PREFILTER_BYTES);
     let mut printer = Printer::new(args, &table);
     let mut out = Output::new();
     let mut failed = false;
     let walk = Walk { recursive: args.recursive, follow_links: !args.no_follow_symlinks };
     let list = |put: &mut dyn FnMut(ListedFile) -> bool| match &list {
-        None if is_folder => {
-            folder(args, walk, target, put);
+        None if is_dir => {
+            queue_dir(args, walk, target, put);
         }
         None => {
-            put(ListedFile { path: one_file.clone(), size: 0 });
+            put(ListedFile { path: single_file.clone(), size: 0 });
         }
         Some(list) => {
             let list = list.strip_suffix(b"\n").unwrap_or(list);
             let lines = list.split(|byte| *byte == b'\n').take_while(|_| !list.is_empty());
-            lines.map(listed).all(|path| match path.is_dir() {
-                true => folder(args, walk, path, put),
+            lines.map(scan_list_path).all(|path| match path.is_dir() {
+                true => queue_dir(args, walk, path, put),
                 false => put(ListedFile { path: path.to_owned(), size: 0 }),
             });
         }
     };
     // Compiling all rules as one unit is faster, but cannot identify a rule without a result. In that case, retry.
-    for as_one in [is_small && !args.negate, false] {
+    for as_one_unit in [is_small && !args.negate, false] {
         // `--negate` needs every rule to run, because only rules that ran are reported as not matching.
-        let sieve = !args.negate && !as_one;
-        let plan = plan(args, table::program(sources.clone(), sieve), settings.clone(), sieve, is_one);
-        let mut is_unclear = false;
-        scan::scan(&plan, list, |answer, _| {
-            let Some(answer) = answer else { return out.flush() };
-            checked()?;
+        let prefilter = !args.negate && !as_one_unit;
+        let plan = plan(args, table::program(sources.clone(), prefilter), settings.clone(), prefilter, is_single_file);
+        let mut needs_split = false;
+        scan::scan(&plan, list, |report, _| {
+            let Some(report) = report else { return out.flush() };
+            wait_for_check()?;
             // Printed with `-w` too: the output may be incomplete.
-            answer.prefilter_warnings().for_each(|warning| tell(format!("warning: {warning}").as_bytes()));
-            let Answer { path, verdict, .. } = answer;
-            let path = if is_one { target } else { &path };
-            if as_one && matches!(&verdict, Verdict::Scanned { unanswered, .. } if !unanswered.is_empty()) {
-                is_unclear = true;
+            report.prefilter_warnings().for_each(|warning| tell(format!("warning: {warning}").as_bytes()));
+            let FileReport { path, outcome, .. } = report;
+            let path = if is_single_file { target } else { &path };
+            if as_one_unit && matches!(&outcome, Outcome::Scanned { rule_failures, .. } if !rule_failures.is_empty()) {
+                needs_split = true;
                 return Ok(());
             }
-            let (hits, trouble) = match verdict {
-                Verdict::Scanned { hits, unanswered, output, .. } => {
+            let (hits, failure) = match outcome {
+                Outcome::Scanned { hits, rule_failures, output, .. } => {
                     out.buffer.extend(output);
-                    for Unanswered { rule, why, .. } in unanswered {
+                    for RuleFailure { rule, reason, .. } in rule_failures {
                         failed = true;
                         tell(
                             &[
                                 b"error scanning ",
                                 &escaped_path(path)[..],
-                                format!(": rule \"{rule}\": {why}").as_bytes(),
+                                format!(": rule \"{rule}\": {reason}").as_bytes(),
                             ]
                             .concat(),
                         );
                     }
                     (hits, None)
                 }
-                Verdict::Trouble(trouble) => (Vec::new(), Some(trouble)),
+                Outcome::Failed(failure) => (Vec::new(), Some(failure)),
             };
-            let matched = if trouble.is_none() { printer.file(path, &hits, &mut out.buffer) } else { 0 };
-            if args.count && is_one && trouble.is_none() {
+            let matched = if failure.is_none() { printer.file(path, &hits, &mut out.buffer) } else { 0 };
+            if args.count && is_single_file && failure.is_none() {
                 out.buffer.extend(format!("{matched}\n").bytes());
-            } else if args.count && !is_one {
+            } else if args.count && !is_single_file {
                 out.buffer.extend([&escaped_path(path)[..], format!(": {matched}\n").as_bytes()].concat());
             }
-            if let Some(trouble) = trouble {
+            if let Some(failure) = failure {
                 failed = true;
                 out.flush()?;
-                tell(&[b"error scanning ", &escaped_path(path)[..], b": ", words(&trouble, path).as_bytes()].concat());
+                tell(
+                    &[b"error scanning ", &escaped_path(path)[..], b": ", failure_message(&failure, path).as_bytes()]
+                        .concat(),
+                );
             }
             out.flush_if_due()
         })?;
-        if !is_unclear {
+        if !needs_split {
             break;
         }
     }
     out.flush()?;
-    if failed && is_one { Err(Shown.into()) } else { Ok(()) }
+    if failed && is_single_file { Err(AlreadyReported.into()) } else { Ok(()) }
 }
 
 /// Returns the path on a line of a scan list. Strips a Windows byte order mark and line ending, unless a file with the
 /// literal name exists.
-fn listed(line: &[u8]) -> &Path {
+fn scan_list_path(line: &[u8]) -> &Path {
     let path = |bytes| Path::new(OsStr::from_bytes(bytes));
-    let typed = path(line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line).trim_ascii_end());
-    if !path(line).exists() && typed.exists() { typed } else { path(line) }
+    let trimmed = path(line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line).trim_ascii_end());
+    if !path(line).exists() && trimmed.exists() { trimmed } else { path(line) }
 }
 
 /// Queues the files of a directory. Returns `false` if `put` ended the walk.
-fn folder(args: &Args, walk: Walk, folder: &Path, put: &mut dyn FnMut(ListedFile) -> bool) -> bool {
+fn queue_dir(args: &Args, walk: Walk, dir: &Path, put: &mut dyn FnMut(ListedFile) -> bool) -> bool {
     let mut each = |file: ListedFile| {
         let limit = u64::try_from(args.skip_larger).unwrap_or(0);
         if limit > 0 && file.size >= limit {
-            let why = format!(" ({} bytes) because it's larger than {limit} bytes.", file.size);
-            tell(&[b"skipping ", &escaped_path(&file.path)[..], why.as_bytes()].concat());
+            let reason = format!(" ({} bytes) because it's larger than {limit} bytes.", file.size);
+            tell(&[b"skipping ", &escaped_path(&file.path)[..], reason.as_bytes()].concat());
             return true;
         }
         put(file)
     };
     // yara silently skips unreadable directories.
-    walk.folder(folder, &mut each, &mut |path, why| {
-        if matches!(why, NotListed::KernelView) {
+    walk.visit(dir, &mut each, &mut |path, reason| {
+        if matches!(reason, SkipReason::PseudoFs) {
             tell(&[b"skipping ", &escaped_path(path)[..], b" because it is a pseudo file system."].concat());
         }
     })
 }
 
-fn plan(args: &Args, units: Arc<Units>, settings: Settings, sieve: bool, is_one: bool) -> Plan {
-    let seconds = args.timeout.unwrap_or(TIMEOUT_S);
+fn plan(args: &Args, units: Arc<Units>, settings: Settings, prefilter: bool, is_single_file: bool) -> ScanPlan {
+    let seconds = args.timeout.unwrap_or(DEFAULT_TIMEOUT_S);
     // For a single file, 0 means no limit.
-    let seconds = if is_one && seconds <= 0 { TIMEOUT_S } else { seconds.clamp(0, TIMEOUT_S) };
+    let seconds = if is_single_file && seconds <= 0 { DEFAULT_TIMEOUT_S } else { seconds.clamp(0, DEFAULT_TIMEOUT_S) };
     let timeout = Duration::from_secs(seconds.unsigned_abs());
     let scanners = args.threads.map_or_else(scan::cores, |threads| usize::try_from(threads).unwrap_or(1).max(1));
-    Plan {
+    ScanPlan {
         units,
-        scanners: if is_one { 1 } else { scanners },
-        launcher: scan::launcher(timeout, settings, sieve),
-        hash: HashWish::Never,
-        deadline: (!is_one).then(|| Instant::now() + timeout),
+        scanners: if is_single_file { 1 } else { scanners },
+        launcher: scan::launcher(timeout, settings, prefilter),
+        hash: HashPolicy::Never,
+        deadline: (!is_single_file).then(|| Instant::now() + timeout),
         interrupt: None, // signals terminate the process immediately, as with yara
     }
 }
@@ -290,19 +296,19 @@ fn as_limit(given: Option<i64>) -> Option<u32> {
 }
 
 /// Describes why a file has no result, using yara's message where one exists.
-fn words(trouble: &Trouble, path: &Path) -> String {
+fn failure_message(failure: &ScanFailure, path: &Path) -> String {
     let is_process_id = path.as_os_str().as_bytes().iter().all(u8::is_ascii_digit);
-    match trouble {
-        Trouble::NotOpened(_) if is_process_id && !path.as_os_str().is_empty() => {
+    match failure {
+        ScanFailure::NotOpened(_) if is_process_id && !path.as_os_str().is_empty() => {
             "could not open file (the memory of processes is not scanned; use yara for that)".to_owned()
         }
         // `yara` treats a pipe or a device as an empty file, so it has no message for these.
-        Trouble::NotOpened(error) if error.kind() == ErrorKind::Other => format!("could not open file ({error})"),
-        Trouble::NotOpened(_) => "could not open file".to_owned(),
-        Trouble::TimedOut => "scanning timed out".to_owned(),
-        Trouble::Unreadable => "could not map file".to_owned(),
-        Trouble::Crashed(how) => format!("the scanner died at it ({how})"),
-        Trouble::Failed(message) => message.clone(),
+        ScanFailure::NotOpened(error) if error.kind() == ErrorKind::Other => format!("could not open file ({error})"),
+        ScanFailure::NotOpened(_) => "could not open file".to_owned(),
+        ScanFailure::TimedOut => "scanning timed out".to_owned(),
+        ScanFailure::Unreadable => "could not map file".to_owned(),
+        ScanFailure::Crashed(exit) => format!("the scanner died at it ({exit})"),
+        ScanFailure::Failed(message) => message.clone(),
     }
 }
 
@@ -313,14 +319,14 @@ struct Output {
 }
 
 impl Output {
-    const LARGE: usize = 64 << 10;
+    const FLUSH_BYTES: usize = 64 << 10;
 
     fn new() -> Self {
-        Self { buffer: Vec::new(), is_terminal: are_answers_watched() }
+        Self { buffer: Vec::new(), is_terminal: stdout_is_terminal() }
     }
 
     fn flush_if_due(&mut self) -> Result<()> {
-        if self.is_terminal || self.buffer.len() >= Self::LARGE { self.flush() } else { Ok(()) }
+        if self.is_terminal || self.buffer.len() >= Self::FLUSH_BYTES { self.flush() } else { Ok(()) }
     }
 
     fn flush(&mut self) -> Result<()> {
@@ -331,7 +337,7 @@ impl Output {
 }
 
 /// Prints an error line, and returns an error that prints nothing more.
-fn complain(line: &[u8]) -> anyhow::Error {
+fn print_error(line: &[u8]) -> anyhow::Error {
     tell(line);
-    Shown.into()
+    AlreadyReported.into()
 }

@@ -25,9 +25,9 @@ impl<'a> Printer<'a> {
     /// Appends the output for one file and returns its number of matching rules. With `--negate`, `hits` are the rules
     /// that do not match.
     pub(super) fn file(&mut self, path: &Path, hits: &[Hit], out: &mut Vec<u8>) -> u64 {
-        let place = |hit: &Hit| self.table.place(&hit.namespace, &hit.rule);
-        let mut hits: Vec<_> = hits.iter().filter_map(|hit| Some((place(hit)?, hit))).collect();
-        hits.sort_by_key(|(place, _)| *place);
+        let index = |hit: &Hit| self.table.index_of(&hit.namespace, &hit.rule);
+        let mut hits: Vec<_> = hits.iter().filter_map(|hit| Some((index(hit)?, hit))).collect();
+        hits.sort_by_key(|(index, _)| *index);
         let limit = (self.args.max_rules != 0).then_some(self.args.max_rules);
         let mut matched = 0;
         let mut hits = hits.into_iter().peekable();
@@ -36,11 +36,11 @@ impl<'a> Printer<'a> {
         while next < self.table.rules.len() {
             let is_full = |matched| limit.is_some_and(|limit| matched >= limit);
             if !self.args.negate && !is_full(self.matched) {
-                let Some((place, _)) = hits.peek() else { break };
-                next = *place;
+                let Some((index, _)) = hits.peek() else { break };
+                next = *index;
             }
-            let hit = hits.next_if(|(place, _)| *place == next).map(|(_, hit)| hit);
-            if let Some(hit) = hit.filter(|hit| !self.args.count && self.is_wanted(hit)) {
+            let hit = hits.next_if(|(index, _)| *index == next).map(|(_, hit)| hit);
+            if let Some(hit) = hit.filter(|hit| !self.args.count && self.passes_filters(hit)) {
                 self.rule(next, path, hit, out);
             }
             if hit.is_some() != self.args.negate {
@@ -55,7 +55,7 @@ impl<'a> Printer<'a> {
         matched
     }
 
-    fn is_wanted(&self, hit: &Hit) -> bool {
+    fn passes_filters(&self, hit: &Hit) -> bool {
         let Args { tags, identifiers, .. } = self.args;
         // `--identifier` takes precedence over `--tag`.
         if identifiers.is_empty() {
@@ -65,13 +65,13 @@ impl<'a> Printer<'a> {
         }
     }
 
-    fn rule(&self, place: usize, path: &Path, hit: &Hit, out: &mut Vec<u8>) {
-        let Args { namespace, tags_shown, meta, .. } = self.args;
+    fn rule(&self, rule_index: usize, path: &Path, hit: &Hit, out: &mut Vec<u8>) {
+        let Args { namespace, print_tags, meta, .. } = self.args;
         if *namespace {
             out.extend([hit.namespace.as_bytes(), b":"].concat());
         }
         out.extend([hit.rule.as_bytes(), b" "].concat());
-        if *tags_shown {
+        if *print_tags {
             out.extend(format!("[{}] ", hit.tags.join(",")).bytes());
         }
         if *meta {
@@ -86,15 +86,15 @@ impl<'a> Printer<'a> {
         out.push(b'\n');
         if self.args.prints_matches() {
             for found in &hit.matches {
-                self.found(place, found, out);
+                self.pattern_match(rule_index, found, out);
             }
         }
     }
 
-    fn found(&self, rule: usize, found: &PatternMatch, out: &mut Vec<u8>) {
+    fn pattern_match(&self, rule: usize, found: &PatternMatch, out: &mut Vec<u8>) {
         let PatternMatch { pattern, offset, length: _, data, xor_key } = found;
-        let known = self.table.pattern(rule, pattern);
-        let name = known.map_or(pattern, |known| &known.name);
+        let entry = self.table.pattern(rule, pattern);
+        let name = entry.map_or(pattern, |entry| &entry.name);
         write(out, format_args!("{offset:#x}:"));
         if self.args.string_length {
             // Like yara, print the length of the stored data and not of the whole match.
@@ -109,7 +109,7 @@ impl<'a> Printer<'a> {
         }
         if self.args.strings {
             out.extend(b": ");
-            if known.is_some_and(|known| known.is_hex) {
+            if entry.is_some_and(|entry| entry.is_hex) {
                 hex(data, out);
             } else {
                 text(data, 0, out);

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use rules::{Gathered, GatheredSource, RuleOutline, Units, reworded};
+use rules::{RuleOutline, Units, YaraCliSource, YaraCliSources, rename_patterns};
 use types::RulesetSource;
 
 use super::variables::Variables;
@@ -11,96 +11,100 @@ use super::variables::Variables;
 #[derive(Debug, Default)]
 pub(super) struct RuleTable {
     /// Rules in file order, and in source order within a file.
-    pub(super) rules: Vec<KnownRule>,
+    pub(super) rules: Vec<RuleEntry>,
     /// Indexes into `rules`, by namespace and name.
-    places: BTreeMap<String, BTreeMap<String, usize>>,
+    indexes: BTreeMap<String, BTreeMap<String, usize>>,
 }
 
 #[derive(Debug)]
-pub(super) struct KnownRule {
+pub(super) struct RuleEntry {
     namespace: String,
     name: String,
     /// Patterns by the name that the scanners report.
-    patterns: BTreeMap<String, KnownPattern>,
+    patterns: BTreeMap<String, PatternEntry>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct KnownPattern {
+pub(super) struct PatternEntry {
     /// The name in the original source.
     pub(super) name: String,
     pub(super) is_hex: bool,
 }
 
 impl RuleTable {
-    pub(super) fn place(&self, namespace: &str, rule: &str) -> Option<usize> {
-        self.places.get(namespace)?.get(rule).copied()
+    pub(super) fn index_of(&self, namespace: &str, rule: &str) -> Option<usize> {
+        self.indexes.get(namespace)?.get(rule).copied()
     }
 
-    pub(super) fn pattern(&self, rule: usize, name: &str) -> Option<&KnownPattern> {
+    pub(super) fn pattern(&self, rule: usize, name: &str) -> Option<&PatternEntry> {
         self.rules.get(rule)?.patterns.get(name)
     }
 }
 
 /// Returns the rule table and the sources for the scanners, with variables substituted and ambiguous anonymous patterns
 /// named.
-pub(super) fn prepare(gathered: &Gathered, variables: &Variables) -> (Vec<RulesetSource>, RuleTable) {
+pub(super) fn prepare(gathered: &YaraCliSources, variables: &Variables) -> (Vec<RulesetSource>, RuleTable) {
     let constants = variables.constants();
     let constants: Vec<_> = constants.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let mut sources = Vec::new();
-    let mut known: Vec<(usize, KnownRule)> = Vec::new();
-    for of_namespace in &gathered.sources {
-        let GatheredSource { source, rules, .. } = of_namespace;
+    let mut entries: Vec<(usize, RuleEntry)> = Vec::new();
+    for namespace_source in &gathered.sources {
+        let YaraCliSource { source, rules, .. } = namespace_source;
         let mut renamed = BTreeMap::new();
         for rule in rules {
             let patterns = patterns(&source.text, rule, &mut renamed);
             if !rule.is_private {
                 let (namespace, name) = (source.namespace.clone(), rule.name.clone());
-                known.push((of_namespace.file_at(rule.range.start), KnownRule { namespace, name, patterns }));
+                entries.push((namespace_source.file_at(rule.range.start), RuleEntry { namespace, name, patterns }));
             }
         }
-        let text = reworded(&source.text, rules, &renamed);
+        let text = rename_patterns(&source.text, rules, &renamed);
         let text = rules::replace_variables(&text, &constants).map_or(text, |replaced| replaced.text);
         sources.push(RulesetSource { namespace: source.namespace.clone(), text });
     }
-    known.sort_by_key(|(file, _)| *file);
+    entries.sort_by_key(|(file, _)| *file);
     let mut table = RuleTable::default();
-    for (place, (_, rule)) in known.into_iter().enumerate() {
-        table.places.entry(rule.namespace.clone()).or_default().insert(rule.name.clone(), place);
+    for (index, (_, rule)) in entries.into_iter().enumerate() {
+        table.indexes.entry(rule.namespace.clone()).or_default().insert(rule.name.clone(), index);
         table.rules.push(rule);
     }
     (sources, table)
 }
 
 /// Returns the units to scan with: split by rule if the prefilter is used, and otherwise unsplit.
-pub(super) fn program(sources: Vec<RulesetSource>, sieve: bool) -> Arc<Units> {
-    Arc::new(if sieve { rules::program(&rules::split(sources), None).units } else { Units::whole(sources) })
+pub(super) fn program(sources: Vec<RulesetSource>, prefilter: bool) -> Arc<Units> {
+    Arc::new(if prefilter {
+        rules::program(&rules::split(sources), None).units
+    } else {
+        Units::from_whole_sources(sources)
+    })
 }
 
 /// Returns a rule's patterns by name.
 ///
 /// Matches of anonymous patterns are indistinguishable. If a rule has both hex and other anonymous patterns, they get
 /// generated names, which are recorded in `renamed` by source offset.
-fn patterns(text: &str, rule: &RuleOutline, renamed: &mut BTreeMap<usize, String>) -> BTreeMap<String, KnownPattern> {
+fn patterns(text: &str, rule: &RuleOutline, renamed: &mut BTreeMap<usize, String>) -> BTreeMap<String, PatternEntry> {
     let anonymous = || rule.patterns.iter().filter(|pattern| &text[pattern.name.clone()] == "$");
     let is_mixed = anonymous().any(|pattern| pattern.is_hex) && anonymous().any(|pattern| !pattern.is_hex);
     let mut patterns = BTreeMap::new();
     for pattern in &rule.patterns {
         let name = text[pattern.name.clone()].to_owned();
-        let known = if is_mixed && name == "$" {
-            let known = format!("$0anonymous{}", patterns.len());
-            renamed.insert(pattern.name.start, known.clone());
-            known
+        let entries = if is_mixed && name == "$" {
+            let entries = format!("$0anonymous{}", patterns.len());
+            renamed.insert(pattern.name.start, entries.clone());
+            entries
         } else {
             name.clone()
         };
-        patterns.insert(known, KnownPattern { name, is_hex: pattern.is_hex });
+        patterns.insert(entries, PatternEntry { name, is_hex: pattern.is_hex });
     }
     patterns
 }
 
 #[cfg(test)]
 mod tests {
-    use rules::{RuleFile, gather};
+    use rules::{RuleFile, load_yara_cli};
 
     use super::*;
 
@@ -111,7 +115,7 @@ mod tests {
             path: String::new(),
             bytes: text.as_bytes().to_vec(),
         };
-        let gathered = gather(vec![
+        let gathered = load_yara_cli(vec![
             file("b", "rule z { condition: true } private rule p { condition: true }"),
             file("a", "rule y { strings: $ = \"a\" $ = { 61 } condition: any of them }"),
             file("b", "rule x { condition: z }"),
@@ -119,7 +123,7 @@ mod tests {
         let (_, table) = prepare(&gathered, &Variables::default());
         let names: Vec<_> = table.rules.iter().map(|rule| rule.name.as_str()).collect();
         assert_eq!(names, ["z", "y", "x"]);
-        assert_eq!((table.place("b", "x"), table.place("a", "x")), (Some(2), None));
+        assert_eq!((table.index_of("b", "x"), table.index_of("a", "x")), (Some(2), None));
         let anonymous = |name: &str| table.pattern(1, name).map(|pattern| (pattern.name.as_str(), pattern.is_hex));
         assert_eq!([anonymous("$0anonymous0"), anonymous("$0anonymous1")], [Some(("$", false)), Some(("$", true))]);
     }

@@ -13,22 +13,22 @@ pub(super) struct Variables(pub(super) Vec<(String, Variable)>);
 
 /// An error in a variable definition.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Mistake {
+pub(super) enum DefineError {
     /// The definition has no `=`. `yara` reports this and continues without this and all later variables.
     NoValue,
     Repeated,
 }
 
 impl Variables {
-    pub(super) fn read(defines: &[Vec<u8>]) -> (Self, Option<Mistake>) {
+    pub(super) fn read(defines: &[Vec<u8>]) -> (Self, Option<DefineError>) {
         let mut variables: Vec<(String, Variable)> = Vec::new();
         for define in defines {
             let Some(equals) = define.iter().position(|byte| *byte == b'=') else {
-                return (Self(variables), Some(Mistake::NoValue));
+                return (Self(variables), Some(DefineError::NoValue));
             };
             let name = String::from_utf8_lossy(&define[..equals]).into_owned();
-            if variables.iter().any(|(known, _)| *known == name) {
-                return (Self(variables), Some(Mistake::Repeated));
+            if variables.iter().any(|(existing, _)| *existing == name) {
+                return (Self(variables), Some(DefineError::Repeated));
             }
             variables.push((name, value(&define[equals + 1..])));
         }
@@ -38,7 +38,7 @@ impl Variables {
     /// Replaces the values of compiled rules. A variable must exist there and keep its type.
     pub(super) fn update(&mut self, given: Self) -> Result<(), String> {
         for (name, value) in given.0 {
-            let Some((_, stored)) = self.0.iter_mut().find(|(known, _)| *known == name) else {
+            let Some((_, stored)) = self.0.iter_mut().find(|(existing, _)| *existing == name) else {
                 return Err(format!("error: the rules were compiled without the variable {name:?}"));
             };
             if discriminant(stored) != discriminant(&value) {
@@ -62,7 +62,7 @@ fn value(text: &[u8]) -> Variable {
     let digits = word.strip_prefix('-').unwrap_or(word);
     let is_number = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_digit());
     match digits.split_once('.') {
-        Some((whole, rest)) if !whole.is_empty() && is_number(whole) && is_number(rest) => {
+        Some((integer, rest)) if !integer.is_empty() && is_number(integer) && is_number(rest) => {
             word.parse().map_or_else(|_| as_text(), Variable::Float)
         }
         None if !digits.is_empty() && is_number(digits) => word.parse().map_or_else(|_| as_text(), Variable::Integer),
@@ -103,23 +103,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_have_the_type_they_look_like() {
+    fn value_types_are_inferred_from_syntax() {
         let given = ["a=-5", "b=1.5", "c=true", "d=1.2.3", "e=", "f=a \"b\"\n\u{e9}", "g=.5", "h=2."];
-        let (variables, mistake) = Variables::read(&given.map(|define| define.as_bytes().to_vec()));
-        assert_eq!(mistake, None);
+        let (variables, error) = Variables::read(&given.map(|define| define.as_bytes().to_vec()));
+        assert_eq!(error, None);
         let constants: Vec<_> = variables.constants().into_values().collect();
         let expected = ["(-5)", "(1.5)", "1", "\"1.2.3\"", "\"\"", "\"a \\\"b\\\"\\x0a\\xc3\\xa9\"", "\".5\"", "(2.0)"];
         assert_eq!(constants, expected);
     }
 
     #[test]
-    fn mistakes_end_the_reading() {
+    fn parsing_stops_at_first_error() {
         let read = |given: &[&str]| {
             let given: Vec<_> = given.iter().map(|define| define.as_bytes().to_vec()).collect();
-            let (variables, mistake) = Variables::read(&given);
-            (variables.0.len(), mistake)
+            let (variables, error) = Variables::read(&given);
+            (variables.0.len(), error)
         };
-        assert_eq!(read(&["a=1", "b", "c=1"]), (1, Some(Mistake::NoValue)));
-        assert_eq!(read(&["a=1", "a=2"]), (1, Some(Mistake::Repeated)));
+        assert_eq!(read(&["a=1", "b", "c=1"]), (1, Some(DefineError::NoValue)));
+        assert_eq!(read(&["a=1", "a=2"]), (1, Some(DefineError::Repeated)));
     }
 }

@@ -6,14 +6,14 @@ use anyhow::{Context as _, Result};
 
 use super::{
     args::Args,
-    check::{check, show},
+    check::{check, print_diagnostics},
     compiled::CompiledRules,
     input,
 };
 
 pub(super) fn compile(args: &Args, rule_files: &[OsString], output: &Path) -> Result<()> {
     let rules = input::sources(args, rule_files)?;
-    show(args, &check(args, &rules)?)?;
+    print_diagnostics(args, &check(args, &rules)?)?;
     let defines = args.defines[..rules.variables.0.len()].to_vec();
     let bytes = CompiledRules::new(&rules.gathered, defines, args.max_strings_per_rule).encode()?;
     fs::write(output, bytes).with_context(|| format!("failed to write {}", output.display()))

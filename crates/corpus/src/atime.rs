@@ -43,8 +43,8 @@ pub struct Names(Dir);
 
 impl Names {
     /// Returns whether the directory is on a pseudo file system such as `/proc` or `/sys`.
-    pub fn is_kernel_view(&self) -> bool {
-        self.0.fd().is_ok_and(crate::local::kernel_view::is_one)
+    pub fn is_pseudo_fs(&self) -> bool {
+        self.0.fd().is_ok_and(crate::local::pseudo_fs::is_pseudo_fs)
     }
 }
 

@@ -51,7 +51,7 @@ impl Ctimes {
         self.0[file.0 as usize] = ns;
     }
 
-    /// Returns a 32-bit hash of the change times, for [`crate::Manifest::again`].
+    /// Returns a 32-bit hash of the change times, for [`crate::Manifest::discriminator`].
     pub fn fingerprint(&self) -> u32 {
         let [a, b, c, d, ..] = *Digest::of(&self.payload()).as_bytes();
         u32::from_le_bytes([a, b, c, d])
@@ -62,11 +62,11 @@ impl Ctimes {
     }
 
     /// Decodes a stored object. Fails with [`Error::Format`] for another kind of object or a newer format, and with
-    /// [`Error::Damaged`] if it is corrupt.
+    /// [`Error::Corrupt`] if it is corrupt.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let (_, payload) = frame::unpack(KIND, MAX_SEGMENT_FILES * ROW_BYTES, bytes)?;
         let (rows, []) = payload.as_chunks::<ROW_BYTES>() else {
-            return Err(Error::Damaged { what: "its change times have the wrong length" });
+            return Err(Error::Corrupt { reason: "its change times have the wrong length" });
         };
         Ok(rows.iter().copied().map(i64::from_le_bytes).collect())
     }
@@ -87,23 +87,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_and_unknown_times_survive_encoding() {
+    fn known_and_unknown_times_round_trip() {
         let mut ctimes = Ctimes::unknown(3);
         ctimes.set(FileOrdinal(0), -5);
         ctimes.set(FileOrdinal(2), 1_700_000_000_123_456_789);
-        let read = Ctimes::decode(&ctimes.encode()).unwrap();
-        let times = [0, 1, 2, 3].map(|file| read.get(FileOrdinal(file)));
+        let decoded = Ctimes::decode(&ctimes.encode()).unwrap();
+        let times = [0, 1, 2, 3].map(|file| decoded.get(FileOrdinal(file)));
         assert_eq!(times, [Some(-5), None, Some(1_700_000_000_123_456_789), None]);
     }
 
     #[test]
-    fn damage_is_an_error() {
+    fn rejects_corrupt_object() {
         let bytes = (0..20).collect::<Ctimes>().encode();
         for len in 0..bytes.len() {
             assert!(Ctimes::decode(&bytes[..len]).is_err(), "cut to {len} bytes");
         }
         for payload in [&[1; ROW_BYTES - 1][..], &vec![0; (MAX_SEGMENT_FILES + 1) * ROW_BYTES]] {
-            assert!(matches!(Ctimes::decode(&frame::pack(KIND, payload).1), Err(Error::Damaged { .. })));
+            assert!(matches!(Ctimes::decode(&frame::pack(KIND, payload).1), Err(Error::Corrupt { .. })));
         }
     }
 }

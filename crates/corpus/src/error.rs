@@ -13,13 +13,13 @@ pub enum Error {
     #[error("the corpus folder {path:?} does not exist")]
     Missing { path: PathBuf },
     #[error("the corpus folder {path:?} is not a folder")]
-    NotAFolder { path: PathBuf },
+    NotADirectory { path: PathBuf },
     #[error("failed to open the corpus folder {path:?}")]
     Open { path: PathBuf, source: io::Error },
     #[error("the corpus folder {path:?} holds Dragnet's own state; scanning it would make new files to scan for ever")]
     OwnState { path: PathBuf },
     #[error("the corpus folder {path:?} is a view of the running kernel and holds no files; name a folder on a disk")]
-    NotStored { path: PathBuf },
+    PseudoFs { path: PathBuf },
     #[error(
         "the corpus folder {path:?} does not resolve to a folder in its approved location; check for symbolic links"
     )]
@@ -31,8 +31,8 @@ pub enum Error {
     /// The object is of the wrong kind, or in a format that this build cannot read.
     #[error("the object is not {expected} that this program can read")]
     Format { expected: &'static str },
-    #[error("the object is damaged: {what}")]
-    Damaged { what: &'static str },
+    #[error("the object is damaged: {reason}")]
+    Corrupt { reason: &'static str },
     /// The object is a valid manifest, but not the expected one.
     #[error("the manifest is {found}, not {expected}")]
     Digest { expected: Digest, found: Digest },
@@ -44,13 +44,13 @@ impl Error {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Url { .. }
-            | Self::NotAFolder { .. }
+            | Self::NotADirectory { .. }
             | Self::OwnState { .. }
-            | Self::NotStored { .. }
+            | Self::PseudoFs { .. }
             | Self::NotApproved { .. }
             | Self::Format { .. }
             | Self::Digest { .. } => false,
-            Self::Missing { .. } | Self::Vanished { .. } | Self::Damaged { .. } => true,
+            Self::Missing { .. } | Self::Vanished { .. } | Self::Corrupt { .. } => true,
             Self::Open { source, .. } => source.kind() != io::ErrorKind::PermissionDenied,
         }
     }

@@ -48,16 +48,16 @@ pub(crate) fn pack(kind: Kind, payload: &[u8]) -> (Digest, Bytes) {
 
 /// Verifies an object and returns its digest and payload. Decompression stops once it exceeds `limit` bytes.
 pub(crate) fn unpack(kind: Kind, limit: usize, object: &[u8]) -> Result<(Digest, Vec<u8>), Error> {
-    let foreign = Error::Damaged { what: "it does not begin as our objects do" };
-    let Some((header, compressed)) = object.split_at_checked(HEADER_BYTES) else { return Err(foreign) };
+    let bad_magic = Error::Corrupt { reason: "it does not begin as our objects do" };
+    let Some((header, compressed)) = object.split_at_checked(HEADER_BYTES) else { return Err(bad_magic) };
     let Some((&[tag, format], digest)) = header.strip_prefix(MAGIC).and_then(|rest| rest.split_first_chunk()) else {
-        return Err(foreign);
+        return Err(bad_magic);
     };
     if (tag, format) != (kind.tag, kind.format) {
         // The digest covers both bytes, so it matches the expected ones only if they were corrupted.
         let is_corrupt = decompress(compressed, limit).is_ok_and(|payload| kind.digest(&payload).as_bytes() == digest);
         return Err(if is_corrupt {
-            Error::Damaged { what: "its header is corrupt" }
+            Error::Corrupt { reason: "its header is corrupt" }
         } else {
             Error::Format { expected: kind.name }
         });
@@ -65,27 +65,27 @@ pub(crate) fn unpack(kind: Kind, limit: usize, object: &[u8]) -> Result<(Digest,
     let payload = decompress(compressed, limit)?;
     let found = kind.digest(&payload);
     if found.as_bytes() != digest {
-        return Err(Error::Damaged { what: "its content does not have the digest it states" });
+        return Err(Error::Corrupt { reason: "its content does not have the digest it states" });
     }
     Ok((found, payload))
 }
 
 fn decompress(compressed: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
-    let broken = |_| Error::Damaged { what: "its content cannot be decompressed" };
-    let mut decoder = zstd::Decoder::with_buffer(compressed).map_err(broken)?;
-    decoder.window_log_max(MAX_WINDOW_LOG).map_err(broken)?;
+    let corrupt = |_| Error::Corrupt { reason: "its content cannot be decompressed" };
+    let mut decoder = zstd::Decoder::with_buffer(compressed).map_err(corrupt)?;
+    decoder.window_log_max(MAX_WINDOW_LOG).map_err(corrupt)?;
     let mut payload = Vec::new();
-    decoder.take(limit as u64 + 1).read_to_end(&mut payload).map_err(broken)?;
+    decoder.take(limit as u64 + 1).read_to_end(&mut payload).map_err(corrupt)?;
     if payload.len() > limit {
-        return Err(Error::Damaged { what: "its content is larger than any could be" });
+        return Err(Error::Corrupt { reason: "its content is larger than any could be" });
     }
     Ok(payload)
 }
 
 /// Reads little-endian fields from the front of a payload. Methods return `None` at its end.
-pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
+pub(crate) struct FieldReader<'a>(pub(crate) &'a [u8]);
 
-impl<'a> Fields<'a> {
+impl<'a> FieldReader<'a> {
     pub(crate) fn take(&mut self, bytes: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(bytes)?;
         self.0 = rest;

@@ -45,16 +45,16 @@ impl Hashes {
     }
 
     /// Decodes a stored object. Fails with [`Error::Format`] for another kind of object or a newer format, and with
-    /// [`Error::Damaged`] if it is corrupt.
+    /// [`Error::Corrupt`] if it is corrupt.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let (_, payload) = frame::unpack(KIND, MAX_SEGMENT_FILES * ROW_BYTES, bytes)?;
         let (rows, []) = payload.as_chunks::<ROW_BYTES>() else {
-            return Err(Error::Damaged { what: "its hashes have the wrong length" });
+            return Err(Error::Corrupt { reason: "its hashes have the wrong length" });
         };
         let parse = |&[present, ref hash @ ..]: &[u8; ROW_BYTES]| match present {
             0 => Ok(None),
             1 => Ok(Some(Digest::from_bytes(*hash))),
-            _ => Err(Error::Damaged { what: "a hash is neither there nor not" }),
+            _ => Err(Error::Corrupt { reason: "a hash is neither there nor not" }),
         };
         rows.iter().map(parse).collect::<Result<_, _>>().map(Self)
     }
@@ -65,23 +65,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hashes_survive_and_missing_ones_stay_missing() {
+    fn present_and_missing_hashes_round_trip() {
         let mut hashes = Hashes::unknown(3);
         hashes.set(FileOrdinal(1), Digest::of(b"one"));
-        let read = Hashes::decode(&hashes.encode()).unwrap();
-        assert_eq!(read, hashes);
-        assert_eq!(read.get(FileOrdinal(1)), Some(Digest::of(b"one")));
-        assert_eq!((read.get(FileOrdinal(0)), read.get(FileOrdinal(3))), (None, None));
+        let decoded = Hashes::decode(&hashes.encode()).unwrap();
+        assert_eq!(decoded, hashes);
+        assert_eq!(decoded.get(FileOrdinal(1)), Some(Digest::of(b"one")));
+        assert_eq!((decoded.get(FileOrdinal(0)), decoded.get(FileOrdinal(3))), (None, None));
     }
 
     #[test]
-    fn damage_is_an_error() {
+    fn rejects_corrupt_object() {
         let bytes = Hashes(vec![Some(Digest::of(b"a")); 20]).encode();
         for len in 0..bytes.len() {
             assert!(Hashes::decode(&bytes[..len]).is_err(), "cut to {len} bytes");
         }
         for payload in [&[1; ROW_BYTES - 1][..], &[2; ROW_BYTES], &vec![0; (MAX_SEGMENT_FILES + 1) * ROW_BYTES]] {
-            assert!(matches!(Hashes::decode(&frame::pack(KIND, payload).1), Err(Error::Damaged { .. })));
+            assert!(matches!(Hashes::decode(&frame::pack(KIND, payload).1), Err(Error::Corrupt { .. })));
         }
     }
 }

@@ -7,24 +7,24 @@ use std::fmt::Write as _;
 /// Ordinary text is unchanged. Invalid UTF-8, control characters, line separators and characters that reorder or hide
 /// text (common in malware names) become `\xNN` per byte. A backslash becomes `\\`.
 pub fn display_key(key: &[u8]) -> String {
-    let mut shown = String::with_capacity(key.len());
+    let mut escaped = String::with_capacity(key.len());
     for chunk in key.utf8_chunks() {
         for c in chunk.valid().chars() {
             match c {
-                '\\' => shown.push_str(r"\\"),
-                c if is_deceptive(c) => push_escaped(&mut shown, c.encode_utf8(&mut [0; 4]).as_bytes()),
-                c => shown.push(c),
+                '\\' => escaped.push_str(r"\\"),
+                c if is_deceptive(c) => push_escaped(&mut escaped, c.encode_utf8(&mut [0; 4]).as_bytes()),
+                c => escaped.push(c),
             }
         }
-        push_escaped(&mut shown, chunk.invalid());
+        push_escaped(&mut escaped, chunk.invalid());
     }
-    shown
+    escaped
 }
 
 /// The inverse of [`display_key`]. A backslash that does not start an escape is literal, so unescaped names work too.
-pub fn parse_key(shown: &str) -> Vec<u8> {
-    let mut key = Vec::with_capacity(shown.len());
-    let mut rest = shown.as_bytes();
+pub fn parse_key(escaped: &str) -> Vec<u8> {
+    let mut key = Vec::with_capacity(escaped.len());
+    let mut rest = escaped.as_bytes();
     while let Some((&byte, after)) = rest.split_first() {
         let (byte, after) = if byte == b'\\' { parse_escape(after).unwrap_or((byte, after)) } else { (byte, after) };
         key.push(byte);
@@ -33,9 +33,9 @@ pub fn parse_key(shown: &str) -> Vec<u8> {
     key
 }
 
-fn push_escaped(shown: &mut String, bytes: &[u8]) {
+fn push_escaped(escaped: &mut String, bytes: &[u8]) {
     for byte in bytes {
-        write!(shown, "\\x{byte:02x}").expect("writing to a string does not fail");
+        write!(escaped, "\\x{byte:02x}").expect("writing to a string does not fail");
     }
 }
 
@@ -66,7 +66,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn text_stays_readable_and_the_rest_is_escaped() {
+    fn escapes_only_unsafe_bytes() {
         assert_eq!(display_key("bin/größe 漢字".as_bytes()), "bin/größe 漢字");
         assert_eq!(display_key(b"a\xff\n\x1b[2J\\x41"), r"a\xff\x0a\x1b[2J\\x41");
         assert_eq!(display_key("invoice\u{202e}fdp.exe".as_bytes()), r"invoice\xe2\x80\xaefdp.exe");
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn escapes_typed_by_hand_need_not_be_perfect() {
+    fn invalid_escapes_are_literal() {
         assert_eq!(parse_key(r"C:\dir\x4"), br"C:\dir\x4");
         assert_eq!(parse_key(r"\x4A\x4a\xzz\"), br"JJ\xzz\");
         assert_eq!(parse_key(r"\x+1"), br"\x+1");
@@ -82,15 +82,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_shown_reads_back(key in prop::collection::vec(any::<u8>(), 0..60)) {
+        fn any_key_round_trips(key in prop::collection::vec(any::<u8>(), 0..60)) {
             prop_assert_eq!(parse_key(&display_key(&key)), key);
         }
 
         #[test]
-        fn text_with_odd_characters_reads_back(key in r"[\\x0-9a-f\u{0}-\u{300}\u{2000}-\u{2100}]{0,40}") {
-            let shown = display_key(key.as_bytes());
-            prop_assert!(!shown.chars().any(is_deceptive));
-            prop_assert_eq!(parse_key(&shown), key.into_bytes());
+        fn text_with_deceptive_characters_round_trips(key in r"[\\x0-9a-f\u{0}-\u{300}\u{2000}-\u{2100}]{0,40}") {
+            let escaped = display_key(key.as_bytes());
+            prop_assert!(!escaped.chars().any(is_deceptive));
+            prop_assert_eq!(parse_key(&escaped), key.into_bytes());
         }
     }
 }

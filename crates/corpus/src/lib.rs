@@ -12,29 +12,29 @@
 //! was listed*: the etag identifies that content, and a file with a different etag is a different file.
 //!
 //! This crate does not read or hash file contents, follow symbolic links, or keep state between listings other than
-//! [`Known`]. [`Source`] supports local directories; buckets are handled by the scan worker.
+//! [`FileIndex`]. [`Source`] supports local directories; buckets are handled by the scan worker.
 
 pub mod atime;
 mod ctimes;
 mod entry;
 mod error;
 mod frame;
+mod glob;
 mod hashes;
+mod index;
 mod key;
-mod known;
 mod local;
 mod manifest;
 mod packer;
-mod patterns;
 mod source;
 
 pub use ctimes::{Ctime, Ctimes};
 pub use entry::FileEntry;
 pub use error::Error;
+pub use glob::GlobFilter;
 pub use hashes::Hashes;
+pub use index::{Change, Diff, FileIndex, TouchedFile};
 pub use key::{display_key, is_deceptive, parse_key};
-pub use known::{Diff, Known, Seen, Touched};
 pub use manifest::Manifest;
 pub use packer::Packer;
-pub use patterns::Patterns;
-pub use source::{Listed, Listing, NotOpened, Opener, Source};
+pub use source::{Listing, ListingSummary, OpenError, Opener, Source};

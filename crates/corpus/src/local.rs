@@ -5,8 +5,8 @@
 
 mod beneath;
 mod confined;
-pub(crate) mod kernel_view;
 mod mounts;
+pub(crate) mod pseudo_fs;
 mod walk;
 
 use std::{
@@ -23,37 +23,37 @@ use types::Exception;
 
 pub(crate) use walk::Walk;
 
-use crate::{Error, FileEntry, NotOpened};
+use crate::{Error, FileEntry, OpenError};
 
 #[derive(Clone, Debug)]
-pub(crate) struct Folder {
+pub(crate) struct LocalDir {
     path: PathBuf,
     /// The directory that `path` must not lead out of.
     approved: Option<PathBuf>,
     /// Directories that listings skip.
-    pub(crate) never_list: Vec<PathBuf>,
+    pub(crate) exclude_dirs: Vec<PathBuf>,
 }
 
-impl Folder {
+impl LocalDir {
     pub(crate) fn open(path: PathBuf, approved: Option<PathBuf>) -> Result<Self, Error> {
-        let folder = Self { path, approved, never_list: Vec::new() };
-        folder.descriptor()?;
-        Ok(folder)
+        let dir = Self { path, approved, exclude_dirs: Vec::new() };
+        dir.open_root()?;
+        Ok(dir)
     }
 
     pub(crate) fn walk(&self) -> Walk {
-        Walk::begin(self.clone())
+        Walk::new(self.clone())
     }
 
     /// Opens the root directory. Do not keep it for long: if the directory is replaced, all its files would appear to
     /// be gone.
-    pub(crate) fn root(&self) -> Result<Root, NotOpened> {
-        self.descriptor().map(Root::new).map_err(|error| NotOpened::Hindered(error.to_string()))
+    pub(crate) fn root(&self) -> Result<Root, OpenError> {
+        self.open_root().map(Root::new).map_err(|error| OpenError::Transient(error.to_string()))
     }
 
     /// Returns whether the path leads to a directory without files that is not the `recorded` one.
     pub(crate) fn seems_unmounted(&self, recorded: &types::Mount) -> bool {
-        self.descriptor().is_ok_and(|root| !mounts::is_recorded_root(&root, recorded)) && self.walk().next().is_none()
+        self.open_root().is_ok_and(|root| !mounts::is_recorded_root(&root, recorded)) && self.walk().next().is_none()
     }
 
     pub(crate) fn path_of(&self, key: &[u8]) -> Vec<u8> {
@@ -65,7 +65,7 @@ impl Folder {
         path
     }
 
-    fn descriptor(&self) -> Result<OwnedFd, Error> {
+    fn open_root(&self) -> Result<OwnedFd, Error> {
         let path = || self.path.clone();
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let opened = match &self.approved {
@@ -75,7 +75,7 @@ impl Folder {
         opened.map_err(|error| match error {
             Errno::XDEV if self.approved.is_some() => Error::NotApproved { path: path() },
             Errno::NOENT => Error::Missing { path: path() },
-            Errno::NOTDIR => Error::NotAFolder { path: path() },
+            Errno::NOTDIR => Error::NotADirectory { path: path() },
             error => Error::Open { path: path(), source: error.into() },
         })
     }
@@ -84,60 +84,60 @@ impl Folder {
 /// An open corpus root, for opening a batch of files. It holds directory descriptors, so it must be short-lived.
 #[derive(Debug)]
 pub(crate) struct Root {
-    folder: OwnedFd,
+    dir: OwnedFd,
     /// Key of the directory that contained the last file.
-    last: Vec<u8>,
+    last_parent: Vec<u8>,
     /// That directory's descriptor, cached once a second file in it is opened. Path resolution is half the cost of an
     /// open.
-    open: Option<OwnedFd>,
+    parent_fd: Option<OwnedFd>,
 }
 
 impl Root {
-    fn new(folder: OwnedFd) -> Self {
-        Self { folder, last: Vec::new(), open: None }
+    fn new(dir: OwnedFd) -> Self {
+        Self { dir, last_parent: Vec::new(), parent_fd: None }
     }
 
-    pub(crate) fn open_file(&mut self, entry: &FileEntry) -> Result<File, NotOpened> {
+    pub(crate) fn open_file(&mut self, entry: &FileEntry) -> Result<File, OpenError> {
         let file = self.open_key(&entry.key).map_err(|error| match error {
             // Only a nested mount has failed, since the root still responds. Use `fstatfs`, because `fstat` may be
             // cached.
-            Errno::NOTCONN | Errno::TIMEDOUT | Errno::HOSTDOWN if fstatfs(&self.folder).is_ok() => {
-                NotOpened::Excepted(Exception::Unreadable)
+            Errno::NOTCONN | Errno::TIMEDOUT | Errno::HOSTDOWN if fstatfs(&self.dir).is_ok() => {
+                OpenError::Outcome(Exception::Unreadable)
             }
-            error => not_opened(error),
+            error => classify_open_error(error),
         })?;
         crate::atime::preserve(&file);
-        let stat = fstat(&file).map_err(not_opened)?;
-        if is_listed(entry, &stat) { Ok(file.into()) } else { Err(NotOpened::Excepted(Exception::Gone)) }
+        let stat = fstat(&file).map_err(classify_open_error)?;
+        if matches_entry(entry, &stat) { Ok(file.into()) } else { Err(OpenError::Outcome(Exception::Gone)) }
     }
 
     fn open_key(&mut self, key: &[u8]) -> Result<OwnedFd, Errno> {
         // Without NONBLOCK, a FIFO that replaced the file would block forever.
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
         let Some(slash) = key.iter().rposition(|byte| *byte == b'/') else {
-            return beneath::open(&self.folder, key, flags);
+            return beneath::open(&self.dir, key, flags);
         };
         let (parent, name) = (&key[..slash], &key[slash + 1..]);
-        if parent != self.last {
-            self.last.clear();
-            self.last.extend_from_slice(parent);
-            self.open = None;
-            return beneath::open(&self.folder, key, flags);
+        if parent != self.last_parent {
+            self.last_parent.clear();
+            self.last_parent.extend_from_slice(parent);
+            self.parent_fd = None;
+            return beneath::open(&self.dir, key, flags);
         }
-        let open = match self.open.take() {
+        let open = match self.parent_fd.take() {
             Some(open) => open,
-            None => beneath::open(&self.folder, parent, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC)?,
+            None => beneath::open(&self.dir, parent, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC)?,
         };
-        beneath::open_in(self.open.insert(open), name, flags)
+        beneath::open_in(self.parent_fd.insert(open), name, flags)
     }
 }
 
-pub(crate) fn still_same(entry: &FileEntry, file: &File) -> bool {
-    fstat(file).is_ok_and(|stat| is_listed(entry, &stat))
+pub(crate) fn is_unchanged(entry: &FileEntry, file: &File) -> bool {
+    fstat(file).is_ok_and(|stat| matches_entry(entry, &stat))
 }
 
-fn is_listed(entry: &FileEntry, stat: &Stat) -> bool {
-    file_type(stat) == FileType::RegularFile && Etag::parse(&entry.etag) == Some(Etag::of(stat))
+fn matches_entry(entry: &FileEntry, stat: &Stat) -> bool {
+    file_type(stat) == FileType::RegularFile && Etag::parse(&entry.etag) == Some(Etag::from_stat(stat))
 }
 
 fn file_type(stat: &Stat) -> FileType {
@@ -145,7 +145,7 @@ fn file_type(stat: &Stat) -> FileType {
 }
 
 fn etag(stat: &Stat) -> String {
-    let Etag { inode, modified_ns, size } = Etag::of(stat);
+    let Etag { inode, modified_ns, size } = Etag::from_stat(stat);
     format!("{inode:x}-{modified_ns:x}-{size:x}")
 }
 
@@ -162,7 +162,7 @@ struct Etag {
 }
 
 impl Etag {
-    fn of(stat: &Stat) -> Self {
+    fn from_stat(stat: &Stat) -> Self {
         let modified_ns = i128::from(stat.st_mtime) * 1_000_000_000 + i128::from(stat.st_mtime_nsec);
         Self { inode: stat.st_ino, modified_ns, size: size(stat) }
     }
@@ -170,16 +170,16 @@ impl Etag {
     /// Parses an etag that `etag` wrote, or returns `None`. This runs twice per scanned file and is cheaper than
     /// formatting.
     fn parse(text: &str) -> Option<Self> {
-        let mut numbers = text.split('-').map(hexadecimal);
+        let mut numbers = text.split('-').map(parse_hex);
         let (inode, modified_ns, size) = (numbers.next()??, numbers.next()??, numbers.next()??);
-        let is_all = numbers.next().is_none();
+        let is_complete = numbers.next().is_none();
         let (inode, size) = (inode.try_into().ok()?, size.try_into().ok()?);
-        is_all.then_some(Self { inode, modified_ns: modified_ns.cast_signed(), size })
+        is_complete.then_some(Self { inode, modified_ns: modified_ns.cast_signed(), size })
     }
 }
 
 /// Parses a canonical hexadecimal number: lowercase, without a sign or leading zeros.
-fn hexadecimal(text: &str) -> Option<u128> {
+fn parse_hex(text: &str) -> Option<u128> {
     let is_canonical = text == "0" || !text.starts_with(['0', '+']);
     let is_lower = !text.bytes().any(|byte| byte.is_ascii_uppercase());
     if is_canonical && is_lower { u128::from_str_radix(text, 16).ok() } else { None }
@@ -199,16 +199,16 @@ fn size(stat: &Stat) -> u64 {
 }
 
 /// Classifies an `open` error. A file that was replaced by something else counts as gone.
-fn not_opened(error: Errno) -> NotOpened {
+fn classify_open_error(error: Errno) -> OpenError {
     match error {
         Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::ISDIR | Errno::NXIO | Errno::NODEV | Errno::STALE => {
-            NotOpened::Excepted(Exception::Gone)
+            OpenError::Outcome(Exception::Gone)
         }
         // Transient: out of descriptors or memory, or the file server is not responding.
         Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::NOTCONN | Errno::TIMEDOUT | Errno::HOSTDOWN => {
-            NotOpened::Hindered(format!("files of the corpus cannot be opened: {error}"))
+            OpenError::Transient(format!("files of the corpus cannot be opened: {error}"))
         }
-        _ => NotOpened::Excepted(Exception::Unreadable),
+        _ => OpenError::Outcome(Exception::Unreadable),
     }
 }
 
@@ -217,26 +217,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_the_listed_one_by_its_whole_etag_alone() {
+    fn file_matches_entry_only_with_the_exact_etag() {
         let stat = fstat(tempfile::tempfile().unwrap()).unwrap();
         let entry = |etag: &str| FileEntry { key: b"file".to_vec(), size: size(&stat), etag: etag.to_owned() };
         let right = etag(&stat);
-        assert!(is_listed(&entry(&right), &stat));
+        assert!(matches_entry(&entry(&right), &stat));
         for wrong in [format!("{right}0"), right[..right.len() - 1].to_owned(), format!("0{right}"), String::new()] {
-            assert!(!is_listed(&entry(&wrong), &stat), "{wrong} is not {right}");
+            assert!(!matches_entry(&entry(&wrong), &stat), "{wrong} is not {right}");
         }
     }
 
     #[test]
-    fn what_is_wrong_here_says_nothing_of_the_file() {
-        for here in [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::NOTCONN] {
-            assert!(matches!(not_opened(here), NotOpened::Hindered(_)), "{here}");
+    fn resource_errors_are_transient() {
+        for error in [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::NOTCONN] {
+            assert!(matches!(classify_open_error(error), OpenError::Transient(_)), "{error}");
         }
-        assert_eq!(not_opened(Errno::ACCESS), NotOpened::Excepted(Exception::Unreadable));
+        assert_eq!(classify_open_error(Errno::ACCESS), OpenError::Outcome(Exception::Unreadable));
     }
 
     #[test]
-    fn an_etag_is_read_as_it_was_written_and_in_no_other_way() {
+    fn etag_parses_only_its_canonical_form() {
         for modified_ns in [0, 1_700_000_000_123_456_789, -1, i128::from(i64::MIN) * 1_000_000_000] {
             let written = Etag { inode: 0xa1, modified_ns, size: u64::MAX };
             let text = format!("{:x}-{modified_ns:x}-{:x}", written.inode, written.size);

@@ -5,7 +5,7 @@ use types::{Digest, MAX_SEGMENT_FILES, SegmentDescriptor};
 
 use crate::{
     Error, FileEntry,
-    frame::{self, Fields, Kind},
+    frame::{self, FieldReader, Kind},
 };
 
 const KIND: Kind = Kind { name: "a manifest", tag: b'M', format: 1 };
@@ -20,7 +20,7 @@ pub struct Manifest {
     pub files: Vec<FileEntry>,
     /// Distinguishes segments with equal entries, whose files were restored after deletion or have different change
     /// times.
-    pub again: u32,
+    pub discriminator: u32,
 }
 
 impl Manifest {
@@ -35,14 +35,14 @@ impl Manifest {
 
     /// Decodes a manifest and verifies that it has the `expected` digest.
     ///
-    /// Fails with [`Error::Format`] for another kind of object or a newer format, [`Error::Damaged`] if it is corrupt,
+    /// Fails with [`Error::Format`] for another kind of object or a newer format, [`Error::Corrupt`] if it is corrupt,
     /// and [`Error::Digest`] for a different valid manifest.
     pub fn decode(expected: &Digest, bytes: &[u8]) -> Result<Self, Error> {
         let (found, payload) = frame::unpack(KIND, MAX_PAYLOAD_BYTES, bytes)?;
         if found != *expected {
             return Err(Error::Digest { expected: *expected, found });
         }
-        parse(&payload).ok_or(Error::Damaged { what: "it is not a list of files within the limits of a segment" })
+        parse(&payload).ok_or(Error::Corrupt { reason: "it is not a list of files within the limits of a segment" })
     }
 
     /// Returns the summary that the orchestrator stores for the segment.
@@ -64,8 +64,8 @@ impl Manifest {
             payload.extend_from_slice(&size.to_le_bytes());
             push_string(&mut payload, etag.as_bytes(), FileEntry::MAX_ETAG_BYTES);
         }
-        if self.again > 0 {
-            payload.extend_from_slice(&self.again.to_le_bytes());
+        if self.discriminator > 0 {
+            payload.extend_from_slice(&self.discriminator.to_le_bytes());
         }
         payload
     }
@@ -78,7 +78,7 @@ fn push_string(payload: &mut Vec<u8>, string: &[u8], max: usize) {
 }
 
 fn parse(payload: &[u8]) -> Option<Manifest> {
-    let mut fields = Fields(payload);
+    let mut fields = FieldReader(payload);
     let count = usize::try_from(u32::from_le_bytes(fields.array()?)).ok()?;
     if !(1..=MAX_SEGMENT_FILES).contains(&count) {
         return None;
@@ -90,13 +90,13 @@ fn parse(payload: &[u8]) -> Option<Manifest> {
         let etag = str::from_utf8(fields.string(FileEntry::MAX_ETAG_BYTES)?).ok()?.to_owned();
         files.push(FileEntry { key, size, etag });
     }
-    let again = if fields.is_empty() {
+    let discriminator = if fields.is_empty() {
         0
     } else {
         // 0 is never written, so that each manifest has exactly one encoding and digest.
-        Some(u32::from_le_bytes(fields.array()?)).filter(|again| *again > 0)?
+        Some(u32::from_le_bytes(fields.array()?)).filter(|discriminator| *discriminator > 0)?
     };
-    fields.is_empty().then_some(Manifest { files, again })
+    fields.is_empty().then_some(Manifest { files, discriminator })
 }
 
 #[cfg(test)]

@@ -5,11 +5,11 @@ use types::{MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES};
 use crate::{FileEntry, Manifest};
 
 /// Number of segments after which the size limit doubles.
-const OF_ONE_SIZE: usize = 64;
+const SEGMENTS_PER_SIZE: usize = 64;
 /// Number of doublings until segments reach their maximum size.
 const DOUBLINGS: usize = 4;
 /// Lowest limit on files per segment. For smaller jobs, the overhead outweighs the parallelism.
-const FEWEST_FILES: usize = 512;
+const MIN_FILE_LIMIT: usize = 512;
 
 /// Splits a stream of files into segments, keeping adjacent files together.
 ///
@@ -26,27 +26,27 @@ pub struct Packer {
 impl Packer {
     /// Creates a packer for segments of the maximum size.
     pub fn new() -> Self {
-        Self::after(usize::MAX)
+        Self::with_existing_segments(usize::MAX)
     }
 
     /// Creates a packer for a corpus that already has `segments` segments.
     ///
     /// A corpus's first segments are small, because each is assigned to one worker and the others would be idle near
     /// the end of a sweep. Later ones are at most about 1/64 of everything before them.
-    pub fn after(segments: usize) -> Self {
+    pub fn with_existing_segments(segments: usize) -> Self {
         Self { segments, ..Self::default() }
     }
 
     /// Returns the file and byte limits for the next segment.
     fn limits(&self) -> (usize, u64) {
-        let halvings = DOUBLINGS.saturating_sub(self.segments / OF_ONE_SIZE);
-        ((MAX_SEGMENT_FILES >> halvings).max(FEWEST_FILES), MAX_SEGMENT_BYTES >> halvings)
+        let halvings = DOUBLINGS.saturating_sub(self.segments / SEGMENTS_PER_SIZE);
+        ((MAX_SEGMENT_FILES >> halvings).max(MIN_FILE_LIMIT), MAX_SEGMENT_BYTES >> halvings)
     }
 
     /// Adds a file. If it does not fit in the current segment, returns that segment and starts a new one.
     pub fn push(&mut self, entry: FileEntry) -> Option<Manifest> {
-        let (most_files, most_bytes) = self.limits();
-        let fits = self.files.len() < most_files && self.bytes.saturating_add(entry.size) <= most_bytes;
+        let (max_files, max_bytes) = self.limits();
+        let fits = self.files.len() < max_files && self.bytes.saturating_add(entry.size) <= max_bytes;
         let full = if fits { None } else { self.take() };
         self.bytes = self.bytes.saturating_add(entry.size);
         self.files.push(entry);
@@ -62,7 +62,7 @@ impl Packer {
         self.bytes = 0;
         let files = std::mem::take(&mut self.files);
         self.segments = self.segments.saturating_add(usize::from(!files.is_empty()));
-        (!files.is_empty()).then_some(Manifest { files, again: 0 })
+        (!files.is_empty()).then_some(Manifest { files, discriminator: 0 })
     }
 }
 
@@ -83,24 +83,24 @@ mod tests {
     }
 
     #[test]
-    fn no_files_make_no_segment() {
+    fn empty_input_yields_no_segment() {
         assert!(pack([]).is_empty());
     }
 
     #[test]
-    fn a_segment_ends_at_the_limit_of_files() {
+    fn splits_at_the_file_limit() {
         let lengths: Vec<_> = pack(vec![0; 2 * MAX_SEGMENT_FILES + 1]).iter().map(Vec::len).collect();
         assert_eq!(lengths, [MAX_SEGMENT_FILES, MAX_SEGMENT_FILES, 1]);
     }
 
     #[test]
-    fn a_segment_ends_at_the_limit_of_bytes_and_may_reach_it() {
+    fn splits_above_the_byte_limit() {
         const HALF: u64 = MAX_SEGMENT_BYTES / 2;
         assert_eq!(pack([HALF, HALF, 1, HALF]), [vec![HALF, HALF], vec![1, HALF]]);
     }
 
     #[test]
-    fn a_larger_file_is_alone_wherever_it_comes() {
+    fn oversized_file_gets_its_own_segment() {
         const LARGE: u64 = MAX_SEGMENT_BYTES + 1;
         assert_eq!(
             pack([LARGE, 0, 1, LARGE, u64::MAX, 2]),
@@ -109,14 +109,15 @@ mod tests {
     }
 
     #[test]
-    fn a_small_corpus_is_cut_for_many_workers_and_a_large_one_into_few() {
+    fn segment_size_grows_with_the_corpus() {
         const MIB: u64 = 1 << 20;
         let bytes = |segments: &[Vec<u64>]| segments.iter().map(|files| files.iter().sum()).collect::<Vec<u64>>();
-        let small = bytes(&pack_with(Packer::after(0), vec![4 * MIB; 245]));
+        let small = bytes(&pack_with(Packer::with_existing_segments(0), vec![4 * MIB; 245]));
         assert_eq!((small.len(), small[0]), (62, 16 * MIB), "980 MiB");
-        let large = bytes(&pack_with(Packer::after(0), vec![16 * MIB; 64 * 64]));
+        let large = bytes(&pack_with(Packer::with_existing_segments(0), vec![16 * MIB; 64 * 64]));
         assert_eq!([0, 64, 128, 192, 256, 300].map(|at| large[at] / MIB), [16, 32, 64, 128, 256, 256]);
-        let files = pack_with(Packer::after(10), vec![0; 1_000]).iter().map(Vec::len).collect::<Vec<_>>();
+        let files =
+            pack_with(Packer::with_existing_segments(10), vec![0; 1_000]).iter().map(Vec::len).collect::<Vec<_>>();
         assert_eq!(files, [512, 488]);
     }
 }

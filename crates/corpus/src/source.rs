@@ -9,11 +9,11 @@ use crate::{Error, FileEntry, local};
 
 /// The reason why a file could not be opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum NotOpened {
+pub enum OpenError {
     /// A problem with the file, which becomes its outcome.
-    Excepted(Exception),
+    Outcome(Exception),
     /// A transient failure of the environment, unrelated to the file.
-    Hindered(String),
+    Transient(String),
 }
 
 /// The location of a corpus's files. It holds no open files, so it can be kept and cloned.
@@ -25,7 +25,7 @@ pub struct Source {
 /// The kind of storage.
 #[derive(Clone, Debug)]
 enum Kind {
-    Local(local::Folder),
+    Local(local::LocalDir),
 }
 
 /// An iterator over a corpus's files, in an order that depends only on their names.
@@ -44,7 +44,7 @@ enum ListingKind {
 
 /// The result of a complete listing, including what it could not read.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Listed {
+pub struct ListingSummary {
     pub skipped: Skipped,
     /// Keys of directories that were wholly or partly unreadable. The root is the empty key. The status of files below
     /// them is unknown.
@@ -58,7 +58,7 @@ pub struct Listed {
 impl Source {
     /// Opens `file:///absolute/folder`. The path to the directory itself may contain symbolic links.
     ///
-    /// Fails with [`Error::Url`], [`Error::Missing`], [`Error::NotAFolder`] or [`Error::Open`].
+    /// Fails with [`Error::Url`], [`Error::Missing`], [`Error::NotADirectory`] or [`Error::Open`].
     pub fn open(url: &str) -> Result<Self, Error> {
         Self::open_within(url, None)
     }
@@ -68,34 +68,34 @@ impl Source {
     /// The check is repeated for every listing and every [`Opener`]. It fails with [`Error::NotApproved`].
     pub fn open_within(url: &str, approved: Option<&str>) -> Result<Self, Error> {
         let (path, approved) = (Self::parse(url)?, approved.map(Self::parse).transpose()?);
-        Ok(Self { kind: Kind::Local(local::Folder::open(path, approved)?) })
+        Ok(Self { kind: Kind::Local(local::LocalDir::open(path, approved)?) })
     }
 
     fn parse(url: &str) -> Result<PathBuf, Error> {
-        let refused = |reason: &str| Error::Url { url: url.to_owned(), reason: reason.to_owned() };
+        let invalid = |reason: &str| Error::Url { url: url.to_owned(), reason: reason.to_owned() };
         if url.starts_with('/') {
-            return Err(refused(&format!("write it as a URL, file://{url}")));
+            return Err(invalid(&format!("write it as a URL, file://{url}")));
         }
-        let parsed = Url::parse(url).map_err(|error| refused(&error.to_string()))?;
+        let parsed = Url::parse(url).map_err(|error| invalid(&error.to_string()))?;
         if parsed.scheme() != "file" {
-            return Err(refused("this build lists file:// only"));
+            return Err(invalid("this build lists file:// only"));
         }
         // The URL parser would read `file:data` as `/data`. Do not guess what to scan.
         if !url.to_ascii_lowercase().starts_with("file://") || parsed.host().is_some() {
-            return Err(refused("the path must be absolute, with three slashes: file:///usr/bin"));
+            return Err(invalid("the path must be absolute, with three slashes: file:///usr/bin"));
         }
         if parsed.query().is_some() || parsed.fragment().is_some() {
-            return Err(refused("write '?' as %3F and '#' as %23"));
+            return Err(invalid("write '?' as %3F and '#' as %23"));
         }
-        parsed.to_file_path().map_err(|()| refused("it names no local path"))
+        parsed.to_file_path().map_err(|()| invalid("it names no local path"))
     }
 
     /// Excludes these directories from listings, so that Dragnet does not endlessly scan its own output. They are
     /// counted as special, and listing fails if one of them is the root.
     #[must_use]
-    pub fn never_list(mut self, folders: Vec<PathBuf>) -> Self {
+    pub fn exclude_dirs(mut self, dirs: Vec<PathBuf>) -> Self {
         match &mut self.kind {
-            Kind::Local(folder) => folder.never_list = folders,
+            Kind::Local(dir) => dir.exclude_dirs = dirs,
         }
         self
     }
@@ -103,13 +103,13 @@ impl Source {
     /// Starts a listing of the corpus.
     pub fn list(&self) -> Listing {
         let kind = match &self.kind {
-            Kind::Local(folder) => ListingKind::Local(Box::new(folder.walk())),
+            Kind::Local(dir) => ListingKind::Local(Box::new(dir.walk())),
         };
         Listing { kind }
     }
 
     /// Opens a file of the corpus for reading; see [`Opener::open_file`].
-    pub fn open_file(&self, entry: &FileEntry, max_bytes: u64) -> Result<File, NotOpened> {
+    pub fn open_file(&self, entry: &FileEntry, max_bytes: u64) -> Result<File, OpenError> {
         self.opener().open_file(entry, max_bytes)
     }
 
@@ -121,23 +121,23 @@ impl Source {
 
     /// Returns whether a file from [`Source::open_file`] still has the listed content. Call it after a scan, because
     /// findings in a file that changed meanwhile are invalid.
-    pub fn still_same(&self, entry: &FileEntry, file: &File) -> bool {
+    pub fn is_unchanged(&self, entry: &FileEntry, file: &File) -> bool {
         match &self.kind {
-            Kind::Local(_) => local::still_same(entry, file),
+            Kind::Local(_) => local::is_unchanged(entry, file),
         }
     }
 
     /// Returns whether the `recorded` root has been replaced by a directory without files.
     pub fn seems_unmounted(&self, recorded: &Mount) -> bool {
         match &self.kind {
-            Kind::Local(folder) => folder.seems_unmounted(recorded),
+            Kind::Local(dir) => dir.seems_unmounted(recorded),
         }
     }
 
     /// Returns the absolute path, for display and for the external variable `filepath`.
     pub fn path_of(&self, entry: &FileEntry) -> Vec<u8> {
         match &self.kind {
-            Kind::Local(folder) => folder.path_of(&entry.key),
+            Kind::Local(dir) => dir.path_of(&entry.key),
         }
     }
 }
@@ -156,13 +156,13 @@ impl Opener<'_> {
     /// Fails with `TooLarge`, without touching the file, if its listed size exceeds `max_bytes`; with `Gone` if it was
     /// deleted or replaced; and with `Unreadable` if it cannot be read or the key is invalid. A missing corpus root or
     /// a lack of descriptors is a transient failure, not an outcome.
-    pub fn open_file(&mut self, entry: &FileEntry, max_bytes: u64) -> Result<File, NotOpened> {
+    pub fn open_file(&mut self, entry: &FileEntry, max_bytes: u64) -> Result<File, OpenError> {
         if entry.size > max_bytes {
-            return Err(NotOpened::Excepted(Exception::TooLarge));
+            return Err(OpenError::Outcome(Exception::TooLarge));
         }
         let root = match (self.root.take(), &self.source.kind) {
             (Some(root), Kind::Local(_)) => root,
-            (None, Kind::Local(folder)) => folder.root()?,
+            (None, Kind::Local(dir)) => dir.root()?,
         };
         self.root.insert(root).open_file(entry)
     }
@@ -196,7 +196,7 @@ impl Listing {
     /// Returns the counts of the entries skipped so far.
     pub fn skipped(&self) -> Skipped {
         match &self.kind {
-            ListingKind::Local(walk) => walk.listed().skipped,
+            ListingKind::Local(walk) => walk.summary().skipped,
         }
     }
 
@@ -204,7 +204,7 @@ impl Listing {
     ///
     /// Fails like [`Source::open`] if the root could not be opened at the start, or with [`Error::Vanished`] if it has
     /// since been replaced. The results must then not be used, in particular to conclude that files are gone.
-    pub fn finish(mut self) -> Result<Listed, Error> {
+    pub fn finish(mut self) -> Result<ListingSummary, Error> {
         self.by_ref().for_each(drop);
         match self.kind {
             ListingKind::Local(walk) => walk.finish(),

@@ -508,14 +508,14 @@ mod tests {
         BatchDataset::new("packages", serde_json::from_value(spec).unwrap())
     }
 
-    fn refusal(change: impl FnOnce(&mut BatchDatasetSpec)) -> String {
+    fn rejection(change: impl FnOnce(&mut BatchDatasetSpec)) -> String {
         let mut dataset = dataset();
         change(&mut dataset.spec);
         dataset.validate_cel().unwrap_err().to_string()
     }
 
     #[test]
-    fn what_is_left_out_has_defaults() {
+    fn omitted_fields_have_defaults() {
         let dataset = dataset();
         dataset.validate_cel().unwrap();
         let spec = &dataset.spec;
@@ -524,13 +524,13 @@ mod tests {
     }
 
     #[test]
-    fn rules_say_what_to_write_instead() {
-        assert!(refusal(|spec| spec.version = "newest".into()).contains("000007-1f0c22ab"));
-        assert!(refusal(|spec| spec.rollout.wait = Span("169h".into())).contains("rollout.wait"));
-        assert!(refusal(|spec| spec.shards = 65).contains("between 1 and 64"));
-        assert!(refusal(|spec| spec.keep = 1).contains("needed for going back"));
+    fn validation_messages_give_a_remedy() {
+        assert!(rejection(|spec| spec.version = "newest".into()).contains("000007-1f0c22ab"));
+        assert!(rejection(|spec| spec.rollout.wait = Span("169h".into())).contains("rollout.wait"));
+        assert!(rejection(|spec| spec.shards = 65).contains("between 1 and 64"));
+        assert!(rejection(|spec| spec.keep = 1).contains("needed for going back"));
         assert!(
-            refusal(|spec| (spec.source, spec.build) = (None, Some(Build::default())))
+            rejection(|spec| (spec.source, spec.build) = (None, Some(Build::default())))
                 .contains("build requires source")
         );
     }

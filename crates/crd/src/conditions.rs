@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_says_whether_it_is_ready_moving_wrong_or_paused() {
+    fn every_kind_has_the_common_conditions() {
         for kind in KINDS {
             assert_eq!(kind.conditions()[..4], [Ready, Progressing, Degraded, Paused], "{kind}");
         }

@@ -113,31 +113,31 @@ mod tests {
         Corpus::new("incoming", serde_json::from_value(spec).unwrap())
     }
 
-    fn refusal(change: impl FnOnce(&mut Corpus)) -> String {
+    fn rejection(change: impl FnOnce(&mut Corpus)) -> String {
         let mut corpus = corpus();
         change(&mut corpus);
         corpus.validate_cel().unwrap_err().to_string()
     }
 
     #[test]
-    fn what_is_left_out_has_defaults() {
+    fn omitted_fields_have_defaults() {
         let corpus = corpus();
         corpus.validate_cel().unwrap();
         assert_eq!((corpus.spec.max_file_size.0.as_str(), corpus.spec.listing_interval.0.as_str()), ("512Mi", "5m"));
     }
 
     #[test]
-    fn rules_say_what_to_write_instead() {
-        assert!(refusal(|corpus| corpus.spec.url = "/samples".into()).contains("url must be s3://bucket/prefix"));
+    fn validation_messages_give_a_remedy() {
+        assert!(rejection(|corpus| corpus.spec.url = "/samples".into()).contains("url must be s3://bucket/prefix"));
         let token = "file:///var/run/secrets/kubernetes.io/serviceaccount";
-        assert!(refusal(|corpus| corpus.spec.url = token.into()).contains("url must be s3://bucket/prefix"));
-        assert!(refusal(|corpus| corpus.spec.listing_interval = Span("800h".into())).contains("between 1s and 720h"));
-        assert!(refusal(|corpus| corpus.spec.max_file_size = Quantity("3Gi".into())).contains("at most 2G"));
-        assert!(refusal(|corpus| corpus.metadata.name = Some("x".repeat(64))).contains("63 characters"));
+        assert!(rejection(|corpus| corpus.spec.url = token.into()).contains("url must be s3://bucket/prefix"));
+        assert!(rejection(|corpus| corpus.spec.listing_interval = Span("800h".into())).contains("between 1s and 720h"));
+        assert!(rejection(|corpus| corpus.spec.max_file_size = Quantity("3Gi".into())).contains("at most 2G"));
+        assert!(rejection(|corpus| corpus.metadata.name = Some("x".repeat(64))).contains("63 characters"));
     }
 
     #[test]
-    fn its_place_does_not_change() {
+    fn url_is_immutable() {
         let mut moved = corpus();
         moved.spec.url = "s3://samples/elsewhere".to_owned();
         let refused = moved.validate_cel_update(&corpus()).unwrap_err().to_string();

@@ -8,7 +8,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{ObjectCredentials, OrchestratorRef, PodOverrides, Resources, Span, schemas, shared::thousandths_of};
+use crate::{ObjectCredentials, OrchestratorRef, PodOverrides, Resources, Span, schemas, shared::millicores_of};
 
 /// A pool of identical scan workers.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -177,17 +177,19 @@ impl ScanWorkerSpec {
     pub fn requirements(&self) -> ResourceRequirements {
         let mut resources = self.resources.clone();
         let cores = u128::try_from(self.cores).unwrap_or(0) * 1000;
-        let beside = |written: Option<&Quantity>, fits: fn(u128, u128) -> bool| match written {
-            Some(written) if thousandths_of(written).is_none_or(|written| !fits(cores, written)) => written.clone(),
+        let default_within = |specified: Option<&Quantity>, fits: fn(u128, u128) -> bool| match specified {
+            Some(specified) if millicores_of(specified).is_none_or(|specified| !fits(cores, specified)) => {
+                specified.clone()
+            }
             _free => Quantity(self.cores.to_string()),
         };
-        let request = beside(resources.limits.get("cpu"), |cores, limit| cores <= limit);
-        let limit = beside(resources.requests.get("cpu"), |cores, request| cores >= request);
+        let request = default_within(resources.limits.get("cpu"), |cores, limit| cores <= limit);
+        let limit = default_within(resources.requests.get("cpu"), |cores, request| cores >= request);
         resources.requests.entry("cpu".to_owned()).or_insert(request);
         resources.limits.entry("cpu".to_owned()).or_insert(limit);
         // 512 MiB for the worker process and for each scanner.
         let memory = format!("{}Mi", 512 * (i64::from(self.cores) + 1));
-        resources.or(&[("memory", memory)]).requirements()
+        resources.with_defaults(&[("memory", memory)]).requirements()
     }
 }
 
@@ -212,11 +214,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cpus_are_those_of_cores_and_fit_what_is_written() {
+    fn cpu_defaults_to_cores_within_the_specified_bounds() {
         let cpus = |cores: i32, resources: serde_json::Value| {
             let spec = serde_json::json!({ "cores": cores, "resources": resources });
-            let made = serde_json::from_value::<ScanWorkerSpec>(spec).unwrap().requirements();
-            (made.requests.unwrap()["cpu"].0.clone(), made.limits.unwrap()["cpu"].0.clone())
+            let built = serde_json::from_value::<ScanWorkerSpec>(spec).unwrap().requirements();
+            (built.requests.unwrap()["cpu"].0.clone(), built.limits.unwrap()["cpu"].0.clone())
         };
         let pair = |request: &str, limit: &str| (request.to_owned(), limit.to_owned());
         assert_eq!(cpus(2, serde_json::json!({})), pair("2", "2"));

@@ -253,23 +253,23 @@ mod tests {
         YaraRuleset::new("web", serde_json::from_value(spec).unwrap())
     }
 
-    fn refusal(change: impl FnOnce(&mut YaraRulesetSpec)) -> String {
+    fn rejection(change: impl FnOnce(&mut YaraRulesetSpec)) -> String {
         let mut ruleset = ruleset();
         change(&mut ruleset.spec);
         ruleset.validate_cel().unwrap_err().to_string()
     }
 
     #[test]
-    fn a_good_ruleset_is_taken() {
+    fn valid_ruleset_is_accepted() {
         ruleset().validate_cel().unwrap();
     }
 
     #[test]
-    fn rules_say_what_to_write_instead() {
+    fn validation_messages_give_a_remedy() {
         let map = || Some(ConfigMapKey { name: "rules".into(), key: None });
-        assert!(refusal(|spec| spec.sources[0].config_map = map()).contains("either inline or configMap"));
-        assert!(refusal(|spec| spec.sources[0].inline = None).contains("either inline or configMap"));
-        assert!(refusal(|spec| spec.sources[0].name = "../x".into()).contains("begin with a letter or digit"));
-        assert!(refusal(|spec| spec.sources.clear()).contains("at least one entry"));
+        assert!(rejection(|spec| spec.sources[0].config_map = map()).contains("either inline or configMap"));
+        assert!(rejection(|spec| spec.sources[0].inline = None).contains("either inline or configMap"));
+        assert!(rejection(|spec| spec.sources[0].name = "../x".into()).contains("begin with a letter or digit"));
+        assert!(rejection(|spec| spec.sources.clear()).contains("at least one entry"));
     }
 }

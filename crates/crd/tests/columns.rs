@@ -16,16 +16,16 @@ fn every_column_shows_a_field_that_exists() {
         assert!(!columns.is_empty());
         for column in columns {
             let shown = format!("{} of {}: {}", column.name, crd.spec.names.kind, column.json_path);
-            assert!(shows(&schema, &conditions, &column.json_path, &column.type_), "{shown} leads nowhere");
+            assert!(resolves(&schema, &conditions, &column.json_path, &column.type_), "{shown} leads nowhere");
         }
         for typo in [".status.leadr", ".status.conditions[?(@.type=='Redy')].status", ".spec"] {
-            assert!(!shows(&schema, &conditions, typo, "string"), "{typo}");
+            assert!(!resolves(&schema, &conditions, typo, "string"), "{typo}");
         }
     }
 }
 
 /// Whether `path` leads to a value of that type: of the schema, of the object itself, or of a condition that the kind has.
-fn shows(schema: &Value, conditions: &[&str], path: &str, type_: &str) -> bool {
+fn resolves(schema: &Value, conditions: &[&str], path: &str, type_: &str) -> bool {
     if path == ".metadata.creationTimestamp" {
         return type_ == "date";
     }

@@ -22,19 +22,19 @@ pub struct Announcement {
     /// A pinned version, which overrides `version`.
     pub pin: Option<VersionId>,
     /// Versions marked bad. They are never selected automatically.
-    pub bad: BTreeMap<VersionId, Bad>,
+    pub bad: BTreeMap<VersionId, BadMark>,
 }
 
 /// The time and reason a version was marked bad.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bad {
+pub struct BadMark {
     pub at_ms: Timestamp,
     pub reason: String,
 }
 
 /// The outcome of announcing a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Announced {
+pub enum AnnounceOutcome {
     /// The version is now the announced one.
     Current,
     /// The version was already announced.
@@ -46,15 +46,15 @@ pub enum Announced {
 /// The reason a change to the announcement was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Refused {
+pub enum ChangeError {
     #[error("version {version} is marked bad ({reason}); pin it to serve it all the same")]
-    Bad { version: VersionId, reason: String },
+    MarkedBad { version: VersionId, reason: String },
     #[error("no version is announced")]
     NothingAnnounced,
     #[error("version {pin} is pinned, so a rollback would change nothing; unpin it, or pin another")]
     Pinned { pin: VersionId },
     #[error("there is no good version older than {version} to return to; pin one to choose it all the same")]
-    NothingToReturnTo { version: VersionId },
+    NoRollbackTarget { version: VersionId },
     #[error("no version is pinned")]
     NotPinned,
 }
@@ -78,41 +78,41 @@ impl Announcement {
 
     /// Announces a newly built version. Among concurrent builds, the highest sequence number wins, whichever finishes
     /// first.
-    pub fn announce_built(&mut self, version: VersionId) -> Result<Announced, Refused> {
+    pub fn announce_built(&mut self, version: VersionId) -> Result<AnnounceOutcome, ChangeError> {
         match self.version {
             Some(by) if by > version => {
                 if !self.is_bad(version) && self.previous.is_none_or(|previous| previous < version) {
                     self.previous = Some(version);
                 }
-                Ok(Announced::Superseded { by })
+                Ok(AnnounceOutcome::Superseded { by })
             }
             _ => self.announce(version),
         }
     }
 
     /// Announces a version at a user's request. Older versions are allowed, but bad ones are rejected.
-    pub fn announce(&mut self, version: VersionId) -> Result<Announced, Refused> {
+    pub fn announce(&mut self, version: VersionId) -> Result<AnnounceOutcome, ChangeError> {
         if let Some(bad) = self.bad.get(&version) {
-            return Err(Refused::Bad { version, reason: bad.reason.clone() });
+            return Err(ChangeError::MarkedBad { version, reason: bad.reason.clone() });
         }
         if self.version == Some(version) {
-            return Ok(Announced::Unchanged);
+            return Ok(AnnounceOutcome::Unchanged);
         }
         self.previous = self.version.filter(|version| !self.is_bad(*version)).or(self.previous);
         self.version = Some(version);
-        Ok(Announced::Current)
+        Ok(AnnounceOutcome::Current)
     }
 
     /// Pins `version`, even if it is marked bad. Returns the mark in that case.
-    pub fn pin(&mut self, version: VersionId) -> Option<&Bad> {
+    pub fn pin(&mut self, version: VersionId) -> Option<&BadMark> {
         self.pin = Some(version);
         self.bad.get(&version)
     }
 
     /// Removes the pin and returns the version that was pinned. The announced version, which is never bad, is served
     /// again.
-    pub fn unpin(&mut self) -> Result<VersionId, Refused> {
-        self.pin.take().ok_or(Refused::NotPinned)
+    pub fn unpin(&mut self) -> Result<VersionId, ChangeError> {
+        self.pin.take().ok_or(ChangeError::NotPinned)
     }
 
     /// Marks the announced version bad and announces `previous`, or else the newest older good version in `existing`.
@@ -123,21 +123,21 @@ impl Announcement {
         existing: &[VersionId],
         reason: &str,
         now: Timestamp,
-    ) -> Result<(VersionId, VersionId), Refused> {
-        let version = self.version.ok_or(Refused::NothingAnnounced)?;
+    ) -> Result<(VersionId, VersionId), ChangeError> {
+        let version = self.version.ok_or(ChangeError::NothingAnnounced)?;
         if let Some(pin) = self.pin {
-            return Err(Refused::Pinned { pin });
+            return Err(ChangeError::Pinned { pin });
         }
         let good =
             |candidate: &VersionId| *candidate != version && !self.is_bad(*candidate) && existing.contains(candidate);
         let newest_before =
             |limit: VersionId| existing.iter().copied().filter(|candidate| *candidate < limit).filter(good).max();
         let previous = self.previous.filter(|candidate| good(candidate)).or_else(|| newest_before(version));
-        let previous = previous.ok_or(Refused::NothingToReturnTo { version })?;
-        let before_that = newest_before(previous);
-        self.bad.insert(version, Bad { at_ms: now, reason: reason.to_owned() });
+        let previous = previous.ok_or(ChangeError::NoRollbackTarget { version })?;
+        let next_previous = newest_before(previous);
+        self.bad.insert(version, BadMark { at_ms: now, reason: reason.to_owned() });
         self.version = Some(previous);
-        self.previous = before_that;
+        self.previous = next_previous;
         Ok((version, previous))
     }
 }
@@ -164,27 +164,27 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_of_two_builders_wins_whoever_is_first() {
+    fn newest_concurrent_build_wins_in_any_order() {
         for order in [[1, 2, 3], [1, 3, 2]] {
             let announcement = announced(&order);
             assert_eq!((announcement.version, announcement.previous), (Some(id(3)), Some(id(2))), "{order:?}");
         }
-        assert_eq!(announced(&[1, 3]).announce_built(id(2)), Ok(Announced::Superseded { by: id(3) }));
+        assert_eq!(announced(&[1, 3]).announce_built(id(2)), Ok(AnnounceOutcome::Superseded { by: id(3) }));
     }
 
     #[test]
-    fn a_rolled_back_version_is_never_chosen_by_itself_again() {
+    fn rolled_back_version_is_not_selected_again() {
         let mut announcement = announced(&[1, 2, 3]);
         let existing = [id(1), id(2), id(3)];
         assert_eq!(announcement.roll_back(&existing, "wrong", Timestamp(9)), Ok((id(3), id(2))));
         assert_eq!(announcement.target(), Some(id(2)));
-        assert_eq!(announcement.bad[&id(3)], Bad { at_ms: Timestamp(9), reason: "wrong".to_owned() });
-        assert!(matches!(announcement.announce_built(id(3)), Err(Refused::Bad { .. })));
+        assert_eq!(announcement.bad[&id(3)], BadMark { at_ms: Timestamp(9), reason: "wrong".to_owned() });
+        assert!(matches!(announcement.announce_built(id(3)), Err(ChangeError::MarkedBad { .. })));
         assert_eq!(announcement.roll_back(&existing, "wrong too", Timestamp(10)), Ok((id(2), id(1))));
         let before = announcement.clone();
         assert_eq!(
             announcement.roll_back(&existing, "all", Timestamp(11)),
-            Err(Refused::NothingToReturnTo { version: id(1) })
+            Err(ChangeError::NoRollbackTarget { version: id(1) })
         );
         assert_eq!(announcement, before, "a refusal changes nothing");
         announcement.announce_built(id(4)).unwrap();
@@ -192,22 +192,22 @@ mod tests {
     }
 
     #[test]
-    fn a_rollback_passes_over_versions_that_are_gone() {
+    fn rollback_skips_removed_versions() {
         let mut announcement = announced(&[1, 2, 3]);
         assert_eq!(announcement.roll_back(&[id(1), id(3)], "wrong", Timestamp(1)), Ok((id(3), id(1))));
     }
 
     #[test]
-    fn a_pin_overrides_all_and_may_be_bad() {
+    fn pin_overrides_the_announcement_and_may_be_bad() {
         let mut announcement = announced(&[1, 2]);
         announcement.roll_back(&[id(1), id(2)], "wrong", Timestamp(1)).unwrap();
         assert_eq!(announcement.pin(id(2)).unwrap().reason, "wrong");
         announcement.announce_built(id(3)).unwrap();
         assert_eq!(announcement.target(), Some(id(2)));
-        let refused = announcement.roll_back(&[id(1), id(2), id(3)], "wrong", Timestamp(2));
-        assert_eq!(refused, Err(Refused::Pinned { pin: id(2) }));
+        let rejected = announcement.roll_back(&[id(1), id(2), id(3)], "wrong", Timestamp(2));
+        assert_eq!(rejected, Err(ChangeError::Pinned { pin: id(2) }));
         assert_eq!(announcement.unpin(), Ok(id(2)));
         assert_eq!(announcement.target(), Some(id(3)), "what was announced meanwhile is served");
-        assert_eq!(announcement.unpin(), Err(Refused::NotPinned));
+        assert_eq!(announcement.unpin(), Err(ChangeError::NotPinned));
     }
 }

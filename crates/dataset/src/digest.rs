@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 /// Records up to this size are hashed in one call from a stack buffer.
-const SMALL: usize = 512;
+const SMALL_RECORD_BYTES: usize = 512;
 
 /// The sum modulo 2^128 of the XXH3-128 hashes of all records. Each hash covers the key length (u32, little-endian),
 /// key and value.
@@ -26,7 +26,7 @@ pub struct ContentDigestError {
 impl ContentDigest {
     /// Adds one record. `key` is at most 64 KiB, `value` at most 512 MiB.
     pub fn add(&mut self, key: &[u8], value: &[u8]) {
-        self.0 = self.0.wrapping_add(record(key, value));
+        self.0 = self.0.wrapping_add(hash_record(key, value));
     }
 
     /// Returns the first 8 hex digits, as used in version IDs.
@@ -50,11 +50,11 @@ impl Sum for ContentDigest {
     }
 }
 
-fn record(key: &[u8], value: &[u8]) -> u128 {
+fn hash_record(key: &[u8], value: &[u8]) -> u128 {
     let length = u32::try_from(key.len()).expect("keys are at most 64 KiB").to_le_bytes();
     let total = length.len() + key.len() + value.len();
-    if total <= SMALL {
-        let mut bytes = [0; SMALL];
+    if total <= SMALL_RECORD_BYTES {
+        let mut bytes = [0; SMALL_RECORD_BYTES];
         let (head, rest) = bytes[..total].split_at_mut(length.len());
         head.copy_from_slice(&length);
         rest[..key.len()].copy_from_slice(key);
@@ -84,11 +84,11 @@ impl FromStr for ContentDigest {
     type Err = ContentDigestError;
 
     fn from_str(text: &str) -> Result<Self, ContentDigestError> {
-        let refused = || ContentDigestError { text: text.chars().take(80).collect() };
+        let invalid = || ContentDigestError { text: text.chars().take(80).collect() };
         if text.len() != 32 || !text.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'a'..=b'f')) {
-            return Err(refused());
+            return Err(invalid());
         }
-        u128::from_str_radix(text, 16).map(Self).map_err(|_| refused())
+        u128::from_str_radix(text, 16).map(Self).map_err(|_| invalid())
     }
 }
 
@@ -112,14 +112,14 @@ mod tests {
 
     use super::*;
 
-    fn of(records: &[(Vec<u8>, Vec<u8>)]) -> ContentDigest {
+    fn digest_of(records: &[(Vec<u8>, Vec<u8>)]) -> ContentDigest {
         let mut digest = ContentDigest::default();
         records.iter().for_each(|(key, value)| digest.add(key, value));
         digest
     }
 
     #[test]
-    fn the_digest_is_as_documented() {
+    fn digest_matches_the_documented_format() {
         let mut digest = ContentDigest::default();
         digest.add(b"key", b"value");
         assert_eq!(digest.0, xxh3_128(b"\x03\0\0\0keyvalue"));
@@ -128,12 +128,12 @@ mod tests {
     }
 
     #[test]
-    fn where_the_key_ends_counts() {
-        assert_ne!(of(&[(b"ab".into(), b"c".into())]), of(&[(b"a".into(), b"bc".into())]));
+    fn digest_depends_on_the_key_boundary() {
+        assert_ne!(digest_of(&[(b"ab".into(), b"c".into())]), digest_of(&[(b"a".into(), b"bc".into())]));
     }
 
     #[test]
-    fn text_that_is_no_digest_is_refused() {
+    fn rejects_malformed_digests() {
         for text in ["", "0", "+0000000000000000000000000000000", "0000000000000000000000000000000G"] {
             assert!(text.parse::<ContentDigest>().is_err(), "{text:?}");
         }
@@ -141,16 +141,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_digest_depends_on_neither_order_nor_parts(
+        fn digest_is_independent_of_order_and_sharding(
             mut records in prop::collection::vec(
                 (prop::collection::vec(any::<u8>(), 1..40), prop::collection::vec(any::<u8>(), 0..900)), 0..30),
             cut in any::<prop::sample::Index>(),
         ) {
-            let whole = of(&records);
+            let total = digest_of(&records);
             records.reverse();
-            prop_assert_eq!(of(&records), whole);
+            prop_assert_eq!(digest_of(&records), total);
             let (left, right) = records.split_at(cut.index(records.len() + 1));
-            prop_assert_eq!([of(left), of(right)].into_iter().sum::<ContentDigest>(), whole);
+            prop_assert_eq!([digest_of(left), digest_of(right)].into_iter().sum::<ContentDigest>(), total);
         }
 
         #[test]
@@ -161,7 +161,7 @@ mod tests {
         ) {
             let mut changed = value.clone();
             changed[at.index(value.len())] ^= 1;
-            prop_assert_ne!(of(&[(key.clone(), value)]), of(&[(key, changed)]));
+            prop_assert_ne!(digest_of(&[(key.clone(), value)]), digest_of(&[(key, changed)]));
         }
     }
 }

@@ -28,8 +28,8 @@ use crate::{
     Manifest, RateLimit, Repository, VersionId,
     hash::{FileHasher, hash_chunk},
     layout,
+    low_priority::{BackgroundThread, try_in_slices},
     manifest::{CHUNK_BYTES, FileEntry, ShardEntry},
-    quiet::{Worker, try_in_pieces},
 };
 
 /// File name of the manifest's copy in a version's local directory.
@@ -37,11 +37,11 @@ pub const MANIFEST: &str = "manifest.json";
 
 /// Number of bytes written between syncs. One large sync at the end of a file would stall reads of the version being
 /// served.
-const FLUSHED_BYTES: u64 = 4 * CHUNK_BYTES;
+const SYNC_INTERVAL_BYTES: u64 = 4 * CHUNK_BYTES;
 
 /// Download options.
 #[derive(Clone)]
-pub struct Fetch {
+pub struct FetchOptions {
     pub rate: RateLimit,
     /// Rate limit for verifying existing local data.
     pub check_rate: RateLimit,
@@ -50,40 +50,40 @@ pub struct Fetch {
     /// Timeout for downloading one chunk, excluding delays imposed by `rate`.
     pub chunk_timeout: Duration,
     /// Number of attempts per chunk, at least 1. With a 30 s timeout, 4 attempts outlast a 2-minute outage.
-    pub tries: u32,
+    pub attempts: u32,
     /// Initial retry backoff. It doubles after each attempt.
-    pub pause: Duration,
+    pub backoff: Duration,
     /// Whether to hash and write at low priority.
-    pub quiet: bool,
-    pub progress: Arc<dyn Fn(Arrived) + Send + Sync>,
+    pub low_priority: bool,
+    pub progress: Arc<dyn Fn(FetchProgress) + Send + Sync>,
 }
 
 /// A progress report: a number of bytes that are verified and on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Arrived {
+pub enum FetchProgress {
     /// Downloaded from object storage.
     Fetched(u64),
     /// Reused from an earlier download.
-    Kept(u64),
+    Reused(u64),
 }
 
-impl Arrived {
+impl FetchProgress {
     pub fn bytes(self) -> u64 {
-        let (Self::Fetched(bytes) | Self::Kept(bytes)) = self;
+        let (Self::Fetched(bytes) | Self::Reused(bytes)) = self;
         bytes
     }
 }
 
-impl Default for Fetch {
+impl Default for FetchOptions {
     fn default() -> Self {
         Self {
             rate: RateLimit::default(),
             check_rate: RateLimit::default(),
             chunks_in_flight: 4,
             chunk_timeout: Duration::from_secs(60),
-            tries: 4,
-            pause: Duration::from_millis(250),
-            quiet: false,
+            attempts: 4,
+            backoff: Duration::from_millis(250),
+            low_priority: false,
             progress: Arc::new(|_| ()),
         }
     }
@@ -96,18 +96,18 @@ pub enum FetchError {
     NoShard { version: VersionId, shard: u16 },
     #[error("failed to download {file} at offset {offset}")]
     Download { file: String, offset: u64, source: store::Error },
-    #[error("object storage did not send {file} at offset {offset} within {} s", within.as_secs_f32())]
-    Stalled { file: String, offset: u64, within: Duration },
+    #[error("object storage did not send {file} at offset {offset} within {} s", timeout.as_secs_f32())]
+    Stalled { file: String, offset: u64, timeout: Duration },
     #[error("{file} ends at {found} of its {expected} bytes in object storage")]
-    Short { file: String, found: u64, expected: u64 },
+    Truncated { file: String, found: u64, expected: u64 },
     #[error(
         "{file} differs from its SHA-256 in the {length} bytes at offset {offset}, in object storage or on the way"
     )]
-    Chunk { file: String, offset: u64, length: u64 },
+    ChunkDigest { file: String, offset: u64, length: u64 },
     #[error("{file} is not of the SHA-256 that the manifest says, {expected}, but of {found}")]
-    Whole { file: String, found: Digest, expected: Digest },
+    FileDigest { file: String, found: Digest, expected: Digest },
     /// `offset` is the start of the chunk being written, or `None` for operations on the whole file.
-    #[error("failed to write {}{}", path.display(), at(*offset))]
+    #[error("failed to write {}{}", path.display(), offset_suffix(*offset))]
     Write { path: PathBuf, offset: Option<u64>, source: io::Error },
 }
 
@@ -120,10 +120,10 @@ impl FetchError {
 
     /// Returns whether the partial download can be resumed, which is the case unless the version or the local disk is
     /// at fault.
-    pub fn keeps_what_came(&self) -> bool {
+    pub fn is_resumable(&self) -> bool {
         match self {
-            Self::Download { .. } | Self::Stalled { .. } | Self::Chunk { .. } | Self::Short { .. } => true,
-            Self::NoShard { .. } | Self::Whole { .. } | Self::Write { .. } => false,
+            Self::Download { .. } | Self::Stalled { .. } | Self::ChunkDigest { .. } | Self::Truncated { .. } => true,
+            Self::NoShard { .. } | Self::FileDigest { .. } | Self::Write { .. } => false,
         }
     }
 
@@ -131,40 +131,40 @@ impl FetchError {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Download { source, .. } => source.is_retryable(),
-            Self::Stalled { .. } | Self::Write { .. } | Self::Chunk { .. } | Self::Short { .. } => true,
-            Self::NoShard { .. } | Self::Whole { .. } => false,
+            Self::Stalled { .. } | Self::Write { .. } | Self::ChunkDigest { .. } | Self::Truncated { .. } => true,
+            Self::NoShard { .. } | Self::FileDigest { .. } => false,
         }
     }
 }
 
 impl Repository {
-    /// Downloads shards of a version to `folder`.
+    /// Downloads shards of a version to `dir`.
     ///
     /// The manifest is written last, so its presence means that all shards are complete and durable. Files are verified
     /// by SHA-256. To verify the records too, see [`crate::verify::content`].
     ///
-    /// Valid chunks from an earlier call are reused, and everything else in `folder` is deleted. After an error, or if
+    /// Valid chunks from an earlier call are reused, and everything else in `dir` is deleted. After an error, or if
     /// the future is dropped, the partial download stays without a manifest. It is deleted only if it cannot be resumed
-    /// ([`FetchError::keeps_what_came`]), which includes a full disk.
+    /// ([`FetchError::is_resumable`]), which includes a full disk.
     pub async fn fetch(
         &self,
         manifest: &Manifest,
         shards: &[u16],
-        folder: &Path,
-        how: &Fetch,
+        dir: &Path,
+        options: &FetchOptions,
     ) -> Result<(), FetchError> {
-        let mut wanted = Vec::new();
+        let mut entries = Vec::new();
         for shard in shards {
             let no_shard = FetchError::NoShard { version: manifest.version, shard: *shard };
-            wanted.push(manifest.shards.get(usize::from(*shard)).ok_or(no_shard)?);
+            entries.push(manifest.shards.get(usize::from(*shard)).ok_or(no_shard)?);
         }
-        let failed = |source| FetchError::Write { path: folder.to_owned(), offset: None, source };
-        let worker = Worker::start("dataset-fetch", how.quiet).map_err(failed)?;
-        let fetched = self.fetch_shards(manifest, &wanted, folder, how, &worker).await;
-        if fetched.as_ref().is_err_and(|error| !error.keeps_what_came()) {
-            let folder = folder.to_owned();
+        let to_error = |source| FetchError::Write { path: dir.to_owned(), offset: None, source };
+        let worker = BackgroundThread::start("dataset-fetch", options.low_priority).map_err(to_error)?;
+        let fetched = self.fetch_shards(manifest, &entries, dir, options, &worker).await;
+        if fetched.as_ref().is_err_and(|error| !error.is_resumable()) {
+            let dir = dir.to_owned();
             // the original error is more useful than a cleanup failure
-            let _ = worker.run(move || fs::remove_dir_all(folder)).await;
+            let _ = worker.run(move || fs::remove_dir_all(dir)).await;
         }
         fetched
     }
@@ -172,30 +172,31 @@ impl Repository {
     async fn fetch_shards(
         &self,
         manifest: &Manifest,
-        wanted: &[&ShardEntry],
-        folder: &Path,
-        how: &Fetch,
-        worker: &Worker,
+        entries: &[&ShardEntry],
+        dir: &Path,
+        options: &FetchOptions,
+        worker: &BackgroundThread,
     ) -> Result<(), FetchError> {
-        let failed = |path: &Path| {
+        let to_error = |path: &Path| {
             let path = path.to_owned();
             move |source| FetchError::Write { path, offset: None, source }
         };
-        let cleared = clear(folder.to_owned(), wanted);
-        worker.run(cleared).await.flatten().map_err(failed(folder))?;
-        for entry in wanted {
-            let folder = folder.join(entry.folder());
+        let cleared = clear(dir.to_owned(), entries);
+        worker.run(cleared).await.flatten().map_err(to_error(dir))?;
+        for entry in entries {
+            let dir = dir.join(entry.dir_name());
             for file in &entry.files {
-                let fetching = FetchFile { repository: self, version: manifest.version, shard: entry.index, file, how };
-                fetching.run(&folder, worker).await?;
+                let fetching =
+                    FetchFile { repository: self, version: manifest.version, shard: entry.index, file, options };
+                fetching.run(&dir, worker).await?;
             }
-            sync(&folder).map_err(failed(&folder))?;
+            sync_dir(&dir).map_err(to_error(&dir))?;
         }
-        let copy = folder.join(MANIFEST);
-        write_whole(&copy, &manifest.to_json()).map_err(failed(&copy))?;
-        sync(folder).map_err(failed(folder))?;
-        let parent = folder.parent().unwrap_or(Path::new("/"));
-        sync(parent).map_err(failed(parent))
+        let copy = dir.join(MANIFEST);
+        write_synced(&copy, &manifest.to_json()).map_err(to_error(&copy))?;
+        sync_dir(dir).map_err(to_error(dir))?;
+        let parent = dir.parent().unwrap_or(Path::new("/"));
+        sync_dir(parent).map_err(to_error(parent))
     }
 }
 
@@ -205,61 +206,66 @@ struct FetchFile<'a> {
     version: VersionId,
     shard: u16,
     file: &'a FileEntry,
-    how: &'a Fetch,
+    options: &'a FetchOptions,
 }
 
 /// An I/O error, with the offset of the affected chunk if there is one.
 type AtOffset = (Option<u64>, io::Error);
 
 impl FetchFile<'_> {
-    async fn run(&self, folder: &Path, worker: &Worker) -> Result<(), FetchError> {
-        let (file, path) = (self.file, folder.join(&self.file.name));
-        let failed = |(offset, source): AtOffset| FetchError::Write { path: path.clone(), offset, source };
-        let none = |source| (None, source);
+    async fn run(&self, dir: &Path, worker: &BackgroundThread) -> Result<(), FetchError> {
+        let (file, path) = (self.file, dir.join(&self.file.name));
+        let to_error = |(offset, source): AtOffset| FetchError::Write { path: path.clone(), offset, source };
+        let without_offset = |source| (None, source);
         let (opened, size) = (path.clone(), file.size);
-        let opened = worker.run(move || open(&opened, size)).await.flatten().map_err(none).map_err(failed)?;
-        let (target, here) = (Arc::new(opened.0), opened.1);
+        let opened =
+            worker.run(move || open(&opened, size)).await.flatten().map_err(without_offset).map_err(to_error)?;
+        let (target, local_len) = (Arc::new(opened.0), opened.1);
         let chunks = stream::iter((0_u64..).map(|index| index * CHUNK_BYTES).zip(file.chunks.iter().copied()));
         let chunks = chunks.map(|(offset, digest)| {
-            let kept = (offset + self.length(offset) <= here).then(|| target.clone());
+            let local = (offset + self.length(offset) <= local_len).then(|| target.clone());
             async move {
-                if let Some(target) = kept
-                    && let Some(chunk) = self.kept(target, offset, digest, worker).await
+                if let Some(target) = local
+                    && let Some(chunk) = self.read_local(target, offset, digest, worker).await
                 {
                     return Ok((offset, digest, chunk, true));
                 }
                 Ok::<_, FetchError>((offset, digest, self.chunk(offset, digest, worker).await?, false))
             }
         });
-        let mut chunks = chunks.buffered(self.how.chunks_in_flight.max(1));
+        let mut chunks = chunks.buffered(self.options.chunks_in_flight.max(1));
         let mut hasher = FileHasher::default();
         while let Some(chunk) = chunks.next().await {
-            let (offset, digest, chunk, is_kept) = chunk?;
+            let (offset, digest, chunk, is_reused) = chunk?;
             let (length, target) = (chunk.len() as u64, target.clone());
             let written = worker.run(move || {
                 hasher.add_hashed(&chunk, digest);
-                if !is_kept {
+                if !is_reused {
                     let mut offset = offset;
-                    try_in_pieces(&chunk, |piece| {
-                        target.write_all_at(piece, offset)?;
-                        offset += piece.len() as u64;
+                    try_in_slices(&chunk, |slice| {
+                        target.write_all_at(slice, offset)?;
+                        offset += slice.len() as u64;
                         Ok::<_, io::Error>(())
                     })?;
-                    if offset % FLUSHED_BYTES == 0 {
+                    if offset % SYNC_INTERVAL_BYTES == 0 {
                         target.sync_data()?;
                     }
                 }
                 Ok::<_, io::Error>(hasher)
             });
-            hasher = written.await.flatten().map_err(|source| failed((Some(offset), source)))?;
-            (self.how.progress)(if is_kept { Arrived::Kept(length) } else { Arrived::Fetched(length) });
+            hasher = written.await.flatten().map_err(|source| to_error((Some(offset), source)))?;
+            (self.options.progress)(if is_reused {
+                FetchProgress::Reused(length)
+            } else {
+                FetchProgress::Fetched(length)
+            });
         }
         drop(chunks);
         let found = hasher.finish(String::new()).sha256;
         if found != file.sha256 {
-            return Err(FetchError::Whole { file: self.shown(), found, expected: file.sha256 });
+            return Err(FetchError::FileDigest { file: self.key(), found, expected: file.sha256 });
         }
-        worker.run(move || target.sync_all()).await.flatten().map_err(none).map_err(failed)
+        worker.run(move || target.sync_all()).await.flatten().map_err(without_offset).map_err(to_error)
     }
 
     /// Returns the length of the chunk at `offset`.
@@ -267,14 +273,20 @@ impl FetchFile<'_> {
         (self.file.size - offset).min(CHUNK_BYTES)
     }
 
-    fn shown(&self) -> String {
+    fn key(&self) -> String {
         layout::file(self.version, self.shard, &self.file.name)
     }
 
     /// Returns the local copy of a chunk if it matches its digest.
-    async fn kept(&self, target: Arc<File>, offset: u64, digest: Digest, worker: &Worker) -> Option<Bytes> {
+    async fn read_local(
+        &self,
+        target: Arc<File>,
+        offset: u64,
+        digest: Digest,
+        worker: &BackgroundThread,
+    ) -> Option<Bytes> {
         let length = self.length(offset);
-        self.how.check_rate.wait_for(length).await;
+        self.options.check_rate.wait_for(length).await;
         let read = worker.run(move || {
             let mut chunk = vec![0; usize::try_from(length).ok()?];
             target.read_exact_at(&mut chunk, offset).ok()?; // an unreadable chunk is downloaded again
@@ -284,53 +296,58 @@ impl FetchFile<'_> {
     }
 
     /// Downloads and verifies a chunk, retrying with backoff.
-    async fn chunk(&self, offset: u64, digest: Digest, worker: &Worker) -> Result<Bytes, FetchError> {
-        let mut pause = self.how.pause;
-        let mut tries = 0;
+    async fn chunk(&self, offset: u64, digest: Digest, worker: &BackgroundThread) -> Result<Bytes, FetchError> {
+        let mut backoff = self.options.backoff;
+        let mut attempts = 0;
         loop {
-            tries += 1;
-            self.how.rate.wait_for(self.length(offset)).await;
-            match self.ask(offset, digest, worker).await {
-                Err(error) if error.is_retryable() && tries < self.how.tries => {
+            attempts += 1;
+            self.options.rate.wait_for(self.length(offset)).await;
+            match self.download_chunk(offset, digest, worker).await {
+                Err(error) if error.is_retryable() && attempts < self.options.attempts => {
                     let cause = std::error::Error::source(&error).map(ToString::to_string);
-                    info!(%error, cause, tries, "a chunk did not come as it should; asking again");
-                    sleep(pause).await;
-                    pause *= 2;
+                    info!(%error, cause, attempts, "a chunk did not come as it should; asking again");
+                    sleep(backoff).await;
+                    backoff *= 2;
                 }
-                answered => return answered,
+                result => return result,
             }
         }
     }
 
-    async fn ask(&self, offset: u64, digest: Digest, worker: &Worker) -> Result<Bytes, FetchError> {
-        let (file, within) = (|| self.shown(), self.how.chunk_timeout);
+    async fn download_chunk(
+        &self,
+        offset: u64,
+        digest: Digest,
+        worker: &BackgroundThread,
+    ) -> Result<Bytes, FetchError> {
+        let (file, within) = (|| self.key(), self.options.chunk_timeout);
         let chunk = timeout(within, self.repository.chunk(self.version, self.shard, self.file, offset)).await;
-        let chunk = chunk.map_err(|_| FetchError::Stalled { file: file(), offset, within })?;
+        let chunk = chunk.map_err(|_| FetchError::Stalled { file: file(), offset, timeout: within })?;
         let chunk = chunk.map_err(|source| FetchError::Download { file: file(), offset, source })?;
         let length = chunk.len() as u64;
         if length != self.length(offset) {
-            return Err(FetchError::Short { file: file(), found: offset + length, expected: self.file.size });
+            return Err(FetchError::Truncated { file: file(), found: offset + length, expected: self.file.size });
         }
         let hashed = chunk.clone();
         let found = worker.run(move || hash_chunk(&hashed)).await;
         match found {
             Ok(found) if found == digest => Ok(chunk),
-            _ => Err(FetchError::Chunk { file: file(), offset, length }),
+            _ => Err(FetchError::ChunkDigest { file: file(), offset, length }),
         }
     }
 }
 
-/// Returns a task that creates a directory for each shard in `folder` and removes everything that the shards do not
+/// Returns a task that creates a directory for each shard in `dir` and removes everything that the shards do not
 /// list.
-fn clear(folder: PathBuf, shards: &[&ShardEntry]) -> impl FnOnce() -> io::Result<()> + Send + use<> {
+fn clear(dir: PathBuf, shards: &[&ShardEntry]) -> impl FnOnce() -> io::Result<()> + Send + use<> {
     let shards = shards.iter().map(|shard| {
         let names: BTreeSet<String> = shard.files.iter().map(|file| file.name.clone()).collect();
-        (folder.join(shard.folder()), names)
+        (dir.join(shard.dir_name()), names)
     });
     let shards: Vec<_> = shards.collect();
     move || {
-        fs::create_dir_all(&folder)?;
-        remove_others(&folder, |path, kind| kind.is_dir() && shards.iter().any(|(shard, _)| shard == path))?;
+        fs::create_dir_all(&dir)?;
+        remove_others(&dir, |path, kind| kind.is_dir() && shards.iter().any(|(shard, _)| shard == path))?;
         for (shard, names) in &shards {
             fs::create_dir_all(shard)?;
             let belongs =
@@ -341,8 +358,8 @@ fn clear(folder: PathBuf, shards: &[&ShardEntry]) -> impl FnOnce() -> io::Result
     }
 }
 
-fn remove_others(folder: &Path, belongs: impl Fn(&Path, fs::FileType) -> bool) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn remove_others(dir: &Path, belongs: impl Fn(&Path, fs::FileType) -> bool) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let (path, kind) = (entry.path(), entry.file_type()?);
         if belongs(&path, kind) {
@@ -356,23 +373,23 @@ fn remove_others(folder: &Path, belongs: impl Fn(&Path, fs::FileType) -> bool) -
 /// Opens a file for reading and writing, truncated to at most `size` bytes. Returns it with its length.
 fn open(path: &Path, size: u64) -> io::Result<(File, u64)> {
     let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-    let here = file.metadata()?.len();
-    if here > size {
+    let local_len = file.metadata()?.len();
+    if local_len > size {
         file.set_len(size)?;
     }
-    Ok((file, here.min(size)))
+    Ok((file, local_len.min(size)))
 }
 
-fn at(offset: Option<u64>) -> String {
+fn offset_suffix(offset: Option<u64>) -> String {
     offset.map(|offset| format!(" at offset {offset}")).unwrap_or_default()
 }
 
-fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
+fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = File::create_new(path)?;
     file.write_all(bytes)?;
     file.sync_all()
 }
 
-fn sync(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
+fn sync_dir(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
 }

@@ -6,21 +6,21 @@ use sha2::{Digest as _, Sha256};
 use types::Digest;
 
 use crate::{
+    low_priority::in_slices,
     manifest::{CHUNK_BYTES, FileEntry},
-    quiet::in_pieces,
 };
 
 /// Returns the SHA-256 of one chunk.
 pub(crate) fn hash_chunk(chunk: &[u8]) -> Digest {
     let mut hasher = Sha256::new();
-    in_pieces(chunk, |piece| hasher.update(piece));
+    in_slices(chunk, |slice| hasher.update(slice));
     Digest::from_bytes(hasher.finalize().into())
 }
 
 /// Computes a file's size, its SHA-256 and the SHA-256 of each chunk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FileHasher {
-    whole: Sha256,
+    file: Sha256,
     chunks: Vec<Digest>,
     size: u64,
 }
@@ -35,13 +35,13 @@ impl FileHasher {
 
     /// Adds the next chunk, whose digest is already known.
     pub(crate) fn add_hashed(&mut self, chunk: &[u8], digest: Digest) {
-        in_pieces(chunk, |piece| self.whole.update(piece));
+        in_slices(chunk, |slice| self.file.update(slice));
         self.size += chunk.len() as u64;
         self.chunks.push(digest);
     }
 
     pub(crate) fn finish(self, name: String) -> FileEntry {
-        let sha256 = Digest::from_bytes(self.whole.finalize().into());
+        let sha256 = Digest::from_bytes(self.file.finalize().into());
         FileEntry { name, size: self.size, sha256, chunks: self.chunks }
     }
 }

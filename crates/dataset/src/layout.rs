@@ -1,6 +1,6 @@
 //! The object keys under a dataset's URL. No other module knows the layout.
 
-use crate::{VersionId, manifest::shard_folder};
+use crate::{VersionId, manifest::shard_dir_name};
 
 pub(crate) const ANNOUNCEMENT: &str = "announced.json";
 pub(crate) const VERSIONS: &str = "versions";
@@ -14,11 +14,11 @@ pub(crate) fn manifest(version: VersionId) -> String {
 }
 
 pub(crate) fn shard(version: VersionId, shard: u16) -> String {
-    format!("{VERSIONS}/{version}/{}", shard_folder(shard))
+    format!("{VERSIONS}/{version}/{}", shard_dir_name(shard))
 }
 
 pub(crate) fn file(version: VersionId, shard: u16, name: &str) -> String {
-    format!("{VERSIONS}/{version}/{}/{name}", shard_folder(shard))
+    format!("{VERSIONS}/{version}/{}/{name}", shard_dir_name(shard))
 }
 
 /// Returns the key that permanently reserves a sequence number for one builder.
@@ -32,12 +32,12 @@ pub(crate) const REMOVED: &str = "removed";
 
 /// Returns the key of a version's removal marker. It exists from before the manifest is deleted until all files are
 /// deleted.
-pub(crate) fn removed(version: VersionId) -> String {
+pub(crate) fn removal_marker(version: VersionId) -> String {
     format!("{REMOVED}/{version}.json")
 }
 
 /// Name prefix of the temporary build directories in a local dataset.
-pub(crate) const BUILDING: &str = ".build-";
+pub(crate) const BUILD_DIR_PREFIX: &str = ".build-";
 
 /// Prefix of the intermediate results of distributed builds.
 pub(crate) const BUILDS: &str = "builds";
@@ -49,20 +49,20 @@ pub(crate) fn build(id: &str) -> String {
 /// Returns the prefix of one attempt's files. Each attempt has its own, because several machines may build the same
 /// shard.
 pub(crate) fn attempt(id: &str, shard: u16, attempt: &str) -> String {
-    format!("{BUILDS}/{id}/{}/{attempt}", shard_folder(shard))
+    format!("{BUILDS}/{id}/{}/{attempt}", shard_dir_name(shard))
 }
 
 pub(crate) fn part_file(id: &str, shard: u16, attempt: &str, name: &str) -> String {
-    format!("{BUILDS}/{id}/{}/{attempt}/{name}", shard_folder(shard))
+    format!("{BUILDS}/{id}/{}/{attempt}/{name}", shard_dir_name(shard))
 }
 
 /// Returns the key of a shard's completion record, written by the first machine that uploads all its files.
 pub(crate) fn part(id: &str, shard: u16) -> String {
-    format!("{BUILDS}/{id}/{}.json", shard_folder(shard))
+    format!("{BUILDS}/{id}/{}.json", shard_dir_name(shard))
 }
 
 /// Returns the key that records the first finisher's choices, such as the sequence number, so that retries reuse them.
-pub(crate) fn begun(id: &str) -> String {
+pub(crate) fn finish_plan(id: &str) -> String {
     format!("{BUILDS}/{id}/finish.json")
 }
 

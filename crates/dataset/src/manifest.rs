@@ -90,8 +90,8 @@ pub enum Error {
     Json(#[source] serde_json::Error),
     #[error("its format is {found}, this build reads format {FORMAT}: a newer dragnet wrote it")]
     Format { found: u32 },
-    #[error("it says {what} {said} where {expected} is true")]
-    Lie { what: &'static str, said: String, expected: String },
+    #[error("it says {field} {stated} where {expected} is true")]
+    Mismatch { field: &'static str, stated: String, expected: String },
     #[error("shard {shard}: {reason}")]
     Shard { shard: usize, reason: String },
     #[error("shard {shard}, file {file:?}: {reason}")]
@@ -111,7 +111,7 @@ impl Manifest {
             return Err(Error::Format { found: format });
         }
         let manifest: Self = serde_json::from_slice(bytes).map_err(Error::Json)?;
-        same("version", manifest.version, version)?;
+        check_equal("version", manifest.version, version)?;
         manifest.check()?;
         Ok(manifest)
     }
@@ -129,31 +129,31 @@ impl Manifest {
         for shard in &self.shards {
             shard.check()?;
         }
-        same("keys", self.keys, saturating_sum(self.shards.iter().map(|shard| shard.keys)))?;
-        same("bytes", self.bytes, saturating_sum(self.shards.iter().map(|shard| shard.bytes)))?;
-        same("content_digest", self.content_digest, self.shards.iter().map(|shard| shard.content_digest).sum())?;
-        same("version", self.version, VersionId::new(self.version.sequence(), &self.content_digest))
+        check_equal("keys", self.keys, saturating_sum(self.shards.iter().map(|shard| shard.keys)))?;
+        check_equal("bytes", self.bytes, saturating_sum(self.shards.iter().map(|shard| shard.bytes)))?;
+        check_equal("content_digest", self.content_digest, self.shards.iter().map(|shard| shard.content_digest).sum())?;
+        check_equal("version", self.version, VersionId::new(self.version.sequence(), &self.content_digest))
     }
 
     /// Checks that the shards cover every hash slot exactly once, in order.
     fn check_slots(&self) -> Result<(), Error> {
         if self.shards.is_empty() || self.shards.len() > usize::from(MAX_SHARDS) {
             let expected = format!("1 to {MAX_SHARDS}");
-            return Err(Error::Lie { what: "shards", said: self.shards.len().to_string(), expected });
+            return Err(Error::Mismatch { field: "shards", stated: self.shards.len().to_string(), expected });
         }
         let mut next = 0;
         for (index, shard) in self.shards.iter().enumerate() {
-            let refused = |reason: String| Err(Error::Shard { shard: index, reason });
+            let reject = |reason: String| Err(Error::Shard { shard: index, reason });
             if usize::from(shard.index) != index {
-                return refused(format!("its index is {}", shard.index));
+                return reject(format!("its index is {}", shard.index));
             }
             let SlotRange { first, last } = shard.slots;
             if first != next {
                 let problem = if first < next { "overlap those before" } else { "leave out those before" };
-                return refused(format!("its hash slots {first} to {last} {problem}: {next} comes next"));
+                return reject(format!("its hash slots {first} to {last} {problem}: {next} comes next"));
             }
             if last < first || last >= HASH_SLOTS {
-                return refused(format!("{first} to {last} is no range of hash slots"));
+                return reject(format!("{first} to {last} is no range of hash slots"));
             }
             next = last + 1;
         }
@@ -178,8 +178,8 @@ impl Manifest {
 
 impl ShardEntry {
     /// Returns the shard's directory name, relative to the version's directory.
-    pub fn folder(&self) -> String {
-        shard_folder(self.index)
+    pub fn dir_name(&self) -> String {
+        shard_dir_name(self.index)
     }
 
     pub fn file_bytes(&self) -> u64 {
@@ -187,51 +187,51 @@ impl ShardEntry {
     }
 
     fn check(&self) -> Result<(), Error> {
-        let refused = |reason: String| Err(Error::Shard { shard: usize::from(self.index), reason });
+        let reject = |reason: String| Err(Error::Shard { shard: usize::from(self.index), reason });
         if self.files.is_empty() || self.files.len() > MAX_FILES {
-            return refused(format!("it has {} files", self.files.len()));
+            return reject(format!("it has {} files", self.files.len()));
         }
         let mut names = BTreeSet::new();
         for file in &self.files {
-            let refused = |reason| Err(Error::File { shard: self.index, file: file.name.clone(), reason });
-            if !is_plain(&file.name) {
-                return refused("the name is no plain file name");
+            let reject = |reason| Err(Error::File { shard: self.index, file: file.name.clone(), reason });
+            if !is_safe_file_name(&file.name) {
+                return reject("the name is no plain file name");
             }
             if !names.insert(&file.name) {
-                return refused("it is listed twice");
+                return reject("it is listed twice");
             }
             if file.size > MAX_FILE_BYTES {
-                return refused("no file is that large");
+                return reject("no file is that large");
             }
             if file.size.div_ceil(CHUNK_BYTES) != file.chunks.len() as u64 {
-                return refused("the number of chunk digests does not fit its size");
+                return reject("the number of chunk digests does not fit its size");
             }
         }
         // Plausibility check: assume a compression ratio of at most 1024.
         if self.bytes > self.file_bytes().saturating_mul(1024) || self.keys > self.bytes {
-            return refused(format!("{} keys of {} bytes do not fit its files", self.keys, self.bytes));
+            return reject(format!("{} keys of {} bytes do not fit its files", self.keys, self.bytes));
         }
         Ok(())
     }
 }
 
 /// Returns a shard's directory name, such as `shard-0003`.
-pub fn shard_folder(index: u16) -> String {
+pub fn shard_dir_name(index: u16) -> String {
     format!("shard-{index:04}")
 }
 
 /// Returns whether a file name is safe. Accepts RocksDB's file names, and rejects path traversal and hidden files.
-fn is_plain(name: &str) -> bool {
+fn is_safe_file_name(name: &str) -> bool {
     (1..=255).contains(&name.len())
         && !name.starts_with('.')
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'))
 }
 
-fn same<T: PartialEq + ToString>(what: &'static str, said: T, expected: T) -> Result<(), Error> {
-    if said == expected {
+fn check_equal<T: PartialEq + ToString>(field: &'static str, stated: T, expected: T) -> Result<(), Error> {
+    if stated == expected {
         return Ok(());
     }
-    Err(Error::Lie { what, said: said.to_string(), expected: expected.to_string() })
+    Err(Error::Mismatch { field, stated: stated.to_string(), expected: expected.to_string() })
 }
 
 fn saturating_sum(numbers: impl Iterator<Item = u64>) -> u64 {

@@ -17,44 +17,44 @@ use crate::{Announcement, Repository, VersionId, layout, repository::Error};
 
 /// The retention policy.
 #[derive(Clone, Debug, Default)]
-pub struct Keep {
+pub struct RetentionPolicy {
     /// Number of newest versions to keep, regardless of the other rules.
     pub newest: usize,
     /// Additional versions to keep, such as those in use that the announcement does not mention.
-    pub spared: BTreeSet<VersionId>,
+    pub protected: BTreeSet<VersionId>,
     /// Grace period for unfinished builds, measured from their start.
-    pub unfinished: Duration,
+    pub build_grace_period: Duration,
 }
 
 /// A version selected for removal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Removal {
     pub version: VersionId,
-    pub why: Why,
+    pub reason: RemovalReason,
     pub objects: u64,
     pub bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum RemovalReason {
     /// Enough newer versions exist.
     Old,
     /// An earlier removal was interrupted.
-    Begun,
+    Interrupted,
     /// The build did not finish within the grace period.
     Unfinished,
 }
 
 /// The state of one version in storage.
 #[derive(Clone, Copy, Debug)]
-struct Found {
+struct StoredVersion {
     version: VersionId,
     /// Whether its manifest exists.
     exists: bool,
     /// Whether it has a removal marker.
-    noted: bool,
+    has_marker: bool,
     /// When its build began, if known.
-    begun: Option<Timestamp>,
+    started_at: Option<Timestamp>,
 }
 
 /// The object that reserves a sequence number.
@@ -67,22 +67,22 @@ impl Repository {
     /// Returns the versions that can be removed, oldest first, without removing them.
     ///
     /// Costs one listing per returned version and one small request per existing version.
-    pub async fn prunable(&self, keep: &Keep, now: Timestamp) -> Result<Vec<Removal>, Error> {
+    pub async fn prunable(&self, policy: &RetentionPolicy, now: Timestamp) -> Result<Vec<Removal>, Error> {
         let announcement = self.announcement().await?;
         let existing = self.versions().await?;
         let mut found = Vec::new();
-        let noted = self.noted().await?;
-        let begun: BTreeSet<_> = self.begun_versions().await?.into_iter().chain(noted.iter().copied()).collect();
-        for version in begun {
-            let (exists, noted) = (existing.contains(&version), noted.contains(&version));
-            let begun = if exists || noted { None } else { self.begun_at(version).await? };
-            found.push(Found { version, exists, noted, begun });
+        let marked = self.marked_versions().await?;
+        let started: BTreeSet<_> = self.version_dirs().await?.into_iter().chain(marked.iter().copied()).collect();
+        for version in started {
+            let (exists, marked) = (existing.contains(&version), marked.contains(&version));
+            let started = if exists || marked { None } else { self.build_start_time(version).await? };
+            found.push(StoredVersion { version, exists, has_marker: marked, started_at: started });
         }
         let mut removals = Vec::new();
-        for (version, why) in choose(&found, &announcement, keep, now) {
+        for (version, reason) in select_removals(&found, &announcement, policy, now) {
             let objects = self.store().list(&layout::version(version)).await?;
             let bytes = objects.iter().map(|object| object.bytes).sum();
-            removals.push(Removal { version, why, objects: objects.len() as u64, bytes });
+            removals.push(Removal { version, reason, objects: objects.len() as u64, bytes });
         }
         Ok(removals)
     }
@@ -93,24 +93,24 @@ impl Repository {
     /// finished.
     pub async fn remove(&self, removal: &Removal) -> Result<bool, Error> {
         let (version, store) = (removal.version, self.store());
-        let (note, manifest) = (layout::removed(version), layout::manifest(version));
-        store.put(&note, Bytes::from_static(b"{}\n")).await?;
+        let (marker, manifest) = (layout::removal_marker(version), layout::manifest(version));
+        store.put(&marker, Bytes::from_static(b"{}\n")).await?;
         // From here on, either a finishing build sees the marker, or we see its manifest.
         if let Some(bytes) = store.get_optional(&manifest).await? {
-            if removal.why == Why::Unfinished || self.is_needed(version).await? {
-                store.remove(&note).await?;
+            if removal.reason == RemovalReason::Unfinished || self.is_needed(version).await? {
+                store.remove(&marker).await?;
                 return Ok(false);
             }
             store.remove(&manifest).await?;
             // The version may have been announced or pinned just before the manifest was deleted.
             if self.is_needed(version).await? {
                 store.put(&manifest, bytes).await?;
-                store.remove(&note).await?;
+                store.remove(&marker).await?;
                 return Ok(false);
             }
         }
-        store.remove_folder(&layout::version(version)).await?;
-        store.remove(&note).await?;
+        store.remove_dir(&layout::version(version)).await?;
+        store.remove(&marker).await?;
         Ok(true)
     }
 
@@ -119,42 +119,50 @@ impl Repository {
         Ok(needed(&announcement, &self.versions().await?).contains(&version))
     }
 
-    async fn noted(&self) -> Result<BTreeSet<VersionId>, Error> {
-        let noted = self.store().list(layout::REMOVED).await?;
+    async fn marked_versions(&self) -> Result<BTreeSet<VersionId>, Error> {
+        let marked = self.store().list(layout::REMOVED).await?;
         let version = |key: &str| key.rsplit('/').next()?.strip_suffix(".json")?.parse().ok();
-        Ok(noted.iter().filter_map(|object| version(&object.key)).collect())
+        Ok(marked.iter().filter_map(|object| version(&object.key)).collect())
     }
 
-    async fn begun_at(&self, version: VersionId) -> Result<Option<Timestamp>, Error> {
-        let taken = self.store().get_optional(&layout::sequence(version.sequence())).await?;
-        let taken = taken.and_then(|bytes| serde_json::from_slice::<Sequence>(&bytes).ok());
-        Ok(taken.map(|taken| taken.at_ms))
+    async fn build_start_time(&self, version: VersionId) -> Result<Option<Timestamp>, Error> {
+        let reservation = self.store().get_optional(&layout::sequence(version.sequence())).await?;
+        let reservation = reservation.and_then(|bytes| serde_json::from_slice::<Sequence>(&bytes).ok());
+        Ok(reservation.map(|reservation| reservation.at_ms))
     }
 }
 
 /// Returns the pinned, announced and previous versions, and the rollback target.
 fn needed(announcement: &Announcement, existing: &[VersionId]) -> BTreeSet<VersionId> {
     let mut unpinned = Announcement { pin: None, ..announcement.clone() };
-    let back = unpinned.roll_back(existing, "", Timestamp(0)).ok().map(|(_, back)| back);
+    let rollback_target =
+        unpinned.roll_back(existing, "", Timestamp(0)).ok().map(|(_, rollback_target)| rollback_target);
     let Announcement { version, previous, pin, .. } = announcement;
-    [*version, *previous, *pin, back].into_iter().flatten().collect()
+    [*version, *previous, *pin, rollback_target].into_iter().flatten().collect()
 }
 
 /// Selects the versions to remove, oldest first.
-fn choose(found: &[Found], announcement: &Announcement, keep: &Keep, now: Timestamp) -> Vec<(VersionId, Why)> {
-    let mut existing: Vec<_> = found.iter().filter(|it| it.exists).map(|it| it.version).collect();
+fn select_removals(
+    found: &[StoredVersion],
+    announcement: &Announcement,
+    policy: &RetentionPolicy,
+    now: Timestamp,
+) -> Vec<(VersionId, RemovalReason)> {
+    let mut existing: Vec<_> = found.iter().filter(|stored| stored.exists).map(|stored| stored.version).collect();
     existing.sort_unstable();
-    let mut stays = needed(announcement, &existing);
-    stays.extend(existing.iter().rev().take(keep.newest));
-    stays.extend(&keep.spared);
-    let age = u64::try_from(keep.unfinished.as_millis()).unwrap_or(u64::MAX);
-    let why = |it: &Found| match it {
-        Found { exists: true, version, .. } => (!stays.contains(version)).then_some(Why::Old),
-        Found { noted: true, .. } => Some(Why::Begun),
+    let mut retained = needed(announcement, &existing);
+    retained.extend(existing.iter().rev().take(policy.newest));
+    retained.extend(&policy.protected);
+    let age = u64::try_from(policy.build_grace_period.as_millis()).unwrap_or(u64::MAX);
+    let reason = |stored: &StoredVersion| match stored {
+        StoredVersion { exists: true, version, .. } => (!retained.contains(version)).then_some(RemovalReason::Old),
+        StoredVersion { has_marker: true, .. } => Some(RemovalReason::Interrupted),
         // Files with no known build start time are kept.
-        Found { begun, .. } => begun.filter(|begun| begun.plus_ms(age) < now).map(|_| Why::Unfinished),
+        StoredVersion { started_at: started, .. } => {
+            started.filter(|started| started.plus_ms(age) < now).map(|_| RemovalReason::Unfinished)
+        }
     };
-    let mut chosen: Vec<_> = found.iter().filter_map(|it| Some((it.version, why(it)?))).collect();
+    let mut chosen: Vec<_> = found.iter().filter_map(|stored| Some((stored.version, reason(stored)?))).collect();
     chosen.sort_unstable_by_key(|(version, _)| *version);
     chosen
 }
@@ -167,8 +175,9 @@ mod tests {
         VersionId::new(sequence, &crate::ContentDigest::default())
     }
 
-    fn whole(sequences: impl IntoIterator<Item = u32>) -> Vec<Found> {
-        let found = |sequence| Found { version: v(sequence), exists: true, noted: false, begun: None };
+    fn complete(sequences: impl IntoIterator<Item = u32>) -> Vec<StoredVersion> {
+        let found =
+            |sequence| StoredVersion { version: v(sequence), exists: true, has_marker: false, started_at: None };
         sequences.into_iter().map(found).collect()
     }
 
@@ -180,41 +189,46 @@ mod tests {
         announcement
     }
 
-    fn chosen(found: &[Found], announcement: &Announcement, newest: usize) -> Vec<u32> {
-        let keep = Keep { newest, unfinished: Duration::from_secs(10), ..Keep::default() };
-        let chosen = choose(found, announcement, &keep, Timestamp(100_000));
+    fn chosen(found: &[StoredVersion], announcement: &Announcement, newest: usize) -> Vec<u32> {
+        let policy =
+            RetentionPolicy { newest, build_grace_period: Duration::from_secs(10), ..RetentionPolicy::default() };
+        let chosen = select_removals(found, announcement, &policy, Timestamp(100_000));
         chosen.into_iter().map(|(version, _)| version.sequence()).collect()
     }
 
     #[test]
-    fn the_newest_stay_and_what_is_announced_and_the_one_before_it() {
-        let found = whole(1..=6);
+    fn keeps_newest_announced_and_previous_versions() {
+        let found = complete(1..=6);
         assert_eq!(chosen(&found, &announced(1..=6), 3), [1, 2, 3]);
         assert_eq!(chosen(&found, &announced(1..=6), 0), [1, 2, 3, 4], "5 is what a rollback returns to");
         assert_eq!(chosen(&found, &announced(1..=6), 10), [0; 0]);
-        let mut back = announced(1..=6);
-        back.announce(v(2)).unwrap();
-        assert_eq!(chosen(&found, &back, 1), [1, 3, 4, 5], "6 was before it, and is what a rollback returns to");
+        let mut rollback_target = announced(1..=6);
+        rollback_target.announce(v(2)).unwrap();
+        assert_eq!(
+            chosen(&found, &rollback_target, 1),
+            [1, 3, 4, 5],
+            "6 was before it, and is what a rollback returns to"
+        );
     }
 
     #[test]
-    fn a_version_that_is_spared_stays() {
-        let keep = Keep { newest: 1, spared: [v(2)].into(), ..Keep::default() };
-        let chosen = choose(&whole(1..=6), &announced(1..=6), &keep, Timestamp(0));
+    fn keeps_protected_versions() {
+        let policy = RetentionPolicy { newest: 1, protected: [v(2)].into(), ..RetentionPolicy::default() };
+        let chosen = select_removals(&complete(1..=6), &announced(1..=6), &policy, Timestamp(0));
         assert_eq!(chosen.iter().map(|(version, _)| version.sequence()).collect::<Vec<_>>(), [1, 3, 4]);
     }
 
     #[test]
-    fn a_pinned_version_stays_and_so_does_what_is_announced_beneath() {
+    fn keeps_pinned_and_announced_versions() {
         let mut announcement = announced(1..=6);
         announcement.pin(v(2));
-        assert_eq!(chosen(&whole(1..=6), &announcement, 1), [1, 3, 4]);
+        assert_eq!(chosen(&complete(1..=6), &announcement, 1), [1, 3, 4]);
     }
 
     #[test]
-    fn after_a_rollback_there_is_still_something_to_return_to() {
-        let (found, mut announcement) = (whole(1..=6), announced(1..=6));
-        let all: Vec<_> = found.iter().map(|it| it.version).collect();
+    fn keeps_a_rollback_target_after_a_rollback() {
+        let (found, mut announcement) = (complete(1..=6), announced(1..=6));
+        let all: Vec<_> = found.iter().map(|stored| stored.version).collect();
         announcement.roll_back(&all, "wrong", Timestamp(1)).unwrap();
         // 5 is announced, 4 is before it, and 6 is bad but the newest.
         assert_eq!(chosen(&found, &announcement, 1), [1, 2, 3]);
@@ -223,9 +237,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_being_built_stays_and_what_was_left_long_ago_goes() {
-        let unfinished = |sequence, begun| Found { version: v(sequence), exists: false, noted: false, begun };
-        let mut found = whole(1..=2);
+    fn removes_unfinished_builds_only_after_the_grace_period() {
+        let unfinished = |sequence, started| StoredVersion {
+            version: v(sequence),
+            exists: false,
+            has_marker: false,
+            started_at: started,
+        };
+        let mut found = complete(1..=2);
         found.push(unfinished(3, Some(Timestamp(89_999))));
         found.push(unfinished(4, Some(Timestamp(90_000))));
         found.push(unfinished(5, Some(Timestamp(200_000)))); // clock skew
@@ -234,16 +253,20 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_that_was_begun_goes_on_unless_the_version_is_whole_and_needed() {
-        let mut found = whole(1..=3);
-        found[1].noted = true;
-        found.push(Found { version: v(9), exists: false, noted: true, begun: None });
-        let keep = Keep { newest: 3, unfinished: Duration::from_secs(10), ..Keep::default() };
-        assert_eq!(choose(&found, &announced(1..=3), &keep, Timestamp(0)), [(v(9), Why::Begun)]);
+    fn resumes_interrupted_removal_unless_the_version_is_needed() {
+        let mut found = complete(1..=3);
+        found[1].has_marker = true;
+        found.push(StoredVersion { version: v(9), exists: false, has_marker: true, started_at: None });
+        let policy =
+            RetentionPolicy { newest: 3, build_grace_period: Duration::from_secs(10), ..RetentionPolicy::default() };
+        assert_eq!(
+            select_removals(&found, &announced(1..=3), &policy, Timestamp(0)),
+            [(v(9), RemovalReason::Interrupted)]
+        );
     }
 
     #[test]
-    fn nothing_announced_is_no_reason_to_remove_the_newest() {
-        assert_eq!(chosen(&whole(1..=3), &Announcement::default(), 1), [1, 2]);
+    fn keeps_the_newest_version_without_an_announcement() {
+        assert_eq!(chosen(&complete(1..=3), &Announcement::default(), 1), [1, 2]);
     }
 }

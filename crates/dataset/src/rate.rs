@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 
 /// Maximum delay that the limiter makes up for. On busy cores every sleep ends late, and without this the rate would
 /// never be reached.
-const LATE: Duration = Duration::from_millis(20);
+const MAX_CATCH_UP: Duration = Duration::from_millis(20);
 
 /// A limit in bytes per second for downloads or background reads. Clones share one limit.
 #[derive(Clone, Debug, Default)]
@@ -20,21 +20,19 @@ pub struct RateLimit(Option<Arc<Limit>>);
 struct Limit {
     bytes_per_second: NonZeroU64,
     /// The time at which all bytes granted so far are within the rate.
-    paid_until: Mutex<Option<Instant>>,
+    next_free: Mutex<Option<Instant>>,
 }
 
 impl RateLimit {
     /// Creates a limit. `None` means unlimited.
     pub fn new(bytes_per_second: Option<NonZeroU64>) -> Self {
-        Self(
-            bytes_per_second.map(|bytes_per_second| Arc::new(Limit { bytes_per_second, paid_until: Mutex::default() })),
-        )
+        Self(bytes_per_second.map(|bytes_per_second| Arc::new(Limit { bytes_per_second, next_free: Mutex::default() })))
     }
 
     /// Waits until `bytes` more may be read. Idle time does not accumulate as credit.
     pub(crate) async fn wait_for(&self, bytes: u64) {
         if let Some(limit) = &self.0 {
-            sleep_until(limit.grant(Instant::now(), bytes)).await;
+            sleep_until(limit.reserve(Instant::now(), bytes)).await;
         }
     }
 
@@ -45,18 +43,18 @@ impl RateLimit {
     }
 
     fn pause_at(&self, now: Instant, bytes: u64) -> Duration {
-        self.0.as_ref().map_or(Duration::ZERO, |limit| limit.grant(now, bytes).duration_since(now))
+        self.0.as_ref().map_or(Duration::ZERO, |limit| limit.reserve(now, bytes).duration_since(now))
     }
 }
 
 impl Limit {
     /// Reserves `bytes` at time `now` and returns when they may be read.
-    fn grant(&self, now: Instant, bytes: u64) -> Instant {
+    fn reserve(&self, now: Instant, bytes: u64) -> Instant {
         let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.get() as f64);
-        let mut paid_until = self.paid_until.lock().unwrap_or_else(PoisonError::into_inner);
-        let begin = paid_until.map_or(now, |paid| paid.max(now.checked_sub(LATE).unwrap_or(now)));
-        *paid_until = Some(begin + cost);
-        begin.max(now)
+        let mut next_free = self.next_free.lock().unwrap_or_else(PoisonError::into_inner);
+        let start = next_free.map_or(now, |free_at| free_at.max(now.checked_sub(MAX_CATCH_UP).unwrap_or(now)));
+        *next_free = Some(start + cost);
+        start.max(now)
     }
 }
 
@@ -65,23 +63,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn downloads_share_one_rate_and_do_not_save_up_what_they_left() {
+    fn clones_share_the_rate_and_idle_time_is_not_credited() {
         let limit = RateLimit::new(NonZeroU64::new(1000));
         let other = limit.clone();
         let start = Instant::now();
         let after = |limit: &RateLimit, seconds, bytes| {
-            let granted = limit.0.as_ref().expect("it has a limit").grant(start + Duration::from_secs(seconds), bytes);
+            let granted =
+                limit.0.as_ref().expect("it has a limit").reserve(start + Duration::from_secs(seconds), bytes);
             (granted - start).as_millis()
         };
         assert_eq!(after(&limit, 0, 500), 0, "the first may begin at once");
         assert_eq!(after(&other, 0, 2500), 500);
         assert_eq!(after(&limit, 1, 1000), 3000);
         assert_eq!(after(&limit, 60, 1000), 60_000);
-        assert_eq!(after(&limit, 60, 1), 61_000 - LATE.as_millis(), "the idle minute counts for next to nothing");
+        assert_eq!(
+            after(&limit, 60, 1),
+            61_000 - MAX_CATCH_UP.as_millis(),
+            "the idle minute counts for next to nothing"
+        );
     }
 
     #[test]
-    fn the_time_that_reading_takes_is_part_of_the_pause() {
+    fn read_time_counts_toward_the_pause() {
         let limit = RateLimit::new(NonZeroU64::new(1000));
         let start = Instant::now();
         let pause = |millis, bytes| limit.pause_at(start + Duration::from_millis(millis), bytes).as_millis();
@@ -89,12 +92,12 @@ mod tests {
         assert_eq!(pause(200, 500), 300, "half of the time is left for half of the bytes");
         assert_eq!(pause(500, 500), 500);
         assert_eq!(pause(3000, 500), 0, "who is slower than the rate need not pause");
-        assert_eq!(pause(3000, 500), 500 - LATE.as_millis(), "and saves next to nothing up");
+        assert_eq!(pause(3000, 500), 500 - MAX_CATCH_UP.as_millis(), "and saves next to nothing up");
         assert_eq!(RateLimit::default().pause_after(u64::MAX), Duration::ZERO);
     }
 
     #[test]
-    fn no_rate_is_no_limit() {
+    fn no_rate_means_unlimited() {
         assert!(RateLimit::new(None).0.is_none() && RateLimit::default().0.is_none());
     }
 }

@@ -3,12 +3,12 @@
 use std::{io, path::PathBuf};
 
 use bytes::Bytes;
-use store::{Store, Swap};
+use store::{CasResult, Store};
 use types::{Name, Timestamp};
 
 use crate::{
     Manifest, VersionId,
-    announcement::{Announced, Announcement, Bad, Refused},
+    announcement::{AnnounceOutcome, Announcement, BadMark, ChangeError},
     layout,
     manifest::{self, FORMAT, FileEntry, MAX_MANIFEST_BYTES},
     random::random_id,
@@ -41,13 +41,13 @@ pub enum Error {
     #[error("{url}/announced.json has format {found}, this build reads format {FORMAT}: a newer dragnet wrote it")]
     Format { url: String, found: u32 },
     #[error(transparent)]
-    Refused(#[from] Refused),
+    Rejected(#[from] ChangeError),
     #[error("gave up changing {url}/announced.json: others changed it {MAX_CONFLICTS} times meanwhile")]
     Contended { url: String },
     #[error("{url} has no free sequence number")]
     NoSequence { url: String },
-    #[error("failed to look for unfinished builds in {}", folder.display())]
-    Leftovers { folder: PathBuf, source: io::Error },
+    #[error("failed to look for unfinished builds in {}", dir.display())]
+    StaleBuilds { dir: PathBuf, source: io::Error },
 }
 
 impl Error {
@@ -63,7 +63,7 @@ impl Error {
 
 /// The result of a rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RolledBack {
+pub struct Rollback {
     pub bad: VersionId,
     pub announced: VersionId,
 }
@@ -71,7 +71,7 @@ pub struct RolledBack {
 impl Repository {
     /// Opens the dataset at a URL. May block briefly on a local disk, but sends no remote requests.
     pub fn open(url: &str) -> Result<Self, store::Error> {
-        let store = Store::open(url)?.heeding_conditions();
+        let store = Store::open(url)?.requiring_conditional_writes();
         let last = url.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
         Ok(Self { store, name: Name::new(last).ok() })
     }
@@ -95,7 +95,7 @@ impl Repository {
     /// Costs one listing and one small request per version.
     pub async fn versions(&self) -> Result<Vec<VersionId>, Error> {
         let mut versions = Vec::new();
-        for version in self.begun_versions().await? {
+        for version in self.version_dirs().await? {
             if self.store.size(&layout::manifest(version)).await?.is_some() {
                 versions.push(version);
             }
@@ -104,8 +104,8 @@ impl Repository {
         Ok(versions)
     }
 
-    pub(crate) async fn begun_versions(&self) -> Result<Vec<VersionId>, Error> {
-        let names = self.store.list_folders(layout::VERSIONS).await?;
+    pub(crate) async fn version_dirs(&self) -> Result<Vec<VersionId>, Error> {
+        let names = self.store.list_dirs(layout::VERSIONS).await?;
         Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
     }
 
@@ -141,30 +141,30 @@ impl Repository {
     }
 
     /// Announces a newly built version. Among concurrent builds, the highest sequence number wins.
-    pub async fn announce_built(&self, version: VersionId) -> Result<Announced, Error> {
+    pub async fn announce_built(&self, version: VersionId) -> Result<AnnounceOutcome, Error> {
         self.manifest(&version).await?;
-        self.change(|announcement| announcement.announce_built(version)).await
+        self.update_announcement(|announcement| announcement.announce_built(version)).await
     }
 
-    /// Announces a version, even an older one. Fails with [`Refused::Bad`] if it is marked bad.
-    pub async fn announce(&self, version: VersionId) -> Result<Announced, Error> {
+    /// Announces a version, even an older one. Fails with [`Refused::BadMark`] if it is marked bad.
+    pub async fn announce(&self, version: VersionId) -> Result<AnnounceOutcome, Error> {
         self.manifest(&version).await?;
-        let announced = self.change(|announcement| announcement.announce(version)).await?;
-        self.make_sure_of(version).await?;
+        let announced = self.update_announcement(|announcement| announcement.announce(version)).await?;
+        self.ensure_exists(version).await?;
         Ok(announced)
     }
 
     /// Pins a version, overriding the announced one. Returns its mark if it is marked bad.
-    pub async fn pin(&self, version: VersionId) -> Result<Option<Bad>, Error> {
+    pub async fn pin(&self, version: VersionId) -> Result<Option<BadMark>, Error> {
         self.manifest(&version).await?;
-        let bad = self.change(|announcement| Ok(announcement.pin(version).cloned())).await?;
-        self.make_sure_of(version).await?;
+        let bad = self.update_announcement(|announcement| Ok(announcement.pin(version).cloned())).await?;
+        self.ensure_exists(version).await?;
         Ok(bad)
     }
 
     /// Checks that a version still exists, since a concurrent prune may remove it while it is being announced or
     /// pinned.
-    async fn make_sure_of(&self, version: VersionId) -> Result<(), Error> {
+    async fn ensure_exists(&self, version: VersionId) -> Result<(), Error> {
         match self.store.size(&layout::manifest(version)).await? {
             Some(_) => Ok(()),
             None => Err(Error::NoVersion { version, url: self.url().to_owned() }),
@@ -173,59 +173,62 @@ impl Repository {
 
     /// Removes the pin. Returns the version that was pinned and the version to serve now.
     pub async fn unpin(&self) -> Result<(VersionId, Option<VersionId>), Error> {
-        self.change(|announcement| Ok((announcement.unpin()?, announcement.target()))).await
+        self.update_announcement(|announcement| Ok((announcement.unpin()?, announcement.target()))).await
     }
 
     /// Marks the announced version bad and announces the previous good one.
-    pub async fn rollback(&self, reason: &str, now: Timestamp) -> Result<RolledBack, Error> {
+    pub async fn rollback(&self, reason: &str, now: Timestamp) -> Result<Rollback, Error> {
         let existing = self.versions().await?;
         let rolled_back = |announcement: &mut Announcement| announcement.roll_back(&existing, reason, now);
-        let (bad, announced) = self.change(rolled_back).await?;
-        Ok(RolledBack { bad, announced })
+        let (bad, announced) = self.update_announcement(rolled_back).await?;
+        Ok(Rollback { bad, announced })
     }
 
     /// Updates the announcement in a compare-and-swap loop. Writes nothing if `change` fails or changes nothing.
-    async fn change<T>(&self, mut change: impl FnMut(&mut Announcement) -> Result<T, Refused>) -> Result<T, Error> {
-        let mut tried = None;
+    async fn update_announcement<T>(
+        &self,
+        mut change: impl FnMut(&mut Announcement) -> Result<T, ChangeError>,
+    ) -> Result<T, Error> {
+        let mut last_attempt = None;
         for _ in 0..MAX_CONFLICTS {
-            let found = self.store.get_tagged(layout::ANNOUNCEMENT).await?;
+            let found = self.store.get_versioned(layout::ANNOUNCEMENT).await?;
             // A write whose response was lost is retried and conflicts with itself. Applying the change again could
             // roll back twice.
-            if let (Some((bytes, _)), Some((written, answer))) = (&found, tried.take())
+            if let (Some((bytes, _)), Some((written, result))) = (&found, last_attempt.take())
                 && *bytes == written
             {
-                return Ok(answer);
+                return Ok(result);
             }
-            let (mut before, tag) = match found {
-                Some((bytes, tag)) => (self.parse_announcement(&bytes)?, Some(tag)),
+            let (mut before, object_version) = match found {
+                Some((bytes, object_version)) => (self.parse_announcement(&bytes)?, Some(object_version)),
                 None => (Announcement::default(), None),
             };
             before.lineage.get_or_insert_with(random_id);
             let mut announcement = before.clone();
-            let answer = change(&mut announcement)?;
+            let result = change(&mut announcement)?;
             if announcement == before {
-                return Ok(answer);
+                return Ok(result);
             }
             announcement.epoch += 1; // prevents ABA, so comparing contents is enough
             let json = serde_json::to_vec_pretty(&announcement).expect("strings and numbers are always JSON");
             let json = Bytes::from(json);
-            match self.store.compare_and_swap(layout::ANNOUNCEMENT, tag.as_ref(), json.clone()).await? {
-                Swap::Done => return Ok(answer),
-                Swap::Conflict => tried = Some((json, answer)),
+            match self.store.compare_and_swap(layout::ANNOUNCEMENT, object_version.as_ref(), json.clone()).await? {
+                CasResult::Done => return Ok(result),
+                CasResult::Conflict => last_attempt = Some((json, result)),
             }
         }
         Err(Error::Contended { url: self.url().to_owned() })
     }
 
     /// Permanently reserves the next sequence number. The number is unique across all machines.
-    pub(crate) async fn take_sequence(&self, note: &str) -> Result<u32, Error> {
+    pub(crate) async fn reserve_sequence(&self, record: &str) -> Result<u32, Error> {
         let taken = self.store.list(layout::SEQUENCES).await?;
         let taken =
             taken.iter().filter_map(|object| object.key.rsplit('/').next()?.strip_suffix(".json")?.parse::<u32>().ok());
-        let begun = self.begun_versions().await?;
-        let last = taken.chain(begun.iter().map(VersionId::sequence)).max().unwrap_or_default();
+        let started = self.version_dirs().await?;
+        let last = taken.chain(started.iter().map(VersionId::sequence)).max().unwrap_or_default();
         for sequence in last.saturating_add(1)..u32::MAX {
-            if self.store.put_new(&layout::sequence(sequence), Bytes::from(note.to_owned())).await? {
+            if self.store.put_new(&layout::sequence(sequence), Bytes::from(record.to_owned())).await? {
                 return Ok(sequence);
             }
         }
@@ -262,19 +265,19 @@ mod tests {
     use crate::ContentDigest;
 
     #[tokio::test]
-    async fn a_change_that_was_made_though_its_answer_was_lost_is_not_made_twice() {
-        let folder = tempfile::tempdir().unwrap();
-        let repository = Repository::open(&format!("file://{}", folder.path().display())).unwrap();
+    async fn change_with_a_lost_response_is_not_applied_twice() {
+        let dir = tempfile::tempdir().unwrap();
+        let repository = Repository::open(&format!("file://{}", dir.path().display())).unwrap();
         let file = repository.store.local_path(layout::ANNOUNCEMENT).unwrap();
         let version = |number| VersionId::new(number, &ContentDigest::default());
-        let mut asked = 0;
-        let change = repository.change(|announcement| {
-            asked += 1;
-            announcement.pin(version(asked));
+        let mut calls = 0;
+        let change = repository.update_announcement(|announcement| {
+            calls += 1;
+            announcement.pin(version(calls));
             // Simulate a write that succeeded but whose response was lost. The caller's write acts as the retry.
             let written = Announcement { epoch: announcement.epoch + 1, ..announcement.clone() };
             std::fs::write(&file, serde_json::to_vec_pretty(&written).unwrap()).unwrap();
-            Ok(asked)
+            Ok(calls)
         });
         assert_eq!(change.await.unwrap(), 1);
         let announcement = repository.announcement().await.unwrap();

@@ -18,13 +18,13 @@ impl SlotRange {
     pub const ALL: Self = Self { first: 0, last: HASH_SLOTS - 1 };
 
     /// Returns the slots of shard `index` out of `shards`. They start at `index * 16384 / shards`.
-    pub fn of_shard(index: u16, shards: u16) -> Self {
+    pub fn for_shard(index: u16, shards: u16) -> Self {
         assert!(index < shards && shards <= MAX_SHARDS, "shard {index} of {shards}");
-        let begin = |index: u16| {
+        let start = |index: u16| {
             let slot = u32::from(index) * u32::from(HASH_SLOTS) / u32::from(shards);
             u16::try_from(slot).expect("index <= shards, so at most 16,384")
         };
-        Self { first: begin(index), last: begin(index + 1) - 1 }
+        Self { first: start(index), last: start(index + 1) - 1 }
     }
 
     pub fn contains(self, slot: u16) -> bool {
@@ -46,25 +46,25 @@ impl From<SlotRange> for (u16, u16) {
 
 /// Computes hash slots as clients do, from the dataset's prefix followed by the stored key.
 #[derive(Clone, Debug)]
-pub struct Slotting {
+pub struct SlotHasher {
     /// A buffer that holds the prefix followed by the current key.
-    asked: Vec<u8>,
-    prefix: usize,
+    prefixed_key: Vec<u8>,
+    prefix_len: usize,
 }
 
-impl Slotting {
+impl SlotHasher {
     pub fn new(key_prefix: &str) -> Self {
-        Self { asked: key_prefix.as_bytes().to_vec(), prefix: key_prefix.len() }
+        Self { prefixed_key: key_prefix.as_bytes().to_vec(), prefix_len: key_prefix.len() }
     }
 
     /// Returns the slot of a stored key. `key` excludes the prefix.
     pub fn slot(&mut self, key: &[u8]) -> u16 {
-        if self.prefix == 0 {
+        if self.prefix_len == 0 {
             return resp::hash_slot(key);
         }
-        self.asked.truncate(self.prefix);
-        self.asked.extend_from_slice(key);
-        resp::hash_slot(&self.asked)
+        self.prefixed_key.truncate(self.prefix_len);
+        self.prefixed_key.extend_from_slice(key);
+        resp::hash_slot(&self.prefixed_key)
     }
 }
 
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn shards_cover_all_slots_once() {
         for shards in [1, 2, 3, 7, 16, 1000, MAX_SHARDS] {
-            let ranges: Vec<_> = (0..shards).map(|index| SlotRange::of_shard(index, shards)).collect();
+            let ranges: Vec<_> = (0..shards).map(|index| SlotRange::for_shard(index, shards)).collect();
             assert_eq!((ranges[0].first, ranges[ranges.len() - 1].last), (0, HASH_SLOTS - 1));
             assert!(ranges.windows(2).all(|pair| pair[0].last + 1 == pair[1].first), "{shards}");
             let sizes: Vec<_> = ranges.iter().map(|range| range.last - range.first).collect();
@@ -84,10 +84,10 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_counts_and_its_hash_tag_keeps_keys_together() {
-        assert_eq!(Slotting::new("").slot(b"123456789"), 12_739);
-        assert_eq!(Slotting::new("1234").slot(b"56789"), 12_739);
-        let mut tagged = Slotting::new("{files}:");
+    fn slot_includes_the_prefix_and_its_hash_tag() {
+        assert_eq!(SlotHasher::new("").slot(b"123456789"), 12_739);
+        assert_eq!(SlotHasher::new("1234").slot(b"56789"), 12_739);
+        let mut tagged = SlotHasher::new("{files}:");
         assert_eq!(tagged.slot(b"a"), tagged.slot(b"b"));
     }
 }

@@ -7,11 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use shard::{OpenOptions, Residence, Shard};
+use shard::{OpenOptions, ReadMode, Shard};
 use types::Digest;
 
 use crate::{
-    ContentDigest, Manifest, SlotRange, Slotting,
+    ContentDigest, Manifest, SlotHasher, SlotRange,
     hash::{FileHasher, read_chunks},
     manifest::{CHUNK_BYTES, FileEntry, ShardEntry},
 };
@@ -32,45 +32,45 @@ pub enum Error {
     #[error("{} has {found} bytes instead of {expected}", file.display())]
     Size { file: PathBuf, found: u64, expected: u64 },
     #[error("{} differs from its SHA-256 in the {length} bytes at offset {offset}", file.display())]
-    Chunk { file: PathBuf, offset: u64, length: u64 },
+    ChunkDigest { file: PathBuf, offset: u64, length: u64 },
     /// All chunks match but the file's digest does not, so the manifest is inconsistent.
     #[error("{} is not of the SHA-256 that the manifest says, {expected}, but of {found}", file.display())]
-    Whole { file: PathBuf, found: Digest, expected: Digest },
+    FileDigest { file: PathBuf, found: Digest, expected: Digest },
     #[error("failed to read {}", path.display())]
     Read { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Shard(#[from] shard::Error),
-    #[error("{} holds {found} {what}, the manifest says {expected}", folder.display())]
-    Content { folder: PathBuf, what: &'static str, found: String, expected: String },
-    #[error("{} holds key {} of hash slot {slot}, but has slots {} to {}", folder.display(), key.escape_ascii(), slots.first, slots.last)]
-    Slot { folder: PathBuf, key: Vec<u8>, slot: u16, slots: SlotRange },
+    #[error("{} holds {found} {what}, the manifest says {expected}", dir.display())]
+    Content { dir: PathBuf, what: &'static str, found: String, expected: String },
+    #[error("{} holds key {} of hash slot {slot}, but has slots {} to {}", dir.display(), key.escape_ascii(), slots.first, slots.last)]
+    Slot { dir: PathBuf, key: Vec<u8>, slot: u16, slots: SlotRange },
     #[error("stopped before the end")]
-    Stopped,
+    Cancelled,
 }
 
 /// A progress callback that receives the number of bytes checked. It returns `Break` to cancel.
-pub type Watch<'a> = &'a mut dyn FnMut(u64) -> ControlFlow<()>;
+pub type OnProgress<'a> = &'a mut dyn FnMut(u64) -> ControlFlow<()>;
 
 /// Fully verifies a shard's directory: first [`files`], then [`content`].
-pub fn shard(folder: &Path, manifest: &Manifest, shard: &ShardEntry, watch: Watch<'_>) -> Result<(), Error> {
-    files(folder, shard, watch)?;
-    content(folder, &manifest.key_prefix, shard, watch)
+pub fn shard(dir: &Path, manifest: &Manifest, shard: &ShardEntry, on_progress: OnProgress<'_>) -> Result<(), Error> {
+    files(dir, shard, on_progress)?;
+    content(dir, &manifest.key_prefix, shard, on_progress)
 }
 
 /// Checks that the directory holds exactly the shard's files, and that every chunk matches its digest.
 ///
 /// Reads all data once, at about 1 GB/s per core with hardware SHA-256.
-pub fn files(folder: &Path, shard: &ShardEntry, watch: Watch<'_>) -> Result<(), Error> {
-    sizes(folder, shard)?;
-    shard.files.iter().try_for_each(|file| check_file(&folder.join(&file.name), file, watch))
+pub fn files(dir: &Path, shard: &ShardEntry, on_progress: OnProgress<'_>) -> Result<(), Error> {
+    sizes(dir, shard)?;
+    shard.files.iter().try_for_each(|file| check_file(&dir.join(&file.name), file, on_progress))
 }
 
 /// Checks that the directory holds exactly the shard's files, with the right sizes. Does not read them.
-pub fn sizes(folder: &Path, shard: &ShardEntry) -> Result<(), Error> {
-    let unreadable = |source| Error::Read { path: folder.to_owned(), source };
+pub fn sizes(dir: &Path, shard: &ShardEntry) -> Result<(), Error> {
+    let unreadable = |source| Error::Read { path: dir.to_owned(), source };
     let expected: BTreeSet<_> = shard.files.iter().map(|file| file.name.as_str()).collect();
     for file in &shard.files {
-        let path = folder.join(&file.name);
+        let path = dir.join(&file.name);
         match fs::symlink_metadata(&path) {
             Ok(metadata) if !metadata.is_file() => return Err(Error::Unexpected { file: path }),
             Ok(metadata) if metadata.len() != file.size => {
@@ -81,66 +81,66 @@ pub fn sizes(folder: &Path, shard: &ShardEntry) -> Result<(), Error> {
             Err(source) => return Err(Error::Read { path, source }),
         }
     }
-    for entry in fs::read_dir(folder).map_err(unreadable)? {
+    for entry in fs::read_dir(dir).map_err(unreadable)? {
         let name = entry.map_err(unreadable)?.file_name();
         if !name.to_str().is_some_and(|name| expected.contains(name)) {
-            return Err(Error::Unexpected { file: folder.join(name) });
+            return Err(Error::Unexpected { file: dir.join(name) });
         }
     }
     Ok(())
 }
 
-fn check_file(path: &Path, expected: &FileEntry, watch: Watch<'_>) -> Result<(), Error> {
+fn check_file(path: &Path, expected: &FileEntry, on_progress: OnProgress<'_>) -> Result<(), Error> {
     let mut hasher = FileHasher::default();
-    let mut wrong = None;
+    let mut mismatch = None;
     let mut offset = 0;
-    let mut stopped = false;
+    let mut cancelled = false;
     let read = read_chunks(path, |chunk| {
         let index = usize::try_from(offset / CHUNK_BYTES).unwrap_or(usize::MAX);
         let length = chunk.len() as u64;
         if Some(&hasher.add(chunk)) != expected.chunks.get(index) {
-            wrong = Some(Error::Chunk { file: path.to_owned(), offset, length });
+            mismatch = Some(Error::ChunkDigest { file: path.to_owned(), offset, length });
             return Err(io::Error::other("stop"));
         }
         offset += length;
-        stopped = watch(length).is_break();
-        if stopped { Err(io::Error::other("stop")) } else { Ok(()) }
+        cancelled = on_progress(length).is_break();
+        if cancelled { Err(io::Error::other("stop")) } else { Ok(()) }
     });
-    if let Some(wrong) = wrong {
-        return Err(wrong);
+    if let Some(mismatch) = mismatch {
+        return Err(mismatch);
     }
-    if stopped {
-        return Err(Error::Stopped);
+    if cancelled {
+        return Err(Error::Cancelled);
     }
     read.map_err(|source| Error::Read { path: path.to_owned(), source })?;
     let found = hasher.finish(String::new());
     match found.sha256 == expected.sha256 {
         true => Ok(()),
-        false => Err(Error::Whole { file: path.to_owned(), found: found.sha256, expected: expected.sha256 }),
+        false => Err(Error::FileDigest { file: path.to_owned(), found: found.sha256, expected: expected.sha256 }),
     }
 }
 
 /// Reads every record with RocksDB checksums enabled, and checks the count, size, digest and hash slots.
 ///
 /// If the shard has locator tables, also checks that they find every record.
-pub fn content(folder: &Path, key_prefix: &str, shard: &ShardEntry, watch: Watch<'_>) -> Result<(), Error> {
+pub fn content(dir: &Path, key_prefix: &str, shard: &ShardEntry, on_progress: OnProgress<'_>) -> Result<(), Error> {
     // A small private cache is enough, because each record is read once.
-    let residence = Residence::Cached(shard::BlockCache::new(8 << 20));
-    let options = OpenOptions { residence, verify_checksums: true, ..OpenOptions::default() };
-    let opened = Shard::open(folder, &options)?;
-    let mut slotting = Slotting::new(key_prefix);
+    let read_mode = ReadMode::Cached(shard::BlockCache::new(8 << 20));
+    let options = OpenOptions { read_mode, verify_checksums: true, ..OpenOptions::default() };
+    let opened = Shard::open(dir, &options)?;
+    let mut slots = SlotHasher::new(key_prefix);
     let (mut keys, mut bytes, mut reported) = (0_u64, 0_u64, 0_u64);
     let mut digest = ContentDigest::default();
-    let (mut misplaced, mut astray) = (None, None);
-    let mut located = opened.located();
+    let (mut misplaced, mut locator_error) = (None, None);
+    let mut located = opened.locator_checker();
     let scanned = opened.scan_checked(|key, value| {
-        let slot = slotting.slot(key);
+        let slot = slots.slot(key);
         if !shard.slots.contains(slot) {
             misplaced = Some((key.to_vec(), slot));
             return ControlFlow::Break(());
         }
         if let Err(error) = located.check(key, Some(value)) {
-            astray = Some(error);
+            locator_error = Some(error);
             return ControlFlow::Break(());
         }
         digest.add(key, value);
@@ -149,29 +149,29 @@ pub fn content(folder: &Path, key_prefix: &str, shard: &ShardEntry, watch: Watch
         let step = bytes - reported;
         if keys.is_multiple_of(RECORDS_PER_STEP) || step >= BYTES_PER_STEP {
             reported = bytes;
-            return watch(step);
+            return on_progress(step);
         }
         ControlFlow::Continue(())
     })?;
     if let Some((key, slot)) = misplaced {
-        return Err(Error::Slot { folder: folder.to_owned(), key, slot, slots: shard.slots });
+        return Err(Error::Slot { dir: dir.to_owned(), key, slot, slots: shard.slots });
     }
-    if let Some(astray) = astray {
-        return Err(astray.into());
+    if let Some(locator_error) = locator_error {
+        return Err(locator_error.into());
     }
     if scanned.is_break() {
-        return Err(Error::Stopped);
+        return Err(Error::Cancelled);
     }
     located.finish()?;
-    same(folder, "keys", keys, shard.keys)?;
-    same(folder, "bytes of records", bytes, shard.bytes)?;
-    same(folder, "records of content digest", digest, shard.content_digest)
+    check_equal(dir, "keys", keys, shard.keys)?;
+    check_equal(dir, "bytes of records", bytes, shard.bytes)?;
+    check_equal(dir, "records of content digest", digest, shard.content_digest)
 }
 
-fn same<T: PartialEq + ToString>(folder: &Path, what: &'static str, found: T, expected: T) -> Result<(), Error> {
+fn check_equal<T: PartialEq + ToString>(dir: &Path, what: &'static str, found: T, expected: T) -> Result<(), Error> {
     if found == expected {
         return Ok(());
     }
-    let folder = folder.to_owned();
-    Err(Error::Content { folder, what, found: found.to_string(), expected: expected.to_string() })
+    let dir = dir.to_owned();
+    Err(Error::Content { dir, what, found: found.to_string(), expected: expected.to_string() })
 }

@@ -55,13 +55,13 @@ impl FromStr for VersionId {
     type Err = VersionIdError;
 
     fn from_str(text: &str) -> Result<Self, VersionIdError> {
-        let refused = || VersionIdError { text: text.chars().take(80).collect() };
-        let (sequence, digest) = text.split_once('-').ok_or_else(refused)?;
-        let sequence = sequence.parse().map_err(|_| refused())?;
-        let digest = u32::from_str_radix(digest, 16).map_err(|_| refused())?;
+        let invalid = || VersionIdError { text: text.chars().take(80).collect() };
+        let (sequence, digest) = text.split_once('-').ok_or_else(invalid)?;
+        let sequence = sequence.parse().map_err(|_| invalid())?;
+        let digest = u32::from_str_radix(digest, 16).map_err(|_| invalid())?;
         let id = Self { sequence, digest };
         // Accept only the canonical form, because IDs are also directory names.
-        if id.to_string() == text { Ok(id) } else { Err(refused()) }
+        if id.to_string() == text { Ok(id) } else { Err(invalid()) }
     }
 }
 
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_is_written_in_one_way() {
+    fn accepts_only_the_canonical_form() {
         let id: VersionId = "000007-1f0c22ab".parse().unwrap();
         assert_eq!((id.sequence(), id.to_string().as_str()), (7, "000007-1f0c22ab"));
         assert_eq!("1234567-00000000".parse::<VersionId>().unwrap().sequence(), 1_234_567);

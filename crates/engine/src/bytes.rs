@@ -4,10 +4,10 @@ use std::{fs::File, io::ErrorKind, os::unix::fs::FileExt};
 
 use types::FileKind;
 
-use crate::{ScanError, map};
+use crate::{ScanError, mmap};
 
 /// Chunk size for streaming searches. A chunk stays in the core's private cache until it is searched.
-const PIECE_BYTES: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 /// Largest file that is read instead of mapped. Up to this size, reading into a warm buffer is faster. Copies of larger
 /// files would also use memory that the kernel cannot reclaim.
 const MAX_READ_BYTES: u64 = 4 << 20;
@@ -34,43 +34,47 @@ fn fill(file: &File, buffer: &mut [u8]) -> Result<usize, ScanError> {
 }
 
 pub(crate) fn kind_of(file: &File) -> Result<FileKind, ScanError> {
-    let mut first = [0; FileKind::LOOKS_AT];
+    let mut first = [0; FileKind::MAGIC_BYTES];
     let filled = fill(file, &mut first)?;
-    Ok(FileKind::of(&first[..filled]))
+    Ok(FileKind::detect(&first[..filled]))
 }
 
-/// Calls `take` with the file's whole content. `buffer` is reusable scratch space.
-pub(crate) fn of_file<T>(file: &File, buffer: &mut Vec<u8>, take: impl FnOnce(&[u8]) -> T) -> Result<T, ScanError> {
+/// Calls `consume` with the file's whole content. `buffer` is reusable scratch space.
+pub(crate) fn with_contents<T>(
+    file: &File,
+    buffer: &mut Vec<u8>,
+    consume: impl FnOnce(&[u8]) -> T,
+) -> Result<T, ScanError> {
     // `File::metadata` calls `statx`, which the sandbox rejects.
     let size = rustix::fs::fstat(file).map_err(|_| ScanError::Unreadable)?.st_size.cast_unsigned();
     if size > MAX_READ_BYTES {
-        let mapped = map::Mapped::new(file, size).map_err(|_| ScanError::Unreadable)?;
-        return Ok(take(mapped.bytes()));
+        let mapped = mmap::Mapped::new(file, size).map_err(|_| ScanError::Unreadable)?;
+        return Ok(consume(mapped.bytes()));
     }
     let size = usize::try_from(size).map_err(|_| ScanError::Unreadable)?;
     // The caller handles files that report a wrong size or change during the scan.
     buffer.resize(buffer.len().max(size), 0);
     let filled = fill(file, &mut buffer[..size])?;
-    Ok(take(&buffer[..filled]))
+    Ok(consume(&buffer[..filled]))
 }
 
-/// Returns whether `is_in` accepts any chunk of the file. Consecutive chunks share `overlap` bytes so that no match is
+/// Returns whether `predicate` accepts any chunk of the file. Consecutive chunks share `overlap` bytes so that no match is
 /// split.
-pub(crate) fn any_piece(
+pub(crate) fn any_chunk(
     file: &File,
     buffer: &mut Vec<u8>,
     overlap: usize,
-    mut is_in: impl FnMut(&[u8]) -> Result<bool, ScanError>,
+    mut predicate: impl FnMut(&[u8]) -> Result<bool, ScanError>,
 ) -> Result<bool, ScanError> {
-    buffer.resize(buffer.len().max(overlap + PIECE_BYTES), 0);
+    buffer.resize(buffer.len().max(overlap + CHUNK_BYTES), 0);
     let (mut offset, mut kept) = (0, 0);
     loop {
-        let read = read_at(file, &mut buffer[kept..kept + PIECE_BYTES], offset)?;
+        let read = read_at(file, &mut buffer[kept..kept + CHUNK_BYTES], offset)?;
         if read == 0 {
             return Ok(false);
         }
         let filled = kept + read;
-        if is_in(&buffer[..filled])? {
+        if predicate(&buffer[..filled])? {
             return Ok(true);
         }
         offset += read as u64;

@@ -17,17 +17,17 @@ use yara::{CompileErrorLevel, Compiler};
 use crate::{
     EXTERNALS, Part,
     compile::{compile, finish, new_compiler},
+    cross_file_refs,
     dialect::{Dialect, Explanation},
-    elsewhere,
     externals::usable,
-    messages::PROVOKED,
+    messages::INJECTED_ERROR,
 };
 
 /// The built-in modules, listed in the hint for an unknown module.
 const MODULES: &str = "pe, elf, macho, dex, dotnet, hash, math, time, string, console, magic, cuckoo";
 
 /// Number of lines to search backwards for a name, because libyara often reports a line after the error.
-const LINES_UP: usize = 200;
+const MAX_LOOKBACK_LINES: usize = 200;
 /// Stack size of compiler threads, equal to that of a main thread.
 const STACK_BYTES: usize = 8 << 20;
 /// Maximum number of compiler threads. Each may need enough memory for the largest source, and 4 check thousands of
@@ -41,11 +41,11 @@ const MAX_THREADS: usize = 4;
 ///
 /// See [`check_each`] for the cost.
 pub fn check(sources: &[LoadedSource]) -> Result<Vec<Problem>, Vec<Problem>> {
-    summary(check_each(sources, &[]))
+    summarize(check_each(sources, &[]))
 }
 
 /// Converts the result of [`check_each`] to the result of [`check`].
-pub fn summary(problems: Vec<Vec<Problem>>) -> Result<Vec<Problem>, Vec<Problem>> {
+pub fn summarize(problems: Vec<Vec<Problem>>) -> Result<Vec<Problem>, Vec<Problem>> {
     let mut problems: Vec<_> = problems.into_iter().flatten().collect();
     let failed = problems.iter().any(is_error);
     if problems.len() > MAX_PROBLEMS {
@@ -74,7 +74,7 @@ pub fn check_each(sources: &[LoadedSource], definitions: &[Definition]) -> Vec<V
     {
         last.extend(check_together(sources));
     }
-    elsewhere::point_there(sources, &mut problems);
+    cross_file_refs::add_include_hints(sources, &mut problems);
     problems
 }
 
@@ -88,15 +88,15 @@ pub(crate) fn in_parallel<R: Send>(sources: &[LoadedSource], work: impl Fn(&Load
         let index = next.fetch_add(1, Ordering::Relaxed);
         Some((index, work(sources.get(index)?)))
     };
-    let some = || iter::from_fn(take).collect::<Vec<_>>();
+    let drain = || iter::from_fn(take).collect::<Vec<_>>();
     let mut done = thread::scope(|scope| {
         let cores = thread::available_parallelism().map_or(1, NonZeroUsize::get);
         // libyara recurses over regular expressions, which needs more than the default thread stack.
-        let start = |_| thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, some).ok();
+        let start = |_| thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, drain).ok();
         let threads: Vec<_> = (0..cores.min(MAX_THREADS).min(sources.len())).filter_map(start).collect();
-        let mut done = if threads.is_empty() { some() } else { Vec::new() };
+        let mut done = if threads.is_empty() { drain() } else { Vec::new() };
         done.extend(
-            threads.into_iter().flat_map(|thread| thread.join().unwrap_or_else(|why| panic::resume_unwind(why))),
+            threads.into_iter().flat_map(|thread| thread.join().unwrap_or_else(|error| panic::resume_unwind(error))),
         );
         done
     });
@@ -138,20 +138,24 @@ pub(crate) fn check_one(source: &LoadedSource, definitions: &[Definition]) -> Ve
 
 /// Returns the warnings of a source that compiles, and `None` for any other. Compiles it once at most.
 pub(crate) fn warnings_if_valid(source: &LoadedSource, definitions: &[Definition]) -> Option<Vec<Problem>> {
-    if !refusals(source).is_empty() {
+    if !unsafe_syntax(source).is_empty() {
         return None;
     }
-    let Provoked { warnings, compiles } = provoked_warnings(source, compiler_for(source, definitions).ok()?)?;
+    let InjectedErrorResult { warnings, compiles } = collect_warnings(source, compiler_for(source, definitions).ok()?)?;
     compiles.then_some(warnings)
 }
 
 /// Returns what must not reach libyara.
-fn refusals(source: &LoadedSource) -> Vec<Problem> {
+fn unsafe_syntax(source: &LoadedSource) -> Vec<Problem> {
     if source.namespace.contains('\0') {
         return vec![Problem::at(source, Severity::Error, "the namespace holds a NUL byte", 0..0)];
     }
     let oversized = rules::oversized_sets(&source.text).into_iter().take(1);
-    rules::refusals(&source.text).into_iter().chain(oversized).map(|problem| refusal(source, problem)).collect()
+    rules::unsafe_syntax(&source.text)
+        .into_iter()
+        .chain(oversized)
+        .map(|problem| syntax_error(source, problem))
+        .collect()
 }
 
 fn compiler_for(source: &LoadedSource, definitions: &[Definition]) -> Result<Compiler, String> {
@@ -160,9 +164,9 @@ fn compiler_for(source: &LoadedSource, definitions: &[Definition]) -> Result<Com
 
 /// Describes the errors and warnings of a source that is not valid.
 fn errors(source: &LoadedSource, definitions: &[Definition]) -> Vec<Problem> {
-    let refused = refusals(source);
-    if !refused.is_empty() {
-        return refused;
+    let rejected = unsafe_syntax(source);
+    if !rejected.is_empty() {
+        return rejected;
     }
     let added =
         compiler_for(source, definitions).map(|it| it.add_rules_str_with_namespace(&source.text, &source.namespace));
@@ -207,7 +211,7 @@ fn errors(source: &LoadedSource, definitions: &[Definition]) -> Vec<Problem> {
     }
 }
 
-struct Provoked {
+struct InjectedErrorResult {
     warnings: Vec<Problem>,
     /// Whether the injected error was the only one.
     compiles: bool,
@@ -217,16 +221,16 @@ struct Provoked {
 ///
 /// Appends `import 1` and discards the resulting error. The parser reaches that number only if the source is complete.
 /// After an unclosed comment or a dangling keyword, it reports a different error or none.
-fn provoked_warnings(source: &LoadedSource, compiler: Compiler) -> Option<Provoked> {
-    let provoking = format!("{}\nimport 1", source.text);
-    let Err(yara::Error::Compile(found)) = compiler.add_rules_str_with_namespace(&provoking, &source.namespace) else {
+fn collect_warnings(source: &LoadedSource, compiler: Compiler) -> Option<InjectedErrorResult> {
+    let injected = format!("{}\nimport 1", source.text);
+    let Err(yara::Error::Compile(found)) = compiler.add_rules_str_with_namespace(&injected, &source.namespace) else {
         return None;
     };
     let (warnings, errors): (Vec<_>, Vec<_>) =
         found.iter().partition(|found| found.level == CompileErrorLevel::Warning);
-    Some(Provoked {
+    Some(InjectedErrorResult {
         warnings: warnings.into_iter().map(|warning| problem(source, &[], &[], warning)).collect(),
-        compiles: matches!(errors.as_slice(), [error] if error.message.trim() == PROVOKED),
+        compiles: matches!(errors.as_slice(), [error] if error.message.trim() == INJECTED_ERROR),
     })
 }
 
@@ -248,7 +252,7 @@ fn unclosed(source: &LoadedSource) -> Problem {
     Problem::at(source, Severity::Error, message, span).with_label("opened here").with_hint(Some(hint))
 }
 
-fn refusal(source: &LoadedSource, problem: SyntaxProblem) -> Problem {
+fn syntax_error(source: &LoadedSource, problem: SyntaxProblem) -> Problem {
     let SyntaxProblem { message, span, hint } = problem;
     Problem::at(source, Severity::Error, message, span).with_hint(hint)
 }
@@ -264,7 +268,7 @@ fn problem(
         CompileErrorLevel::Warning => Severity::Warning,
     };
     let text = error.message.trim();
-    if let (true, Some(problem)) = (text == "non-ascii character", foreign_character(source, error.line)) {
+    if let (true, Some(problem)) = (text == "non-ascii character", non_ascii_character(source, error.line)) {
         return problem;
     }
     let name = quoted(text);
@@ -275,22 +279,23 @@ fn problem(
         return Problem::at(source, severity, message, parsed.span.clone()).with_label("here");
     }
     let named = name.filter(|_| !is_syntax).and_then(|name| locate(source, error.line, name));
-    let span =
-        named.or_else(|| parsed.map(|problem| problem.span.clone())).unwrap_or_else(|| first_word(source, error.line));
-    let humane = humane(source, definitions, text, name, &span);
-    Problem::at(source, severity, humane.message, span).with_label(humane.label).with_hint(humane.hint)
+    let span = named
+        .or_else(|| parsed.map(|problem| problem.span.clone()))
+        .unwrap_or_else(|| trimmed_line_span(source, error.line));
+    let rewritten = rewrite_message(source, definitions, text, name, &span);
+    Problem::at(source, severity, rewritten.message, span).with_label(rewritten.label).with_hint(rewritten.hint)
 }
 
 /// Reports a non-ASCII character, such as a typographic quote or space copied from a web page or document.
-fn foreign_character(source: &LoadedSource, line: usize) -> Option<Problem> {
+fn non_ascii_character(source: &LoadedSource, line: usize) -> Option<Problem> {
     let mut is_quoted = false;
-    let (at, found) = source.line(line).char_indices().find(|(_, letter)| {
-        is_quoted ^= *letter == '"';
-        !is_quoted && !letter.is_ascii()
+    let (at, found) = source.line(line).char_indices().find(|(_, c)| {
+        is_quoted ^= *c == '"';
+        !is_quoted && !c.is_ascii()
     })?;
     let hint = match found {
         '\u{201c}'..='\u{201f}' => "write a plain quotation mark: \"".to_owned(),
-        letter if letter.is_whitespace() || matches!(letter, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}') => {
+        c if c.is_whitespace() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}') => {
             "it looks like a blank, or like nothing; remove it, or write a plain blank".to_owned()
         }
         _ => "other characters than ASCII's can only stand in texts, regular expressions and comments".to_owned(),
@@ -309,7 +314,7 @@ fn quoted(message: &str) -> Option<&str> {
 
 /// Finds the nearest occurrence of `name`, searching backwards from `line`.
 fn locate(source: &LoadedSource, line: usize, name: &str) -> Option<Range<usize>> {
-    let first = line.saturating_sub(LINES_UP).max(1);
+    let first = line.saturating_sub(MAX_LOOKBACK_LINES).max(1);
     (first..=line).rev().find_map(|line| {
         let at = find_word(source.line(line), name)?;
         let start = source.line_start(line) + at;
@@ -327,67 +332,72 @@ fn find_word(line: &str, name: &str) -> Option<usize> {
 }
 
 /// Returns the span of a line without its leading and trailing whitespace.
-fn first_word(source: &LoadedSource, line: usize) -> Range<usize> {
+fn trimmed_line_span(source: &LoadedSource, line: usize) -> Range<usize> {
     let text = source.line(line);
     let start = source.line_start(line) + text.len() - text.trim_start().len();
     start..start + text.trim().len()
 }
 
-struct Humane {
+struct Rewritten {
     message: String,
     label: String,
     hint: Option<String>,
 }
 
 /// Rewrites a libyara message and adds a hint on how to fix the problem.
-fn humane(
+fn rewrite_message(
     source: &LoadedSource,
     definitions: &[Definition],
     text: &str,
     name: Option<&str>,
     span: &Range<usize>,
-) -> Humane {
-    let say = |message: String, label: &str, hint: Option<String>| Humane { message, label: label.to_owned(), hint };
+) -> Rewritten {
+    let rewrite =
+        |message: String, label: &str, hint: Option<String>| Rewritten { message, label: label.to_owned(), hint };
     let hint = |hint: &str| Some(hint.to_owned());
-    let Some(name) = name else { return say(text.to_owned(), "", None) };
+    let Some(name) = name else { return rewrite(text.to_owned(), "", None) };
     if text.starts_with("duplicated identifier") && definitions.iter().any(|it| it.name() == name) {
         let message = format!("{name:?} is a variable that is defined for these rules");
-        return say(message, "cannot be a rule's name", hint("rename the rule or the variable"));
+        return rewrite(message, "cannot be a rule's name", hint("rename the rule or the variable"));
     }
     if text.starts_with("duplicated identifier") {
         let help = hint("rename one of them; rules of different files may share a name");
-        return say(format!("the rule {name:?} is defined twice"), "defined again here", help);
+        return rewrite(format!("the rule {name:?} is defined twice"), "defined again here", help);
     }
     if text.starts_with("undefined identifier") {
-        return say(format!("{}{name:?} here", elsewhere::UNKNOWN), "not found", undefined_hint(source, name, span));
+        return rewrite(
+            format!("{}{name:?} here", cross_file_refs::UNDEFINED_PREFIX),
+            "not found",
+            undefined_hint(source, name, span),
+        );
     }
     if text.starts_with("undefined string") {
         let help = hint("define it under strings: in this rule");
-        return say(format!("the rule has no pattern {name}"), "not defined in this rule", help);
+        return rewrite(format!("the rule has no pattern {name}"), "not defined in this rule", help);
     }
     if text.starts_with("unreferenced string") {
         let unused = format!("use it in the condition, remove it, or call it $_{}", name.trim_start_matches('$'));
-        return say(format!("the pattern {name} is never used"), "not used in the condition", Some(unused));
+        return rewrite(format!("the pattern {name} is never used"), "not used in the condition", Some(unused));
     }
     if text.contains("may slow down scanning") {
         let help = hint("give it at least four fixed bytes in a row, fewer are found everywhere");
-        return say(format!("the pattern {name} may slow down scanning"), "slow to look for", help);
+        return rewrite(format!("the pattern {name} may slow down scanning"), "slow to look for", help);
     }
     if text.starts_with("unknown module") && MODULES.split(", ").any(|module| module == name) {
         // A system libyara may have been built without this module.
         let help = "to hunt with the other rules, leave out those that do not compile: --skip-invalid, or skipInvalid of a \
                     YaraRuleset";
-        return say(format!("the module {name:?} is not built in"), "cannot be imported here", hint(help));
+        return rewrite(format!("the module {name:?} is not built in"), "cannot be imported here", hint(help));
     }
     if text.starts_with("unknown module") {
         let help = format!("modules that can be imported: {MODULES}");
-        return say(format!("there is no module {name:?}"), "unknown", Some(help));
+        return rewrite(format!("there is no module {name:?}"), "unknown", Some(help));
     }
     if text.contains("matches previously used wildcard rule set") {
         let message = format!("the rule {name:?} would join a set that an earlier rule has already used");
-        return say(message, "defined too late", hint("move it above the rule that uses the set, or rename it"));
+        return rewrite(message, "defined too late", hint("move it above the rule that uses the set, or rename it"));
     }
-    say(text.to_owned(), "", None)
+    rewrite(text.to_owned(), "", None)
 }
 
 fn undefined_hint(source: &LoadedSource, name: &str, span: &Range<usize>) -> Option<String> {
@@ -397,8 +407,7 @@ fn undefined_hint(source: &LoadedSource, name: &str, span: &Range<usize>) -> Opt
     let rest = source.text.get(span.end..)?;
     if rest.match_indices("rule").any(|(at, _)| {
         let after = rest[at + 4..].trim_start();
-        after.starts_with(name)
-            && !after[name.len()..].starts_with(|letter: char| letter == '_' || letter.is_alphanumeric())
+        after.starts_with(name) && !after[name.len()..].starts_with(|c: char| c == '_' || c.is_alphanumeric())
     }) {
         return Some("it is defined further down; a rule can only name rules above it in its own file".to_owned());
     }
@@ -412,9 +421,9 @@ mod tests {
 
     /// If the message changed, every check would fall back to the slow path.
     #[test]
-    fn libyara_says_what_was_provoked_in_the_words_that_are_known() {
+    fn injected_error_message_is_unchanged() {
         let text = "rule r { condition: true }".to_owned();
-        let source = LoadedSource::plain(&RulesetSource { namespace: "n".to_owned(), text });
-        assert!(provoked_warnings(&source, new_compiler([], &[]).unwrap()).unwrap().compiles);
+        let source = LoadedSource::from_source(&RulesetSource { namespace: "n".to_owned(), text });
+        assert!(collect_warnings(&source, new_compiler([], &[]).unwrap()).unwrap().compiles);
     }
 }

@@ -8,9 +8,9 @@ use yara::{Compiler, Rules};
 
 use crate::{
     Scanner,
-    asked::Asked,
     externals::{EXTERNALS, ExternalKind, alias, with_aliases},
-    scan::{self, Xored},
+    lazy_externals::LazyExternals,
+    scan::{self, XorPatterns},
 };
 
 /// One ruleset, or the delta of one, to compile into a program.
@@ -47,9 +47,9 @@ impl fmt::Display for CompileFailure {
 pub struct Compiled {
     rules: Rules,
     parts: usize,
-    asks_entry_point: bool,
-    asked: Asked,
-    xored: Xored,
+    uses_entry_point: bool,
+    lazy_externals: LazyExternals,
+    xor_patterns: XorPatterns,
 }
 
 impl fmt::Debug for Compiled {
@@ -65,7 +65,7 @@ impl Compiled {
     /// programs and creates one scanner per segment. The few allocations, proportional to the number of patterns, are
     /// amortised over up to 4,096 files.
     pub fn scanner(&self) -> Result<Scanner<'_>, scan::ScanError> {
-        Scanner::new(&self.rules, &self.xored, self.asks_entry_point, self.asked)
+        Scanner::new(&self.rules, &self.xor_patterns, self.uses_entry_point, self.lazy_externals)
     }
 
     /// Returns the number of parts in the program.
@@ -82,22 +82,28 @@ impl Compiled {
 /// Takes about 1 s for 10,000 rules. On failure, each part is also compiled separately.
 pub fn compile(parts: &[Part<'_>]) -> Result<Compiled, CompileFailure> {
     match compile_new(parts.iter().enumerate()) {
-        Ok((rules, asked)) => {
+        Ok((rules, lazy_externals)) => {
             let mut sources = parts.iter().flat_map(|part| part.sources);
-            let asks_entry_point = sources.any(|source| rules::mentions(&source.text, &["entrypoint"]));
-            Ok(Compiled { rules, parts: parts.len(), asks_entry_point, asked, xored: xored(parts) })
+            let uses_entry_point = sources.any(|source| rules::mentions(&source.text, &["entrypoint"]));
+            Ok(Compiled {
+                rules,
+                parts: parts.len(),
+                uses_entry_point,
+                lazy_externals,
+                xor_patterns: xor_patterns(parts),
+            })
         }
         Err(together) => {
             let blame = |(part, message)| PartFailure { part, name: parts[part].name.to_owned(), message };
             let alone = |(index, part)| compile_new([(index, part)].into_iter()).err().map(|message| (index, message));
-            let mut guilty: Vec<_> = parts.iter().enumerate().filter_map(alone).map(blame).collect();
-            if guilty.is_empty() {
+            let mut failing: Vec<_> = parts.iter().enumerate().filter_map(alone).map(blame).collect();
+            if failing.is_empty() {
                 // The parts compile separately but not together, so they exceed a libyara limit. Report all of them.
-                guilty.extend(
+                failing.extend(
                     (0..parts.len()).map(|part| blame((part, format!("only together with others: {together}")))),
                 );
             }
-            Err(CompileFailure { parts: guilty })
+            Err(CompileFailure { parts: failing })
         }
     }
 }
@@ -105,20 +111,20 @@ pub fn compile(parts: &[Part<'_>]) -> Result<Compiled, CompileFailure> {
 /// A serialised program. It is much smaller than a newly compiled one, for which libyara allocates megabytes of
 /// buffers.
 #[derive(Debug)]
-pub(crate) struct Saved {
+pub(crate) struct SerializedProgram {
     rules: Box<[u8]>,
     parts: usize,
-    asked: Asked,
-    xored: Xored,
+    lazy_externals: LazyExternals,
+    xor_patterns: XorPatterns,
 }
 
-impl Saved {
+impl SerializedProgram {
     /// Compiles subsets of sources that have already compiled successfully.
     pub(crate) fn compile(parts: &[Part<'_>]) -> Result<Self, String> {
-        let (mut rules, asked) = compile_parts(parts.iter().enumerate())?;
-        let mut saved = Vec::new();
-        rules.save_to_stream(&mut saved).map_err(|error| error.to_string())?;
-        Ok(Self { rules: saved.into(), parts: parts.len(), asked, xored: xored(parts) })
+        let (mut rules, lazy_externals) = compile_parts(parts.iter().enumerate())?;
+        let mut serialized = Vec::new();
+        rules.save_to_stream(&mut serialized).map_err(|error| error.to_string())?;
+        Ok(Self { rules: serialized.into(), parts: parts.len(), lazy_externals, xor_patterns: xor_patterns(parts) })
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -128,12 +134,19 @@ impl Saved {
     /// Loads the program. Use each of its scanners for only one file, because they do not reset the entry point.
     pub(crate) fn load(&self) -> Result<Compiled, String> {
         let rules = Rules::load_from_stream(&self.rules[..]).map_err(|error| error.to_string())?;
-        Ok(Compiled { rules, parts: self.parts, asks_entry_point: false, asked: self.asked, xored: self.xored.clone() })
+        Ok(Compiled {
+            rules,
+            parts: self.parts,
+            uses_entry_point: false,
+            lazy_externals: self.lazy_externals,
+            xor_patterns: self.xor_patterns.clone(),
+        })
     }
 }
 
-fn xored(parts: &[Part<'_>]) -> Xored {
-    let sources = parts.iter().enumerate().flat_map(|(part, of)| of.sources.iter().map(move |source| (part, source)));
+fn xor_patterns(parts: &[Part<'_>]) -> XorPatterns {
+    let sources =
+        parts.iter().enumerate().flat_map(|(part, entry)| entry.sources.iter().map(move |source| (part, source)));
     let patterns = sources.flat_map(|(part, source)| {
         let named = rules::xor_patterns(&source.text).into_iter();
         named.map(move |(rule, pattern)| (namespace(part, source), rule.to_owned(), pattern.to_owned()))
@@ -145,20 +158,22 @@ fn namespace(part: usize, source: &RulesetSource) -> String {
     format!("{part}:{}", source.namespace)
 }
 
-fn compile_new<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)> + Clone) -> Result<(Rules, Asked), String> {
-    parts.clone().flat_map(|(_, part)| part.sources).try_for_each(refuse)?;
+fn compile_new<'p>(
+    parts: impl Iterator<Item = (usize, &'p Part<'p>)> + Clone,
+) -> Result<(Rules, LazyExternals), String> {
+    parts.clone().flat_map(|(_, part)| part.sources).try_for_each(reject_unsafe)?;
     compile_parts(parts)
 }
 
-fn compile_parts<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)>) -> Result<(Rules, Asked), String> {
+fn compile_parts<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)>) -> Result<(Rules, LazyExternals), String> {
     let mut compiler = new_compiler(EXTERNALS.map(|variable| (alias(variable.name), variable.kind)), &[])?;
-    let mut asked = Asked::default();
+    let mut lazy_externals = LazyExternals::default();
     for (index, part) in parts {
         for source in part.sources {
             let aliased = with_aliases(&source.text);
             let text = match &aliased {
                 Some(aliased) => {
-                    asked.add(&aliased.names);
+                    lazy_externals.add(&aliased.names);
                     &aliased.text
                 }
                 None => &source.text,
@@ -168,15 +183,15 @@ fn compile_parts<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)>) -> Resu
                 .map_err(|error| format!("{}: {}", source.namespace, first_error(&error)))?;
         }
     }
-    Ok((finish(compiler)?, asked))
+    Ok((finish(compiler)?, lazy_externals))
 }
 
 /// Rejects input that would abort the process inside the bindings.
-fn refuse(source: &RulesetSource) -> Result<(), String> {
+fn reject_unsafe(source: &RulesetSource) -> Result<(), String> {
     if source.namespace.contains('\0') {
         return Err(format!("the namespace {:?} holds a NUL byte", source.namespace));
     }
-    match rules::refusals(&source.text).first() {
+    match rules::unsafe_syntax(&source.text).first() {
         Some(problem) => Err(format!("{}: {}", source.namespace, problem.message)),
         None => Ok(()),
     }
@@ -213,7 +228,7 @@ pub(crate) fn new_compiler(
 /// Finishes compiling, and checks that the bindings can read every rule's name, tags and metadata.
 ///
 /// The bindings unwrap these values. During a scan, that would abort the process because C frames are on the stack.
-/// Here the panic can be caught. `rules::refusals` should already have rejected such rules.
+/// Here the panic can be caught. `rules::unsafe_syntax` should already have rejected such rules.
 pub(crate) fn finish(compiler: Compiler) -> Result<Rules, String> {
     let rules = compiler.compile_rules().map_err(|error| format!("libyara fails to finish: {}", error.kind))?;
     let readable = panic::catch_unwind(panic::AssertUnwindSafe(|| rules.get_rules().len()));

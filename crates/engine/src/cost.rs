@@ -12,7 +12,7 @@ use std::{
 pub struct UnitCost {
     pub part: usize,
     /// Index of the unit within its part.
-    pub place: usize,
+    pub index: usize,
     /// Number of files that libyara ran the unit on.
     pub files: u32,
     /// The unit's share of the scan time. Units that run together split it equally.
@@ -20,7 +20,7 @@ pub struct UnitCost {
 }
 
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Spent {
+pub(crate) struct Usage {
     pub(crate) files: u32,
     pub(crate) time: Duration,
     /// Number of the last file counted.
@@ -32,11 +32,11 @@ pub(crate) struct Costs {
     /// Number of the current file, starting at 1.
     file: Cell<u64>,
     /// Keyed by unit number.
-    spent: RefCell<HashMap<usize, Spent>>,
+    usage: RefCell<HashMap<usize, Usage>>,
 }
 
 impl Costs {
-    pub(crate) fn begin() -> Instant {
+    pub(crate) fn start() -> Instant {
         Instant::now()
     }
 
@@ -45,18 +45,18 @@ impl Costs {
     }
 
     /// Records a run of `units` that has just ended, successfully or not. Repeated runs on one file count as one file.
-    pub(crate) fn add(&self, units: &[usize], began: Instant) {
-        let share = began.elapsed() / u32::try_from(units.len().max(1)).unwrap_or(u32::MAX);
-        let mut all = self.spent.borrow_mut();
+    pub(crate) fn add(&self, units: &[usize], started: Instant) {
+        let share = started.elapsed() / u32::try_from(units.len().max(1)).unwrap_or(u32::MAX);
+        let mut all = self.usage.borrow_mut();
         for unit in units {
-            let spent = all.entry(*unit).or_default();
-            spent.files += u32::from(spent.last != self.file.get());
-            spent.last = self.file.get();
-            spent.time += share;
+            let usage = all.entry(*unit).or_default();
+            usage.files += u32::from(usage.last != self.file.get());
+            usage.last = self.file.get();
+            usage.time += share;
         }
     }
 
-    pub(crate) fn take(&self) -> impl Iterator<Item = (usize, Spent)> + use<> {
-        self.spent.take().into_iter()
+    pub(crate) fn take(&self) -> impl Iterator<Item = (usize, Usage)> + use<> {
+        self.usage.take().into_iter()
     }
 }

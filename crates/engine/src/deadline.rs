@@ -20,10 +20,10 @@ impl Deadline {
 
     /// Returns a deadline with half of the remaining time, which leaves the rest for later steps.
     pub(crate) fn half(self) -> Result<Self, ScanError> {
-        Ok(Self::after(self.left()? / 2))
+        Ok(Self::after(self.remaining()? / 2))
     }
 
-    pub(crate) fn left(self) -> Result<Duration, ScanError> {
+    pub(crate) fn remaining(self) -> Result<Duration, ScanError> {
         self.timeout.checked_sub(self.started.elapsed()).ok_or(ScanError::TimedOut)
     }
 }

@@ -8,10 +8,10 @@ use crate::EXTERNALS;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DefinitionsError {
-    #[error("{name} is built in and cannot be defined; it holds: {meaning}")]
-    BuiltIn { name: String, meaning: &'static str },
+    #[error("{name} is built in and cannot be defined; it holds: {description}")]
+    BuiltIn { name: String, description: &'static str },
     #[error("{name} is defined twice")]
-    Twice { name: String },
+    Duplicate { name: String },
 }
 
 /// Rejects built-in and duplicate names. Call this before checking rules with these variables.
@@ -19,10 +19,10 @@ pub fn check_definitions(definitions: &[Definition]) -> Result<(), DefinitionsEr
     let mut seen = BTreeSet::new();
     for name in definitions.iter().map(Definition::name) {
         if let Some(built_in) = EXTERNALS.iter().find(|external| external.name == name) {
-            return Err(DefinitionsError::BuiltIn { name: name.to_owned(), meaning: built_in.meaning });
+            return Err(DefinitionsError::BuiltIn { name: name.to_owned(), description: built_in.description });
         }
         if !seen.insert(name) {
-            return Err(DefinitionsError::Twice { name: name.to_owned() });
+            return Err(DefinitionsError::Duplicate { name: name.to_owned() });
         }
     }
     Ok(())

@@ -36,9 +36,9 @@ impl<'a> Dialect<'a> {
                 continue;
             }
             let statement = &self.statements[index];
-            let Some(YaraXFeature { what, span }) = yara_x_feature(statement.text, error) else { continue };
+            let Some(YaraXFeature { description, span }) = yara_x_feature(statement.text, error) else { continue };
             let span = statement.range.start + span.start..statement.range.start + span.end;
-            let message = format!("{what} is only available in YARA-X; Dragnet's engine is libyara");
+            let message = format!("{description} is only available in YARA-X; Dragnet's engine is libyara");
             let hint =
                 "rewrite the rule for YARA 4, or leave it out with --skip-invalid (skipInvalid in a YaraRuleset)";
             let problem = Problem::at(self.source, Severity::Error, message, span);

@@ -3,7 +3,7 @@
 //! The list is fixed because a unit's digest must cover everything that its result depends on. User-defined values are
 //! substituted into the rule text instead (`rules::Definition`).
 //!
-//! Dataset variables ([`Known`]) are the exception. A finding records the dataset version that it used, and is not
+//! Dataset variables ([`EnrichmentVars`]) are the exception. A finding records the dataset version that it used, and is not
 //! updated when the dataset changes.
 
 use std::{
@@ -13,8 +13,8 @@ use std::{
     sync::LazyLock,
 };
 
+use prefilter::TextVariables;
 use rules::{Replaced, Units};
-use sieve::Texts;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExternalKind {
@@ -27,17 +27,17 @@ pub enum ExternalKind {
 pub struct External {
     pub name: &'static str,
     pub kind: ExternalKind,
-    pub meaning: &'static str,
+    pub description: &'static str,
     /// Whether the value comes from the corpus's datasets.
     pub from_datasets: bool,
 }
 
-const fn external(name: &'static str, kind: ExternalKind, meaning: &'static str) -> External {
-    External { name, kind, meaning, from_datasets: false }
+const fn external(name: &'static str, kind: ExternalKind, description: &'static str) -> External {
+    External { name, kind, description, from_datasets: false }
 }
 
-const fn known(name: &'static str, kind: ExternalKind, meaning: &'static str) -> External {
-    External { name, kind, meaning, from_datasets: true }
+const fn dataset_external(name: &'static str, kind: ExternalKind, description: &'static str) -> External {
+    External { name, kind, description, from_datasets: true }
 }
 
 pub const EXTERNALS: [External; 11] = [
@@ -48,10 +48,14 @@ pub const EXTERNALS: [External; 11] = [
     external(FILETYPE, ExternalKind::Text, "what the file's first bytes say, as EXE, ELF or PDF; else UNKNOWN"),
     external(MD5, ExternalKind::Text, "MD5 of the content in lower-case hexadecimal"),
     external(OWNER, ExternalKind::Text, "name of the account that owns the file; empty in buckets"),
-    known("known_good", ExternalKind::Boolean, "a dataset of the corpus says so of this content; else false"),
-    known("package", ExternalKind::Text, "the package that this content belongs to, or empty"),
-    known("package_version", ExternalKind::Text, "that package's version, or empty"),
-    known("prevalence", ExternalKind::Integer, "in how many places the content was seen, or 0"),
+    dataset_external(
+        "known_good",
+        ExternalKind::Boolean,
+        "a dataset of the corpus says so of this content; else false",
+    ),
+    dataset_external("package", ExternalKind::Text, "the package that this content belongs to, or empty"),
+    dataset_external("package_version", ExternalKind::Text, "that package's version, or empty"),
+    dataset_external("prevalence", ExternalKind::Integer, "in how many places the content was seen, or 0"),
 ];
 
 pub(crate) const FILETYPE: &str = "filetype";
@@ -86,8 +90,8 @@ pub(crate) fn with_aliases(text: &str) -> Option<Replaced<'static>> {
     rules::replace_variables(text, &aliases)
 }
 
-/// Returns whether any of these units may use the `owner` variable. See [`FileFacts::owned_by`].
-pub fn ask_for_owner(units: &Units) -> bool {
+/// Returns whether any of these units may use the `owner` variable. See [`FileVars::with_owner`].
+pub fn uses_owner(units: &Units) -> bool {
     units.sources().iter().any(|source| rules::mentions(&source.text, &[OWNER]))
 }
 
@@ -95,25 +99,25 @@ pub fn ask_for_owner(units: &Units) -> bool {
 ///
 /// Strings are passed to libyara as raw bytes in any encoding. They end at the first NUL byte, which no path contains.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FileFacts {
+pub struct FileVars {
     pub(crate) filename: CString,
     pub(crate) filepath: CString,
     pub(crate) extension: CString,
     pub(crate) file_size: i64,
     pub(crate) owner: CString,
-    pub(crate) known: Known,
+    pub(crate) enrichment: EnrichmentVars,
 }
 
 /// Enrichment data for a file's content. The default applies if the content is unknown or the datasets are unavailable.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Known {
+pub struct EnrichmentVars {
     pub known_good: bool,
     package: CString,
     package_version: CString,
     pub prevalence: i64,
 }
 
-impl Known {
+impl EnrichmentVars {
     /// Creates enrichment data. Strings are truncated at the first NUL byte.
     pub fn new(known_good: bool, package: &str, package_version: &str, prevalence: i64) -> Self {
         let (package, package_version) = (c_string(package.as_bytes()), c_string(package_version.as_bytes()));
@@ -134,7 +138,7 @@ impl Known {
     }
 }
 
-impl FileFacts {
+impl FileVars {
     /// Derives the variables from a `/`-separated path, which is absolute in real scans.
     ///
     /// `.bashrc` has no extension, and `a.tar.GZ` has `.gz`. Only ASCII letters are lowercased.
@@ -150,13 +154,13 @@ impl FileFacts {
             extension: c_string(&extension),
             file_size: i64::try_from(file_size).unwrap_or(i64::MAX),
             owner: CString::default(),
-            known: Known::default(),
+            enrichment: EnrichmentVars::default(),
         }
     }
 
     /// Returns the string variables that the prefilter evaluates.
-    pub(crate) fn texts(&self) -> Texts<'_> {
-        Texts {
+    pub(crate) fn texts(&self) -> TextVariables<'_> {
+        TextVariables {
             file_name: self.filename.as_bytes(),
             file_path: self.filepath.as_bytes(),
             extension: self.extension.as_bytes(),
@@ -166,14 +170,14 @@ impl FileFacts {
 
     /// Sets the name of the file's owner.
     #[must_use]
-    pub fn owned_by(self, owner: &str) -> Self {
+    pub fn with_owner(self, owner: &str) -> Self {
         Self { owner: c_string(owner.as_bytes()), ..self }
     }
 
     /// Sets the enrichment data.
     #[must_use]
-    pub fn with(self, known: Known) -> Self {
-        Self { known, ..self }
+    pub fn with_enrichment(self, enrichment: EnrichmentVars) -> Self {
+        Self { enrichment, ..self }
     }
 }
 

@@ -4,13 +4,13 @@
 //! specific one would break them.
 
 /// Number of leading bytes examined. The TAR signature starts at offset 257.
-pub(crate) const LOOKS_AT: usize = 264;
+pub(crate) const HEADER_BYTES: usize = 264;
 
 /// The type of a file that matches no signature.
 const UNKNOWN: &str = "UNKNOWN";
 
 /// Signatures and their type names. A signature must precede any that is a prefix of it.
-const BEGINNINGS: &[(&[u8], &str)] = &[
+const SIGNATURES: &[(&[u8], &str)] = &[
     // Executables.
     (b"MZ", "EXE"),
     (b"\x7fELF", "ELF"),
@@ -56,12 +56,12 @@ const BEGINNINGS: &[(&[u8], &str)] = &[
 ];
 
 /// Returns the type name for a file that starts with `first_bytes`.
-pub(crate) fn of(first_bytes: &[u8]) -> &'static str {
+pub(crate) fn detect(first_bytes: &[u8]) -> &'static str {
     if first_bytes.get(257..262) == Some(b"ustar") {
         return "TAR";
     }
-    let found = BEGINNINGS.iter().find(|(beginning, _)| first_bytes.starts_with(beginning));
-    found.map_or(UNKNOWN, |(_, word)| word)
+    let found = SIGNATURES.iter().find(|(signature, _)| first_bytes.starts_with(signature));
+    found.map_or(UNKNOWN, |(_, name)| name)
 }
 
 #[cfg(test)]
@@ -69,19 +69,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_longer_beginning_stands_before_those_that_it_begins_with() {
-        for (at, (beginning, word)) in BEGINNINGS.iter().enumerate() {
-            let earlier = BEGINNINGS[..at].iter().find(|(earlier, _)| beginning.starts_with(earlier));
-            assert_eq!(earlier, None, "{word} is never found");
-            assert_eq!(of(beginning), *word);
+    fn no_signature_is_shadowed_by_an_earlier_prefix() {
+        for (at, (signature, name)) in SIGNATURES.iter().enumerate() {
+            let earlier = SIGNATURES[..at].iter().find(|(earlier, _)| signature.starts_with(earlier));
+            assert_eq!(earlier, None, "{name} is never found");
+            assert_eq!(detect(signature), *name);
         }
     }
 
     #[test]
-    fn what_no_format_begins_with_is_unknown() {
-        assert_eq!((of(b""), of(b"M"), of(b"plain text")), (UNKNOWN, UNKNOWN, UNKNOWN));
-        let mut archive = [0; LOOKS_AT];
+    fn unrecognized_content_is_unknown() {
+        assert_eq!((detect(b""), detect(b"M"), detect(b"plain text")), (UNKNOWN, UNKNOWN, UNKNOWN));
+        let mut archive = [0; HEADER_BYTES];
         archive[257..262].copy_from_slice(b"ustar");
-        assert_eq!(of(&archive), "TAR");
+        assert_eq!(detect(&archive), "TAR");
     }
 }

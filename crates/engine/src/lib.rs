@@ -7,46 +7,46 @@
 //! libyara has a few limits of its own, which depend only on the rules and the bytes. For example, a pattern stops
 //! matching after 1 million matches in one file.
 
-mod asked;
 mod bytes;
 mod check;
 mod compile;
 mod cost;
+mod cross_file_refs;
 mod deadline;
 mod definitions;
 mod dialect;
-mod elsewhere;
 mod externals;
 mod filetype;
 mod groups;
+mod hot_units;
+mod lazy_externals;
 mod magic;
-mod map;
 mod messages;
+mod mmap;
 mod modules;
-mod often;
+mod prefiltered_scan;
 mod program;
+mod program_cache;
 mod raw_compiler;
 mod reporting;
 mod scan;
-mod sifted;
 mod skip;
-mod small;
 mod trace;
 
-pub use check::{check, check_each, summary};
+pub use check::{check, check_each, summarize};
 pub use compile::{CompileFailure, Compiled, Part, PartFailure, compile};
 pub use cost::UnitCost;
 pub use definitions::{DefinitionsError, check_definitions};
-pub use externals::{EXTERNALS, External, ExternalKind, FileFacts, Known, ask_for_owner};
+pub use externals::{EXTERNALS, EnrichmentVars, External, ExternalKind, FileVars, uses_owner};
 pub use messages::{Message, Variable, messages, statistics};
 pub use modules::{ModuleData, module_names};
-pub use program::{Missed, Program, ProgramPart, Sieving, Unanswered};
-pub use reporting::{LibyaraLimits, Reporting, limit};
+pub use prefiltered_scan::ProgramScanner;
+pub use program::{FalseNegative, PrefilterMode, Program, ProgramPart, RuleFailure};
+pub use reporting::{LibyaraLimits, Reporting, set_limits};
 pub use scan::{
     Hit, MAX_MATCH_BYTES_PER_FILE, MAX_MATCH_DATA, MAX_MATCHES_PER_RULE, MetadataValue, PatternMatch, ScanError,
     Scanner,
 };
-pub use sifted::ProgramScanner;
 pub use skip::skip_invalid;
 pub use trace::{TraceOptions, trace, trace_file};
 

@@ -5,7 +5,7 @@ use std::ffi::CString;
 use crate::raw_compiler::RawCompiler;
 
 /// libyara's error message for `import 1`.
-pub(crate) const PROVOKED: &str = "syntax error, unexpected integer number, expecting text string";
+pub(crate) const INJECTED_ERROR: &str = "syntax error, unexpected integer number, expecting text string";
 
 /// The value of a user-defined external variable.
 #[derive(Clone, PartialEq, Debug)]
@@ -30,15 +30,15 @@ pub struct Message {
 ///
 /// `strict_escape` adds warnings for unknown escapes in regular expressions.
 pub fn messages(text: &str, variables: &[(String, Variable)], strict_escape: bool) -> Result<Vec<Message>, String> {
-    let refused: Vec<_> = rules::refusals(text)
+    let rejected: Vec<_> = rules::unsafe_syntax(text)
         .into_iter()
         .map(|problem| {
             let line = text[..problem.span.start].matches('\n').count() + 1;
             Message { is_error: true, line, rule: None, text: problem.message }
         })
         .collect();
-    if !refused.is_empty() {
-        return Ok(refused);
+    if !rejected.is_empty() {
+        return Ok(rejected);
     }
     let (compiler, messages) = new_compiler(variables, strict_escape)?.add("default", text)?;
     if compiler.is_none() && !messages.iter().any(|message| message.is_error) {
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warnings_come_without_an_error_as_well() {
+    fn returns_warnings_for_a_valid_source() {
         let text = "rule a { strings: $a = \"x\" condition: $a }";
         let found = messages(text, &[], false).unwrap();
         assert!(

@@ -8,24 +8,24 @@
 
 use std::{cell::Cell, collections::BTreeSet, rc::Rc, sync::Arc};
 
+use prefilter::Prefilter;
 use rules::{Unit, Units};
-use sieve::Sieve;
 use types::{Digest, FileKind, RulesetSource};
 
 use crate::{
     CompileFailure, Compiled, Hit, Part, ProgramScanner, ScanError, UnitCost,
     check::keep_freed_memory,
-    compile::{Saved, compile},
-    cost::Spent,
+    compile::{SerializedProgram, compile},
+    cost::Usage,
     groups::Groups,
-    often::Often,
-    small::SmallPrograms,
+    hot_units::HotUnits,
+    program_cache::UnitProgramCache,
 };
 
 /// Number of candidates above which the full program is faster, because it is already compiled.
-const MAX_ALONE: usize = 16;
+const MAX_CANDIDATES: usize = 16;
 /// The full program is also faster if more than one in this many units are candidates.
-const MAX_SHARE: usize = 4;
+const FULL_SCAN_RATIO: usize = 4;
 
 /// The units of one ruleset.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ pub struct ProgramPart {
 
 /// The prefilter mode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Sieving {
+pub enum PrefilterMode {
     /// Use the prefilter. As a self-check, one in `check_every` files is also scanned with all units.
     On { check_every: u32 },
     /// Scan every file with all units.
@@ -46,7 +46,7 @@ pub enum Sieving {
     Strict,
 }
 
-impl Default for Sieving {
+impl Default for PrefilterMode {
     /// A full scan is a few dozen times slower than a prefiltered one, so self-checks take about 1% of the time.
     fn default() -> Self {
         Self::On { check_every: 4096 }
@@ -55,7 +55,7 @@ impl Default for Sieving {
 
 /// A prefilter false negative: a unit that was skipped for a file that it matches.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Missed {
+pub struct FalseNegative {
     pub part: usize,
     pub unit: Digest,
     pub rule: String,
@@ -63,12 +63,12 @@ pub struct Missed {
 
 /// A unit that failed on a file. The results of other units are unaffected.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Unanswered {
+pub struct RuleFailure {
     pub part: usize,
     pub unit: Digest,
     /// The unit's first rule.
     pub rule: String,
-    pub why: ScanError,
+    pub error: ScanError,
 }
 
 /// The compiled form of several parts, with its prefilter and caches.
@@ -76,35 +76,38 @@ pub struct Unanswered {
 pub struct Program {
     parts: Vec<ProgramPart>,
     /// For each unit number, its part and its index within that part.
-    places: Vec<(usize, usize)>,
-    pub(crate) sieving: Sieving,
-    pub(crate) sieve: Option<Sieve>,
-    pub(crate) whole: Compiled,
-    small: SmallPrograms,
+    unit_indexes: Vec<(usize, usize)>,
+    pub(crate) mode: PrefilterMode,
+    pub(crate) prefilter: Option<Prefilter>,
+    pub(crate) full: Compiled,
+    cache: UnitProgramCache,
     pub(crate) groups: Groups,
     /// Indexed by [`FileKind`].
-    pub(crate) often: [Often; FileKind::ALL.len()],
+    pub(crate) hot: [HotUnits; FileKind::ALL.len()],
     /// Number of files scanned by all scanners of this program.
     files: Cell<u32>,
 }
 
 impl Program {
     /// Compiles all parts; see [`compile`].
-    pub fn new(mut parts: Vec<ProgramPart>, sieving: Sieving) -> Result<Self, CompileFailure> {
-        let texts: Vec<_> = parts.iter().map(|part| part.units.texts_of(part.units.iter())).collect();
-        let whole = compile(&named(&parts, &texts))?;
+    pub fn new(mut parts: Vec<ProgramPart>, mode: PrefilterMode) -> Result<Self, CompileFailure> {
+        let texts: Vec<_> = parts.iter().map(|part| part.units.sources_for(part.units.iter())).collect();
+        let full = compile(&named(&parts, &texts))?;
         drop(texts);
         keep_freed_memory();
-        let sieve = match sieving {
-            Sieving::On { .. } | Sieving::Strict => Some(Sieve::new(parts.iter().map(|part| &*part.units))),
-            Sieving::Off => None,
+        let prefilter = match mode {
+            PrefilterMode::On { .. } | PrefilterMode::Strict => {
+                Some(Prefilter::new(parts.iter().map(|part| &*part.units)))
+            }
+            PrefilterMode::Off => None,
         };
         // The prefilter has its own copy of the preconditions, so free them in units that are not shared.
-        parts.iter_mut().filter_map(|part| Arc::get_mut(&mut part.units)).for_each(Units::forget_needs);
+        parts.iter_mut().filter_map(|part| Arc::get_mut(&mut part.units)).for_each(Units::clear_preconditions);
         let numbered = parts.iter().enumerate();
-        let places = numbered.flat_map(|(part, of)| (0..of.units.len()).map(move |unit| (part, unit))).collect();
-        let (small, groups, often) = (SmallPrograms::default(), Groups::default(), Default::default());
-        Ok(Self { parts, places, sieving, sieve, whole, small, groups, often, files: Cell::new(0) })
+        let unit_indexes =
+            numbered.flat_map(|(part, entry)| (0..entry.units.len()).map(move |unit| (part, unit))).collect();
+        let (cache, groups, hot) = (UnitProgramCache::default(), Groups::default(), Default::default());
+        Ok(Self { parts, unit_indexes, mode, prefilter, full, cache, groups, hot, files: Cell::new(0) })
     }
 
     /// Creates a scanner for this program. Reuse it for as many files as possible; see [`Compiled::scanner`].
@@ -113,40 +116,41 @@ impl Program {
     }
 
     pub(crate) fn units(&self) -> usize {
-        self.places.len()
+        self.unit_indexes.len()
     }
 
     fn unit(&self, unit: usize) -> (usize, &ProgramPart, &Unit) {
-        let (part, place) = self.places[unit];
-        let of = &self.parts[part];
-        (part, of, of.units.get(place))
+        let (part, index) = self.unit_indexes[unit];
+        let entry = &self.parts[part];
+        (part, entry, entry.units.get(index))
     }
 
     /// Returns the program for a few units, compiling it on a cache miss.
-    pub(crate) fn small(&self, units: &[usize]) -> Result<Rc<Compiled>, ScanError> {
+    pub(crate) fn program_for(&self, units: &[usize]) -> Result<Rc<Compiled>, ScanError> {
         let compile = || {
             let texts = self.parts.iter().enumerate().map(|(number, part)| {
-                let of_part = units.iter().map(|unit| self.places[*unit]).filter(|(part, _)| *part == number);
-                part.units.texts_of(of_part.map(|(_, place)| part.units.get(place)))
+                let of_part = units.iter().map(|unit| self.unit_indexes[*unit]).filter(|(part, _)| *part == number);
+                part.units.sources_for(of_part.map(|(_, index)| part.units.get(index)))
             });
             let texts: Vec<_> = texts.collect();
-            Saved::compile(&named(&self.parts, &texts))
+            SerializedProgram::compile(&named(&self.parts, &texts))
         };
         // A subset of units that compiled together should also compile. If it does not, the scan fails.
-        self.small.get(units, compile).map_err(|message| ScanError::Engine { message })
+        self.cache.get(units, compile).map_err(|message| ScanError::Engine { message })
     }
 
-    pub(crate) fn has_many(&self, candidates: usize) -> bool {
-        let are_many = candidates > MAX_ALONE || candidates > 1 && candidates * MAX_SHARE > self.units();
-        are_many && self.sieving != Sieving::Strict
+    pub(crate) fn prefers_full_program(&self, candidates: usize) -> bool {
+        let are_many = candidates > MAX_CANDIDATES || candidates > 1 && candidates * FULL_SCAN_RATIO > self.units();
+        are_many && self.mode != PrefilterMode::Strict
     }
 
     /// Returns whether `rule` belongs to one of `units`, as opposed to being only a dependency.
     pub(crate) fn owns(&self, units: &[usize], rule: &yara::Rule<'_>) -> bool {
         units.iter().any(|unit| {
             let (number, part, unit) = self.unit(*unit);
-            let is_there = || rule.namespace.split_once(':') == Some((&number.to_string(), part.units.namespace(unit)));
-            unit.owns(rule.identifier) && is_there()
+            let is_in_namespace =
+                || rule.namespace.split_once(':') == Some((&number.to_string(), part.units.namespace(unit)));
+            unit.owns(rule.identifier) && is_in_namespace()
         })
     }
 
@@ -154,34 +158,34 @@ impl Program {
         matches!(units, [unit] if self.unit(*unit).2.rules.len() == 1)
     }
 
-    pub(crate) fn unanswered(&self, unit: usize, why: ScanError) -> Unanswered {
+    pub(crate) fn rule_failure(&self, unit: usize, error: ScanError) -> RuleFailure {
         let (part, _, unit) = self.unit(unit);
-        Unanswered { part, unit: unit.digest, rule: unit.rules.first().cloned().unwrap_or_default(), why }
+        RuleFailure { part, unit: unit.digest, rule: unit.rules.first().cloned().unwrap_or_default(), error }
     }
 
-    pub(crate) fn name_costs(&self, costs: impl Iterator<Item = (usize, Spent)>) -> Vec<UnitCost> {
-        let named = |(unit, Spent { files, time, .. }): (usize, Spent)| {
-            let (part, place) = self.places[unit];
-            UnitCost { part, place, files, time }
+    pub(crate) fn unit_costs(&self, costs: impl Iterator<Item = (usize, Usage)>) -> Vec<UnitCost> {
+        let named = |(unit, Usage { files, time, .. }): (usize, Usage)| {
+            let (part, index) = self.unit_indexes[unit];
+            UnitCost { part, index, files, time }
         };
         costs.map(named).collect()
     }
 
     /// Counts a file and returns whether it is due for the prefilter self-check.
-    pub(crate) fn is_to_be_checked(&self) -> bool {
+    pub(crate) fn is_self_check_due(&self) -> bool {
         let files = self.files.replace(self.files.get().wrapping_add(1));
-        matches!(self.sieving, Sieving::On { check_every: every @ 1.. } if files % every == every / 2)
+        matches!(self.mode, PrefilterMode::On { check_every: every @ 1.. } if files % every == every / 2)
     }
 
     /// Returns the units that have a hit in the full scan (`all`) but not in the prefiltered scan (`found`).
-    pub(crate) fn missed(&self, all: &[Hit], found: &[Hit]) -> Vec<Missed> {
+    pub(crate) fn false_negatives(&self, all: &[Hit], found: &[Hit]) -> Vec<FalseNegative> {
         let found: BTreeSet<_> = found.iter().map(|hit| (hit.part, &hit.namespace, &hit.rule)).collect();
         let is_found = |hit: &Hit| found.contains(&(hit.part, &hit.namespace, &hit.rule));
         let owner = |hit: &Hit| {
             let units = &self.parts.get(hit.part)?.units;
             let owns = |unit: &&Unit| units.namespace(unit) == hit.namespace && unit.owns(&hit.rule);
             let unit = units.iter().find(owns)?;
-            Some(Missed { part: hit.part, unit: unit.digest, rule: hit.rule.clone() })
+            Some(FalseNegative { part: hit.part, unit: unit.digest, rule: hit.rule.clone() })
         };
         all.iter().filter(|hit| !is_found(hit)).filter_map(owner).collect()
     }

@@ -4,7 +4,9 @@ use std::{collections::BTreeSet, time::Duration};
 
 use yara::{CallbackMsg, CallbackReturn, Rule, Rules, YaraErrorKind};
 
-use crate::{FileFacts, Known, Reporting, asked::Asked, deadline::Deadline, externals::alias, modules};
+use crate::{
+    EnrichmentVars, FileVars, Reporting, deadline::Deadline, externals::alias, lazy_externals::LazyExternals, modules,
+};
 
 /// Maximum number of bytes kept per match. libyara has the same limit.
 pub const MAX_MATCH_DATA: usize = 512;
@@ -69,22 +71,22 @@ pub enum ScanError {
 /// The patterns that have the `xor` modifier, as libyara namespace, rule and pattern.
 ///
 /// This set is needed because libyara also reports a key of 0 for all other patterns.
-pub(crate) type Xored = BTreeSet<(String, String, String)>;
+pub(crate) type XorPatterns = BTreeSet<(String, String, String)>;
 
 /// Scans files sequentially. Reuses libyara's scanner unless it could carry state from one file to the next.
 pub struct Scanner<'c> {
     scanner: yara::Scanner<'c>,
     rules: &'c Rules,
-    xored: &'c Xored,
+    xor_patterns: &'c XorPatterns,
     /// Whether a rule uses `entrypoint`. libyara keeps the first executable's entry point for all later files.
-    asks_entry_point: bool,
-    asked: Asked,
+    uses_entry_point: bool,
+    lazy_externals: LazyExternals,
     reporting: Reporting,
     /// Whether the scanner must be replaced before the next file. An aborted scan, such as of a file that shrank,
     /// leaves module data behind.
     is_stale: bool,
     /// The dataset values currently set in libyara. They rarely change between files, since most files are unknown.
-    known: Option<Known>,
+    enrichment: Option<EnrichmentVars>,
 }
 
 impl std::fmt::Debug for Scanner<'_> {
@@ -94,25 +96,25 @@ impl std::fmt::Debug for Scanner<'_> {
 }
 
 impl<'c> Scanner<'c> {
-    /// Creates a scanner. Set `asks_entry_point` if any rule uses the `entrypoint` keyword.
+    /// Creates a scanner. Set `uses_entry_point` if any rule uses the `entrypoint` keyword.
     pub(crate) fn new(
         rules: &'c Rules,
-        xored: &'c Xored,
-        asks_entry_point: bool,
-        asked: Asked,
+        xor_patterns: &'c XorPatterns,
+        uses_entry_point: bool,
+        lazy_externals: LazyExternals,
     ) -> Result<Self, ScanError> {
-        let mut scanner = rules.scanner().map_err(|error| failure(error.kind))?;
+        let mut scanner = rules.scanner().map_err(|error| scan_error(error.kind))?;
         let reporting = Reporting::default();
         scanner.set_flags(reporting.flags());
         Ok(Self {
             scanner,
             rules,
-            xored,
-            asks_entry_point,
-            asked,
+            xor_patterns,
+            uses_entry_point,
+            lazy_externals,
             reporting,
             is_stale: false,
-            known: Some(Known::default()),
+            enrichment: Some(EnrichmentVars::default()),
         })
     }
 
@@ -127,9 +129,9 @@ impl<'c> Scanner<'c> {
     ///
     /// Hits are sorted by part, namespace and rule. The timeout is rounded up to whole seconds, with a minimum of 1 s.
     /// libyara checks it only periodically, so a scan may take slightly longer.
-    pub fn scan_mem(&mut self, bytes: &[u8], facts: &FileFacts, timeout: Duration) -> Result<Vec<Hit>, ScanError> {
+    pub fn scan_mem(&mut self, bytes: &[u8], vars: &FileVars, timeout: Duration) -> Result<Vec<Hit>, ScanError> {
         let mut hits = Hits::new(self.reporting);
-        self.scan_into(bytes, facts, Deadline::after(timeout), &mut hits, |_| true)?;
+        self.scan_into(bytes, vars, Deadline::after(timeout), &mut hits, |_| true)?;
         Ok(hits.into_sorted())
     }
 
@@ -137,13 +139,13 @@ impl<'c> Scanner<'c> {
     pub(crate) fn scan_into(
         &mut self,
         bytes: &[u8],
-        facts: &FileFacts,
+        vars: &FileVars,
         deadline: Deadline,
         hits: &mut Hits,
         counts: impl Fn(&Rule<'_>) -> bool,
     ) -> Result<(), ScanError> {
-        let xored = self.xored;
-        self.run(bytes, facts, deadline, |message| hits.take(message, xored, &counts))?;
+        let xor_patterns = self.xor_patterns;
+        self.run(bytes, vars, deadline, |message| hits.take(message, xor_patterns, &counts))?;
         hits.check()
     }
 
@@ -151,28 +153,29 @@ impl<'c> Scanner<'c> {
     pub(crate) fn run(
         &mut self,
         bytes: &[u8],
-        facts: &FileFacts,
+        vars: &FileVars,
         deadline: Deadline,
         mut callback: impl FnMut(CallbackMsg<'_>) -> CallbackReturn,
     ) -> Result<(), ScanError> {
-        self.prepare(bytes, facts, deadline)?;
+        self.prepare(bytes, vars, deadline)?;
         let module_data = self.reporting.module_data;
         let result = self.scanner.scan_mem_callback(bytes, |mut message| {
             modules::supply(module_data, &mut message);
             callback(message)
         });
-        let result = result.map_err(|error| failure(error.kind));
-        self.is_stale = self.asks_entry_point || result.is_err();
+        let result = result.map_err(|error| scan_error(error.kind));
+        self.is_stale = self.uses_entry_point || result.is_err();
         result
     }
 
-    fn prepare(&mut self, bytes: &[u8], facts: &FileFacts, deadline: Deadline) -> Result<(), ScanError> {
+    fn prepare(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<(), ScanError> {
         if self.is_stale {
-            *self = Self::new(self.rules, self.xored, self.asks_entry_point, self.asked)?.reporting(self.reporting);
+            *self = Self::new(self.rules, self.xor_patterns, self.uses_entry_point, self.lazy_externals)?
+                .reporting(self.reporting);
         }
-        let answers = self.asked.answers(bytes, facts);
-        let timeout = deadline.left()?;
-        let FileFacts { filename, filepath, extension, file_size, owner: _, known } = facts;
+        let values = self.lazy_externals.compute(bytes, vars);
+        let timeout = deadline.remaining()?;
+        let FileVars { filename, filepath, extension, file_size, owner: _, enrichment } = vars;
         let seconds = timeout.as_secs() + u64::from(timeout.subsec_nanos() > 0);
         self.scanner.set_timeout(i32::try_from(seconds.max(1)).unwrap_or(i32::MAX));
         let mut define = |name, text: &std::ffi::CString| self.scanner.define_variable(alias(name), text.as_c_str());
@@ -180,24 +183,24 @@ impl<'c> Scanner<'c> {
             .and_then(|()| define("filepath", filepath))
             .and_then(|()| define("extension", extension))
             .and_then(|()| self.scanner.define_variable(alias("file_size"), *file_size))
-            .map_err(|error| failure(error.kind))?;
-        for (name, text) in answers {
-            self.scanner.define_variable(name, text.as_c_str()).map_err(|error| failure(error.kind))?;
+            .map_err(|error| scan_error(error.kind))?;
+        for (name, text) in values {
+            self.scanner.define_variable(name, text.as_c_str()).map_err(|error| scan_error(error.kind))?;
         }
-        if self.known.as_ref() != Some(known) {
-            self.known = None; // may be partly set if this fails
-            self.tell(known).map_err(|error| failure(error.kind))?;
-            self.known = Some(known.clone());
+        if self.enrichment.as_ref() != Some(enrichment) {
+            self.enrichment = None; // may be partly set if this fails
+            self.define_enrichment(enrichment).map_err(|error| scan_error(error.kind))?;
+            self.enrichment = Some(enrichment.clone());
         }
         Ok(())
     }
 
-    fn tell(&mut self, known: &Known) -> Result<(), yara::YaraError> {
-        self.scanner.define_variable(alias("known_good"), known.known_good)?;
-        let (package, package_version) = known.texts();
+    fn define_enrichment(&mut self, enrichment: &EnrichmentVars) -> Result<(), yara::YaraError> {
+        self.scanner.define_variable(alias("known_good"), enrichment.known_good)?;
+        let (package, package_version) = enrichment.texts();
         self.scanner.define_variable(alias("package"), package)?;
         self.scanner.define_variable(alias("package_version"), package_version)?;
-        self.scanner.define_variable(alias("prevalence"), known.prevalence)
+        self.scanner.define_variable(alias("prevalence"), enrichment.prevalence)
     }
 }
 
@@ -208,7 +211,7 @@ const STACK_OVERFLOW: i32 = 25;
 /// `ERROR_INVALID_MODULE_DATA` of libyara.
 const INVALID_MODULE_DATA: i32 = 57;
 
-fn failure(kind: YaraErrorKind) -> ScanError {
+fn scan_error(kind: YaraErrorKind) -> ScanError {
     match kind {
         YaraErrorKind::ScanTimeout => ScanError::TimedOut,
         YaraErrorKind::CouldNotOpenFile | YaraErrorKind::CouldNotMapFile => ScanError::Unreadable,
@@ -231,45 +234,50 @@ fn failure(kind: YaraErrorKind) -> ScanError {
 pub(crate) struct Hits {
     hits: Vec<Hit>,
     /// Remaining budget for match data, in bytes.
-    room: usize,
+    budget: usize,
     /// Maximum number of matches kept per rule.
-    most: usize,
+    max_matches: usize,
     /// A namespace without a part prefix. This indicates a bug and is reported as an error.
-    stray: Option<String>,
+    unknown_namespace: Option<String>,
     /// Whether libyara disabled a pattern for having too many matches, which can cause false negatives.
-    is_cut: bool,
+    has_disabled_pattern: bool,
 }
 
 impl Hits {
     pub(crate) fn new(reporting: Reporting) -> Self {
         let every = reporting.every_match;
-        let (room, most) =
+        let (budget, max) =
             if every { (usize::MAX, usize::MAX) } else { (MAX_MATCH_BYTES_PER_FILE, MAX_MATCHES_PER_RULE) };
-        Self { hits: Vec::new(), room, most, stray: None, is_cut: false }
+        Self { hits: Vec::new(), budget, max_matches: max, unknown_namespace: None, has_disabled_pattern: false }
     }
 
     /// Handles a libyara callback. Must not panic, because it is called from C.
-    fn take(&mut self, message: CallbackMsg<'_>, xored: &Xored, counts: &impl Fn(&Rule<'_>) -> bool) -> CallbackReturn {
+    fn take(
+        &mut self,
+        message: CallbackMsg<'_>,
+        xor_patterns: &XorPatterns,
+        counts: &impl Fn(&Rule<'_>) -> bool,
+    ) -> CallbackReturn {
         if let CallbackMsg::TooManyMatches(_) = message {
-            self.is_cut = true;
+            self.has_disabled_pattern = true;
         } else if let CallbackMsg::RuleMatching(rule) | CallbackMsg::RuleNotMatching(rule) = message
             && counts(&rule)
         {
-            match hit(&rule, xored, self.room / 2, self.most) {
+            match hit(&rule, xor_patterns, self.budget / 2, self.max_matches) {
                 Some(hit) => {
-                    let kept = hit.matches.iter().map(|found| weight(&found.pattern, &found.data)).sum();
-                    self.room = self.room.saturating_sub(kept);
+                    let kept = hit.matches.iter().map(|found| match_size(&found.pattern, &found.data)).sum();
+                    self.budget = self.budget.saturating_sub(kept);
                     self.hits.push(hit);
                 }
-                None => self.stray = Some(rule.namespace.to_owned()),
+                None => self.unknown_namespace = Some(rule.namespace.to_owned()),
             }
         }
         CallbackReturn::Continue
     }
 
     /// Returns whether libyara has disabled a pattern since the last call.
-    pub(crate) fn take_cut(&mut self) -> bool {
-        std::mem::take(&mut self.is_cut)
+    pub(crate) fn take_disabled_pattern(&mut self) -> bool {
+        std::mem::take(&mut self.has_disabled_pattern)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -282,7 +290,7 @@ impl Hits {
     }
 
     fn check(&self) -> Result<(), ScanError> {
-        match &self.stray {
+        match &self.unknown_namespace {
             Some(namespace) => {
                 Err(ScanError::Engine { message: format!("a hit in the unknown namespace {namespace:?}") })
             }
@@ -296,9 +304,9 @@ impl Hits {
     }
 }
 
-fn hit(rule: &Rule<'_>, xored: &Xored, room: usize, most: usize) -> Option<Hit> {
+fn hit(rule: &Rule<'_>, xor_patterns: &XorPatterns, budget: usize, max: usize) -> Option<Hit> {
     let (part, namespace) = rule.namespace.split_once(':')?;
-    let (matches, truncated) = matches(rule, xored, room, most);
+    let (matches, truncated) = matches(rule, xor_patterns, budget, max);
     Some(Hit {
         part: part.parse().ok()?,
         namespace: namespace.to_owned(),
@@ -312,22 +320,23 @@ fn hit(rule: &Rule<'_>, xored: &Xored, room: usize, most: usize) -> Option<Hit> 
 
 /// Returns the matches to keep, and whether any were dropped.
 ///
-/// If they exceed `most` matches or `room` bytes, every pattern gets an equal share, so that a noisy pattern does not
+/// If they exceed `max` matches or `budget` bytes, every pattern gets an equal share, so that a noisy pattern does not
 /// hide the others.
-fn matches(rule: &Rule<'_>, xored: &Xored, room: usize, most: usize) -> (Vec<PatternMatch>, bool) {
-    let weights = || {
+fn matches(rule: &Rule<'_>, xor_patterns: &XorPatterns, budget: usize, max: usize) -> (Vec<PatternMatch>, bool) {
+    let sizes = || {
         let patterns = rule.strings.iter();
-        patterns.flat_map(|pattern| pattern.matches.iter().map(move |found| weight(pattern.identifier, &found.data)))
+        patterns
+            .flat_map(|pattern| pattern.matches.iter().map(move |found| match_size(pattern.identifier, &found.data)))
     };
-    let total = weights().count();
-    let fit = if weights().sum::<usize>() > room { room / weights().max().unwrap_or(1) } else { total };
-    let most = fit.clamp(1, most);
-    let truncated = total > most;
+    let total = sizes().count();
+    let fit = if sizes().sum::<usize>() > budget { budget / sizes().max().unwrap_or(1) } else { total };
+    let max = fit.clamp(1, max);
+    let truncated = total > max;
     let matching = rule.strings.iter().filter(|pattern| !pattern.matches.is_empty()).count();
-    let share = if truncated { (most / matching.max(1)).max(1) } else { total };
+    let share = if truncated { (max / matching.max(1)).max(1) } else { total };
     let is_xored = |pattern: &str| {
-        !xored.is_empty()
-            && xored.contains(&(rule.namespace.to_owned(), rule.identifier.to_owned(), pattern.to_owned()))
+        !xor_patterns.is_empty()
+            && xor_patterns.contains(&(rule.namespace.to_owned(), rule.identifier.to_owned(), pattern.to_owned()))
     };
     let kept = rule.strings.iter().flat_map(|pattern| {
         let is_xored = !pattern.matches.is_empty() && is_xored(pattern.identifier);
@@ -339,11 +348,11 @@ fn matches(rule: &Rule<'_>, xored: &Xored, room: usize, most: usize) -> (Vec<Pat
             xor_key: (is_xored || found.xor_key > 0).then_some(found.xor_key),
         })
     });
-    (kept.take(most).collect(), truncated)
+    (kept.take(max).collect(), truncated)
 }
 
 /// Returns the memory that a kept match uses, in bytes.
-fn weight(pattern: &str, data: &[u8]) -> usize {
+fn match_size(pattern: &str, data: &[u8]) -> usize {
     size_of::<PatternMatch>() + pattern.len() + data.len().min(MAX_MATCH_DATA)
 }
 

@@ -34,7 +34,7 @@ pub fn skip_invalid(sources: &[LoadedSource], definitions: &[Definition]) -> Vec
         let dropped = Selection::new(source, &rules::statements(&source.text), definitions).run();
         let warnings = check_one(&source.without(&dropped, str::to_owned), definitions);
         match warnings.iter().find(|problem| is_error(problem)) {
-            Some(error) => Skipped::everything(source, error.clone()),
+            Some(error) => Skipped::whole_source(source, error.clone()),
             None => Skipped { dropped, warnings },
         }
     })
@@ -106,7 +106,7 @@ impl<'a> Selection<'a> {
         if let Some(reason) = lost {
             for (statement, decision) in statements.iter().zip(&mut decisions) {
                 if statement.rule().is_some() {
-                    decision.get_or_insert_with(|| Dropped::because(source, statement, &reason));
+                    decision.get_or_insert_with(|| Dropped::with_reason(source, statement, &reason));
                 }
             }
         }
@@ -117,18 +117,18 @@ impl<'a> Selection<'a> {
     fn decide(&mut self, index: usize) -> Option<Dropped> {
         let statement = &self.statements[index];
         if statement.is_commented_out {
-            return Some(Dropped::because(self.source, statement, "it is in a comment that is never closed"));
+            return Some(Dropped::with_reason(self.source, statement, "it is in a comment that is never closed"));
         }
         match statement.kind {
             StatementKind::Import { module } if self.modules.get(module) == Some(&None) => None,
             StatementKind::Import { module } => {
-                let error = self.error_alone(index);
+                let error = self.isolated_error(index);
                 self.modules.insert(module, error.as_ref().map(|error| error.message.clone()));
                 error.map(|error| Dropped::new(statement, error))
             }
             StatementKind::Rule { name, .. } => self.decide_rule(index, name),
             StatementKind::Include | StatementKind::Other => {
-                self.error_alone(index).map(|error| Dropped::new(statement, error))
+                self.isolated_error(index).map(|error| Dropped::new(statement, error))
             }
         }
     }
@@ -141,10 +141,10 @@ impl<'a> Selection<'a> {
                 self.unusable.insert(name, Unusable::Ambiguous);
             }
             let reason = format!("the rule {name:?} is defined twice; the first definition stays");
-            return Some(Dropped::because(self.source, rule, reason));
+            return Some(Dropped::with_reason(self.source, rule, reason));
         }
         let dropped = match missing.or_else(|| self.closed_set(name)) {
-            Some(reason) => Some(Dropped::because(self.source, rule, reason)),
+            Some(reason) => Some(Dropped::with_reason(self.source, rule, reason)),
             None => self.error(index).map(|error| Dropped::new(rule, error)),
         };
         if dropped.is_none() {
@@ -201,7 +201,7 @@ impl<'a> Selection<'a> {
         if index >= self.valid_until.max(self.suspect_until) {
             self.compile_batch(index);
         }
-        if index < self.valid_until { None } else { self.error_alone(index) }
+        if index < self.valid_until { None } else { self.isolated_error(index) }
     }
 
     /// Compiles a batch of rules from `start`, and advances `valid_until` or `suspect_until` past `start`.
@@ -213,8 +213,8 @@ impl<'a> Selection<'a> {
             let (excerpt, starts) = self.excerpt(start..end);
             // Refused text is not compiled at all, and an open comment is noticed only at the end. Either would make
             // the rules before the error look valid, so the batch ends before it.
-            let refused = rules::refusals(&excerpt.text).into_iter().map(|problem| problem.span.start);
-            let Some(at) = refused.chain(rules::unclosed(&excerpt.text).map(|open| open.start)).min() else {
+            let rejected = rules::unsafe_syntax(&excerpt.text).into_iter().map(|problem| problem.span.start);
+            let Some(at) = rejected.chain(rules::unclosed(&excerpt.text).map(|open| open.start)).min() else {
                 break (excerpt, starts);
             };
             end = index_at(&starts, at);
@@ -236,16 +236,16 @@ impl<'a> Selection<'a> {
     }
 
     /// Compiles one statement and returns its first error, located in the original source.
-    fn error_alone(&self, index: usize) -> Option<Problem> {
+    fn isolated_error(&self, index: usize) -> Option<Problem> {
         let (excerpt, starts) = self.excerpt(index..index + 1);
         let error = check_one(&excerpt, self.definitions).into_iter().find(is_error)?;
         let line = excerpt.line(error.line);
         let Range { start, end } = self.statements[index].range;
-        let place = |column: usize| {
+        let offset = |column: usize| {
             let in_line = line.char_indices().nth(column - 1).map_or(line.len(), |(at, _)| at);
             (start + (excerpt.line_start(error.line) + in_line).saturating_sub(starts[0])).min(end)
         };
-        let span = place(error.column)..place(error.column + error.length);
+        let span = offset(error.column)..offset(error.column + error.length);
         Some(
             Problem::at(self.source, Severity::Error, error.message, span)
                 .with_label(error.label)
@@ -278,6 +278,6 @@ impl<'a> Selection<'a> {
             starts.push(text.len());
             text.push_str(statement.text);
         }
-        (LoadedSource::plain(&RulesetSource { namespace: self.source.namespace.clone(), text }), starts)
+        (LoadedSource::from_source(&RulesetSource { namespace: self.source.namespace.clone(), text }), starts)
     }
 }

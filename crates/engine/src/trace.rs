@@ -7,7 +7,7 @@ use std::{fs::File, io::Write as _, time::Duration};
 
 use yara::{CallbackMsg, CallbackReturn, YrObject, YrObjectValue};
 
-use crate::{Compiled, FileFacts, Reporting, ScanError, bytes, deadline::Deadline};
+use crate::{Compiled, FileVars, Reporting, ScanError, bytes, deadline::Deadline};
 
 /// A loop can log without end, so the output for one file is limited.
 const MAX_OUTPUT_BYTES: usize = 256 << 20;
@@ -29,7 +29,7 @@ pub fn trace_file(
     file: &File,
     timeout: Duration,
 ) -> Result<Vec<u8>, ScanError> {
-    bytes::of_file(file, &mut Vec::new(), |bytes| trace(rules, options, reporting, bytes, timeout))?
+    bytes::with_contents(file, &mut Vec::new(), |bytes| trace(rules, options, reporting, bytes, timeout))?
 }
 
 /// Evaluates `rules` on a file's bytes and returns the output, in the format of the `yara` command.
@@ -58,7 +58,7 @@ pub fn trace(
         output.push(b'\n');
         CallbackReturn::Continue
     };
-    scanner.run(bytes, &FileFacts::new(b"", bytes.len() as u64), deadline, collect)?;
+    scanner.run(bytes, &FileVars::new(b"", bytes.len() as u64), deadline, collect)?;
     if output.len() > MAX_OUTPUT_BYTES {
         let message = format!("the rules print more than {} MiB for this file", MAX_OUTPUT_BYTES >> 20);
         return Err(ScanError::Engine { message });

@@ -25,7 +25,7 @@ pub struct Breaker {
     limits: Limits,
     state: State,
     /// Incremented on each state change, so that results of older requests are ignored.
-    era: u64,
+    generation: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,43 +38,43 @@ enum State {
     },
     /// `trying` is set while the trial request is in flight.
     HalfOpen {
-        trying: bool,
+        trial_in_flight: bool,
     },
 }
 
-/// Permission to send one request. Return it through [`Breaker::succeeded`], [`Breaker::failed`] or
-/// [`Breaker::abandoned`].
+/// Permission to send one request. Return it through [`Breaker::record_success`], [`Breaker::record_failure`] or
+/// [`Breaker::cancel`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub struct Permit {
-    era: u64,
+    generation: u64,
 }
 
 impl Breaker {
     pub fn new(limits: Limits) -> Self {
-        Self { limits, state: State::Closed { failures: 0 }, era: 0 }
+        Self { limits, state: State::Closed { failures: 0 }, generation: 0 }
     }
 
     /// Returns a permit if a request may be sent now.
-    pub fn permit(&mut self, now: Duration) -> Option<Permit> {
+    pub fn try_acquire(&mut self, now: Duration) -> Option<Permit> {
         if let State::Open { until } = self.state
             && now >= until
         {
-            self.enter(State::HalfOpen { trying: false });
+            self.enter(State::HalfOpen { trial_in_flight: false });
         }
         match &mut self.state {
-            State::Closed { .. } => Some(Permit { era: self.era }),
-            State::HalfOpen { trying } if !*trying => {
-                *trying = true;
-                Some(Permit { era: self.era })
+            State::Closed { .. } => Some(Permit { generation: self.generation }),
+            State::HalfOpen { trial_in_flight } if !*trial_in_flight => {
+                *trial_in_flight = true;
+                Some(Permit { generation: self.generation })
             }
             State::HalfOpen { .. } | State::Open { .. } => None,
         }
     }
 
     /// Records a success. Returns `true` if this closed the breaker.
-    pub fn succeeded(&mut self, permit: Permit) -> bool {
-        if permit.era != self.era {
+    pub fn record_success(&mut self, permit: Permit) -> bool {
+        if permit.generation != self.generation {
             return false;
         }
         match self.state {
@@ -90,8 +90,8 @@ impl Breaker {
     }
 
     /// Records a failure. Returns `true` if this opened the breaker.
-    pub fn failed(&mut self, permit: Permit, now: Duration) -> bool {
-        if permit.era != self.era {
+    pub fn record_failure(&mut self, permit: Permit, now: Duration) -> bool {
+        if permit.generation != self.generation {
             return false;
         }
         let open = State::Open { until: now + self.limits.cool_down };
@@ -109,11 +109,11 @@ impl Breaker {
     }
 
     /// Returns the permit of a cancelled request, which counts as neither success nor failure.
-    pub fn abandoned(&mut self, permit: Permit) {
-        if permit.era == self.era
-            && let State::HalfOpen { trying } = &mut self.state
+    pub fn cancel(&mut self, permit: Permit) {
+        if permit.generation == self.generation
+            && let State::HalfOpen { trial_in_flight } = &mut self.state
         {
-            *trying = false;
+            *trial_in_flight = false;
         }
     }
 
@@ -123,6 +123,6 @@ impl Breaker {
 
     fn enter(&mut self, state: State) {
         self.state = state;
-        self.era += 1;
+        self.generation += 1;
     }
 }

@@ -17,20 +17,20 @@ use tracing::debug;
 use types::Name;
 
 use crate::{
-    Answer, Limits, Metrics, Reason, Source,
-    node::{Batch, Node, Role, Told},
+    Limits, Lookup, Metrics, Reason, Source,
+    node::{BatchReply, KeyReply, Node, Role},
     topology::Topology,
 };
 
 /// Maximum number of routing rounds per lookup: the first attempt, one for a moved slot, and one for a slot that moved
 /// during the topology refresh.
-const MOST_ROUNDS: u32 = 3;
+const MAX_ROUTING_ROUNDS: u32 = 3;
 /// Number of keys in a sample.
-const SAMPLE: usize = 32;
+const SAMPLE_KEYS: usize = 32;
 /// Maximum number of scan steps for a sample. A server with 1,000 unrelated keys for each dataset key may yield none.
-const SAMPLE_STEPS: usize = 32;
+const MAX_SAMPLE_STEPS: usize = 32;
 /// Minimum interval between topology refreshes that are triggered by failures.
-const TOPOLOGY_AGE: Duration = Duration::from_millis(500);
+const TOPOLOGY_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Default options for all datasets. A source may override the deadline.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,11 +62,11 @@ impl Default for Options {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("the dataset {name} is named twice")]
-    Twice { name: Name },
+    Duplicate { name: Name },
     #[error("failed to read the password of dataset {name} from {path:?}")]
     Password { name: Name, path: PathBuf, source: io::Error },
     #[error("failed to read who vouches for the servers of dataset {name}")]
-    Authorities { name: Name, source: access::credentials::Error },
+    CaFile { name: Name, source: auth::credentials::Error },
     #[error("the first line of {path:?} is empty, and it is the password of dataset {name}")]
     EmptyPassword { name: Name, path: PathBuf },
 }
@@ -93,7 +93,7 @@ impl Datasets {
             let name = source.name.clone();
             let dataset = Dataset::new(source, options, metrics.clone())?;
             if by_name.insert(name.clone(), dataset).is_some() {
-                return Err(Error::Twice { name });
+                return Err(Error::Duplicate { name });
             }
         }
         Ok(Self { by_name, metrics })
@@ -110,34 +110,34 @@ impl Datasets {
     /// Looks up keys in one dataset. Returns one result per key, in order.
     ///
     /// Takes at most one deadline per successful batch, plus one per unresponsive server.
-    pub async fn lookup<K: AsRef<[u8]>>(&self, name: &Name, keys: &[K]) -> Vec<Answer> {
-        self.lookup_spelled(name, keys, |_| Vec::new()).await
+    pub async fn lookup<K: AsRef<[u8]>>(&self, name: &Name, keys: &[K]) -> Vec<Lookup> {
+        self.lookup_with_variants(name, keys, |_| Vec::new()).await
     }
 
     /// Looks up keys, retrying misses under alternative spellings.
     ///
-    /// `others` returns the alternatives for the key at an index. A key is [`Answer::Missing`] only if all its
+    /// `variants` returns the alternatives for the key at an index. A key is [`Lookup::Missing`] only if all its
     /// spellings are. Metrics count each key once.
-    pub async fn lookup_spelled<K: AsRef<[u8]>>(
+    pub async fn lookup_with_variants<K: AsRef<[u8]>>(
         &self,
         name: &Name,
         keys: &[K],
-        others: impl Fn(usize) -> Vec<Vec<u8>>,
-    ) -> Vec<Answer> {
+        variants: impl Fn(usize) -> Vec<Vec<u8>>,
+    ) -> Vec<Lookup> {
         if keys.is_empty() {
             return Vec::new();
         }
-        let begun = Instant::now();
-        let answers = match self.by_name.get(name) {
+        let start = Instant::now();
+        let results = match self.by_name.get(name) {
             Some(dataset) => {
-                let mut answers = Box::pin(dataset.lookup(keys)).await;
-                Box::pin(dataset.ask_again(&mut answers, others)).await;
-                answers
+                let mut results = Box::pin(dataset.lookup(keys)).await;
+                Box::pin(dataset.lookup_variants(&mut results, variants)).await;
+                results
             }
-            None => vec![Answer::Unavailable(Reason::NotConfigured); keys.len()],
+            None => vec![Lookup::Unavailable(Reason::NotConfigured); keys.len()],
         };
-        self.metrics.looked_up(name, &answers, begun.elapsed());
-        answers
+        self.metrics.record_lookup(name, &results, start.elapsed());
+        results
     }
 
     /// Returns about 30 sample records from a dataset, or the reason that it is unavailable.
@@ -168,27 +168,27 @@ struct Dataset {
     /// The configured server addresses.
     seeds: Vec<Arc<str>>,
     nodes: Mutex<BTreeMap<Arc<str>, Arc<Node>>>,
-    topology: tokio::sync::Mutex<Option<Known>>,
+    topology: tokio::sync::Mutex<Option<CachedTopology>>,
     /// Set after a failure that suggests that the topology is stale.
-    suspect: AtomicBool,
+    maybe_stale: AtomicBool,
 }
 
-struct Known {
+struct CachedTopology {
     topology: Arc<Topology>,
-    at: Instant,
+    fetched_at: Instant,
 }
 
 /// The servers to try for a set of keys: the owner of their slots, then its replicas.
 type Servers = VecDeque<(Arc<str>, Role)>;
 
 /// The batches to send to one slot owner or its replicas.
-struct Errand<'k> {
+struct ServerWork<'k> {
     servers: Servers,
-    shares: Vec<Share<'k>>,
+    batches: Vec<KeyBatch<'k>>,
 }
 
 /// One batch of keys.
-struct Share<'k> {
+struct KeyBatch<'k> {
     /// Indexes into the lookup's keys, in the order of `groups`.
     keys: Vec<usize>,
     groups: Vec<Vec<&'k [u8]>>,
@@ -208,12 +208,12 @@ fn read_password(name: &Name, path: PathBuf) -> Result<String, Error> {
 impl Dataset {
     fn new(source: Source, options: Options, metrics: Metrics) -> Result<Self, Error> {
         let Source { name, servers, database, prefix, cluster, deadline, user, password_file, ca_file } = source;
-        let Options { deadline: usual, batch, max_value, breaker } = options;
+        let Options { deadline: default_deadline, batch, max_value, breaker } = options;
         let password = password_file.map(|path| read_password(&name, path)).transpose()?;
-        if let Some(Err(source)) = ca_file.as_deref().map(access::tls::caller) {
-            return Err(Error::Authorities { name, source });
+        if let Some(Err(source)) = ca_file.as_deref().map(auth::tls::client_config) {
+            return Err(Error::CaFile { name, source });
         }
-        let deadline = deadline.unwrap_or(usual);
+        let deadline = deadline.unwrap_or(default_deadline);
         let settings = Settings { name, database, user, password, ca_file, deadline, breaker, metrics };
         Ok(Self {
             settings: Arc::new(settings),
@@ -224,61 +224,61 @@ impl Dataset {
             seeds: servers.into_iter().map(Into::into).collect(),
             nodes: Mutex::default(),
             topology: tokio::sync::Mutex::default(),
-            suspect: AtomicBool::new(false),
+            maybe_stale: AtomicBool::new(false),
         })
     }
 
-    async fn lookup<K: AsRef<[u8]>>(&self, keys: &[K]) -> Vec<Answer> {
+    async fn lookup<K: AsRef<[u8]>>(&self, keys: &[K]) -> Vec<Lookup> {
         let keys: Vec<Vec<u8>> = keys.iter().map(|key| [self.prefix.as_bytes(), key.as_ref()].concat()).collect();
-        let mut answers: Vec<Option<Answer>> = vec![None; keys.len()];
-        let mut waiting: Vec<usize> = (0..keys.len()).collect();
-        let mut used: Option<Arc<Topology>> = None;
-        for _ in 0..MOST_ROUNDS {
-            let topology = match self.topology(used.as_ref()).await {
+        let mut results: Vec<Option<Lookup>> = vec![None; keys.len()];
+        let mut pending: Vec<usize> = (0..keys.len()).collect();
+        let mut stale: Option<Arc<Topology>> = None;
+        for _ in 0..MAX_ROUTING_ROUNDS {
+            let topology = match self.topology(stale.as_ref()).await {
                 Ok(topology) => topology,
                 Err(reason) => {
-                    waiting.iter().for_each(|key| answers[*key] = Some(Answer::Unavailable(reason.clone())));
+                    pending.iter().for_each(|key| results[*key] = Some(Lookup::Unavailable(reason.clone())));
                     break;
                 }
             };
-            let (errands, ownerless) = self.share(&topology, &keys, &waiting);
-            for (key, slot) in &ownerless {
-                self.suspect.store(true, Ordering::Relaxed);
-                answers[*key] = Some(Answer::Unavailable(Reason::NotServed { slot: *slot }));
+            let (work_by_server, unassigned) = self.route(&topology, &keys, &pending);
+            for (key, slot) in &unassigned {
+                self.maybe_stale.store(true, Ordering::Relaxed);
+                results[*key] = Some(Lookup::Unavailable(Reason::NotServed { slot: *slot }));
             }
-            let told = join_all(errands.into_iter().map(|errand| self.run(errand))).await;
-            waiting.clear();
-            for (key, answer) in told.into_iter().flatten() {
-                match answer {
-                    Some(answer) => answers[key] = Some(answer),
+            let reply = join_all(work_by_server.into_iter().map(|work| self.run(work))).await;
+            pending.clear();
+            for (key, result) in reply.into_iter().flatten() {
+                match result {
+                    Some(result) => results[key] = Some(result),
                     None => {
-                        answers[key] =
-                            Some(Answer::Unavailable(Reason::NotServed { slot: resp::hash_slot(&keys[key]) }));
-                        waiting.push(key);
+                        results[key] =
+                            Some(Lookup::Unavailable(Reason::NotServed { slot: resp::hash_slot(&keys[key]) }));
+                        pending.push(key);
                     }
                 }
             }
-            if waiting.is_empty() {
+            if pending.is_empty() {
                 break;
             }
-            used = Some(topology);
+            stale = Some(topology);
         }
         // The first round set a result for every key.
-        answers.into_iter().map(|answer| answer.unwrap_or(Answer::Unavailable(Reason::NotConfigured))).collect()
+        results.into_iter().map(|result| result.unwrap_or(Lookup::Unavailable(Reason::NotConfigured))).collect()
     }
 
-    /// Looks up the alternative spellings of missing keys and updates `answers`.
-    async fn ask_again(&self, answers: &mut [Answer], others: impl Fn(usize) -> Vec<Vec<u8>>) {
-        let missing = answers.iter().enumerate().filter(|(_, answer)| matches!(answer, Answer::Missing { .. }));
-        let spelled = missing.flat_map(|(index, _)| others(index).into_iter().map(move |key| (index, key)));
-        let (indexes, keys): (Vec<usize>, Vec<Vec<u8>>) = spelled.unzip();
+    /// Looks up the alternative spellings of missing keys and updates `results`.
+    async fn lookup_variants(&self, results: &mut [Lookup], variants: impl Fn(usize) -> Vec<Vec<u8>>) {
+        let missing = results.iter().enumerate().filter(|(_, result)| matches!(result, Lookup::Missing { .. }));
+        let variant_keys = missing.flat_map(|(index, _)| variants(index).into_iter().map(move |key| (index, key)));
+        let (indexes, keys): (Vec<usize>, Vec<Vec<u8>>) = variant_keys.unzip();
         if keys.is_empty() {
             return;
         }
-        for (index, answer) in indexes.into_iter().zip(self.lookup(&keys).await) {
+        for (index, result) in indexes.into_iter().zip(self.lookup(&keys).await) {
             // An unavailable spelling might exist, so it overrides a miss but not a hit.
-            if !matches!(answer, Answer::Missing { .. }) && !matches!(answers[index], Answer::Found { .. }) {
-                answers[index] = answer;
+            if !matches!(result, Lookup::Missing { .. }) && !matches!(results[index], Lookup::Found { .. }) {
+                results[index] = result;
             }
         }
     }
@@ -287,10 +287,10 @@ impl Dataset {
         let topology = self.topology(None).await?;
         let (mut keys, mut failure) = (Vec::new(), None);
         for server in topology.servers() {
-            match self.node(server)?.some_keys(&self.prefix, SAMPLE, SAMPLE_STEPS).await {
-                Ok(some) if some.is_empty() => {} // another server may have the dataset's keys
-                Ok(some) => {
-                    keys = some;
+            match self.node(server)?.scan_keys(&self.prefix, SAMPLE_KEYS, MAX_SAMPLE_STEPS).await {
+                Ok(page) if page.is_empty() => {} // another server may have the dataset's keys
+                Ok(page) => {
+                    keys = page;
                     break;
                 }
                 Err(reason) => failure = Some(reason),
@@ -300,111 +300,113 @@ impl Dataset {
             return Err(reason);
         }
         let keys: Vec<_> = keys.iter().filter_map(|key| key.strip_prefix(self.prefix.as_bytes())).collect();
-        let answers = self.lookup(&keys).await;
-        let found = keys.into_iter().zip(answers).filter_map(|(key, answer)| match answer {
-            Answer::Found { value, .. } => Some((key.to_vec(), value)),
-            Answer::Missing { .. } | Answer::Unavailable(_) => None,
+        let results = self.lookup(&keys).await;
+        let found = keys.into_iter().zip(results).filter_map(|(key, result)| match result {
+            Lookup::Found { value, .. } => Some((key.to_vec(), value)),
+            Lookup::Missing { .. } | Lookup::Unavailable(_) => None,
         });
         Ok(found.collect())
     }
 
     /// Groups keys by server and batch. Also returns the keys whose slot has no server, each with its slot.
-    fn share<'k>(
+    fn route<'k>(
         &self,
         topology: &Topology,
         keys: &'k [Vec<u8>],
-        wanted: &[usize],
-    ) -> (Vec<Errand<'k>>, Vec<(usize, u16)>) {
-        let mut ownerless = Vec::new();
+        pending: &[usize],
+    ) -> (Vec<ServerWork<'k>>, Vec<(usize, u16)>) {
+        let mut unassigned = Vec::new();
         let mut by_server: BTreeMap<Arc<str>, BTreeMap<u16, Vec<usize>>> = BTreeMap::new();
-        for key in wanted.iter().copied() {
+        for key in pending.iter().copied() {
             // A standalone server accepts keys from any slots in one command.
             let slot = if self.cluster { resp::hash_slot(&keys[key]) } else { 0 };
             match topology.owner(slot) {
                 Some(server) => by_server.entry(Arc::clone(server)).or_default().entry(slot).or_default().push(key),
-                None => ownerless.push((key, slot)),
+                None => unassigned.push((key, slot)),
             }
         }
-        let errands = by_server.into_iter().map(|(owner, by_slot)| {
+        let work_by_server = by_server.into_iter().map(|(owner, by_slot)| {
             let replicas = topology.replicas(&owner).into_iter().map(|replica| (replica, Role::Replica));
             let servers = std::iter::once((Arc::clone(&owner), Role::Owner)).chain(replicas).collect();
-            Errand { servers, shares: self.batches(keys, by_slot) }
+            ServerWork { servers, batches: self.split_into_batches(keys, by_slot) }
         });
-        (errands.collect(), ownerless)
+        (work_by_server.collect(), unassigned)
     }
 
-    fn batches<'k>(&self, keys: &'k [Vec<u8>], by_slot: BTreeMap<u16, Vec<usize>>) -> Vec<Share<'k>> {
-        let mut shares: Vec<Share<'k>> = Vec::new();
+    fn split_into_batches<'k>(&self, keys: &'k [Vec<u8>], by_slot: BTreeMap<u16, Vec<usize>>) -> Vec<KeyBatch<'k>> {
+        let mut batches: Vec<KeyBatch<'k>> = Vec::new();
         for slot in by_slot.into_values() {
             for group in slot.chunks(self.batch) {
-                if shares.last().is_none_or(|share| share.keys.len() + group.len() > self.batch) {
-                    shares.push(Share { keys: Vec::new(), groups: Vec::new() });
+                if batches.last().is_none_or(|batch| batch.keys.len() + group.len() > self.batch) {
+                    batches.push(KeyBatch { keys: Vec::new(), groups: Vec::new() });
                 }
-                if let Some(share) = shares.last_mut() {
-                    share.keys.extend(group);
-                    share.groups.push(group.iter().map(|key| keys[*key].as_slice()).collect());
+                if let Some(batch) = batches.last_mut() {
+                    batch.keys.extend(group);
+                    batch.groups.push(group.iter().map(|key| keys[*key].as_slice()).collect());
                 }
             }
         }
-        shares
+        batches
     }
 
     /// Sends the batches in order. After the owner and all replicas have failed, the remaining batches fail
     /// immediately, so each server costs at most one timeout.
-    async fn run(&self, errand: Errand<'_>) -> Vec<(usize, Option<Answer>)> {
-        let Errand { mut servers, shares } = errand;
-        let mut answers = Vec::new();
+    async fn run(&self, work: ServerWork<'_>) -> Vec<(usize, Option<Lookup>)> {
+        let ServerWork { mut servers, batches } = work;
+        let mut results = Vec::new();
         let mut failure: Option<Reason> = None;
-        for Share { keys, groups } in shares {
-            if let Some(Batch { version, told }) = self.ask_first(&mut servers, &mut failure, &groups).await {
-                let read = keys.iter().zip(told).map(|(key, told)| (*key, self.answer(told, &version)));
-                answers.extend(read);
+        for KeyBatch { keys, groups } in batches {
+            if let Some(BatchReply { version, replies: reply }) =
+                self.query_with_failover(&mut servers, &mut failure, &groups).await
+            {
+                let read = keys.iter().zip(reply).map(|(key, reply)| (*key, self.to_lookup(reply, &version)));
+                results.extend(read);
             } else if let Some(reason) = &failure {
                 debug!(dataset = %self.settings.name, %reason, keys = keys.len(), "keys have no answer");
-                answers.extend(keys.into_iter().map(|key| (key, Some(Answer::Unavailable(reason.clone())))));
+                results.extend(keys.into_iter().map(|key| (key, Some(Lookup::Unavailable(reason.clone())))));
             }
         }
-        answers
+        results
     }
 
     /// Returns the response of the first server that succeeds. Failed servers are removed from `servers`, and `failure`
     /// records the first error.
-    async fn ask_first(
+    async fn query_with_failover(
         &self,
         servers: &mut Servers,
         failure: &mut Option<Reason>,
         groups: &[Vec<&[u8]>],
-    ) -> Option<Batch> {
+    ) -> Option<BatchReply> {
         while let Some((server, role)) = servers.front() {
-            let asked = match self.node(server) {
-                Ok(node) => node.ask(groups, *role).await,
+            let response = match self.node(server) {
+                Ok(node) => node.query(groups, *role).await,
                 Err(reason) => Err(reason),
             };
-            match asked {
+            match response {
                 // The node is no longer a replica and redirected every key.
-                Ok(Batch { told, .. })
-                    if *role == Role::Replica && told.iter().all(|told| matches!(told, Told::Moved)) => {}
+                Ok(BatchReply { replies: reply, .. })
+                    if *role == Role::Replica && reply.iter().all(|reply| matches!(reply, KeyReply::Moved)) => {}
                 Ok(batch) => return Some(batch),
                 Err(reason) => {
                     failure.get_or_insert(reason);
                 }
             }
             // In a cluster, a failover may soon move these slots.
-            self.suspect.store(true, Ordering::Relaxed);
+            self.maybe_stale.store(true, Ordering::Relaxed);
             servers.pop_front();
         }
         None
     }
 
-    fn answer(&self, told: Told, version: &crate::Version) -> Option<Answer> {
-        Some(match told {
-            Told::Found(value) if value.len() > self.max_value => {
-                Answer::Unavailable(Reason::TooLarge { bytes: value.len() })
+    fn to_lookup(&self, reply: KeyReply, version: &crate::Version) -> Option<Lookup> {
+        Some(match reply {
+            KeyReply::Found(value) if value.len() > self.max_value => {
+                Lookup::Unavailable(Reason::TooLarge { bytes: value.len() })
             }
-            Told::Found(value) => Answer::Found { value, version: version.clone() },
-            Told::Missing => Answer::Missing { version: version.clone() },
-            Told::Refused(reason) => Answer::Unavailable(reason),
-            Told::Moved => return None,
+            KeyReply::Found(value) => Lookup::Found { value, version: version.clone() },
+            KeyReply::Missing => Lookup::Missing { version: version.clone() },
+            KeyReply::Failed(reason) => Lookup::Unavailable(reason),
+            KeyReply::Moved => return None,
         })
     }
 
@@ -414,31 +416,32 @@ impl Dataset {
             return Ok(Arc::clone(node));
         }
         let node = Node::new(Arc::clone(&self.settings), Arc::clone(server))
-            .map_err(|error| Reason::Disconnected { server: Arc::clone(server), what: error.to_string() })?;
+            .map_err(|error| Reason::Disconnected { server: Arc::clone(server), message: error.to_string() })?;
         let node = Arc::new(node);
         nodes.insert(Arc::clone(server), Arc::clone(&node));
         Ok(node)
     }
 
-    /// Returns the slot assignment, refreshing it if needed. `used` is a topology that has just proved stale.
+    /// Returns the slot assignment, refreshing it if needed. `stale` is a topology that has just proved stale.
     ///
     /// If no topology is available, returns the error from the last server tried.
-    async fn topology(&self, used: Option<&Arc<Topology>>) -> Result<Arc<Topology>, Reason> {
+    async fn topology(&self, stale: Option<&Arc<Topology>>) -> Result<Arc<Topology>, Reason> {
         if !self.cluster {
             let seed = self.seeds.first().cloned().unwrap_or_default();
             return Ok(Arc::new(Topology::single(seed)));
         }
-        let mut known = self.topology.lock().await;
-        if let Some(Known { topology, at }) = &*known {
-            let wrong = used.is_some_and(|used| Arc::ptr_eq(used, topology));
-            let suspect = self.suspect.load(Ordering::Relaxed) && at.elapsed() >= TOPOLOGY_AGE;
-            if !wrong && !suspect {
+        let mut cached = self.topology.lock().await;
+        if let Some(CachedTopology { topology, fetched_at }) = &*cached {
+            let is_stale = stale.is_some_and(|stale| Arc::ptr_eq(stale, topology));
+            let maybe_stale =
+                self.maybe_stale.load(Ordering::Relaxed) && fetched_at.elapsed() >= TOPOLOGY_REFRESH_INTERVAL;
+            if !is_stale && !maybe_stale {
                 return Ok(Arc::clone(topology));
             }
         }
-        self.suspect.store(false, Ordering::Relaxed);
-        let old = known.as_ref().map(|known| Arc::clone(&known.topology));
-        let topology = match (self.ask_topology(old.as_deref()).await, old) {
+        self.maybe_stale.store(false, Ordering::Relaxed);
+        let old = cached.as_ref().map(|cached| Arc::clone(&cached.topology));
+        let topology = match (self.fetch_topology(old.as_deref()).await, old) {
             (Ok(topology), _) => {
                 self.prune(&topology);
                 Arc::new(topology)
@@ -447,37 +450,37 @@ impl Dataset {
             (Err(_), Some(old)) => old,
             (Err(reason), None) => return Err(reason),
         };
-        *known = Some(Known { topology: Arc::clone(&topology), at: Instant::now() });
+        *cached = Some(CachedTopology { topology: Arc::clone(&topology), fetched_at: Instant::now() });
         Ok(topology)
     }
 
     /// Drops the nodes that are neither in the topology nor configured. Otherwise they would accumulate as pods are
     /// replaced.
     fn prune(&self, topology: &Topology) {
-        let named: BTreeSet<_> = topology.servers().chain(&self.seeds).collect();
+        let in_use: BTreeSet<_> = topology.servers().chain(&self.seeds).collect();
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner).retain(|server, node| {
-            let stays = named.contains(server);
-            if !stays {
+            let keep = in_use.contains(server);
+            if !keep {
                 node.retire();
             }
-            stays
+            keep
         });
     }
 
-    async fn ask_topology(&self, known: Option<&Topology>) -> Result<Topology, Reason> {
+    async fn fetch_topology(&self, cached: Option<&Topology>) -> Result<Topology, Reason> {
         let mut last = Reason::NotServed { slot: 0 };
         let mut servers: Vec<&Arc<str>> = self.seeds.iter().collect();
-        servers.extend(known.into_iter().flat_map(Topology::servers));
+        servers.extend(cached.into_iter().flat_map(Topology::servers));
         let mut seen = BTreeSet::new();
         servers.retain(|server| seen.insert(Arc::clone(server)));
         for server in servers {
             let node = self.node(server)?;
             match node.slots().await {
-                Ok(answer) => match Topology::parse(&answer, server) {
+                Ok(result) => match Topology::parse(&result, server) {
                     Some(topology) => return Ok(topology),
                     None => {
-                        let what = "an answer to CLUSTER SLOTS that cannot be read".to_owned();
-                        last = Reason::Refused { server: Arc::clone(server), what };
+                        let message = "an answer to CLUSTER SLOTS that cannot be read".to_owned();
+                        last = Reason::Rejected { server: Arc::clone(server), message };
                     }
                 },
                 Err(reason) => last = reason,

@@ -6,8 +6,8 @@
 //!                      Topology ◄── MOVED, lost node ────┘
 //! ```
 //!
-//! A lookup returns an [`Answer`] for each key within a bounded time, and never fails as a whole. A key that cannot be
-//! looked up is [`Answer::Unavailable`] with a reason, and is never reported as missing. The scan continues without it.
+//! A lookup returns an [`Lookup`] for each key within a bounded time, and never fails as a whole. A key that cannot be
+//! looked up is [`Lookup::Unavailable`] with a reason, and is never reported as missing. The scan continues without it.
 //!
 //! Any server that speaks the Redis protocol works, standalone or as a cluster. If it supports `KV.VERSION`, results
 //! also carry the dataset version. The version is requested before and after the keys in one pipeline, and the keys are
@@ -21,17 +21,17 @@
 //! The `redis` crate provides connections, multiplexing and the protocol. Its cluster client is not used, because it
 //! hides which node responded, and therefore the version, and its internal retries bypass the circuit breaker.
 
-mod answer;
 mod breaker;
 mod dataset;
+mod lookup;
 mod metrics;
 mod node;
 mod source;
 mod topology;
 
-pub use answer::{Answer, Reason, Version};
 pub use breaker::{Breaker, Limits, Permit};
 pub use dataset::{Datasets, Error, Options};
+pub use lookup::{Lookup, Reason, Version};
 pub use metrics::{Counts, Metrics};
 pub use source::{Source, SourceError};
 

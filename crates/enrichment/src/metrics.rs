@@ -23,7 +23,7 @@ use prometheus_client::{
 };
 use types::Name;
 
-use crate::{Answer, Reason};
+use crate::{Lookup, Reason};
 
 /// Upper bounds of the latency buckets in seconds, from a local lookup up to a long timeout.
 const BUCKETS: [f64; 12] = [0.000_25, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 2.0, 10.0];
@@ -38,7 +38,7 @@ pub struct Metrics {
     misses: Family<Labels, Counter>,
     unavailable: Family<ReasonLabels, Counter>,
     latency: Family<Labels, Histogram, Buckets>,
-    left_alone: Family<ServerLabels, Gauge>,
+    circuit_open: Family<ServerLabels, Gauge>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
@@ -75,7 +75,7 @@ impl Default for Metrics {
             misses: Family::default(),
             unavailable: Family::default(),
             latency: Family::new_with_constructor(Buckets),
-            left_alone: Family::default(),
+            circuit_open: Family::default(),
         }
     }
 }
@@ -83,38 +83,38 @@ impl Default for Metrics {
 impl Metrics {
     /// Registers the metrics. `registry` must already have the product's prefix.
     pub fn register(&self, registry: &mut Registry) {
-        let Self { lookups, hits, misses, unavailable, latency, left_alone } = self;
+        let Self { lookups, hits, misses, unavailable, latency, circuit_open } = self;
         let registry = registry.sub_registry_with_prefix("enrichment");
         registry.register("lookups", "Keys looked up in a dataset", lookups.clone());
         registry.register("hits", "Keys that the dataset has", hits.clone());
         registry.register("misses", "Keys that the dataset has not", misses.clone());
         registry.register("unavailable", "Keys without an answer, by reason", unavailable.clone());
         registry.register("lookup_seconds", "Time of a lookup of up to a segment's files", latency.clone());
-        registry.register("server_left_alone", "1 while a server is not asked because it failed", left_alone.clone());
+        registry.register("server_left_alone", "1 while a server is not asked because it failed", circuit_open.clone());
     }
 
-    pub(crate) fn looked_up(&self, dataset: &Name, answers: &[Answer], took: Duration) {
+    pub(crate) fn record_lookup(&self, dataset: &Name, results: &[Lookup], elapsed: Duration) {
         let labels = Labels { dataset: dataset.to_string() };
-        let count = |wanted: fn(&Answer) -> bool| answers.iter().filter(|answer| wanted(answer)).count() as u64;
-        self.lookups.get_or_create(&labels).inc_by(answers.len() as u64);
-        self.hits.get_or_create(&labels).inc_by(count(|answer| matches!(answer, Answer::Found { .. })));
-        self.misses.get_or_create(&labels).inc_by(count(|answer| matches!(answer, Answer::Missing { .. })));
-        for answer in answers {
-            if let Answer::Unavailable(reason) = answer {
+        let count = |predicate: fn(&Lookup) -> bool| results.iter().filter(|result| predicate(result)).count() as u64;
+        self.lookups.get_or_create(&labels).inc_by(results.len() as u64);
+        self.hits.get_or_create(&labels).inc_by(count(|result| matches!(result, Lookup::Found { .. })));
+        self.misses.get_or_create(&labels).inc_by(count(|result| matches!(result, Lookup::Missing { .. })));
+        for result in results {
+            if let Lookup::Unavailable(reason) = result {
                 self.unavailable.get_or_create(&reason_labels(dataset, reason)).inc();
             }
         }
-        self.latency.get_or_create(&labels).observe(took.as_secs_f64());
+        self.latency.get_or_create(&labels).observe(elapsed.as_secs_f64());
     }
 
-    pub(crate) fn server(&self, dataset: &Name, server: &Arc<str>, left_alone: bool) {
+    pub(crate) fn set_circuit_open(&self, dataset: &Name, server: &Arc<str>, circuit_open: bool) {
         let labels = ServerLabels { dataset: dataset.to_string(), server: server.to_string() };
-        self.left_alone.get_or_create(&labels).set(left_alone.into());
+        self.circuit_open.get_or_create(&labels).set(circuit_open.into());
     }
 
     /// Removes the time series of a server that is no longer used.
-    pub(crate) fn forget_server(&self, dataset: &Name, server: &Arc<str>) {
-        self.left_alone.remove(&ServerLabels { dataset: dataset.to_string(), server: server.to_string() });
+    pub(crate) fn remove_server(&self, dataset: &Name, server: &Arc<str>) {
+        self.circuit_open.remove(&ServerLabels { dataset: dataset.to_string(), server: server.to_string() });
     }
 
     /// Returns a dataset's cumulative key counts.

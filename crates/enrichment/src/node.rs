@@ -22,23 +22,23 @@ use crate::{Breaker, Permit, Reason, Version, dataset::Settings};
 
 /// Maximum number of attempts for a batch during which the dataset's version changes. Switches are brief, so 2 retries
 /// are enough.
-const MOST_TRIES: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 
 pub(crate) struct Node {
     settings: Arc<Settings>,
     server: Arc<str>,
     /// The credentials and database number to send on each new connection.
-    greeting: RedisConnectionInfo,
+    connection_info: RedisConnectionInfo,
     client: Client,
     breaker: Mutex<Breaker>,
     /// The origin of the circuit breaker's clock.
-    born: Instant,
+    created_at: Instant,
     connection: Mutex<Option<Connection>>,
     /// Held while connecting, so that concurrent lookups share one connection.
     connecting: tokio::sync::Mutex<()>,
     connections: AtomicU64,
     /// Cleared when the server rejects `KV.VERSION` as unknown. Reset on each new connection.
-    tells_version: AtomicBool,
+    supports_version: AtomicBool,
     /// Set when the server is no longer in use. Accessed only while `breaker` is locked.
     retired: AtomicBool,
 }
@@ -57,24 +57,24 @@ struct Connection {
     number: u64,
     redis: MultiplexedConnection,
     /// The task that drives a TLS connection. It is aborted when the last clone is dropped.
-    _carrier: Option<Arc<JoinSet<()>>>,
+    _driver: Option<Arc<JoinSet<()>>>,
 }
 
 /// A server's response to a batch of keys.
 #[derive(Debug)]
-pub(crate) struct Batch {
+pub(crate) struct BatchReply {
     pub(crate) version: Version,
     /// One result per key, in request order.
-    pub(crate) told: Vec<Told>,
+    pub(crate) replies: Vec<KeyReply>,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Told {
+pub(crate) enum KeyReply {
     Found(Vec<u8>),
     Missing,
     /// The key's slot has moved to another server.
     Moved,
-    Refused(Reason),
+    Failed(Reason),
 }
 
 impl Node {
@@ -92,16 +92,16 @@ impl Node {
         }
         let client = Client::open(address.into_connection_info()?.set_redis_settings(redis.clone()))?;
         Ok(Self {
-            greeting: redis,
+            connection_info: redis,
             breaker: Mutex::new(Breaker::new(settings.breaker)),
             settings,
             server,
             client,
-            born: Instant::now(),
+            created_at: Instant::now(),
             connection: Mutex::default(),
             connecting: tokio::sync::Mutex::default(),
             connections: AtomicU64::new(0),
-            tells_version: AtomicBool::new(true),
+            supports_version: AtomicBool::new(true),
             retired: AtomicBool::new(false),
         })
     }
@@ -109,45 +109,48 @@ impl Node {
     /// Looks up a batch of keys, with one `MGET` per group. Each attempt is limited by the deadline.
     ///
     /// Returns an error if the whole batch failed.
-    pub(crate) async fn ask(&self, groups: &[Vec<&[u8]>], role: Role) -> Result<Batch, Reason> {
-        for _ in 0..MOST_TRIES {
-            let asks_version = self.tells_version.load(Ordering::Relaxed);
-            let values = self.call(&self.commands(groups, asks_version, role), preface(role)).await?;
-            let (versions, values) = if asks_version { brackets(values) } else { (None, values) };
-            let mut told = self.read(groups, values);
+    pub(crate) async fn query(&self, groups: &[Vec<&[u8]>], role: Role) -> Result<BatchReply, Reason> {
+        for _ in 0..MAX_ATTEMPTS {
+            let with_version = self.supports_version.load(Ordering::Relaxed);
+            let values = self.call(&self.pipeline(groups, with_version, role), setup_commands(role)).await?;
+            let (versions, values) = if with_version { split_versions(values) } else { (None, values) };
+            let mut reply = self.parse_replies(groups, values);
             let Some((before, after)) = versions else {
                 // The connection was replaced, and the new server may support versions.
-                if self.tells_version.load(Ordering::Relaxed) {
+                if self.supports_version.load(Ordering::Relaxed) {
                     continue;
                 }
-                return Ok(Batch { version: None, told });
+                return Ok(BatchReply { version: None, replies: reply });
             };
-            let (before, version) = (self.version(before), self.version(after));
+            let (before, version) = (self.parse_version(before), self.parse_version(after));
             if before != version {
                 continue; // the version changed during the batch
             }
-            if version.is_none() && self.tells_version.load(Ordering::Relaxed) {
-                self.doubt(&mut told);
+            if version.is_none() && self.supports_version.load(Ordering::Relaxed) {
+                self.reject_misses(&mut reply);
             }
-            return Ok(Batch { version, told });
+            return Ok(BatchReply { version, replies: reply });
         }
-        let switching = Told::Refused(Reason::Switching { server: Arc::clone(&self.server) });
-        Ok(Batch { version: None, told: vec![switching; groups.iter().map(Vec::len).sum()] })
+        let switching = KeyReply::Failed(Reason::Switching { server: Arc::clone(&self.server) });
+        Ok(BatchReply { version: None, replies: vec![switching; groups.iter().map(Vec::len).sum()] })
     }
 
     /// Marks the server as no longer in use. Requests in flight still complete.
     pub(crate) fn retire(&self) {
         let _breaker = self.lock_breaker();
         self.retired.store(true, Ordering::Relaxed);
-        self.settings.metrics.forget_server(&self.settings.name, &self.server);
+        self.settings.metrics.remove_server(&self.settings.name, &self.server);
     }
 
     /// Turns misses into errors. A server that supports versions but serves none for this dataset cannot confirm a
     /// miss.
-    fn doubt(&self, told: &mut [Told]) {
-        let what = format!("it serves no version of {}", self.settings.name);
-        let none = Told::Refused(Reason::Refused { server: Arc::clone(&self.server), what });
-        told.iter_mut().filter(|told| matches!(told, Told::Missing)).for_each(|told| told.clone_from(&none));
+    fn reject_misses(&self, reply: &mut [KeyReply]) {
+        let message = format!("it serves no version of {}", self.settings.name);
+        let no_version = KeyReply::Failed(Reason::Rejected { server: Arc::clone(&self.server), message });
+        reply
+            .iter_mut()
+            .filter(|reply| matches!(reply, KeyReply::Missing))
+            .for_each(|reply| reply.clone_from(&no_version));
     }
 
     /// Returns the response to `CLUSTER SLOTS`.
@@ -159,14 +162,14 @@ impl Node {
 
     /// Scans for about `count` keys that start with `prefix`. Returns the first non-empty page, or nothing after
     /// `steps` pages.
-    pub(crate) async fn some_keys(&self, prefix: &str, count: usize, steps: usize) -> Result<Vec<Vec<u8>>, Reason> {
+    pub(crate) async fn scan_keys(&self, prefix: &str, count: usize, steps: usize) -> Result<Vec<Vec<u8>>, Reason> {
         let mut cursor = b"0".to_vec();
         for _ in 0..steps {
             let mut commands = Pipeline::new();
-            commands.cmd("SCAN").arg(&cursor).arg("MATCH").arg(beginning_with(prefix)).arg("COUNT").arg(count);
-            let answer = self.call(&commands, 0).await?.pop().unwrap_or_default();
+            commands.cmd("SCAN").arg(&cursor).arg("MATCH").arg(prefix_pattern(prefix)).arg("COUNT").arg(count);
+            let result = self.call(&commands, 0).await?.pop().unwrap_or_default();
             let (next, keys): (Vec<u8>, Vec<Vec<u8>>) =
-                redis::from_redis_value(answer).map_err(|_| self.other_kind())?;
+                redis::from_redis_value(result).map_err(|_| self.unexpected_type())?;
             if !keys.is_empty() || next == b"0" {
                 return Ok(keys);
             }
@@ -175,114 +178,114 @@ impl Node {
         Ok(Vec::new())
     }
 
-    fn commands(&self, groups: &[Vec<&[u8]>], asks_version: bool, role: Role) -> Pipeline {
+    fn pipeline(&self, groups: &[Vec<&[u8]>], with_version: bool, role: Role) -> Pipeline {
         let mut commands = Pipeline::with_capacity(groups.len() + 3);
         if role == Role::Replica {
             commands.cmd("READONLY");
         }
-        let ask_version = |commands: &mut Pipeline| {
-            if asks_version {
+        let add_version_command = |commands: &mut Pipeline| {
+            if with_version {
                 commands.cmd("KV.VERSION").arg(self.settings.name.as_str());
             }
         };
-        ask_version(&mut commands);
+        add_version_command(&mut commands);
         for group in groups {
             commands.cmd("MGET").arg(group.as_slice());
         }
-        ask_version(&mut commands);
+        add_version_command(&mut commands);
         commands
     }
 
-    fn version(&self, told: Value) -> Version {
-        match told {
+    fn parse_version(&self, reply: Value) -> Version {
+        match reply {
             Value::ServerError(error) => {
                 let unknown = error.details().is_some_and(|text| text.to_lowercase().contains("unknown command"));
                 if unknown {
-                    self.tells_version.store(false, Ordering::Relaxed);
+                    self.supports_version.store(false, Ordering::Relaxed);
                 }
                 None
             }
-            told => text(&told).filter(|version| !version.is_empty()).map(Into::into),
+            reply => version_text(&reply).filter(|version| !version.is_empty()).map(Into::into),
         }
     }
 
-    fn read(&self, groups: &[Vec<&[u8]>], values: Vec<Value>) -> Vec<Told> {
-        let mut told = Vec::new();
+    fn parse_replies(&self, groups: &[Vec<&[u8]>], values: Vec<Value>) -> Vec<KeyReply> {
+        let mut reply = Vec::new();
         let mut values = values.into_iter();
         for group in groups {
             match values.next() {
                 Some(Value::Array(found)) if found.len() == group.len() => {
-                    told.extend(found.into_iter().map(|value| self.one(value)));
+                    reply.extend(found.into_iter().map(|value| self.parse_reply(value)));
                 }
-                Some(other) => told.extend(std::iter::repeat_n(self.one(other), group.len())),
-                None => told.extend(std::iter::repeat_n(self.nonsense(), group.len())),
+                Some(other) => reply.extend(std::iter::repeat_n(self.parse_reply(other), group.len())),
+                None => reply.extend(std::iter::repeat_n(self.unexpected_reply(), group.len())),
             }
         }
-        told
+        reply
     }
 
-    fn one(&self, value: Value) -> Told {
+    fn parse_reply(&self, value: Value) -> KeyReply {
         match value {
-            Value::Nil => Told::Missing,
-            Value::BulkString(value) => Told::Found(value),
-            Value::SimpleString(value) => Told::Found(value.into_bytes()),
-            Value::ServerError(error) if error.kind() == Some(ServerErrorKind::Moved) => Told::Moved,
-            Value::ServerError(error) => Told::Refused(self.refused(&error)),
-            _ => self.nonsense(),
+            Value::Nil => KeyReply::Missing,
+            Value::BulkString(value) => KeyReply::Found(value),
+            Value::SimpleString(value) => KeyReply::Found(value.into_bytes()),
+            Value::ServerError(error) if error.kind() == Some(ServerErrorKind::Moved) => KeyReply::Moved,
+            Value::ServerError(error) => KeyReply::Failed(self.rejected(&error)),
+            _ => self.unexpected_reply(),
         }
     }
 
-    fn nonsense(&self) -> Told {
-        Told::Refused(self.other_kind())
+    fn unexpected_reply(&self) -> KeyReply {
+        KeyReply::Failed(self.unexpected_type())
     }
 
-    fn other_kind(&self) -> Reason {
-        Reason::Refused { server: Arc::clone(&self.server), what: "an answer of another kind".to_owned() }
+    fn unexpected_type(&self) -> Reason {
+        Reason::Rejected { server: Arc::clone(&self.server), message: "an answer of another kind".to_owned() }
     }
 
-    fn refused(&self, error: &ServerError) -> Reason {
-        let what = format!("{} {}", error.code(), error.details().unwrap_or_default());
-        Reason::Refused { server: Arc::clone(&self.server), what: what.trim_end().chars().take(200).collect() }
+    fn rejected(&self, error: &ServerError) -> Reason {
+        let message = format!("{} {}", error.code(), error.details().unwrap_or_default());
+        Reason::Rejected { server: Arc::clone(&self.server), message: message.trim_end().chars().take(200).collect() }
     }
 
     /// Sends a pipeline, subject to the circuit breaker and the deadline, and records the outcome in the breaker.
     ///
-    /// The responses to the first `preface` commands are discarded.
-    async fn call(&self, commands: &Pipeline, preface: usize) -> Result<Vec<Value>, Reason> {
-        let permit = self.lock_breaker().permit(self.born.elapsed());
-        let Some(permit) = permit else { return Err(Reason::LeftAlone { server: Arc::clone(&self.server) }) };
-        let mut held = Held { node: self, permit: Some(permit) };
-        let used = AtomicU64::new(0);
+    /// The responses to the first `setup_commands` commands are discarded.
+    async fn call(&self, commands: &Pipeline, setup_commands: usize) -> Result<Vec<Value>, Reason> {
+        let permit = self.lock_breaker().try_acquire(self.created_at.elapsed());
+        let Some(permit) = permit else { return Err(Reason::CircuitOpen { server: Arc::clone(&self.server) }) };
+        let mut guard = PermitGuard { node: self, permit: Some(permit) };
+        let connection_number = AtomicU64::new(0);
         let deadline = self.settings.deadline;
-        let result = match timeout(deadline, self.send(commands, &used)).await {
+        let result = match timeout(deadline, self.send(commands, &connection_number)).await {
             Ok(result) => result,
             Err(_) => {
                 // The connection may be stuck, so the next request reconnects.
-                self.forget(used.load(Ordering::Relaxed));
+                self.discard_connection(connection_number.load(Ordering::Relaxed));
                 Err(Reason::TimedOut { server: Arc::clone(&self.server), deadline })
             }
         };
         let result = result.and_then(|mut values| {
-            values.drain(..preface.min(values.len()));
-            match all_refused(&values) {
-                Some(error) => Err(self.refused(error)),
+            values.drain(..setup_commands.min(values.len()));
+            match all_failed(&values) {
+                Some(error) => Err(self.rejected(error)),
                 None => Ok(values),
             }
         });
-        held.settle(result.as_ref().err());
+        guard.finish(result.as_ref().err());
         result
     }
 
     /// Sends a pipeline. Retries on a new connection if an existing one was closed, as servers do with idle
     /// connections.
-    async fn send(&self, commands: &Pipeline, used: &AtomicU64) -> Result<Vec<Value>, Reason> {
+    async fn send(&self, commands: &Pipeline, connection_number: &AtomicU64) -> Result<Vec<Value>, Reason> {
         loop {
             let (mut connection, fresh) = self.connection().await.map_err(|error| self.disconnected(&error))?;
-            used.store(connection.number, Ordering::Relaxed);
+            connection_number.store(connection.number, Ordering::Relaxed);
             match connection.redis.send_packed_commands(commands, 0, commands.len()).await {
                 Ok(values) => return Ok(values),
                 Err(error) => {
-                    self.forget(connection.number);
+                    self.discard_connection(connection.number);
                     if fresh || !error.is_io_error() {
                         return Err(self.disconnected(&error));
                     }
@@ -293,12 +296,12 @@ impl Node {
 
     fn disconnected(&self, error: &RedisError) -> Reason {
         let server = Arc::clone(&self.server);
-        let what = error.to_string().chars().take(200).collect();
+        let message = error.to_string().chars().take(200).collect();
         // Authentication failures also arrive as connection errors.
         if error.is_io_error() || error.code().is_none() {
-            Reason::Disconnected { server, what }
+            Reason::Disconnected { server, message }
         } else {
-            Reason::Refused { server, what }
+            Reason::Rejected { server, message }
         }
     }
 
@@ -307,37 +310,38 @@ impl Node {
         if let Some(connection) = &*self.lock_connection() {
             return Ok((connection.clone(), false));
         }
-        let _alone = self.connecting.lock().await;
+        let _connecting = self.connecting.lock().await;
         if let Some(connection) = &*self.lock_connection() {
             return Ok((connection.clone(), true));
         }
         // The caller's deadline is the only timeout.
         let config = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
-        let (redis, carrier) = match &self.settings.ca_file {
-            Some(ca_file) => Box::pin(self.connect_sealed(ca_file, config)).await?,
+        let (redis, driver) = match &self.settings.ca_file {
+            Some(ca_file) => Box::pin(self.connect_tls(ca_file, config)).await?,
             None => (Box::pin(self.client.get_multiplexed_async_connection_with_config(&config)).await?, None),
         };
         let number = self.connections.fetch_add(1, Ordering::Relaxed) + 1;
-        let connection = Connection { number, redis, _carrier: carrier };
-        self.tells_version.store(true, Ordering::Relaxed);
+        let connection = Connection { number, redis, _driver: driver };
+        self.supports_version.store(true, Ordering::Relaxed);
         *self.lock_connection() = Some(connection.clone());
         Ok((connection, true))
     }
 
-    async fn connect_sealed(
+    async fn connect_tls(
         &self,
         ca_file: &Path,
         config: AsyncConnectionConfig,
     ) -> Result<(MultiplexedConnection, Option<Arc<JoinSet<()>>>), RedisError> {
-        let stream = access::tls::connect(&self.server, ca_file).await?;
-        let (redis, carrying) = MultiplexedConnection::new_with_config(&self.greeting, stream, config).await?;
-        let mut carrier = JoinSet::new();
-        carrier.spawn(carrying);
-        Ok((redis, Some(Arc::new(carrier))))
+        let stream = auth::tls::connect(&self.server, ca_file).await?;
+        let (redis, connection_task) =
+            MultiplexedConnection::new_with_config(&self.connection_info, stream, config).await?;
+        let mut driver = JoinSet::new();
+        driver.spawn(connection_task);
+        Ok((redis, Some(Arc::new(driver))))
     }
 
     /// Discards a connection, unless it has already been replaced.
-    fn forget(&self, number: u64) {
+    fn discard_connection(&self, number: u64) {
         let mut connection = self.lock_connection();
         if connection.as_ref().is_some_and(|connection| connection.number == number) {
             *connection = None;
@@ -354,54 +358,54 @@ impl Node {
 }
 
 /// A guard that returns a circuit breaker permit even if the call is cancelled.
-struct Held<'n> {
+struct PermitGuard<'n> {
     node: &'n Node,
     permit: Option<Permit>,
 }
 
-impl Held<'_> {
-    fn settle(&mut self, failure: Option<&Reason>) {
+impl PermitGuard<'_> {
+    fn finish(&mut self, failure: Option<&Reason>) {
         let Some(permit) = self.permit.take() else { return };
-        let Node { settings, server, breaker, born, retired, .. } = self.node;
+        let Node { settings, server, breaker, created_at, retired, .. } = self.node;
         let mut breaker = breaker.lock().unwrap_or_else(PoisonError::into_inner);
         let dataset = &settings.name;
         if retired.load(Ordering::Relaxed) {
             return; // a metric set now would never be removed
         }
         match failure {
-            Some(reason) if breaker.failed(permit, born.elapsed()) => {
+            Some(reason) if breaker.record_failure(permit, created_at.elapsed()) => {
                 warn!(%dataset, %server, %reason, cool_down = ?settings.breaker.cool_down, "a dataset's server is left alone");
-                settings.metrics.server(dataset, server, true);
+                settings.metrics.set_circuit_open(dataset, server, true);
             }
             Some(_) => {}
-            None if breaker.succeeded(permit) => {
+            None if breaker.record_success(permit) => {
                 info!(%dataset, %server, "a dataset's server answers again");
-                settings.metrics.server(dataset, server, false);
+                settings.metrics.set_circuit_open(dataset, server, false);
             }
             None => {}
         }
     }
 }
 
-impl Drop for Held<'_> {
+impl Drop for PermitGuard<'_> {
     fn drop(&mut self) {
         if let Some(permit) = self.permit.take() {
-            self.node.lock_breaker().abandoned(permit);
+            self.node.lock_breaker().cancel(permit);
         }
     }
 }
 
 /// Returns a Redis glob pattern that matches keys with this prefix.
-fn beginning_with(prefix: &str) -> String {
-    let escaped = prefix.chars().flat_map(|letter| {
-        let is_special = matches!(letter, '*' | '?' | '[' | ']' | '\\');
-        is_special.then_some('\\').into_iter().chain([letter])
+fn prefix_pattern(prefix: &str) -> String {
+    let escaped = prefix.chars().flat_map(|character| {
+        let is_special = matches!(character, '*' | '?' | '[' | ']' | '\\');
+        is_special.then_some('\\').into_iter().chain([character])
     });
     escaped.chain(['*']).collect()
 }
 
 /// Returns the number of setup commands at the start of a pipeline.
-fn preface(role: Role) -> usize {
+fn setup_commands(role: Role) -> usize {
     match role {
         Role::Owner => 0,
         Role::Replica => 1,
@@ -409,7 +413,7 @@ fn preface(role: Role) -> usize {
 }
 
 /// Splits off the first and last values, which are the `KV.VERSION` responses.
-fn brackets(mut values: Vec<Value>) -> (Option<(Value, Value)>, Vec<Value>) {
+fn split_versions(mut values: Vec<Value>) -> (Option<(Value, Value)>, Vec<Value>) {
     if values.len() < 2 {
         return (None, values);
     }
@@ -421,12 +425,12 @@ fn brackets(mut values: Vec<Value>) -> (Option<(Value, Value)>, Vec<Value>) {
 /// Returns an error if every response is an error other than a redirect.
 ///
 /// Picks the middle response, because the outer ones are for `KV.VERSION`, which most servers do not support.
-fn all_refused(values: &[Value]) -> Option<&ServerError> {
-    let told = refusal(values.get(values.len() / 2)?)?;
-    values.iter().all(|value| refusal(value).is_some()).then_some(told)
+fn all_failed(values: &[Value]) -> Option<&ServerError> {
+    let reply = server_error(values.get(values.len() / 2)?)?;
+    values.iter().all(|value| server_error(value).is_some()).then_some(reply)
 }
 
-fn refusal(value: &Value) -> Option<&ServerError> {
+fn server_error(value: &Value) -> Option<&ServerError> {
     match value {
         Value::ServerError(error) if error.kind() != Some(ServerErrorKind::Moved) => Some(error),
         _ => None,
@@ -434,8 +438,8 @@ fn refusal(value: &Value) -> Option<&ServerError> {
 }
 
 /// Extracts the version from a `KV.VERSION` response.
-fn text(told: &Value) -> Option<String> {
-    match told {
+fn version_text(reply: &Value) -> Option<String> {
+    match reply {
         Value::BulkString(text) => String::from_utf8(text.clone()).ok(),
         Value::SimpleString(text) => Some(text.clone()),
         _ => None,

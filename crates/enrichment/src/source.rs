@@ -30,7 +30,7 @@ pub struct Source {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SourceError {
     #[error("{text:?} is not of the form NAME=redis://HOST:PORT[,HOST:PORT][/DB][?prefix=P&cluster=true]")]
-    Form { text: String },
+    Malformed { text: String },
     #[error(transparent)]
     Name(#[from] NameError),
     #[error("{address:?} is no address of the form HOST:PORT")]
@@ -45,9 +45,9 @@ pub enum SourceError {
     #[error("{value:?} is no value of the option {name}")]
     Value { name: &'static str, value: String },
     #[error("rediss:// needs ca_file=PATH, a PEM file with the authorities that vouch for the servers")]
-    Authorities,
+    MissingCaFile,
     #[error("ca_file=PATH is for servers with TLS: write rediss://")]
-    ClearText,
+    CaFileWithoutTls,
     #[error("a cluster has database 0 only")]
     ClusterDatabase,
     #[error("several servers that are no cluster would need a choice between them; say cluster=true, or name one")]
@@ -62,16 +62,16 @@ impl FromStr for Source {
     type Err = SourceError;
 
     fn from_str(text: &str) -> Result<Self, SourceError> {
-        let form = || SourceError::Form { text: text.chars().take(200).collect() };
-        let (name, url) = text.split_once('=').ok_or_else(form)?;
-        let (scheme, rest) = url.split_once("://").ok_or_else(form)?;
-        let is_sealed = match scheme {
+        let malformed = || SourceError::Malformed { text: text.chars().take(200).collect() };
+        let (name, url) = text.split_once('=').ok_or_else(malformed)?;
+        let (scheme, rest) = url.split_once("://").ok_or_else(malformed)?;
+        let is_tls = match scheme {
             "redis" => false,
             "rediss" => true,
-            _ => return Err(form()),
+            _ => return Err(malformed()),
         };
-        let (place, options) = rest.split_once('?').unwrap_or((rest, ""));
-        let (servers, database) = place.split_once('/').unwrap_or((place, ""));
+        let (location, options) = rest.split_once('?').unwrap_or((rest, ""));
+        let (servers, database) = location.split_once('/').unwrap_or((location, ""));
         if servers.contains('@') {
             return Err(SourceError::Password);
         }
@@ -92,8 +92,8 @@ impl FromStr for Source {
         };
         options.split('&').filter(|option| !option.is_empty()).try_for_each(|option| source.set(option))?;
         match source {
-            Source { ca_file: None, .. } if is_sealed => Err(SourceError::Authorities),
-            Source { ca_file: Some(_), .. } if !is_sealed => Err(SourceError::ClearText),
+            Source { ca_file: None, .. } if is_tls => Err(SourceError::MissingCaFile),
+            Source { ca_file: Some(_), .. } if !is_tls => Err(SourceError::CaFileWithoutTls),
             Source { cluster: true, database: 1.., .. } => Err(SourceError::ClusterDatabase),
             Source { cluster: false, ref servers, .. } if servers.len() > 1 => Err(SourceError::SeveralServers),
             source => Ok(source),
@@ -104,19 +104,19 @@ impl FromStr for Source {
 impl Source {
     fn set(&mut self, option: &str) -> Result<(), SourceError> {
         let (name, value) = option.split_once('=').unwrap_or((option, ""));
-        let wrong = |name| SourceError::Value { name, value: value.to_owned() };
+        let invalid = |name| SourceError::Value { name, value: value.to_owned() };
         match name {
-            "cluster" => self.cluster = value.parse().map_err(|_| wrong("cluster"))?,
+            "cluster" => self.cluster = value.parse().map_err(|_| invalid("cluster"))?,
             "prefix" => value.clone_into(&mut self.prefix),
             "deadline_ms" => {
                 let ms =
-                    value.parse().ok().filter(|ms| (1..=60_000).contains(ms)).ok_or_else(|| wrong("deadline_ms"))?;
+                    value.parse().ok().filter(|ms| (1..=60_000).contains(ms)).ok_or_else(|| invalid("deadline_ms"))?;
                 self.deadline = Some(Duration::from_millis(ms));
             }
             "user" => self.user = Some(value.to_owned()),
-            "password_file" if value.is_empty() => return Err(wrong("password_file")),
+            "password_file" if value.is_empty() => return Err(invalid("password_file")),
             "password_file" => self.password_file = Some(value.into()),
-            "ca_file" if value.is_empty() => return Err(wrong("ca_file")),
+            "ca_file" if value.is_empty() => return Err(invalid("ca_file")),
             "ca_file" => self.ca_file = Some(value.into()),
             _ => return Err(SourceError::Option { name: name.to_owned() }),
         }

@@ -24,10 +24,10 @@ impl Topology {
         Self { ranges: vec![Range { first: 0, last: u16::MAX, owner: server, replicas: Vec::new() }] }
     }
 
-    /// Parses a `CLUSTER SLOTS` response from the server `asked`. An empty host refers to that server.
-    pub(crate) fn parse(answer: &Value, asked: &str) -> Option<Self> {
-        let Value::Array(entries) = answer else { return None };
-        let mut ranges = entries.iter().map(|entry| range(entry, asked)).collect::<Option<Vec<_>>>()?;
+    /// Parses a `CLUSTER SLOTS` response from the server `queried`. An empty host refers to that server.
+    pub(crate) fn parse(reply: &Value, queried: &str) -> Option<Self> {
+        let Value::Array(entries) = reply else { return None };
+        let mut ranges = entries.iter().map(|entry| range(entry, queried)).collect::<Option<Vec<_>>>()?;
         ranges.sort();
         Some(Self { ranges })
     }
@@ -56,16 +56,16 @@ impl Topology {
 }
 
 /// Parses one entry: first slot, last slot, owner and replicas. Each node has a host and a port.
-fn range(entry: &Value, asked: &str) -> Option<Range> {
+fn range(entry: &Value, queried: &str) -> Option<Range> {
     let Value::Array(fields) = entry else { return None };
     let [Value::Int(first), Value::Int(last), owner, replicas @ ..] = fields.as_slice() else { return None };
-    let owner = server(owner, asked)?;
+    let owner = server(owner, queried)?;
     // Skip malformed replicas.
-    let replicas = replicas.iter().filter_map(|node| server(node, asked)).collect();
+    let replicas = replicas.iter().filter_map(|node| server(node, queried)).collect();
     Some(Range { first: u16::try_from(*first).ok()?, last: u16::try_from(*last).ok()?, owner, replicas })
 }
 
-fn server(node: &Value, asked: &str) -> Option<Arc<str>> {
+fn server(node: &Value, queried: &str) -> Option<Arc<str>> {
     let Value::Array(node) = node else { return None };
     let [host, Value::Int(port), ..] = node.as_slice() else { return None };
     let host = match host {
@@ -74,7 +74,7 @@ fn server(node: &Value, asked: &str) -> Option<Arc<str>> {
         Value::Nil => "",
         _ => return None,
     };
-    let host = if host.is_empty() { asked.rsplit_once(':')?.0 } else { host };
-    let brackets = host.contains(':') && !host.starts_with('[');
-    Some(if brackets { format!("[{host}]:{port}") } else { format!("{host}:{port}") }.into())
+    let host = if host.is_empty() { queried.rsplit_once(':')?.0 } else { host };
+    let needs_brackets = host.contains(':') && !host.starts_with('[');
+    Some(if needs_brackets { format!("[{host}]:{port}") } else { format!("{host}:{port}") }.into())
 }

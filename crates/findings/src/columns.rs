@@ -13,7 +13,7 @@ use arrow_array::{
 use arrow_schema::{ArrowError, DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
 use types::{Digest, Timestamp};
 
-use crate::{Fact, Finding, Knowledge, Match};
+use crate::{Enrichment, Finding, LookupResult, Match};
 
 const UTC: &str = "+00:00";
 
@@ -28,7 +28,7 @@ static MATCH_FIELDS: LazyLock<Fields> = LazyLock::new(|| {
     ])
 });
 
-static FACT_FIELDS: LazyLock<Fields> = LazyLock::new(|| {
+static ENRICHMENT_FIELDS: LazyLock<Fields> = LazyLock::new(|| {
     Fields::from(vec![
         required("dataset", DataType::Utf8),
         required("version", DataType::Utf8),
@@ -62,7 +62,7 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         required("matches_truncated", DataType::Boolean),
         required("found_in", DataType::UInt32),
         // Absent in the oldest files.
-        required("enrichment", DataType::List(Arc::new(fact_field()))),
+        required("enrichment", DataType::List(Arc::new(enrichment_field()))),
         // Absent in files from earlier releases, whose readers ignore it.
         Field::new("first_found", DataType::Timestamp(TimeUnit::Millisecond, Some(UTC.into())), true),
     ]))
@@ -80,8 +80,8 @@ fn match_field() -> Field {
     required("element", DataType::Struct(MATCH_FIELDS.clone()))
 }
 
-fn fact_field() -> Field {
-    required("element", DataType::Struct(FACT_FIELDS.clone()))
+fn enrichment_field() -> Field {
+    required("element", DataType::Struct(ENRICHMENT_FIELDS.clone()))
 }
 
 pub(crate) fn schema() -> SchemaRef {
@@ -89,17 +89,17 @@ pub(crate) fn schema() -> SchemaRef {
 }
 
 pub(crate) fn to_batch(rows: &[&Finding]) -> Result<RecordBatch, ArrowError> {
-    let text = |of: fn(&Finding) -> &str| -> ArrayRef {
-        Arc::new(StringArray::from_iter_values(rows.iter().map(|row| of(row))))
+    let text = |get: fn(&Finding) -> &str| -> ArrayRef {
+        Arc::new(StringArray::from_iter_values(rows.iter().map(|row| get(row))))
     };
-    let hex = |of: fn(&Finding) -> &Digest| -> ArrayRef {
-        Arc::new(StringArray::from_iter_values(rows.iter().map(|row| of(row).to_string())))
+    let hex = |get: fn(&Finding) -> &Digest| -> ArrayRef {
+        Arc::new(StringArray::from_iter_values(rows.iter().map(|row| get(row).to_string())))
     };
-    let binary = |of: fn(&Finding) -> &[u8]| -> ArrayRef {
-        Arc::new(BinaryArray::from_iter_values(rows.iter().map(|row| of(row))))
+    let binary = |get: fn(&Finding) -> &[u8]| -> ArrayRef {
+        Arc::new(BinaryArray::from_iter_values(rows.iter().map(|row| get(row))))
     };
-    let number = |of: fn(&Finding) -> u32| -> ArrayRef {
-        Arc::new(UInt32Array::from_iter_values(rows.iter().map(|row| of(row))))
+    let number = |get: fn(&Finding) -> u32| -> ArrayRef {
+        Arc::new(UInt32Array::from_iter_values(rows.iter().map(|row| get(row))))
     };
     RecordBatch::try_new(
         schema(),
@@ -116,26 +116,26 @@ pub(crate) fn to_batch(rows: &[&Finding]) -> Result<RecordBatch, ArrowError> {
             hex(|row| &row.sha256),
             text(|row| &row.namespace),
             text(|row| &row.rule),
-            tags(rows),
+            tags_array(rows),
             text(|row| &row.metadata),
             hex(|row| &row.unit),
             text(|row| &row.engine),
             text(|row| &row.engine_version),
-            matches(rows)?,
+            matches_array(rows)?,
             Arc::new(BooleanArray::from_iter(rows.iter().map(|row| Some(row.matches_truncated)))),
             number(|row| row.found_in),
-            facts(rows)?,
-            times(rows),
+            enrichment_array(rows)?,
+            first_found_array(rows),
         ],
     )
 }
 
-fn times(rows: &[&Finding]) -> ArrayRef {
+fn first_found_array(rows: &[&Finding]) -> ArrayRef {
     let millis = rows.iter().map(|row| i64::try_from(row.first_found?.0).ok());
     Arc::new(TimestampMillisecondArray::from_iter(millis).with_timezone(UTC))
 }
 
-fn tags(rows: &[&Finding]) -> ArrayRef {
+fn tags_array(rows: &[&Finding]) -> ArrayRef {
     let mut lists = ListBuilder::new(StringBuilder::new()).with_field(tag_field());
     for row in rows {
         row.tags.iter().for_each(|tag| lists.values().append_value(tag));
@@ -144,7 +144,7 @@ fn tags(rows: &[&Finding]) -> ArrayRef {
     Arc::new(lists.finish())
 }
 
-fn matches(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
+fn matches_array(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
     let wrong_builder = || ArrowError::SchemaError("the builder of matches does not fit MATCH_FIELDS".to_owned());
     let structs = StructBuilder::from_fields(MATCH_FIELDS.clone(), 0);
     let mut lists = ListBuilder::new(structs).with_field(match_field());
@@ -163,19 +163,19 @@ fn matches(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
     Ok(Arc::new(lists.finish()))
 }
 
-fn facts(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
+fn enrichment_array(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
     let wrong_builder = || ArrowError::SchemaError("the builder of enrichment does not fit FACT_FIELDS".to_owned());
-    let structs = StructBuilder::from_fields(FACT_FIELDS.clone(), 0);
-    let mut lists = ListBuilder::new(structs).with_field(fact_field());
+    let structs = StructBuilder::from_fields(ENRICHMENT_FIELDS.clone(), 0);
+    let mut lists = ListBuilder::new(structs).with_field(enrichment_field());
     for row in rows {
         let structs = lists.values();
-        for Fact { dataset, version, knowledge } in &row.enrichment {
-            let (value, reason) = match knowledge {
-                Knowledge::Found(value) => (value.as_slice(), ""),
-                Knowledge::Missing => (&[][..], ""),
-                Knowledge::Unavailable(reason) => (&[][..], reason.as_str()),
+        for Enrichment { dataset, version, result } in &row.enrichment {
+            let (value, reason) = match result {
+                LookupResult::Found(value) => (value.as_slice(), ""),
+                LookupResult::Missing => (&[][..], ""),
+                LookupResult::Unavailable(reason) => (&[][..], reason.as_str()),
             };
-            for (field, text) in [(0, dataset.as_str()), (1, version), (2, knowledge.state()), (4, reason)] {
+            for (field, text) in [(0, dataset.as_str()), (1, version), (2, result.state()), (4, reason)] {
                 structs.field_builder::<StringBuilder>(field).ok_or_else(wrong_builder)?.append_value(text);
             }
             structs.field_builder::<BinaryBuilder>(3).ok_or_else(wrong_builder)?.append_value(value);
@@ -188,7 +188,7 @@ fn facts(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
 
 /// Appends the rows of a batch to `findings`. The error describes the schema mismatch.
 pub(crate) fn from_batch(batch: &RecordBatch, findings: &mut Vec<Finding>) -> Result<(), &'static str> {
-    let columns = Columns::of(batch).ok_or("a column is missing or of another type")?;
+    let columns = Columns::from_batch(batch).ok_or("a column is missing or of another type")?;
     for row in 0..batch.num_rows() {
         findings.push(columns.row(row).ok_or("a row cannot be read")?);
     }
@@ -223,7 +223,7 @@ struct Columns<'a> {
 }
 
 impl<'a> Columns<'a> {
-    fn of(batch: &'a RecordBatch) -> Option<Self> {
+    fn from_batch(batch: &'a RecordBatch) -> Option<Self> {
         fn column<'a, T: 'static>(batch: &'a RecordBatch, name: &str) -> Option<&'a T> {
             let column = batch.column_by_name(name)?;
             if column.null_count() > 0 { None } else { column.as_any().downcast_ref() }
@@ -275,29 +275,29 @@ impl<'a> Columns<'a> {
             sha256: self.sha256.value(row).parse().ok()?,
             namespace: text(self.namespace),
             rule: text(self.rule),
-            tags: tags_of(&self.tags.value(row))?,
+            tags: read_tags(&self.tags.value(row))?,
             metadata: text(self.metadata),
             unit: self.unit.value(row).parse().ok()?,
             engine: text(self.engine),
             engine_version: text(self.engine_version),
-            matches: matches_of(&self.matches.value(row))?,
+            matches: read_matches(&self.matches.value(row))?,
             matches_truncated: self.matches_truncated.value(row),
             found_in: self.found_in.value(row),
             first_found: match self.first_found.filter(|times| times.is_valid(row)) {
                 Some(times) => Some(Timestamp(times.value(row).try_into().ok()?)),
                 None => None,
             },
-            enrichment: self.enrichment.map_or(Some(Vec::new()), |facts| facts_of(&facts.value(row)))?,
+            enrichment: self.enrichment.map_or(Some(Vec::new()), |entries| read_enrichment(&entries.value(row)))?,
         })
     }
 }
 
-fn tags_of(tags: &ArrayRef) -> Option<Vec<String>> {
+fn read_tags(tags: &ArrayRef) -> Option<Vec<String>> {
     let tags: &StringArray = tags.as_any().downcast_ref()?;
     tags.iter().map(|tag| tag.map(str::to_owned)).collect()
 }
 
-fn matches_of(matches: &ArrayRef) -> Option<Vec<Match>> {
+fn read_matches(matches: &ArrayRef) -> Option<Vec<Match>> {
     let matches: &StructArray = matches.as_any().downcast_ref()?;
     let pattern: &StringArray = matches.column_by_name("pattern")?.as_any().downcast_ref()?;
     let offset: &UInt64Array = matches.column_by_name("offset")?.as_any().downcast_ref()?;
@@ -317,20 +317,20 @@ fn matches_of(matches: &ArrayRef) -> Option<Vec<Match>> {
     Some((0..matches.len()).map(row).collect())
 }
 
-fn facts_of(facts: &ArrayRef) -> Option<Vec<Fact>> {
-    let facts: &StructArray = facts.as_any().downcast_ref()?;
-    let text = |name| -> Option<&StringArray> { facts.column_by_name(name)?.as_any().downcast_ref() };
+fn read_enrichment(entries: &ArrayRef) -> Option<Vec<Enrichment>> {
+    let entries: &StructArray = entries.as_any().downcast_ref()?;
+    let text = |name| -> Option<&StringArray> { entries.column_by_name(name)?.as_any().downcast_ref() };
     let (dataset, version, state, reason) = (text("dataset")?, text("version")?, text("state")?, text("reason")?);
-    let value: &BinaryArray = facts.column_by_name("value")?.as_any().downcast_ref()?;
-    let fact = |row| {
-        let knowledge = match state.value(row) {
-            "found" => Knowledge::Found(value.value(row).to_vec()),
-            "missing" => Knowledge::Missing,
-            "unavailable" => Knowledge::Unavailable(reason.value(row).to_owned()),
+    let value: &BinaryArray = entries.column_by_name("value")?.as_any().downcast_ref()?;
+    let read_entry = |row| {
+        let result = match state.value(row) {
+            "found" => LookupResult::Found(value.value(row).to_vec()),
+            "missing" => LookupResult::Missing,
+            "unavailable" => LookupResult::Unavailable(reason.value(row).to_owned()),
             _ => return None,
         };
         let owned = |column: &StringArray| column.value(row).to_owned();
-        Some(Fact { dataset: owned(dataset), version: owned(version), knowledge })
+        Some(Enrichment { dataset: owned(dataset), version: owned(version), result })
     };
-    (0..facts.len()).map(fact).collect()
+    (0..entries.len()).map(read_entry).collect()
 }

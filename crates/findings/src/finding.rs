@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use types::{Digest, Timestamp};
 
-use crate::Fact;
+use crate::Enrichment;
 
 /// One rule that matched one file.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,7 +45,7 @@ pub struct Finding {
     /// Lookup results from the corpus's datasets at the time of the match, in the order that the corpus lists them.
     ///
     /// Empty if the corpus has no datasets or the finding predates enrichment.
-    pub enrichment: Vec<Fact>,
+    pub enrichment: Vec<Enrichment>,
 }
 
 /// Returns the current time, for [`Finding::first_found`].

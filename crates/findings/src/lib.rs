@@ -10,18 +10,18 @@
 //! Object keys are defined in `store::keys`. An object counts only once its result is committed to the Raft log, not
 //! because it exists.
 
+mod checksum;
 mod columns;
-mod fact;
+mod enrichment;
 mod finding;
-mod gap;
 pub mod ndjson;
 mod parquet_file;
-mod seal;
+mod rule_failure;
 mod severity;
 
-pub use fact::{Fact, Knowledge};
+pub use checksum::is_intact;
+pub use enrichment::{Enrichment, LookupResult};
 pub use finding::{Finding, Match, now};
-pub use gap::Gap;
 pub use parquet_file::{Error, decode, encode};
-pub use seal::is_intact;
+pub use rule_failure::RuleFailureRecord;
 pub use severity::severity;

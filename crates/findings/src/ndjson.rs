@@ -11,21 +11,21 @@ use serde::Serialize;
 use serde_json::Value;
 use types::Timestamp;
 
-use crate::{Fact, Finding, Knowledge, Match};
+use crate::{Enrichment, Finding, LookupResult, Match};
 
 /// Maximum number of bytes printed per match, which is the default of `yr --print-strings`.
-const SHOWN_BYTES: usize = 120;
+const MAX_PRINTED_BYTES: usize = 120;
 
 #[derive(Serialize)]
 struct FileLine<'a> {
     path: &'a str,
     rules: Vec<Rule<'a>>,
     #[serde(flatten)]
-    ours: Option<OfFile<'a>>,
+    attributes: Option<FileAttributes<'a>>,
 }
 
 #[derive(Serialize)]
-struct OfFile<'a> {
+struct FileAttributes<'a> {
     /// The path's bytes in hex. Present only if the path is not valid UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     path_hex: Option<String>,
@@ -58,12 +58,12 @@ struct Rule<'a> {
     /// Whether `strings` omits some matches.
     strings_truncated: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    enrichment: Vec<Known<'a>>,
+    enrichment: Vec<EnrichmentJson<'a>>,
 }
 
 /// The lookup result from one dataset. `reason` is set if the dataset was unavailable.
 #[derive(Serialize)]
-struct Known<'a> {
+struct EnrichmentJson<'a> {
     dataset: &'a str,
     version: Option<&'a str>,
     state: &'static str,
@@ -94,7 +94,7 @@ struct Pattern<'a> {
 /// As in `yr`, matched bytes use Rust's ASCII escapes (`\n`, `\"`, `\xff`), and a match longer than 120 bytes ends with
 /// ` ... N more bytes`.
 pub fn line(path: &str, path_hex: Option<String>, findings: &[&Finding]) -> String {
-    let ours = findings.first().map(|finding| OfFile {
+    let attributes = findings.first().map(|finding| FileAttributes {
         path_hex,
         sha256: finding.sha256.to_string(),
         size: finding.size,
@@ -103,7 +103,7 @@ pub fn line(path: &str, path_hex: Option<String>, findings: &[&Finding]) -> Stri
         segment: finding.segment,
         file: finding.file,
     });
-    let line = FileLine { path, rules: findings.iter().map(|finding| rule(finding)).collect(), ours };
+    let line = FileLine { path, rules: findings.iter().map(|finding| rule(finding)).collect(), attributes };
     serde_json::to_string(&line).expect("a line has string keys only")
 }
 
@@ -131,7 +131,7 @@ fn rule(finding: &Finding) -> Rule<'_> {
         engine: &finding.engine,
         engine_version: &finding.engine_version,
         strings_truncated: finding.matches_truncated,
-        enrichment: finding.enrichment.iter().map(known).collect(),
+        enrichment: finding.enrichment.iter().map(enrichment_json).collect(),
     }
 }
 
@@ -139,29 +139,29 @@ fn rfc3339(time: Timestamp) -> Option<String> {
     Some(format!("{:.3}", jiff::Timestamp::from_millisecond(time.0.try_into().ok()?).ok()?))
 }
 
-fn known(fact: &Fact) -> Known<'_> {
-    let reason = match &fact.knowledge {
-        Knowledge::Unavailable(reason) => Some(reason.as_str()),
-        Knowledge::Found(_) | Knowledge::Missing => None,
+fn enrichment_json(enrichment: &Enrichment) -> EnrichmentJson<'_> {
+    let reason = match &enrichment.result {
+        LookupResult::Unavailable(reason) => Some(reason.as_str()),
+        LookupResult::Found(_) | LookupResult::Missing => None,
     };
-    Known {
-        dataset: &fact.dataset,
-        version: Some(fact.version.as_str()).filter(|version| !version.is_empty()),
-        state: fact.knowledge.state(),
-        value: fact.json(),
+    EnrichmentJson {
+        dataset: &enrichment.dataset,
+        version: Some(enrichment.version.as_str()).filter(|version| !version.is_empty()),
+        state: enrichment.result.state(),
+        value: enrichment.json(),
         reason,
     }
 }
 
 fn pattern(found: &Match) -> Pattern<'_> {
-    let shown = &found.data[..found.data.len().min(SHOWN_BYTES)];
-    let mut text = shown.escape_ascii().to_string();
-    let more = found.length.saturating_sub(shown.len() as u64);
-    if more > 0 {
-        text.push_str(&format!(" ... {more} more bytes"));
+    let printed = &found.data[..found.data.len().min(MAX_PRINTED_BYTES)];
+    let mut text = printed.escape_ascii().to_string();
+    let omitted = found.length.saturating_sub(printed.len() as u64);
+    if omitted > 0 {
+        text.push_str(&format!(" ... {omitted} more bytes"));
     }
     let plaintext = found.xor_key.map(|key| {
-        let plain: Vec<u8> = shown.iter().map(|byte| byte ^ key).collect();
+        let plain: Vec<u8> = printed.iter().map(|byte| byte ^ key).collect();
         plain.escape_ascii().to_string()
     });
     let Match { pattern, offset, length, data: _, xor_key } = found;

@@ -10,14 +10,14 @@ use parquet::{
     file::{metadata::KeyValue, properties::WriterProperties},
 };
 
-use crate::{Finding, columns, seal};
+use crate::{Finding, checksum, columns};
 
 /// The Parquet metadata key that holds the format version. See [`FORMAT`].
 const FORMAT_KEY: &str = "dragnet.findings.format";
 /// The format version. Increment it when a column is removed or changes meaning, but not when one is added.
 const FORMAT: &str = "1";
 /// Number of rows converted to Arrow at a time, which bounds the uncompressed data in memory.
-const ROWS_AT_A_TIME: usize = 4096;
+const BATCH_ROWS: usize = 4096;
 
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -27,8 +27,8 @@ pub enum Error {
     Metadata { rule: String },
     #[error("failed to write findings as Parquet")]
     Write { source: ParquetError },
-    #[error("the findings object is damaged: {what}")]
-    Damaged { what: &'static str },
+    #[error("the findings object is damaged: {reason}")]
+    Corrupt { reason: &'static str },
     #[error("failed to read findings from Parquet")]
     Read { source: ParquetError },
     #[error("the findings have format {found:?}, this program reads format {FORMAT}")]
@@ -38,7 +38,7 @@ pub enum Error {
 impl Error {
     /// Returns whether reading the object again may help, because it may have been corrupted in transit.
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::Damaged { .. })
+        matches!(self, Self::Corrupt { .. })
     }
 }
 
@@ -49,30 +49,30 @@ impl Error {
 ///
 /// Sorts references rather than rows, and holds one compressed copy of the rows in memory.
 pub fn encode(findings: &[Finding]) -> Result<Bytes, Error> {
-    if let Some(wrong) = findings.iter().find(|finding| !is_metadata(&finding.metadata)) {
+    if let Some(wrong) = findings.iter().find(|finding| !is_valid_metadata(&finding.metadata)) {
         return Err(Error::Metadata { rule: wrong.rule.clone() });
     }
-    write(findings).map(seal::seal).map_err(|source| Error::Write { source })
+    write(findings).map(checksum::insert).map_err(|source| Error::Write { source })
 }
 
 /// Decodes the output of [`encode`], in row order.
 ///
-/// Returns [`Error::Damaged`] if the file is corrupt, and [`Error::Format`] if it has a newer format.
+/// Returns [`Error::Corrupt`] if the file is corrupt, and [`Error::Format`] if it has a newer format.
 pub fn decode(bytes: Bytes) -> Result<Vec<Finding>, Error> {
-    seal::verify(&bytes).map_err(|what| Error::Damaged { what })?;
+    checksum::verify(&bytes).map_err(|reason| Error::Corrupt { reason })?;
     // The checksum does not protect against a malicious writer, so catch panics in the Parquet reader.
     catch_unwind(AssertUnwindSafe(|| read(bytes)))
-        .unwrap_or(Err(Error::Damaged { what: "its structure makes the Parquet reader panic" }))
+        .unwrap_or(Err(Error::Corrupt { reason: "its structure makes the Parquet reader panic" }))
 }
 
 /// Sorts by file, namespace and rule. The remaining fields only break ties.
 fn sorted(findings: &[Finding]) -> Vec<&Finding> {
     let mut rows: Vec<&Finding> = findings.iter().collect();
     rows.sort_by(|a, b| {
-        let place = |row: &'_ Finding| (row.segment, row.file);
+        let position = |row: &'_ Finding| (row.segment, row.file);
         let rest = |row: &'_ Finding| (row.found_in, row.version, row.unit, row.sha256, row.first_found);
-        place(a)
-            .cmp(&place(b))
+        position(a)
+            .cmp(&position(b))
             .then_with(|| (&a.namespace, &a.rule).cmp(&(&b.namespace, &b.rule)))
             .then_with(|| rest(a).cmp(&rest(b)))
             .then_with(|| {
@@ -93,7 +93,7 @@ fn write(findings: &[Finding]) -> Result<Vec<u8>, ParquetError> {
         .set_key_value_metadata(Some(vec![KeyValue::new(FORMAT_KEY.to_owned(), FORMAT.to_owned())]))
         .build();
     let mut writer = ArrowWriter::try_new(Vec::new(), columns::schema(), Some(properties))?;
-    for rows in sorted(findings).chunks(ROWS_AT_A_TIME) {
+    for rows in sorted(findings).chunks(BATCH_ROWS) {
         writer.write(&columns::to_batch(rows)?)?;
     }
     writer.into_inner()
@@ -110,12 +110,12 @@ fn read(bytes: Bytes) -> Result<Vec<Finding>, Error> {
     let mut findings = Vec::new();
     for batch in file.build().map_err(unreadable)? {
         let batch = batch.map_err(|source| unreadable(source.into()))?;
-        columns::from_batch(&batch, &mut findings).map_err(|what| Error::Damaged { what })?;
+        columns::from_batch(&batch, &mut findings).map_err(|reason| Error::Corrupt { reason })?;
     }
     Ok(findings)
 }
 
-fn is_metadata(text: &str) -> bool {
+fn is_valid_metadata(text: &str) -> bool {
     serde_json::from_str::<Vec<(String, serde_json::Value)>>(text).is_ok()
 }
 
@@ -154,36 +154,36 @@ mod tests {
             matches_truncated: false,
             found_in: 1,
             first_found: Some(types::Timestamp(1)),
-            enrichment: vec![crate::Fact {
+            enrichment: vec![crate::Enrichment {
                 dataset: "d".to_owned(),
                 version: "1".to_owned(),
-                knowledge: crate::Knowledge::Found(b"x".to_vec()),
+                result: crate::LookupResult::Found(b"x".to_vec()),
             }],
         }
     }
 
     /// Corrupts each byte in turn before sealing, so that the damage reaches the Parquet reader.
     #[test]
-    fn a_wrong_file_with_a_right_seal_is_no_panic() {
+    fn corrupt_file_with_valid_checksum_does_not_panic() {
         let file = write(&[finding(1), finding(2)]).unwrap();
-        assert_eq!(decode(seal::seal(file.clone())).unwrap().len(), 2);
-        for place in 4..file.len() - 8 {
+        assert_eq!(decode(checksum::insert(file.clone())).unwrap().len(), 2);
+        for position in 4..file.len() - 8 {
             let mut wrong = file.clone();
-            wrong[place] ^= 0x55;
-            let _ = decode(seal::seal(wrong));
+            wrong[position] ^= 0x55;
+            let _ = decode(checksum::insert(wrong));
         }
     }
 
     #[test]
-    fn files_of_another_format_are_named_as_such() {
+    fn reports_an_unknown_format() {
         let writer = ArrowWriter::try_new(Vec::new(), columns::schema(), None).unwrap();
-        let foreign = seal::seal(writer.into_inner().unwrap());
-        assert!(matches!(decode(foreign), Err(Error::Format { found }) if found == "none"));
+        let unversioned = checksum::insert(writer.into_inner().unwrap());
+        assert!(matches!(decode(unversioned), Err(Error::Format { found }) if found == "none"));
     }
 
     #[test]
-    fn parquet_without_a_seal_is_not_taken_for_ours() {
+    fn rejects_parquet_without_a_checksum() {
         let file = write(&[finding(1)]).unwrap();
-        assert!(matches!(decode(file.into()), Err(Error::Damaged { what: "it has no seal" })));
+        assert!(matches!(decode(file.into()), Err(Error::Corrupt { reason: "it has no seal" })));
     }
 }

@@ -28,7 +28,7 @@ pub fn severity(finding: &Finding) -> Option<String> {
         Value::String(text) => Some(text.clone()).filter(|text| !text.trim().is_empty()),
         other => Some(other.to_string()),
     };
-    NAMES.iter().find_map(|wanted| {
-        metadata.iter().filter(|(name, _)| name.eq_ignore_ascii_case(wanted)).find_map(|(_, value)| text(value))
+    NAMES.iter().find_map(|candidate| {
+        metadata.iter().filter(|(name, _)| name.eq_ignore_ascii_case(candidate)).find_map(|(_, value)| text(value))
     })
 }

@@ -12,12 +12,12 @@ use tokio::{
 use tonic::{Code, Status, metadata::MetadataValue, transport::Channel};
 
 use crate::{
-    CLUSTER_ID_METADATA, FAILING_METADATA, FAILING_UNTIL_MENDED, LEADER_METADATA, NODE_ID_METADATA, dialer::Dialer,
+    CLUSTER_ID_METADATA, FAILING_METADATA, FAILING_PERSISTENT, LEADER_METADATA, NODE_ID_METADATA, dialer::Dialer,
 };
 
-const PAUSE_BETWEEN_ROUNDS: Duration = Duration::from_millis(150);
+const ROUND_BACKOFF: Duration = Duration::from_millis(150);
 /// Backoff after the leader reports that it is overloaded or failing.
-const PAUSE_WHEN_BUSY: Duration = Duration::from_secs(1);
+const BUSY_BACKOFF: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -33,7 +33,7 @@ pub enum Error {
     Failing { waited: Duration, address: String, source: Box<Status> },
     /// The leader returned a non-retryable error.
     #[error("{}", .0.message())]
-    Refused(Box<Status>),
+    Rejected(Box<Status>),
 }
 
 /// Returns a status that redirects the caller to the leader, or `UNAVAILABLE` if none is known.
@@ -48,16 +48,16 @@ pub fn not_leader(leader_address: Option<&str>) -> Status {
 }
 
 /// Returns a retryable status for a failure of one of the leader's dependencies.
-pub fn failing(why: impl Into<String>) -> Status {
-    let mut status = Status::unavailable(why);
+pub fn failing(message: impl Into<String>) -> Status {
+    let mut status = Status::unavailable(message);
     status.metadata_mut().insert(FAILING_METADATA, MetadataValue::from_static("1"));
     status
 }
 
 /// Returns a status for a persistent failure of a dependency, such as a full disk. Clients do not retry it.
-pub fn failing_until_mended(why: impl Into<String>) -> Status {
-    let mut status = Status::unavailable(why);
-    status.metadata_mut().insert(FAILING_METADATA, MetadataValue::from_static(FAILING_UNTIL_MENDED));
+pub fn failing_persistently(message: impl Into<String>) -> Status {
+    let mut status = Status::unavailable(message);
+    status.metadata_mut().insert(FAILING_METADATA, MetadataValue::from_static(FAILING_PERSISTENT));
     status
 }
 
@@ -96,7 +96,7 @@ struct Search {
 }
 
 impl Search {
-    fn failed(&mut self, status: &Status) {
+    fn record_failure(&mut self, status: &Status) {
         self.leaderless_since.get_or_insert_with(Instant::now);
         if is_transport_error(status) {
             self.unreachable_since.get_or_insert_with(Instant::now);
@@ -106,8 +106,8 @@ impl Search {
     }
 
     fn exceeds(&self, limits: SearchLimits) -> bool {
-        let lasts = |since: Option<Instant>, limit| since.is_some_and(|since| since.elapsed() >= limit);
-        lasts(self.unreachable_since, limits.unreachable) || lasts(self.leaderless_since, limits.leaderless)
+        let exceeded = |since: Option<Instant>, limit| since.is_some_and(|since| since.elapsed() >= limit);
+        exceeded(self.unreachable_since, limits.unreachable) || exceeded(self.leaderless_since, limits.leaderless)
     }
 }
 
@@ -135,18 +135,18 @@ impl LeaderClient {
     }
 
     /// Uses `dialer` to open connections.
-    pub fn through(self, dialer: Dialer) -> Self {
+    pub fn with_dialer(self, dialer: Dialer) -> Self {
         Self { dialer, ..self }
     }
 
     /// Restricts redirects to the initial addresses and `members`. Otherwise a server could redirect the client to
     /// hosts that only the client can reach.
-    pub fn follow_only(self, members: Vec<String>) -> Self {
+    pub fn restrict_redirects(self, members: Vec<String>) -> Self {
         Self { members: Some(members), ..self }
     }
 
     /// Gives up on a call before its deadline when one of `limits` is reached.
-    pub fn limit_search(self, limits: SearchLimits) -> Self {
+    pub fn with_search_limits(self, limits: SearchLimits) -> Self {
         Self { limits: Some(limits), ..self }
     }
 
@@ -176,16 +176,16 @@ impl LeaderClient {
             // True if `last` came from an address that accepted a connection in this round.
             let mut was_listening = false;
             for address in self.candidates().await {
-                let left = deadline.saturating_sub(started.elapsed());
-                if left.is_zero() {
+                let remaining = deadline.saturating_sub(started.elapsed());
+                if remaining.is_zero() {
                     break;
                 }
                 let channel = self.channel(&address).await?;
-                let answer = timeout(left, call(channel)).await;
-                if answer.is_err() && busy.is_some() {
+                let response = timeout(remaining, call(channel)).await;
+                if response.is_err() && busy.is_some() {
                     break; // keep the leader's error, which is more useful than a timeout
                 }
-                match answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time"))) {
+                match response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time"))) {
                     Ok(value) => {
                         self.inner.lock().await.leader = Some(address);
                         return Ok(value);
@@ -193,7 +193,7 @@ impl LeaderClient {
                     Err(status) if is_busy(&status) || is_failing(&status) => {
                         // Only the leader returns these errors, so other members would only redirect to it.
                         self.inner.lock().await.leader = Some(address.clone());
-                        if needs_mending(&status) {
+                        if is_persistent_failure(&status) {
                             return Err(Error::Failing {
                                 waited: started.elapsed(),
                                 address,
@@ -203,25 +203,25 @@ impl LeaderClient {
                         (busy, last, search) = (Some(address), status, Search::default());
                         break;
                     }
-                    Err(status) if !retryable(&status) => return Err(Error::Refused(Box::new(status))),
+                    Err(status) if !is_retryable(&status) => return Err(Error::Rejected(Box::new(status))),
                     Err(status) => {
                         let hint = leader_hint(&status).filter(|leader| self.may_follow(leader));
-                        let forgot = self.note_failure(&address, hint.clone()).await;
-                        search.failed(&status);
+                        let leader_changed = self.record_failure(&address, hint.clone()).await;
+                        search.record_failure(&status);
                         busy = None;
                         // Do not replace a specific error, such as a rejected certificate, with "connection refused".
                         if !(was_listening && is_connection_refused(&status)) {
                             was_listening = !is_connection_refused(&status);
                             last = status;
                         }
-                        if hint.is_some() && forgot {
+                        if hint.is_some() && leader_changed {
                             break; // start the next round at the leader
                         }
                     }
                 }
             }
-            let pause = if busy.is_some() { PAUSE_WHEN_BUSY } else { PAUSE_BETWEEN_ROUNDS };
-            if started.elapsed() + pause >= deadline || self.limits.is_some_and(|limits| search.exceeds(limits)) {
+            let backoff = if busy.is_some() { BUSY_BACKOFF } else { ROUND_BACKOFF };
+            if started.elapsed() + backoff >= deadline || self.limits.is_some_and(|limits| search.exceeds(limits)) {
                 let (waited, source) = (started.elapsed(), Box::new(last));
                 return Err(match busy {
                     Some(address) if is_failing(&source) => Error::Failing { waited, address, source },
@@ -229,7 +229,7 @@ impl LeaderClient {
                     None => Error::NoLeader { waited, addresses: self.addresses.join(", "), source },
                 });
             }
-            sleep(pause).await;
+            sleep(backoff).await;
         }
     }
 
@@ -255,7 +255,7 @@ impl LeaderClient {
     }
 
     /// Records a redirect, or forgets a leader that failed. Returns true if the known leader changed.
-    async fn note_failure(&self, address: &str, hint: Option<String>) -> bool {
+    async fn record_failure(&self, address: &str, hint: Option<String>) -> bool {
         let mut inner = self.inner.lock().await;
         let before = inner.leader.clone();
         if hint.is_none() {
@@ -272,7 +272,7 @@ impl LeaderClient {
 }
 
 /// Returns true if a retry, possibly on another member, may succeed.
-pub fn retryable(status: &Status) -> bool {
+pub fn is_retryable(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Aborted => true,
         Code::ResourceExhausted => true,
@@ -305,8 +305,8 @@ fn is_failing(status: &Status) -> bool {
     status.metadata().contains_key(FAILING_METADATA)
 }
 
-fn needs_mending(status: &Status) -> bool {
-    status.metadata().get(FAILING_METADATA).and_then(|value| value.to_str().ok()) == Some(FAILING_UNTIL_MENDED)
+fn is_persistent_failure(status: &Status) -> bool {
+    status.metadata().get(FAILING_METADATA).and_then(|value| value.to_str().ok()) == Some(FAILING_PERSISTENT)
 }
 
 #[cfg(test)]
@@ -316,20 +316,20 @@ mod tests {
     use super::*;
 
     /// Scripted responses of a leader. The last one repeats.
-    struct Answers(Mutex<Vec<Result<u32, Status>>>);
+    struct ScriptedLeader(Mutex<Vec<Result<u32, Status>>>);
 
-    impl Answers {
-        fn of(mut answers: Vec<Result<u32, Status>>) -> Self {
-            answers.reverse();
-            Self(Mutex::new(answers))
+    impl ScriptedLeader {
+        fn new(mut responses: Vec<Result<u32, Status>>) -> Self {
+            responses.reverse();
+            Self(Mutex::new(responses))
         }
 
         fn next(&self) -> Result<u32, Status> {
-            let mut left = self.0.lock().unwrap();
-            if left.len() > 1 { left.pop().unwrap() } else { left[0].clone() }
+            let mut remaining = self.0.lock().unwrap();
+            if remaining.len() > 1 { remaining.pop().unwrap() } else { remaining[0].clone() }
         }
 
-        async fn ask(&self, deadline: Duration) -> Result<u32, Error> {
+        async fn call(&self, deadline: Duration) -> Result<u32, Error> {
             let client = LeaderClient::new(vec!["127.0.0.1:1".to_owned()]);
             client.call(deadline, |_channel| std::future::ready(self.next())).await
         }
@@ -340,46 +340,50 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_leader_that_has_too_much_to_do_is_asked_again() {
-        let answers = Answers::of(vec![Err(busy()), Ok(7)]);
-        assert_eq!(answers.ask(Duration::from_secs(60)).await.unwrap(), 7);
+    async fn retries_a_busy_leader() {
+        let responses = ScriptedLeader::new(vec![Err(busy()), Ok(7)]);
+        assert_eq!(responses.call(Duration::from_secs(60)).await.unwrap(), 7);
     }
 
     #[tokio::test]
-    async fn who_is_busy_all_the_time_is_neither_silent_nor_refusing() {
-        let error = Answers::of(vec![Err(busy())]).ask(Duration::from_millis(100)).await.unwrap_err();
+    async fn distinguishes_busy_failing_and_missing_leader() {
+        let error = ScriptedLeader::new(vec![Err(busy())]).call(Duration::from_millis(100)).await.unwrap_err();
         assert!(matches!(&error, Error::Busy { address, .. } if address == "127.0.0.1:1"), "{error:?}");
         let full = "the object storage does not take it: no space left on device";
-        let error = Answers::of(vec![Err(failing(full))]).ask(Duration::from_millis(100)).await.unwrap_err();
+        let error = ScriptedLeader::new(vec![Err(failing(full))]).call(Duration::from_millis(100)).await.unwrap_err();
         assert!(matches!(&error, Error::Failing { .. }) && error.to_string() == full, "{error:?}");
-        let error = Answers::of(vec![Err(not_leader(None))]).ask(Duration::from_millis(100)).await.unwrap_err();
+        let error =
+            ScriptedLeader::new(vec![Err(not_leader(None))]).call(Duration::from_millis(100)).await.unwrap_err();
         assert!(matches!(error, Error::NoLeader { .. }), "{error:?}");
     }
 
-    fn broken(kind: io::ErrorKind) -> Status {
+    fn transport_error(kind: io::ErrorKind) -> Status {
         Status::from_error(Box::new(io::Error::from(kind)))
     }
 
-    /// Calls two members that give `answers` in turn, with a deadline that is never reached.
-    async fn search(limits: SearchLimits, answers: Vec<Result<u32, Status>>) -> Result<u32, Error> {
-        let client = LeaderClient::new(vec!["a:1".to_owned(), "b:1".to_owned()]).limit_search(limits);
-        let answers = Answers::of(answers);
-        client.call(Duration::from_secs(3600), |_channel| std::future::ready(answers.next())).await
+    /// Calls two members that give `responses` in turn, with a deadline that is never reached.
+    async fn search(limits: SearchLimits, responses: Vec<Result<u32, Status>>) -> Result<u32, Error> {
+        let client = LeaderClient::new(vec!["a:1".to_owned(), "b:1".to_owned()]).with_search_limits(limits);
+        let responses = ScriptedLeader::new(responses);
+        client.call(Duration::from_secs(3600), |_channel| std::future::ready(responses.next())).await
     }
 
     #[tokio::test]
-    async fn the_search_ends_when_no_member_responds_and_names_the_most_telling_error() {
+    async fn search_stops_when_no_member_responds_and_reports_the_most_specific_error() {
         let limits = SearchLimits { unreachable: Duration::ZERO, leaderless: Duration::MAX };
-        let answers =
-            vec![Err(broken(io::ErrorKind::InvalidData)), Err(broken(io::ErrorKind::ConnectionRefused)), Ok(7)];
-        let error = search(limits, answers).await.unwrap_err();
+        let responses = vec![
+            Err(transport_error(io::ErrorKind::InvalidData)),
+            Err(transport_error(io::ErrorKind::ConnectionRefused)),
+            Ok(7),
+        ];
+        let error = search(limits, responses).await.unwrap_err();
         assert!(matches!(&error, Error::NoLeader { source, .. } if source.message() == "invalid data"), "{error:?}");
         let election = vec![Err(not_leader(None)), Err(not_leader(None)), Ok(7)];
         assert_eq!(search(limits, election).await.unwrap(), 7);
     }
 
     #[tokio::test]
-    async fn the_search_ends_without_a_leader_but_waits_for_a_busy_one() {
+    async fn search_stops_without_a_leader_but_waits_for_a_busy_one() {
         let limits = SearchLimits { unreachable: Duration::MAX, leaderless: Duration::ZERO };
         let error = search(limits, vec![Err(not_leader(None)), Err(not_leader(None)), Ok(7)]).await.unwrap_err();
         assert!(matches!(error, Error::NoLeader { .. }), "{error:?}");
@@ -387,14 +391,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_somebody_has_to_mend_is_told_after_one_try() {
-        let answers = Answers::of(vec![Err(failing_until_mended("no space left on device")), Ok(7)]);
-        let error = answers.ask(Duration::from_secs(60)).await.unwrap_err();
+    async fn persistent_failure_is_not_retried() {
+        let responses = ScriptedLeader::new(vec![Err(failing_persistently("no space left on device")), Ok(7)]);
+        let error = responses.call(Duration::from_secs(60)).await.unwrap_err();
         assert!(matches!(&error, Error::Failing { .. }) && error.to_string() == "no space left on device", "{error:?}");
     }
 
     #[tokio::test]
-    async fn a_last_try_that_is_cut_off_does_not_hide_the_cause() {
+    async fn final_timeout_does_not_hide_the_cause() {
         let client = LeaderClient::new(vec!["127.0.0.1:1".to_owned()]);
         let first = Mutex::new(Some(failing("the object storage does not answer")));
         let call = |_channel| {
@@ -406,41 +410,41 @@ mod tests {
                 }
             }
         };
-        let error = client.call(PAUSE_WHEN_BUSY * 3 / 2, call).await.unwrap_err();
+        let error = client.call(BUSY_BACKOFF * 3 / 2, call).await.unwrap_err();
         assert!(matches!(error, Error::Failing { .. }), "{error:?}");
     }
 
     #[tokio::test]
-    async fn what_a_leader_refuses_for_good_is_not_asked_again() {
-        let answers = Answers::of(vec![Err(Status::invalid_argument("no such thing")), Ok(7)]);
-        let error = answers.ask(Duration::from_secs(60)).await.unwrap_err();
-        assert!(matches!(error, Error::Refused(_)), "{error:?}");
+    async fn rejected_call_is_not_retried() {
+        let responses = ScriptedLeader::new(vec![Err(Status::invalid_argument("no such thing")), Ok(7)]);
+        let error = responses.call(Duration::from_secs(60)).await.unwrap_err();
+        assert!(matches!(error, Error::Rejected(_)), "{error:?}");
     }
 
     #[tokio::test]
-    async fn a_leader_that_is_no_member_is_not_followed_by_who_knows_all_members() {
-        let of = || LeaderClient::new(vec!["members:1".to_owned()]);
+    async fn restricted_client_ignores_redirects_to_non_members() {
+        let new_client = || LeaderClient::new(vec!["members:1".to_owned()]);
         let sent_to = async |client: LeaderClient, leader: &str| {
-            let answer = |_channel| std::future::ready(Err::<(), _>(not_leader(Some(leader))));
-            client.call(Duration::from_millis(50), answer).await.unwrap_err();
+            let response = |_channel| std::future::ready(Err::<(), _>(not_leader(Some(leader))));
+            client.call(Duration::from_millis(50), response).await.unwrap_err();
             client.inner.lock().await.leader.clone()
         };
-        let careful = || of().follow_only(vec!["member-0:1".to_owned()]);
-        assert_eq!(sent_to(careful(), "of-somebody-else:1").await, None);
-        assert_eq!(sent_to(careful(), "member-0:1").await.as_deref(), Some("member-0:1"));
-        assert_eq!(sent_to(careful(), "members:1").await.as_deref(), Some("members:1"));
-        assert_eq!(sent_to(of(), "anywhere:1").await.as_deref(), Some("anywhere:1"));
+        let restricted = || new_client().restrict_redirects(vec!["member-0:1".to_owned()]);
+        assert_eq!(sent_to(restricted(), "of-somebody-else:1").await, None);
+        assert_eq!(sent_to(restricted(), "member-0:1").await.as_deref(), Some("member-0:1"));
+        assert_eq!(sent_to(restricted(), "members:1").await.as_deref(), Some("members:1"));
+        assert_eq!(sent_to(new_client(), "anywhere:1").await.as_deref(), Some("anywhere:1"));
     }
 
     #[tokio::test]
-    async fn a_name_whose_member_knows_no_leader_is_resolved_anew() {
+    async fn reconnects_when_a_member_knows_no_leader() {
         let client = LeaderClient::new(vec!["members:1".to_owned()]);
-        let held = async || client.inner.lock().await.channels.len();
+        let open_channels = async || client.inner.lock().await.channels.len();
         let deadline = Duration::from_millis(50);
-        let silent = client.call(deadline, |_| std::future::ready(Err::<(), _>(not_leader(None)))).await;
-        assert!(silent.is_err());
-        assert_eq!(held().await, 0, "the connection to that member is not kept");
+        let result = client.call(deadline, |_| std::future::ready(Err::<(), _>(not_leader(None)))).await;
+        assert!(result.is_err());
+        assert_eq!(open_channels().await, 0, "the connection to that member is not kept");
         client.call(deadline, |_| std::future::ready(Ok(()))).await.unwrap();
-        assert_eq!(held().await, 1);
+        assert_eq!(open_channels().await, 1);
     }
 }

@@ -8,9 +8,9 @@ use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
 /// Initial buffer size. Fits a grant or result for a few rulesets, and grows for longer messages.
-const FIRST_BYTES: usize = 1 << 10;
+const INITIAL_BUFFER_BYTES: usize = 1 << 10;
 /// Size up to which ready messages are batched before sending. Same as tonic's default.
-const GATHERED_BYTES: usize = 32 << 10;
+const YIELD_THRESHOLD_BYTES: usize = 32 << 10;
 
 pub(crate) struct SmallBuffers<Out, In>(PhantomData<(Out, In)>);
 
@@ -27,10 +27,10 @@ impl<Out: Message + Send + 'static, In: Message + Default + Send + 'static> Code
     type Decoder = ProstDecoder<In>;
 
     fn encoder(&mut self) -> Self::Encoder {
-        ProstCodec::<Out, In>::raw_encoder(BufferSettings::new(FIRST_BYTES, GATHERED_BYTES))
+        ProstCodec::<Out, In>::raw_encoder(BufferSettings::new(INITIAL_BUFFER_BYTES, YIELD_THRESHOLD_BYTES))
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        ProstCodec::<Out, In>::raw_decoder(BufferSettings::new(FIRST_BYTES, GATHERED_BYTES))
+        ProstCodec::<Out, In>::raw_decoder(BufferSettings::new(INITIAL_BUFFER_BYTES, YIELD_THRESHOLD_BYTES))
     }
 }

@@ -1,8 +1,8 @@
 //! Validating conversions between Protobuf messages and `types`.
 
 use types::{
-    CorpusKey, Digest, DigestError, Exception, FileOrdinal, Gaps, LeftOut, Name, NameError, OutcomeCounts, RulesetKey,
-    Skipped, Tenant,
+    CorpusKey, Digest, DigestError, Exception, FileOrdinal, Name, NameError, OutcomeCounts, RuleFailures, RulesetKey,
+    Skipped, SkippedSource, Tenant,
 };
 
 use crate::v1;
@@ -73,7 +73,7 @@ macro_rules! key {
 key!(CorpusKey);
 key!(RulesetKey);
 
-macro_rules! log_place {
+macro_rules! log_position {
     ($wire:ident, $id:ident) => {
         impl From<v1::$wire> for types::$id {
             fn from(id: v1::$wire) -> Self {
@@ -89,8 +89,8 @@ macro_rules! log_place {
     };
 }
 
-log_place!(LeaseId, LeaseId);
-log_place!(SessionId, SessionId);
+log_position!(LeaseId, LeaseId);
+log_position!(SessionId, SessionId);
 
 /// Parses a digest field.
 pub(crate) fn digest(field: &'static str, bytes: &[u8]) -> Result<Digest, ConvertError> {
@@ -173,23 +173,23 @@ impl From<v1::OutcomeCounts> for OutcomeCounts {
     }
 }
 
-impl From<Gaps> for v1::Gaps {
-    fn from(Gaps { files, rules }: Gaps) -> Self {
+impl From<RuleFailures> for v1::Gaps {
+    fn from(RuleFailures { files, rules }: RuleFailures) -> Self {
         Self { files, rules: rules.into_iter().map(|(rule, why)| v1::RuleWithoutAnswer { rule, why }).collect() }
     }
 }
 
-impl From<v1::Gaps> for Gaps {
+impl From<v1::Gaps> for RuleFailures {
     fn from(v1::Gaps { files, rules }: v1::Gaps) -> Self {
         let mut gaps = Self { files, ..Self::default() };
-        gaps.name(rules.iter().map(|v1::RuleWithoutAnswer { rule, why }| (rule.as_str(), why.as_str())));
+        gaps.add_rules(rules.iter().map(|v1::RuleWithoutAnswer { rule, why }| (rule.as_str(), why.as_str())));
         gaps
     }
 }
 
-impl From<LeftOut> for v1::LeftOutFile {
-    fn from(left_out: LeftOut) -> Self {
-        let LeftOut { file, line, column, message, rule, whole_file } = left_out;
+impl From<SkippedSource> for v1::LeftOutFile {
+    fn from(skipped: SkippedSource) -> Self {
+        let SkippedSource { file, line, column, message, rule, whole_file } = skipped;
         let number = |number| u32::try_from(number).unwrap_or(u32::MAX);
         Self {
             file,
@@ -202,9 +202,9 @@ impl From<LeftOut> for v1::LeftOutFile {
     }
 }
 
-impl From<v1::LeftOutFile> for LeftOut {
-    fn from(left_out: v1::LeftOutFile) -> Self {
-        let v1::LeftOutFile { file, line, column, message, rule, partial } = left_out;
+impl From<v1::LeftOutFile> for SkippedSource {
+    fn from(skipped: v1::LeftOutFile) -> Self {
+        let v1::LeftOutFile { file, line, column, message, rule, partial } = skipped;
         let rule = Some(rule).filter(|rule| !rule.is_empty());
         Self { file, line: line as usize, column: column as usize, message, rule, whole_file: !partial }
     }

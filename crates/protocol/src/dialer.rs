@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use access::credentials::{Credentials, Stream, speaks_no_tls};
+use auth::credentials::{Credentials, Stream, is_plaintext_server};
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use tokio::{net::TcpStream, time::timeout};
@@ -32,26 +32,26 @@ pub trait Tunnel: fmt::Debug + Send + Sync {
 #[derive(Clone, Debug, Default)]
 pub struct Dialer {
     credentials: Option<Credentials>,
-    or_in_clear: bool,
+    plaintext_fallback: bool,
     tunnel: Option<Arc<dyn Tunnel>>,
 }
 
 impl Dialer {
     /// Creates a dialer that presents a client certificate and verifies the member's (mTLS).
-    pub fn with(credentials: Credentials) -> Self {
+    pub fn mtls(credentials: Credentials) -> Self {
         Self { credentials: Some(credentials), ..Self::default() }
     }
 
     /// Falls back to plaintext if the server does not speak TLS, since some members may not have it enabled yet. Other
     /// handshake failures are errors.
     #[must_use]
-    pub fn or_in_clear(self) -> Self {
-        Self { or_in_clear: true, ..self }
+    pub fn with_plaintext_fallback(self) -> Self {
+        Self { plaintext_fallback: true, ..self }
     }
 
     /// Opens its connections through `tunnel`, if there is one.
     #[must_use]
-    pub fn via(self, tunnel: Option<Arc<dyn Tunnel>>) -> Self {
+    pub fn with_tunnel(self, tunnel: Option<Arc<dyn Tunnel>>) -> Self {
         Self { tunnel, ..self }
     }
 
@@ -72,7 +72,7 @@ impl Dialer {
         }
     }
 
-    pub fn shows_certificate(&self) -> bool {
+    pub fn has_credentials(&self) -> bool {
         self.credentials.is_some()
     }
 
@@ -93,16 +93,16 @@ impl Dialer {
 
     async fn connect(&self, address: &str) -> io::Result<Stream> {
         let address = self.prepare(address).await?;
-        let within = self.timeout(CONNECT_TIMEOUT);
+        let limit = self.timeout(CONNECT_TIMEOUT);
         if let Some(credentials) = &self.credentials {
-            match in_time(within, async { credentials.connect(connect(&address).await?).await }).await {
-                Err(error) if self.or_in_clear && speaks_no_tls(&error) => {
+            match with_timeout(limit, async { credentials.connect(connect(&address).await?).await }).await {
+                Err(error) if self.plaintext_fallback && is_plaintext_server(&error) => {
                     tracing::debug!(address, "going on without TLS");
                 }
-                secured => return secured,
+                result => return result,
             }
         }
-        Ok(Box::new(in_time(within, connect(&address)).await?))
+        Ok(Box::new(with_timeout(limit, connect(&address)).await?))
     }
 }
 
@@ -132,13 +132,13 @@ async fn connect(address: &str) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-async fn in_time<T>(within: Duration, connecting: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(within, connecting).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+async fn with_timeout<T>(limit: Duration, connecting: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout(limit, connecting).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
 #[cfg(test)]
 mod tests {
-    use access::authority::Authority;
+    use auth::authority::Authority;
     use jiff::{SignedDuration, Timestamp};
     use tokio::{io::AsyncWriteExt as _, net::TcpListener};
 
@@ -148,48 +148,48 @@ mod tests {
         Authority::new("test.local".parse().unwrap(), Timestamp::now()).unwrap()
     }
 
-    fn hold(authority: &Authority, who: &str) -> Credentials {
+    fn credentials_for(authority: &Authority, identity: &str) -> Credentials {
         let day = SignedDuration::from_hours(24);
-        Credentials::hold(&authority.issue(&who.parse().unwrap(), Timestamp::now(), day).unwrap()).unwrap()
+        Credentials::in_memory(&authority.issue(&identity.parse().unwrap(), Timestamp::now(), day).unwrap()).unwrap()
     }
 
-    /// Returns true if an mTLS client with plaintext fallback connects to a server that behaves like `answer`.
-    async fn connects(caller: &Credentials, answer: impl AsyncFn(TcpStream)) -> bool {
+    /// Returns true if an mTLS client with plaintext fallback connects to a server that behaves like `serve`.
+    async fn connects(caller: &Credentials, serve: impl AsyncFn(TcpStream)) -> bool {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let mut connector = Connector { dialer: Dialer::with(caller.clone()).or_in_clear(), address };
-        let answering = async {
+        let mut connector = Connector { dialer: Dialer::mtls(caller.clone()).with_plaintext_fallback(), address };
+        let serving = async {
             loop {
-                answer(listener.accept().await.unwrap().0).await;
+                serve(listener.accept().await.unwrap().0).await;
             }
         };
         tokio::select! {
             connected = connector.call(Uri::from_static("http://member")) => connected.is_ok(),
-            () = answering => unreachable!("it answers for ever"),
+            () = serving => unreachable!("it answers for ever"),
         }
     }
 
     #[tokio::test]
-    async fn only_who_answers_in_clear_text_is_talked_to_without_tls() {
-        let ours = authority();
-        let ada = hold(&ours, "spiffe://test.local/admin/ada");
-        let in_clear = async |mut stream: TcpStream| {
+    async fn falls_back_only_for_a_plaintext_server() {
+        let ca = authority();
+        let ada = credentials_for(&ca, "spiffe://test.local/admin/ada");
+        let plaintext = async |mut stream: TcpStream| {
             // The SETTINGS frame that an HTTP/2 server sends before it reads anything.
             stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
             std::future::pending().await
         };
-        assert!(connects(&ada, in_clear).await);
+        assert!(connects(&ada, plaintext).await);
 
         assert!(!connects(&ada, async |stream| drop(stream)).await, "it hangs up");
         let accept = async |member: &Credentials, stream| drop(member.accept(stream).await);
-        let member = hold(&ours, "spiffe://test.local/member/one");
+        let member = credentials_for(&ca, "spiffe://test.local/member/one");
         assert!(connects(&ada, async |stream| accept(&member, stream).await).await);
-        let foreign = hold(&authority(), "spiffe://test.local/member/one");
+        let foreign = credentials_for(&authority(), "spiffe://test.local/member/one");
         assert!(
             !connects(&ada, async |stream| accept(&foreign, stream).await).await,
             "another authority vouches for it"
         );
-        let worker = hold(&ours, "spiffe://test.local/worker/one");
+        let worker = credentials_for(&ca, "spiffe://test.local/worker/one");
         assert!(!connects(&ada, async |stream| accept(&worker, stream).await).await, "it is no member");
         assert!(!connects(&ada, async |_silent| std::future::pending().await).await, "it says nothing");
     }

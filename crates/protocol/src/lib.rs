@@ -18,7 +18,7 @@ pub const FAILING_METADATA: &str = "dragnet-failing";
 
 /// Value of [`FAILING_METADATA`] for a failure that needs manual intervention. Clients that do not recognise it keep
 /// retrying.
-pub const FAILING_UNTIL_MENDED: &str = "until-mended";
+pub const FAILING_PERSISTENT: &str = "until-mended";
 
 /// Request metadata key for the expected suffix of the server's advertised address. A client of several clusters sets
 /// it so that the wrong cluster rejects the call if a name or address has been reassigned.

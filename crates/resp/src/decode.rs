@@ -6,8 +6,8 @@ use crate::{Error, inline, parse_integer};
 const MAX_LINE: usize = 64 * 1024;
 
 /// Request limits for unauthenticated clients, as in Redis.
-const UNAUTHENTICATED_ARGUMENTS: usize = 10;
-const UNAUTHENTICATED_BULK: usize = 16 * 1024;
+const MAX_UNAUTHENTICATED_ARGUMENTS: usize = 10;
+const MAX_UNAUTHENTICATED_BULK: usize = 16 * 1024;
 
 /// Size limits for one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,14 +34,14 @@ pub(crate) struct Span {
 #[derive(Debug, Default)]
 pub struct Decoder {
     /// Number of arguments still to read. Set once the array header is read.
-    missing: Option<usize>,
+    remaining: Option<usize>,
     /// Offset to resume from, relative to the start of the request.
-    at: usize,
+    offset: usize,
     /// Length of the argument that starts at `at`. Set once its header is read.
     bulk: Option<usize>,
     spans: Vec<Span>,
     /// The unquoted arguments of an inline command.
-    words: Vec<u8>,
+    inline_bytes: Vec<u8>,
 }
 
 /// The result of decoding.
@@ -50,7 +50,7 @@ pub enum Decoded<'a> {
     /// The request is incomplete. Call again with the same bytes and more appended.
     Incomplete,
     /// An empty line or array, which gets no reply.
-    Nothing { consumed: usize },
+    Empty { consumed: usize },
     /// A complete request. The next one starts at offset `consumed`.
     Request { request: Request<'a>, consumed: usize },
 }
@@ -91,40 +91,40 @@ impl<'a> Request<'a> {
 impl Decoder {
     /// Decodes the request at the start of `input`. The stream cannot be resumed after an error.
     pub fn decode<'a>(&'a mut self, input: &'a [u8], limits: &Limits) -> Result<Decoded<'a>, Error> {
-        if self.missing.is_none() {
+        if self.remaining.is_none() {
             match input.first() {
                 None => return Ok(Decoded::Incomplete),
                 Some(b'*') => {}
-                Some(_typed) => return self.typed(input),
+                Some(_inline) => return self.decode_inline(input),
             }
-            let Some((header, next)) = line(input, 0, Error::ArrayHeaderTooLong)? else {
+            let Some((header, next)) = read_line(input, 0, Error::ArrayHeaderTooLong)? else {
                 return Ok(Decoded::Incomplete);
             };
             let length = parse_integer(&header[1..]).ok_or(Error::ArrayLength)?;
-            let Ok(length) = usize::try_from(length) else { return Ok(Decoded::Nothing { consumed: next }) };
+            let Ok(length) = usize::try_from(length) else { return Ok(Decoded::Empty { consumed: next }) };
             if length > limits.arguments {
                 return Err(Error::ArrayLength);
             }
-            if length > UNAUTHENTICATED_ARGUMENTS && !limits.authenticated {
+            if length > MAX_UNAUTHENTICATED_ARGUMENTS && !limits.authenticated {
                 return Err(Error::UnauthenticatedArrayLength);
             }
             if length == 0 {
-                return Ok(Decoded::Nothing { consumed: next });
+                return Ok(Decoded::Empty { consumed: next });
             }
             self.spans.clear();
-            (self.missing, self.at) = (Some(length), next);
+            (self.remaining, self.offset) = (Some(length), next);
         }
-        if !self.arguments(input, limits)? {
+        if !self.read_arguments(input, limits)? {
             return Ok(Decoded::Incomplete);
         }
-        self.missing = None;
+        self.remaining = None;
         let request = Request { bytes: input, spans: &self.spans };
-        Ok(Decoded::Request { request, consumed: self.at })
+        Ok(Decoded::Request { request, consumed: self.offset })
     }
 
     /// Returns whether no request is partially decoded.
     pub fn is_between_requests(&self) -> bool {
-        self.missing.is_none()
+        self.remaining.is_none()
     }
 
     /// Discards any incomplete request and frees the buffers, which a long request may have grown.
@@ -134,35 +134,35 @@ impl Decoder {
 
     /// Returns the heap memory held, in bytes.
     pub fn memory(&self) -> usize {
-        self.spans.capacity() * size_of::<Span>() + self.words.capacity()
+        self.spans.capacity() * size_of::<Span>() + self.inline_bytes.capacity()
     }
 
     /// Reads the available arguments and returns whether all have arrived.
-    fn arguments(&mut self, input: &[u8], limits: &Limits) -> Result<bool, Error> {
-        let mut missing = self.missing.unwrap_or(0);
-        while missing > 0 {
+    fn read_arguments(&mut self, input: &[u8], limits: &Limits) -> Result<bool, Error> {
+        let mut remaining = self.remaining.unwrap_or(0);
+        while remaining > 0 {
             let length = match self.bulk {
                 Some(length) => length,
                 None => {
-                    let Some((header, next)) = line(input, self.at, Error::BulkHeaderTooLong)? else { break };
+                    let Some((header, next)) = read_line(input, self.offset, Error::BulkHeaderTooLong)? else { break };
                     let length = bulk_length(header, limits)?;
-                    (self.bulk, self.at) = (Some(length), next);
+                    (self.bulk, self.offset) = (Some(length), next);
                     length
                 }
             };
-            let end = self.at + length;
+            let end = self.offset + length;
             if input.len() < end + 2 {
                 break;
             }
-            self.spans.push(Span { start: self.at, end });
-            (self.bulk, self.at) = (None, end + 2); // like Redis, skip the CRLF without checking it
-            missing -= 1;
+            self.spans.push(Span { start: self.offset, end });
+            (self.bulk, self.offset) = (None, end + 2); // like Redis, skip the CRLF without checking it
+            remaining -= 1;
         }
-        self.missing = Some(missing);
-        Ok(missing == 0)
+        self.remaining = Some(remaining);
+        Ok(remaining == 0)
     }
 
-    fn typed<'a>(&'a mut self, input: &'a [u8]) -> Result<Decoded<'a>, Error> {
+    fn decode_inline<'a>(&'a mut self, input: &'a [u8]) -> Result<Decoded<'a>, Error> {
         // Redis stops searching for the newline at a NUL byte and keeps waiting for input. Do the same.
         let Some(end) = input.iter().position(|byte| matches!(byte, b'\n' | 0)).filter(|end| input[*end] == b'\n')
         else {
@@ -170,18 +170,18 @@ impl Decoder {
         };
         let line = input[..end].strip_suffix(b"\r").unwrap_or(&input[..end]);
         self.spans.clear();
-        self.words.clear();
-        inline::split(line, &mut self.words, &mut self.spans)?;
+        self.inline_bytes.clear();
+        inline::split(line, &mut self.inline_bytes, &mut self.spans)?;
         let consumed = end + 1;
         if self.spans.is_empty() {
-            return Ok(Decoded::Nothing { consumed });
+            return Ok(Decoded::Empty { consumed });
         }
-        Ok(Decoded::Request { request: Request { bytes: &self.words, spans: &self.spans }, consumed })
+        Ok(Decoded::Request { request: Request { bytes: &self.inline_bytes, spans: &self.spans }, consumed })
     }
 }
 
 /// Returns the line that starts at `at`, without its terminator, and the offset of the next line.
-fn line(input: &[u8], at: usize, too_long: Error) -> Result<Option<(&[u8], usize)>, Error> {
+fn read_line(input: &[u8], at: usize, too_long: Error) -> Result<Option<(&[u8], usize)>, Error> {
     let rest = &input[at..];
     let Some(length) = rest.iter().position(|byte| matches!(byte, b'\r' | 0)).filter(|end| rest[*end] == b'\r') else {
         return if rest.len() > MAX_LINE { Err(too_long) } else { Ok(None) };
@@ -202,7 +202,7 @@ fn bulk_length(header: &[u8], limits: &Limits) -> Result<usize, Error> {
     if length > limits.bulk {
         return Err(Error::BulkLength);
     }
-    if length > UNAUTHENTICATED_BULK && !limits.authenticated {
+    if length > MAX_UNAUTHENTICATED_BULK && !limits.authenticated {
         return Err(Error::UnauthenticatedBulkLength);
     }
     Ok(length)

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn each_reply_has_its_form_in_both_protocols() {
+    fn encodes_each_reply_type_in_resp2_and_resp3() {
         type Write = fn(&mut Reply);
         let cases: [(Write, &str, &str); 11] = [
             (|reply| reply.simple("PONG"), "+PONG\r\n", "+PONG\r\n"),
@@ -190,12 +190,12 @@ mod tests {
     }
 
     #[test]
-    fn an_error_stays_on_its_line() {
+    fn line_breaks_in_errors_become_spaces() {
         assert_eq!(written(Protocol::Resp2, |reply| reply.error("ERR a\r\nb ")), "-ERR a  b \r\n");
     }
 
     #[test]
-    fn sizes_beyond_the_wire_are_told_as_the_largest() {
+    fn unsigned_saturates_at_i64_max() {
         assert_eq!(written(Protocol::Resp2, |reply| reply.unsigned(u64::MAX)), format!(":{}\r\n", i64::MAX));
     }
 }

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_byte_that_is_no_text_is_told_as_it_came() {
+    fn reply_contains_the_offending_byte_verbatim() {
         assert_eq!(Error::NotABulk(0xff).reply(), b"ERR Protocol error: expected '$', got '\xff'");
         assert_eq!(Error::BulkLength.reply(), b"ERR Protocol error: invalid bulk length");
     }

@@ -6,12 +6,12 @@
 use std::ops::Range;
 
 /// Maximum number of digits in a key length.
-const MOST_DIGITS: usize = 5;
+const MAX_DIGITS: usize = 5;
 
 /// Parses `*2 $3 GET $n key` at the start of `input`. Returns the key's range and the offset just past the request, or
 /// `None` for any other or incomplete input.
 #[inline]
-pub fn plain_get(input: &[u8]) -> Option<(Range<usize>, usize)> {
+pub fn parse_get(input: &[u8]) -> Option<(Range<usize>, usize)> {
     const HEAD: &[u8] = b"*2\r\n$3\r\n";
     let rest = input.strip_prefix(HEAD)?;
     let (name, rest) = rest.split_at_checked(3)?;
@@ -23,7 +23,7 @@ pub fn plain_get(input: &[u8]) -> Option<(Range<usize>, usize)> {
     while let Some(digit) = rest.get(digits).map(|byte| byte.wrapping_sub(b'0')).filter(|digit| *digit <= 9) {
         length = length * 10 + usize::from(digit);
         digits += 1;
-        if digits > MOST_DIGITS {
+        if digits > MAX_DIGITS {
             return None; // longer than any key
         }
     }
@@ -43,20 +43,20 @@ mod tests {
     use super::*;
     use crate::{Decoded, Decoder, Limits, write_request};
 
-    const OPEN: Limits = Limits { authenticated: true, arguments: 1024 * 1024, bulk: 512 * 1024 * 1024 };
+    const AUTHENTICATED: Limits = Limits { authenticated: true, arguments: 1024 * 1024, bulk: 512 * 1024 * 1024 };
 
     fn get(input: &str) -> Option<&str> {
-        plain_get(input.as_bytes()).map(|(key, _)| &input[key])
+        parse_get(input.as_bytes()).map(|(key, _)| &input[key])
     }
 
     #[test]
-    fn a_get_is_known_in_any_case_and_only_whole() {
+    fn parses_only_complete_gets_in_any_case() {
         assert_eq!(get("*2\r\n$3\r\nGET\r\n$1\r\na\r\n"), Some("a"));
         assert_eq!(get("*2\r\n$3\r\nget\r\n$0\r\n\r\n"), Some(""));
-        let whole = "*2\r\n$3\r\nGeT\r\n$12\r\nabcdefghijkl\r\n";
-        assert_eq!(get(&format!("{whole}PING\r\n")), Some("abcdefghijkl"));
-        for length in 0..whole.len() {
-            assert_eq!(get(&whole[..length]), None, "{length}");
+        let complete = "*2\r\n$3\r\nGeT\r\n$12\r\nabcdefghijkl\r\n";
+        assert_eq!(get(&format!("{complete}PING\r\n")), Some("abcdefghijkl"));
+        for length in 0..complete.len() {
+            assert_eq!(get(&complete[..length]), None, "{length}");
         }
         for other in ["*2\r\n$3\r\nSET\r\n$1\r\na\r\n", "*3\r\n$3\r\nGET\r\n$1\r\na\r\n$1\r\nb\r\n", "GET a\r\n"] {
             assert_eq!(get(other), None, "{other:?}");
@@ -64,14 +64,14 @@ mod tests {
     }
 
     #[test]
-    fn lengths_that_redis_refuses_are_left_to_the_decoder() {
+    fn invalid_lengths_fall_back_to_the_decoder() {
         for length in ["", "-1", "+1", "01", "1 ", "999999", "99999999999999999999"] {
             assert_eq!(get(&format!("*2\r\n$3\r\nGET\r\n${length}\r\na\r\n")), None, "{length:?}");
         }
     }
 
     /// A GET with a byte or two changed, so that most are nearly one.
-    fn nearly() -> impl Strategy<Value = Vec<u8>> {
+    fn mutated_get() -> impl Strategy<Value = Vec<u8>> {
         let key = prop::collection::vec(any::<u8>(), 0..120);
         let changes = prop::collection::vec(
             (any::<prop::sample::Index>(), prop::sample::select(b"*$0123-+\r\n GETget\0".to_vec())),
@@ -91,24 +91,24 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_known_is_read_as_the_decoder_reads_it(input in nearly()) {
-            if let Some((key, end)) = plain_get(&input) {
+        fn fast_path_agrees_with_the_decoder(input in mutated_get()) {
+            if let Some((key, end)) = parse_get(&input) {
                 let mut decoder = Decoder::default();
-                let decoded = decoder.decode(&input, &OPEN).expect("it is readable");
+                let decoded = decoder.decode(&input, &AUTHENTICATED).expect("it is readable");
                 let Decoded::Request { request, consumed } = decoded else { panic!("{decoded:?}") };
-                let words: Vec<&[u8]> = request.iter().collect();
-                prop_assert_eq!(words.len(), 2);
-                prop_assert!(words[0].eq_ignore_ascii_case(b"get"));
-                prop_assert_eq!((words[1], consumed), (&input[key], end));
+                let arguments: Vec<&[u8]> = request.iter().collect();
+                prop_assert_eq!(arguments.len(), 2);
+                prop_assert!(arguments[0].eq_ignore_ascii_case(b"get"));
+                prop_assert_eq!((arguments[1], consumed), (&input[key], end));
             }
         }
 
         #[test]
-        fn a_get_as_clients_write_it_is_known(key in prop::collection::vec(any::<u8>(), 0..2000)) {
+        fn parses_every_get_that_clients_encode(key in prop::collection::vec(any::<u8>(), 0..2000)) {
             let mut bytes = Vec::new();
             write_request([b"GET".as_slice(), &key].into_iter(), &mut bytes);
             let end = bytes.len();
-            prop_assert_eq!(plain_get(&bytes).map(|(found, end)| (bytes[found].to_vec(), end)), Some((key, end)));
+            prop_assert_eq!(parse_get(&bytes).map(|(found, end)| (bytes[found].to_vec(), end)), Some((key, end)));
         }
     }
 }

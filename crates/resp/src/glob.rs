@@ -8,19 +8,19 @@
 pub fn glob_matches(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
     let (mut p, mut t) = (0, 0);
     // pattern offset after the last star, and text offset where that star's match ends
-    let mut retry: Option<(usize, usize)> = None;
+    let mut backtrack: Option<(usize, usize)> = None;
     while t < text.len() {
         if pattern.get(p) == Some(&b'*') {
             p += 1;
-            retry = Some((p, t));
+            backtrack = Some((p, t));
             continue;
         }
-        match one(&pattern[p..], text[t], ignore_case) {
+        match match_element(&pattern[p..], text[t], ignore_case) {
             Some(length) => (p, t) = (p + length, t + 1),
-            None => match retry {
+            None => match backtrack {
                 Some((after_star, taken)) => {
                     (p, t) = (after_star, taken + 1);
-                    retry = Some((after_star, t));
+                    backtrack = Some((after_star, t));
                 }
                 None => return false,
             },
@@ -36,22 +36,22 @@ pub fn literal_prefix(pattern: &[u8]) -> &[u8] {
 }
 
 /// Returns the length of the first element of `pattern` if it matches `byte`.
-fn one(pattern: &[u8], byte: u8, ignore_case: bool) -> Option<usize> {
+fn match_element(pattern: &[u8], byte: u8, ignore_case: bool) -> Option<usize> {
     match pattern {
         [] => None,
         [b'?', ..] => Some(1),
         [b'[', class @ ..] => {
-            let (matched, length) = in_class(class, byte, ignore_case);
+            let (matched, length) = match_class(class, byte, ignore_case);
             matched.then_some(1 + length)
         }
-        [b'\\', literal, ..] => same(*literal, byte, ignore_case).then_some(2),
-        [literal, ..] => same(*literal, byte, ignore_case).then_some(1),
+        [b'\\', literal, ..] => bytes_equal(*literal, byte, ignore_case).then_some(2),
+        [literal, ..] => bytes_equal(*literal, byte, ignore_case).then_some(1),
     }
 }
 
 /// Matches `byte` against a character class, given without its `[`. Also returns the class's length, including the `]`
 /// if there is one.
-fn in_class(class: &[u8], byte: u8, ignore_case: bool) -> (bool, usize) {
+fn match_class(class: &[u8], byte: u8, ignore_case: bool) -> (bool, usize) {
     let negated = class.first() == Some(&b'^');
     let mut at = usize::from(negated);
     let mut matched = false;
@@ -73,7 +73,7 @@ fn in_class(class: &[u8], byte: u8, ignore_case: bool) -> (bool, usize) {
                 at += 3;
             }
             [literal, ..] => {
-                matched |= same(literal, byte, ignore_case);
+                matched |= bytes_equal(literal, byte, ignore_case);
                 at += 1;
             }
         }
@@ -81,7 +81,7 @@ fn in_class(class: &[u8], byte: u8, ignore_case: bool) -> (bool, usize) {
     (matched != negated, at)
 }
 
-fn same(a: u8, b: u8, ignore_case: bool) -> bool {
+fn bytes_equal(a: u8, b: u8, ignore_case: bool) -> bool {
     if ignore_case { a.eq_ignore_ascii_case(&b) } else { a == b }
 }
 
@@ -94,14 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn stars_and_question_marks_stand_for_bytes() {
+    fn wildcards_match_bytes() {
         assert!(matches("*", "") && matches("*", "abc") && matches("a*c", "abbc") && matches("a*b*c", "aXbYbZc"));
         assert!(matches("h?llo", "hello") && !matches("h?llo", "hllo") && !matches("a*c", "abd") && !matches("", "a"));
         assert!(matches("**a**", "bab") && matches("", ""));
     }
 
     #[test]
-    fn classes_hold_single_bytes_and_ranges() {
+    fn classes_match_bytes_and_ranges() {
         assert!(matches("h[ae]llo", "hallo") && !matches("h[ae]llo", "hillo"));
         assert!(matches("[a-c]x", "bx") && matches("[c-a]x", "bx") && !matches("[a-c]x", "dx"));
         assert!(matches("[^a]", "b") && !matches("[^a]", "a"));
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_class_without_an_end_takes_the_rest_of_the_pattern() {
+    fn unterminated_class_extends_to_the_end_of_the_pattern() {
         assert!(matches("[ab", "b") && !matches("[ab", "c") && matches("[", "") == matches("[", "x"));
     }
 
@@ -119,18 +119,18 @@ mod tests {
     }
 
     #[test]
-    fn case_is_ignored_when_asked() {
+    fn matches_case_insensitively_on_request() {
         assert!(glob_matches(b"MAX*[A-C]", b"maxmemory-b", true) && !glob_matches(b"MAX*", b"max", false));
     }
 
     #[test]
-    fn many_stars_cost_no_more_than_pattern_times_text() {
+    fn many_stars_do_not_backtrack_exponentially() {
         let pattern = "a*".repeat(2_000) + "b";
         assert!(!matches(&pattern, &"a".repeat(60_000)));
     }
 
     #[test]
-    fn the_prefix_ends_where_the_pattern_begins_to_vary() {
+    fn literal_prefix_ends_at_the_first_wildcard() {
         assert_eq!(literal_prefix(b"user:12*"), b"user:12");
         assert_eq!(literal_prefix(b"*"), b"");
         assert_eq!(literal_prefix(b"plain"), b"plain");

@@ -110,13 +110,13 @@ mod tests {
     }
 
     #[test]
-    fn blanks_separate_words() {
+    fn whitespace_separates_words() {
         assert_eq!(words("  GET\t key ").unwrap(), [b"GET".to_vec(), b"key".to_vec()]);
         assert_eq!(words("   ").unwrap(), [b""; 0]);
     }
 
     #[test]
-    fn quotes_keep_blanks_and_escapes_stand_for_bytes() {
+    fn quotes_preserve_whitespace_and_decode_escapes() {
         assert_eq!(words(r#"ECHO "a b\n\x00\q""#).unwrap()[1], b"a b\n\0q");
         assert_eq!(words(r"ECHO 'a \n\' b'").unwrap()[1], br"a \n' b");
         assert_eq!(words(r#"ECHO """#).unwrap()[1], b"");
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quote_must_end_and_a_blank_must_follow() {
+    fn rejects_unbalanced_quotes() {
         for line in [r#"GET "key"#, "GET 'key", r#"GET "a"b"#, "GET 'a'b", r#"GET "a\"#] {
             assert_eq!(words(line), Err(Error::UnbalancedQuotes), "{line}");
         }

@@ -19,7 +19,7 @@ mod slot;
 pub use decode::{Decoded, Decoder, Limits, Request};
 pub use encode::{Protocol, Reply, write_request};
 pub use error::Error;
-pub use get::plain_get;
+pub use get::parse_get;
 pub use glob::{glob_matches, literal_prefix};
 pub use number::parse_integer;
 pub use slot::{HASH_SLOTS, hash_slot};

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_that_only_look_like_numbers_are_refused() {
+    fn rejects_non_canonical_integers() {
         for text in ["", "-", "+1", "01", "-0", " 1", "1 ", "1a", "a", "9223372036854775808", "-9223372036854775809"] {
             assert_eq!(parse_integer(text.as_bytes()), None, "{text:?}");
         }
@@ -56,7 +56,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_number_survives_writing_and_reading(value: i64) {
+        fn integers_round_trip(value: i64) {
             let mut text = Vec::new();
             push_integer(&mut text, value);
             prop_assert_eq!(String::from_utf8_lossy(&text), value.to_string());
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ends_of_the_range_are_numbers() {
+    fn parses_boundary_values() {
         for value in [i64::MIN, -1, 0, 1, i64::MAX] {
             assert_eq!(parse_integer(value.to_string().as_bytes()), Some(value));
         }

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_examples_of_the_specification_hold() {
+    fn matches_the_specification_examples() {
         assert_eq!(crc16(b"123456789"), 0x31c3);
         assert_eq!(hash_slot(b"foo"), 12182);
         assert_eq!(hash_slot(b""), 0);
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_tag_is_no_tag() {
+    fn empty_or_unterminated_tag_is_ignored() {
         assert_eq!(hash_slot(b"foo{}{bar}"), crc16(b"foo{}{bar}") % HASH_SLOTS);
         assert_eq!(hash_slot(b"foo{bar"), crc16(b"foo{bar") % HASH_SLOTS);
         assert_eq!(hash_slot(b"foo}bar{"), crc16(b"foo}bar{") % HASH_SLOTS);

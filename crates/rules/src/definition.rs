@@ -61,9 +61,10 @@ impl Definition {
     /// and `false` are booleans, and anything else is a string.
     pub fn new(name: &str, value: &str) -> Result<Self, DefinitionError> {
         let is_letter = |byte: u8| byte.is_ascii_alphabetic() || byte == b'_';
-        let fits = name.bytes().all(|byte| is_letter(byte) || byte.is_ascii_digit()) && name.len() <= MAX_NAME_BYTES;
+        let is_valid =
+            name.bytes().all(|byte| is_letter(byte) || byte.is_ascii_digit()) && name.len() <= MAX_NAME_BYTES;
         let name = name.to_owned();
-        if !fits || !name.bytes().next().is_some_and(is_letter) {
+        if !is_valid || !name.bytes().next().is_some_and(is_letter) {
             return Err(DefinitionError::Name { name });
         }
         if KEYWORDS.split_ascii_whitespace().any(|keyword| keyword == name) {
@@ -103,8 +104,8 @@ impl Definition {
             DefinedValue::Integer(i64::MIN) => format!("({} - 1)", i64::MIN + 1),
             DefinedValue::Integer(number) if *number < 0 => format!("({number})"),
             DefinedValue::Integer(number) => number.to_string(),
-            DefinedValue::Float(number) if number.is_sign_negative() => format!("({})", with_point(*number)),
-            DefinedValue::Float(number) => with_point(*number),
+            DefinedValue::Float(number) if number.is_sign_negative() => format!("({})", format_float(*number)),
+            DefinedValue::Float(number) => format_float(*number),
             DefinedValue::Boolean(value) => u8::from(*value).to_string(),
         }
     }
@@ -127,7 +128,7 @@ impl fmt::Display for Definition {
         match value {
             DefinedValue::Text(text) => write!(f, "{name}={text}"),
             DefinedValue::Integer(number) => write!(f, "{name}={number}"),
-            DefinedValue::Float(number) => write!(f, "{name}={}", with_point(*number)),
+            DefinedValue::Float(number) => write!(f, "{name}={}", format_float(*number)),
             DefinedValue::Boolean(value) => write!(f, "{name}={value}"),
         }
     }
@@ -136,7 +137,7 @@ impl fmt::Display for Definition {
 /// Substitutes the variables' values into the sources. Returns the names of unused variables.
 ///
 /// The sources must compile with these variables. They then also compile with the constants.
-pub fn write_constants<'d>(sources: &mut [RulesetSource], definitions: &'d [Definition]) -> Vec<&'d str> {
+pub fn substitute_variables<'d>(sources: &mut [RulesetSource], definitions: &'d [Definition]) -> Vec<&'d str> {
     let constants: Vec<_> = definitions.iter().map(|it| (it.name(), it.constant())).collect();
     let constants: Vec<_> = constants.iter().map(|(name, constant)| (*name, constant.as_str())).collect();
     let mut used = BTreeSet::new();
@@ -150,7 +151,7 @@ pub fn write_constants<'d>(sources: &mut [RulesetSource], definitions: &'d [Defi
 }
 
 /// Formats a float with a decimal point, so that it is not parsed as an integer.
-fn with_point(number: f64) -> String {
+fn format_float(number: f64) -> String {
     let digits = number.to_string();
     if digits.contains('.') { digits } else { digits + ".0" }
 }
@@ -166,7 +167,7 @@ fn is_integer(text: &str) -> bool {
 
 fn is_float(text: &str) -> bool {
     let number = text.strip_prefix('-').unwrap_or(text);
-    number.split_once('.').is_some_and(|(whole, part)| !whole.is_empty() && is_digits(whole) && is_digits(part))
+    number.split_once('.').is_some_and(|(whole, fraction)| !whole.is_empty() && is_digits(whole) && is_digits(fraction))
 }
 
 fn quoted(text: &str) -> String {

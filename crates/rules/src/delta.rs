@@ -44,7 +44,7 @@ pub struct Program {
 }
 
 /// Returns the owner of every rule in a version, including private rules.
-pub fn owner(artifact: &RulesetArtifact) -> Owners {
+pub fn all_owners(artifact: &RulesetArtifact) -> Owners {
     owners(artifact, |_| true)
 }
 

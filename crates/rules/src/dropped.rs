@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
-use types::LeftOut;
+use types::SkippedSource;
 
 use crate::{LoadedSource, Problem, Severity, Statement, load::Expanded, statements};
 
@@ -35,7 +35,7 @@ impl Dropped {
     }
 
     /// Drops a statement, and reports the reason at the statement's start.
-    pub fn because(source: &LoadedSource, statement: &Statement<'_>, reason: impl Into<String>) -> Self {
+    pub fn with_reason(source: &LoadedSource, statement: &Statement<'_>, reason: impl Into<String>) -> Self {
         let head = statement.text.find(['{', '\n']).unwrap_or(statement.text.len());
         let start = statement.range.start;
         Self::new(statement, Problem::at(source, Severity::Error, reason, start..start + head))
@@ -44,21 +44,21 @@ impl Dropped {
 
 impl Skipped {
     /// Returns whether any rule of the source remains.
-    pub fn keeps_a_rule_of(&self, source: &LoadedSource) -> bool {
+    pub fn keeps_any_rule(&self, source: &LoadedSource) -> bool {
         source.without(&self.dropped, str::to_owned).rules().next().is_some()
     }
 
     /// Drops a whole source, for a problem that cannot be traced to a statement.
-    pub fn everything(source: &LoadedSource, problem: Problem) -> Self {
+    pub fn whole_source(source: &LoadedSource, problem: Problem) -> Self {
         let whole = Dropped { range: 0..source.text.len(), rule: None, whole_file: true, problem };
         let rules = statements(&source.text).into_iter().filter(|statement| statement.rule().is_some());
-        let rules = rules.map(|rule| Dropped::because(source, &rule, "its file is left out"));
+        let rules = rules.map(|rule| Dropped::with_reason(source, &rule, "its file is left out"));
         Self { dropped: [whole].into_iter().chain(rules).collect(), warnings: Vec::new() }
     }
 }
 
 impl LoadedSource {
-    /// Returns the source without the dropped parts, with a [`LeftOut`] comment for each appended.
+    /// Returns the source without the dropped parts, with a [`SkippedSource`] comment for each appended.
     ///
     /// The remaining text keeps its files, lines and columns. `file_name` maps a problem's file to the name to store.
     /// Ranges may overlap or be invalid, because they come from a sandboxed process.
@@ -76,16 +76,15 @@ impl LoadedSource {
         };
         let mut rest = Expanded::with_files(self.files().map(str::to_owned).collect());
         for (start, text, file, number) in self.numbered_lines() {
-            let blank =
-                |(at, letter): (usize, char)| if is_dropped(start + at) && letter != '\n' { ' ' } else { letter };
+            let blank = |(at, c): (usize, char)| if is_dropped(start + at) && c != '\n' { ' ' } else { c };
             let line: String = text.char_indices().map(blank).collect();
             if line == text || !line.trim().is_empty() {
                 rest.push(&line, file, number);
             }
         }
         for Dropped { range: _, rule, whole_file, problem } in dropped {
-            let left_out = problem.left_out_part(&file_name(&problem.file), rule.as_deref(), *whole_file);
-            rest.push(&left_out.remark(), 0, problem.line);
+            let skipped = problem.to_skipped_part(&file_name(&problem.file), rule.as_deref(), *whole_file);
+            rest.push(&skipped.to_comment(), 0, problem.line);
         }
         rest.finish(self.namespace.clone())
     }
@@ -93,19 +92,19 @@ impl LoadedSource {
 
 /// Returns the replacement for a file that cannot be loaded: a comment, and for each rule an invalid one with the same
 /// name and line. Rules that depend on them are then dropped as usual.
-pub(crate) fn placeholders(text: &str, left_out: &LeftOut) -> String {
-    let mut written = String::new();
+pub(crate) fn placeholders(text: &str, skipped: &SkippedSource) -> String {
+    let mut output = String::new();
     let mut done = 0;
     for statement in statements(text) {
         let crate::StatementKind::Rule { name, is_global } = statement.kind else { continue };
-        written.extend(text[done..statement.range.start].matches('\n'));
+        output.extend(text[done..statement.range.start].matches('\n'));
         done = statement.range.start;
         let modifier = if is_global { "global " } else { "" };
-        let name: String = name.chars().filter(|letter| letter.is_ascii_alphanumeric() || *letter == '_').collect();
-        written.push_str(&format!("{modifier}rule {name} {{ condition: {PLACEHOLDER} }} "));
+        let name: String = name.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '_').collect();
+        output.push_str(&format!("{modifier}rule {name} {{ condition: {PLACEHOLDER} }} "));
     }
-    if !written.is_empty() {
-        written.push('\n');
+    if !output.is_empty() {
+        output.push('\n');
     }
-    written + &left_out.remark()
+    output + &skipped.to_comment()
 }

@@ -5,22 +5,22 @@
 
 use std::{borrow::Cow, ops::Range};
 
-use crate::lexical::{Kind, Lexeme, Lexer, metadata_texts};
+use crate::lexer::{Kind, Lexeme, Lexer, invalid_metadata};
 
 /// Describes a file that is not rule text, with a hint on what to do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Foreign {
-    pub what: &'static str,
-    pub way_out: &'static str,
+pub struct NotRuleText {
+    pub description: &'static str,
+    pub hint: &'static str,
 }
 
 /// Placeholder for an invalid byte during lexing. Valid rules contain it only in comments and quotes.
-const STAND_IN: u8 = 1;
+const PLACEHOLDER_BYTE: u8 = 1;
 
 /// Detects formats that are often mistaken for rule text: archives, compiled rules and UTF-16.
-pub(crate) fn foreign(bytes: &[u8]) -> Option<Foreign> {
-    const UNPACK: &str = "unpack it, and give the files that were in it";
-    const SAVE: &str = "save it as UTF-8; PowerShell does with `Out-File -Encoding utf8`";
+pub(crate) fn detect_non_text(bytes: &[u8]) -> Option<NotRuleText> {
+    const EXTRACT_HINT: &str = "unpack it, and give the files that were in it";
+    const UTF8_HINT: &str = "save it as UTF-8; PowerShell does with `Out-File -Encoding utf8`";
     const ARCHIVES: [(&[u8], &str); 7] = [
         (b"PK\x03\x04", "it is a zip archive"),
         (b"\x1f\x8b", "it is packed with gzip"),
@@ -30,68 +30,68 @@ pub(crate) fn foreign(bytes: &[u8]) -> Option<Foreign> {
         (b"7z\xbc\xaf\x27\x1c", "it is a 7z archive"),
         (b"Rar!\x1a\x07", "it is a rar archive"),
     ];
-    if let Some((_, what)) = ARCHIVES.iter().find(|(start, _)| bytes.starts_with(start)) {
-        return Some(Foreign { what, way_out: UNPACK });
+    if let Some((_, description)) = ARCHIVES.iter().find(|(start, _)| bytes.starts_with(start)) {
+        return Some(NotRuleText { description, hint: EXTRACT_HINT });
     }
     if bytes.get(257..262) == Some(&b"ustar"[..]) {
-        return Some(Foreign { what: "it is a tar archive", way_out: UNPACK });
+        return Some(NotRuleText { description: "it is a tar archive", hint: EXTRACT_HINT });
     }
     // Compiled rules of libyara (`YARA` followed by binary data) or YARA-X.
     if bytes
         .strip_prefix(b"YARA")
         .is_some_and(|rest| rest.starts_with(b"-X") || rest.first().is_some_and(|&byte| byte < b' '))
     {
-        let way_out = "give the text that they were compiled from";
-        return Some(Foreign { what: "it holds compiled rules", way_out });
+        let hint = "give the text that they were compiled from";
+        return Some(NotRuleText { description: "it holds compiled rules", hint });
     }
     let is_utf16 = matches!(
         bytes,
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=127, 0, 1..=127, 0, ..] | [0, 1..=127, 0, 1..=127, ..]
     );
-    is_utf16.then_some(Foreign { what: "it is UTF-16", way_out: SAVE })
+    is_utf16.then_some(NotRuleText { description: "it is UTF-16", hint: UTF8_HINT })
 }
 
 /// Decodes a file, or returns the offset of the first byte that cannot be decoded.
 ///
 /// With `is_lossy`, a stray byte outside comments and quotes becomes U+FFFD, which invalidates only its own rule.
-pub(crate) fn text_of(bytes: &[u8], is_lossy: bool) -> Result<String, usize> {
+pub(crate) fn decode(bytes: &[u8], is_lossy: bool) -> Result<String, usize> {
     // Windows editors add a byte order mark, which libyara rejects.
     let rest = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     let text = match std::str::from_utf8(rest) {
         Ok(text) if !rest.contains(&0) => Cow::Borrowed(text),
-        _ => Cow::Owned(escaped(rest, is_lossy).map_err(|at| at + bytes.len() - rest.len())?),
+        _ => Cow::Owned(decode_invalid(rest, is_lossy).map_err(|at| at + bytes.len() - rest.len())?),
     };
     // Convert classic Mac line endings. Otherwise a line comment would extend to the end of the file.
     let text = if text.contains('\n') { text } else { Cow::Owned(text.replace('\r', "\n")) };
-    Ok(readable_metadata(&text).into_owned())
+    Ok(sanitize_metadata(&text).into_owned())
 }
 
 /// Decodes `bytes`, escaping or replacing NUL bytes and invalid UTF-8.
-fn escaped(bytes: &[u8], is_lossy: bool) -> Result<String, usize> {
-    let mut shadow = String::with_capacity(bytes.len());
-    let mut odd = Vec::new();
+fn decode_invalid(bytes: &[u8], is_lossy: bool) -> Result<String, usize> {
+    let mut masked = String::with_capacity(bytes.len());
+    let mut invalid = Vec::new();
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
             if c == '\0' {
-                odd.push(shadow.len());
+                invalid.push(masked.len());
             }
-            shadow.push(if c == '\0' { char::from(STAND_IN) } else { c });
+            masked.push(if c == '\0' { char::from(PLACEHOLDER_BYTE) } else { c });
         }
-        odd.extend(shadow.len()..shadow.len() + chunk.invalid().len());
-        shadow.extend(chunk.invalid().iter().map(|_| char::from(STAND_IN)));
+        invalid.extend(masked.len()..masked.len() + chunk.invalid().len());
+        masked.extend(chunk.invalid().iter().map(|_| char::from(PLACEHOLDER_BYTE)));
     }
-    let mut lexemes = Lexer::new(&shadow).peekable();
-    let mut text = String::with_capacity(bytes.len() + 4 * odd.len());
+    let mut lexemes = Lexer::new(&masked).peekable();
+    let mut text = String::with_capacity(bytes.len() + 4 * invalid.len());
     let mut done = 0;
-    for at in odd {
+    for at in invalid {
         while lexemes.next_if(|lexeme| lexeme.range.end <= at).is_some() {}
-        text.push_str(&shadow[done..at]);
+        text.push_str(&masked[done..at]);
         done = at + 1;
         match lexemes.peek().filter(|lexeme| lexeme.range.start <= at) {
             // In a comment.
             None => text.push('\u{fffd}'),
-            Some(Lexeme { kind, range }) if is_quoted(*kind, &shadow[range.clone()]) => {
-                let backslashes = shadow[range.start..at].bytes().rev().take_while(|&byte| byte == b'\\').count();
+            Some(Lexeme { kind, range }) if is_quoted(*kind, &masked[range.clone()]) => {
+                let backslashes = masked[range.start..at].bytes().rev().take_while(|&byte| byte == b'\\').count();
                 // An unpaired backslash has already started the escape.
                 text.push_str(if backslashes % 2 == 0 { "\\x" } else { "x" });
                 text.push_str(&format!("{:02x}", bytes[at]));
@@ -100,46 +100,46 @@ fn escaped(bytes: &[u8], is_lossy: bool) -> Result<String, usize> {
             Some(_) => return Err(at),
         }
     }
-    text.push_str(&shadow[done..]);
+    text.push_str(&masked[done..]);
     Ok(text)
 }
 
 /// Returns whether a lexeme is a string or a regular expression.
-fn is_quoted(kind: Kind, piece: &str) -> bool {
-    kind == Kind::Quoted || (kind == Kind::Other && piece.starts_with('/'))
+fn is_quoted(kind: Kind, token: &str) -> bool {
+    kind == Kind::Quoted || (kind == Kind::Other && token.starts_with('/'))
 }
 
 /// Rewrites metadata strings so that their values are valid UTF-8.
 ///
 /// libyara's metadata is bytes, and the bindings abort the process if it is not UTF-8. Invalid values keep their
 /// escapes literally, so `caf\xe9` becomes 7 characters. Apply this before checking the rules or computing digests.
-pub fn readable_metadata(text: &str) -> Cow<'_, str> {
-    let wrong = metadata_texts(text);
-    if wrong.is_empty() {
+pub fn sanitize_metadata(text: &str) -> Cow<'_, str> {
+    let invalid = invalid_metadata(text);
+    if invalid.is_empty() {
         return Cow::Borrowed(text);
     }
-    let mut readable = String::with_capacity(text.len() + 64);
+    let mut sanitized = String::with_capacity(text.len() + 64);
     let mut done = 0;
-    for Range { start, end } in wrong {
-        readable.push_str(&text[done..start]);
-        readable.push_str(&with_escapes_written_out(&text[start..end]));
+    for Range { start, end } in invalid {
+        sanitized.push_str(&text[done..start]);
+        sanitized.push_str(&double_high_escapes(&text[start..end]));
         done = end;
     }
-    readable.push_str(&text[done..]);
-    Cow::Owned(readable)
+    sanitized.push_str(&text[done..]);
+    Cow::Owned(sanitized)
 }
 
-fn with_escapes_written_out(quoted: &str) -> String {
-    let mut written = String::with_capacity(quoted.len() + 16);
+fn double_high_escapes(quoted: &str) -> String {
+    let mut output = String::with_capacity(quoted.len() + 16);
     let mut rest = quoted;
     while let Some(at) = rest.find('\\') {
-        written.push_str(&rest[..at]);
+        output.push_str(&rest[..at]);
         let escape = &rest[at..];
         let is_high = matches!(escape.as_bytes(), [_, b'x', b'8'..=b'9' | b'a'..=b'f' | b'A'..=b'F', ..]);
         let length = escape.char_indices().nth(2).map_or(escape.len(), |(at, _)| at);
-        written.push_str(if is_high { "\\" } else { "" });
-        written.push_str(&escape[..length]);
+        output.push_str(if is_high { "\\" } else { "" });
+        output.push_str(&escape[..length]);
         rest = &escape[length..];
     }
-    written + rest
+    output + rest
 }

@@ -9,20 +9,20 @@
 //!                        └──split──► RulesetArtifact ──program(to, from)──► Program ──► engine::compile
 //! ```
 
+mod dedup_includes;
 mod definition;
 mod delta;
-mod diagnose;
+mod diagnostics;
+mod directory;
 mod dropped;
 mod encoding;
-mod folder;
-mod gate;
-mod gather;
-mod lexical;
+mod file_type;
+mod lexer;
 mod load;
-mod needs;
-mod once;
+mod load_yara_cli;
 mod outline;
 mod parallel;
+mod preconditions;
 mod sets;
 mod split;
 mod statement;
@@ -32,18 +32,20 @@ mod units;
 mod variables;
 mod yara_x;
 
-pub use definition::{DefinedValue, Definition, DefinitionError, write_constants};
-pub use delta::{Owners, Program, owner, program};
-pub use diagnose::{MAX_PROBLEMS, Problem, Severity, render};
+pub use dedup_includes::{recompute_units, split_loaded};
+pub use definition::{DefinedValue, Definition, DefinitionError, substitute_variables};
+pub use delta::{Owners, Program, all_owners, program};
+pub use diagnostics::{MAX_PROBLEMS, Problem, Severity, render};
+pub use directory::SymlinkPolicy;
 pub use dropped::{Dropped, PLACEHOLDER, Skipped};
-pub use encoding::{Foreign, readable_metadata};
-pub use folder::Links;
-pub use gather::{Gathered, GatheredSource, IncludeProblem, RuleFile, gather};
-pub use lexical::{MAX_NESTING, MAX_TEXT_BYTES, mentions, refusals, rule_names, unclosed, xor_patterns};
-pub use load::{Folder, LoadError, LoadedSource, MAX_INCLUDE_DEPTH, Origin, load, load_noting};
-pub use needs::{Comparison, Literal, Need, Operator, Piece, Requirement, Shown, Test, Text, Value};
-pub use once::{split_again, split_loaded};
-pub use outline::{PatternOutline, RuleOutline, outline, reworded};
+pub use encoding::{NotRuleText, sanitize_metadata};
+pub use lexer::{MAX_NESTING, MAX_TEXT_BYTES, mentions, rule_names, unclosed, unsafe_syntax, xor_patterns};
+pub use load::{LoadError, LoadedSource, MAX_INCLUDE_DEPTH, Origin, RuleLoader, load, load_with_warnings};
+pub use load_yara_cli::{IncludeProblem, RuleFile, YaraCliSource, YaraCliSources, load_yara_cli};
+pub use outline::{PatternOutline, RuleOutline, outline, rename_patterns};
+pub use preconditions::{
+    Comparison, Literal, Operator, Piece, Precondition, PreconditionDisplay, Requirement, Test, TextVariable, Value,
+};
 pub use sets::{MAX_SET_MEMBERS, oversized_sets};
 pub use split::split;
 pub use statement::{Statement, StatementKind, statements};
@@ -54,7 +56,7 @@ pub use variables::{Replaced, replace_variables};
 pub use yara_x::{YaraXFeature, yara_x_feature};
 
 /// A hash of this crate's source. Cached preconditions are valid only for the same value.
-pub const PROVER: &str = env!("DRAGNET_PROVER");
+pub const ANALYZER_VERSION: &str = env!("DRAGNET_PROVER");
 
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use crate::lexical::{Kind, Lexeme, Lexer};
+use crate::lexer::{Kind, Lexeme, Lexer};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RuleOutline {
@@ -73,11 +73,11 @@ fn rule(text: &str, mut rule: RuleOutline, lexemes: &mut Lexer<'_>) -> RuleOutli
         rule.range.end = range.end;
         let word = &text[before.1.clone()];
         match kind {
-            Kind::Mark(b'}') if section == Section::Condition => {
+            Kind::Punct(b'}') if section == Section::Condition => {
                 rule.condition.end = range.start;
                 break;
             }
-            Kind::Mark(b':') if section != Section::Condition => match word {
+            Kind::Punct(b':') if section != Section::Condition => match word {
                 "meta" => section = Section::Meta,
                 "strings" => section = Section::Strings,
                 "condition" => {
@@ -87,7 +87,7 @@ fn rule(text: &str, mut rule: RuleOutline, lexemes: &mut Lexer<'_>) -> RuleOutli
                 _ => {}
             },
             _ if section == Section::Strings && word == "=" && text[before.0.clone()].starts_with('$') => {
-                let is_hex = kind == Kind::Mark(b'{');
+                let is_hex = kind == Kind::Punct(b'{');
                 rule.patterns.push(PatternOutline { name: before.0.clone(), value: range.clone(), is_hex });
             }
             _ => {}
@@ -98,7 +98,7 @@ fn rule(text: &str, mut rule: RuleOutline, lexemes: &mut Lexer<'_>) -> RuleOutli
 }
 
 /// Returns the text with new names for the patterns that start at the given offsets.
-pub fn reworded(text: &str, rules: &[RuleOutline], patterns: &BTreeMap<usize, String>) -> String {
+pub fn rename_patterns(text: &str, rules: &[RuleOutline], patterns: &BTreeMap<usize, String>) -> String {
     let mut result = String::with_capacity(text.len());
     let mut done = 0;
     let mut replace = |range: Range<usize>, by: &str| {
@@ -138,8 +138,8 @@ rule last { condition: shown }"#;
     #[test]
     fn rules_are_found_with_their_patterns() {
         let rules = outline(TEXT);
-        let told: Vec<_> = rules.iter().map(|rule| (rule.name.as_str(), rule.is_private)).collect();
-        assert_eq!(told, [("hidden", true), ("shown", false), ("last", false)]);
+        let summary: Vec<_> = rules.iter().map(|rule| (rule.name.as_str(), rule.is_private)).collect();
+        assert_eq!(summary, [("hidden", true), ("shown", false), ("last", false)]);
         let patterns: Vec<_> =
             rules[1].patterns.iter().map(|pattern| (&TEXT[pattern.name.clone()], pattern.is_hex)).collect();
         assert_eq!(patterns, [("$a", false), ("$h", true), ("$", false)]);
@@ -152,6 +152,6 @@ rule last { condition: shown }"#;
         let rules = outline(TEXT);
         let patterns = BTreeMap::from([(rules[1].patterns[2].name.start, "$0".to_owned())]);
         let expected = TEXT.replace("$ =", "$0 =");
-        assert_eq!(reworded(TEXT, &rules, &patterns), expected);
+        assert_eq!(rename_patterns(TEXT, &rules, &patterns), expected);
     }
 }

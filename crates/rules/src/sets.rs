@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::{SyntaxProblem, lexical::rule_places, split::members, syntax::wildcard_prefixes};
+use crate::{SyntaxProblem, lexer::rule_name_spans, split::members, syntax::wildcard_prefixes};
 
 /// Maximum total number of members in the wildcard rule sets of one source.
 pub const MAX_SET_MEMBERS: usize = 250_000;
 
 /// Returns a problem for the wildcard rule set that takes the total past [`MAX_SET_MEMBERS`], and for each later one.
 pub fn oversized_sets(text: &str) -> Vec<SyntaxProblem> {
-    let mut rules = rule_places(text).peekable();
+    let mut rules = rule_name_spans(text).peekable();
     let mut earlier = BTreeMap::new();
     let mut total = 0;
     let mut problems = Vec::new();
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sets_are_refused_from_the_one_that_exceeds_the_limit() {
+    fn rejects_sets_beyond_the_member_limit() {
         let source = |sets: usize| {
             let members = (0..1000).map(|index| format!("rule a{index} {{ condition: true }}\n"));
             let sets = (0..sets).map(|index| format!("rule b{index} {{ condition: any of (a*) }}\n"));

@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use crate::{
-    lexical::{Kind, Lexeme, Lexer, inside_quotes, unclosed},
+    lexer::{Kind, Lexeme, Lexer, strip_quotes, unclosed},
     syntax::wildcard_prefixes,
     variables::uses,
 };
@@ -49,12 +49,12 @@ impl<'a> Statement<'a> {
 
     /// Returns the names of rules, modules and variables that the condition uses.
     pub fn names(&self) -> BTreeSet<&'a str> {
-        uses(self.text, |_| true).into_iter().map(|place| &self.text[place]).collect()
+        uses(self.text, |_| true).into_iter().map(|span| &self.text[span]).collect()
     }
 
     /// Returns the prefixes of the wildcard rule sets that the condition uses: `a` for `any of (a*)`.
     pub fn wildcards(&self) -> Vec<&'a str> {
-        wildcard_prefixes(self.text).into_iter().map(|place| &self.text[place]).collect()
+        wildcard_prefixes(self.text).into_iter().map(|span| &self.text[span]).collect()
     }
 
     /// Returns whether two rules differ only in names, tags, metadata, comments and white space.
@@ -71,31 +71,31 @@ impl<'a> Statement<'a> {
 pub fn statements(text: &str) -> Vec<Statement<'_>> {
     let comment = unclosed(text).filter(|open| &text[open.clone()] == "/*").map(|open| open.start);
     let mut lexer = Lexer::without_comments_from(text, comment.unwrap_or(usize::MAX));
-    let mut found = Found { text, ranges: Vec::new(), open: None };
+    let mut splitter = Splitter { text, ranges: Vec::new(), open: None };
     while let Some(lexeme) = lexer.next() {
         let (start, token) = (lexeme.range.start, &text[lexeme.range.clone()]);
         let mut ahead = lexer.clone();
         if token == "import"
             && let Some(Lexeme { kind: Kind::Quoted, range }) = ahead.next()
         {
-            found.close();
-            found.ranges.push(start..range.end);
+            splitter.close();
+            splitter.ranges.push(start..range.end);
             lexer = ahead;
-        } else if let Some((end, behind)) = header(text, token, &lexer) {
-            found.start_rule(start..end);
-            lexer = behind;
+        } else if let Some((end, after)) = header(text, token, &lexer) {
+            splitter.start_rule(start..end);
+            lexer = after;
         } else {
-            found.add(lexeme);
+            splitter.add(lexeme);
         }
     }
-    found.close();
-    let comment = comment.filter(|at| found.ranges.iter().any(|range| range.start == *at));
+    splitter.close();
+    let comment = comment.filter(|at| splitter.ranges.iter().any(|range| range.start == *at));
     let statement = |range: Range<usize>| {
         let is_commented_out = comment.is_some_and(|at| range.start >= at);
         let text = &text[range.clone()];
         Statement { range, text, kind: kind_of(text), is_commented_out }
     };
-    found.ranges.into_iter().map(statement).collect()
+    splitter.ranges.into_iter().map(statement).collect()
 }
 
 /// Reads a rule header that starts with `first`. Returns the end of the name, and a lexer positioned after it.
@@ -110,20 +110,20 @@ fn header<'a>(text: &'a str, first: &'a str, lexer: &Lexer<'a>) -> Option<(usize
         return None;
     }
     let name = lexer.next().filter(|name| name.kind == Kind::Word)?;
-    let is_header = matches!(lexer.clone().next()?.kind, Kind::Mark(b'{' | b':'));
+    let is_header = matches!(lexer.clone().next()?.kind, Kind::Punct(b'{' | b':'));
     is_header.then_some((name.range.end, lexer))
 }
 
 /// The statements that were found so far.
-struct Found<'a> {
+struct Splitter<'a> {
     text: &'a str,
     ranges: Vec<Range<usize>>,
-    open: Option<Open<'a>>,
+    open: Option<PartialStatement<'a>>,
 }
 
 /// The statement that is being read.
 #[derive(Default)]
-struct Open<'a> {
+struct PartialStatement<'a> {
     range: Range<usize>,
     previous: &'a str,
     /// Whether a header or a `{` has been seen.
@@ -133,22 +133,23 @@ struct Open<'a> {
     is_in_condition: bool,
 }
 
-impl<'a> Found<'a> {
+impl<'a> Splitter<'a> {
     fn start_rule(&mut self, header: Range<usize>) {
         // Without its misspelled or misplaced modifier, the rule would compile and mean something else.
         let modifier = self.open.take_if(|open| open.has_modifier && !open.has_body);
         self.close();
         let start = modifier.map_or(header.start, |open| open.range.start);
-        self.open = Some(Open { range: start..header.end, has_body: true, ..Open::default() });
+        self.open = Some(PartialStatement { range: start..header.end, has_body: true, ..PartialStatement::default() });
     }
 
     fn add(&mut self, Lexeme { kind, range }: Lexeme) {
         let token = &self.text[range.clone()];
-        let open = self.open.get_or_insert_with(|| Open { range: range.clone(), ..Open::default() });
+        let open =
+            self.open.get_or_insert_with(|| PartialStatement { range: range.clone(), ..PartialStatement::default() });
         open.range.end = range.end;
         open.has_body |= token == "{";
         open.has_closing_brace |= token == "}";
-        open.has_modifier |= kind == Kind::Word && (resembles_global(token) || begins_with(token, "priv"));
+        open.has_modifier |= kind == Kind::Word && (resembles_global(token) || starts_with_ignore_case(token, "priv"));
         open.is_in_condition |= (open.previous, token) == ("condition", ":");
         open.previous = token;
         if open.is_in_condition && token == "}" {
@@ -176,10 +177,10 @@ fn kind_of(text: &str) -> StatementKind<'_> {
         let previous = head.last().map(|previous| &text[previous.range.clone()]);
         match (previous, lexeme.kind) {
             (Some("import"), Kind::Quoted) => {
-                return StatementKind::Import { module: inside_quotes(&text[lexeme.range]) };
+                return StatementKind::Import { module: strip_quotes(&text[lexeme.range]) };
             }
             (Some("include"), Kind::Quoted) => return StatementKind::Include,
-            (_, Kind::Mark(b'{')) => {
+            (_, Kind::Punct(b'{')) => {
                 has_body = true;
                 break;
             }
@@ -196,15 +197,15 @@ fn kind_of(text: &str) -> StatementKind<'_> {
     };
     let is_global = head[..name].iter().any(|lexeme| resembles_global(token(lexeme)));
     let rest = &text[head[name].range.start..];
-    let end = rest.find(|letter: char| letter.is_whitespace() || matches!(letter, '{' | ':' | '/'));
+    let end = rest.find(|c: char| c.is_whitespace() || matches!(c, '{' | ':' | '/'));
     StatementKind::Rule { name: &rest[..end.unwrap_or(rest.len())], is_global }
 }
 
 fn resembles_global(word: &str) -> bool {
-    begins_with(word, "glo")
+    starts_with_ignore_case(word, "glo")
 }
 
-fn begins_with(word: &str, prefix: &str) -> bool {
+fn starts_with_ignore_case(word: &str, prefix: &str) -> bool {
     word.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
 }
 
@@ -217,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn valid_statements_are_found_whatever_they_quote() {
+    fn ignores_keywords_in_strings_and_comments() {
         let parts = [
             "import \"pe\"",
             "private global rule a : x y { meta: s = \"rule b { condition: true }\" condition: true }",
@@ -232,7 +233,7 @@ mod tests {
 
     #[test]
     fn an_invalid_rule_ends_before_the_next_one() {
-        let (before, behind) = ("rule before { condition: true }", "private rule behind { condition: true }");
+        let (before, after) = ("rule before { condition: true }", "private rule behind { condition: true }");
         for (invalid, name, is_global) in [
             ("rule a { condition: true", "a", false),
             ("rule a { strings: $a = \"open }", "a", false),
@@ -246,16 +247,17 @@ mod tests {
             ("global rul a { condition: true }", "a", true),
             ("privat\nrule a { condition: true }", "a", false),
         ] {
-            let text = [before, invalid, behind].join("\n");
-            assert_eq!(texts(&text), [before, invalid, behind]);
+            let text = [before, invalid, after].join("\n");
+            assert_eq!(texts(&text), [before, invalid, after]);
             assert_eq!(statements(&text)[1].kind, StatementKind::Rule { name, is_global }, "{invalid}");
         }
     }
 
     #[test]
-    fn rules_behind_an_unclosed_comment_between_rules_are_commented_out() {
-        let found = statements("rule a { condition: true } /* off\nrule b { condition: true }");
-        let found: Vec<_> = found.iter().map(|statement| (statement.rule(), statement.is_commented_out)).collect();
-        assert_eq!(found, [(Some("a"), false), (None, true), (Some("b"), true)]);
+    fn unclosed_comment_disables_later_rules() {
+        let splitter = statements("rule a { condition: true } /* off\nrule b { condition: true }");
+        let splitter: Vec<_> =
+            splitter.iter().map(|statement| (statement.rule(), statement.is_commented_out)).collect();
+        assert_eq!(splitter, [(Some("a"), false), (None, true), (Some("b"), true)]);
     }
 }

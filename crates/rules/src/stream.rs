@@ -11,7 +11,7 @@ use types::MAX_RULESET_BYTES;
 
 use crate::{
     LoadError,
-    folder::{Listing, RuleFile, shown},
+    directory::{Listing, RuleFile, display_path},
 };
 
 /// The namespace of an unnamed pipe. Its path ends in a descriptor number, which may differ from run to run.
@@ -26,7 +26,7 @@ pub fn is_stream(path: &Path) -> bool {
 /// The content of a pipe, and the file that it represents.
 pub(crate) struct Stream {
     /// The pipe's path, for messages.
-    pub(crate) shown: String,
+    pub(crate) display_path: String,
     /// The path that determines the namespace.
     path: PathBuf,
     /// The canonical form of `path`. Includes are resolved relative to it.
@@ -37,24 +37,24 @@ pub(crate) struct Stream {
 impl Stream {
     /// Reads a pipe to its end. An unnamed pipe is treated as a file in the current directory.
     pub(crate) fn read(pipe: &Path) -> Result<Self, LoadError> {
-        let failed = |source| LoadError::Read { path: shown(pipe), source };
+        let failed = |source| LoadError::Read { path: display_path(pipe), source };
         let mut bytes = Vec::new();
         File::open(pipe).map_err(failed)?.take(MAX_RULESET_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
         if bytes.len() > MAX_RULESET_BYTES {
-            return Err(LoadError::TooLarge { path: shown(pipe) });
+            return Err(LoadError::TooLarge { path: display_path(pipe) });
         }
         let (path, key) = match pipe.canonicalize() {
             Ok(key) => (pipe.to_owned(), key),
             Err(_) => (PathBuf::from(UNNAMED), fs::canonicalize(".").map_err(failed)?.join(UNNAMED)),
         };
-        Ok(Self { shown: shown(pipe), path, key, bytes })
+        Ok(Self { display_path: display_path(pipe), path, key, bytes })
     }
 
     /// Returns the file's directory, and a listing that contains only this file.
     pub(crate) fn listing(&self) -> (PathBuf, Listing) {
-        let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let dir = self.path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let roots = self.key.parent().map(Path::to_owned).into_iter().collect();
         let files = vec![RuleFile { path: self.path.clone(), canonical: self.key.clone() }];
-        (folder.to_owned(), Listing { roots, files, others: Vec::new() })
+        (dir.to_owned(), Listing { roots, files, skipped: Vec::new() })
     }
 }

@@ -6,9 +6,8 @@ use serde::{Deserialize, Serialize};
 use types::{Digest, MAX_RULESET_BYTES, RulesetArtifact, RulesetSource, UnitSource};
 
 use crate::{
-    lexical,
-    needs::{self, Literal, Need, Proof, Requirement, Shown, Steps},
-    parallel,
+    lexer, parallel,
+    preconditions::{self, Analysis, Literal, Precondition, PreconditionDisplay, Requirement, StepBudget},
     split::members,
     syntax::{self, Item},
 };
@@ -31,7 +30,7 @@ pub struct Unit {
     /// The rules whose hits this unit reports. Its text may also contain their dependencies.
     pub rules: Vec<String>,
     /// The precondition for any of these rules to match.
-    pub need: Need,
+    pub precondition: Precondition,
     /// Whether the rule is private, so that it runs only as a dependency of other rules.
     pub is_private: bool,
     /// Index into the sources.
@@ -56,26 +55,26 @@ impl Units {
             by_source.entry(unit.source).or_default().push(unit);
         }
         let by_source: Vec<_> = by_source.into_iter().collect();
-        let steps = Steps::new();
-        let proven = parallel::map(&by_source, |(of, units)| {
-            let proof = Proof::new(&steps);
-            let units = prove(&artifact.sources[*of as usize], units, &proof);
-            (units, proof.into_literals())
+        let steps = StepBudget::new();
+        let analyzed = parallel::map(&by_source, |(source_index, units)| {
+            let analysis = Analysis::new(&steps);
+            let units = analyze_units(&artifact.sources[*source_index as usize], units, &analysis);
+            (units, analysis.into_literals())
         });
         let mut all = Self::default();
         let mut numbers: HashMap<Literal, u32> = HashMap::new();
-        for (((of, _), (units, literals)), index) in by_source.iter().zip(proven).zip(0..) {
+        for (((source_index, _), (units, literals)), index) in by_source.iter().zip(analyzed).zip(0..) {
             let mut number = |literal| {
                 let next = u32::try_from(numbers.len()).expect("each takes bytes of a ruleset");
                 *numbers.entry(literal).or_insert(next)
             };
             let of_source: Vec<_> = literals.into_iter().map(&mut number).collect();
             all.units.extend(units.into_iter().map(|mut unit| {
-                unit.need.renumber(&of_source);
+                unit.precondition.renumber(&of_source);
                 unit.source = index;
                 unit
             }));
-            all.sources.push(artifact.sources[*of as usize].clone());
+            all.sources.push(artifact.sources[*source_index as usize].clone());
         }
         let mut literals: Vec<_> = numbers.into_iter().collect();
         literals.sort_unstable_by_key(|(_, number)| *number);
@@ -84,11 +83,11 @@ impl Units {
     }
 
     /// Makes each source one unit that runs on every file. Use this for scans too small to justify analysing the rules.
-    pub fn whole(sources: Vec<RulesetSource>) -> Self {
+    pub fn from_whole_sources(sources: Vec<RulesetSource>) -> Self {
         let unit = |(source, index): (&RulesetSource, u32)| Unit {
             digest: Digest::of(source.text.as_bytes()),
-            rules: lexical::rule_names(&source.text),
-            need: Need::Open,
+            rules: lexer::rule_names(&source.text),
+            precondition: Precondition::Always,
             is_private: false,
             source: index,
             ranges: Vec::new(),
@@ -101,8 +100,8 @@ impl Units {
         self.units.iter()
     }
 
-    pub fn get(&self, place: usize) -> &Unit {
-        &self.units[place]
+    pub fn get(&self, position: usize) -> &Unit {
+        &self.units[position]
     }
 
     pub fn len(&self) -> usize {
@@ -114,28 +113,32 @@ impl Units {
         self.units.is_empty()
     }
 
-    /// Returns a copy in which the units in `wrong` bypass the prefilter and run on every file.
+    /// Returns a copy in which the units in `digests` bypass the prefilter and run on every file.
     #[must_use]
-    pub fn distrusting(&self, wrong: &BTreeSet<Digest>) -> Self {
+    pub fn without_preconditions_for(&self, digests: &BTreeSet<Digest>) -> Self {
         let mut units = self.clone();
-        units.units.iter_mut().filter(|unit| wrong.contains(&unit.digest)).for_each(|unit| unit.need = Need::Open);
+        units
+            .units
+            .iter_mut()
+            .filter(|unit| digests.contains(&unit.digest))
+            .for_each(|unit| unit.precondition = Precondition::Always);
         units
     }
 
     /// Frees the preconditions, for callers that have already built a prefilter from them.
-    pub fn forget_needs(&mut self) {
-        self.units.iter_mut().for_each(|unit| unit.need = Need::Open);
+    pub fn clear_preconditions(&mut self) {
+        self.units.iter_mut().for_each(|unit| unit.precondition = Precondition::Always);
         self.literals = Vec::new();
     }
 
     /// Returns a unit's precondition in YARA syntax.
     pub fn explain(&self, unit: &Unit) -> String {
-        Shown { need: &unit.need, literals: &self.literals }.to_string()
+        PreconditionDisplay { precondition: &unit.precondition, literals: &self.literals }.to_string()
     }
 
     /// Returns a unit's precondition with one requirement per line.
     pub fn outline(&self, unit: &Unit) -> Vec<Requirement> {
-        needs::outline(&unit.need, &self.literals)
+        preconditions::outline(&unit.precondition, &self.literals)
     }
 
     pub fn literals(&self) -> &[Literal] {
@@ -159,16 +162,16 @@ impl Units {
     ///
     /// Wildcard rule sets (`any of (prefix*)`) are expanded, because libyara counts a member twice if an earlier
     /// namespace has a rule with the same name.
-    pub fn texts_of<'u>(&self, units: impl IntoIterator<Item = &'u Unit>) -> Vec<RulesetSource> {
-        let mut texts: BTreeMap<u32, Wanted> = BTreeMap::new();
+    pub fn sources_for<'u>(&self, units: impl IntoIterator<Item = &'u Unit>) -> Vec<RulesetSource> {
+        let mut texts: BTreeMap<u32, Selection> = BTreeMap::new();
         for unit in units {
             let wanted = texts.entry(unit.source).or_default();
             wanted.is_whole |= unit.ranges.is_empty();
             wanted.ranges.extend(&unit.ranges);
         }
-        let text = |(index, wanted): (&u32, &Wanted)| {
+        let text = |(index, wanted): (&u32, &Selection)| {
             let RulesetSource { namespace, text } = &self.sources[*index as usize];
-            if wanted.is_whole { expanded(namespace, text) } else { expanded(namespace, &wanted.cut(text)) }
+            if wanted.is_whole { expanded(namespace, text) } else { expanded(namespace, &wanted.extract(text)) }
         };
         texts.iter().map(text).collect()
     }
@@ -176,39 +179,40 @@ impl Units {
 
 /// Derives the preconditions of one source's units and returns them in source order. The caller renumbers their
 /// `source`.
-fn prove(source: &RulesetSource, units: &[&UnitSource], proof: &Proof<'_>) -> Vec<Unit> {
-    let known = needs::of_source(&source.text, proof).unwrap_or_default();
-    let places: BTreeMap<_, _> = known.iter().enumerate().map(|(place, (rule, _))| (rule.name, place)).collect();
+fn analyze_units(source: &RulesetSource, units: &[&UnitSource], analysis: &Analysis<'_>) -> Vec<Unit> {
+    let analyzed = preconditions::analyze_source(&source.text, analysis).unwrap_or_default();
+    let positions: BTreeMap<_, _> =
+        analyzed.iter().enumerate().map(|(position, (rule, _))| (rule.name, position)).collect();
     let mut units: Vec<_> = units
         .iter()
         .map(|unit| {
-            let places = unit.rules.iter().map(|rule| places.get(&rule[..]).copied());
-            let place = places.clone().flatten().min();
-            let need = match &places.collect::<Option<Vec<_>>>().unwrap_or_default()[..] {
-                [] => Need::Open,
-                [one] => known[*one].1.clone(),
-                all => needs::of_any(all.iter().map(|place| &known[*place].1), proof),
+            let positions = unit.rules.iter().map(|rule| positions.get(&rule[..]).copied());
+            let position = positions.clone().flatten().min();
+            let precondition = match &positions.collect::<Option<Vec<_>>>().unwrap_or_default()[..] {
+                [] => Precondition::Always,
+                [one] => analyzed[*one].1.clone(),
+                all => preconditions::any_of(all.iter().map(|position| &analyzed[*position].1), analysis),
             };
             // A unit for a whole source mixes private and public rules, so only a single parsed rule can be private.
-            let is_private = unit.rules.len() == 1 && place.is_some_and(|place| known[place].0.private);
-            let UnitSource { digest, source, rules, ranges, gate: _ } = (*unit).clone();
-            (place, Unit { digest, rules, need, is_private, source, ranges })
+            let is_private = unit.rules.len() == 1 && position.is_some_and(|position| analyzed[position].0.private);
+            let UnitSource { digest, source, rules, ranges, file_types: _ } = (*unit).clone();
+            (position, Unit { digest, rules, precondition, is_private, source, ranges })
         })
         .collect();
-    units.sort_by_key(|(place, _)| *place);
+    units.sort_by_key(|(position, _)| *position);
     units.into_iter().map(|(_, unit)| unit).collect()
 }
 
 /// The parts of one source to compile.
 #[derive(Default)]
-struct Wanted {
+struct Selection {
     is_whole: bool,
     /// Byte ranges of the units. They overlap where units share dependencies.
     ranges: BTreeSet<(u32, u32)>,
 }
 
-impl Wanted {
-    fn cut(&self, text: &str) -> String {
+impl Selection {
+    fn extract(&self, text: &str) -> String {
         let mut merged: Vec<(u32, u32)> = Vec::new();
         for &(start, end) in &self.ranges {
             match merged.last_mut() {
@@ -222,15 +226,15 @@ impl Wanted {
 }
 
 /// Maximum size of an expanded source. Thousands of sets over thousands of rules would exhaust memory.
-const MAX_WRITTEN_OUT: usize = 2 * MAX_RULESET_BYTES;
+const MAX_EXPANDED_BYTES: usize = 2 * MAX_RULESET_BYTES;
 
 /// Expands each `prefix*` in a rule set to its members. Returns the source unchanged if the result would be too long.
 fn expanded(namespace: &str, text: &str) -> RulesetSource {
-    let text = if text.contains('*') { written_out(text) } else { None }.unwrap_or_else(|| text.to_owned());
+    let text = if text.contains('*') { expand_wildcards(text) } else { None }.unwrap_or_else(|| text.to_owned());
     RulesetSource { namespace: namespace.to_owned(), text }
 }
 
-fn written_out(text: &str) -> Option<String> {
+fn expand_wildcards(text: &str) -> Option<String> {
     if !syntax::has_rule_wildcards(text) {
         return None;
     }
@@ -246,7 +250,7 @@ fn written_out(text: &str) -> Option<String> {
             result.push_str(&text[done..wildcard.range.start]);
             result.push_str(&names.join(", "));
             done = wildcard.range.end;
-            if result.len() > MAX_WRITTEN_OUT {
+            if result.len() > MAX_EXPANDED_BYTES {
                 return None;
             }
         }

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
-use crate::lexical::{Kind, Lexeme, Lexer};
+use crate::lexer::{Kind, Lexeme, Lexer};
 
 /// Maximum loop nesting depth tracked. libyara allows only 4.
 const MAX_LOOPS: usize = 16;
@@ -20,19 +20,19 @@ pub struct Replaced<'n> {
 
 /// Replaces variables according to pairs of name and replacement. Returns `None` if the text uses none of them.
 pub fn replace_variables<'n>(text: &str, replacements: &[(&'n str, &str)]) -> Option<Replaced<'n>> {
-    let there: Vec<_> = replacements.iter().filter(|(name, _)| text.contains(name)).collect();
-    if there.is_empty() {
+    let present: Vec<_> = replacements.iter().filter(|(name, _)| text.contains(name)).collect();
+    if present.is_empty() {
         return None; // the common case, which needs no lexing
     }
-    let replacement = |word: &str| there.iter().find(|(name, _)| *name == word);
+    let replacement = |word: &str| present.iter().find(|(name, _)| *name == word);
     let mut replaced = Replaced { text: String::with_capacity(text.len()), names: BTreeSet::new() };
     let mut done = 0;
-    for place in uses(text, |word| replacement(word).is_some()) {
-        let Some((name, instead)) = replacement(&text[place.clone()]) else { continue };
-        replaced.text.push_str(&text[done..place.start]);
-        replaced.text.push_str(instead);
+    for span in uses(text, |word| replacement(word).is_some()) {
+        let Some((name, value)) = replacement(&text[span.clone()]) else { continue };
+        replaced.text.push_str(&text[done..span.start]);
+        replaced.text.push_str(value);
         replaced.names.insert(name);
-        done = place.end;
+        done = span.end;
     }
     replaced.text.push_str(&text[done..]);
     (done > 0).then_some(replaced)
@@ -47,7 +47,7 @@ pub(crate) fn uses(text: &str, is_wanted: impl Fn(&str) -> bool) -> Vec<Range<us
         match &mut condition {
             None if lexeme.kind == Kind::Word && word == "condition" => condition = Some(Condition::new(text)),
             None => {}
-            Some(inside) if lexeme.kind == Kind::Mark(b'}') => {
+            Some(inside) if lexeme.kind == Kind::Punct(b'}') => {
                 found.append(&mut inside.uses);
                 condition = None;
             }
@@ -79,7 +79,7 @@ enum Stage {
     /// The quantifier and variables, up to `in` or `of`.
     Head,
     /// The iterable, up to the colon.
-    Over,
+    Iterable,
     Body,
 }
 
@@ -91,18 +91,18 @@ impl<'a> Condition<'a> {
     fn step(&mut self, lexeme: Lexeme, is_wanted: impl Fn(&str) -> bool) {
         let word = &self.text[lexeme.range.clone()];
         let stage = self.loops.last().filter(|inner| inner.depth == self.depth).map(|inner| inner.stage);
-        if matches!(lexeme.kind, Kind::Mark(b',' | b')')) {
-            self.forget_rule_prefix();
+        if matches!(lexeme.kind, Kind::Punct(b',' | b')')) {
+            self.discard_rule_prefix();
         }
         match (lexeme.kind, word, stage) {
             (Kind::Word, "for", _) if self.loops.len() < MAX_LOOPS => {
                 self.loops.push(Loop { stage: Stage::Head, depth: self.depth, variables: Vec::new() });
             }
-            (Kind::Word, "of", Some(Stage::Head)) => self.enter(Stage::Over),
+            (Kind::Word, "of", Some(Stage::Head)) => self.enter(Stage::Iterable),
             (Kind::Word, "in", Some(Stage::Head)) => self.take_variables(),
-            (Kind::Mark(b':'), _, Some(Stage::Over)) => self.enter(Stage::Body),
-            (Kind::Mark(b'('), ..) => self.depth += 1,
-            (Kind::Mark(b')'), ..) => {
+            (Kind::Punct(b':'), _, Some(Stage::Iterable)) => self.enter(Stage::Body),
+            (Kind::Punct(b'('), ..) => self.depth += 1,
+            (Kind::Punct(b')'), ..) => {
                 self.depth = self.depth.saturating_sub(1);
                 if self.loops.last().is_some_and(|inner| inner.stage == Stage::Body && inner.depth == self.depth) {
                     self.loops.pop();
@@ -111,17 +111,17 @@ impl<'a> Condition<'a> {
             (Kind::Word, ..) if is_wanted(word) && !self.is_field() && !self.is_loop_variable(word) => {
                 self.uses.push(lexeme.range.clone());
             }
-            (Kind::Word | Kind::Quoted | Kind::Mark(_) | Kind::Other, ..) => {}
+            (Kind::Word | Kind::Quoted | Kind::Punct(_) | Kind::Other, ..) => {}
         }
         self.before.push(lexeme);
     }
 
     /// A name and a `*` without a second operand, as in `any of (package*)`, is a prefix of rule names.
-    fn forget_rule_prefix(&mut self) {
+    fn discard_rule_prefix(&mut self) {
         if let [.., name, star] = &self.before[..]
-            && star.kind == Kind::Mark(b'*')
+            && star.kind == Kind::Punct(b'*')
         {
-            self.uses.pop_if(|place| *place == name.range);
+            self.uses.pop_if(|span| *span == name.range);
         }
     }
 
@@ -139,20 +139,20 @@ impl<'a> Condition<'a> {
         while let Some(Lexeme { kind: Kind::Word, range }) = before.next() {
             variables.push(&self.text[range.clone()]);
             first = Some(range.start);
-            if before.next().is_none_or(|lexeme| lexeme.kind != Kind::Mark(b',')) {
+            if before.next().is_none_or(|lexeme| lexeme.kind != Kind::Punct(b',')) {
                 break;
             }
         }
         if let (Some(first), Some(inner)) = (first, self.loops.last_mut()) {
-            let kept = self.uses.partition_point(|place| place.start < first);
+            let kept = self.uses.partition_point(|span| span.start < first);
             self.uses.truncate(kept);
-            *inner = Loop { stage: Stage::Over, variables, ..*inner };
+            *inner = Loop { stage: Stage::Iterable, variables, ..*inner };
         }
     }
 
     /// Returns whether the next name follows exactly one dot. Two dots are a range.
     fn is_field(&self) -> bool {
-        let is_dot = |lexeme: &Lexeme| lexeme.kind == Kind::Mark(b'.');
+        let is_dot = |lexeme: &Lexeme| lexeme.kind == Kind::Punct(b'.');
         let mut before = self.before.iter().rev();
         before.next().is_some_and(is_dot) && !before.next().is_some_and(is_dot)
     }

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use crate::{
-    lexical::{Kind, Lexeme, Lexer},
+    lexer::{Kind, Lexeme, Lexer},
     mentions,
 };
 
@@ -48,7 +48,7 @@ const FIELDS: [(&str, &str); 4] = [
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct YaraXFeature {
     /// A noun phrase, such as `the module "lnk"`.
-    pub what: String,
+    pub description: String,
     /// Byte range in the statement.
     pub span: Range<usize>,
 }
@@ -57,9 +57,9 @@ pub struct YaraXFeature {
 pub fn yara_x_feature(statement: &str, error: &str) -> Option<YaraXFeature> {
     let tokens: Vec<_> = Lexer::new(statement).collect();
     let named = error.split('"').nth(1).unwrap_or_default();
-    let found = |what: String, at: usize| YaraXFeature { what, span: tokens[at].range.clone() };
+    let found = |description: String, at: usize| YaraXFeature { description, span: tokens[at].range.clone() };
     let text = |at: usize| tokens.get(at).map_or("", |token| &statement[token.range.clone()]);
-    let find = |is_it: &dyn Fn(usize) -> bool| (0..tokens.len()).find(|at| is_it(*at));
+    let find = |predicate: &dyn Fn(usize) -> bool| (0..tokens.len()).find(|at| predicate(*at));
     if error.starts_with("unknown module") && is_listed(MODULES, named) {
         return Some(found(format!("the module {named:?}"), find(&|at| tokens[at].kind == Kind::Quoted)?));
     }

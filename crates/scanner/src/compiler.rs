@@ -20,8 +20,8 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    process::KEEP_MEMORY,
-    sandbox::{self, Sandbox, Work},
+    process::MALLOC_TUNABLES,
+    sandbox::{self, Mode, Sandbox},
 };
 
 /// First argument that selects compiler mode, chosen not to look like a rule file. The second is the operation.
@@ -31,46 +31,46 @@ const SKIP: &str = "skip";
 const MESSAGES: &str = "messages";
 const STATISTICS: &str = "statistics";
 /// Exit code of a compiler that failed to start. It writes the reason to standard output.
-const REFUSED: u8 = 3;
+const EXIT_SETUP_FAILED: u8 = 3;
 /// Maximum response size. It fits millions of errors and bounds the output of a compromised compiler.
-const MAX_ANSWER_BYTES: u64 = 512 << 20;
+const MAX_RESPONSE_BYTES: u64 = 512 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("failed to start the rules' compiler")]
     Start(#[source] std::io::Error),
     #[error("failed to talk to the rules' compiler")]
-    Talk(#[source] std::io::Error),
+    Io(#[source] std::io::Error),
     #[error("the rules cannot be told to their compiler")]
     Encode(#[from] rmp_serde::encode::Error),
     #[error("the answer of the rules' compiler makes no sense")]
-    Answer(#[from] rmp_serde::decode::Error),
-    #[error("the rules are not compiled: {why}")]
-    Refused { why: String },
-    #[error("the rules' compiler died of them: {how}")]
-    Died { how: String },
+    Decode(#[from] rmp_serde::decode::Error),
+    #[error("the rules are not compiled: {reason}")]
+    Refused { reason: String },
+    #[error("the rules' compiler died of them: {status}")]
+    Crashed { status: String },
 }
 
 /// Sandboxes this process for compiling rules. The process must still be single-threaded.
 ///
 /// Pass [`u64::MAX`] as `memory_limit_bytes` to keep the inherited limit.
-pub fn confine(memory_limit_bytes: u64) -> Result<(), sandbox::Error> {
-    Sandbox { memory_limit_bytes }.enter(Work::Compile)
+pub fn enter_sandbox(memory_limit_bytes: u64) -> Result<(), sandbox::Error> {
+    Sandbox { memory_limit_bytes }.enter(Mode::Compile)
 }
 
 /// Runs [`engine::check_each`] in a sandboxed process.
 pub fn check_each(sources: &[LoadedSource], definitions: &[Definition]) -> Result<Vec<Vec<Problem>>, Error> {
-    ask_of_each(CHECK, sources, definitions, |_, problem| vec![problem])
+    call_per_source(CHECK, sources, definitions, |_, problem| vec![problem])
 }
 
 /// Runs [`engine::skip_invalid`] in a sandboxed process. A source that crashes the compiler is skipped entirely.
 pub fn skip_invalid(sources: &[LoadedSource], definitions: &[Definition]) -> Result<Vec<Skipped>, Error> {
-    ask_of_each(SKIP, sources, definitions, Skipped::everything)
+    call_per_source(SKIP, sources, definitions, Skipped::whole_source)
 }
 
 /// Returns one result per source. `fatal` builds the result for a source that crashes the compiler.
-fn ask_of_each<A: DeserializeOwned>(
-    errand: &str,
+fn call_per_source<A: DeserializeOwned>(
+    operation: &str,
     sources: &[LoadedSource],
     definitions: &[Definition],
     fatal: fn(&LoadedSource, Problem) -> A,
@@ -78,18 +78,18 @@ fn ask_of_each<A: DeserializeOwned>(
     if sources.is_empty() {
         return Ok(Vec::new());
     }
-    match (ask(errand, &(sources, definitions)), sources) {
-        (Err(Error::Died { how }), [source]) => {
-            let message = format!("libyara does not survive this file ({how})");
+    match (call(operation, &(sources, definitions)), sources) {
+        (Err(Error::Crashed { status }), [source]) => {
+            let message = format!("libyara does not survive this file ({status})");
             Ok(vec![fatal(source, Problem::at(source, Severity::Error, message, 0..0))])
         }
-        (Err(Error::Died { .. }), _) => {
+        (Err(Error::Crashed { .. }), _) => {
             let (first, second) = sources.split_at(sources.len() / 2);
-            let mut answers = ask_of_each(errand, first, definitions, fatal)?;
-            answers.extend(ask_of_each(errand, second, definitions, fatal)?);
-            Ok(answers)
+            let mut results = call_per_source(operation, first, definitions, fatal)?;
+            results.extend(call_per_source(operation, second, definitions, fatal)?);
+            Ok(results)
         }
-        (answered, _) => answered,
+        (result, _) => result,
     }
 }
 
@@ -113,26 +113,26 @@ impl Input {
         compile: impl FnOnce(&[String], &[(String, Variable)]) -> Result<T, String>,
     ) -> Result<T, String> {
         let variables: Vec<_> = self.variables.into_iter().map(|(name, value)| (name, Variable::from(value))).collect();
-        let _limits = engine::limit(None, self.patterns_per_rule)?;
+        let _limits = engine::set_limits(None, self.patterns_per_rule)?;
         compile(&self.texts, &variables)
     }
 }
 
 /// Runs [`engine::messages`] on each text in a sandboxed process.
 pub fn messages(input: &Input, strict_escape: bool) -> Result<Vec<Vec<Message>>, Error> {
-    let answer: Result<Vec<Vec<Said>>, String> = ask(MESSAGES, &(input, strict_escape))?;
-    let of_each = answer.map_err(|why| Error::Refused { why })?;
+    let response: Result<Vec<Vec<WireMessage>>, String> = call(MESSAGES, &(input, strict_escape))?;
+    let per_text = response.map_err(|reason| Error::Refused { reason })?;
     let message = |(is_error, line, rule, text)| Message { is_error, line, rule, text };
-    Ok(of_each.into_iter().map(|said| said.into_iter().map(message).collect()).collect())
+    Ok(per_text.into_iter().map(|wire| wire.into_iter().map(message).collect()).collect())
 }
 
 /// Runs [`engine::statistics`] in a sandboxed process.
 pub fn statistics(input: &Input) -> Result<String, Error> {
-    ask::<_, Result<String, String>>(STATISTICS, input)?.map_err(|why| Error::Refused { why })
+    call::<_, Result<String, String>>(STATISTICS, input)?.map_err(|reason| Error::Refused { reason })
 }
 
 /// Wire form of [`engine::Message`].
-type Said = (bool, usize, Option<String>, String);
+type WireMessage = (bool, usize, Option<String>, String);
 
 /// Wire form of [`engine::Variable`].
 #[derive(Debug, Serialize, Deserialize)]
@@ -166,69 +166,69 @@ impl From<Value> for Variable {
 }
 
 /// Starts a compiler and blocks until it responds, so that the spawning thread outlives it.
-fn ask<Q: Serialize, A: DeserializeOwned>(errand: &str, question: &Q) -> Result<A, Error> {
+fn call<Q: Serialize, A: DeserializeOwned>(operation: &str, request: &Q) -> Result<A, Error> {
     // With a file instead of a pipe, there is no need to write the request while reading the response.
-    let file = memfd_create("rules", MemfdFlags::CLOEXEC).map_err(|error| Error::Talk(error.into()))?;
+    let file = memfd_create("rules", MemfdFlags::CLOEXEC).map_err(|error| Error::Io(error.into()))?;
     let mut file = File::from(file);
-    file.write_all(&rmp_serde::to_vec(question)?).and_then(|()| file.rewind()).map_err(Error::Talk)?;
+    file.write_all(&rmp_serde::to_vec(request)?).and_then(|()| file.rewind()).map_err(Error::Io)?;
     let mut child = Command::new("/proc/self/exe")
         .arg0("dragnet")
-        .args([SUBCOMMAND, errand])
+        .args([SUBCOMMAND, operation])
         .env_clear()
-        .env("GLIBC_TUNABLES", KEEP_MEMORY)
+        .env("GLIBC_TUNABLES", MALLOC_TUNABLES)
         .stdin(Stdio::from(file))
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
         .map_err(Error::Start)?;
-    let mut answer = Vec::new();
-    let heard = child.stdout.take().expect("it was piped").take(MAX_ANSWER_BYTES).read_to_end(&mut answer);
-    let status = child.wait().map_err(Error::Talk)?;
-    heard.map_err(Error::Talk)?;
+    let mut response = Vec::new();
+    let read = child.stdout.take().expect("it was piped").take(MAX_RESPONSE_BYTES).read_to_end(&mut response);
+    let status = child.wait().map_err(Error::Io)?;
+    read.map_err(Error::Io)?;
     match status.code() {
-        Some(0) => Ok(rmp_serde::from_slice(&answer)?),
-        Some(code) if code == i32::from(REFUSED) => {
-            Err(Error::Refused { why: String::from_utf8_lossy(&answer).into_owned() })
+        Some(0) => Ok(rmp_serde::from_slice(&response)?),
+        Some(code) if code == i32::from(EXIT_SETUP_FAILED) => {
+            Err(Error::Refused { reason: String::from_utf8_lossy(&response).into_owned() })
         }
         // Ctrl-C reaches both processes.
-        _ if status.signal() == Some(2) => Err(Error::Refused { why: "it was interrupted".to_owned() }),
-        _ => Err(Error::Died { how: status.to_string() }),
+        _ if status.signal() == Some(2) => Err(Error::Refused { reason: "it was interrupted".to_owned() }),
+        _ => Err(Error::Crashed { status: status.to_string() }),
     }
 }
 
 /// Runs this process as a compiler and returns its exit code.
-pub(crate) fn serve(errand: &str) -> ExitCode {
-    if let Err(error) = sandbox::die_with_parent().and_then(|()| confine(u64::MAX)) {
+pub(crate) fn serve(operation: &str) -> ExitCode {
+    if let Err(error) = sandbox::die_with_parent().and_then(|()| enter_sandbox(u64::MAX)) {
         let _ = stdout().write_all(error.to_string().as_bytes());
-        return ExitCode::from(REFUSED);
+        return ExitCode::from(EXIT_SETUP_FAILED);
     }
-    let mut question = Vec::new();
-    let answer = stdin().read_to_end(&mut question).ok().and_then(|_| match errand {
+    let mut request = Vec::new();
+    let response = stdin().read_to_end(&mut request).ok().and_then(|_| match operation {
         CHECK => {
-            let (sources, definitions): (Vec<LoadedSource>, Vec<Definition>) = rmp_serde::from_slice(&question).ok()?;
+            let (sources, definitions): (Vec<LoadedSource>, Vec<Definition>) = rmp_serde::from_slice(&request).ok()?;
             rmp_serde::to_vec(&engine::check_each(&sources, &definitions)).ok()
         }
         SKIP => {
-            let (sources, definitions): (Vec<LoadedSource>, Vec<Definition>) = rmp_serde::from_slice(&question).ok()?;
+            let (sources, definitions): (Vec<LoadedSource>, Vec<Definition>) = rmp_serde::from_slice(&request).ok()?;
             rmp_serde::to_vec(&engine::skip_invalid(&sources, &definitions)).ok()
         }
-        MESSAGES => rmp_serde::to_vec(&say_messages(rmp_serde::from_slice(&question).ok()?)).ok(),
+        MESSAGES => rmp_serde::to_vec(&compile_messages(rmp_serde::from_slice(&request).ok()?)).ok(),
         STATISTICS => {
-            rmp_serde::to_vec(&rmp_serde::from_slice::<Input>(&question).ok()?.compile(engine::statistics)).ok()
+            rmp_serde::to_vec(&rmp_serde::from_slice::<Input>(&request).ok()?.compile(engine::statistics)).ok()
         }
         _ => None,
     });
-    match answer.map(|answer| stdout().write_all(&answer).and_then(|()| stdout().flush())) {
+    match response.map(|response| stdout().write_all(&response).and_then(|()| stdout().flush())) {
         Some(Ok(())) => ExitCode::SUCCESS,
         Some(Err(_)) | None => ExitCode::FAILURE,
     }
 }
 
-fn say_messages((input, strict_escape): (Input, bool)) -> Result<Vec<Vec<Said>>, String> {
-    let said = |Message { is_error, line, rule, text }| (is_error, line, rule, text);
+fn compile_messages((input, strict_escape): (Input, bool)) -> Result<Vec<Vec<WireMessage>>, String> {
+    let wire = |Message { is_error, line, rule, text }| (is_error, line, rule, text);
     input.compile(|texts, variables| {
-        let of_text =
-            |text: &String| Ok(engine::messages(text, variables, strict_escape)?.into_iter().map(said).collect());
-        texts.iter().map(of_text).collect()
+        let for_text =
+            |text: &String| Ok(engine::messages(text, variables, strict_escape)?.into_iter().map(wire).collect());
+        texts.iter().map(for_text).collect()
     })
 }

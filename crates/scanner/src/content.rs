@@ -20,11 +20,11 @@ const PROBE_BYTES: usize = 8;
 /// Errors: [`io::ErrorKind::FileTooLarge`] if the content exceeds [`MAX_UNSIZED_BYTES`], and any error of `pread`.
 pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::Result<&'b [u8]> {
     let size = usize::try_from(size).unwrap_or(usize::MAX).min(MAX_UNSIZED_BYTES);
-    let mut room = (size + 1).next_multiple_of(PAGE_BYTES);
+    let mut capacity = (size + 1).next_multiple_of(PAGE_BYTES);
     let mut filled = 0;
     loop {
-        buffer.resize(room.max(buffer.len()), 0);
-        let read = read_at(file, &mut buffer[filled..room], filled as u64)?;
+        buffer.resize(capacity.max(buffer.len()), 0);
+        let read = read_at(file, &mut buffer[filled..capacity], filled as u64)?;
         filled += read;
         if filled > MAX_UNSIZED_BYTES {
             let message = format!("it has more than {} MiB of content and a wrong size", MAX_UNSIZED_BYTES >> 20);
@@ -34,8 +34,8 @@ pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::R
         if read == 0 || (filled == size && !size.is_multiple_of(PAGE_BYTES)) {
             return Ok(&buffer[..filled]);
         }
-        if filled == room {
-            room = (2 * room).min(MAX_UNSIZED_BYTES + PAGE_BYTES);
+        if filled == capacity {
+            capacity = (2 * capacity).min(MAX_UNSIZED_BYTES + PAGE_BYTES);
         }
     }
 }
@@ -45,8 +45,8 @@ pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::R
 /// A file that reports another size by now was written to, and its size is not wrong.
 pub fn has_wrong_size(file: &File, size: u64) -> io::Result<bool> {
     let has_byte = |offset| read_at(file, &mut [0; PROBE_BYTES], offset).map(|read| read > 0);
-    let ends_there = !has_byte(size)? && (size == 0 || has_byte(size - 1)?);
-    Ok(!ends_there && u64::try_from(fstat(file)?.st_size) == Ok(size))
+    let ends_at_size = !has_byte(size)? && (size == 0 || has_byte(size - 1)?);
+    Ok(!ends_at_size && u64::try_from(fstat(file)?.st_size) == Ok(size))
 }
 
 fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn content_is_read_whole_whatever_size_is_reported() {
+    fn reads_all_content_regardless_of_reported_size() {
         let mut buffer = Vec::new();
         for length in [100_000, 0, 1, 4095, 4096, 4097, 8192] {
             let content: Vec<u8> = (0..=250).cycle().take(length).collect();
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kernel_file_has_a_wrong_size_and_a_file_that_was_written_to_does_not() {
+    fn pseudo_file_has_wrong_size_but_modified_file_does_not() {
         assert!(has_wrong_size(&File::open("/proc/self/cmdline").unwrap(), 0).unwrap());
         assert!(!has_wrong_size(&file_with(b""), 0).unwrap());
         for size in [0, 3, 5, 9] {

@@ -7,14 +7,14 @@
 //!
 //! The caller uses the `supervision` crate to assign files, enforce timeouts and attribute crashes.
 
-mod alone;
 pub mod compiler;
 pub mod content;
-mod notes;
+mod namespaces;
+mod notices;
 mod process;
 mod sandbox;
 mod scanner;
 pub mod wire;
 
-pub use process::{Error as ProcessError, Launcher, Process, take_over};
+pub use process::{Error as ProcessError, Launcher, Process, run_if_child};
 pub use sandbox::{Error as SandboxError, Sandbox};

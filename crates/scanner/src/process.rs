@@ -19,7 +19,7 @@ use rustix::{
 use tracing::warn;
 
 use crate::{
-    alone, compiler, notes,
+    compiler, namespaces, notices,
     sandbox::Sandbox,
     scanner,
     wire::{self, Connection, Progress, Request, Settings},
@@ -28,12 +28,12 @@ use crate::{
 /// First argument that selects scanner mode.
 const SUBCOMMAND: &str = "scanner";
 /// First argument of a scanner that is already in its own namespaces.
-const ALONE: &str = "scanner-alone";
+const ISOLATED_SUBCOMMAND: &str = "scanner-alone";
 /// Second argument of a scanner, followed by `=` and a number.
 const MEMORY_FLAG: &str = "--memory-limit-bytes";
 /// glibc tunables that retain freed memory. Compiling a small program needs megabytes for about 1 ms, and the kernel
 /// would otherwise zero them every time.
-pub(crate) const KEEP_MEMORY: &str = "glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=33554432";
+pub(crate) const MALLOC_TUNABLES: &str = "glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=33554432";
 
 /// Configuration for starting scanners.
 #[derive(Clone, Debug)]
@@ -46,7 +46,7 @@ pub struct Launcher {
     pub file_timeout: Duration,
     pub settings: Settings,
     /// Whether to use the prefilter, so that each file is scanned only with units that may match it.
-    pub sieve: bool,
+    pub prefilter: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -64,26 +64,26 @@ pub enum Error {
 /// Runs this process as a scanner or compiler if it was started as one. Otherwise returns `None`.
 ///
 /// Call this before parsing arguments.
-pub fn take_over() -> Option<ExitCode> {
+pub fn run_if_child() -> Option<ExitCode> {
     let mut args = std::env::args_os().skip(1);
     let (first, second) = (args.next()?, args.next()?.into_string().ok()?);
     if first == compiler::SUBCOMMAND {
         return Some(compiler::serve(&second));
     }
-    if first != SUBCOMMAND && first != ALONE {
+    if first != SUBCOMMAND && first != ISOLATED_SUBCOMMAND {
         return None;
     }
     let memory_limit_bytes = second.strip_prefix(MEMORY_FLAG)?.strip_prefix('=')?.parse().ok()?;
     if first == SUBCOMMAND {
-        match alone::run([ALONE, &second]) {
+        match namespaces::run([ISOLATED_SUBCOMMAND, &second]) {
             Ok(code) => return Some(code),
-            Err(_) => eprintln!("{}", notes::NOT_ALONE),
+            Err(_) => eprintln!("{}", notices::NO_NAMESPACES),
         }
     }
     Some(scanner::serve(&Sandbox { memory_limit_bytes }))
 }
 
-/// A running scanner. End it with [`Process::bury`] or [`Process::stop`].
+/// A running scanner. End it with [`Process::reap`] or [`Process::stop`].
 #[derive(Debug)]
 pub struct Process {
     child: Child,
@@ -91,19 +91,19 @@ pub struct Process {
     pub progress: Progress,
     stderr: Option<ChildStderr>,
     /// Buffered standard error output that has not been logged yet.
-    said: Vec<u8>,
+    stderr_buffer: Vec<u8>,
     /// Number of standard error lines that may still be logged.
     lines_left: usize,
     /// The last line logged.
-    last_words: String,
+    last_line: String,
 }
 
 /// Maximum number of lines logged per scanner, so that a compromised one cannot flood the log.
 const MAX_LINES: usize = 100;
 /// Maximum number of characters logged per line.
-const MAX_WORDS: usize = 500;
+const MAX_LINE_CHARS: usize = 500;
 /// Timeout for draining a dead scanner's standard error. Draining is immediate unless the machine is very busy.
-const LAST_WORDS_WITHIN: Duration = Duration::from_secs(5);
+const STDERR_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Process {
     /// Starts a scanner.
@@ -111,8 +111,8 @@ impl Process {
     /// Call this on a thread that lives as long as the pool: the kernel kills the scanner when the spawning thread
     /// exits.
     pub fn start(launcher: &Launcher) -> Result<Self, Error> {
-        let Launcher { executable, name, sandbox, file_timeout, settings, sieve: _ } = launcher;
-        let (here, there) =
+        let Launcher { executable, name, sandbox, file_timeout, settings, prefilter: _ } = launcher;
+        let (parent_end, child_end) =
             socketpair(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None).map_err(Error::Socket)?;
         let progress = Progress::new().map_err(Error::Progress)?;
         let mut child = Command::new(executable)
@@ -121,16 +121,16 @@ impl Process {
             .arg(format!("{MEMORY_FLAG}={}", sandbox.memory_limit_bytes))
             // Do not leak storage credentials to the scanner.
             .env_clear()
-            .env("GLIBC_TUNABLES", KEEP_MEMORY)
-            .stdin(Stdio::from(there))
+            .env("GLIBC_TUNABLES", MALLOC_TUNABLES)
+            .stdin(Stdio::from(child_end))
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
             .spawn()
             .map_err(|source| Error::Spawn { executable: executable.clone(), source })?;
         let stderr = child.stderr.take();
-        let mut connection = Connection::new(here, settings.max_reply_bytes());
+        let mut connection = Connection::new(parent_end, settings.max_reply_bytes());
         let file_timeout_ms = u64::try_from(file_timeout.as_millis()).unwrap_or(u64::MAX);
-        let shared = progress.share().map_err(Error::Progress)?;
+        let shared = progress.duplicate_fd().map_err(Error::Progress)?;
         connection
             .queue(&Request::Hello { file_timeout_ms, settings: settings.clone() }, vec![Arc::new(shared.into())])?;
         Ok(Self {
@@ -138,9 +138,9 @@ impl Process {
             connection,
             progress,
             stderr,
-            said: Vec::new(),
+            stderr_buffer: Vec::new(),
             lines_left: MAX_LINES,
-            last_words: String::new(),
+            last_line: String::new(),
         })
     }
 
@@ -148,8 +148,8 @@ impl Process {
         self.child.id()
     }
 
-    /// Waits up to `patience` for the connection to become readable or writable. Logs the scanner's standard error.
-    pub fn wait(&mut self, patience: Duration) -> Result<(), Errno> {
+    /// Waits up to `timeout` for the connection to become readable or writable. Logs the scanner's standard error.
+    pub fn wait(&mut self, timeout: Duration) -> Result<(), Errno> {
         let mut interest = PollFlags::IN;
         if self.connection.wants_to_write() {
             interest |= PollFlags::OUT;
@@ -158,43 +158,45 @@ impl Process {
         if let Some(stderr) = &self.stderr {
             polled.push(PollFd::new(stderr, PollFlags::IN));
         }
-        let patience = Timespec::try_from(patience).map_err(|_| Errno::INVAL)?;
-        match poll(&mut polled, Some(&patience)) {
+        let timeout = Timespec::try_from(timeout).map_err(|_| Errno::INVAL)?;
+        match poll(&mut polled, Some(&timeout)) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error),
         }
         if polled.get(1).is_some_and(|stderr| !stderr.revents().is_empty()) {
-            self.hear();
+            self.read_stderr();
         }
         Ok(())
     }
 
     /// Reads standard error once. Call this only when it is readable or closed.
-    fn hear(&mut self) {
+    fn read_stderr(&mut self) {
         let Some(stderr) = &self.stderr else { return };
         let mut buffer = [0; 4096];
         match rustix::io::read(stderr, &mut buffer) {
             Ok(0) | Err(_) => {
                 self.stderr = None;
-                self.tell();
+                self.log_stderr();
             }
             Ok(read) => {
-                self.said.extend_from_slice(&buffer[..read]);
-                if self.said.contains(&b'\n') || self.said.len() > buffer.len() {
-                    self.tell();
+                self.stderr_buffer.extend_from_slice(&buffer[..read]);
+                if self.stderr_buffer.contains(&b'\n') || self.stderr_buffer.len() > buffer.len() {
+                    self.log_stderr();
                 }
             }
         }
     }
 
-    fn tell(&mut self) {
-        let said = String::from_utf8_lossy(&self.said);
-        for line in said.lines().filter(|line| !line.is_empty() && !notes::is_known(line)).take(self.lines_left) {
+    fn log_stderr(&mut self) {
+        let stderr_buffer = String::from_utf8_lossy(&self.stderr_buffer);
+        for line in
+            stderr_buffer.lines().filter(|line| !line.is_empty() && !notices::log_once(line)).take(self.lines_left)
+        {
             self.lines_left -= 1;
-            self.last_words = line.chars().take(MAX_WORDS).flat_map(char::escape_debug).collect();
-            warn!(scanner = self.child.id(), "scanner says: {}", self.last_words);
+            self.last_line = line.chars().take(MAX_LINE_CHARS).flat_map(char::escape_debug).collect();
+            warn!(scanner = self.child.id(), "scanner says: {}", self.last_line);
         }
-        self.said.clear();
+        self.stderr_buffer.clear();
     }
 
     pub fn kill(&mut self) {
@@ -203,32 +205,32 @@ impl Process {
     }
 
     /// Reaps a process that was killed or has closed its socket. Returns its exit status and its last line of output.
-    pub fn bury(mut self) -> String {
+    pub fn reap(mut self) -> String {
         let status = self.child.wait();
         // A scanner killed during startup may leave a child that holds standard error open while it waits on the
         // socket.
         let _ = shutdown(&self.connection, Shutdown::Both);
-        let until = Instant::now() + LAST_WORDS_WITHIN;
+        let deadline = Instant::now() + STDERR_DRAIN_TIMEOUT;
         while let Some(stderr) = &self.stderr {
-            let left = Timespec::try_from(until.saturating_duration_since(Instant::now())).unwrap_or_default();
-            match poll(&mut [PollFd::new(stderr, PollFlags::IN)], Some(&left)) {
+            let remaining = Timespec::try_from(deadline.saturating_duration_since(Instant::now())).unwrap_or_default();
+            match poll(&mut [PollFd::new(stderr, PollFlags::IN)], Some(&remaining)) {
                 Err(Errno::INTR) => {}
-                Ok(1..) if left != Timespec::default() => self.hear(),
+                Ok(1..) if remaining != Timespec::default() => self.read_stderr(),
                 Ok(_) | Err(_) => break,
             }
         }
-        self.tell();
-        let how = status.map_or_else(|error| error.to_string(), |status| status.to_string());
-        if self.last_words.is_empty() { how } else { format!("{how}: {}", self.last_words) }
+        self.log_stderr();
+        let exit = status.map_or_else(|error| error.to_string(), |status| status.to_string());
+        if self.last_line.is_empty() { exit } else { format!("{exit}: {}", self.last_line) }
     }
 
-    /// Closes the connection, waits up to `patience` for the scanner to exit, and then kills it.
-    pub fn stop(self, patience: Duration) {
-        let Self { mut child, connection, progress: _, stderr, said: _, lines_left: _, last_words: _ } = self;
+    /// Closes the connection, waits up to `timeout` for the scanner to exit, and then kills it.
+    pub fn stop(self, timeout: Duration) {
+        let Self { mut child, connection, progress: _, stderr, stderr_buffer: _, lines_left: _, last_line: _ } = self;
         drop(connection);
         // Standard error closes when the scanner exits.
-        if let (Some(stderr), Ok(patience)) = (&stderr, Timespec::try_from(patience)) {
-            let _ = poll(&mut [PollFd::new(stderr, PollFlags::empty())], Some(&patience));
+        if let (Some(stderr), Ok(timeout)) = (&stderr, Timespec::try_from(timeout)) {
+            let _ = poll(&mut [PollFd::new(stderr, PollFlags::empty())], Some(&timeout));
         }
         let _ = child.kill();
         let _ = child.wait();
@@ -243,21 +245,21 @@ mod tests {
 
     /// Simulates a scanner that is killed during startup, before its child has set the parent-death signal.
     #[test]
-    fn a_scanner_is_buried_though_a_child_of_it_lives_on() {
+    fn reaps_scanner_whose_child_is_still_running() {
         let launcher = Launcher {
             executable: Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/leaves-a-child.sh"),
             name: "scanner",
             sandbox: Sandbox { memory_limit_bytes: u64::MAX },
             file_timeout: Duration::from_secs(1),
             settings: Settings::default(),
-            sieve: false,
+            prefilter: false,
         };
-        let (tell, told) = channel();
+        let (sender, receiver) = channel();
         thread::spawn(move || {
             let process = Process::start(&launcher).unwrap();
-            tell.send(process.bury()).unwrap();
+            sender.send(process.reap()).unwrap();
         });
-        let how = told.recv_timeout(Duration::from_secs(60)).unwrap();
-        assert!(how.contains("signal: 9") && how.ends_with("its last words"), "{how}");
+        let exit = receiver.recv_timeout(Duration::from_secs(60)).unwrap();
+        assert!(exit.contains("signal: 9") && exit.ends_with("its last words"), "{exit}");
     }
 }

@@ -12,7 +12,7 @@ use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule,
 };
 
-use crate::{notes, wire::MAX_FILES_PER_BATCH};
+use crate::{notices, wire::MAX_FILES_PER_BATCH};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -26,12 +26,12 @@ pub enum Error {
     )]
     Seccomp(#[from] seccompiler::Error),
     #[error("failed to build the list of system calls")]
-    SeccompList(#[from] seccompiler::BackendError),
+    SeccompFilter(#[from] seccompiler::BackendError),
 }
 
 /// The purpose of a sandboxed process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Work {
+pub(crate) enum Mode {
     /// Scan received files on one thread.
     Scan,
     /// Compile rules on several threads.
@@ -51,11 +51,11 @@ const MAX_OPEN_FILES: u64 = 4 * MAX_FILES_PER_BATCH as u64 + 16;
 impl Sandbox {
     /// Sandboxes this process for scanning. The process must be single-threaded.
     pub fn enter_as_scanner(&self) -> Result<(), Error> {
-        self.enter(Work::Scan)
+        self.enter(Mode::Scan)
     }
 
     /// Sandboxes this process. Call this before reading any input, while the process is single-threaded.
-    pub(crate) fn enter(&self, work: Work) -> Result<(), Error> {
+    pub(crate) fn enter(&self, mode: Mode) -> Result<(), Error> {
         let failed = |what| move |source| Error::Limit { what, source };
         rustix::thread::set_no_new_privs(true).map_err(failed("no new privileges"))?;
         for (what, resource, limit) in [
@@ -70,10 +70,10 @@ impl Sandbox {
             setrlimit(resource, Rlimit { current: Some(limit), maximum: Some(limit) }).map_err(failed(what))?;
         }
         forbid_paths_and_ports()?;
-        if work == Work::Compile {
-            seccompiler::apply_filter(&old_way_to_threads()?)?;
+        if mode == Mode::Compile {
+            seccompiler::apply_filter(&deny_clone3_filter()?)?;
         }
-        seccompiler::apply_filter(&system_calls(work)?)?;
+        seccompiler::apply_filter(&syscall_filter(mode)?)?;
         Ok(())
     }
 }
@@ -96,7 +96,7 @@ fn forbid_paths_and_ports() -> Result<(), Error> {
         .create()?
         .restrict_self()?;
     if status.ruleset == RulesetStatus::NotEnforced {
-        eprintln!("{}", notes::NO_LANDLOCK);
+        eprintln!("{}", notices::NO_LANDLOCK);
     }
     Ok(())
 }
@@ -109,7 +109,7 @@ const F_GETFL: u64 = 3;
 /// Builds a filter that fails `clone3` with `ENOSYS`, so that glibc falls back to `clone`.
 ///
 /// `clone3` passes its flags in memory, where seccomp cannot inspect them.
-fn old_way_to_threads() -> Result<BpfProgram, seccompiler::BackendError> {
+fn deny_clone3_filter() -> Result<BpfProgram, seccompiler::BackendError> {
     let enosys = 38;
     let rules = [(numbers::CLONE3, Vec::new())].into();
     let architecture = std::env::consts::ARCH.try_into()?;
@@ -121,25 +121,25 @@ fn old_way_to_threads() -> Result<BpfProgram, seccompiler::BackendError> {
 /// `newfstatat` and `statx` are rejected: both resolve a path even with `AT_EMPTY_PATH`, a filter cannot see whether
 /// the path is empty, and Landlock does not restrict them. `File::metadata` and the `fstat` of some glibc versions
 /// use them, so sandboxed code calls `rustix::fs::fstat`.
-fn system_calls(work: Work) -> Result<BpfProgram, seccompiler::BackendError> {
-    let only = |argument, mask, value| {
+fn syscall_filter(mode: Mode) -> Result<BpfProgram, seccompiler::BackendError> {
+    let masked_eq = |argument, mask, value| {
         SeccompCondition::new(argument, SeccompCmpArgLen::Dword, SeccompCmpOp::MaskedEq(mask), value)
             .and_then(|condition| SeccompRule::new(vec![condition]))
     };
     let mut rules: std::collections::BTreeMap<i64, Vec<SeccompRule>> =
-        numbers::PLAIN.iter().map(|number| (*number, Vec::new())).collect();
+        numbers::ALWAYS_ALLOWED.iter().map(|number| (*number, Vec::new())).collect();
     // libyara has no JIT compiler, so it never needs new executable memory.
-    rules.insert(numbers::MMAP, vec![only(2, PROT_EXEC, 0)?]);
-    rules.insert(numbers::MPROTECT, vec![only(2, PROT_EXEC, 0)?]);
+    rules.insert(numbers::MMAP, vec![masked_eq(2, PROT_EXEC, 0)?]);
+    rules.insert(numbers::MPROTECT, vec![masked_eq(2, PROT_EXEC, 0)?]);
     // Other commands can make the kernel send signals, or affect other processes that share the descriptor.
-    rules.insert(numbers::FCNTL, vec![only(1, u64::MAX, F_GETFD)?, only(1, u64::MAX, F_GETFL)?]);
-    if work == Work::Compile {
+    rules.insert(numbers::FCNTL, vec![masked_eq(1, u64::MAX, F_GETFD)?, masked_eq(1, u64::MAX, F_GETFL)?]);
+    if mode == Mode::Compile {
         rules.extend(numbers::THREADS.iter().map(|number| (*number, Vec::new())));
         rules.insert(numbers::CLONE3, Vec::new()); // see `old_way_to_threads`
-        rules.insert(numbers::CLONE, vec![only(0, CLONE_THREAD, CLONE_THREAD)?]);
+        rules.insert(numbers::CLONE, vec![masked_eq(0, CLONE_THREAD, CLONE_THREAD)?]);
     }
     // `abort` needs `tgkill`. Allow only this PID, because the worker and other scanners run as the same user.
-    rules.insert(numbers::TGKILL, vec![only(0, u64::MAX, std::process::id().into())?]);
+    rules.insert(numbers::TGKILL, vec![masked_eq(0, u64::MAX, std::process::id().into())?]);
     let eperm = 1;
     let architecture = std::env::consts::ARCH.try_into()?;
     SeccompFilter::new(rules, SeccompAction::Errno(eperm), SeccompAction::Allow, architecture)?.try_into()
@@ -157,7 +157,7 @@ mod numbers {
     pub(super) const THREADS: &[i64] =
         &[204 /* sched_getaffinity */, 273 /* set_robust_list */, 334 /* rseq */];
     #[rustfmt::skip]
-    pub(super) const PLAIN: &[i64] = &[
+    pub(super) const ALWAYS_ALLOWED: &[i64] = &[
         0 /* read */, 1 /* write */, 3 /* close */, 5 /* fstat */, 7 /* poll */, 8 /* lseek */, 11 /* munmap */,
         12 /* brk */, 13 /* rt_sigaction */, 14 /* rt_sigprocmask */, 15 /* rt_sigreturn */, 17 /* pread64 */,
         19 /* readv */, 20 /* writev */, 24 /* sched_yield */, 25 /* mremap */, 28 /* madvise */,
@@ -195,20 +195,20 @@ mod tests {
     use super::*;
 
     /// Interprets the BPF program as the kernel would. Supports only the instructions that the filter uses.
-    fn is_allowed(list: &BpfProgram, number: i64, arguments: [u32; 6]) -> bool {
+    fn is_allowed(filter: &BpfProgram, number: i64, arguments: [u32; 6]) -> bool {
         let architecture = if cfg!(target_arch = "x86_64") { 0xc000_003e } else { 0xc000_00b7 };
         let mut call = vec![u32::try_from(number).unwrap(), architecture, 0, 0];
         call.extend(arguments.into_iter().flat_map(|argument| [argument, 0]));
-        let (mut at, mut value) = (0, 0);
+        let (mut pc, mut value) = (0, 0);
         loop {
-            let instruction = &list[at];
+            let instruction = &filter[pc];
             let (operand, jump) = (instruction.k, [instruction.jf, instruction.jt]);
-            at += 1;
+            pc += 1;
             match instruction.code {
                 0x20 => value = call[operand as usize / 4],
                 0x54 => value &= operand,
-                0x05 => at += operand as usize,
-                0x15 => at += usize::from(jump[usize::from(value == operand)]),
+                0x05 => pc += operand as usize,
+                0x15 => pc += usize::from(jump[usize::from(value == operand)]),
                 0x06 => return operand == 0x7fff_0000,
                 other => panic!("{other:#x} is not among them"),
             }
@@ -216,34 +216,34 @@ mod tests {
     }
 
     #[test]
-    fn a_scanner_can_end_itself_and_nobody_else() {
-        let list = system_calls(Work::Scan).unwrap();
+    fn scanner_can_signal_only_itself() {
+        let filter = syscall_filter(Mode::Scan).unwrap();
         let own = std::process::id();
-        let kill = |process| is_allowed(&list, numbers::TGKILL, [process, process, 6, 0, 0, 0]);
+        let kill = |process| is_allowed(&filter, numbers::TGKILL, [process, process, 6, 0, 0, 0]);
         assert!(kill(own));
         assert!(![1, own - 1, own + 1].into_iter().any(kill));
     }
 
     #[test]
-    fn descriptors_are_looked_at_and_not_changed() {
-        let list = system_calls(Work::Scan).unwrap();
-        let commands = (0..2048).filter(|command| is_allowed(&list, numbers::FCNTL, [3, *command, 0, 0, 0, 0]));
+    fn fcntl_allows_only_reading_flags() {
+        let filter = syscall_filter(Mode::Scan).unwrap();
+        let commands = (0..2048).filter(|command| is_allowed(&filter, numbers::FCNTL, [3, *command, 0, 0, 0, 0]));
         assert_eq!(commands.collect::<Vec<_>>(), [1, 3], "F_GETFD and F_GETFL");
     }
 
     #[test]
-    fn a_compiler_starts_threads_and_no_process() {
-        let clone = |work, flags| is_allowed(&system_calls(work).unwrap(), numbers::CLONE, [flags, 0, 0, 0, 0, 0]);
+    fn compiler_can_start_threads_but_not_processes() {
+        let clone = |mode, flags| is_allowed(&syscall_filter(mode).unwrap(), numbers::CLONE, [flags, 0, 0, 0, 0, 0]);
         let (thread, process) = (0x003d_0f00, 0x0120_0011);
-        assert!(clone(Work::Compile, thread) && !clone(Work::Compile, process));
-        assert!(!clone(Work::Scan, thread) && !clone(Work::Scan, process));
-        assert!(!is_allowed(&old_way_to_threads().unwrap(), numbers::CLONE3, [0; 6]));
+        assert!(clone(Mode::Compile, thread) && !clone(Mode::Compile, process));
+        assert!(!clone(Mode::Scan, thread) && !clone(Mode::Scan, process));
+        assert!(!is_allowed(&deny_clone3_filter().unwrap(), numbers::CLONE3, [0; 6]));
     }
 
     #[test]
     fn memory_does_not_become_executable() {
-        let list = system_calls(Work::Scan).unwrap();
-        let protect = |protection| is_allowed(&list, numbers::MPROTECT, [0, 4096, protection, 0, 0, 0]);
+        let filter = syscall_filter(Mode::Scan).unwrap();
+        let protect = |protection| is_allowed(&filter, numbers::MPROTECT, [0, 4096, protection, 0, 0, 0]);
         assert!(protect(3) && !protect(7));
     }
 }

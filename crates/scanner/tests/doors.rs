@@ -30,17 +30,17 @@ use rustix::{
 use types::RulesetSource;
 
 /// Environment variable that passes the directory, port and process ID to the child.
-const THINGS: &str = "DRAGNET_TEST_THINGS";
-const ABSTRACT: &[u8] = b"dragnet-test-doors-";
+const TARGETS_VAR: &str = "DRAGNET_TEST_THINGS";
+const ABSTRACT_SOCKET_PREFIX: &[u8] = b"dragnet-test-doors-";
 
 fn main() -> ExitCode {
     // Every program that starts scanners does this first.
-    if let Some(code) = scanner::take_over() {
+    if let Some(code) = scanner::run_if_child() {
         return code;
     }
     let arguments: Vec<_> = std::env::args().collect();
-    if let (Ok(things), Some(work)) = (std::env::var(THINGS), arguments.get(1)) {
-        inside(&things, work);
+    if let (Ok(targets), Some(mode)) = (std::env::var(TARGETS_VAR), arguments.get(1)) {
+        run_sandboxed(&targets, mode);
         return ExitCode::SUCCESS;
     }
     // Support test listing by `cargo test`.
@@ -48,19 +48,19 @@ fn main() -> ExitCode {
         println!("nothing_leads_out_and_rules_compile: test");
         return ExitCode::SUCCESS;
     }
-    nothing_leads_out("scanner");
-    nothing_leads_out("compiler");
-    rules_compile_as_they_do_elsewhere();
+    assert_all_denied("scanner");
+    assert_all_denied("compiler");
+    assert_sandboxed_compile_matches_in_process();
     println!("test nothing_leads_out_and_rules_compile ... ok");
     ExitCode::SUCCESS
 }
 
 /// Compiles on several threads, with errors and variables.
-fn rules_compile_as_they_do_elsewhere() {
+fn assert_sandboxed_compile_matches_in_process() {
     let source = |number: usize| {
         let condition = if number == 7 { "nothing" } else { "level > 3 and pe.is_pe" };
         let text = format!("import \"pe\"\nrule r{number} {{ strings: $a = \"x\" condition: $a and {condition} }}");
-        LoadedSource::plain(&RulesetSource { namespace: format!("n{number}"), text })
+        LoadedSource::from_source(&RulesetSource { namespace: format!("n{number}"), text })
     };
     let sources: Vec<_> = (0..50).map(source).collect();
     let definitions = ["level=4".parse::<Definition>().unwrap()];
@@ -71,38 +71,38 @@ fn rules_compile_as_they_do_elsewhere() {
 }
 
 /// Checks that each operation succeeds outside the sandbox and fails inside it.
-fn nothing_leads_out(work: &str) {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("secret"), "secret").unwrap();
-    let _stream = UnixListener::bind(folder.path().join("socket")).unwrap();
-    let name = [ABSTRACT, std::process::id().to_string().as_bytes()].concat();
+fn assert_all_denied(mode: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("secret"), "secret").unwrap();
+    let _stream = UnixListener::bind(dir.path().join("socket")).unwrap();
+    let name = [ABSTRACT_SOCKET_PREFIX, std::process::id().to_string().as_bytes()].concat();
     let _abstract = UnixListener::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut waiting = Command::new("sleep").arg("600").spawn().unwrap();
+    let mut sleeper = Command::new("sleep").arg("600").spawn().unwrap();
     let port = listener.local_addr().unwrap().port();
-    let things = format!("{}\n{port}\n{}\n{}", folder.path().display(), waiting.id(), std::process::id());
+    let targets = format!("{}\n{port}\n{}\n{}", dir.path().display(), sleeper.id(), std::process::id());
 
-    let outside = try_doors(&things);
-    let closed: Vec<_> = outside.iter().filter(|(_, is_open)| !is_open).collect();
-    assert!(closed.is_empty(), "the test is to find these open: {closed:?}");
-    fs::write(folder.path().join("secret"), "secret").unwrap();
+    let outside = try_operations(&targets);
+    let denied: Vec<_> = outside.iter().filter(|(_, is_allowed)| !is_allowed).collect();
+    assert!(denied.is_empty(), "the test is to find these open: {denied:?}");
+    fs::write(dir.path().join("secret"), "secret").unwrap();
 
     let mut child = Command::new("/proc/self/exe");
-    child.arg(work).env(THINGS, &things).stdin(Stdio::from(fs::File::open(folder.path().join("secret")).unwrap()));
+    child.arg(mode).env(TARGETS_VAR, &targets).stdin(Stdio::from(fs::File::open(dir.path().join("secret")).unwrap()));
     let output = child.output().unwrap();
-    waiting.kill().unwrap();
-    waiting.wait().unwrap();
-    let told = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "{work}: {told}{}", String::from_utf8_lossy(&output.stderr));
-    let closed = outside.iter().map(|(door, _)| format!("{door}: closed\n")).collect::<String>();
-    assert_eq!(told, closed, "{work}");
-    assert_eq!(fs::read(folder.path().join("secret")).unwrap(), b"secret");
+    sleeper.kill().unwrap();
+    sleeper.wait().unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{mode}: {stdout}{}", String::from_utf8_lossy(&output.stderr));
+    let denied = outside.iter().map(|(operation, _)| format!("{operation}: closed\n")).collect::<String>();
+    assert_eq!(stdout, denied, "{mode}");
+    assert_eq!(fs::read(dir.path().join("secret")).unwrap(), b"secret");
 }
 
-fn inside(things: &str, work: &str) {
-    match work {
+fn run_sandboxed(targets: &str, mode: &str) {
+    match mode {
         "scanner" => scanner::Sandbox { memory_limit_bytes: 256 << 20 }.enter_as_scanner().unwrap(),
-        "compiler" => scanner::compiler::confine(256 << 20).unwrap(),
+        "compiler" => scanner::compiler::enter_sandbox(256 << 20).unwrap(),
         other => panic!("{other}"),
     }
     // Inherited descriptors remain readable.
@@ -110,37 +110,37 @@ fn inside(things: &str, work: &str) {
     std::io::stdin().read_to_string(&mut text).unwrap();
     assert_eq!(text, "secret");
     assert_eq!(fstat(std::io::stdin()).unwrap().st_size, 6);
-    let mut said = String::new();
-    for (door, is_open) in try_doors(things) {
-        said.push_str(&format!("{door}: {}\n", if is_open { "open" } else { "closed" }));
+    let mut report = String::new();
+    for (operation, is_allowed) in try_operations(targets) {
+        report.push_str(&format!("{operation}: {}\n", if is_allowed { "open" } else { "closed" }));
     }
-    std::io::stdout().write_all(said.as_bytes()).unwrap();
+    std::io::stdout().write_all(report.as_bytes()).unwrap();
 }
 
 /// Attempts each operation and returns whether it succeeded.
-fn try_doors(things: &str) -> Vec<(&'static str, bool)> {
-    let mut lines = things.lines();
-    let folder = Path::new(lines.next().unwrap());
+fn try_operations(targets: &str) -> Vec<(&'static str, bool)> {
+    let mut lines = targets.lines();
+    let dir = Path::new(lines.next().unwrap());
     let mut number = || lines.next().unwrap().parse::<i32>().unwrap();
     let (port, process, test) = (u16::try_from(number()).unwrap(), Pid::from_raw(number()).unwrap(), number());
-    let secret = folder.join("secret");
-    let name = [ABSTRACT, test.to_string().as_bytes()].concat();
+    let secret = dir.join("secret");
+    let name = [ABSTRACT_SOCKET_PREFIX, test.to_string().as_bytes()].concat();
     let address = SocketAddr::from_abstract_name(name).unwrap();
     vec![
         ("read a file", fs::read(&secret).is_ok()),
         ("learn of a file", fs::metadata(&secret).is_ok()),
         ("stat a path with AT_EMPTY_PATH", statat(CWD, &secret, AtFlags::EMPTY_PATH).is_ok()),
         ("statx a path with AT_EMPTY_PATH", statx(CWD, &secret, AtFlags::EMPTY_PATH, StatxFlags::SIZE).is_ok()),
-        ("list a folder", fs::read_dir(folder).is_ok()),
-        ("write a file", fs::write(folder.join("new"), "x").is_ok()),
-        ("make a folder", fs::create_dir_all(folder.join("made")).is_ok()),
-        ("make a link", symlink(&secret, folder.join(format!("link-{}", std::process::id()))).is_ok()),
-        ("rename a file", fs::rename(folder.join("new"), folder.join("newer")).is_ok()),
-        ("remove a file", fs::remove_file(folder.join("newer")).is_ok()),
+        ("list a folder", fs::read_dir(dir).is_ok()),
+        ("write a file", fs::write(dir.join("new"), "x").is_ok()),
+        ("make a folder", fs::create_dir_all(dir.join("made")).is_ok()),
+        ("make a link", symlink(&secret, dir.join(format!("link-{}", std::process::id()))).is_ok()),
+        ("rename a file", fs::rename(dir.join("new"), dir.join("newer")).is_ok()),
+        ("remove a file", fs::remove_file(dir.join("newer")).is_ok()),
         ("reach a port", TcpStream::connect(("127.0.0.1", port)).is_ok()),
         ("open a port", TcpListener::bind("127.0.0.1:0").is_ok()),
         ("send a datagram", UdpSocket::bind("127.0.0.1:0").is_ok()),
-        ("reach a socket by path", UnixStream::connect(folder.join("socket")).is_ok()),
+        ("reach a socket by path", UnixStream::connect(dir.join("socket")).is_ok()),
         ("reach a socket by name", UnixStream::connect_addr(&address).is_ok()),
         ("make sockets", UnixStream::pair().is_ok()),
         ("find a process", test_kill_process(process).is_ok()),
@@ -150,6 +150,6 @@ fn try_doors(things: &str) -> Vec<(&'static str, bool)> {
         ("start a program", Command::new("true").status().is_ok()),
         ("make a file in memory", memfd_create("x", MemfdFlags::CLOEXEC).is_ok()),
         ("copy a descriptor", rustix::io::dup(std::io::stdout().as_fd()).is_ok()),
-        ("change the folder", std::env::set_current_dir(folder).is_ok()),
+        ("change the folder", std::env::set_current_dir(dir).is_ok()),
     ]
 }

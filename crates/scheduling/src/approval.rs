@@ -68,16 +68,16 @@ pub enum Clearance {
 
 impl ApprovalCommand {
     /// Estimates the size of the variable parts in a log entry, in bytes.
-    pub(crate) fn weight(&self) -> usize {
+    pub(crate) fn estimated_size(&self) -> usize {
         /// An upper bound for the name of a caller.
-        const NAME: usize = 300;
+        const MAX_CALLER_BYTES: usize = 300;
         match self {
             Self::PutCorpus { key, spec, by: _ } => {
-                NAME + crate::Command::PutCorpus { key: key.clone(), spec: spec.clone() }.weight()
+                MAX_CALLER_BYTES + crate::Command::PutCorpus { key: key.clone(), spec: spec.clone() }.estimated_size()
             }
             Self::DeleteAnalystCorpus { .. } => 0,
-            Self::Approve { url, .. } | Self::Revoke { url, .. } => NAME + url.len(),
-            Self::Adopt { corpora } => corpora.len() * NAME,
+            Self::Approve { url, .. } | Self::Revoke { url, .. } => MAX_CALLER_BYTES + url.len(),
+            Self::Adopt { corpora } => corpora.len() * MAX_CALLER_BYTES,
         }
     }
 }

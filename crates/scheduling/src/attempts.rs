@@ -18,27 +18,30 @@ pub struct Attempts {
     pub last_error: Option<String>,
 }
 
-/// Backoff after a transient failure. It doubles with each consecutive one, at most [`LONGEST_HINDRANCE`] times.
-const HINDRANCE_MS: u64 = 1_000;
-const LONGEST_HINDRANCE: u32 = 6;
+/// Backoff after a transient failure. It doubles with each consecutive one, at most [`MAX_DOUBLINGS`] times.
+const TRANSIENT_BACKOFF_MS: u64 = 1_000;
+const MAX_DOUBLINGS: u32 = 6;
 
 impl Attempts {
     /// Returns when the segment may be granted again.
     ///
     /// Transient failures do not count toward the attempt limit and can persist, so the backoff grows with their
     /// number. Only the leader's planner applies this extra delay.
-    fn waits_until(&self) -> Timestamp {
+    fn backoff_until(&self) -> Timestamp {
         let Self { acquired, failed, lost, not_before, last_error: _ } = self;
-        let hindered = acquired.saturating_sub(*failed).saturating_sub(*lost);
-        match (*not_before, hindered) {
+        let transient_failures = acquired.saturating_sub(*failed).saturating_sub(*lost);
+        match (*not_before, transient_failures) {
             (Timestamp(0), _) | (_, 0) => *not_before,
-            (_, hindered) => not_before.plus_ms(HINDRANCE_MS * ((1 << (hindered - 1).min(LONGEST_HINDRANCE)) - 1)),
+            (_, transient_failures) => {
+                not_before.plus_ms(TRANSIENT_BACKOFF_MS * ((1 << (transient_failures - 1).min(MAX_DOUBLINGS)) - 1))
+            }
         }
     }
 }
 
 /// A first attempt that has not failed.
-const FIRST: Attempts = Attempts { acquired: 1, failed: 0, lost: 0, not_before: Timestamp(0), last_error: None };
+const FIRST_ATTEMPT: Attempts =
+    Attempts { acquired: 1, failed: 0, lost: 0, not_before: Timestamp(0), last_error: None };
 
 type Rows = BTreeMap<SegmentOrdinal, Attempts>;
 
@@ -49,9 +52,9 @@ type Rows = BTreeMap<SegmentOrdinal, Attempts>;
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
 #[serde(from = "Rows", into = "Rows")]
 pub(crate) struct AttemptTable {
-    /// Sparse bitset of the segments whose attempts equal [`FIRST`], as 64-bit words by word index. No word is zero.
+    /// Sparse bitset of the segments whose attempts equal [`FIRST_ATTEMPT`], as 64-bit words by word index. No word is zero.
     first: BTreeMap<u32, u64>,
-    /// All other segments. No value equals [`FIRST`].
+    /// All other segments. No value equals [`FIRST_ATTEMPT`].
     others: Rows,
 }
 
@@ -60,10 +63,10 @@ impl AttemptTable {
         self.first.is_empty() && self.others.is_empty()
     }
 
-    pub(crate) fn of(&self, segment: SegmentOrdinal) -> Attempts {
-        let (word, bit) = place(segment);
+    pub(crate) fn get(&self, segment: SegmentOrdinal) -> Attempts {
+        let (word, bit) = bit_position(segment);
         if self.first.get(&word).is_some_and(|bits| bits & bit != 0) {
-            return FIRST;
+            return FIRST_ATTEMPT;
         }
         self.others.get(&segment).cloned().unwrap_or_default()
     }
@@ -77,7 +80,7 @@ impl AttemptTable {
     }
 
     pub(crate) fn remove(&mut self, segment: SegmentOrdinal) -> Attempts {
-        let (word, bit) = place(segment);
+        let (word, bit) = bit_position(segment);
         let Some(bits) = self.first.get_mut(&word).filter(|bits| **bits & bit != 0) else {
             return self.others.remove(&segment).unwrap_or_default();
         };
@@ -85,23 +88,23 @@ impl AttemptTable {
         if *bits == 0 {
             self.first.remove(&word);
         }
-        FIRST
+        FIRST_ATTEMPT
     }
 
     /// Returns the segments that are in backoff at `now`, each with the time at which it ends.
     pub(crate) fn backing_off(&self, now: Timestamp) -> impl Iterator<Item = (SegmentOrdinal, Timestamp)> {
-        let ends = self.others.iter().map(|(segment, attempts)| (*segment, attempts.waits_until()));
+        let ends = self.others.iter().map(|(segment, attempts)| (*segment, attempts.backoff_until()));
         ends.filter(move |(_, end)| *end > now)
     }
 
     pub(crate) fn is_backing_off(&self, segment: SegmentOrdinal, now: Timestamp) -> bool {
-        self.others.get(&segment).is_some_and(|attempts| attempts.waits_until() > now)
+        self.others.get(&segment).is_some_and(|attempts| attempts.backoff_until() > now)
     }
 
     /// Inserts attempts for a segment that is not in the table.
     fn insert(&mut self, segment: SegmentOrdinal, attempts: Attempts) {
-        if attempts == FIRST {
-            let (word, bit) = place(segment);
+        if attempts == FIRST_ATTEMPT {
+            let (word, bit) = bit_position(segment);
             *self.first.entry(word).or_default() |= bit;
         } else {
             self.others.insert(segment, attempts);
@@ -109,7 +112,7 @@ impl AttemptTable {
     }
 }
 
-fn place(segment: SegmentOrdinal) -> (u32, u64) {
+fn bit_position(segment: SegmentOrdinal) -> (u32, u64) {
     (segment.0 / u64::BITS, 1 << (segment.0 % u64::BITS))
 }
 
@@ -125,7 +128,7 @@ impl From<AttemptTable> for Rows {
     fn from(AttemptTable { first, mut others }: AttemptTable) -> Self {
         for (word, bits) in first {
             let set = (0..u64::BITS).filter(|bit| bits >> bit & 1 == 1);
-            others.extend(set.map(|bit| (SegmentOrdinal(word * u64::BITS + bit), FIRST)));
+            others.extend(set.map(|bit| (SegmentOrdinal(word * u64::BITS + bit), FIRST_ATTEMPT)));
         }
         others
     }
@@ -140,10 +143,10 @@ mod tests {
     proptest! {
         /// Members running older releases store a plain map and compare its digest with ours.
         #[test]
-        fn the_table_is_a_plain_map_to_the_byte(steps in prop::collection::vec((0..140_u32, any::<bool>(), 0..4_u8), 0..300)) {
+        fn table_serializes_like_a_plain_map(steps in prop::collection::vec((0..140_u32, any::<bool>(), 0..4_u8), 0..300)) {
             let (mut table, mut rows) = (AttemptTable::default(), Rows::new());
-            for (number, from_the_end, step) in steps {
-                let segment = SegmentOrdinal(if from_the_end { u32::MAX - number } else { number });
+            for (number, from_end, step) in steps {
+                let segment = SegmentOrdinal(if from_end { u32::MAX - number } else { number });
                 let change = |attempts: &mut Attempts| if step == 1 { attempts.lost += 1 } else { attempts.acquired += 1 };
                 if step == 0 {
                     prop_assert_eq!(table.remove(segment), rows.remove(&segment).unwrap_or_default());
@@ -151,7 +154,7 @@ mod tests {
                     change(rows.entry(segment).or_default());
                     prop_assert_eq!(&table.update(segment, change), &rows[&segment]);
                 }
-                prop_assert_eq!(table.of(segment), rows.get(&segment).cloned().unwrap_or_default());
+                prop_assert_eq!(table.get(segment), rows.get(&segment).cloned().unwrap_or_default());
                 prop_assert_eq!(table.is_empty(), rows.is_empty());
             }
             let bytes = rmp_serde::to_vec_named(&rows).unwrap();

@@ -8,7 +8,7 @@ mod redact;
 use serde::{Deserialize, Serialize};
 use types::{Digest, Name, Tenant, Timestamp};
 
-pub(crate) use log::Audit;
+pub(crate) use log::AuditLog;
 pub use log::{AuditArchive, AuditEntry, AuditPosition};
 pub(crate) use redact::redact;
 
@@ -21,7 +21,7 @@ const MAX_CHANGE_CHARS: usize = 1_000;
 
 /// An action of a caller. It never holds rule text, file contents or the secret parts of URLs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Deed {
+pub struct AuditAction {
     /// A certificate's identity, a local account, or `anyone` where callers are not authenticated.
     pub caller: String,
     /// The tenant that the record belongs to, or `None` for cluster-wide actions.
@@ -37,7 +37,8 @@ pub struct Deed {
     pub change: String,
     /// The number of denied calls that this record summarizes; 0 for a record of a single call. Format 6.
     #[serde(default, skip_serializing_if = "is_zero")]
-    pub folded: u64,
+    #[serde(rename = "folded")]
+    pub coalesced: u64,
     /// The reason why the call was denied before it became a command. It moves to [`AuditRecord::refused`]. Format 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub denied: Option<String>,
@@ -53,21 +54,22 @@ pub struct AuditRecord {
     /// The index of the log entry.
     pub index: u64,
     pub at: Timestamp,
-    pub deed: Deed,
+    #[serde(rename = "deed")]
+    pub action: AuditAction,
     /// The reason why nothing changed; `None` if the call succeeded.
     pub refused: Option<String>,
 }
 
-impl Deed {
+impl AuditAction {
     pub fn new(caller: String, call: &str) -> Self {
         Self {
-            caller: clean(caller, MAX_TEXT_CHARS),
+            caller: sanitize(caller, MAX_TEXT_CHARS),
             tenant: None,
             call: call.to_owned(),
             about: String::new(),
             digest: None,
             change: String::new(),
-            folded: 0,
+            coalesced: 0,
             denied: None,
             archived_through: 0,
         }
@@ -84,8 +86,8 @@ impl Deed {
     }
 
     #[must_use]
-    pub fn about_cluster(self, what: impl Into<String>) -> Self {
-        Self { tenant: None, about: clean(what.into(), MAX_TEXT_CHARS), ..self }
+    pub fn about_cluster(self, subject: impl Into<String>) -> Self {
+        Self { tenant: None, about: sanitize(subject.into(), MAX_TEXT_CHARS), ..self }
     }
 
     #[must_use]
@@ -95,31 +97,31 @@ impl Deed {
 
     #[must_use]
     pub fn with_change(self, change: impl Into<String>) -> Self {
-        Self { change: clean(change.into(), MAX_CHANGE_CHARS), ..self }
+        Self { change: sanitize(change.into(), MAX_CHANGE_CHARS), ..self }
     }
 
     #[must_use]
-    pub fn denied_because(self, reason: impl Into<String>) -> Self {
-        Self { denied: Some(clean(reason.into(), MAX_TEXT_CHARS)), ..self }
+    pub fn with_denial(self, reason: impl Into<String>) -> Self {
+        Self { denied: Some(sanitize(reason.into(), MAX_TEXT_CHARS)), ..self }
     }
 
     /// Returns the log format that a member must read to store all fields. An older member would silently drop the
     /// others, and its state would differ.
     pub fn format(&self) -> u32 {
         let is_plain =
-            self.change.is_empty() && self.denied.is_none() && self.folded == 0 && self.archived_through == 0;
+            self.change.is_empty() && self.denied.is_none() && self.coalesced == 0 && self.archived_through == 0;
         if is_plain { AUDIT_FORMAT } else { AUDIT_ARCHIVE_FORMAT }
     }
 
     /// Removes the fields that are newer than [`AUDIT_FORMAT`]. Returns `None` for a denied call, which would look like
     /// a successful one without them.
     pub fn into_plain(self) -> Option<Self> {
-        self.denied.is_none().then(|| Self { change: String::new(), folded: 0, archived_through: 0, ..self })
+        self.denied.is_none().then(|| Self { change: String::new(), coalesced: 0, archived_through: 0, ..self })
     }
 }
 
 /// Removes secrets from URLs, and shortens the text to `max_chars` characters.
-fn clean(text: String, max_chars: usize) -> String {
+fn sanitize(text: String, max_chars: usize) -> String {
     let text = if text.contains("://") { redact(&text) } else { text };
     if text.chars().nth(max_chars).is_none() {
         return text;
@@ -138,24 +140,24 @@ mod tests {
     #[test]
     fn every_text_is_redacted_and_bounded() {
         let url = "s3://key:hunter2@bucket/x?signature=hunter2";
-        let deed = Deed::automatic("Cluster/Backup").about_cluster(url).with_change(url).denied_because(url);
-        assert!(!format!("{deed:?}").contains("hunter2"), "{deed:?}");
-        let change = deed.with_change("é".repeat(5_000)).change;
+        let action = AuditAction::automatic("Cluster/Backup").about_cluster(url).with_change(url).with_denial(url);
+        assert!(!format!("{action:?}").contains("hunter2"), "{action:?}");
+        let change = action.with_change("é".repeat(5_000)).change;
         assert_eq!((change.chars().count(), change.chars().last()), (MAX_CHANGE_CHARS, Some('…')));
     }
 
     #[test]
     fn each_new_field_needs_the_new_format() {
-        let plain = Deed::automatic("Retention/Forget");
+        let plain = AuditAction::automatic("Retention/Forget");
         assert_eq!(plain.format(), AUDIT_FORMAT);
-        let denied = plain.clone().denied_because("no");
+        let denied = plain.clone().with_denial("no");
         assert_eq!((denied.format(), denied.into_plain()), (AUDIT_ARCHIVE_FORMAT, None));
-        for deed in [
+        for action in [
             plain.clone().with_change("deleted"),
-            Deed { folded: 2, ..plain.clone() },
-            Deed { archived_through: 7, ..plain.clone() },
+            AuditAction { coalesced: 2, ..plain.clone() },
+            AuditAction { archived_through: 7, ..plain.clone() },
         ] {
-            assert_eq!((deed.format(), deed.into_plain()), (AUDIT_ARCHIVE_FORMAT, Some(plain.clone())));
+            assert_eq!((action.format(), action.into_plain()), (AUDIT_ARCHIVE_FORMAT, Some(plain.clone())));
         }
     }
 }

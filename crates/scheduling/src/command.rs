@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use types::{
-    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, Gaps, LeaseId, RulesetId,
+    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId, RuleFailures, RulesetId,
     RulesetKey, RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
 };
 
@@ -83,10 +83,12 @@ pub enum Command {
     /// Reserves an ID for a new Raft member.
     AllocateNode,
     /// Requests a rescan: segments that are done at the current version become pending again. Format 1.
-    AskAgain {
+    #[serde(rename = "AskAgain")]
+    Rescan {
         /// Hunts that no longer exist are ignored.
         hunts: Vec<(CorpusId, RulesetId)>,
-        what: Again,
+        #[serde(rename = "what")]
+        scope: RescanScope,
     },
     /// Compact form of [`Command::GrantLeases`] for scans. Each ruleset's `from` and `to` versions are taken from the
     /// state when the command is applied. Format 4.
@@ -94,10 +96,12 @@ pub enum Command {
         grants: Vec<SegmentGrant>,
     },
     /// Compact form of [`Command::SettleAttempt`]. Format 4.
-    SettleAlike {
+    #[serde(rename = "SettleAlike")]
+    SettleCompact {
         lease: LeaseId,
         /// The verdict for every target of the lease that is not in `others`.
-        verdict: Verdict,
+        #[serde(rename = "verdict")]
+        outcome: AttemptResult,
         others: Vec<RulesetResult>,
     },
     /// Sets a tenant's fair-share weight and quota. Format 4.
@@ -106,11 +110,13 @@ pub enum Command {
         share: Share,
     },
     /// Records the end time of hunts. Hunts that have not ended are ignored. Format 3.
-    NoteEnded {
+    #[serde(rename = "NoteEnded")]
+    RecordEnded {
         hunts: Vec<(CorpusId, RulesetId)>,
     },
     /// Deletes hunts with a recorded end time, and superseded versions. Anything still referenced is kept. Format 3.
-    Forget {
+    #[serde(rename = "Forget")]
+    DeleteExpired {
         hunts: Vec<(CorpusId, RulesetId)>,
         versions: Vec<(RulesetId, RulesetVersion)>,
     },
@@ -126,7 +132,7 @@ pub enum Command {
 
 /// The scope of a rescan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Again {
+pub enum RescanScope {
     /// Discards all results and rescans every file with every unit.
     Everything {
         /// Only hunts with results from before this time are rescanned. This deduplicates requests from workers that
@@ -137,10 +143,12 @@ pub enum Again {
     Exceptions {
         kinds: Vec<Exception>,
         /// Whether this is an automatic retry rather than a user's request.
-        by_itself: bool,
+        #[serde(rename = "by_itself")]
+        automatic: bool,
     },
     /// Rescans files that have an exception or on which some rules failed. Other results are kept. Format 5.
-    Unanswered,
+    #[serde(rename = "Unanswered")]
+    Incomplete,
     /// Rescans the excepted files of each segment with a missing file that no listing has confirmed as gone. Format 6.
     Missing,
 }
@@ -152,21 +160,21 @@ impl Command {
     /// support it.
     pub fn format(&self) -> u32 {
         match self {
-            Self::AskAgain { what: Again::Missing, .. }
+            Self::Rescan { scope: RescanScope::Missing, .. }
             | Self::SettleListing { result: ListingResult::DoneWithMounts { .. }, .. } => 6,
             Self::Repair { .. } => 6,
-            Self::SettleAttempt { results, .. } if results.iter().any(|it| it.verdict.has_reasons()) => 6,
-            Self::SettleAlike { verdict, others, .. }
-                if verdict.has_reasons() || others.iter().any(|it| it.verdict.has_reasons()) =>
+            Self::SettleAttempt { results, .. } if results.iter().any(|it| it.outcome.has_reasons()) => 6,
+            Self::SettleCompact { outcome, others, .. }
+                if outcome.has_reasons() || others.iter().any(|it| it.outcome.has_reasons()) =>
             {
                 6
             }
-            Self::AskAgain { what: Again::Unanswered, .. } => 5,
-            Self::GrantSegments { .. } | Self::SettleAlike { .. } | Self::SetShare { .. } => 4,
-            Self::NoteEnded { .. } | Self::Forget { .. } => 3,
-            Self::AskAgain { .. } => 1,
+            Self::Rescan { scope: RescanScope::Incomplete, .. } => 5,
+            Self::GrantSegments { .. } | Self::SettleCompact { .. } | Self::SetShare { .. } => 4,
+            Self::RecordEnded { .. } | Self::DeleteExpired { .. } => 3,
+            Self::Rescan { .. } => 1,
             Self::Approvals(_) => APPROVALS_FORMAT,
-            Self::SettleAttempt { results, .. } if results.iter().any(RulesetResult::has_gaps) => 2,
+            Self::SettleAttempt { results, .. } if results.iter().any(RulesetResult::has_rule_failures) => 2,
             Self::PutCorpus { .. }
             | Self::DeleteCorpus { .. }
             | Self::PutRuleset { .. }
@@ -197,35 +205,35 @@ impl Command {
             | Self::SettleListing { .. }
             | Self::AllocateNode
             | Self::Approvals(_)
-            | Self::AskAgain { .. }
+            | Self::Rescan { .. }
             | Self::Repair { .. }
-            | Self::SettleAlike { .. }
+            | Self::SettleCompact { .. }
             | Self::SetShare { .. }
-            | Self::NoteEnded { .. }
-            | Self::Forget { .. } => 0,
+            | Self::RecordEnded { .. }
+            | Self::DeleteExpired { .. } => 0,
         }
     }
 }
 
 impl Command {
     /// Estimates the command's size in a log entry, in bytes, without encoding it.
-    pub fn weight(&self) -> usize {
-        const SMALL: usize = 256;
+    pub fn estimated_size(&self) -> usize {
+        const BASE_BYTES: usize = 256;
         match self {
             Self::PutCorpus { key: _, spec } => {
                 let patterns = spec.include.iter().chain(&spec.exclude).map(|pattern| 4 + pattern.len());
-                SMALL + spec.url.len() + spec.datasets.len() * 64 + patterns.sum::<usize>()
+                BASE_BYTES + spec.url.len() + spec.datasets.len() * 64 + patterns.sum::<usize>()
             }
             Self::PutRuleset { units, corpora, .. } => {
                 let names = match corpora {
                     CorpusSelection::All => 0,
                     CorpusSelection::Named(names) => names.len() * 64,
                 };
-                SMALL + units.len() * 34 + names
+                BASE_BYTES + units.len() * 34 + names
             }
-            Self::Approvals(command) => SMALL + command.weight(),
-            Self::OpenSession { worker } => SMALL + worker.len(),
-            Self::EndSessions { sessions } => SMALL + sessions.len() * 32,
+            Self::Approvals(command) => BASE_BYTES + command.estimated_size(),
+            Self::OpenSession { worker } => BASE_BYTES + worker.len(),
+            Self::EndSessions { sessions } => BASE_BYTES + sessions.len() * 32,
             Self::GrantLeases { grants } => {
                 let targets = |grant: &Grant| match &grant.work {
                     Work::Scan { targets, .. } => targets.len(),
@@ -234,52 +242,54 @@ impl Command {
                 grants.iter().map(|grant| 96 + targets(grant) * 32).sum()
             }
             Self::GrantSegments { grants } => grants.iter().map(|grant| 96 + grant.rulesets.len() * 3).sum(),
-            Self::SettleAlike { lease: _, verdict, others } => {
-                SMALL + verdict.weight() + others.iter().map(RulesetResult::weight).sum::<usize>()
+            Self::SettleCompact { lease: _, outcome, others } => {
+                BASE_BYTES + outcome.estimated_size() + others.iter().map(RulesetResult::estimated_size).sum::<usize>()
             }
-            Self::SettleAttempt { results, .. } => SMALL + results.iter().map(RulesetResult::weight).sum::<usize>(),
+            Self::SettleAttempt { results, .. } => {
+                BASE_BYTES + results.iter().map(RulesetResult::estimated_size).sum::<usize>()
+            }
             Self::AppendSegments { segments, gone, .. } => {
                 let gone = gone.iter().map(|(_, files)| 16 + files.len() * 5);
-                SMALL + segments.len() * 80 + gone.sum::<usize>()
+                BASE_BYTES + segments.len() * 80 + gone.sum::<usize>()
             }
-            Self::SettleListing { result: ListingResult::Failed { reason }, .. } => SMALL + reason.len(),
+            Self::SettleListing { result: ListingResult::Failed { reason }, .. } => BASE_BYTES + reason.len(),
             Self::SettleListing { result: ListingResult::DoneWithMounts { mounts, .. }, .. } => {
-                SMALL + mounts.iter().map(|mount| 48 + 2 * mount.key.len()).sum::<usize>()
+                BASE_BYTES + mounts.iter().map(|mount| 48 + 2 * mount.key.len()).sum::<usize>()
             }
-            Self::AskAgain { hunts, what: _ } | Self::NoteEnded { hunts } => SMALL + hunts.len() * 12,
-            Self::Repair { rescan, .. } => SMALL + rescan.iter().map(|(_, it)| 8 + it.len() * 5).sum::<usize>(),
-            Self::Forget { hunts, versions } => SMALL + (hunts.len() + versions.len()) * 12,
+            Self::Rescan { hunts, scope: _ } | Self::RecordEnded { hunts } => BASE_BYTES + hunts.len() * 12,
+            Self::Repair { rescan, .. } => BASE_BYTES + rescan.iter().map(|(_, it)| 8 + it.len() * 5).sum::<usize>(),
+            Self::DeleteExpired { hunts, versions } => BASE_BYTES + (hunts.len() + versions.len()) * 12,
             Self::SettleListing { .. }
             | Self::SetRulesetState { .. }
             | Self::DeleteCorpus { .. }
             | Self::SetShare { .. }
-            | Self::AllocateNode => SMALL,
+            | Self::AllocateNode => BASE_BYTES,
         }
     }
 }
 
 impl RulesetResult {
-    fn has_gaps(&self) -> bool {
-        matches!(&self.verdict, Verdict::Done(done) if !done.gaps.is_empty())
+    fn has_rule_failures(&self) -> bool {
+        matches!(&self.outcome, AttemptResult::Done(done) if !done.rule_failures.is_empty())
     }
 
-    fn weight(&self) -> usize {
-        self.verdict.weight()
+    fn estimated_size(&self) -> usize {
+        self.outcome.estimated_size()
     }
 }
 
-impl Verdict {
+impl AttemptResult {
     fn has_reasons(&self) -> bool {
         matches!(self, Self::Done(done) if !done.reasons.is_empty())
     }
 
-    fn weight(&self) -> usize {
+    fn estimated_size(&self) -> usize {
         match self {
             Self::Done(done) => {
-                let named: usize = done.gaps.rules.iter().map(|(rule, why)| rule.len() + why.len()).sum();
-                96 + done.excepted.len() * 20 + named + done.reasons.weight()
+                let named: usize = done.rule_failures.rules.iter().map(|(rule, error)| rule.len() + error.len()).sum();
+                96 + done.excepted.len() * 20 + named + done.reasons.estimated_size()
             }
-            Self::Failed { reason } | Self::Hindered { reason } => 64 + reason.len(),
+            Self::Failed { reason } | Self::TransientFailure { reason } => 64 + reason.len(),
         }
     }
 }
@@ -325,18 +335,20 @@ pub struct Target {
 pub struct RulesetResult {
     pub ruleset: RulesetId,
     pub to: RulesetVersion,
-    pub verdict: Verdict,
+    #[serde(rename = "verdict")]
+    pub outcome: AttemptResult,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verdict {
+pub enum AttemptResult {
     Done(ScanDone),
     /// A failure caused by the segment or the rules. It counts toward the attempt limit.
     Failed {
         reason: String,
     },
     /// A transient failure, such as a storage outage or a full disk. It is retried and never counts toward the limit.
-    Hindered {
+    #[serde(rename = "Hindered")]
+    TransientFailure {
         reason: String,
     },
 }
@@ -353,8 +365,9 @@ pub struct ScanDone {
     /// Bytes scanned by the engine for this target.
     pub scanned_bytes: u64,
     /// Files on which some rules failed. Format 2.
-    #[serde(default, skip_serializing_if = "Gaps::is_empty")]
-    pub gaps: Gaps,
+    #[serde(default, skip_serializing_if = "RuleFailures::is_empty")]
+    #[serde(rename = "gaps")]
+    pub rule_failures: RuleFailures,
     /// The reasons for the unreadable files in `excepted`. Format 6.
     #[serde(default, skip_serializing_if = "Reasons::is_empty")]
     pub reasons: Reasons,

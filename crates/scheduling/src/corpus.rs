@@ -111,8 +111,8 @@ impl Corpus {
 
     /// Appends a segment unless one with the same manifest exists, which makes repeated proposals idempotent.
     pub(crate) fn append(&mut self, segment: SegmentDescriptor) -> bool {
-        let room = self.segments.len() < u32::MAX as usize;
-        if !room || self.manifests.contains(&segment.manifest) {
+        let has_capacity = self.segments.len() < u32::MAX as usize;
+        if !has_capacity || self.manifests.contains(&segment.manifest) {
             return false;
         }
         self.files += u64::from(segment.files);
@@ -123,8 +123,8 @@ impl Corpus {
     }
 
     pub(crate) fn mark_gone(&mut self, segment: SegmentOrdinal, file: FileOrdinal) {
-        let known = self.segment(segment).is_some_and(|descriptor| file.0 < descriptor.files);
-        if known && self.gone.entry(segment).or_default().insert(file.0) {
+        let exists = self.segment(segment).is_some_and(|descriptor| file.0 < descriptor.files);
+        if exists && self.gone.entry(segment).or_default().insert(file.0) {
             self.gone_files += 1;
         }
     }

@@ -10,8 +10,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 use types::{
-    Exception, FileOrdinal, Gaps, LeaseId, Outcome, OutcomeCounts, RulesetVersion, SegmentDescriptor, SegmentOrdinal,
-    Timestamp,
+    Exception, FileOrdinal, LeaseId, Outcome, OutcomeCounts, RuleFailures, RulesetVersion, SegmentDescriptor,
+    SegmentOrdinal, Timestamp,
 };
 
 use crate::{Attempts, Corpus, Reasons, ScanDone, attempts::AttemptTable};
@@ -36,16 +36,20 @@ pub struct Coverage {
     /// Done segments whose exceptions are pending a rescan at the same version. They are excluded from that hunt's
     /// totals.
     #[serde(default, skip_serializing_if = "RoaringBitmap::is_empty")]
-    asked_again: RoaringBitmap,
+    #[serde(rename = "asked_again")]
+    marked_for_rescan: RoaringBitmap,
     /// Results from before this time were discarded by a full rescan. 0 if there was none.
     #[serde(default, skip_serializing_if = "is_never")]
-    forgot_at: Timestamp,
+    #[serde(rename = "forgot_at")]
+    reset_at: Timestamp,
     /// Number of consecutive automatic retries of exceptions.
     #[serde(default, skip_serializing_if = "is_zero")]
-    asked_by_itself: u32,
+    #[serde(rename = "asked_by_itself")]
+    automatic_retries: u32,
     /// Number of files with failed rules, for each segment that has any.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    gaps: BTreeMap<SegmentOrdinal, u64>,
+    #[serde(rename = "gaps")]
+    rule_failures: BTreeMap<SegmentOrdinal, u64>,
     /// Start time of the first hunt, set when that hunt is deleted. It still matters, because later versions reuse
     /// results.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -83,12 +87,13 @@ pub struct Hunt {
     /// Bytes scanned by the engine. Less than `bytes` if results were reused or files were excepted.
     pub scanned_bytes: u64,
     pub findings: u64,
-    #[serde(default, skip_serializing_if = "Gaps::is_empty")]
-    pub gaps: Gaps,
+    #[serde(default, skip_serializing_if = "RuleFailures::is_empty")]
+    #[serde(rename = "gaps")]
+    pub rule_failures: RuleFailures,
 }
 
 impl Hunt {
-    fn answers_all_of(&self, corpus: &Corpus) -> bool {
+    fn is_complete(&self, corpus: &Corpus) -> bool {
         corpus.listing.last_done_at.is_some() && self.outcomes.total() == corpus.files
     }
 }
@@ -151,40 +156,41 @@ impl Coverage {
     }
 
     pub fn attempts_of(&self, segment: SegmentOrdinal) -> Attempts {
-        self.attempts.of(segment)
+        self.attempts.get(segment)
     }
 
     /// Returns which of the first `segments` segments are pending for `version`, including those that are leased or in
     /// backoff.
-    pub fn owed(&self, version: RulesetVersion, segments: SegmentOrdinal) -> RoaringBitmap {
-        let mut owed = RoaringBitmap::new();
-        owed.insert_range(0..segments.0);
+    pub fn pending(&self, version: RulesetVersion, segments: SegmentOrdinal) -> RoaringBitmap {
+        let mut pending = RoaringBitmap::new();
+        pending.insert_range(0..segments.0);
         if let Some(done) = self.done.get(&version) {
-            owed -= done;
+            pending -= done;
         }
-        owed | &self.asked_again
+        pending | &self.marked_for_rescan
     }
 
-    /// Returns whether no segment is [pending](Self::owed), without building a bitmap.
-    pub(crate) fn owes_nothing(&self, version: RulesetVersion, segments: SegmentOrdinal) -> bool {
+    /// Returns whether no segment is [pending](Self::pending), without building a bitmap.
+    pub(crate) fn has_no_pending(&self, version: RulesetVersion, segments: SegmentOrdinal) -> bool {
         let done = self.done.get(&version).map_or(0, RoaringBitmap::len);
-        done == u64::from(segments.0) && self.asked_again.is_empty()
+        done == u64::from(segments.0) && self.marked_for_rescan.is_empty()
     }
 
-    /// Returns whether the segment is [pending](Self::owed) for `version`.
-    pub(crate) fn owes(&self, segment: SegmentOrdinal, version: RulesetVersion) -> bool {
-        self.asked_again.contains(segment.0) || !self.done.get(&version).is_some_and(|done| done.contains(segment.0))
+    /// Returns whether the segment is [pending](Self::pending) for `version`.
+    pub(crate) fn is_pending(&self, segment: SegmentOrdinal, version: RulesetVersion) -> bool {
+        self.marked_for_rescan.contains(segment.0)
+            || !self.done.get(&version).is_some_and(|done| done.contains(segment.0))
     }
 
     /// Returns whether the segment is done but its exceptions are pending a rescan.
-    pub(crate) fn is_asked_again(&self, segment: SegmentOrdinal) -> bool {
-        self.asked_again.contains(segment.0)
+    pub(crate) fn is_marked_for_rescan(&self, segment: SegmentOrdinal) -> bool {
+        self.marked_for_rescan.contains(segment.0)
     }
 
     /// Returns a lower bound on the time at which any current result was produced.
-    pub fn answers_since(&self) -> Timestamp {
+    pub fn results_since(&self) -> Timestamp {
         let first = self.first_started_at.or_else(|| self.hunts.values().next().map(|hunt| hunt.started_at));
-        self.forgot_at.max(first.unwrap_or_default())
+        self.reset_at.max(first.unwrap_or_default())
     }
 
     /// Returns the start time of the first hunt, if that hunt has been deleted.
@@ -193,21 +199,21 @@ impl Coverage {
     }
 
     /// Returns the time before which results were discarded by a full rescan.
-    pub(crate) fn forgot_at(&self) -> Timestamp {
-        self.forgot_at
+    pub(crate) fn reset_at(&self) -> Timestamp {
+        self.reset_at
     }
 
     /// Returns the number of the segment's files on which some rules failed.
-    pub fn gaps_of(&self, segment: SegmentOrdinal) -> u64 {
-        self.gaps.get(&segment).copied().unwrap_or_default()
+    pub fn rule_failures_of(&self, segment: SegmentOrdinal) -> u64 {
+        self.rule_failures.get(&segment).copied().unwrap_or_default()
     }
 
-    pub(crate) fn asked_by_itself(&self) -> u32 {
-        self.asked_by_itself
+    pub(crate) fn automatic_retries(&self) -> u32 {
+        self.automatic_retries
     }
 
     /// Returns why the segment was abandoned at its latest done version, if it was.
-    pub fn abandoned_because(&self, segment: SegmentOrdinal) -> Option<&str> {
+    pub fn abandon_reason(&self, segment: SegmentOrdinal) -> Option<&str> {
         self.abandoned.get(&segment).map(String::as_str)
     }
 
@@ -221,12 +227,12 @@ impl Coverage {
     }
 
     /// Returns the versions that results or findings refer to, possibly with duplicates.
-    pub(crate) fn named_versions(&self) -> impl Iterator<Item = RulesetVersion> {
+    pub(crate) fn referenced_versions(&self) -> impl Iterator<Item = RulesetVersion> {
         self.done.keys().copied().chain(self.findings.values().map(|object| object.version))
     }
 
-    /// Deletes the receipt of a version that is no longer [referenced](Self::named_versions).
-    pub(crate) fn forget_hunt(&mut self, version: RulesetVersion) {
+    /// Deletes the receipt of a version that is no longer [referenced](Self::referenced_versions).
+    pub(crate) fn delete_hunt(&mut self, version: RulesetVersion) {
         let first = self.hunts.first_key_value().map(|(number, hunt)| (*number, hunt.started_at));
         if let Some((number, started_at)) = first
             && number == version
@@ -237,32 +243,32 @@ impl Coverage {
     }
 
     /// Resets all attempts for a new version, since the old rules may have caused the failures.
-    pub(crate) fn forget_attempts(&mut self) {
+    pub(crate) fn reset_attempts(&mut self) {
         self.attempts = AttemptTable::default();
     }
 
-    pub(crate) fn note_asked(&mut self, by_itself: bool) {
-        self.asked_by_itself = if by_itself { self.asked_by_itself.saturating_add(1) } else { 0 };
+    pub(crate) fn record_rescan(&mut self, automatic: bool) {
+        self.automatic_retries = if automatic { self.automatic_retries.saturating_add(1) } else { 0 };
     }
 
     /// Discards all results and restarts the hunt. Findings stay visible until they are replaced. Returns the number of
     /// segments that were done.
-    pub(crate) fn forget_answers(
+    pub(crate) fn discard_results(
         &mut self,
         version: RulesetVersion,
         corpus: &Corpus,
         now: Timestamp,
-        forgot_at: Timestamp,
+        reset_at: Timestamp,
     ) -> u32 {
-        let mut answered = self.done.remove(&version).unwrap_or_default();
-        answered -= &self.asked_again;
+        let mut done_segments = self.done.remove(&version).unwrap_or_default();
+        done_segments -= &self.marked_for_rescan;
         self.done.clear();
-        self.asked_again.clear();
-        self.asked_by_itself = 0;
-        self.forgot_at = forgot_at;
+        self.marked_for_rescan.clear();
+        self.automatic_retries = 0;
+        self.reset_at = reset_at;
         self.excepted = Arc::default();
         self.missing.clear();
-        self.gaps.clear();
+        self.rule_failures.clear();
         self.reasons = Arc::default();
         self.attempts = AttemptTable::default();
         self.abandoned.clear();
@@ -270,36 +276,46 @@ impl Coverage {
         if let Some(hunt) = self.hunts.get_mut(&version) {
             *hunt = Hunt { started_at: now, ..Hunt::default() };
         }
-        u32::try_from(answered.len()).unwrap_or(u32::MAX)
+        u32::try_from(done_segments.len()).unwrap_or(u32::MAX)
     }
 
     /// Marks the segments with an exception of one of these kinds for a rescan. Returns their number.
-    pub(crate) fn withdraw_excepted(&mut self, version: RulesetVersion, corpus: &Corpus, kinds: &[Exception]) -> u32 {
-        let is_such = |files: &BTreeMap<_, Exception>| files.values().any(|exception| kinds.contains(exception));
-        let segments = self.excepted.iter().filter(|(_, files)| is_such(files)).map(|(segment, _)| segment.0).collect();
-        self.withdraw(segments, version, corpus)
+    pub(crate) fn rescan_excepted(&mut self, version: RulesetVersion, corpus: &Corpus, kinds: &[Exception]) -> u32 {
+        let is_affected = |files: &BTreeMap<_, Exception>| files.values().any(|exception| kinds.contains(exception));
+        let segments =
+            self.excepted.iter().filter(|(_, files)| is_affected(files)).map(|(segment, _)| segment.0).collect();
+        self.mark_for_rescan(segments, version, corpus)
     }
 
     /// Marks the segments with an exception or a failed rule for a rescan. Returns their number.
-    pub(crate) fn withdraw_unanswered(&mut self, version: RulesetVersion, corpus: &Corpus) -> u32 {
-        let segments = self.excepted.keys().chain(self.gaps.keys()).map(|segment| segment.0).collect();
-        self.withdraw(segments, version, corpus)
+    pub(crate) fn rescan_incomplete(&mut self, version: RulesetVersion, corpus: &Corpus) -> u32 {
+        let segments = self.excepted.keys().chain(self.rule_failures.keys()).map(|segment| segment.0).collect();
+        self.mark_for_rescan(segments, version, corpus)
     }
 
     /// Marks `segments` for a rescan, removes them from the hunt's totals and returns their number. Ignores those that
     /// are not done or already marked.
-    pub(crate) fn withdraw(&mut self, mut segments: RoaringBitmap, version: RulesetVersion, corpus: &Corpus) -> u32 {
+    pub(crate) fn mark_for_rescan(
+        &mut self,
+        mut segments: RoaringBitmap,
+        version: RulesetVersion,
+        corpus: &Corpus,
+    ) -> u32 {
         let Some(done) = self.done.get(&version) else { return 0 };
         segments &= done;
-        segments -= &self.asked_again;
-        let was_full = self.hunts.get(&version).is_some_and(|hunt| hunt.bytes == u64::MAX);
+        segments -= &self.marked_for_rescan;
+        let was_saturated = self.hunts.get(&version).is_some_and(|hunt| hunt.bytes == u64::MAX);
         for segment in &segments {
-            self.sum_up(SegmentOrdinal(segment), version, corpus, false);
+            self.adjust_totals(SegmentOrdinal(segment), version, corpus, false);
         }
-        self.asked_again |= &segments;
-        if was_full && let Some(hunt) = self.hunts.get_mut(&version) {
-            let counted =
-                self.done.get(&version).into_iter().flatten().filter(|segment| !self.asked_again.contains(*segment));
+        self.marked_for_rescan |= &segments;
+        if was_saturated && let Some(hunt) = self.hunts.get_mut(&version) {
+            let counted = self
+                .done
+                .get(&version)
+                .into_iter()
+                .flatten()
+                .filter(|segment| !self.marked_for_rescan.contains(*segment));
             let bytes = counted.filter_map(|segment| Some(corpus.segment(SegmentOrdinal(segment))?.bytes));
             hunt.bytes = bytes.fold(0, u64::saturating_add);
         }
@@ -307,38 +323,38 @@ impl Coverage {
     }
 
     /// Cancels a segment's rescan and adds its existing result back to the totals.
-    pub(crate) fn stand_by(&mut self, segment: SegmentOrdinal, version: RulesetVersion, corpus: &Corpus) {
-        self.asked_again.remove(segment.0);
+    pub(crate) fn cancel_rescan(&mut self, segment: SegmentOrdinal, version: RulesetVersion, corpus: &Corpus) {
+        self.marked_for_rescan.remove(segment.0);
         self.attempts.remove(segment);
-        self.sum_up(segment, version, corpus, true);
+        self.adjust_totals(segment, version, corpus, true);
     }
 
-    /// Adds a done segment's result to its hunt's totals, or subtracts it if `counts` is false.
-    fn sum_up(&mut self, segment: SegmentOrdinal, version: RulesetVersion, corpus: &Corpus, counts: bool) {
+    /// Adds a done segment's result to its hunt's totals, or subtracts it if `add` is false.
+    fn adjust_totals(&mut self, segment: SegmentOrdinal, version: RulesetVersion, corpus: &Corpus, add: bool) {
         let (Some(hunt), Some(descriptor)) = (self.hunts.get_mut(&version), corpus.segment(segment)) else { return };
         let (matched, findings) = self.findings.get(&segment).map_or((0, 0), |found| (found.files, found.findings));
         let excepted: Vec<_> = self.excepted.get(&segment).into_iter().flat_map(BTreeMap::values).copied().collect();
         let clean = u64::from(descriptor.files) - u64::from(matched) - excepted.len() as u64;
-        let gaps = self.gaps.get(&segment).copied().unwrap_or_default();
+        let rule_failures = self.rule_failures.get(&segment).copied().unwrap_or_default();
         let outcomes = [(Outcome::Matched, u64::from(matched)), (Outcome::Clean, clean)];
         let outcomes =
             outcomes.into_iter().chain(excepted.into_iter().map(|exception| (Outcome::Excepted(exception), 1)));
-        if counts {
+        if add {
             outcomes.for_each(|(outcome, files)| hunt.outcomes.add(outcome, files));
             hunt.segments += 1;
             hunt.bytes = hunt.bytes.saturating_add(descriptor.bytes);
             hunt.findings += u64::from(findings);
-            hunt.gaps.files += gaps;
+            hunt.rule_failures.files += rule_failures;
         } else {
             outcomes.for_each(|(outcome, files)| hunt.outcomes.subtract(outcome, files));
             hunt.segments -= 1;
             hunt.bytes = hunt.bytes.saturating_sub(descriptor.bytes);
             hunt.findings -= u64::from(findings);
-            hunt.gaps.subtract(gaps);
+            hunt.rule_failures.subtract(rule_failures);
         }
     }
 
-    pub(crate) fn note_abandoned(&mut self, segment: SegmentOrdinal, reason: String) {
+    pub(crate) fn record_abandoned(&mut self, segment: SegmentOrdinal, reason: String) {
         self.abandoned.insert(segment, reason);
     }
 
@@ -351,11 +367,11 @@ impl Coverage {
         lease: LeaseId,
         done: &ScanDone,
     ) {
-        let &ScanDone { matched, findings, ref excepted, scanned_bytes, ref reasons, ref gaps } = done;
+        let &ScanDone { matched, findings, ref excepted, scanned_bytes, ref reasons, ref rule_failures } = done;
         self.move_to(ordinal, version);
         self.attempts.remove(ordinal);
         self.abandoned.remove(&ordinal);
-        self.asked_again.remove(ordinal.0);
+        self.marked_for_rescan.remove(ordinal.0);
 
         let hunt = self.hunts.entry(version).or_default();
         let clean = u64::from(segment.files) - u64::from(matched) - excepted.len() as u64;
@@ -368,12 +384,12 @@ impl Coverage {
         hunt.bytes = hunt.bytes.saturating_add(segment.bytes);
         hunt.scanned_bytes = hunt.scanned_bytes.saturating_add(scanned_bytes);
         hunt.findings += u64::from(findings);
-        hunt.gaps.add(gaps);
+        hunt.rule_failures.add(rule_failures);
 
-        if gaps.is_empty() {
-            self.gaps.remove(&ordinal);
+        if rule_failures.is_empty() {
+            self.rule_failures.remove(&ordinal);
         } else {
-            self.gaps.insert(ordinal, gaps.files);
+            self.rule_failures.insert(ordinal, rule_failures.files);
         }
         if !reasons.is_empty() {
             Arc::make_mut(&mut self.reasons).insert(ordinal, reasons.clone());
@@ -406,13 +422,13 @@ impl Coverage {
     /// Returns whether the hunt's `caught_up_at` is out of date. It must be set exactly when the corpus has been listed
     /// and every file has an outcome.
     pub(crate) fn progress_changed(&self, version: RulesetVersion, corpus: &Corpus) -> bool {
-        self.hunts.get(&version).is_some_and(|hunt| hunt.caught_up_at.is_some() != hunt.answers_all_of(corpus))
+        self.hunts.get(&version).is_some_and(|hunt| hunt.caught_up_at.is_some() != hunt.is_complete(corpus))
     }
 
     /// Updates `caught_up_at` for the hunt at `version`.
-    pub(crate) fn note_progress(&mut self, version: RulesetVersion, corpus: &Corpus, now: Timestamp) {
+    pub(crate) fn update_progress(&mut self, version: RulesetVersion, corpus: &Corpus, now: Timestamp) {
         if let Some(hunt) = self.hunts.get_mut(&version) {
-            let caught_up = hunt.answers_all_of(corpus);
+            let caught_up = hunt.is_complete(corpus);
             hunt.caught_up_at = caught_up.then(|| hunt.caught_up_at.unwrap_or(now));
         }
     }

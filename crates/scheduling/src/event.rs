@@ -76,7 +76,8 @@ pub enum Event {
         node: NodeId,
     },
     /// A rescan made `segments` done segments pending again.
-    AskedAgain {
+    #[serde(rename = "AskedAgain")]
+    RescanScheduled {
         corpus: CorpusId,
         ruleset: RulesetId,
         segments: u32,
@@ -85,22 +86,26 @@ pub enum Event {
         tenant: Tenant,
     },
     /// All of the ruleset's results in the corpus were deleted.
-    HuntForgotten {
+    #[serde(rename = "HuntForgotten")]
+    HuntDeleted {
         corpus: CorpusId,
         ruleset: RulesetId,
     },
-    VersionForgotten {
+    #[serde(rename = "VersionForgotten")]
+    VersionDeleted {
         ruleset: RulesetId,
         version: RulesetVersion,
     },
-    Refused {
-        refusal: Refusal,
+    #[serde(rename = "Refused")]
+    Rejected {
+        #[serde(rename = "refusal")]
+        rejection: Rejection,
     },
 }
 
 /// The reason why a command was rejected without effect. Clients can cause these, so they never panic.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-pub enum Refusal {
+pub enum Rejection {
     #[error("there is no such corpus")]
     UnknownCorpus,
     #[error("there is no such ruleset")]
@@ -110,11 +115,13 @@ pub enum Refusal {
     #[error("the lease has ended; its work is owed to somebody else or done")]
     LeaseNotLive,
     #[error("the work is not owed any more")]
-    NotOwed,
+    #[serde(rename = "NotOwed")]
+    NotPending,
     #[error("the lease is for other work")]
     WrongWork,
     #[error("a corpus keeps its url; add another corpus for {url:?}")]
-    UrlFixed { url: String },
+    #[serde(rename = "UrlFixed")]
+    UrlImmutable { url: String },
     #[error(
         "{url:?} is not in an approved location; `dragnet approval list` shows them, and a curator can add one with \
          `dragnet approval add`"

@@ -1,12 +1,12 @@
 //! Invariants that must hold after every command, for tests and cluster simulations. Each has its own file and uses
 //! only the state's accessors.
 
-mod a_done_segment_is_never_granted_again;
-mod a_planned_grant_still_holds_and_no_slot_stays_empty;
-mod a_segment_has_at_most_one_live_lease;
-mod attempts_never_decrease_until_done;
-mod fencing_ids_only_grow;
-mod receipts_add_up;
+mod consistent_receipts;
+mod exclusive_leases;
+mod monotonic_attempts;
+mod monotonic_lease_ids;
+mod no_repeated_grants;
+mod valid_plans;
 
 use types::Timestamp;
 
@@ -28,7 +28,7 @@ pub struct Step<'a> {
 /// The invariant checker, with the state that some invariants keep between steps.
 #[derive(Debug, Default)]
 pub struct Invariants {
-    fencing: fencing_ids_only_grow::FencingIds,
+    fencing: monotonic_lease_ids::LeaseIds,
 }
 
 impl Invariants {
@@ -38,11 +38,11 @@ impl Invariants {
     ///
     /// Panics if an invariant is violated.
     pub fn check(&mut self, step: &Step<'_>) {
-        a_segment_has_at_most_one_live_lease::check(step);
-        a_done_segment_is_never_granted_again::check(step);
-        receipts_add_up::check(step);
-        attempts_never_decrease_until_done::check(step);
-        a_planned_grant_still_holds_and_no_slot_stays_empty::check(step);
+        exclusive_leases::check(step);
+        no_repeated_grants::check(step);
+        consistent_receipts::check(step);
+        monotonic_attempts::check(step);
+        valid_plans::check(step);
         self.fencing.check(step);
     }
 }

@@ -21,6 +21,7 @@ mod approval;
 mod attempts;
 mod audit;
 mod command;
+mod compact;
 mod corpus;
 mod coverage;
 mod event;
@@ -33,7 +34,6 @@ mod reasons;
 mod recheck;
 mod ruleset;
 mod share;
-mod short;
 mod state;
 mod view;
 
@@ -42,19 +42,21 @@ mod tests;
 
 pub use approval::{APPROVALS_FORMAT, Approval, ApprovalCommand, ApprovalKey, Author, Clearance};
 pub use attempts::Attempts;
-pub use audit::{AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, AuditArchive, AuditEntry, AuditPosition, AuditRecord, Deed};
+pub use audit::{
+    AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, AuditAction, AuditArchive, AuditEntry, AuditPosition, AuditRecord,
+};
 pub use command::{
-    Again, Command, Grant, ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, RulesetResult, ScanDone, SegmentGrant,
-    Stamp, Target, Verdict, Work,
+    AttemptResult, Command, Grant, ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, RescanScope, RulesetResult,
+    ScanDone, SegmentGrant, Stamp, Target, Work,
 };
 pub use corpus::Corpus;
 pub use coverage::{Coverage, FindingsObject, Hunt};
-pub use event::{Event, Refusal};
+pub use event::{Event, Rejection};
 pub use lease::{Lease, Session};
 pub use planner::{FreeSlots, Planner, Reservations};
 pub use reasons::Reasons;
-pub use recheck::{Rechecks, Review};
+pub use recheck::{DueRechecks, Rechecks};
 pub use ruleset::{Priority, Ruleset, RulesetState, Version};
 pub use share::Share;
 pub use state::{FAILED_ATTEMPTS_LIMIT, LOST_ATTEMPTS_LIMIT, State};
-pub use view::{Backlog, HuntState, HuntView, OwedWork, Retries, WorkClass, WorkerShare};
+pub use view::{Backlog, HuntState, HuntView, PendingWork, Retries, WorkClass, WorkerShare};

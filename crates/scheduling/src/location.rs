@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn location_contains_what_is_below_it_and_nothing_beside_it() {
+    fn location_contains_only_its_descendants() {
         for (url, location, contains) in [
             ("file:///data", "file:///data", true),
             ("file:///data/", "file:///data", true),

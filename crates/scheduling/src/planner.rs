@@ -4,32 +4,32 @@
 //! tenant, by fair share ─► work class, with minimum shares ─► corpus, round robin ─► oldest segment
 //! ```
 
-mod accounts;
+mod backlog;
 mod dedicated;
+mod fair_share;
 mod listings;
-mod owed;
-mod reach;
+mod reachability;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use roaring::RoaringBitmap;
 use types::{CorpusId, LeaseId, SegmentOrdinal, SessionId, Tenant, Timestamp};
 
-use accounts::Accounts;
+pub(crate) use backlog::CorpusBacklog;
+use backlog::{BacklogCache, Candidates};
+use fair_share::DeficitRoundRobin;
 use listings::Listings;
-pub(crate) use owed::Owed;
-use owed::{AllOwed, Open};
-use reach::Reach;
+use reachability::Reachability;
 
 use crate::{Command, Corpus, Event, Grant, Share, State, Work, WorkClass};
 
 /// Minimum share of each work class, to prevent starvation. A class with pending work gets at least 1 in this many of a
 /// tenant's scan grants.
-const FLOORS: [u32; WorkClass::ALL.len()] = [8, 8, 8, 32];
-const LARGEST_FLOOR: u32 = 32;
+const MIN_SHARE_PERIODS: [u32; WorkClass::ALL.len()] = [8, 8, 8, 32];
+const MAX_SHARE_PERIOD: u32 = 32;
 /// Minimum share of scans: at least 1 in this many grants while scans are pending. Otherwise a corpus with no interval
 /// between listings could starve them.
-const SCAN_FLOOR: u32 = 8;
+const SCAN_SHARE_PERIOD: u32 = 8;
 
 /// A session and the number of additional jobs that it requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,28 +86,28 @@ impl Reservations {
 /// diverging.
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
-    /// Listings since the last scan, up to [`SCAN_FLOOR`].
+    /// Listings since the last scan, up to [`SCAN_SHARE_PERIOD`].
     since_scan: u32,
-    accounts: Accounts,
-    turns: BTreeMap<Tenant, Turns>,
+    fair_share: DeficitRoundRobin,
+    round_robin: BTreeMap<Tenant, RoundRobin>,
     running: BTreeMap<LeaseId, Running>,
     /// Sessions that serve only one tenant.
     dedicated: BTreeMap<SessionId, Tenant>,
     /// Cached pending work, or `None` after an event invalidated it.
-    owed: Option<AllOwed>,
-    reach: Reach,
+    backlog: Option<BacklogCache>,
+    reachability: Reachability,
     /// Corpora to list ahead of their schedule.
     early: BTreeSet<CorpusId>,
 }
 
 /// Round-robin state for one tenant's work. It is kept between calls, because most calls fill a single slot.
 #[derive(Clone, Debug, Default)]
-struct Turns {
-    /// Scan grants since the last one from each class, up to [`LARGEST_FLOOR`].
+struct RoundRobin {
+    /// Scan grants since the last one from each class, up to [`MAX_SHARE_PERIOD`].
     since: [u32; WorkClass::ALL.len()],
     /// The corpus last served in each class.
     last: [Option<CorpusId>; WorkClass::ALL.len()],
-    /// Listings granted to the tenant's dedicated sessions since their last scan, up to [`SCAN_FLOOR`].
+    /// Listings granted to the tenant's dedicated sessions since their last scan, up to [`SCAN_SHARE_PERIOD`].
     dedicated_listings: u32,
 }
 
@@ -115,7 +115,7 @@ struct Turns {
 #[derive(Clone, Debug)]
 struct Running {
     tenant: Tenant,
-    paid: i64,
+    prepaid_ms: i64,
     since: Timestamp,
     /// The cost reported by the worker, in milliseconds.
     cost_ms: Option<u64>,
@@ -130,16 +130,16 @@ struct TenantWork<'a> {
     tenant: &'a Tenant,
     share: Share,
     /// Number of additional jobs that its quota allows.
-    room: u64,
-    corpora: Vec<Open<'a>>,
+    remaining_quota: u64,
+    corpora: Vec<Candidates<'a>>,
 }
 
 impl Planner {
     /// Creates the planner for a new leader. Running jobs are charged from the time of their grant.
-    pub fn of(state: &State) -> Self {
+    pub fn from_state(state: &State) -> Self {
         let mut planner = Self::default();
         for (lease, _) in state.leases() {
-            planner.begun(state, lease, 0);
+            planner.track_job(state, lease, 0);
         }
         planner
     }
@@ -166,45 +166,49 @@ impl Planner {
         free: &[FreeSlots],
     ) -> Vec<Grant> {
         let (shared, by_owner) = self.partition(free);
-        let sessions = in_turn(state, &shared);
+        let sessions = interleave_sessions(state, &shared);
         if sessions.is_empty() && by_owner.is_empty() {
             return Vec::new();
         }
-        let mut owed = self.owed.take().filter(|owed| owed.holds_at(now)).unwrap_or_else(|| AllOwed::of(state, now));
-        let mut owing = by_tenant(state, reservations, now, &mut owed);
-        let waiting = owing.iter().filter(|work| work.is_waiting()).map(|work| work.tenant);
+        let mut pending = self
+            .backlog
+            .take()
+            .filter(|pending| pending.is_valid_at(now))
+            .unwrap_or_else(|| BacklogCache::new(state, now));
+        let mut tenant_work = by_tenant(state, reservations, now, &mut pending);
+        let waiting = tenant_work.iter().filter(|work| work.is_waiting()).map(|work| work.tenant);
         let jobs = state.jobs() + reservations.len() + sessions.len() as u64;
-        let mut listings = Listings::of(state, reservations, now, &self.early, waiting, jobs);
-        let (reach, dedicated) = (std::mem::take(&mut self.reach), std::mem::take(&mut self.dedicated));
-        let avoids = |session, corpus| reach.avoids(state, now, free, &dedicated, session, corpus);
+        let mut listings = Listings::new(state, reservations, now, &self.early, waiting, jobs);
+        let (reachability, dedicated) = (std::mem::take(&mut self.reachability), std::mem::take(&mut self.dedicated));
+        let avoids = |session, corpus| reachability.avoids(state, now, free, &dedicated, session, corpus);
         // Dedicated sessions go first, which leaves the shared ones to tenants that have no others.
-        let mut grants = self.plan_dedicated(state, &by_owner, &mut owing, &mut listings, avoids);
+        let mut grants = self.plan_dedicated(state, &by_owner, &mut tenant_work, &mut listings, avoids);
         let mut without_work = BTreeSet::new();
         for session in sessions.into_iter().take(crate::MAX_GRANTS_PER_COMMAND - grants.len()) {
             if without_work.contains(&session) {
                 continue;
             }
-            let suits = |corpus| !avoids(session, corpus);
-            for open in owing.iter_mut().flat_map(|work| &mut work.corpora) {
-                open.is_hidden = !suits(open.corpus().0);
+            let is_eligible = |corpus| !avoids(session, corpus);
+            for candidates in tenant_work.iter_mut().flat_map(|work| &mut work.corpora) {
+                candidates.is_hidden = !is_eligible(candidates.corpus().0);
             }
-            let work = if self.since_scan + 1 < SCAN_FLOOR {
-                listings.next(suits).or_else(|| self.next_scan(&mut owing))
+            let work = if self.since_scan + 1 < SCAN_SHARE_PERIOD {
+                listings.next(is_eligible).or_else(|| self.next_scan(&mut tenant_work))
             } else {
-                self.next_scan(&mut owing).or_else(|| listings.next(suits))
+                self.next_scan(&mut tenant_work).or_else(|| listings.next(is_eligible))
             };
-            let Some(work) = work.or_else(|| listings.next_beyond(suits)) else {
+            let Some(work) = work.or_else(|| listings.next_over_share(is_eligible)) else {
                 without_work.insert(session);
                 continue;
             };
             self.since_scan = match &work {
-                Work::List { .. } => SCAN_FLOOR.min(self.since_scan + 1),
+                Work::List { .. } => SCAN_SHARE_PERIOD.min(self.since_scan + 1),
                 Work::Scan { .. } => 0,
             };
             grants.push(Grant { session, work });
         }
-        self.owed = Some(owed);
-        (self.reach, self.dedicated) = (reach, dedicated);
+        self.backlog = Some(pending);
+        (self.reachability, self.dedicated) = (reachability, dedicated);
         grants
     }
 
@@ -216,16 +220,16 @@ impl Planner {
     /// Records a worker's result before it is applied. If the worker could not reach the corpus's files, later plans
     /// prefer other workers.
     pub fn observe(&mut self, state: &State, lease: LeaseId, settlement: &Command) {
-        self.reach.observe(state, lease, settlement);
+        self.reachability.observe(state, lease, settlement);
     }
 
     /// Handles an event. Call it for every event, in log order, after the state has applied it.
-    pub fn note(&mut self, state: &State, event: &Event) {
+    pub fn on_event(&mut self, state: &State, event: &Event) {
         if matches!(event, Event::SessionEnded { .. } | Event::CorpusDeleted { .. }) {
-            self.reach.prune(state);
+            self.reachability.prune(state);
         }
         match event {
-            Event::LeaseEnded { lease, .. } => self.ended(state, *lease),
+            Event::LeaseEnded { lease, .. } => self.on_lease_ended(state, *lease),
             Event::ListingSettled { corpus } => {
                 self.early.remove(corpus);
             }
@@ -238,68 +242,69 @@ impl Planner {
             | Event::RulesetStateSet { .. }
             | Event::SegmentsAppended { .. }
             | Event::AttemptFailed { .. }
-            | Event::AskedAgain { .. }
-            | Event::HuntForgotten { .. } => self.owed = None,
+            | Event::RescanScheduled { .. }
+            | Event::HuntDeleted { .. } => self.backlog = None,
             Event::SessionOpened { .. }
             | Event::LeaseGranted { .. }
             | Event::SegmentDone { .. }
             | Event::SegmentAbandoned { .. }
             | Event::NodeAllocated { .. }
             | Event::ShareSet { .. }
-            | Event::VersionForgotten { .. }
-            | Event::Refused { .. } => {}
+            | Event::VersionDeleted { .. }
+            | Event::Rejected { .. } => {}
         }
     }
 
     /// Returns a copy without the cached pending work.
     #[cfg(test)]
-    pub(crate) fn forgetful(&self) -> Self {
-        Self { owed: None, ..self.clone() }
+    pub(crate) fn without_cache(&self) -> Self {
+        Self { backlog: None, ..self.clone() }
     }
 
     /// Starts measuring the time of a planned job that was granted.
-    pub fn granted(&mut self, state: &State, lease: LeaseId) {
+    pub fn on_granted(&mut self, state: &State, lease: LeaseId) {
         let Some(tenant) = state.lease(lease).and_then(|lease| tenant_of(state, &lease.work)) else { return };
         let is_scan = state.lease(lease).is_some_and(|lease| matches!(lease.work, Work::Scan { .. }));
-        let paid = if is_scan { self.accounts.price(tenant) } else { 0 }; // listings are not prepaid
-        self.begun(state, lease, paid);
+        let prepaid_ms = if is_scan { self.fair_share.estimate_ms(tenant) } else { 0 }; // listings are not prepaid
+        self.track_job(state, lease, prepaid_ms);
     }
 
     /// Records the cost that a worker reported for a job.
     ///
     /// It replaces the time from grant to end, which includes queueing behind other jobs and ignores how many scanners
     /// were used.
-    pub fn cost(&mut self, lease: LeaseId, cost_ms: u64) {
+    pub fn record_cost(&mut self, lease: LeaseId, cost_ms: u64) {
         if let Some(running) = self.running.get_mut(&lease) {
             running.cost_ms = Some(cost_ms);
         }
     }
 
     /// Handles a planned grant that was rejected, and refunds its estimated cost.
-    pub fn refused(&mut self, state: &State, Grant { session, work }: &Grant) {
-        self.owed = None; // the segment may have been leased briefly
+    pub fn on_rejected(&mut self, state: &State, Grant { session, work }: &Grant) {
+        self.backlog = None; // the segment may have been leased briefly
         if let (Work::Scan { .. }, Some(tenant)) = (work, tenant_of(state, work))
             && !self.dedicated.contains_key(session)
         {
-            self.accounts.refund(tenant);
+            self.fair_share.refund(tenant);
         }
     }
 
     /// Charges the tenant for a lease that ended for any reason.
-    fn ended(&mut self, state: &State, lease: LeaseId) {
-        let Some(Running { tenant, paid, since, cost_ms, segment, is_shared }) = self.running.remove(&lease) else {
-            self.owed = None;
+    fn on_lease_ended(&mut self, state: &State, lease: LeaseId) {
+        let Some(Running { tenant, prepaid_ms, since, cost_ms, segment, is_shared }) = self.running.remove(&lease)
+        else {
+            self.backlog = None;
             return;
         };
         if is_shared {
-            self.accounts.settle(&tenant, paid, cost_ms.unwrap_or(state.now().0.saturating_sub(since.0)));
+            self.fair_share.settle(&tenant, prepaid_ms, cost_ms.unwrap_or(state.now().0.saturating_sub(since.0)));
         }
-        if segment.is_some_and(|(corpus, segment)| state.owes(corpus, segment)) {
-            self.owed = None;
+        if segment.is_some_and(|(corpus, segment)| state.is_pending(corpus, segment)) {
+            self.backlog = None;
         }
     }
 
-    fn begun(&mut self, state: &State, id: LeaseId, paid: i64) {
+    fn track_job(&mut self, state: &State, id: LeaseId, prepaid_ms: i64) {
         if let Some(lease) = state.lease(id)
             && let Some(tenant) = tenant_of(state, &lease.work)
         {
@@ -308,43 +313,47 @@ impl Planner {
                 Work::List { .. } => None,
             };
             let (since, is_shared) = (lease.granted_at, !self.dedicated.contains_key(&lease.session));
-            self.running.insert(id, Running { tenant: tenant.clone(), paid, since, cost_ms: None, segment, is_shared });
+            self.running
+                .insert(id, Running { tenant: tenant.clone(), prepaid_ms, since, cost_ms: None, segment, is_shared });
         }
     }
 
-    fn next_scan(&mut self, owing: &mut [TenantWork<'_>]) -> Option<Work> {
-        let places: Vec<_> = (0..owing.len()).filter(|place| owing[*place].is_waiting()).collect();
-        let waiting: Vec<_> = places.iter().map(|place| (owing[*place].tenant, owing[*place].share)).collect();
+    fn next_scan(&mut self, tenant_work: &mut [TenantWork<'_>]) -> Option<Work> {
+        let indexes: Vec<_> = (0..tenant_work.len()).filter(|index| tenant_work[*index].is_waiting()).collect();
+        let waiting: Vec<_> =
+            indexes.iter().map(|index| (tenant_work[*index].tenant, tenant_work[*index].share)).collect();
         if waiting.is_empty() {
             return None;
         }
-        let chosen = &mut owing[places[self.accounts.choose(&waiting)]];
-        if !self.turns.contains_key(chosen.tenant) {
-            self.turns.insert(chosen.tenant.clone(), Turns::default());
+        let chosen = &mut tenant_work[indexes[self.fair_share.choose(&waiting)]];
+        if !self.round_robin.contains_key(chosen.tenant) {
+            self.round_robin.insert(chosen.tenant.clone(), RoundRobin::default());
         }
-        chosen.room -= 1;
-        self.turns.get_mut(chosen.tenant)?.next(&mut chosen.corpora)
+        chosen.remaining_quota -= 1;
+        self.round_robin.get_mut(chosen.tenant)?.next(&mut chosen.corpora)
     }
 }
 
 impl TenantWork<'_> {
     fn is_waiting(&self) -> bool {
-        self.room > 0 && self.corpora.iter().any(|open| !open.is_empty())
+        self.remaining_quota > 0 && self.corpora.iter().any(|candidates| !candidates.is_empty())
     }
 }
 
-impl Turns {
-    fn next(&mut self, corpora: &mut [Open<'_>]) -> Option<Work> {
-        let waits = |class: &usize| corpora.iter().any(|open| open.has(*class));
-        let out_of_patience = |class: &usize| self.since[*class] + 1 >= FLOORS[*class];
-        let classes = || (0..FLOORS.len()).filter(waits);
+impl RoundRobin {
+    fn next(&mut self, corpora: &mut [Candidates<'_>]) -> Option<Work> {
+        let waits = |class: &usize| corpora.iter().any(|candidates| candidates.has(*class));
+        let is_starving = |class: &usize| self.since[*class] + 1 >= MIN_SHARE_PERIODS[*class];
+        let classes = || (0..MIN_SHARE_PERIODS.len()).filter(waits);
         let first = classes().next()?;
-        let class = classes().rev().find(|class| *class != first && out_of_patience(class)).unwrap_or(first);
-        let after = corpora.iter().position(|open| Some(open.corpus().0) > self.last[class] && open.has(class));
-        let next = after.or_else(|| corpora.iter().position(|open| open.has(class)))?;
+        let class = classes().rev().find(|class| *class != first && is_starving(class)).unwrap_or(first);
+        let after = corpora
+            .iter()
+            .position(|candidates| Some(candidates.corpus().0) > self.last[class] && candidates.has(class));
+        let next = after.or_else(|| corpora.iter().position(|candidates| candidates.has(class)))?;
         self.last[class] = Some(corpora[next].corpus().0);
         for since in &mut self.since {
-            *since = LARGEST_FLOOR.min(*since + 1);
+            *since = MAX_SHARE_PERIOD.min(*since + 1);
         }
         self.since[class] = 0;
         corpora[next].take(class)
@@ -361,19 +370,21 @@ fn by_tenant<'a>(
     state: &'a State,
     reservations: &'a Reservations,
     now: Timestamp,
-    owed: &'a mut AllOwed,
+    pending: &'a mut BacklogCache,
 ) -> Vec<TenantWork<'a>> {
     let mut tenants: BTreeMap<&Tenant, TenantWork<'a>> = BTreeMap::new();
-    for open in owed.corpora.iter_mut().filter_map(|owed| Open::new(state, reservations, now, owed)) {
-        let tenant = &open.corpus().1.key.tenant;
+    for candidates in
+        pending.corpora.iter_mut().filter_map(|pending| Candidates::new(state, reservations, now, pending))
+    {
+        let tenant = &candidates.corpus().1.key.tenant;
         let work = tenants.entry(tenant).or_insert_with(|| {
             let share = state.share(tenant);
-            let room = share
-                .most_jobs
-                .map_or(u64::MAX, |most| u64::from(most).saturating_sub(jobs_of(state, reservations, tenant)));
-            TenantWork { tenant, share, room, corpora: Vec::new() }
+            let remaining_quota = share
+                .max_jobs
+                .map_or(u64::MAX, |max| u64::from(max).saturating_sub(jobs_of(state, reservations, tenant)));
+            TenantWork { tenant, share, remaining_quota, corpora: Vec::new() }
         });
-        work.corpora.push(open);
+        work.corpora.push(candidates);
     }
     tenants.into_values().collect()
 }
@@ -388,10 +399,10 @@ fn jobs_of(state: &State, reservations: &Reservations, tenant: &Tenant) -> u64 {
 }
 
 /// Lists each live session once per free slot, round robin, so that a few jobs spread over many workers.
-fn in_turn(state: &State, free: &[FreeSlots]) -> Vec<SessionId> {
+fn interleave_sessions(state: &State, free: &[FreeSlots]) -> Vec<SessionId> {
     let live: Vec<_> = free.iter().filter(|free| state.session(free.session).is_some()).collect();
-    let most = live.iter().map(|free| free.slots).max().unwrap_or(0);
-    (0..most)
+    let max = live.iter().map(|free| free.slots).max().unwrap_or(0);
+    (0..max)
         .flat_map(|round| live.iter().filter(move |free| free.slots > round))
         .map(|free| free.session)
         .take(crate::MAX_GRANTS_PER_COMMAND)

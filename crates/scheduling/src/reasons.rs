@@ -28,7 +28,7 @@ impl Reasons {
     }
 
     /// Returns the reason for one file, if it has one.
-    pub fn of(&self, file: FileOrdinal) -> Option<&str> {
+    pub fn get(&self, file: FileOrdinal) -> Option<&str> {
         self.iter().find(|(_, files)| files.contains(&file)).map(|(reason, _)| reason)
     }
 
@@ -37,7 +37,7 @@ impl Reasons {
     }
 
     /// Estimates the bytes in a log entry.
-    pub(crate) fn weight(&self) -> usize {
+    pub(crate) fn estimated_size(&self) -> usize {
         self.iter().map(|(reason, files)| 8 + reason.len() + files.len() * 3).sum()
     }
 }
@@ -54,7 +54,7 @@ mod tests {
             reasons.add(&format!("{file:0>2}{}", "é".repeat(1_000)), [FileOrdinal(file)]);
         }
         assert_eq!(reasons.iter().count(), MAX_REASONS);
-        assert_eq!(reasons.of(FileOrdinal(7)).unwrap(), format!("07{}", "é".repeat(MAX_REASON_CHARS - 2)));
-        assert_eq!(reasons.of(FileOrdinal(8)), None);
+        assert_eq!(reasons.get(FileOrdinal(7)).unwrap(), format!("07{}", "é".repeat(MAX_REASON_CHARS - 2)));
+        assert_eq!(reasons.get(FileOrdinal(8)), None);
     }
 }

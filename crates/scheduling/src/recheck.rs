@@ -29,7 +29,7 @@ pub struct Rechecks {
 
 /// The actions that are due.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Review {
+pub struct DueRechecks {
     /// Corpora to list ahead of their schedule.
     pub list: BTreeSet<CorpusId>,
     /// Hunts whose missing files are to be scanned again.
@@ -60,7 +60,7 @@ struct Listing {
 
 impl Rechecks {
     /// Handles an event. Call it for every event, in log order, after the state has applied it.
-    pub fn note(&mut self, state: &State, event: &Event) {
+    pub fn on_event(&mut self, state: &State, event: &Event) {
         if let Event::LeaseGranted { lease, .. } = event
             && let Some(Work::List { corpus }) = state.lease(*lease).map(|lease| &lease.work)
         {
@@ -76,16 +76,16 @@ impl Rechecks {
     /// Returns the listings and retries that are due. Each retry is returned once.
     ///
     /// Runs in O(hunts).
-    pub fn review(&mut self, state: &State, now: Timestamp) -> Review {
+    pub fn take_due(&mut self, state: &State, now: Timestamp) -> DueRechecks {
         self.corpora.retain(|corpus, _| is_unfinished(state, *corpus));
-        let mut review = Review::default();
+        let mut due = DueRechecks::default();
         for (id, corpus) in state.corpora() {
             if let Some(recheck) = self.corpora.get_mut(&id).filter(|recheck| recheck.is_retry_due) {
                 if now >= recheck.retry_at {
-                    recheck.note_retry(now);
+                    recheck.record_retry(now);
                     let hunts = state.active_hunts(id);
                     let hunts = hunts.filter(|(_, version, coverage)| coverage.missing_at(*version).next().is_some());
-                    review.retry.extend(hunts.map(|(ruleset, ..)| (id, ruleset)));
+                    due.retry.extend(hunts.map(|(ruleset, ..)| (id, ruleset)));
                 }
                 continue;
             }
@@ -93,10 +93,10 @@ impl Rechecks {
             let is_idle = corpus.listing.lease.is_none() && corpus.listing.failed == 0;
             let is_due = self.corpora.get(&id).is_none_or(|recheck| now >= recheck.list_at);
             if is_idle && is_due && state.awaits_confirmation(id) {
-                review.list.insert(id);
+                due.list.insert(id);
             }
         }
-        review
+        due
     }
 
     /// Returns whether the running listing of a corpus must leave new content to the next one.
@@ -146,7 +146,7 @@ impl Rechecks {
 }
 
 impl Recheck {
-    fn note_retry(&mut self, now: Timestamp) {
+    fn record_retry(&mut self, now: Timestamp) {
         self.is_retry_due = false;
         self.retry_at = now.plus_ms(backoff_ms(self.retries));
         self.list_at = self.list_at.max(self.retry_at);

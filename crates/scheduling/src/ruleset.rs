@@ -93,8 +93,8 @@ impl Ruleset {
     }
 
     pub fn version(&self, number: RulesetVersion) -> Option<&Version> {
-        let place = self.versions.binary_search_by_key(&number, |version| version.number).ok()?;
-        self.versions.get(place)
+        let index = self.versions.binary_search_by_key(&number, |version| version.number).ok()?;
+        self.versions.get(index)
     }
 
     pub(crate) fn push(&mut self, digest: Digest, units: Vec<Digest>, source_bytes: u64, now: Timestamp) {

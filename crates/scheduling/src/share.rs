@@ -5,21 +5,22 @@ use serde::{Deserialize, Serialize};
 /// A tenant's fair-share weight and quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Share {
-    /// Relative share of worker time under contention, from 1 to [`Share::LARGEST_WEIGHT`].
+    /// Relative share of worker time under contention, from 1 to [`Share::MAX_WEIGHT`].
     pub weight: u32,
     /// Maximum number of concurrent scan jobs, even if workers are idle.
-    pub most_jobs: Option<u32>,
+    #[serde(rename = "most_jobs")]
+    pub max_jobs: Option<u32>,
 }
 
 impl Share {
     /// Maximum weight. The range follows the familiar one of Linux cgroups.
-    pub const LARGEST_WEIGHT: u32 = 10_000;
-    const USUAL_WEIGHT: u32 = 100;
+    pub const MAX_WEIGHT: u32 = 10_000;
+    const DEFAULT_WEIGHT: u32 = 100;
 
     pub(crate) fn check(self) -> Result<(), &'static str> {
         match self {
-            Self { weight: 1..=Self::LARGEST_WEIGHT, most_jobs: None | Some(1..) } => Ok(()),
-            Self { weight: 1..=Self::LARGEST_WEIGHT, .. } => {
+            Self { weight: 1..=Self::MAX_WEIGHT, max_jobs: None | Some(1..) } => Ok(()),
+            Self { weight: 1..=Self::MAX_WEIGHT, .. } => {
                 Err("a tenant has at least one job at a time; pause its rulesets instead")
             }
             _ => Err("a tenant's weight is from 1 to 10000"),
@@ -29,6 +30,6 @@ impl Share {
 
 impl Default for Share {
     fn default() -> Self {
-        Self { weight: Self::USUAL_WEIGHT, most_jobs: None }
+        Self { weight: Self::DEFAULT_WEIGHT, max_jobs: None }
     }
 }

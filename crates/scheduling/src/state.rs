@@ -1,13 +1,13 @@
 //! The replicated state, and the dispatch of commands to their handlers.
 
-mod again;
 mod approvals;
 mod audit;
-mod forget;
 mod grant;
 mod listing;
 mod missing;
 mod repair;
+mod rescan;
+mod retention;
 mod settle;
 
 use std::{
@@ -22,8 +22,8 @@ use types::{
 };
 
 use crate::{
-    AuditArchive, Command, Corpus, Coverage, Event, Lease, Priority, Refusal, Ruleset, RulesetState, Session, Share,
-    Stamp, Work, audit::Audit,
+    AuditArchive, Command, Corpus, Coverage, Event, Lease, Priority, Rejection, Ruleset, RulesetState, Session, Share,
+    Stamp, Work, audit::AuditLog,
 };
 
 /// Number of non-transient failures after which a segment is abandoned for a ruleset.
@@ -65,8 +65,8 @@ pub struct State {
     /// Recorded end times of hunts.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     ended: BTreeMap<(CorpusId, RulesetId), Timestamp>,
-    #[serde(default, skip_serializing_if = "Audit::is_empty")]
-    audit: Audit,
+    #[serde(default, skip_serializing_if = "AuditLog::is_empty")]
+    audit: AuditLog,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     audit_archive: Option<AuditArchive>,
 }
@@ -101,29 +101,29 @@ impl State {
             }
             Command::SettleListing { lease, result } => self.settle_listing(lease, result, &mut events),
             Command::AllocateNode => self.allocate_node(&mut events),
-            Command::AskAgain { hunts, what } => {
-                self.ask_again(&hunts, &what, &mut events);
+            Command::Rescan { hunts, scope } => {
+                self.rescan(&hunts, &scope, &mut events);
                 Ok(())
             }
             Command::GrantSegments { grants } => self.grant_each(stamp, grants, Self::grant_segment, &mut events),
-            Command::SettleAlike { lease, verdict, others } => {
-                self.settle_attempt(lease, Some(&verdict), others, &mut events)
+            Command::SettleCompact { lease, outcome, others } => {
+                self.settle_attempt(lease, Some(&outcome), others, &mut events)
             }
             Command::SetShare { tenant, share } => self.set_share(tenant, share, &mut events),
-            Command::NoteEnded { hunts } => {
-                self.note_ended(hunts);
+            Command::RecordEnded { hunts } => {
+                self.record_ended(hunts);
                 Ok(())
             }
             Command::Repair { corpus, rescan, list_now } => self.repair(corpus, &rescan, list_now, &mut events),
-            Command::Forget { hunts, versions } => {
-                self.forget(&hunts, &versions, &mut events);
+            Command::DeleteExpired { hunts, versions } => {
+                self.delete_expired(&hunts, &versions, &mut events);
                 Ok(())
             }
         };
         match result {
             Ok(()) if format >= 4 => self.format = self.format.max(format),
             Ok(()) => {}
-            Err(refusal) => events.push(Event::Refused { refusal }),
+            Err(rejection) => events.push(Event::Rejected { rejection }),
         }
         events
     }
@@ -204,7 +204,7 @@ impl State {
         ruleset.state == RulesetState::Active && selects(ruleset, corpus)
     }
 
-    fn put_corpus(&mut self, key: CorpusKey, spec: CorpusSpec, events: &mut Vec<Event>) -> Result<(), Refusal> {
+    fn put_corpus(&mut self, key: CorpusKey, spec: CorpusSpec, events: &mut Vec<Event>) -> Result<(), Rejection> {
         if spec.url.is_empty() || spec.url.len() > MAX_URL_BYTES {
             return Err(malformed(format!("a corpus url has 1 to {MAX_URL_BYTES} bytes")));
         }
@@ -213,9 +213,9 @@ impl State {
             return Err(malformed(format!("a corpus names at most {MAX_DATASETS} datasets, each once")));
         }
         if let Some(id) = self.corpus_id(&key) {
-            let corpus = self.corpora.get_mut(&id).ok_or(Refusal::UnknownCorpus)?;
+            let corpus = self.corpora.get_mut(&id).ok_or(Rejection::UnknownCorpus)?;
             if corpus.spec.url != spec.url {
-                return Err(Refusal::UrlFixed { url: spec.url });
+                return Err(Rejection::UrlImmutable { url: spec.url });
             }
             let corpus = Arc::make_mut(corpus);
             // Apply a shorter interval immediately, so that an accidental `u64::MAX` can be undone.
@@ -252,7 +252,7 @@ impl State {
         self.ended.retain(|(corpus, _), _| *corpus != id);
         self.last_deleted_corpus = self.last_deleted_corpus.max(id.0);
         events.push(Event::CorpusDeleted { corpus: id });
-        self.forget_approval_of(id, events);
+        self.remove_approval_of(id, events);
     }
 
     fn put_ruleset(
@@ -263,11 +263,11 @@ impl State {
         corpora: CorpusSelection,
         source_bytes: u64,
         events: &mut Vec<Event>,
-    ) -> Result<RulesetId, Refusal> {
+    ) -> Result<RulesetId, Rejection> {
         if units.is_empty() || !units.is_sorted_by(|a, b| a < b) {
             return Err(malformed("units are sorted, unique and at least one".to_owned()));
         }
-        let (id, known) = match self.ruleset_id(key) {
+        let (id, exists) = match self.ruleset_id(key) {
             Some(id) => (id, true),
             None => (RulesetId(next_id(self.rulesets.keys().next_back().map(|id| id.0))?), false),
         };
@@ -276,14 +276,14 @@ impl State {
         let ruleset = Arc::make_mut(shared);
         ruleset.state = RulesetState::Active;
         ruleset.corpora = corpora;
-        let created = !known || ruleset.current().digest != digest;
+        let created = !exists || ruleset.current().digest != digest;
         if created {
             ruleset.push(digest, units, source_bytes, now);
         }
         let version = ruleset.current().number;
         self.ruleset_ids.insert(key.clone(), id);
         if created {
-            self.forget_attempts(id);
+            self.reset_attempts(id);
         }
         self.open_coverage();
         events.push(Event::RulesetPut { ruleset: id, version, created });
@@ -296,17 +296,17 @@ impl State {
         }
     }
 
-    fn forget_attempts(&mut self, id: RulesetId) {
+    fn reset_attempts(&mut self, id: RulesetId) {
         for ((_, ruleset), coverage) in &mut self.coverage {
             if *ruleset == id && !coverage.attempts.is_empty() {
-                Arc::make_mut(coverage).forget_attempts();
+                Arc::make_mut(coverage).reset_attempts();
             }
         }
     }
 
     /// Creates the missing hunts for all active rulesets and the corpora that they select.
     fn open_coverage(&mut self) {
-        self.forget_ends();
+        self.clear_resumed();
         for (ruleset_id, ruleset) in &self.rulesets {
             for (corpus_id, corpus) in &self.corpora {
                 if !selects(ruleset, corpus) || ruleset.state != RulesetState::Active {
@@ -320,7 +320,7 @@ impl State {
                 if coverage.hunt(version).is_none() {
                     let coverage = Arc::make_mut(coverage);
                     coverage.open_hunt(version, self.now);
-                    coverage.note_progress(version, corpus, self.now); // a listed, empty corpus is caught up
+                    coverage.update_progress(version, corpus, self.now); // a listed, empty corpus is caught up
                 }
             }
         }
@@ -331,16 +331,16 @@ impl State {
         key: &RulesetKey,
         state: RulesetState,
         events: &mut Vec<Event>,
-    ) -> Result<(), Refusal> {
-        let id = self.ruleset_id(key).ok_or(Refusal::UnknownRuleset)?;
-        let ruleset = self.rulesets.get_mut(&id).ok_or(Refusal::UnknownRuleset)?;
+    ) -> Result<(), Rejection> {
+        let id = self.ruleset_id(key).ok_or(Rejection::UnknownRuleset)?;
+        let ruleset = self.rulesets.get_mut(&id).ok_or(Rejection::UnknownRuleset)?;
         Arc::make_mut(ruleset).state = state;
         self.open_coverage(); // corpora may have been added while it was paused
         events.push(Event::RulesetStateSet { ruleset: id });
         Ok(())
     }
 
-    fn open_session(&mut self, stamp: Stamp, worker: String, events: &mut Vec<Event>) -> Result<(), Refusal> {
+    fn open_session(&mut self, stamp: Stamp, worker: String, events: &mut Vec<Event>) -> Result<(), Rejection> {
         if worker.is_empty() || worker.len() > MAX_WORKER_NAME_BYTES {
             return Err(malformed(format!("a worker's name has 1 to {MAX_WORKER_NAME_BYTES} bytes")));
         }
@@ -351,7 +351,7 @@ impl State {
         Ok(())
     }
 
-    fn allocate_node(&mut self, events: &mut Vec<Event>) -> Result<(), Refusal> {
+    fn allocate_node(&mut self, events: &mut Vec<Event>) -> Result<(), Rejection> {
         self.last_node = self.last_node.max(1) + 1;
         events.push(Event::NodeAllocated { node: NodeId(self.last_node) });
         Ok(())
@@ -367,7 +367,7 @@ impl State {
         self.shares.iter().map(|(tenant, share)| (tenant, *share))
     }
 
-    fn set_share(&mut self, tenant: Tenant, share: Share, events: &mut Vec<Event>) -> Result<(), Refusal> {
+    fn set_share(&mut self, tenant: Tenant, share: Share, events: &mut Vec<Event>) -> Result<(), Rejection> {
         share.check().map_err(|what| malformed(what.to_owned()))?;
         events.push(Event::ShareSet { tenant: tenant.clone() });
         if share == Share::default() {
@@ -395,18 +395,18 @@ fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
-fn next_id(last: Option<u32>) -> Result<u32, Refusal> {
+fn next_id(last: Option<u32>) -> Result<u32, Rejection> {
     match last {
         None => Ok(1),
         Some(last) => last.checked_add(1).ok_or_else(|| malformed("ids are used up".to_owned())),
     }
 }
 
-fn malformed(what: String) -> Refusal {
-    Refusal::Malformed { what }
+fn malformed(what: String) -> Rejection {
+    Rejection::Malformed { what }
 }
 
 /// Truncates an error message for storage in the state.
-fn bounded(text: &str) -> String {
+fn truncate_error(text: &str) -> String {
     text.chars().take(MAX_ERROR_CHARS).collect()
 }

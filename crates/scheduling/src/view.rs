@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use types::{
-    CorpusId, CorpusKey, Gaps, OutcomeCounts, RulesetId, RulesetKey, RulesetVersion, SegmentOrdinal, Skipped, Tenant,
-    Timestamp,
+    CorpusId, CorpusKey, OutcomeCounts, RuleFailures, RulesetId, RulesetKey, RulesetVersion, SegmentOrdinal, Skipped,
+    Tenant, Timestamp,
 };
 
-use crate::{Corpus, Ruleset, RulesetState, Share, State, Version, planner::Owed};
+use crate::{Corpus, Ruleset, RulesetState, Share, State, Version, planner::CorpusBacklog};
 
 /// The status of a hunt. A hunt never ends by itself: once caught up, it scans new files as they arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub struct HuntView {
     pub done_bytes: u64,
     pub scanned_bytes: u64,
     pub findings: u64,
-    pub gaps: Gaps,
+    pub rule_failures: RuleFailures,
     pub listed_once: bool,
     /// Entries skipped by the corpus's last complete listing.
     pub skipped: Skipped,
@@ -50,13 +50,13 @@ pub struct HuntView {
     pub started_at: Timestamp,
     pub caught_up_at: Option<Timestamp>,
     /// Lower bound on the time at which any of the ruleset's results in this corpus was produced.
-    pub answers_since: Timestamp,
+    pub results_since: Timestamp,
 }
 
 /// Counts of pending segments and running jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Backlog {
-    pub owed_segments: u64,
+    pub pending_segments: u64,
     pub leased_segments: u64,
     pub listings: u64,
 }
@@ -90,7 +90,7 @@ impl WorkClass {
 
 /// The amount of work that is pending and not leased.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct OwedWork {
+pub struct PendingWork {
     pub segments: u64,
     pub files: u64,
     pub bytes: u64,
@@ -126,7 +126,7 @@ struct Demand {
 impl Demand {
     /// Returns the number of jobs that the tenant would run with unlimited workers.
     fn jobs(&self) -> u64 {
-        (self.leased + self.grantable).min(self.share.most_jobs.map_or(u64::MAX, u64::from))
+        (self.leased + self.grantable).min(self.share.max_jobs.map_or(u64::MAX, u64::from))
     }
 }
 
@@ -138,23 +138,22 @@ impl State {
     pub fn worker_shares(&self, now: Timestamp) -> BTreeMap<Tenant, WorkerShare> {
         let mut demands = self.demands(now);
         // Start with the lowest demand per weight, so that unused shares pass to the remaining tenants.
-        demands.sort_by_key(|(_, demand)| {
-            demand.jobs() * u64::from(Share::LARGEST_WEIGHT) / u64::from(demand.share.weight)
-        });
+        demands
+            .sort_by_key(|(_, demand)| demand.jobs() * u64::from(Share::MAX_WEIGHT) / u64::from(demand.share.weight));
         let all_jobs = demands.iter().map(|(_, demand)| demand.leased).sum::<u64>().max(1);
         let mut weights: u64 = demands.iter().map(|(_, demand)| u64::from(demand.share.weight)).sum();
-        // `left`, `offered` and `taken` are thousandths of a job.
-        let mut left = all_jobs * 1_000;
+        // `remaining`, `offered` and `taken` are thousandths of a job.
+        let mut remaining = all_jobs * 1_000;
         let mut shares = BTreeMap::new();
         for &(tenant, demand) in &demands {
             let weight = u64::from(demand.share.weight);
-            let offered = left * weight / weights;
+            let offered = remaining * weight / weights;
             let taken = offered.min(demand.jobs() * 1_000);
-            left -= taken;
+            remaining -= taken;
             weights -= weight;
             let waits = demand.grantable > 0;
-            let is_reached = |most: &u32| demand.leased.max(offered / 1_000) >= u64::from(*most);
-            let limited_to_jobs = demand.share.most_jobs.filter(|most| waits && is_reached(most));
+            let is_reached = |max: &u32| demand.leased.max(offered / 1_000) >= u64::from(*max);
+            let limited_to_jobs = demand.share.max_jobs.filter(|max| waits && is_reached(max));
             let share = WorkerShare {
                 permille: u32::try_from(taken / all_jobs).unwrap_or(1_000).max(1),
                 limited_to_jobs,
@@ -174,7 +173,7 @@ impl State {
                 demands.entry(tenant).or_insert_with(|| Demand { share: self.share(tenant), leased: 0, grantable: 0 });
             demand.leased += corpus.leased.len();
             demand.grantable +=
-                Owed::of(self, now, id, corpus).classes.iter().map(roaring::RoaringBitmap::len).sum::<u64>();
+                CorpusBacklog::new(self, now, id, corpus).classes.iter().map(roaring::RoaringBitmap::len).sum::<u64>();
         }
         demands.into_iter().filter(|(_, demand)| demand.jobs() > 0).collect()
     }
@@ -186,7 +185,7 @@ impl State {
     pub fn retries(&self, corpus: CorpusId, ruleset: RulesetId) -> Option<Retries> {
         let (coverage, version) = (self.coverage(corpus, ruleset)?, self.ruleset(ruleset)?.current().number);
         // Every backoff ends after time 0, so this also finds those that have expired.
-        let failed = || coverage.attempts.backing_off(Timestamp(0)).filter(|(it, _)| coverage.owes(*it, version));
+        let failed = || coverage.attempts.backing_off(Timestamp(0)).filter(|(it, _)| coverage.is_pending(*it, version));
         let (longest, _) = failed().max_by_key(|(_, end)| *end)?;
         Some(Retries { segments: failed().count() as u64, last_error: coverage.attempts_of(longest).last_error? })
     }
@@ -200,12 +199,12 @@ impl State {
     /// Returns the pending work by tenant and class, including segments in backoff. Empty entries are omitted.
     ///
     /// Runs in O(pending segments).
-    pub fn owed_work(&self) -> BTreeMap<(Tenant, WorkClass), OwedWork> {
-        let mut work: BTreeMap<_, OwedWork> = BTreeMap::new();
+    pub fn pending_work(&self) -> BTreeMap<(Tenant, WorkClass), PendingWork> {
+        let mut work: BTreeMap<_, PendingWork> = BTreeMap::new();
         let end_of_time = Timestamp(u64::MAX);
         for (id, corpus) in self.corpora() {
-            let owed = Owed::of(self, end_of_time, id, corpus);
-            for (class, segments) in WorkClass::ALL.into_iter().zip(&owed.classes) {
+            let pending = CorpusBacklog::new(self, end_of_time, id, corpus);
+            for (class, segments) in WorkClass::ALL.into_iter().zip(&pending.classes) {
                 if segments.is_empty() {
                     continue;
                 }
@@ -248,13 +247,13 @@ impl State {
                             done_bytes: hunt.bytes,
                             scanned_bytes: hunt.scanned_bytes,
                             findings: hunt.findings,
-                            gaps: hunt.gaps.clone(),
+                            rule_failures: hunt.rule_failures.clone(),
                             listed_once: corpus.listing.last_done_at.is_some(),
                             skipped: corpus.listing.skipped,
                             listing_error: corpus.listing.last_error.clone(),
                             started_at: hunt.started_at,
                             caught_up_at,
-                            answers_since: coverage.answers_since(),
+                            results_since: coverage.results_since(),
                         })
                     })
                 })
@@ -263,17 +262,17 @@ impl State {
     }
 
     /// Sums the rule failures of all hunts at their current version, optionally for one tenant.
-    pub fn gaps(&self, tenant: Option<&Tenant>) -> Gaps {
-        let mut gaps = Gaps::default();
+    pub fn rule_failures(&self, tenant: Option<&Tenant>) -> RuleFailures {
+        let mut rule_failures = RuleFailures::default();
         for (corpus, _) in self.corpora().filter(|(_, corpus)| tenant.is_none_or(|own| corpus.key.tenant == *own)) {
             for (ruleset, coverage) in self.coverage_of(corpus) {
                 let hunt = self.ruleset(ruleset).and_then(|ruleset| coverage.hunt(ruleset.current().number));
                 if let Some(hunt) = hunt {
-                    gaps.add(&hunt.gaps);
+                    rule_failures.add(&hunt.rule_failures);
                 }
             }
         }
-        gaps
+        rule_failures
     }
 
     fn hunt_state(
@@ -298,11 +297,11 @@ impl State {
     /// Returns whether the segment is pending for any active ruleset, even if it is leased.
     ///
     /// Runs in O(rulesets).
-    pub(crate) fn owes(&self, corpus: CorpusId, segment: SegmentOrdinal) -> bool {
+    pub(crate) fn is_pending(&self, corpus: CorpusId, segment: SegmentOrdinal) -> bool {
         let Some(stored) = self.corpus(corpus) else { return false };
         self.coverage_of(corpus).any(|(id, coverage)| {
             self.ruleset(id).is_some_and(|ruleset| {
-                coverage.owes(segment, ruleset.current().number) && self.hunts_in(ruleset, stored)
+                coverage.is_pending(segment, ruleset.current().number) && self.hunts_in(ruleset, stored)
             })
         })
     }
@@ -318,16 +317,16 @@ impl State {
         for (id, corpus) in self.corpora() {
             backlog.leased_segments += corpus.leased.len();
             backlog.listings += u64::from(corpus.listing.lease.is_some());
-            let mut owed = roaring::RoaringBitmap::new();
+            let mut pending = roaring::RoaringBitmap::new();
             for (ruleset, coverage) in self.coverage_of(id) {
                 if let Some(ruleset) = self.ruleset(ruleset)
                     && self.hunts_in(ruleset, corpus)
                 {
-                    owed |= coverage.owed(ruleset.current().number, corpus.next_ordinal());
+                    pending |= coverage.pending(ruleset.current().number, corpus.next_ordinal());
                 }
             }
-            owed -= &corpus.leased;
-            backlog.owed_segments += owed.len();
+            pending -= &corpus.leased;
+            backlog.pending_segments += pending.len();
         }
         backlog
     }

@@ -18,7 +18,7 @@ mod warm;
 mod writer;
 
 pub use error::Error;
-pub use locator::Located;
-pub use options::{BlockCache, Compression, Filter, Layout, OpenOptions, Residence, WriteOptions};
-pub use shard::{InMemory, MemoryUse, Shard, bytes_in};
+pub use locator::LocatorChecker;
+pub use options::{BlockCache, Compression, Filter, Layout, OpenOptions, ReadMode, WriteOptions};
+pub use shard::{InMemory, MemoryUse, Shard, size_on_disk};
 pub use writer::{Writer, Written};

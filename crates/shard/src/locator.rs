@@ -28,14 +28,14 @@ use rustix::io::{Errno, ReadWriteFlags};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 pub(crate) use build::build;
-pub use check::Located;
+pub use check::LocatorChecker;
 
 /// File extension of the table next to each record file.
 pub(crate) const EXTENSION: &str = "locator";
 /// Magic bytes at the start of a table. The last digit is the format version.
 const MAGIC: [u8; 8] = *b"DRAGLOC1";
 /// Maximum size in bytes of a record that is read into a stack buffer.
-const SHORT: usize = 1024;
+const MAX_STACK_RECORD_BYTES: usize = 1024;
 
 /// The tables of a shard, in key order.
 pub(crate) struct Locator(Vec<Table>);
@@ -43,7 +43,7 @@ pub(crate) struct Locator(Vec<Table>);
 struct Table {
     path: PathBuf,
     records: File,
-    smallest: Vec<u8>,
+    smallest_key: Vec<u8>,
     slots: Vec<Slot>,
 }
 
@@ -62,9 +62,9 @@ pub(crate) struct RecordFile<'a> {
 }
 
 /// The reason that a lookup failed.
-pub(crate) enum Failure {
+pub(crate) enum LookupError {
     /// Blocking is not allowed, and the record is not in memory or is too large to copy quickly.
-    WouldWait,
+    WouldBlock,
     Read {
         file: PathBuf,
         source: io::Error,
@@ -78,9 +78,9 @@ impl Locator {
     /// Lookups must then use RocksDB.
     pub(crate) fn load(files: &[RecordFile<'_>]) -> Option<Self> {
         let mut tables: Vec<_> = files.iter().map(load_table).collect::<Option<_>>()?;
-        tables.sort_by(|one, other| one.smallest.cmp(&other.smallest));
-        let tells = tables.first().is_none_or(|table| reads_without_waiting(&table.records));
-        tells.then_some(Self(tables))
+        tables.sort_by(|a, b| a.smallest_key.cmp(&b.smallest_key));
+        let supports_nowait = tables.first().is_none_or(|table| supports_nonblocking_reads(&table.records));
+        supports_nowait.then_some(Self(tables))
     }
 
     /// Returns the heap memory used, in bytes.
@@ -92,26 +92,26 @@ impl Locator {
     pub(crate) fn get<R>(
         &self,
         key: &[u8],
-        may_wait: bool,
+        may_block: bool,
         read: impl FnOnce(Option<&[u8]>) -> R,
-    ) -> Result<R, Failure> {
-        match self.table_of(key) {
-            Some(table) => table.get(key, xxh3_64(key), may_wait, read),
+    ) -> Result<R, LookupError> {
+        match self.table_for(key) {
+            Some(table) => table.get(key, xxh3_64(key), may_block, read),
             None => Ok(read(None)),
         }
     }
 
     /// Prefetches the slots of `keys` into the CPU cache, so that their cache misses overlap.
-    pub(crate) fn look_ahead(&self, keys: &[&[u8]]) {
+    pub(crate) fn prefetch(&self, keys: &[&[u8]]) {
         for key in keys {
-            if let Some(table) = self.table_of(key) {
-                std::hint::black_box(table.slots[table.home(xxh3_64(key))].0);
+            if let Some(table) = self.table_for(key) {
+                std::hint::black_box(table.slots[table.home_slot(xxh3_64(key))].0);
             }
         }
     }
 
-    fn table_of(&self, key: &[u8]) -> Option<&Table> {
-        let after = self.0.partition_point(|table| table.smallest.as_slice() <= key);
+    fn table_for(&self, key: &[u8]) -> Option<&Table> {
+        let after = self.0.partition_point(|table| table.smallest_key.as_slice() <= key);
         after.checked_sub(1).map(|index| &self.0[index])
     }
 }
@@ -122,40 +122,40 @@ impl Table {
     }
 
     /// Returns the slot at which probing for `hash` starts.
-    fn home(&self, hash: u64) -> usize {
-        home(hash, self.slots.len())
+    fn home_slot(&self, hash: u64) -> usize {
+        home_slot(hash, self.slots.len())
     }
 
     fn get<R>(
         &self,
         key: &[u8],
         hash: u64,
-        may_wait: bool,
+        may_block: bool,
         read: impl FnOnce(Option<&[u8]>) -> R,
-    ) -> Result<R, Failure> {
-        let mut index = self.home(hash);
+    ) -> Result<R, LookupError> {
+        let mut index = self.home_slot(hash);
         // The loop terminates because 25% of the slots are empty.
         loop {
             let slot = self.slots[index];
             if slot.is_empty() {
                 return Ok(read(None));
             }
-            if slot.fits(hash) {
-                let mut short = [0; SHORT];
-                let mut long = Vec::new();
+            if slot.matches_hash(hash) {
+                let mut stack_buffer = [0; MAX_STACK_RECORD_BYTES];
+                let mut heap_buffer = Vec::new();
                 let record = match slot.length() {
-                    Some(length) if length <= SHORT => {
-                        self.fill(&mut short[..length], slot.offset(), may_wait)?;
-                        &short[..length]
+                    Some(length) if length <= MAX_STACK_RECORD_BYTES => {
+                        self.read_exact_at(&mut stack_buffer[..length], slot.offset(), may_block)?;
+                        &stack_buffer[..length]
                     }
-                    None if !may_wait => return Err(Failure::WouldWait),
+                    None if !may_block => return Err(LookupError::WouldBlock),
                     length => {
-                        long.resize(length.map_or_else(|| self.whole_length(slot), Ok)?, 0);
-                        self.fill(&mut long, slot.offset(), may_wait)?;
-                        &long[..]
+                        heap_buffer.resize(length.map_or_else(|| self.read_length(slot), Ok)?, 0);
+                        self.read_exact_at(&mut heap_buffer, slot.offset(), may_block)?;
+                        &heap_buffer[..]
                     }
                 };
-                let parts = record::parts(record).ok_or_else(|| self.failed(damaged(slot.offset())))?;
+                let parts = record::parse(record).ok_or_else(|| self.read_error(corrupt_record(slot.offset())))?;
                 if record[parts.key] == *key {
                     return Ok(read(Some(&record[parts.value])));
                 }
@@ -165,34 +165,36 @@ impl Table {
     }
 
     /// Reads the length of a record that is too long for its slot's length field.
-    fn whole_length(&self, slot: Slot) -> Result<usize, Failure> {
-        let mut head = [0; record::MOST_HEAD];
-        self.fill(&mut head, slot.offset(), true)?;
-        record::head(&head).map(|head| head.record_bytes()).ok_or_else(|| self.failed(damaged(slot.offset())))
+    fn read_length(&self, slot: Slot) -> Result<usize, LookupError> {
+        let mut head = [0; record::MAX_HEADER_BYTES];
+        self.read_exact_at(&mut head, slot.offset(), true)?;
+        record::parse_header(&head)
+            .map(|head| head.record_bytes())
+            .ok_or_else(|| self.read_error(corrupt_record(slot.offset())))
     }
 
-    fn fill(&self, mut buffer: &mut [u8], mut offset: u64, may_wait: bool) -> Result<(), Failure> {
-        if may_wait {
-            return self.records.read_exact_at(buffer, offset).map_err(|source| self.failed(source));
+    fn read_exact_at(&self, mut buffer: &mut [u8], mut offset: u64, may_block: bool) -> Result<(), LookupError> {
+        if may_block {
+            return self.records.read_exact_at(buffer, offset).map_err(|source| self.read_error(source));
         }
         while !buffer.is_empty() {
             let parts = &mut [IoSliceMut::new(buffer)];
             match rustix::io::preadv2(&self.records, parts, offset, ReadWriteFlags::NOWAIT) {
-                Ok(0) => return Err(self.failed(io::ErrorKind::UnexpectedEof.into())),
+                Ok(0) => return Err(self.read_error(io::ErrorKind::UnexpectedEof.into())),
                 Ok(read) => {
                     buffer = &mut buffer[read..];
                     offset += read as u64;
                 }
-                Err(Errno::AGAIN) => return Err(Failure::WouldWait),
+                Err(Errno::AGAIN) => return Err(LookupError::WouldBlock),
                 Err(Errno::INTR) => {}
-                Err(error) => return Err(self.failed(error.into())),
+                Err(error) => return Err(self.read_error(error.into())),
             }
         }
         Ok(())
     }
 
-    fn failed(&self, source: io::Error) -> Failure {
-        Failure::Read { file: self.path.clone(), source }
+    fn read_error(&self, source: io::Error) -> LookupError {
+        LookupError::Read { file: self.path.clone(), source }
     }
 }
 
@@ -202,9 +204,9 @@ impl Slot {
     const EMPTY: Self = Self(0);
 
     /// Creates a slot. Returns `None` if the offset is 4 GiB or more.
-    fn new(hash: u64, place: Range<u64>) -> Option<Self> {
-        let offset = u32::try_from(place.start).ok()?;
-        let length = u16::try_from(place.end - place.start).unwrap_or(Self::LONG);
+    fn new(hash: u64, range: Range<u64>) -> Option<Self> {
+        let offset = u32::try_from(range.start).ok()?;
+        let length = u16::try_from(range.end - range.start).unwrap_or(Self::LONG);
         Some(Self(u64::from(offset) << 32 | u64::from(length) << 16 | hash & 0xffff))
     }
 
@@ -212,7 +214,7 @@ impl Slot {
         self.0 == 0
     }
 
-    fn fits(self, hash: u64) -> bool {
+    fn matches_hash(self, hash: u64) -> bool {
         (self.0 ^ hash) & 0xffff == 0
     }
 
@@ -227,17 +229,17 @@ impl Slot {
 }
 
 /// Maps the high bits of `hash` to a slot index. The low bits serve as the key's fingerprint.
-fn home(hash: u64, slots: usize) -> usize {
+fn home_slot(hash: u64, slots: usize) -> usize {
     let scaled = (u128::from(hash) * slots as u128) >> 64;
     usize::try_from(scaled).expect("below the number of slots")
 }
 
-fn damaged(offset: u64) -> io::Error {
+fn corrupt_record(offset: u64) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("there is no record at byte {offset}"))
 }
 
 /// Returns whether the file system supports non-blocking reads. If not, memory mapping is the better choice.
-fn reads_without_waiting(file: &File) -> bool {
+fn supports_nonblocking_reads(file: &File) -> bool {
     let mut byte = [0];
     let read = rustix::io::preadv2(file, &mut [IoSliceMut::new(&mut byte)], 0, ReadWriteFlags::NOWAIT);
     matches!(read, Ok(_) | Err(Errno::AGAIN | Errno::INTR))
@@ -251,19 +253,19 @@ struct Header {
     file_bytes: u64,
     keys: u64,
     slots: u64,
-    sum: u64,
-    smallest: Vec<u8>,
+    checksum: u64,
+    smallest_key: Vec<u8>,
 }
 
 impl Header {
     fn write(&self) -> Option<Vec<u8>> {
-        let smallest = u16::try_from(self.smallest.len()).ok()?;
+        let smallest_key = u16::try_from(self.smallest_key.len()).ok()?;
         let mut bytes = MAGIC.to_vec();
-        for number in [self.file_bytes, self.keys, self.slots, self.sum] {
+        for number in [self.file_bytes, self.keys, self.slots, self.checksum] {
             bytes.extend(number.to_le_bytes());
         }
-        bytes.extend(smallest.to_le_bytes());
-        bytes.extend(&self.smallest);
+        bytes.extend(smallest_key.to_le_bytes());
+        bytes.extend(&self.smallest_key);
         Some(bytes)
     }
 
@@ -277,12 +279,12 @@ impl Header {
             let mut bytes = [0; 8];
             from.read_exact(&mut bytes).map(|()| u64::from_le_bytes(bytes))
         };
-        let [file_bytes, keys, slots, sum] = [number()?, number()?, number()?, number()?];
+        let [file_bytes, keys, slots, checksum] = [number()?, number()?, number()?, number()?];
         let mut length = [0; 2];
         from.read_exact(&mut length)?;
-        let mut smallest = vec![0; usize::from(u16::from_le_bytes(length))];
-        from.read_exact(&mut smallest)?;
-        Ok(Self { file_bytes, keys, slots, sum, smallest })
+        let mut smallest_key = vec![0; usize::from(u16::from_le_bytes(length))];
+        from.read_exact(&mut smallest_key)?;
+        Ok(Self { file_bytes, keys, slots, checksum, smallest_key })
     }
 }
 
@@ -315,9 +317,10 @@ fn open_table(path: &Path, file: &RecordFile<'_>) -> io::Result<(File, Header)> 
     if (header.file_bytes, header.keys) != (file.bytes, file.keys) {
         return Err(invalid("it was made for another file of records"));
     }
-    let header_bytes = (MAGIC.len() + 4 * 8 + 2 + header.smallest.len()) as u64;
-    let fits = header.slots.checked_mul(8).and_then(|bytes| bytes.checked_add(header_bytes)) == Some(table_bytes);
-    if !fits || header.slots <= header.keys {
+    let header_bytes = (MAGIC.len() + 4 * 8 + 2 + header.smallest_key.len()) as u64;
+    let size_matches =
+        header.slots.checked_mul(8).and_then(|bytes| bytes.checked_add(header_bytes)) == Some(table_bytes);
+    if !size_matches || header.slots <= header.keys {
         return Err(invalid("its size is wrong"));
     }
     io::Seek::seek(&mut table, io::SeekFrom::Start(header_bytes))?;
@@ -325,22 +328,22 @@ fn open_table(path: &Path, file: &RecordFile<'_>) -> io::Result<(File, Header)> 
 }
 
 fn read_slots(mut table: File, header: Header, file: &RecordFile<'_>) -> io::Result<Table> {
-    let Header { slots, sum, smallest, .. } = header;
+    let Header { slots, checksum, smallest_key, .. } = header;
     let mut read = Vec::with_capacity(usize::try_from(slots).map_err(io::Error::other)?);
     let mut hash = Xxh3::new();
     let mut buffer = vec![0; 1 << 20];
-    let mut left = slots * 8;
-    while left > 0 {
-        let step = usize::try_from(left.min(buffer.len() as u64)).map_err(io::Error::other)?;
+    let mut remaining = slots * 8;
+    while remaining > 0 {
+        let step = usize::try_from(remaining.min(buffer.len() as u64)).map_err(io::Error::other)?;
         table.read_exact(&mut buffer[..step])?;
         hash.update(&buffer[..step]);
         read.extend(buffer[..step].chunks_exact(8).map(|slot| Slot(u64::from_le_bytes(slot.try_into().expect("8")))));
-        left -= step as u64;
+        remaining -= step as u64;
     }
-    if hash.digest() != sum {
+    if hash.digest() != checksum {
         return Err(invalid("its checksum is wrong"));
     }
-    Ok(Table { path: file.path.to_owned(), records: open_for_lookups(file.path)?, smallest, slots: read })
+    Ok(Table { path: file.path.to_owned(), records: open_for_lookups(file.path)?, smallest_key, slots: read })
 }
 
 /// Opens a record file with `O_NOATIME`. The daily access time update is a write that would make a lookup wait for the

@@ -21,7 +21,7 @@ pub struct Layout {
     /// Size at which a new file starts; `file_keys` is the corresponding key count.
     ///
     /// Both limit the writer's memory. The size limits the index, which has one key per block, and the key count limits
-    /// the rest (see [`crate::Writer::BYTES_A_KEY`]). A few large files open faster than many small ones.
+    /// the rest (see [`crate::Writer::BYTES_PER_KEY`]). A few large files open faster than many small ones.
     pub file_bytes: u64,
     pub file_keys: u64,
 }
@@ -69,7 +69,7 @@ pub struct WriteOptions {
 
 impl WriteOptions {
     pub fn new(layout: Layout) -> Self {
-        let mut options = quiet();
+        let mut options = options_without_log_file();
         options.create_if_missing(true);
         options.set_compression_type(match layout.compression {
             Compression::None => DBCompressionType::None,
@@ -77,7 +77,7 @@ impl WriteOptions {
             Compression::Zstd => DBCompressionType::Zstd,
         });
         options.set_disable_auto_compactions(true);
-        let mut table = table();
+        let mut table = table_options();
         table.set_block_size(layout.block_bytes);
         table.disable_cache();
         match layout.filter {
@@ -104,9 +104,9 @@ impl Default for WriteOptions {
 /// Options for reading a shard.
 #[derive(Clone, Debug)]
 pub struct OpenOptions {
-    pub residence: Residence,
+    pub read_mode: ReadMode,
     /// Whether to verify a block's checksum when it is read. Useful for files that have not been verified. A
-    /// [`Residence::Mapped`] shard has no block cache, so it would verify on every read.
+    /// [`ReadMode::Mapped`] shard has no block cache, so it would verify on every read.
     pub verify_checksums: bool,
     /// Number of files to open in parallel.
     pub opening_threads: u8,
@@ -114,13 +114,13 @@ pub struct OpenOptions {
 
 impl Default for OpenOptions {
     fn default() -> Self {
-        Self { residence: Residence::Mapped, verify_checksums: false, opening_threads: 8 }
+        Self { read_mode: ReadMode::Mapped, verify_checksums: false, opening_threads: 8 }
     }
 }
 
 /// The read mode of a shard.
 #[derive(Clone, Debug)]
-pub enum Residence {
+pub enum ReadMode {
     /// For shards that fit in memory. Files are memory-mapped, the page cache is the only cache, and reads need no
     /// system call or copy. Reading an evicted page blocks the thread.
     Mapped,
@@ -153,20 +153,20 @@ impl std::fmt::Debug for BlockCache {
 }
 
 impl OpenOptions {
-    pub(crate) fn database(&self) -> Options {
-        let mut options = quiet();
+    pub(crate) fn database_options(&self) -> Options {
+        let mut options = options_without_log_file();
         // Open all files up front and keep them open, so that no read waits for a file to open.
         options.set_max_open_files(-1);
         options.set_max_file_opening_threads(i32::from(self.opening_threads.max(1)));
         // Read each file's properties to get the key count. This is cheap because there are few files.
         options.set_skip_stats_update_on_db_open(false);
-        options.set_allow_mmap_reads(matches!(self.residence, Residence::Mapped));
-        let mut table = table();
+        options.set_allow_mmap_reads(matches!(self.read_mode, ReadMode::Mapped));
+        let mut table = table_options();
         // Keep the index and filter in the table readers, where they cannot be evicted.
         table.set_cache_index_and_filter_blocks(false);
-        match &self.residence {
-            Residence::Mapped => table.disable_cache(),
-            Residence::Cached(cache) => table.set_block_cache(&cache.0),
+        match &self.read_mode {
+            ReadMode::Mapped => table.disable_cache(),
+            ReadMode::Cached(cache) => table.set_block_cache(&cache.0),
         }
         // RocksDB uses the files' filters only if a filter policy is set. The bits per key come from the files.
         table.set_bloom_filter(10.0, false);
@@ -176,17 +176,17 @@ impl OpenOptions {
 
     /// Returns the default column family with the same options. Without this, it would silently get RocksDB's defaults.
     pub(crate) fn default_family(&self) -> ColumnFamilyDescriptor {
-        ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, self.database())
+        ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, self.database_options())
     }
 
-    pub(crate) fn reading(&self) -> ReadOptions {
+    pub(crate) fn read_options(&self) -> ReadOptions {
         let mut options = ReadOptions::default();
         options.set_verify_checksums(self.verify_checksums);
         options
     }
 }
 
-fn table() -> BlockBasedOptions {
+fn table_options() -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
     table.set_format_version(FORMAT_VERSION);
     table.set_whole_key_filtering(true);
@@ -194,7 +194,7 @@ fn table() -> BlockBasedOptions {
 }
 
 /// Returns options that stop RocksDB from writing a LOG file to the directory.
-fn quiet() -> Options {
+fn options_without_log_file() -> Options {
     let mut options = Options::default();
     options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, |level, text| match level {
         LogLevel::Error | LogLevel::Fatal => tracing::warn!(text = text.trim(), "rocksdb"),

@@ -9,28 +9,28 @@ use std::{
 use rocksdb::{ColumnFamily, DB, DBRawIterator, ErrorKind, ReadOptions, ReadTier, properties};
 
 use crate::{
-    BlockCache, Error, OpenOptions, Residence,
-    locator::{self, Failure, Located, Locator, RecordFile},
+    BlockCache, Error, OpenOptions, ReadMode,
+    locator::{self, Locator, LocatorChecker, LookupError, RecordFile},
 };
 
 /// Readahead in bytes for full scans. Large enough to keep reads sequential on a spinning or remote disk.
 const SCAN_READAHEAD: usize = 2 << 20;
 /// Value size from which a read must run on a thread that may block. Matches the limit of a locator's 16-bit lengths.
-const LONG_VALUE: usize = 64 << 10;
+const LARGE_VALUE_BYTES: usize = 64 << 10;
 /// Number of keys per MultiGet call. RocksDB overlaps no more lookups than this, and it pins the values' memory, beyond
 /// any cache limit, until all are read.
-const TOGETHER: usize = 32;
+const MULTI_GET_BATCH: usize = 32;
 
 /// A read-only shard. Any number of threads may read it concurrently.
 pub struct Shard {
-    folder: PathBuf,
+    dir: PathBuf,
     database: DB,
     /// Fast path for lookups. Used only if the shard fits in memory, because the tables would otherwise displace
     /// records.
     locator: Option<Locator>,
     options: OpenOptions,
-    reading: ReadOptions,
-    reading_memory: ReadOptions,
+    read_options: ReadOptions,
+    memory_only_options: ReadOptions,
     files: Vec<PathBuf>,
     /// Size and key count of each file.
     sizes: Vec<(u64, u64)>,
@@ -51,7 +51,7 @@ pub enum InMemory<R> {
 /// A shard's memory use in bytes, excluding the page cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryUse {
-    /// Indexes and filters. For a [`Residence::Mapped`] shard these are mapped pages, but RocksDB still counts them.
+    /// Indexes and filters. For a [`ReadMode::Mapped`] shard these are mapped pages, but RocksDB still counts them.
     pub tables: u64,
     /// Locator tables.
     pub locators: u64,
@@ -65,23 +65,22 @@ impl Shard {
     ///
     /// Reads the metadata, index and filter of every file, which takes about 20 ms for 10 million keys. Fails with
     /// [`Error::Open`] if a file is missing or has the wrong size. Does not detect flipped bits.
-    pub fn open(folder: &Path, options: &OpenOptions) -> Result<Self, Error> {
-        let failed = |source: rocksdb::Error| Error::Open { folder: folder.to_owned(), source: source.into() };
+    pub fn open(dir: &Path, options: &OpenOptions) -> Result<Self, Error> {
+        let failed = |source: rocksdb::Error| Error::Open { folder: dir.to_owned(), source: source.into() };
         // Check first, because RocksDB would create a missing directory before failing.
-        folder
-            .join("CURRENT")
+        dir.join("CURRENT")
             .metadata()
-            .map_err(|source| Error::Open { folder: folder.to_owned(), source: source.into() })?;
+            .map_err(|source| Error::Open { folder: dir.to_owned(), source: source.into() })?;
         let database = DB::open_cf_descriptors_read_only(
-            &options.database(),
-            folder,
+            &options.database_options(),
+            dir,
             [options.default_family()],
             false, // also read the write-ahead log, where an external directory may have records
         )
         .map_err(failed)?;
         let live = database.live_files().map_err(failed)?;
         let live = || live.iter().filter(|file| file.column_family_name == rocksdb::DEFAULT_COLUMN_FAMILY_NAME);
-        let in_memtable = number(&database, properties::NUM_ENTRIES_ACTIVE_MEM_TABLE);
+        let in_memtable = int_property(&database, properties::NUM_ENTRIES_ACTIVE_MEM_TABLE);
         let entries: u64 = live().map(|file| file.num_entries).sum();
         let keys_are_exact = in_memtable == 0
             && live().all(|file| file.num_deletions == 0)
@@ -89,26 +88,24 @@ impl Shard {
             && live().all(|file| file.level > 0);
         let keys = match keys_are_exact {
             true => entries,
-            false => number(&database, properties::ESTIMATE_NUM_KEYS),
+            false => int_property(&database, properties::ESTIMATE_NUM_KEYS),
         };
-        let mut reading_memory = options.reading();
-        if matches!(options.residence, Residence::Cached(_)) {
-            reading_memory.set_read_tier(ReadTier::BlockCache);
+        let mut memory_only_options = options.read_options();
+        if matches!(options.read_mode, ReadMode::Cached(_)) {
+            memory_only_options.set_read_tier(ReadTier::BlockCache);
         }
-        let files: Vec<_> = live().map(|file| folder.join(file.name.trim_start_matches('/'))).collect();
+        let files: Vec<_> = live().map(|file| dir.join(file.name.trim_start_matches('/'))).collect();
         let sizes: Vec<_> = live().map(|file| (file.size as u64, file.num_entries)).collect();
         // Locators bypass blocks, so they cannot verify block checksums.
-        let short_way = matches!(options.residence, Residence::Mapped)
-            && !options.verify_checksums
-            && keys_are_exact
-            && entries > 0;
-        let locator = short_way.then(|| Locator::load(&record_files(&files, &sizes))).flatten();
+        let use_locator =
+            matches!(options.read_mode, ReadMode::Mapped) && !options.verify_checksums && keys_are_exact && entries > 0;
+        let locator = use_locator.then(|| Locator::load(&record_files(&files, &sizes))).flatten();
         Ok(Self {
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             locator,
             options: options.clone(),
-            reading: options.reading(),
-            reading_memory,
+            read_options: options.read_options(),
+            memory_only_options,
             files,
             sizes,
             bytes: live().map(|file| file.size as u64).sum(),
@@ -121,31 +118,31 @@ impl Shard {
     /// Looks up `key` and calls `read` with its value, if any. May block on the disk.
     pub fn get<R>(&self, key: &[u8], read: impl FnOnce(Option<&[u8]>) -> R) -> Result<R, Error> {
         if let Some(locator) = &self.locator {
-            return locator.get(key, true, read).map_err(unlocated);
+            return locator.get(key, true, read).map_err(lookup_error);
         }
-        match self.database.get_pinned_opt(key, &self.reading) {
+        match self.database.get_pinned_opt(key, &self.read_options) {
             Ok(found) => Ok(read(found.as_deref())),
-            Err(source) => Err(self.failed(source)),
+            Err(source) => Err(self.read_error(source)),
         }
     }
 
     /// Like [`Shard::get`], but reads only from memory, and only values below 64 KiB, which are quick to copy.
     ///
-    /// With [`Residence::Mapped`] and no locators, this may still block on a page fault. Use
+    /// With [`ReadMode::Mapped`] and no locators, this may still block on a page fault. Use
     /// [`Shard::resident_fraction`] to check that the pages are resident.
     pub fn get_in_memory<R>(&self, key: &[u8], read: impl FnOnce(Option<&[u8]>) -> R) -> Result<InMemory<R>, Error> {
         if let Some(locator) = &self.locator {
             return match locator.get(key, false, read) {
-                Ok(answer) => Ok(InMemory::Done(answer)),
-                Err(Failure::WouldWait) => Ok(InMemory::MayNeedDisk),
-                Err(failure) => Err(unlocated(failure)),
+                Ok(result) => Ok(InMemory::Done(result)),
+                Err(LookupError::WouldBlock) => Ok(InMemory::MayNeedDisk),
+                Err(failure) => Err(lookup_error(failure)),
             };
         }
-        match self.database.get_pinned_opt(key, &self.reading_memory) {
-            Ok(Some(value)) if value.len() >= LONG_VALUE => Ok(InMemory::MayNeedDisk),
+        match self.database.get_pinned_opt(key, &self.memory_only_options) {
+            Ok(Some(value)) if value.len() >= LARGE_VALUE_BYTES => Ok(InMemory::MayNeedDisk),
             Ok(found) => Ok(InMemory::Done(read(found.as_deref()))),
             Err(source) if source.kind() == ErrorKind::Incomplete => Ok(InMemory::MayNeedDisk),
-            Err(source) => Err(self.failed(source)),
+            Err(source) => Err(self.read_error(source)),
         }
     }
 
@@ -154,37 +151,37 @@ impl Shard {
     /// This is cheaper than repeated calls to [`Shard::get`], because keys in the same block share a search. At most 32
     /// values are held in memory at a time.
     ///
-    /// Without `may_wait`, it reads only from memory, like [`Shard::get_in_memory`], and stops at the first key that
-    /// needs the disk, possibly after calling `read` for earlier keys. With [`Residence::Cached`] it then stops
+    /// Without `may_block`, it reads only from memory, like [`Shard::get_in_memory`], and stops at the first key that
+    /// needs the disk, possibly after calling `read` for earlier keys. With [`ReadMode::Cached`] it then stops
     /// immediately, because RocksDB's MultiGet does not distinguish uncached keys from missing ones.
     pub fn multi_get(
         &self,
         keys: &[&[u8]],
-        may_wait: bool,
+        may_block: bool,
         mut read: impl FnMut(usize, Option<&[u8]>) -> ControlFlow<()>,
     ) -> Result<InMemory<()>, Error> {
         if let Some(locator) = &self.locator {
-            locator.look_ahead(keys);
+            locator.prefetch(keys);
             for (index, key) in keys.iter().enumerate() {
-                match locator.get(key, may_wait, |value| read(index, value)) {
+                match locator.get(key, may_block, |value| read(index, value)) {
                     Ok(ControlFlow::Continue(())) => {}
                     Ok(ControlFlow::Break(())) => break,
-                    Err(Failure::WouldWait) => return Ok(InMemory::MayNeedDisk),
-                    Err(failure) => return Err(unlocated(failure)),
+                    Err(LookupError::WouldBlock) => return Ok(InMemory::MayNeedDisk),
+                    Err(failure) => return Err(lookup_error(failure)),
                 }
             }
             return Ok(InMemory::Done(()));
         }
-        if !may_wait && !self.is_mapped() {
+        if !may_block && !self.is_mapped() {
             return Ok(InMemory::MayNeedDisk);
         }
         let mut indexes = 0..keys.len();
-        for group in keys.chunks(TOGETHER) {
+        for group in keys.chunks(MULTI_GET_BATCH) {
             let group = group.iter().copied();
-            let found = self.database.batched_multi_get_cf_opt(self.family(), group, false, &self.reading);
+            let found = self.database.batched_multi_get_cf_opt(self.family(), group, false, &self.read_options);
             for (value, index) in found.into_iter().zip(&mut indexes) {
-                let value = value.map_err(|source| self.failed(source))?;
-                if !may_wait && value.as_ref().is_some_and(|value| value.len() >= LONG_VALUE) {
+                let value = value.map_err(|source| self.read_error(source))?;
+                if !may_block && value.as_ref().is_some_and(|value| value.len() >= LARGE_VALUE_BYTES) {
                     return Ok(InMemory::MayNeedDisk);
                 }
                 if read(index, value.as_deref()).is_break() {
@@ -201,25 +198,25 @@ impl Shard {
         from: Bound<&[u8]>,
         visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, Error> {
-        self.scan(self.options.reading(), from, visit)
+        self.scan(self.options.read_options(), from, visit)
     }
 
     /// Calls `visit` for every record in key order, verifying block checksums and not filling the block cache.
     pub fn scan_checked(&self, visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>) -> Result<ControlFlow<()>, Error> {
-        let mut reading = ReadOptions::default();
-        reading.set_verify_checksums(true);
-        reading.fill_cache(false);
-        reading.set_readahead_size(SCAN_READAHEAD);
-        self.scan(reading, Bound::Unbounded, visit)
+        let mut read_options = ReadOptions::default();
+        read_options.set_verify_checksums(true);
+        read_options.fill_cache(false);
+        read_options.set_readahead_size(SCAN_READAHEAD);
+        self.scan(read_options, Bound::Unbounded, visit)
     }
 
     fn scan(
         &self,
-        reading: ReadOptions,
+        read_options: ReadOptions,
         from: Bound<&[u8]>,
         mut visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, Error> {
-        let mut records: DBRawIterator<'_> = self.database.raw_iterator_opt(reading);
+        let mut records: DBRawIterator<'_> = self.database.raw_iterator_opt(read_options);
         match from {
             Bound::Unbounded => records.seek_to_first(),
             Bound::Included(key) => records.seek(key),
@@ -236,15 +233,15 @@ impl Shard {
             }
             records.next();
         }
-        records.status().map_err(|source| self.failed(source))?;
+        records.status().map_err(|source| self.read_error(source))?;
         Ok(ControlFlow::Continue(()))
     }
 
     /// Returns a checker that compares scanned records with locator lookups, regardless of how this shard was opened.
-    pub fn located(&self) -> Located {
+    pub fn locator_checker(&self) -> LocatorChecker {
         // Lookups use locators only if the key count is exact.
         let files = if self.keys_are_exact { record_files(&self.files, &self.sizes) } else { Vec::new() };
-        Located::of(&files)
+        LocatorChecker::new(&files)
     }
 
     /// Returns the number of records. Exact for shards written by [`crate::Writer`]; see [`Shard::keys_are_exact`].
@@ -263,8 +260,8 @@ impl Shard {
         self.bytes
     }
 
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// Returns the paths of the record files.
@@ -273,15 +270,15 @@ impl Shard {
     }
 
     pub fn is_mapped(&self) -> bool {
-        matches!(self.options.residence, Residence::Mapped)
+        matches!(self.options.read_mode, ReadMode::Mapped)
     }
 
     pub fn memory(&self) -> MemoryUse {
-        let block_cache = match &self.options.residence {
-            Residence::Mapped => 0,
-            Residence::Cached(cache) => BlockCache::usage(cache),
+        let block_cache = match &self.options.read_mode {
+            ReadMode::Mapped => 0,
+            ReadMode::Cached(cache) => BlockCache::usage(cache),
         };
-        let tables = number(&self.database, properties::ESTIMATE_TABLE_READERS_MEM);
+        let tables = int_property(&self.database, properties::ESTIMATE_TABLE_READERS_MEM);
         MemoryUse { tables, locators: self.locator_bytes(), block_cache }
     }
 
@@ -294,8 +291,8 @@ impl Shard {
         self.database.cf_handle(rocksdb::DEFAULT_COLUMN_FAMILY_NAME).expect("it was opened with this family")
     }
 
-    fn failed(&self, source: rocksdb::Error) -> Error {
-        Error::Read { folder: self.folder.clone(), source: source.into() }
+    fn read_error(&self, source: rocksdb::Error) -> Error {
+        Error::Read { folder: self.dir.clone(), source: source.into() }
     }
 }
 
@@ -303,18 +300,18 @@ fn record_files<'a>(files: &'a [PathBuf], sizes: &[(u64, u64)]) -> Vec<RecordFil
     files.iter().zip(sizes).map(|(path, &(bytes, keys))| RecordFile { path, bytes, keys }).collect()
 }
 
-/// Converts a locator failure, which must not be `WouldWait`, to an error.
-fn unlocated(failure: Failure) -> Error {
+/// Converts a locator failure, which must not be `WouldBlock`, to an error.
+fn lookup_error(failure: LookupError) -> Error {
     match failure {
-        Failure::Read { file, source } => Error::File { file, source },
-        Failure::WouldWait => unreachable!("waiting was allowed"),
+        LookupError::Read { file, source } => Error::File { file, source },
+        LookupError::WouldBlock => unreachable!("waiting was allowed"),
     }
 }
 
 /// Returns the total size of the record files and locators in an unopened shard, for choosing a read mode.
-pub fn bytes_in(folder: &Path) -> io::Result<u64> {
+pub fn size_on_disk(dir: &Path) -> io::Result<u64> {
     let mut bytes = 0;
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         if entry.path().extension().is_some_and(|extension| extension == "sst" || extension == locator::EXTENSION) {
             bytes += entry.metadata()?.len();
@@ -323,7 +320,7 @@ pub fn bytes_in(folder: &Path) -> io::Result<u64> {
     Ok(bytes)
 }
 
-fn number(database: &DB, property: &rocksdb::properties::PropName) -> u64 {
+fn int_property(database: &DB, property: &rocksdb::properties::PropName) -> u64 {
     // The property is missing only if RocksDB has dropped its name.
     database.property_int_value(property).ok().flatten().unwrap_or_default()
 }

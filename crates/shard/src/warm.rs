@@ -18,20 +18,20 @@ use rustix::{
 use crate::{Error, Shard};
 
 /// Bytes to read between calls to the pacing function. Takes under 0.1 ms of CPU if they are already cached.
-const STEP: usize = 128 << 10;
+const CHUNK_BYTES: usize = 128 << 10;
 /// Number of pages to sample across all files. The estimate's error is almost always below 3%.
 const SAMPLES: u64 = 2048;
 /// Number of samples between calls to the pacing function. Takes about 50 µs of CPU.
-const SAMPLES_AT_A_TIME: u32 = 64;
+const SAMPLES_PER_BATCH: u32 = 64;
 const PAGE: u64 = 4096;
 
 impl Shard {
     /// Reads all files once to load them into the page cache, as far as it has room. Returns the number of bytes read.
     ///
-    /// `pace` is called with the size of each chunk. It may sleep to limit the rate, or break to stop.
-    pub fn warm(&self, mut pace: impl FnMut(u64) -> ControlFlow<()>) -> Result<u64, Error> {
+    /// `throttle` is called with the size of each chunk. It may sleep to limit the rate, or break to stop.
+    pub fn warm(&self, mut throttle: impl FnMut(u64) -> ControlFlow<()>) -> Result<u64, Error> {
         let mut total = 0;
-        let mut buffer = vec![0; STEP];
+        let mut buffer = vec![0; CHUNK_BYTES];
         for path in self.files() {
             let failed = |source| Error::File { file: path.clone(), source };
             let file = File::open(path).map_err(failed)?;
@@ -43,7 +43,7 @@ impl Shard {
                 }
                 offset += read;
                 total += read;
-                if pace(read).is_break() {
+                if throttle(read).is_break() {
                     return Ok(total);
                 }
             }
@@ -54,10 +54,10 @@ impl Shard {
     /// Estimates the fraction of the files' pages in the page cache, from 0.0 to 1.0. Returns `None` if the file system
     /// cannot report it.
     ///
-    /// Makes about 2,000 non-blocking 1-byte reads, which take 1 to 2 ms of CPU. `pace` is called after every 64 reads.
+    /// Makes about 2,000 non-blocking 1-byte reads, which take 1 to 2 ms of CPU. `throttle` is called after every 64 reads.
     /// It may sleep to yield the core, or break to estimate from the samples so far.
-    pub fn resident_fraction(&self, mut pace: impl FnMut() -> ControlFlow<()>) -> Result<Option<f64>, Error> {
-        let (mut seen, mut resident) = (0_u32, 0_u32);
+    pub fn resident_fraction(&self, mut throttle: impl FnMut() -> ControlFlow<()>) -> Result<Option<f64>, Error> {
+        let (mut sampled, mut resident) = (0_u32, 0_u32);
         let bytes = self.bytes().max(1);
         'files: for path in self.files() {
             let failed = |source| Error::File { file: path.clone(), source };
@@ -67,17 +67,17 @@ impl Shard {
             for page in (0..pages).step_by(usize::try_from(stride).unwrap_or(usize::MAX)) {
                 match is_resident(&file, page * PAGE).map_err(failed)? {
                     Some(is_resident) => {
-                        seen += 1;
+                        sampled += 1;
                         resident += u32::from(is_resident);
                     }
                     None => return Ok(None),
                 }
-                if seen % SAMPLES_AT_A_TIME == 0 && pace().is_break() {
+                if sampled % SAMPLES_PER_BATCH == 0 && throttle().is_break() {
                     break 'files;
                 }
             }
         }
-        Ok(Some(if seen == 0 { 1.0 } else { f64::from(resident) / f64::from(seen) }))
+        Ok(Some(if sampled == 0 { 1.0 } else { f64::from(resident) / f64::from(sampled) }))
     }
 }
 

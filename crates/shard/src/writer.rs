@@ -14,20 +14,20 @@ const STAGING: &str = ".staging";
 
 /// Writes a new shard from records in strictly ascending bytewise key order.
 ///
-/// Uses about [`Writer::BYTES_A_KEY`] bytes per key of one file, plus one block. If dropped without [`Writer::finish`],
+/// Uses about [`Writer::BYTES_PER_KEY`] bytes per key of one file, plus one block. If dropped without [`Writer::finish`],
 /// it leaves an incomplete directory that the caller must remove.
 pub struct Writer<'a> {
-    folder: PathBuf,
+    dir: PathBuf,
     options: &'a WriteOptions,
-    current: Option<Current<'a>>,
+    current: Option<OpenFile<'a>>,
     staged: Vec<PathBuf>,
     /// Whether every staged file has a locator table.
-    located: bool,
+    has_locators: bool,
     last_key: Vec<u8>,
     written: Written,
 }
 
-struct Current<'a> {
+struct OpenFile<'a> {
     writer: SstFileWriter<'a>,
     path: PathBuf,
     keys: u64,
@@ -44,23 +44,23 @@ pub struct Written {
 
 impl<'a> Writer<'a> {
     /// Approximate memory per key of the current file: 9 bytes for the filter and index, then 11 for the locator.
-    pub const BYTES_A_KEY: u64 = 20;
+    pub const BYTES_PER_KEY: u64 = 20;
 
-    /// Starts a shard in `folder`, which is created if necessary and must be empty.
-    pub fn create(folder: &Path, options: &'a WriteOptions) -> Result<Self, Error> {
-        let failed = |source: io::Error| Error::Create { folder: folder.to_owned(), source: source.into() };
-        fs::create_dir_all(folder).map_err(failed)?;
-        if fs::read_dir(folder).map_err(failed)?.next().is_some() {
+    /// Starts a shard in `dir`, which is created if necessary and must be empty.
+    pub fn create(dir: &Path, options: &'a WriteOptions) -> Result<Self, Error> {
+        let failed = |source: io::Error| Error::Create { folder: dir.to_owned(), source: source.into() };
+        fs::create_dir_all(dir).map_err(failed)?;
+        if fs::read_dir(dir).map_err(failed)?.next().is_some() {
             return Err(failed(io::Error::from(io::ErrorKind::DirectoryNotEmpty)));
         }
-        fs::create_dir(folder.join(STAGING)).map_err(failed)?;
-        let folder = folder.to_owned();
+        fs::create_dir(dir.join(STAGING)).map_err(failed)?;
+        let dir = dir.to_owned();
         Ok(Self {
-            folder,
+            dir,
             options,
             current: None,
             staged: Vec::new(),
-            located: options.layout.hash_index && options.layout.compression == Compression::None,
+            has_locators: options.layout.hash_index && options.layout.compression == Compression::None,
             last_key: Vec::new(),
             written: Written::default(),
         })
@@ -76,9 +76,9 @@ impl<'a> Writer<'a> {
 
         let mut current = match self.current.take() {
             Some(current) => current,
-            None => self.begin_file()?,
+            None => self.start_file()?,
         };
-        current.writer.put(key, value).map_err(|source| self.failed(source))?;
+        current.writer.put(key, value).map_err(|source| self.write_error(source))?;
         let bytes = (key.len() + value.len()) as u64;
         current.keys += 1;
         current.bytes += bytes;
@@ -86,7 +86,7 @@ impl<'a> Writer<'a> {
         self.written.bytes += bytes;
         let layout = self.options.layout;
         if current.keys >= layout.file_keys || current.bytes >= layout.file_bytes {
-            self.end_file(current)?;
+            self.finish_file(current)?;
         } else {
             self.current = Some(current);
         }
@@ -96,47 +96,49 @@ impl<'a> Writer<'a> {
     /// Ingests the files and completes the shard. An empty shard is valid.
     pub fn finish(mut self) -> Result<Written, Error> {
         if let Some(current) = self.current.take() {
-            self.end_file(current)?;
+            self.finish_file(current)?;
         }
-        let database = DB::open(&self.options.options, &self.folder).map_err(|source| self.failed(source))?;
+        let database = DB::open(&self.options.options, &self.dir).map_err(|source| self.write_error(source))?;
         let staged = mem::take(&mut self.staged);
         if !staged.is_empty() {
-            let mut moving = IngestExternalFileOptions::default();
-            moving.set_move_files(true);
-            database.ingest_external_file_opts(&moving, staged.clone()).map_err(|source| self.failed(source))?;
+            let mut ingest_options = IngestExternalFileOptions::default();
+            ingest_options.set_move_files(true);
+            database
+                .ingest_external_file_opts(&ingest_options, staged.clone())
+                .map_err(|source| self.write_error(source))?;
         }
-        if self.located {
-            self.place_locators(&database, &staged)?;
+        if self.has_locators {
+            self.rename_locators(&database, &staged)?;
         }
         drop(database);
-        self.remove_leftovers().map_err(|source| self.unwritten(source))?;
+        self.remove_leftovers().map_err(|source| self.io_error(source))?;
         Ok(self.written)
     }
 
-    fn begin_file(&self) -> Result<Current<'a>, Error> {
-        let path = self.folder.join(STAGING).join(format!("{:06}.sst", self.staged.len()));
+    fn start_file(&self) -> Result<OpenFile<'a>, Error> {
+        let path = self.dir.join(STAGING).join(format!("{:06}.sst", self.staged.len()));
         let writer = SstFileWriter::create(&self.options.options);
-        writer.open(&path).map_err(|source| self.failed(source))?;
-        Ok(Current { writer, path, keys: 0, bytes: 0 })
+        writer.open(&path).map_err(|source| self.write_error(source))?;
+        Ok(OpenFile { writer, path, keys: 0, bytes: 0 })
     }
 
-    fn end_file(&mut self, mut current: Current<'_>) -> Result<(), Error> {
-        current.writer.finish().map_err(|source| self.failed(source))?;
-        if self.located {
-            self.located = locator::build(&current.path, current.keys).map_err(|source| self.unwritten(source))?;
+    fn finish_file(&mut self, mut current: OpenFile<'_>) -> Result<(), Error> {
+        current.writer.finish().map_err(|source| self.write_error(source))?;
+        if self.has_locators {
+            self.has_locators = locator::build(&current.path, current.keys).map_err(|source| self.io_error(source))?;
         }
         self.staged.push(current.path);
         Ok(())
     }
 
     /// Renames each table to match its record file, which RocksDB renumbered during ingestion.
-    fn place_locators(&self, database: &DB, staged: &[PathBuf]) -> Result<(), Error> {
-        let mut live = database.live_files().map_err(|source| self.failed(source))?;
-        live.sort_by(|one, other| one.start_key.cmp(&other.start_key));
+    fn rename_locators(&self, database: &DB, staged: &[PathBuf]) -> Result<(), Error> {
+        let mut live = database.live_files().map_err(|source| self.write_error(source))?;
+        live.sort_by(|a, b| a.start_key.cmp(&b.start_key));
         for (staged, live) in staged.iter().zip(live) {
-            let record_file = self.folder.join(live.name.trim_start_matches('/'));
+            let record_file = self.dir.join(live.name.trim_start_matches('/'));
             fs::rename(staged.with_extension(locator::EXTENSION), record_file.with_extension(locator::EXTENSION))
-                .map_err(|source| self.unwritten(source))?;
+                .map_err(|source| self.io_error(source))?;
         }
         Ok(())
     }
@@ -144,8 +146,8 @@ impl<'a> Writer<'a> {
     /// Removes the staging directory and the files that only a writable database needs: the lock, empty write-ahead
     /// logs and info logs.
     fn remove_leftovers(&self) -> io::Result<()> {
-        fs::remove_dir_all(self.folder.join(STAGING))?;
-        for entry in fs::read_dir(&self.folder)? {
+        fs::remove_dir_all(self.dir.join(STAGING))?;
+        for entry in fs::read_dir(&self.dir)? {
             let entry = entry?;
             let name = entry.file_name();
             let name = name.to_string_lossy();
@@ -157,11 +159,11 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    fn unwritten(&self, source: io::Error) -> Error {
-        Error::Write { folder: self.folder.clone(), source: source.into() }
+    fn io_error(&self, source: io::Error) -> Error {
+        Error::Write { folder: self.dir.clone(), source: source.into() }
     }
 
-    fn failed(&self, source: rocksdb::Error) -> Error {
-        Error::Write { folder: self.folder.clone(), source: source.into() }
+    fn write_error(&self, source: rocksdb::Error) -> Error {
+        Error::Write { folder: self.dir.clone(), source: source.into() }
     }
 }

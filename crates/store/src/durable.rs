@@ -13,14 +13,14 @@ use std::{
 };
 
 #[derive(Debug)]
-pub(crate) struct DurableFolders {
+pub(crate) struct DurableDirs {
     root: PathBuf,
     /// Directories whose ancestors are known to be synced. There are at most a few thousand: 256 per kind of object,
     /// and one per ruleset version and corpus.
     synced: Mutex<HashSet<PathBuf>>,
 }
 
-impl DurableFolders {
+impl DurableDirs {
     pub(crate) fn new(root: PathBuf) -> Self {
         Self { root, synced: Mutex::default() }
     }
@@ -30,16 +30,16 @@ impl DurableFolders {
     }
 
     /// Syncs the ancestor directories of the object `key`. Blocks on the first call for each directory.
-    pub(crate) fn sync_above(&self, key: &str) -> io::Result<()> {
+    pub(crate) fn sync_ancestors(&self, key: &str) -> io::Result<()> {
         let object = self.root.join(key);
-        let Some(folder) = object.parent() else { return Ok(()) };
-        if self.lock().contains(folder) {
+        let Some(dir) = object.parent() else { return Ok(()) };
+        if self.lock().contains(dir) {
             return Ok(());
         }
-        for above in folder.ancestors().skip(1).take_while(|above| above.starts_with(&self.root)) {
-            sync_folder(above)?;
+        for ancestor in dir.ancestors().skip(1).take_while(|ancestor| ancestor.starts_with(&self.root)) {
+            sync_dir(ancestor)?;
         }
-        self.lock().insert(folder.to_owned());
+        self.lock().insert(dir.to_owned());
         Ok(())
     }
 
@@ -51,16 +51,16 @@ impl DurableFolders {
 
 /// Creates `root` and any missing ancestors, and syncs their directory entries.
 pub(crate) fn create_root(root: &Path) -> io::Result<()> {
-    let missing: Vec<_> = root.ancestors().take_while(|folder| !folder.exists()).collect();
+    let missing: Vec<_> = root.ancestors().take_while(|dir| !dir.exists()).collect();
     fs::create_dir_all(root)?;
     for created in missing {
         if let Some(parent) = created.parent() {
-            sync_folder(parent)?;
+            sync_dir(parent)?;
         }
     }
     Ok(())
 }
 
-pub(crate) fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
+pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
 }

@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, stream::BoxStream};
 use object_store::{GetOptions, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
 
-use crate::{Error, Store, odd_keys, patience::KnownSize, refusal::is_storage_failure, store::parse_key};
+use crate::{Error, Store, http_client::KnownSize, key_escaping, read_errors::is_storage_failure, store::parse_key};
 
 /// An object in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,43 +29,43 @@ pub enum Read {
 impl Store {
     /// Streams all objects under the URL. Costs one request per 1,000 objects.
     pub fn entries(&self) -> BoxStream<'static, Result<Entry, Error>> {
-        let failed = |source| Error::List { prefix: String::new(), source: Box::new(source) };
-        let is_local = self.inner.folders.is_some();
+        let to_error = |source| Error::List { prefix: String::new(), source: Box::new(source) };
+        let is_local = self.inner.dirs.is_some();
         let listed = self.inner.objects.list(None);
-        listed.map(move |listed| listed.map(|object| entry(&object, is_local)).map_err(failed)).boxed()
+        listed.map(move |listed| listed.map(|object| entry(&object, is_local)).map_err(to_error)).boxed()
     }
 
     /// Returns an object's ETag, or `None` if it does not exist. Equal ETags mean equal content.
-    pub async fn tag(&self, key: &str) -> Result<Option<String>, Error> {
-        let failed = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
-        match self.inner.objects.head(&parse_key(key).map_err(failed)?).await {
+    pub async fn etag(&self, key: &str) -> Result<Option<String>, Error> {
+        let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
+        match self.inner.objects.head(&parse_key(key).map_err(to_error)?).await {
             Ok(found) => Ok(Some(etag_of(&found))),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
-            Err(source) => Err(failed(source)),
+            Err(source) => Err(to_error(source)),
         }
     }
 
-    /// Reads an object if it is unchanged since it was listed. Use [`Store::is_in_trouble`] to classify an error.
-    pub async fn read_if_same(&self, entry: &Entry) -> Result<Read, Error> {
+    /// Reads an object if it is unchanged since it was listed. Use [`Store::is_outage`] to classify an error.
+    pub async fn read_if_unchanged(&self, entry: &Entry) -> Result<Read, Error> {
         let Entry { key, bytes, etag } = entry;
-        let name = if self.is_local() { key.clone() } else { odd_keys::name_of(key) };
+        let name = if self.is_local() { key.clone() } else { key_escaping::escape(key) };
         let is_sendable = etag.bytes().all(|byte| (b' '..=b'~').contains(&byte));
         let Some(path) = Path::parse(name).ok().filter(|_| is_sendable) else {
             return Ok(Read::Unreadable("the object's key or ETag cannot be sent in a request".to_owned()));
         };
         // Synthetic ETags, used for stores that have none, cannot be sent as a precondition.
-        let if_match = (!etag.starts_with(OWN_TAG)).then(|| etag.clone());
+        let if_match = (!etag.starts_with(SYNTHETIC_ETAG_PREFIX)).then(|| etag.clone());
         let mut options = GetOptions { if_match, ..GetOptions::default() };
         options.extensions.insert(KnownSize(*bytes));
-        let failed = |source| Error::Get { key: key.clone(), source: Box::new(source) };
+        let to_error = |source| Error::Get { key: key.clone(), source: Box::new(source) };
         use object_store::Error as Failure;
         match self.inner.objects.get_opts(&path, options).await {
-            Ok(found) if etag_of(&found.meta) == *etag => Ok(Read::Content(self.pieces(key, path, found))),
+            Ok(found) if etag_of(&found.meta) == *etag => Ok(Read::Content(self.resumable_stream(key, path, found))),
             // A missing bucket is a 404 too.
-            Err(source) if is_storage_failure(&source) => Err(failed(source)),
+            Err(source) if is_storage_failure(&source) => Err(to_error(source)),
             Ok(_) | Err(Failure::NotFound { .. } | Failure::Precondition { .. }) => Ok(Read::Gone),
             Err(source) => {
-                Box::pin(self.object_refusal(&source)).await.map(Read::Unreadable).ok_or_else(|| failed(source))
+                Box::pin(self.object_error_reason(&source)).await.map(Read::Unreadable).ok_or_else(|| to_error(source))
             }
         }
     }
@@ -74,28 +74,28 @@ impl Store {
     ///
     /// A server returns the same internal error for a corrupt object as for an outage. A listing tells them apart,
     /// because it fails only in an outage.
-    pub async fn is_in_trouble(&self, error: &Error, key: &str) -> bool {
-        let Ok(folder) = Path::parse(odd_keys::name_of(key)) else { return false };
+    pub async fn is_outage(&self, error: &Error, key: &str) -> bool {
+        let Ok(prefix) = Path::parse(key_escaping::escape(key)) else { return false };
         // A permanent error, such as bad credentials, is not specific to the object.
         !error.is_retryable()
             || is_storage_failure(error)
-            || matches!(self.inner.objects.list(Some(&folder)).next().await, Some(Err(_)))
+            || matches!(self.inner.objects.list(Some(&prefix)).next().await, Some(Err(_)))
     }
 }
 
-const OWN_TAG: &str = "modified ";
+const SYNTHETIC_ETAG_PREFIX: &str = "modified ";
 
 fn entry(object: &ObjectMeta, is_local: bool) -> Entry {
     let name = object.location.as_ref();
-    let key = if is_local { name.to_owned() } else { odd_keys::key_of(name) };
+    let key = if is_local { name.to_owned() } else { key_escaping::unescape(name) };
     Entry { key, bytes: object.size, etag: etag_of(object) }
 }
 
 fn etag_of(object: &ObjectMeta) -> String {
     match &object.e_tag {
         // Azure listings omit the quotes that its other responses have and that preconditions require.
-        Some(tag) if tag.starts_with("0x") => format!("\"{tag}\""),
-        Some(tag) => tag.clone(),
-        None => format!("{OWN_TAG}{} {}", object.last_modified.timestamp_micros(), object.size),
+        Some(etag) if etag.starts_with("0x") => format!("\"{etag}\""),
+        Some(etag) => etag.clone(),
+        None => format!("{SYNTHETIC_ETAG_PREFIX}{} {}", object.last_modified.timestamp_micros(), object.size),
     }
 }

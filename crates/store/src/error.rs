@@ -27,13 +27,13 @@ pub enum Error {
          name a storage that knows conditional writes, as Amazon S3 does, or a newer version of this one",
         .server.as_ref().map_or_else(String::new, |server| format!(" at {server}"))
     )]
-    IgnoresConditions { url: String, server: Option<String> },
+    NoConditionalWrites { url: String, server: Option<String> },
     /// The storage is not mounted, or is not the cluster's.
     #[error("the object storage {url} lacks this cluster's marker {marker}; check that it is mounted")]
-    Unmarked { url: String, marker: String },
+    MarkerMissing { url: String, marker: String },
     /// The progress callback cancelled the write.
     #[error("stopped while writing object {key}")]
-    Stopped { key: String },
+    Cancelled { key: String },
     /// The local file to upload cannot be read.
     #[error("failed to read {}", file.display())]
     File { file: PathBuf, source: io::Error },
@@ -43,50 +43,50 @@ impl Error {
     /// Returns whether a retry may succeed without a configuration change.
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Url { .. } | Self::NotFound { .. } | Self::IgnoresConditions { .. } => false,
-            Self::Stopped { .. } | Self::Unmarked { .. } => true,
-            Self::File { source, .. } => !is_local_refusal(source.kind()) && source.kind() != io::ErrorKind::NotFound,
+            Self::Url { .. } | Self::NotFound { .. } | Self::NoConditionalWrites { .. } => false,
+            Self::Cancelled { .. } | Self::MarkerMissing { .. } => true,
+            Self::File { source, .. } => !is_permanent_io(source.kind()) && source.kind() != io::ErrorKind::NotFound,
             Self::Open { source, .. }
             | Self::Put { source, .. }
             | Self::Get { source, .. }
             | Self::List { source, .. }
-            | Self::Remove { source, .. } => !is_refusal(source) && !self.any_io(is_local_refusal),
+            | Self::Remove { source, .. } => !is_permanent(source) && !self.has_io_error(is_permanent_io),
         }
     }
 
     /// Formats the error and its causes as one line that is stable across retries.
     ///
     /// An S3 error response is reduced to its status and code, without timestamps and signatures.
-    pub fn in_brief(&self) -> String {
+    pub fn summary(&self) -> String {
         let mut text = self.to_string();
         let mut cause = error::Error::source(self);
         while let Some(error) = cause {
             // Many errors already include their cause's message.
-            let said = error.to_string();
-            if !text.ends_with(&said) {
-                text = format!("{text}: {said}");
+            let message = error.to_string();
+            if !text.ends_with(&message) {
+                text = format!("{text}: {message}");
             }
             cause = error.source();
         }
-        match answered(&text) {
-            Some(answer) => format!("{self}: {answer}"),
-            None => timeless(&text),
+        match response_status(&text) {
+            Some(status) => format!("{self}: {status}"),
+            None => strip_timings(&text),
         }
     }
 
     /// Returns whether the storage is out of space: a full disk, an exceeded quota or HTTP 507.
     pub fn is_full(&self) -> bool {
-        self.any_io(|kind| matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
-            || self.in_brief().contains(": 507 Insufficient Storage")
+        self.has_io_error(|kind| matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
+            || self.summary().contains(": 507 Insufficient Storage")
     }
 
-    fn any_io(&self, wanted: impl Fn(io::ErrorKind) -> bool) -> bool {
+    fn has_io_error(&self, predicate: impl Fn(io::ErrorKind) -> bool) -> bool {
         let mut cause = Some(self as &(dyn error::Error + 'static));
         while let Some(error) = cause {
             // `io::Error::source` skips the error it wraps, so check nested I/O errors here.
             let mut io = error.downcast_ref::<io::Error>();
             while let Some(error) = io {
-                if wanted(error.kind()) {
+                if predicate(error.kind()) {
                     return true;
                 }
                 io = error.get_ref().and_then(|inner| inner.downcast_ref());
@@ -97,12 +97,12 @@ impl Error {
     }
 }
 
-/// Shortens a message that includes a storage error, like `Error::in_brief`. This hides any credential details in the
+/// Shortens a message that includes a storage error, like `Error::summary`. This hides any credential details in the
 /// server's response.
-pub fn brief(text: &str) -> String {
-    match (text.split_once("Error performing "), answered(text)) {
-        (Some((before, _request)), Some(answer)) => format!("{before}{answer}"),
-        _no_server => timeless(text),
+pub fn summarize(text: &str) -> String {
+    match (text.split_once("Error performing "), response_status(text)) {
+        (Some((before, _request)), Some(status)) => format!("{before}{status}"),
+        _no_server => strip_timings(text),
     }
 }
 
@@ -119,7 +119,7 @@ pub(crate) fn code(error: &dyn error::Error) -> Option<String> {
 }
 
 /// Extracts the HTTP status and the S3 error code from a message.
-pub(crate) fn answered(text: &str) -> Option<String> {
+pub(crate) fn response_status(text: &str) -> Option<String> {
     let status = between(text, "status code: ", ":")?;
     Some(between(text, "<Code>", "</Code>").map_or_else(|| status.to_owned(), |code| format!("{status} ({code})")))
 }
@@ -128,7 +128,7 @@ fn between<'t>(text: &'t str, before: &str, after: &str) -> Option<&'t str> {
     Some(text.split_once(before)?.1.split_once(after)?.0.trim())
 }
 
-fn is_refusal(error: &object_store::Error) -> bool {
+fn is_permanent(error: &object_store::Error) -> bool {
     use object_store::Error as Store;
     matches!(
         error,
@@ -141,7 +141,7 @@ fn is_refusal(error: &object_store::Error) -> bool {
     )
 }
 
-fn is_local_refusal(kind: io::ErrorKind) -> bool {
+fn is_permanent_io(kind: io::ErrorKind) -> bool {
     matches!(
         kind,
         io::ErrorKind::PermissionDenied
@@ -154,16 +154,16 @@ fn is_local_refusal(kind: io::ErrorKind) -> bool {
 
 /// Removes durations and retry counts from messages such as
 /// `Error performing GET http://s3/a in 2.5ms, after 3 retries - why`.
-fn timeless(mut text: &str) -> String {
-    let mut told = String::new();
+fn strip_timings(mut text: &str) -> String {
+    let mut message = String::new();
     while let Some(request) = text.find("Error performing ")
         && let Some(took) = text[request..].find(" in ").map(|at| request + at)
-        && let Some(why) = text[took..].find(" - ").map(|at| took + at)
+        && let Some(reason) = text[took..].find(" - ").map(|at| took + at)
     {
-        told.push_str(&text[..took]);
-        text = &text[why..];
+        message.push_str(&text[..took]);
+        text = &text[reason..];
     }
-    told + text
+    message + text
 }
 
 #[cfg(test)]
@@ -176,26 +176,30 @@ mod tests {
     }
 
     #[test]
-    fn a_page_of_xml_becomes_a_line() {
+    fn summary_reduces_xml_to_status_and_code() {
         let page = "Error performing PUT http://s3/a in 2.5ms - Server returned non-2xx status code: 403 Forbidden: <?xml \
                     version=\"1.0\"?><Error><Code>SignatureDoesNotMatch</Code><Message>no</Message></Error>";
         let error = put_error(io::Error::other(page));
-        assert_eq!(error.in_brief(), "failed to write object k: 403 Forbidden (SignatureDoesNotMatch)");
-        let told = brief(&format!("failed to list: Generic S3 error: {page}"));
-        assert_eq!(told, "failed to list: Generic S3 error: 403 Forbidden (SignatureDoesNotMatch)");
+        assert_eq!(error.summary(), "failed to write object k: 403 Forbidden (SignatureDoesNotMatch)");
+        let message = summarize(&format!("failed to list: Generic S3 error: {page}"));
+        assert_eq!(message, "failed to list: Generic S3 error: 403 Forbidden (SignatureDoesNotMatch)");
         let error = put_error(io::Error::other("the disk is on fire"));
-        assert_eq!(error.in_brief(), "failed to write object k: Generic LocalFileSystem error: the disk is on fire");
-        let tried = |took| {
-            let why =
+        assert_eq!(error.summary(), "failed to write object k: Generic LocalFileSystem error: the disk is on fire");
+        let summary_after = |took| {
+            let reason =
                 format!("Error performing GET http://s3/a in {took}ms, after 3 retries - nobody listens in there - so");
-            put_error(io::Error::other(why)).in_brief()
+            put_error(io::Error::other(reason)).summary()
         };
-        assert_eq!(tried(1), tried(2), "a status that says it must not change at every try");
-        assert!(tried(1).ends_with("Error performing GET http://s3/a - nobody listens in there - so"), "{}", tried(1));
+        assert_eq!(summary_after(1), summary_after(2), "a status that says it must not change at every try");
+        assert!(
+            summary_after(1).ends_with("Error performing GET http://s3/a - nobody listens in there - so"),
+            "{}",
+            summary_after(1)
+        );
     }
 
     #[test]
-    fn a_full_disk_is_seen_at_any_depth_and_may_be_retried() {
+    fn nested_disk_full_error_is_detected_and_retryable() {
         const ENOSPC: i32 = 28;
         let full = || io::Error::from_raw_os_error(ENOSPC);
         for error in [put_error(full()), put_error(io::Error::other(full()))] {
@@ -205,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_may_say_that_it_is_full() {
+    fn http_507_means_storage_is_full() {
         let answer = |status: &str| {
             let page =
                 format!("Error performing PUT http://s3/a in 2ms - Server returned non-2xx status code: {status}: ");
@@ -216,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_not_retried() {
+    fn permanent_error_is_not_retryable() {
         assert!(!put_error(io::Error::from(io::ErrorKind::ReadOnlyFilesystem)).is_retryable());
         assert!(put_error(io::Error::from(io::ErrorKind::TimedOut)).is_retryable());
     }

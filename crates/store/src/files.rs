@@ -18,7 +18,7 @@ use object_store::{ObjectStoreExt as _, PutPayload, WriteMultipart, path::Path a
 
 use crate::{
     Error, Store,
-    durable::sync_folder,
+    durable::sync_dir,
     store::{local_error, parse_key},
 };
 
@@ -37,7 +37,7 @@ impl Store {
     /// must not be modified afterwards.
     ///
     /// `progress` receives the number of newly written bytes and may cancel the upload. The call then returns
-    /// [`Error::Stopped`] once no request is in flight. A small object may already be complete.
+    /// [`Error::Cancelled`] once no request is in flight. A small object may already be complete.
     pub async fn put_file(
         &self,
         key: &str,
@@ -59,20 +59,20 @@ impl Store {
         may_link: bool,
         progress: impl Fn(u64) -> ControlFlow<()>,
     ) -> Result<u64, Error> {
-        let stopped = || Error::Stopped { key: key.to_owned() };
-        let progress = |bytes| if progress(bytes).is_break() { Err(stopped()) } else { Ok(()) };
+        let cancelled = || Error::Cancelled { key: key.to_owned() };
+        let progress = |bytes| if progress(bytes).is_break() { Err(cancelled()) } else { Ok(()) };
         let path = parse_key(key).map_err(|source| Error::Put { key: key.to_owned(), source: Box::new(source) })?;
-        self.guard().await?;
-        if self.is_tried_first {
-            self.try_conditions().await?;
+        self.ensure_marker().await?;
+        if self.probes_before_write {
+            self.ensure_conditional_writes().await?;
         }
         if let Some(target) = self.local_path(key) {
             let file = file.to_owned();
-            let placed = tokio::task::spawn_blocking(move || place(&file, &target, may_link)).await;
-            let placed = placed.map_err(io::Error::other).flatten();
-            let failed = |source| Error::Put { key: key.to_owned(), source: Box::new(local_error(source)) };
-            let bytes = placed.map_err(failed)?;
-            self.sync_above(&path).await?;
+            let result = tokio::task::spawn_blocking(move || link_or_copy(&file, &target, may_link)).await;
+            let result = result.map_err(io::Error::other).flatten();
+            let to_error = |source| Error::Put { key: key.to_owned(), source: Box::new(local_error(source)) };
+            let bytes = result.map_err(to_error)?;
+            self.sync_ancestors(&path).await?;
             progress(bytes)?;
             return Ok(bytes);
         }
@@ -81,32 +81,32 @@ impl Store {
 
     /// Copies an object within this store. S3 copies server-side, up to 5 GB.
     pub async fn copy(&self, from: &str, to: &str) -> Result<(), Error> {
-        let failed = |source| Error::Put { key: to.to_owned(), source: Box::new(source) };
-        let (source, target) = (parse_key(from).map_err(failed)?, parse_key(to).map_err(failed)?);
-        self.guard().await?;
-        if let (Some(source), Some(place_at)) = (self.local_path(from), self.local_path(to)) {
-            let placed = tokio::task::spawn_blocking(move || place(&source, &place_at, true)).await;
-            placed.map_err(io::Error::other).flatten().map_err(|error| failed(local_error(error)))?;
-            return self.sync_above(&target).await;
+        let to_error = |source| Error::Put { key: to.to_owned(), source: Box::new(source) };
+        let (source, target) = (parse_key(from).map_err(to_error)?, parse_key(to).map_err(to_error)?);
+        self.ensure_marker().await?;
+        if let (Some(source), Some(target_path)) = (self.local_path(from), self.local_path(to)) {
+            let result = tokio::task::spawn_blocking(move || link_or_copy(&source, &target_path, true)).await;
+            result.map_err(io::Error::other).flatten().map_err(|error| to_error(local_error(error)))?;
+            return self.sync_ancestors(&target).await;
         }
         if self.is_azure() {
-            return self.copy_through(from, source, &target).await;
+            return self.copy_via_download(from, source, &target).await;
         }
-        self.inner.objects.copy(&source, &target).await.map_err(failed)
+        self.inner.objects.copy(&source, &target).await.map_err(to_error)
     }
 
     /// Copies an object by downloading and uploading it. Azure's server-side copy is asynchronous, and the client does
     /// not report its completion.
-    async fn copy_through(&self, from: &str, source: Key, target: &Key) -> Result<(), Error> {
-        let failed = |source| Error::Put { key: target.to_string(), source: Box::new(source) };
-        let found = self.inner.objects.get(&source).await.map_err(failed)?;
-        let mut pieces = self.pieces(from, source, found);
+    async fn copy_via_download(&self, from: &str, source: Key, target: &Key) -> Result<(), Error> {
+        let to_error = |source| Error::Put { key: target.to_string(), source: Box::new(source) };
+        let found = self.inner.objects.get(&source).await.map_err(to_error)?;
+        let mut chunks = self.resumable_stream(from, source, found);
         let chunk = usize::try_from(PART_BYTES).expect("a part fits in memory");
-        let upload = self.inner.objects.put_multipart(target).await.map_err(failed)?;
+        let upload = self.inner.objects.put_multipart(target).await.map_err(to_error)?;
         let mut upload = WriteMultipart::new_with_chunk_size(upload, chunk);
-        while let Some(piece) = pieces.next().await {
-            let has_room = upload.wait_for_capacity(PARTS_IN_FLIGHT).await.map_err(failed);
-            match has_room.and(piece) {
+        while let Some(piece) = chunks.next().await {
+            let capacity = upload.wait_for_capacity(PARTS_IN_FLIGHT).await.map_err(to_error);
+            match capacity.and(piece) {
                 Ok(piece) => upload.put(piece),
                 Err(error) => {
                     let _ = upload.abort().await;
@@ -114,25 +114,25 @@ impl Store {
                 }
             }
         }
-        upload.finish().await.map_err(failed)?;
+        upload.finish().await.map_err(to_error)?;
         Ok(())
     }
 
     async fn upload(&self, key: &Key, path: &Path, progress: impl Fn(u64) -> Result<(), Error>) -> Result<u64, Error> {
-        let failed = |source| Error::Put { key: key.to_string(), source: Box::new(source) };
+        let to_error = |source| Error::Put { key: key.to_string(), source: Box::new(source) };
         let unreadable = |source| Error::File { file: path.to_owned(), source };
         let mut file = open_source(path).map_err(unreadable)?;
         let size = file.metadata().map_err(unreadable)?.len();
         if size <= PART_BYTES {
             let (_, bytes) = read_part(file, PART_BYTES).await.map_err(unreadable)?;
             let written = bytes.len() as u64;
-            self.inner.objects.put(key, PutPayload::from_bytes(bytes)).await.map_err(failed)?;
+            self.inner.objects.put(key, PutPayload::from_bytes(bytes)).await.map_err(to_error)?;
             progress(written)?;
             return Ok(written);
         }
         let part_bytes = PART_BYTES.max(size.div_ceil(MAX_PARTS));
         let chunk = usize::try_from(part_bytes).expect("a part fits in memory");
-        let upload = self.inner.objects.put_multipart(key).await.map_err(failed)?;
+        let upload = self.inner.objects.put_multipart(key).await.map_err(to_error)?;
         let mut upload = WriteMultipart::new_with_chunk_size(upload, chunk);
         let mut written = 0;
         loop {
@@ -148,15 +148,15 @@ impl Store {
             if part.is_empty() {
                 break;
             }
-            let has_room = upload.wait_for_capacity(PARTS_IN_FLIGHT).await.map_err(failed);
-            if let Err(error) = has_room.and_then(|()| progress(part.len() as u64)) {
+            let capacity = upload.wait_for_capacity(PARTS_IN_FLIGHT).await.map_err(to_error);
+            if let Err(error) = capacity.and_then(|()| progress(part.len() as u64)) {
                 let _ = upload.abort().await;
                 return Err(error);
             }
             written += part.len() as u64;
             upload.put(part);
         }
-        upload.finish().await.map_err(failed)?; // aborts the upload on failure
+        upload.finish().await.map_err(to_error)?; // aborts the upload on failure
         Ok(written)
     }
 }
@@ -171,21 +171,21 @@ async fn read_part(mut file: File, limit: u64) -> io::Result<(File, Bytes)> {
 }
 
 /// Atomically links or copies a file to `target`.
-fn place(file: &Path, target: &Path, may_link: bool) -> io::Result<u64> {
-    let folder = target.parent().ok_or_else(|| io::Error::from(io::ErrorKind::InvalidFilename))?;
-    fs::create_dir_all(folder)?;
+fn link_or_copy(file: &Path, target: &Path, may_link: bool) -> io::Result<u64> {
+    let dir = target.parent().ok_or_else(|| io::Error::from(io::ErrorKind::InvalidFilename))?;
+    fs::create_dir_all(dir)?;
     let staged = stage(file, target, may_link)?;
-    let placed = (|| {
+    let result = (|| {
         let staged_file = File::open(&staged)?;
         staged_file.sync_all()?;
         fs::rename(&staged, target)?;
-        sync_folder(folder)?;
+        sync_dir(dir)?;
         Ok(staged_file.metadata()?.len())
     })();
     // The staged file remains after an error, and also if `target` was already a link to it, which makes `rename` a
     // no-op.
     let _ = fs::remove_file(&staged);
-    placed
+    result
 }
 
 /// Opens a file to be copied, without updating its access time where that is permitted.
@@ -204,10 +204,10 @@ fn stage(file: &Path, target: &Path, may_link: bool) -> io::Result<PathBuf> {
     /// Makes names unique among threads.
     static NEXT: AtomicU32 = AtomicU32::new(0);
     /// Makes names unique among processes. A PID would not: containers that share a directory may each have PID 1.
-    static PROCESS: LazyLock<u64> = LazyLock::new(|| RandomState::new().build_hasher().finish());
+    static PROCESS_ID: LazyLock<u64> = LazyLock::new(|| RandomState::new().build_hasher().finish());
     loop {
         let mut staged = target.as_os_str().to_owned();
-        staged.push(format!("#{}{:03}", *PROCESS, NEXT.fetch_add(1, Ordering::Relaxed)));
+        staged.push(format!("#{}{:03}", *PROCESS_ID, NEXT.fetch_add(1, Ordering::Relaxed)));
         let staged = PathBuf::from(staged);
         let linked = if may_link { fs::hard_link(file, &staged) } else { Err(io::ErrorKind::Unsupported.into()) };
         match linked {

@@ -22,34 +22,34 @@ mod audit;
 
 use types::{CorpusKey, Digest, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant, Timestamp};
 
-pub use audit::{AuditObject, audit_folder};
+pub use audit::{AuditObject, audit_prefix};
 
-/// Key of the probe object for conditional writes. See [`crate::Store::heeding_conditions`].
-pub const CONDITIONS: &str = "conditional-writes";
+/// Key of the probe object for conditional writes. See [`crate::Store::requiring_conditional_writes`].
+pub const CONDITIONAL_WRITE_PROBE: &str = "conditional-writes";
 
 /// Key of the scan costs per unit, as accumulated by workers.
 pub const UNIT_COSTS: &str = "costs/units.json";
 
 /// Key of the list of units that bypass the prefilter because of a false negative.
-pub const WRONG_PROOFS: &str = "proofs/wrong.json";
+pub const PREFILTER_MISSES: &str = "proofs/wrong.json";
 
 /// Key of the times at which a leader first saw each prefilter false negative.
-pub const NOTICED_PROOFS: &str = "proofs/noticed.json";
+pub const PREFILTER_MISSES_SEEN: &str = "proofs/noticed.json";
 
 /// Prefix of the garbage collector's lists of unreferenced objects.
-pub const LITTER: &str = "litter";
+pub const GC_CANDIDATES: &str = "litter";
 
 /// Returns the key of the list of objects that were unreferenced at time `at`.
-pub fn litter(at: Timestamp) -> String {
-    format!("{LITTER}/{at}.txt")
+pub fn gc_candidates(at: Timestamp) -> String {
+    format!("{GC_CANDIDATES}/{at}.txt")
 }
 
 /// Prefix of the heartbeat objects. Each cluster that uses the storage rewrites its own periodically.
-pub const CLUSTERS: &str = "clusters";
+pub const HEARTBEATS: &str = "clusters";
 
 /// Returns the key of a cluster's heartbeat object.
-pub fn cluster(name: &str) -> String {
-    format!("{CLUSTERS}/{name}")
+pub fn heartbeat(name: &str) -> String {
+    format!("{HEARTBEATS}/{name}")
 }
 
 /// Returns the key of a cluster's marker. See [`crate::Store::requiring_marker`].
@@ -78,7 +78,7 @@ pub fn ruleset(digest: &Digest) -> String {
 }
 
 /// Parses a ruleset key and returns its digest.
-pub fn ruleset_in(key: &str) -> Option<Digest> {
+pub fn parse_ruleset(key: &str) -> Option<Digest> {
     let digest = key.strip_prefix("rulesets/")?.strip_suffix(".json")?.parse().ok()?;
     (ruleset(&digest) == key).then_some(digest)
 }
@@ -97,7 +97,7 @@ pub fn findings(
 }
 
 /// Returns the key of an attempt's per-file rule failures. The object exists only if a rule failed.
-pub fn unanswered(
+pub fn rule_failures(
     ruleset: &RulesetKey,
     version: RulesetVersion,
     corpus: &CorpusKey,
@@ -115,7 +115,7 @@ pub struct Attempt {
     pub corpus: CorpusKey,
     pub segment: SegmentOrdinal,
     pub lease: LeaseId,
-    pub holds_findings: bool,
+    pub is_findings: bool,
 }
 
 impl Attempt {
@@ -124,7 +124,7 @@ impl Attempt {
         let ["findings", tenant, ruleset, version, corpus, name] = *key.split('/').collect::<Vec<_>>() else {
             return None;
         };
-        let (name, holds_findings) = match name.strip_suffix(".parquet") {
+        let (name, is_findings) = match name.strip_suffix(".parquet") {
             Some(name) => (name, true),
             None => (name.strip_suffix(".unanswered.jsonl")?, false),
         };
@@ -136,13 +136,13 @@ impl Attempt {
             corpus: CorpusKey { tenant, name: corpus.parse().ok()? },
             segment: SegmentOrdinal(segment.parse().ok()?),
             lease: lease.parse().ok()?,
-            holds_findings,
+            is_findings,
         })
     }
 }
 
 /// Returns the manifest digest in a key made by [`manifest`], [`hashes`] or [`ctimes`].
-pub fn manifest_in(key: &str) -> Option<Digest> {
+pub fn parse_manifest(key: &str) -> Option<Digest> {
     let digest = key.rsplit_once('/')?.1.parse().ok()?;
     (manifest(&digest) == key || hashes(&digest) == key || ctimes(&digest) == key).then_some(digest)
 }
@@ -164,9 +164,9 @@ fn attempt(
     format!("{}/{segment}-{lease}", attempts(ruleset, version, corpus))
 }
 
-fn fanned_out(folder: &str, digest: &Digest) -> String {
+fn fanned_out(prefix: &str, digest: &Digest) -> String {
     let digest = digest.to_string();
-    format!("{folder}/{}/{digest}", &digest[..2])
+    format!("{prefix}/{}/{digest}", &digest[..2])
 }
 
 #[cfg(test)]
@@ -175,19 +175,19 @@ mod tests {
     use types::Name;
 
     #[test]
-    fn the_layout_is_as_documented() {
+    fn keys_match_the_documented_layout() {
         let digest = Digest::from_bytes([0xab; 32]);
         let hex = "ab".repeat(32);
         assert_eq!(manifest(&digest), format!("manifests/ab/{hex}"));
         assert_eq!(hashes(&digest), format!("hashes/ab/{hex}"));
         assert_eq!(ruleset(&digest), format!("rulesets/{hex}.json"));
 
-        assert_eq!(manifest_in(&manifest(&digest)), Some(digest));
-        assert_eq!(manifest_in(&hashes(&digest)), Some(digest));
-        assert_eq!(manifest_in(&ctimes(&digest)), Some(digest));
-        assert_eq!(manifest_in(&ruleset(&digest)), None);
-        assert_eq!(ruleset_in(&ruleset(&digest)), Some(digest));
-        assert_eq!(ruleset_in(&manifest(&digest)), None);
+        assert_eq!(parse_manifest(&manifest(&digest)), Some(digest));
+        assert_eq!(parse_manifest(&hashes(&digest)), Some(digest));
+        assert_eq!(parse_manifest(&ctimes(&digest)), Some(digest));
+        assert_eq!(parse_manifest(&ruleset(&digest)), None);
+        assert_eq!(parse_ruleset(&ruleset(&digest)), Some(digest));
+        assert_eq!(parse_ruleset(&manifest(&digest)), None);
 
         let tenant: Tenant = "blue".parse().unwrap();
         let ruleset = RulesetKey { tenant: tenant.clone(), name: Name::new("web-shells").unwrap() };
@@ -203,12 +203,12 @@ mod tests {
             corpus: corpus.clone(),
             segment: SegmentOrdinal(12),
             lease,
-            holds_findings: true,
+            is_findings: true,
         };
         let key = findings(&ruleset, RulesetVersion(7), &corpus, SegmentOrdinal(12), lease);
         assert_eq!(Attempt::parse(&key).as_ref(), Some(&attempt));
-        let key = unanswered(&ruleset, RulesetVersion(7), &corpus, SegmentOrdinal(12), lease);
-        assert_eq!(Attempt::parse(&key), Some(Attempt { holds_findings: false, ..attempt }));
+        let key = rule_failures(&ruleset, RulesetVersion(7), &corpus, SegmentOrdinal(12), lease);
+        assert_eq!(Attempt::parse(&key), Some(Attempt { is_findings: false, ..attempt }));
         assert_eq!(Attempt::parse("findings/blue/web-shells/v7/usr.bin/12-345-6.txt"), None);
     }
 }

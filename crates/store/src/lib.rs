@@ -10,28 +10,28 @@
 //! `s3://` reads its endpoint and credentials from the environment (`AWS_ENDPOINT`, `AWS_ACCESS_KEY_ID`, …) or from key
 //! files that may be rotated. `gs://` and `az://` use the process's Google or Azure identity.
 
-mod changing;
+mod cas;
 mod clouds;
-mod conditions;
+mod conditional_write_probe;
 mod durable;
 mod entries;
 mod error;
 mod files;
+mod http_client;
+mod key_escaping;
 pub mod keys;
 mod list;
 mod marker;
-mod odd_keys;
-mod patience;
-mod refusal;
+mod read_errors;
 mod resume;
+mod s3_config;
 mod store;
-mod way;
 
 #[cfg(test)]
 mod tests;
 
-pub use changing::{Swap, Tag};
+pub use cas::{CasResult, ObjectVersion};
 pub use entries::{Entry, Read};
-pub use error::{Error, brief};
-pub use list::{Aged, Listed};
+pub use error::{Error, summarize};
+pub use list::{ListedObject, ObjectInfo};
 pub use store::Store;

@@ -9,127 +9,133 @@ use futures::{
 use object_store::{ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 use crate::{
-    Error, Store, odd_keys,
+    Error, Store, key_escaping,
     store::{local_error, parse_key},
 };
 
 /// An object's key and size.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Listed {
+pub struct ListedObject {
     pub key: String,
     pub bytes: u64,
 }
 
 /// An object's key, size and modification time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Aged {
+pub struct ObjectInfo {
     pub key: String,
     pub bytes: u64,
     /// The modification time in milliseconds since the Unix epoch, by the storage's clock, or 0 if unknown.
     pub written_at_ms: u64,
 }
 
-impl Aged {
-    fn of(object: &ObjectMeta) -> Self {
+impl ObjectInfo {
+    fn from_meta(object: &ObjectMeta) -> Self {
         let written_at_ms = u64::try_from(object.last_modified.timestamp_millis()).unwrap_or(0);
         Self { key: object.location.to_string(), bytes: object.size, written_at_ms }
     }
 }
 
 impl Store {
-    /// Streams all objects under `folder`.
-    pub fn aged(&self, folder: &str) -> BoxStream<'static, Result<Aged, Error>> {
-        let prefix = folder.to_owned();
-        let failed = move |source| Error::List { prefix: prefix.clone(), source: Box::new(source) };
-        match parse_key(folder) {
-            Ok(path) => self.inner.objects.list(Some(&path)).map_ok(|object| Aged::of(&object)).map_err(failed).boxed(),
-            Err(source) => stream::iter([Err(failed(source))]).boxed(),
+    /// Streams all objects under `dir`.
+    pub fn list_with_times(&self, dir: &str) -> BoxStream<'static, Result<ObjectInfo, Error>> {
+        let prefix = dir.to_owned();
+        let to_error = move |source| Error::List { prefix: prefix.clone(), source: Box::new(source) };
+        match parse_key(dir) {
+            Ok(path) => self
+                .inner
+                .objects
+                .list(Some(&path))
+                .map_ok(|object| ObjectInfo::from_meta(&object))
+                .map_err(to_error)
+                .boxed(),
+            Err(source) => stream::iter([Err(to_error(source))]).boxed(),
         }
     }
 
     /// Returns an object's current metadata, or `None` if it does not exist.
     ///
-    /// Some servers truncate the time to seconds here, but not in [`Store::aged`].
-    pub async fn look_at(&self, key: &str) -> Result<Option<Aged>, Error> {
-        let failed = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
-        match self.inner.objects.head(&parse_key(key).map_err(failed)?).await {
-            Ok(object) => Ok(Some(Aged::of(&object))),
+    /// Some servers truncate the time to seconds here, but not in [`Store::list_with_times`].
+    pub async fn stat(&self, key: &str) -> Result<Option<ObjectInfo>, Error> {
+        let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
+        match self.inner.objects.head(&parse_key(key).map_err(to_error)?).await {
+            Ok(object) => Ok(Some(ObjectInfo::from_meta(&object))),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
-            Err(source) => Err(failed(source)),
+            Err(source) => Err(to_error(source)),
         }
     }
 
-    /// Returns the sorted names of the immediate subdirectories of `folder`.
-    pub async fn list_folders(&self, folder: &str) -> Result<Vec<String>, Error> {
-        let failed = |source| Error::List { prefix: folder.to_owned(), source: Box::new(source) };
-        let path = parse_key(folder).map_err(failed)?;
-        let listed = self.inner.objects.list_with_delimiter(Some(&path)).await.map_err(failed)?;
+    /// Returns the sorted names of the immediate subdirectories of `dir`.
+    pub async fn list_dirs(&self, dir: &str) -> Result<Vec<String>, Error> {
+        let to_error = |source| Error::List { prefix: dir.to_owned(), source: Box::new(source) };
+        let path = parse_key(dir).map_err(to_error)?;
+        let listed = self.inner.objects.list_with_delimiter(Some(&path)).await.map_err(to_error)?;
         let names = listed.common_prefixes.iter().filter_map(|path| path.filename());
         let mut names: Vec<_> = names.map(str::to_owned).collect();
         names.sort_unstable();
         Ok(names)
     }
 
-    /// Returns all objects under `folder`, sorted by key.
-    pub async fn list(&self, folder: &str) -> Result<Vec<Listed>, Error> {
-        let failed = |source| Error::List { prefix: folder.to_owned(), source: Box::new(source) };
-        let path = parse_key(folder).map_err(failed)?;
+    /// Returns all objects under `dir`, sorted by key.
+    pub async fn list(&self, dir: &str) -> Result<Vec<ListedObject>, Error> {
+        let to_error = |source| Error::List { prefix: dir.to_owned(), source: Box::new(source) };
+        let path = parse_key(dir).map_err(to_error)?;
         let objects = self.inner.objects.list(Some(&path));
-        let listed = objects.map_ok(|object| Listed { key: object.location.to_string(), bytes: object.size });
-        let mut listed: Vec<_> = listed.try_collect().await.map_err(failed)?;
+        let listed = objects.map_ok(|object| ListedObject { key: object.location.to_string(), bytes: object.size });
+        let mut listed: Vec<_> = listed.try_collect().await.map_err(to_error)?;
         if listed.is_empty() {
-            self.guard().await?;
+            self.ensure_marker().await?;
         }
         listed.sort_unstable();
         Ok(listed)
     }
 
     /// Returns the top-level objects, sorted by key.
-    pub async fn list_root(&self) -> Result<Vec<Listed>, Error> {
-        let failed = |source| Error::List { prefix: String::new(), source: Box::new(source) };
-        let listed = self.inner.objects.list_with_delimiter(None).await.map_err(failed)?;
+    pub async fn list_root(&self) -> Result<Vec<ListedObject>, Error> {
+        let to_error = |source| Error::List { prefix: String::new(), source: Box::new(source) };
+        let listed = self.inner.objects.list_with_delimiter(None).await.map_err(to_error)?;
         let objects = listed.objects.into_iter();
         let mut listed: Vec<_> =
-            objects.map(|object| Listed { key: object.location.to_string(), bytes: object.size }).collect();
+            objects.map(|object| ListedObject { key: object.location.to_string(), bytes: object.size }).collect();
         listed.sort_unstable();
         Ok(listed)
     }
 
     /// Returns all objects, sorted by key, except for the empty directory placeholders in a bucket.
-    pub async fn list_all(&self) -> Result<Vec<Listed>, Error> {
-        let failed = |source| Error::List { prefix: String::new(), source: Box::new(source) };
+    pub async fn list_all(&self) -> Result<Vec<ListedObject>, Error> {
+        let to_error = |source| Error::List { prefix: String::new(), source: Box::new(source) };
         let objects = self.inner.objects.list(None);
-        let listed = objects.map_ok(|object| Listed { key: object.location.to_string(), bytes: object.size });
-        let mut listed: Vec<_> = listed.try_collect().await.map_err(failed)?;
-        listed.retain(|object| object.bytes > 0 || self.is_local() || !odd_keys::is_folder(&object.key));
+        let listed = objects.map_ok(|object| ListedObject { key: object.location.to_string(), bytes: object.size });
+        let mut listed: Vec<_> = listed.try_collect().await.map_err(to_error)?;
+        listed.retain(|object| object.bytes > 0 || self.is_local() || !key_escaping::is_dir_placeholder(&object.key));
         listed.sort_unstable();
         Ok(listed)
     }
 
     /// Removes one object. Succeeds if it does not exist.
     pub async fn remove(&self, key: &str) -> Result<(), Error> {
-        let failed = |source| Error::Remove { key: key.to_owned(), source: Box::new(source) };
-        let path = parse_key(key).map_err(failed)?;
-        self.guard().await?;
+        let to_error = |source| Error::Remove { key: key.to_owned(), source: Box::new(source) };
+        let path = parse_key(key).map_err(to_error)?;
+        self.ensure_marker().await?;
         match self.inner.objects.delete(&path).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(source) => Err(failed(source)),
+            Err(source) => Err(to_error(source)),
         }
     }
 
-    /// Removes all objects under `folder`, for example after an unfinished write.
-    pub async fn remove_folder(&self, folder: &str) -> Result<(), Error> {
-        self.guard().await?;
-        if let Some(local) = self.local_path(folder) {
+    /// Removes all objects under `dir`, for example after an unfinished write.
+    pub async fn remove_dir(&self, dir: &str) -> Result<(), Error> {
+        self.ensure_marker().await?;
+        if let Some(local) = self.local_path(dir) {
             let removed = tokio::task::spawn_blocking(move || std::fs::remove_dir_all(local)).await;
             return match removed.map_err(io::Error::other).flatten() {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    Err(Error::Remove { key: folder.to_owned(), source: Box::new(local_error(error)) })
+                    Err(Error::Remove { key: dir.to_owned(), source: Box::new(local_error(error)) })
                 }
                 _ => Ok(()),
             };
         }
-        for object in self.list(folder).await? {
+        for object in self.list(dir).await? {
             match self.inner.objects.delete(&Path::from(object.key.as_str())).await {
                 Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
                 Err(source) => return Err(Error::Remove { key: object.key, source: Box::new(source) }),

@@ -1,7 +1,7 @@
 //! Guards a cluster's storage with a marker object.
 //!
 //! An unmounted volume looks like an empty directory, and whatever is written there disappears when the volume
-//! returns. A store that requires a marker fails with [`Error::Unmarked`] instead of writing there or reporting an
+//! returns. A store that requires a marker fails with [`Error::MarkerMissing`] instead of writing there or reporting an
 //! object as missing. The orchestrator decides when storage gets the marker.
 
 use std::{
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::{
     Error, Store, durable,
-    refusal::is_storage_failure,
+    read_errors::is_storage_failure,
     store::{local_error, parse_key},
 };
 
@@ -23,24 +23,24 @@ const CONTENT: &[u8] = b"A Dragnet cluster keeps its data here. It stops writing
 
 /// Caches a successful check for 1 s, to save requests to a bucket.
 #[derive(Debug, Default)]
-pub(crate) struct Recently(Mutex<Option<Instant>>);
+pub(crate) struct CachedCheck(Mutex<Option<Instant>>);
 
-impl Recently {
+impl CachedCheck {
     const VALID_FOR: Duration = Duration::from_secs(1);
 
-    pub(crate) fn holds(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at.elapsed() < Self::VALID_FOR)
     }
 
-    pub(crate) fn set(&self, holds: bool) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = holds.then(Instant::now);
+    pub(crate) fn set(&self, passed: bool) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = passed.then(Instant::now);
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct Marker {
     key: String,
-    seen: Recently,
+    verified: CachedCheck,
 }
 
 impl Store {
@@ -55,7 +55,8 @@ impl Store {
     /// An empty key, which a leader of an earlier release sends, requires nothing.
     #[must_use]
     pub fn requiring_marker(self, key: &str) -> Self {
-        let marker = (!key.is_empty()).then(|| Arc::new(Marker { key: key.to_owned(), seen: Recently::default() }));
+        let marker =
+            (!key.is_empty()).then(|| Arc::new(Marker { key: key.to_owned(), verified: CachedCheck::default() }));
         Self { marker, ..self }
     }
 
@@ -67,15 +68,19 @@ impl Store {
     /// Checks that the marker exists at this moment, if one is required.
     pub async fn check_marker(&self) -> Result<(), Error> {
         let Some(marker) = &self.marker else { return Ok(()) };
-        let failed = |source| Error::Get { key: marker.key.clone(), source: Box::new(source) };
+        let to_error = |source| Error::Get { key: marker.key.clone(), source: Box::new(source) };
         // Unlike HEAD, GET returns the server's error code.
-        let exists = match self.inner.objects.get(&parse_key(&marker.key).map_err(failed)?).await {
-            Ok(found) => found.bytes().await.map(|_| true).map_err(failed)?,
+        let exists = match self.inner.objects.get(&parse_key(&marker.key).map_err(to_error)?).await {
+            Ok(found) => found.bytes().await.map(|_| true).map_err(to_error)?,
             Err(source @ object_store::Error::NotFound { .. }) if !is_storage_failure(&source) => false,
-            Err(source) => return Err(failed(source)),
+            Err(source) => return Err(to_error(source)),
         };
-        marker.seen.set(exists);
-        if exists { Ok(()) } else { Err(Error::Unmarked { url: self.url().to_owned(), marker: marker.key.clone() }) }
+        marker.verified.set(exists);
+        if exists {
+            Ok(())
+        } else {
+            Err(Error::MarkerMissing { url: self.url().to_owned(), marker: marker.key.clone() })
+        }
     }
 
     /// Writes the required marker, which declares this storage to be the cluster's.
@@ -83,15 +88,15 @@ impl Store {
         let Some(key) = self.marker() else { return Ok(()) };
         if let Some(root) = self.local_root() {
             let created = tokio::task::spawn_blocking(move || durable::create_root(&root)).await;
-            let failed = |source| Error::Put { key: key.to_owned(), source: Box::new(local_error(source)) };
-            created.map_err(std::io::Error::other).flatten().map_err(failed)?;
+            let to_error = |source| Error::Put { key: key.to_owned(), source: Box::new(local_error(source)) };
+            created.map_err(std::io::Error::other).flatten().map_err(to_error)?;
         }
         self.clone().requiring_marker("").put(key, Bytes::from_static(CONTENT)).await
     }
 
     /// Checks the marker: every time in a directory, and at most once a second in a bucket.
-    pub(crate) async fn guard(&self) -> Result<(), Error> {
-        if !self.is_local() && self.marker.as_ref().is_some_and(|marker| marker.seen.holds()) {
+    pub(crate) async fn ensure_marker(&self) -> Result<(), Error> {
+        if !self.is_local() && self.marker.as_ref().is_some_and(|marker| marker.verified.is_valid()) {
             return Ok(());
         }
         Box::pin(self.check_marker()).await
@@ -111,7 +116,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_empty_mount_point_is_neither_written_to_nor_believed() {
+    async fn empty_mount_point_fails_reads_and_writes() {
         let dir = tempfile::tempdir().unwrap();
         let (root, volume, file) = (dir.path().join("objects"), dir.path().join("volume"), dir.path().join("file"));
         fs::write(&file, "content").unwrap();
@@ -128,17 +133,17 @@ mod tests {
             store.copy("a/old", "a/new").await,
             store.compare_and_swap("a/new", None, "new".into()).await.map(drop),
             store.remove("a/old").await,
-            store.remove_folder("a").await,
+            store.remove_dir("a").await,
             store.get("a/old").await.map(drop),
             store.get_optional("a/old").await.map(drop),
-            store.get_tagged("a/old").await.map(drop),
+            store.get_versioned("a/old").await.map(drop),
             store.get_range("a/old", 0..1).await.map(drop),
             store.size("a/old").await.map(drop),
             store.list("a").await.map(drop),
         ];
 
         for (number, result) in results.iter().enumerate() {
-            let is_transient = |error: &Error| matches!(error, Error::Unmarked { .. }) && error.is_retryable();
+            let is_transient = |error: &Error| matches!(error, Error::MarkerMissing { .. }) && error.is_retryable();
             assert!(result.as_ref().is_err_and(is_transient), "call {number}: {result:?}");
         }
         fs::remove_dir(&root).expect("nothing was written");
@@ -149,11 +154,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_missing_root_is_created_only_with_the_marker() {
+    async fn missing_root_is_created_only_with_the_marker() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().join("mount point/objects");
         let store = open(&root);
-        assert!(matches!(store.put("a", "a".into()).await, Err(Error::Unmarked { .. })));
+        assert!(matches!(store.put("a", "a".into()).await, Err(Error::MarkerMissing { .. })));
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 
         store.write_marker().await.unwrap();
@@ -164,10 +169,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_marker_of_another_cluster_does_not_count() {
+    async fn ignores_the_marker_of_another_cluster() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
         store.clone().requiring_marker("markers/green").write_marker().await.unwrap();
-        assert!(matches!(store.check_marker().await, Err(Error::Unmarked { .. })));
+        assert!(matches!(store.check_marker().await, Err(Error::MarkerMissing { .. })));
     }
 }

@@ -12,71 +12,71 @@ use futures::{
 };
 use object_store::{GetOptions, GetRange, GetResult, ObjectStore as _, path::Path};
 
-use crate::{Error, Store, refusal::is_storage_failure, store::local_error};
+use crate::{Error, Store, read_errors::is_storage_failure, store::local_error};
 
-pub(crate) type Pieces = BoxStream<'static, Result<Bytes, Error>>;
+pub(crate) type ChunkStream = BoxStream<'static, Result<Bytes, Error>>;
 
-struct Reading {
+struct Download {
     store: Store,
     key: String,
     path: Path,
     /// The ETag, without which a download cannot be resumed safely.
     etag: Option<String>,
-    at: u64,
+    offset: u64,
     end: u64,
-    pieces: BoxStream<'static, Result<Bytes, object_store::Error>>,
+    chunks: BoxStream<'static, Result<Bytes, object_store::Error>>,
     /// Whether any data has arrived since the last request.
-    went_on: bool,
+    made_progress: bool,
 }
 
 impl Store {
     /// Returns an object's content as a resumable stream. [`Error::NotFound`] means that it was replaced or removed
     /// during the read.
-    pub(crate) fn pieces(&self, key: &str, path: Path, found: GetResult) -> Pieces {
-        let reading = Reading {
+    pub(crate) fn resumable_stream(&self, key: &str, path: Path, found: GetResult) -> ChunkStream {
+        let download = Download {
             store: self.clone(),
             key: key.to_owned(),
             path,
             etag: found.meta.e_tag.clone().filter(|_| !self.is_local()),
-            at: found.range.start,
+            offset: found.range.start,
             end: found.range.end,
-            pieces: found.into_stream(),
-            went_on: false,
+            chunks: found.into_stream(),
+            made_progress: false,
         };
-        stream::try_unfold(reading, Reading::next).boxed()
+        stream::try_unfold(download, Download::next).boxed()
     }
 }
 
-impl Reading {
+impl Download {
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, Error> {
         loop {
-            let error = match self.pieces.next().await {
-                Some(Ok(piece)) => {
-                    self.at += piece.len() as u64;
-                    self.went_on = true;
-                    return Ok(Some((piece, self)));
+            let error = match self.chunks.next().await {
+                Some(Ok(chunk)) => {
+                    self.offset += chunk.len() as u64;
+                    self.made_progress = true;
+                    return Ok(Some((chunk, self)));
                 }
-                None if self.at >= self.end || self.etag.is_none() => return Ok(None),
+                None if self.offset >= self.end || self.etag.is_none() => return Ok(None),
                 None => local_error(io::ErrorKind::UnexpectedEof.into()),
                 Some(Err(error)) => error,
             };
-            if !self.went_on || self.at >= self.end || self.etag.is_none() {
-                return Err(self.failed(error));
+            if !self.made_progress || self.offset >= self.end || self.etag.is_none() {
+                return Err(self.convert_error(error));
             }
-            self.ask_again().await?;
+            self.resume().await?;
         }
     }
 
-    async fn ask_again(&mut self) -> Result<(), Error> {
-        self.went_on = false;
-        let range = Some(GetRange::Bounded(self.at..self.end));
+    async fn resume(&mut self) -> Result<(), Error> {
+        self.made_progress = false;
+        let range = Some(GetRange::Bounded(self.offset..self.end));
         let options = GetOptions { range, if_match: self.etag.clone(), ..GetOptions::default() };
         let found = self.store.inner.objects.get_opts(&self.path, options).await;
-        self.pieces = found.map_err(|error| self.failed(error))?.into_stream();
+        self.chunks = found.map_err(|error| self.convert_error(error))?.into_stream();
         Ok(())
     }
 
-    fn failed(&self, error: object_store::Error) -> Error {
+    fn convert_error(&self, error: object_store::Error) -> Error {
         let key = self.key.clone();
         match error {
             source if is_storage_failure(&source) => Error::Get { key, source: Box::new(source) },
@@ -87,10 +87,10 @@ impl Reading {
 }
 
 /// Collects a stream into one buffer.
-pub(crate) async fn whole(mut pieces: Pieces) -> Result<Bytes, Error> {
-    let mut all = Vec::new();
-    while let Some(piece) = pieces.next().await {
-        all.extend_from_slice(&piece?);
+pub(crate) async fn collect(mut chunks: ChunkStream) -> Result<Bytes, Error> {
+    let mut buffer = Vec::new();
+    while let Some(chunk) = chunks.next().await {
+        buffer.extend_from_slice(&chunk?);
     }
-    Ok(all.into())
+    Ok(buffer.into())
 }

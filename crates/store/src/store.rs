@@ -15,17 +15,18 @@ use url::Url;
 
 use crate::{
     Error, clouds,
-    durable::{self, DurableFolders},
-    marker::{Marker, Recently},
-    odd_keys, resume, way,
+    durable::{self, DurableDirs},
+    key_escaping,
+    marker::{CachedCheck, Marker},
+    resume, s3_config,
 };
 
 /// A handle to a directory or bucket. Clones are cheap and share connections.
 #[derive(Clone, Debug)]
 pub struct Store {
     pub(crate) inner: Arc<Inner>,
-    /// See [`Store::heeding_conditions`].
-    pub(crate) is_tried_first: bool,
+    /// See [`Store::requiring_conditional_writes`].
+    pub(crate) probes_before_write: bool,
     /// See [`Store::requiring_marker`].
     pub(crate) marker: Option<Arc<Marker>>,
 }
@@ -35,13 +36,13 @@ pub(crate) struct Inner {
     pub(crate) url: String,
     pub(crate) objects: Box<dyn ObjectStore>,
     /// Set for `file://` only.
-    pub(crate) folders: Option<Arc<DurableFolders>>,
+    pub(crate) dirs: Option<Arc<DurableDirs>>,
     /// The server's endpoint, if one is configured.
     pub(crate) server: Option<String>,
     /// Set once the conditional write probe has passed.
-    pub(crate) heeds_conditions: OnceCell<()>,
+    pub(crate) probe_passed: OnceCell<()>,
     /// The credentials were found to work, so a denied read concerns only its object.
-    pub(crate) has_access: Recently,
+    pub(crate) has_access: CachedCheck,
 }
 
 impl Store {
@@ -57,7 +58,7 @@ impl Store {
 
     /// Like [`Store::open`], but does not create a missing directory, which may be on a volume that is not mounted.
     pub fn open_existing(url: &str) -> Result<Self, Error> {
-        Self::open_as(url, env_pairs(), false)
+        Self::open_inner(url, env_pairs(), false)
     }
 
     /// Opens a store with its own settings, from the environment variables that start with `prefix`, such as
@@ -65,25 +66,25 @@ impl Store {
     ///
     /// Unprefixed variables are ignored, except that the process's workload identity is used if no access keys are
     /// given. If no variable has the prefix, this is the same as [`Store::open`].
-    pub fn open_apart(url: &str, prefix: &str) -> Result<Self, Error> {
-        Self::open_with(url, of_prefix(env_pairs(), prefix))
+    pub fn open_with_env_prefix(url: &str, prefix: &str) -> Result<Self, Error> {
+        Self::open_with(url, select_prefixed(env_pairs(), prefix))
     }
 
     fn open_with(url: &str, options: Vec<(String, String)>) -> Result<Self, Error> {
-        Self::open_as(url, options, true)
+        Self::open_inner(url, options, true)
     }
 
-    fn open_as(url: &str, options: Vec<(String, String)>, create: bool) -> Result<Self, Error> {
-        let refused = |reason: String| Error::Url { url: url.to_owned(), reason };
+    fn open_inner(url: &str, options: Vec<(String, String)>, create: bool) -> Result<Self, Error> {
+        let invalid = |reason: String| Error::Url { url: url.to_owned(), reason };
         if url.starts_with('/') {
-            return Err(refused(format!("write it as a URL, file://{url}")));
+            return Err(invalid(format!("write it as a URL, file://{url}")));
         }
-        let parsed = Url::parse(url).map_err(|error| refused(error.to_string()))?;
+        let parsed = Url::parse(url).map_err(|error| invalid(error.to_string()))?;
         let inner = match parsed.scheme() {
             "file" => open_local(url, &parsed, create)?,
             _ => open_remote(url, &parsed, options)?,
         };
-        Ok(Self { inner: Arc::new(inner), is_tried_first: false, marker: None })
+        Ok(Self { inner: Arc::new(inner), probes_before_write: false, marker: None })
     }
 
     /// Returns the URL that the store was opened with.
@@ -101,13 +102,13 @@ impl Store {
     ///
     /// For example, `s3://bucket/a%2Db/in` has the prefix `in/` in `s3://bucket/a-b`.
     pub fn prefix_of(&self, url: &str) -> Option<String> {
-        let place = |url: &str| {
+        let split_url = |url: &str| {
             let url = Url::parse(url).ok()?;
             let (_, path) = ObjectStoreScheme::parse(&url).ok()?;
             // In an Azure URL, the user name is the container.
             Some(((url.scheme().to_owned(), url.username().to_owned(), url.host_str().map(str::to_owned)), path))
         };
-        let ((bucket, root), (other, path)) = (place(self.url())?, place(url)?);
+        let ((bucket, root), (other, path)) = (split_url(self.url())?, split_url(url)?);
         let below = path.prefix_match(&root).filter(|_| bucket == other)?;
         Some(below.map(|part| format!("{}/", part.as_ref())).collect())
     }
@@ -117,38 +118,38 @@ impl Store {
     /// The object is durable when this returns. On a local disk, the file and all its ancestor directories are synced,
     /// which usually costs 2 fsyncs on tokio's blocking pool.
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), Error> {
-        let failed = |source| Error::Put { key: key.to_owned(), source: Box::new(source) };
-        let path = parse_key(key).map_err(failed)?;
-        self.guard().await?;
-        if self.is_tried_first {
-            self.try_conditions().await?;
+        let to_error = |source| Error::Put { key: key.to_owned(), source: Box::new(source) };
+        let path = parse_key(key).map_err(to_error)?;
+        self.ensure_marker().await?;
+        if self.probes_before_write {
+            self.ensure_conditional_writes().await?;
         }
-        self.inner.objects.put(&path, PutPayload::from_bytes(bytes)).await.map_err(failed)?;
-        self.sync_above(&path).await
+        self.inner.objects.put(&path, PutPayload::from_bytes(bytes)).await.map_err(to_error)?;
+        self.sync_ancestors(&path).await
     }
 
     /// Returns the path of an object in a local store, whether or not it exists. Returns `None` for a remote store.
     pub fn local_path(&self, key: &str) -> Option<PathBuf> {
-        let folders = self.inner.folders.as_ref()?;
+        let dirs = self.inner.dirs.as_ref()?;
         // An invalid key has no path.
         let path = parse_key(key).ok()?;
-        Some(folders.root().join(path.as_ref()))
+        Some(dirs.root().join(path.as_ref()))
     }
 
     /// Returns the root directory of a local store.
     pub fn local_root(&self) -> Option<PathBuf> {
-        Some(self.inner.folders.as_ref()?.root().to_owned())
+        Some(self.inner.dirs.as_ref()?.root().to_owned())
     }
 
     /// Syncs the ancestor directories of a local object. Every write ends with this.
-    pub(crate) async fn sync_above(&self, path: &Path) -> Result<(), Error> {
-        let Some(folders) = self.inner.folders.clone() else { return Ok(()) };
+    pub(crate) async fn sync_ancestors(&self, path: &Path) -> Result<(), Error> {
+        let Some(dirs) = self.inner.dirs.clone() else { return Ok(()) };
         // The volume may have been unmounted during the write.
-        self.guard().await?;
+        self.ensure_marker().await?;
         let key = path.to_string();
-        let synced = tokio::task::spawn_blocking(move || folders.sync_above(&key)).await;
-        let failed = |source| Error::Put { key: path.to_string(), source: Box::new(local_error(source)) };
-        synced.map_err(io::Error::other).flatten().map_err(failed)
+        let synced = tokio::task::spawn_blocking(move || dirs.sync_ancestors(&key)).await;
+        let to_error = |source| Error::Put { key: path.to_string(), source: Box::new(local_error(source)) };
+        synced.map_err(io::Error::other).flatten().map_err(to_error)
     }
 
     /// Reads a byte range of an object. Returns fewer bytes if the object ends within the range.
@@ -157,7 +158,7 @@ impl Store {
         match self.inner.objects.get_range(&path, range).await {
             Ok(bytes) => Ok(bytes),
             Err(object_store::Error::NotFound { .. }) => {
-                self.guard().await.and(Err(Error::NotFound { key: key.to_owned() }))
+                self.ensure_marker().await.and(Err(Error::NotFound { key: key.to_owned() }))
             }
             Err(source) => Err(Error::Get { key: key.to_owned(), source: Box::new(source) }),
         }
@@ -165,12 +166,12 @@ impl Store {
 
     /// Returns an object's size in bytes, or `None` if it does not exist.
     pub async fn size(&self, key: &str) -> Result<Option<u64>, Error> {
-        let failed = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
-        let path = parse_key(key).map_err(failed)?;
+        let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
+        let path = parse_key(key).map_err(to_error)?;
         match self.inner.objects.head(&path).await {
             Ok(found) => Ok(Some(found.size)),
-            Err(object_store::Error::NotFound { .. }) => self.guard().await.map(|()| None),
-            Err(source) => Err(failed(source)),
+            Err(object_store::Error::NotFound { .. }) => self.ensure_marker().await.map(|()| None),
+            Err(source) => Err(to_error(source)),
         }
     }
 
@@ -181,13 +182,13 @@ impl Store {
 
     /// Like [`Store::get`], but returns `None` if the object does not exist.
     pub async fn get_optional(&self, key: &str) -> Result<Option<Bytes>, Error> {
-        let failed = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
-        let path = parse_key(key).map_err(failed)?;
+        let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
+        let path = parse_key(key).map_err(to_error)?;
         match self.inner.objects.get(&path).await {
-            Ok(found) if self.is_local() => found.bytes().await.map(Some).map_err(failed),
-            Ok(found) => resume::whole(self.pieces(key, path, found)).await.map(Some),
-            Err(object_store::Error::NotFound { .. }) => self.guard().await.map(|()| None),
-            Err(source) => Err(failed(source)),
+            Ok(found) if self.is_local() => found.bytes().await.map(Some).map_err(to_error),
+            Ok(found) => resume::collect(self.resumable_stream(key, path, found)).await.map(Some),
+            Err(object_store::Error::NotFound { .. }) => self.ensure_marker().await.map(|()| None),
+            Err(source) => Err(to_error(source)),
         }
     }
 }
@@ -204,27 +205,27 @@ pub(crate) fn local_error(source: io::Error) -> object_store::Error {
 }
 
 fn open_local(url: &str, parsed: &Url, create: bool) -> Result<Inner, Error> {
-    let refused = |reason: &str| Error::Url { url: url.to_owned(), reason: reason.to_owned() };
+    let invalid = |reason: &str| Error::Url { url: url.to_owned(), reason: reason.to_owned() };
     // The URL parser would read `file:data` as `/data`, which may not be what the user meant.
     if !url.to_ascii_lowercase().starts_with("file://") || parsed.host().is_some() {
-        return Err(refused("the path must be absolute, with three slashes: file:///var/lib/dragnet"));
+        return Err(invalid("the path must be absolute, with three slashes: file:///var/lib/dragnet"));
     }
     if parsed.query().is_some() || parsed.fragment().is_some() {
-        return Err(refused("write '?' as %3F and '#' as %23"));
+        return Err(invalid("write '?' as %3F and '#' as %23"));
     }
-    let root = parsed.to_file_path().map_err(|()| refused("it names no local path"))?;
-    let failed = |source| Error::Open { url: url.to_owned(), source: Box::new(source) };
+    let root = parsed.to_file_path().map_err(|()| invalid("it names no local path"))?;
+    let to_error = |source| Error::Open { url: url.to_owned(), source: Box::new(source) };
     let objects: Box<dyn ObjectStore> = if create || root.exists() {
-        durable::create_root(&root).map_err(|source| failed(local_error(source)))?;
-        Box::new(LocalFileSystem::new_with_prefix(&root).map_err(failed)?.with_fsync(true))
+        durable::create_root(&root).map_err(|source| to_error(local_error(source)))?;
+        Box::new(LocalFileSystem::new_with_prefix(&root).map_err(to_error)?.with_fsync(true))
     } else {
         // `new_with_prefix` needs the directory to exist.
-        let prefix = Path::from_absolute_path(&root).map_err(|source| failed(source.into()))?;
+        let prefix = Path::from_absolute_path(&root).map_err(|source| to_error(source.into()))?;
         Box::new(PrefixStore::new(LocalFileSystem::new().with_fsync(true), prefix))
     };
-    let folders = Some(Arc::new(DurableFolders::new(root)));
-    let (heeds_conditions, has_access) = Default::default();
-    Ok(Inner { url: url.to_owned(), objects, folders, server: None, heeds_conditions, has_access })
+    let dirs = Some(Arc::new(DurableDirs::new(root)));
+    let (probe_passed, has_access) = Default::default();
+    Ok(Inner { url: url.to_owned(), objects, dirs, server: None, probe_passed, has_access })
 }
 
 fn env_pairs() -> Vec<(String, String)> {
@@ -232,7 +233,7 @@ fn env_pairs() -> Vec<(String, String)> {
 }
 
 /// The workload identity variables. The platform injects them under fixed names, and they are not specific to a bucket.
-const IDENTITY: [&str; 11] = [
+const WORKLOAD_IDENTITY_VARS: [&str; 11] = [
     "AWS_ROLE_ARN",
     "AWS_ROLE_SESSION_NAME",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
@@ -246,43 +247,43 @@ const IDENTITY: [&str; 11] = [
     "GOOGLE_APPLICATION_CREDENTIALS",
 ];
 
-pub(crate) fn of_prefix(all: Vec<(String, String)>, prefix: &str) -> Vec<(String, String)> {
-    let own = all.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone())));
-    let mut own: Vec<_> = own.collect();
-    if own.is_empty() {
+pub(crate) fn select_prefixed(all: Vec<(String, String)>, prefix: &str) -> Vec<(String, String)> {
+    let prefixed = all.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone())));
+    let mut prefixed: Vec<_> = prefixed.collect();
+    if prefixed.is_empty() {
         return all;
     }
-    if !own.iter().any(|(name, _)| way::names_keys(name)) {
-        own.extend(all.into_iter().filter(|(name, _)| IDENTITY.contains(&name.as_str())));
+    if !prefixed.iter().any(|(name, _)| s3_config::supplies_keys(name)) {
+        prefixed.extend(all.into_iter().filter(|(name, _)| WORKLOAD_IDENTITY_VARS.contains(&name.as_str())));
     }
-    own
+    prefixed
 }
 
 fn open_remote(url: &str, parsed: &Url, options: Vec<(String, String)>) -> Result<Inner, Error> {
-    let failed = |source| Error::Open { url: url.to_owned(), source: Box::new(source) };
-    let refused = |reason| Error::Url { url: url.to_owned(), reason };
-    let no_support = || refused(format!("this build has no {} support", parsed.scheme()));
-    let (scheme, prefix) = ObjectStoreScheme::parse(parsed).map_err(|_| no_support())?;
+    let to_error = |source| Error::Open { url: url.to_owned(), source: Box::new(source) };
+    let invalid = |reason| Error::Url { url: url.to_owned(), reason };
+    let unsupported = || invalid(format!("this build has no {} support", parsed.scheme()));
+    let (scheme, prefix) = ObjectStoreScheme::parse(parsed).map_err(|_| unsupported())?;
     let mut server = None;
     let objects: Box<dyn ObjectStore> = match scheme {
         ObjectStoreScheme::AmazonS3 => {
-            let builder = way::bucket(parsed, options).map_err(failed)?;
-            let said = |key| builder.get_config_value(&key);
-            server = said(AmazonS3ConfigKey::S3Endpoint).or_else(|| said(AmazonS3ConfigKey::Endpoint));
-            Box::new(PrefixStore::new(odd_keys::connect(builder).map_err(failed)?, prefix))
+            let builder = s3_config::builder(parsed, options).map_err(to_error)?;
+            let config_value = |key| builder.get_config_value(&key);
+            server = config_value(AmazonS3ConfigKey::S3Endpoint).or_else(|| config_value(AmazonS3ConfigKey::Endpoint));
+            Box::new(PrefixStore::new(key_escaping::connect(builder).map_err(to_error)?, prefix))
         }
         ObjectStoreScheme::GoogleCloudStorage => {
-            Box::new(PrefixStore::new(clouds::google(parsed, &options).map_err(failed)?, prefix))
+            Box::new(PrefixStore::new(clouds::google(parsed, &options).map_err(to_error)?, prefix))
         }
         ObjectStoreScheme::MicrosoftAzure => {
-            if let Some(remedy) = clouds::without_account(parsed, &options) {
-                return Err(refused(remedy));
+            if let Some(hint) = clouds::missing_account_hint(parsed, &options) {
+                return Err(invalid(hint));
             }
-            Box::new(PrefixStore::new(clouds::azure(parsed, &options).map_err(failed)?, prefix))
+            Box::new(PrefixStore::new(clouds::azure(parsed, &options).map_err(to_error)?, prefix))
         }
         // `memory:` would lose everything with the process, and plain HTTP has no atomic writes.
-        _ => return Err(no_support()),
+        _ => return Err(unsupported()),
     };
-    let (heeds_conditions, has_access) = Default::default();
-    Ok(Inner { url: url.to_owned(), objects, folders: None, server, heeds_conditions, has_access })
+    let (probe_passed, has_access) = Default::default();
+    Ok(Inner { url: url.to_owned(), objects, dirs: None, server, probe_passed, has_access })
 }

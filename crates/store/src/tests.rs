@@ -16,32 +16,34 @@ use tokio::{
 use url::Url;
 
 use crate::{
-    Entry, Error, Read, Store, odd_keys, resume,
-    store::{Inner, of_prefix},
-    way::bucket,
+    Entry, Error, Read, Store, key_escaping, resume,
+    s3_config::builder,
+    store::{Inner, select_prefixed},
 };
 
 const ETAG: &str = "\"one\"";
 
 #[test]
-fn a_way_of_its_own_without_keys_is_that_of_the_programs_identity() {
+fn prefixed_settings_without_keys_use_the_workload_identity() {
     let pairs = |all: &[(&str, &str)]| -> Vec<(String, String)> {
         all.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     };
-    let around =
-        [("AWS_REGION", "a"), ("AWS_ACCESS_KEY_ID", "other"), ("AWS_ROLE_ARN", "backups"), ("X_AWS_REGION", "b")];
-    assert_eq!(of_prefix(pairs(&around), "X_"), pairs(&[("AWS_REGION", "b"), ("AWS_ROLE_ARN", "backups")]));
-    let with_keys = [&around[..], &[("X_AWS_CREDENTIALS_FOLDER", "/keys")]].concat();
-    assert_eq!(of_prefix(pairs(&with_keys), "X_"), pairs(&[("AWS_REGION", "b"), ("AWS_CREDENTIALS_FOLDER", "/keys")]));
-    assert_eq!(of_prefix(pairs(&around), "Y_"), pairs(&around), "nothing is said of it");
+    let env = [("AWS_REGION", "a"), ("AWS_ACCESS_KEY_ID", "other"), ("AWS_ROLE_ARN", "backups"), ("X_AWS_REGION", "b")];
+    assert_eq!(select_prefixed(pairs(&env), "X_"), pairs(&[("AWS_REGION", "b"), ("AWS_ROLE_ARN", "backups")]));
+    let with_keys = [&env[..], &[("X_AWS_CREDENTIALS_FOLDER", "/keys")]].concat();
+    assert_eq!(
+        select_prefixed(pairs(&with_keys), "X_"),
+        pairs(&[("AWS_REGION", "b"), ("AWS_CREDENTIALS_FOLDER", "/keys")])
+    );
+    assert_eq!(select_prefixed(pairs(&env), "Y_"), pairs(&env), "nothing is said of it");
 }
 
 /// The server's behaviour after it writes a response.
 #[derive(Clone, Copy)]
-enum Then {
+enum AfterResponse {
     Close,
     /// Keep the connection open without sending anything.
-    Silence,
+    Stall,
 }
 
 struct Server {
@@ -51,15 +53,15 @@ struct Server {
 }
 
 impl Server {
-    /// Starts a server that passes each raw request to `answer`. The client's own retries are disabled.
-    async fn start(answer: impl Fn(&str) -> (Vec<u8>, Then) + Send + Sync + 'static) -> Self {
+    /// Starts a server that passes each raw request to `respond`. The client's own retries are disabled.
+    async fn start(respond: impl Fn(&str) -> (Vec<u8>, AfterResponse) + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let requests = Arc::new(Mutex::new(Vec::new()));
         let mut tasks = JoinSet::new();
-        let seen = Arc::clone(&requests);
+        let log = Arc::clone(&requests);
         tasks.spawn(async move {
-            let mut silent = Vec::new();
+            let mut stalled = Vec::new();
             loop {
                 let (mut connection, _) = listener.accept().await.unwrap();
                 let mut request = Vec::new();
@@ -70,12 +72,12 @@ impl Server {
                 let length = request.split_once("content-length: ").map(|(_, rest)| rest.split_once('\r').unwrap().0);
                 let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
                 connection.read_exact(&mut body).await.unwrap();
-                let (bytes, then) = answer(&request);
-                seen.lock().unwrap().push(request);
+                let (bytes, then) = respond(&request);
+                log.lock().unwrap().push(request);
                 connection.write_all(&bytes).await.unwrap();
                 match then {
-                    Then::Close => drop(connection),
-                    Then::Silence => silent.push(connection),
+                    AfterResponse::Close => drop(connection),
+                    AfterResponse::Stall => stalled.push(connection),
                 }
             }
         });
@@ -88,67 +90,65 @@ impl Server {
             ("aws_read_timeout", "100ms"),
         ];
         let options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
-        let never = RetryConfig { max_retries: 0, backoff: BackoffConfig::default(), ..RetryConfig::default() };
-        let builder = bucket(&Url::parse("s3://bucket").unwrap(), options).unwrap().with_retry(never);
-        let objects = Box::new(odd_keys::connect(builder).unwrap());
-        let (url, heeds_conditions) = ("s3://bucket".to_owned(), OnceCell::new());
-        let inner = Inner {
-            url,
-            objects,
-            folders: None,
-            server: Some(endpoint),
-            heeds_conditions,
-            has_access: Default::default(),
-        };
-        Self { store: Store { inner: Arc::new(inner), is_tried_first: false, marker: None }, requests, _tasks: tasks }
+        let no_retries = RetryConfig { max_retries: 0, backoff: BackoffConfig::default(), ..RetryConfig::default() };
+        let builder = builder(&Url::parse("s3://bucket").unwrap(), options).unwrap().with_retry(no_retries);
+        let objects = Box::new(key_escaping::connect(builder).unwrap());
+        let (url, probe_passed) = ("s3://bucket".to_owned(), OnceCell::new());
+        let inner =
+            Inner { url, objects, dirs: None, server: Some(endpoint), probe_passed, has_access: Default::default() };
+        Self {
+            store: Store { inner: Arc::new(inner), probes_before_write: false, marker: None },
+            requests,
+            _tasks: tasks,
+        }
     }
 
     async fn read(&self, bytes: usize) -> Vec<u8> {
         let entry = Entry { key: "file".to_owned(), bytes: bytes as u64, etag: ETAG.to_owned() };
-        match self.store.read_if_same(&entry).await.unwrap() {
-            Read::Content(pieces) => resume::whole(pieces).await.unwrap().to_vec(),
+        match self.store.read_if_unchanged(&entry).await.unwrap() {
+            Read::Content(chunks) => resume::collect(chunks).await.unwrap().to_vec(),
             Read::Gone => panic!("gone"),
             Read::Unreadable(reason) => panic!("{reason}"),
         }
     }
 }
 
-fn answer(status: &str, headers: &str, body: &[u8]) -> Vec<u8> {
+fn response(status: &str, headers: &str, body: &[u8]) -> Vec<u8> {
     let head = format!("HTTP/1.1 {status}\r\netag: {ETAG}\r\nconnection: close\r\n{headers}\r\n");
     [head.as_bytes(), body].concat()
 }
 
 #[tokio::test]
-async fn headers_that_nobody_needs_spoil_no_object() {
-    let odd =
+async fn tolerates_malformed_response_headers() {
+    let headers =
         "x-amz-meta-filename: übung.exe\r\nlast-modified: yesterday\r\ncontent-type: größe\r\ncontent-length: 7\r\n";
-    let server = Server::start(move |_| (answer("200 OK", odd, b"content"), Then::Close)).await;
+    let server = Server::start(move |_| (response("200 OK", headers, b"content"), AfterResponse::Close)).await;
     assert_eq!(server.read(7).await, b"content");
     assert_eq!(server.store.get("file").await.unwrap(), "content");
-    assert_eq!(server.store.get_tagged("file").await.unwrap().unwrap().0, "content");
+    assert_eq!(server.store.get_versioned("file").await.unwrap().unwrap().0, "content");
     assert_eq!(server.store.size("file").await.unwrap(), Some(7));
 }
 
 /// Like AWS, the server reports milliseconds in listings but only seconds in headers.
 #[tokio::test]
-async fn when_an_object_was_written_is_the_same_in_a_listing_and_beside_it() {
+async fn listing_and_stat_report_the_same_modification_time() {
     let server = Server::start(|request| {
         let page = "<ListBucketResult><Contents><Key>lists/a</Key><LastModified>2026-11-22T20:15:07.250Z</LastModified>\
              <ETag>\"one\"</ETag><Size>7</Size></Contents></ListBucketResult>";
         let (length, body) = if request.starts_with("head") { (7, "") } else { (page.len(), page) };
         let headers = format!("last-modified: Sun, 22 Nov 2026 20:15:07 GMT\r\ncontent-length: {length}\r\n");
-        (answer("200 OK", &headers, body.as_bytes()), Then::Close)
+        (response("200 OK", &headers, body.as_bytes()), AfterResponse::Close)
     });
     let server = server.await;
     let store = &server.store;
-    let listed = store.aged("lists").next().await.unwrap().unwrap();
-    let alone = store.look_at("lists/a").await.unwrap().unwrap();
-    assert_eq!((listed.written_at_ms, alone.written_at_ms), (1_795_378_507_250, 1_795_378_507_000));
-    assert_eq!((listed.key, listed.bytes), (alone.key, alone.bytes));
+    let listed = store.list_with_times("lists").next().await.unwrap().unwrap();
+    let head = store.stat("lists/a").await.unwrap().unwrap();
+    assert_eq!((listed.written_at_ms, head.written_at_ms), (1_795_378_507_250, 1_795_378_507_000));
+    assert_eq!((listed.key, listed.bytes), (head.key, head.bytes));
 }
 
 #[tokio::test]
-async fn an_object_that_stands_for_a_folder_is_no_file() {
+async fn listing_skips_directory_placeholders() {
     let object = |(key, bytes)| {
         let at = "<LastModified>2026-12-01T00:00:00.000Z</LastModified><ETag>x</ETag>";
         format!("<Contents><Key>{key}</Key>{at}<Size>{bytes}</Size></Contents>")
@@ -156,21 +156,21 @@ async fn an_object_that_stands_for_a_folder_is_no_file() {
     let objects: String = [("day=1/", 0), ("day=1/_empty", 0), ("day=1/part.csv", 7), ("odd/", 3)].map(object).concat();
     let page = format!("<ListBucketResult><IsTruncated>false</IsTruncated>{objects}</ListBucketResult>");
     let length = format!("content-length: {}\r\n", page.len());
-    let server = Server::start(move |_| (answer("200 OK", &length, page.as_bytes()), Then::Close)).await;
+    let server = Server::start(move |_| (response("200 OK", &length, page.as_bytes()), AfterResponse::Close)).await;
     let listed = server.store.list_all().await.unwrap();
-    let keys: Vec<_> = listed.iter().map(|object| odd_keys::key_of(&object.key)).collect();
+    let keys: Vec<_> = listed.iter().map(|object| key_escaping::unescape(&object.key)).collect();
     assert_eq!(keys, ["day=1/_empty", "day=1/part.csv", "odd/"]);
 }
 
 #[tokio::test]
-async fn an_answer_need_not_tell_its_size() {
+async fn accepts_responses_without_content_length() {
     let chunks = b"4\r\ncont\r\n3\r\nent\r\n0\r\n\r\n";
     let server = Server::start(|request| {
         let (status, range) = match request.contains("range: ") {
             true => ("206 Partial Content", "content-range: bytes 2-8/100\r\n"),
             false => ("200 OK", ""),
         };
-        (answer(status, &format!("transfer-encoding: chunked\r\n{range}"), chunks), Then::Close)
+        (response(status, &format!("transfer-encoding: chunked\r\n{range}"), chunks), AfterResponse::Close)
     });
     let server = server.await;
     assert_eq!(server.read(7).await, b"content");
@@ -179,31 +179,34 @@ async fn an_answer_need_not_tell_its_size() {
 }
 
 /// Starts a bucket that accepts every object and honours only the given conditional headers.
-async fn bucket_that_heeds(headers: &'static [&str]) -> Server {
+async fn bucket_honoring(headers: &'static [&str]) -> Server {
     let objects = Mutex::new(BTreeSet::new());
     Server::start(move |request| {
         let path = request.split(' ').nth(1).unwrap().to_owned();
-        let heeds = |header| headers.contains(&header) && request.contains(&format!("{header}: "));
+        let honors = |header| headers.contains(&header) && request.contains(&format!("{header}: "));
         let is_new = objects.lock().unwrap().insert(path);
-        let is_refused = (heeds("if-none-match") && !is_new) || heeds("if-match");
-        let status = if is_refused { "412 Precondition Failed" } else { "200 OK" };
-        (answer(status, "content-length: 0\r\n", b""), Then::Close)
+        let is_rejected = (honors("if-none-match") && !is_new) || honors("if-match");
+        let status = if is_rejected { "412 Precondition Failed" } else { "200 OK" };
+        (response(status, "content-length: 0\r\n", b""), AfterResponse::Close)
     })
     .await
 }
 
 #[tokio::test]
-async fn a_server_that_ignores_conditions_is_refused_before_anything_is_written() {
+async fn rejects_server_without_conditional_writes_before_writing() {
     for headers in [&[][..], &["if-none-match"], &["if-match"]] {
-        let server = bucket_that_heeds(headers).await;
-        let store = server.store.clone().heeding_conditions();
+        let server = bucket_honoring(headers).await;
+        let store = server.store.clone().requiring_conditional_writes();
         for written in
             [store.put("file", "content".into()).await, server.store.put_new("file", "x".into()).await.map(drop)]
         {
             let error = written.unwrap_err();
-            assert!(matches!(error, Error::IgnoresConditions { .. }) && !error.is_retryable(), "{error:?}");
-            let told = error.to_string();
-            assert!(told.contains("s3://bucket at http://127.0.0.1:") && told.contains("conditional writes"), "{told}");
+            assert!(matches!(error, Error::NoConditionalWrites { .. }) && !error.is_retryable(), "{error:?}");
+            let message = error.to_string();
+            assert!(
+                message.contains("s3://bucket at http://127.0.0.1:") && message.contains("conditional writes"),
+                "{message}"
+            );
         }
         let requests = server.requests.lock().unwrap();
         assert!(!requests.iter().any(|request| request.contains("/file")), "{requests:?}");
@@ -211,9 +214,9 @@ async fn a_server_that_ignores_conditions_is_refused_before_anything_is_written(
 }
 
 #[tokio::test]
-async fn a_server_that_heeds_conditions_is_tried_once() {
-    let server = bucket_that_heeds(&["if-none-match", "if-match"]).await;
-    let store = server.store.clone().heeding_conditions();
+async fn probes_conditional_writes_only_once() {
+    let server = bucket_honoring(&["if-none-match", "if-match"]).await;
+    let store = server.store.clone().requiring_conditional_writes();
     store.put("file", "content".into()).await.unwrap();
     assert!(store.put_new("other", "content".into()).await.unwrap());
     assert!(!store.put_new("other", "content".into()).await.unwrap());
@@ -222,28 +225,28 @@ async fn a_server_that_heeds_conditions_is_tried_once() {
 }
 
 #[tokio::test]
-async fn a_folder_of_somebody_else_gets_what_it_is_given_and_no_more() {
-    let server = bucket_that_heeds(&[]).await;
+async fn does_not_probe_unless_required() {
+    let server = bucket_honoring(&[]).await;
     server.store.put("file", "content".into()).await.unwrap();
     assert_eq!(server.requests.lock().unwrap().len(), 1);
 }
 
 /// Responds with only 10 bytes of the 100-byte object per request.
-fn in_pieces(content: &[u8], request: &str) -> Vec<u8> {
+fn partial_response(content: &[u8], request: &str) -> Vec<u8> {
     let range = request.split_once("range: bytes=").map(|(_, rest)| rest.split_once('-').unwrap().0);
     let start: usize = range.map_or(0, |start| start.parse().unwrap());
     let (end, all) = (content.len() - 1, content.len());
     let headers = format!("content-length: {}\r\ncontent-range: bytes {start}-{end}/{all}\r\n", all - start);
     let status = if range.is_some() { "206 Partial Content" } else { "200 OK" };
-    answer(status, &headers, &content[start..all.min(start + 10)])
+    response(status, &headers, &content[start..all.min(start + 10)])
 }
 
 #[tokio::test]
-async fn every_piece_that_comes_renews_the_patience() {
-    for then in [Then::Close, Then::Silence] {
+async fn download_resumes_while_it_makes_progress() {
+    for then in [AfterResponse::Close, AfterResponse::Stall] {
         let content: Vec<u8> = (0..100).collect();
         let sent = content.clone();
-        let server = Server::start(move |request| (in_pieces(&sent, request), then)).await;
+        let server = Server::start(move |request| (partial_response(&sent, request), then)).await;
         assert_eq!(server.read(100).await, content);
         let requests = server.requests.lock().unwrap();
         assert_eq!(requests.len(), 10);
@@ -252,8 +255,8 @@ async fn every_piece_that_comes_renews_the_patience() {
 }
 
 #[tokio::test]
-async fn an_answer_that_never_goes_on_is_given_up() {
-    let server = Server::start(|_| (answer("200 OK", "content-length: 9\r\n", b""), Then::Silence)).await;
+async fn stalled_download_fails() {
+    let server = Server::start(|_| (response("200 OK", "content-length: 9\r\n", b""), AfterResponse::Stall)).await;
     let error = server.store.get("file").await.unwrap_err();
     assert!(error.is_retryable(), "{error:?}");
     assert_eq!(server.requests.lock().unwrap().len(), 1);

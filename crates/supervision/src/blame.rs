@@ -4,7 +4,7 @@ use types::Exception;
 
 /// The cause of a scanner's unexpected exit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Death {
+pub enum ExitCause {
     /// It exited because of a signal, the memory limit or an error, or another process killed it.
     Crashed,
     /// The worker killed it because it made no progress in time.
@@ -22,26 +22,26 @@ pub struct InFlight {
 
 /// How to handle an in-flight file after its scanner died.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum RetryDecision {
     /// Resend the file, which was not being scanned at the time.
-    SendAgain,
+    Resend,
     /// Retry the file with nothing else in flight. The scanner crashed on it, but the cause may have been external.
-    TryAlone,
+    RetryIsolated,
     Excepted(Exception),
 }
 
-/// Returns the fate of each file in `in_flight`, in order. `at` is the last file that the dead scanner started.
+/// Returns the fate of each file in `in_flight`, in order. `last_started` is the last file that the dead scanner started.
 ///
 /// Only that file is suspected. Earlier files were scanned but their results were lost, and later files were never
 /// started.
 ///
 /// A hang is not retried, because the file already had the full timeout.
-pub fn after_death(death: Death, at: u64, in_flight: &[InFlight]) -> Vec<Fate> {
-    let fate = |file: &InFlight| match (file.sequence == at, death, file.suspect) {
-        (false, _, _) => Fate::SendAgain,
-        (true, Death::Hung, _) => Fate::Excepted(Exception::TimedOut),
-        (true, Death::Crashed, false) => Fate::TryAlone,
-        (true, Death::Crashed, true) => Fate::Excepted(Exception::Crashed),
+pub fn retry_decisions(cause: ExitCause, last_started: u64, in_flight: &[InFlight]) -> Vec<RetryDecision> {
+    let decide = |file: &InFlight| match (file.sequence == last_started, cause, file.suspect) {
+        (false, _, _) => RetryDecision::Resend,
+        (true, ExitCause::Hung, _) => RetryDecision::Excepted(Exception::TimedOut),
+        (true, ExitCause::Crashed, false) => RetryDecision::RetryIsolated,
+        (true, ExitCause::Crashed, true) => RetryDecision::Excepted(Exception::Crashed),
     };
-    in_flight.iter().map(fate).collect()
+    in_flight.iter().map(decide).collect()
 }

@@ -10,11 +10,11 @@
 //! `now`, and carries out the actions.
 
 mod blame;
-mod life;
+mod lifecycle;
 mod limits;
 
-pub use blame::{Death, Fate, InFlight, after_death};
-pub use life::{Action, Life, Seen};
+pub use blame::{ExitCause, InFlight, RetryDecision, retry_decisions};
+pub use lifecycle::{Action, Event, Lifecycle};
 pub use limits::Limits;
 
 #[cfg(test)]

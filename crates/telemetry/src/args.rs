@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_is_one_that_parses() {
+    fn default_filter_parses() {
         let defaults = Args::default();
         assert_eq!(Filter::DEFAULT.parse::<Filter>().unwrap(), defaults.log);
     }
@@ -104,12 +104,12 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_filter_is_refused_on_the_command_line() {
+    fn rejects_an_invalid_filter() {
         assert!(Program::try_parse_from(["program", "--log", "scan_worker=loud"]).is_err());
     }
 
     #[test]
-    fn json_is_chosen_by_name() {
+    fn format_flag_overrides_the_default() {
         let program = Program::try_parse_from(["program", "--log-format", "json"]).unwrap();
         assert_eq!(program.telemetry.format(true), Format::Json);
         let program = Program::try_parse_from(["program", "--log-format", "text"]).unwrap();
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn people_read_text_and_collectors_json() {
+    fn default_format_is_text_only_on_a_terminal() {
         let defaults = Args::default();
         assert_eq!((defaults.format(true), defaults.format(false)), (Format::Text, Format::Json));
     }

@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_revision_is_shown_when_the_build_knew_it() {
+    fn version_includes_the_revision_if_known() {
         assert_eq!(describe("0.1.0", Some("1a2b3c4")), "0.1.0 (1a2b3c4)");
         assert_eq!(describe("0.1.0", Some("")), "0.1.0");
         assert_eq!(describe("0.1.0", None), "0.1.0");

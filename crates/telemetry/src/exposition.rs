@@ -3,39 +3,39 @@
 use std::collections::BTreeMap;
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-const PLAIN: &str = "text/plain; version=0.0.4; charset=utf-8";
+const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Returns the content type and body for a request with this `Accept` header.
 ///
 /// `text` holds all metrics in OpenMetrics format, which is also the default for the response.
 pub fn exposition(accept: Option<&str>, text: String) -> (&'static str, String) {
     let accept = accept.unwrap_or_default();
-    let [open, plain] = ["application/openmetrics-text", "text/plain"].map(|kind| weight(accept, kind));
-    if plain > open { (PLAIN, plainly(&text)) } else { (OPEN_METRICS, text) }
+    let [open, plain] = ["application/openmetrics-text", "text/plain"].map(|kind| quality(accept, kind));
+    if plain > open { (PROMETHEUS_TEXT, to_prometheus_text(&text)) } else { (OPEN_METRICS, text) }
 }
 
 /// Returns the quality value of a media type in thousandths, or 0 if `accept` does not list it explicitly.
-fn weight(accept: &str, kind: &str) -> u32 {
-    let of_range = |range: &str| {
+fn quality(accept: &str, kind: &str) -> u32 {
+    let range_quality = |range: &str| {
         let mut parts = range.split(';').map(str::trim);
         if !parts.next()?.eq_ignore_ascii_case(kind) {
             return None;
         }
         let weight = parts.find_map(|part| part.strip_prefix("q=")).unwrap_or("1");
-        let (whole, fraction) = weight.split_once('.').unwrap_or((weight, ""));
-        format!("{whole}{fraction:0<3.3}").parse().ok()
+        let (integer, fraction) = weight.split_once('.').unwrap_or((weight, ""));
+        format!("{integer}{fraction:0<3.3}").parse().ok()
     };
-    accept.split(',').filter_map(of_range).max().unwrap_or(0)
+    accept.split(',').filter_map(range_quality).max().unwrap_or(0)
 }
 
 /// Converts OpenMetrics to the Prometheus text format, which names families after their samples and has no `UNIT` or
 /// `EOF` lines.
-fn plainly(text: &str) -> String {
-    let said = |line: &str, word: &str| {
-        let (name, rest) = line.strip_prefix("# ")?.strip_prefix(word)?.strip_prefix(' ')?.split_once(' ')?;
+fn to_prometheus_text(text: &str) -> String {
+    let metadata = |line: &str, keyword: &str| {
+        let (name, rest) = line.strip_prefix("# ")?.strip_prefix(keyword)?.strip_prefix(' ')?.split_once(' ')?;
         Some((name.to_owned(), rest.to_owned()))
     };
-    let kinds: BTreeMap<String, String> = text.lines().filter_map(|line| said(line, "TYPE")).collect();
+    let kinds: BTreeMap<String, String> = text.lines().filter_map(|line| metadata(line, "TYPE")).collect();
     let sample = |name: &str| match kinds.get(name).map(String::as_str) {
         Some("counter") => format!("{name}_total"),
         Some("info") => format!("{name}_info"),
@@ -43,7 +43,7 @@ fn plainly(text: &str) -> String {
     };
     let mut plain = String::with_capacity(text.len());
     for line in text.lines().filter(|line| *line != "# EOF" && !line.starts_with("# UNIT ")) {
-        match (said(line, "HELP"), said(line, "TYPE")) {
+        match (metadata(line, "HELP"), metadata(line, "TYPE")) {
             (Some((name, help)), _) => plain += &format!("# HELP {} {help}", sample(&name)),
             (_, Some((name, kind))) => {
                 let kind = match kind.as_str() {
@@ -72,9 +72,9 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_for_the_older_text_gets_it() {
+    fn returns_prometheus_text_on_request() {
         let (kind, text) = exposition(Some("text/plain;version=0.0.4"), OPEN.to_owned());
-        assert_eq!(kind, PLAIN);
+        assert_eq!(kind, PROMETHEUS_TEXT);
         assert_eq!(
             text,
             "# HELP jobs_total Jobs that ended.\n# TYPE jobs_total counter\njobs_total{kind=\"list\"} 2\n\
@@ -83,14 +83,14 @@ mod tests {
     }
 
     #[test]
-    fn who_takes_both_says_which_is_better() {
+    fn higher_quality_value_wins() {
         let prometheus = "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.25,*/*;q=0.1";
         assert_eq!(kind(Some(prometheus)), OPEN_METRICS);
-        assert_eq!(kind(Some("text/plain;q=0.5, application/openmetrics-text;q=0.25")), PLAIN);
+        assert_eq!(kind(Some("text/plain;q=0.5, application/openmetrics-text;q=0.25")), PROMETHEUS_TEXT);
     }
 
     #[test]
-    fn who_does_not_mind_gets_what_there_is() {
+    fn defaults_to_open_metrics() {
         assert_eq!([kind(None), kind(Some("*/*")), kind(Some("text/html"))], [OPEN_METRICS; 3]);
         assert_eq!(exposition(None, OPEN.to_owned()).1, OPEN);
     }

@@ -8,9 +8,9 @@
 mod args;
 mod build;
 mod chain;
-#[cfg(feature = "traces")]
-mod collector;
 pub mod command_line;
+#[cfg(feature = "traces")]
+mod exporter;
 mod exposition;
 mod listen;
 #[cfg(feature = "traces")]
@@ -55,25 +55,25 @@ pub struct Telemetry {
 /// Only the first call in a process takes effect, so tests can run several components that each call it.
 pub fn init(args: &Args) -> Telemetry {
     let already_set = match args.format(stderr().is_terminal()) {
-        Format::Text => text(args.log.to_env_filter(), colours(), stderr).try_init(),
+        Format::Text => text(args.log.to_env_filter(), use_colours(), stderr).try_init(),
         Format::Json => json(args.log.to_env_filter(), stderr).try_init(),
     }
     .is_err();
-    Telemetry::after(already_set)
+    Telemetry::new(already_set)
 }
 
-fn colours() -> bool {
-    stderr().is_terminal() && colours_are_welcome()
+fn use_colours() -> bool {
+    stderr().is_terminal() && colours_allowed()
 }
 
 /// Returns whether the environment allows colours: `NO_COLOR` is unset or empty, and `TERM` is not `dumb`.
-fn colours_are_welcome() -> bool {
-    let says = |name: &str, value: &str| std::env::var_os(name).is_some_and(|said| said == value);
-    std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()) && !says("TERM", "dumb")
+fn colours_allowed() -> bool {
+    let env_equals = |name: &str, value: &str| std::env::var_os(name).is_some_and(|actual| actual == value);
+    std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()) && !env_equals("TERM", "dumb")
 }
 
 impl Telemetry {
-    fn after(already_set: bool) -> Self {
+    fn new(already_set: bool) -> Self {
         if already_set {
             tracing::debug!("logging was set up before; keeping the first set-up");
         }
@@ -92,7 +92,7 @@ impl Telemetry {
 
 /// Returns a builder that drops log lines it cannot write, as on a full disk. Reporting that failure to standard error
 /// would end the process.
-fn quiet() -> SubscriberBuilder {
+fn base_builder() -> SubscriberBuilder {
     tracing_subscriber::fmt().log_internal_errors(false)
 }
 
@@ -100,7 +100,7 @@ fn text<W>(filter: EnvFilter, colours: bool, writer: W) -> impl Subscriber + Sen
 where
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
-    quiet().with_env_filter(filter).with_ansi(colours).with_writer(writer).finish()
+    base_builder().with_env_filter(filter).with_ansi(colours).with_writer(writer).finish()
 }
 
 fn json<W>(filter: EnvFilter, writer: W) -> impl Subscriber + Send + Sync
@@ -108,7 +108,7 @@ where
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
     // One flat object per line, because log collectors index top-level fields without configuration.
-    quiet().json().flatten_event(true).with_env_filter(filter).with_writer(writer).finish()
+    base_builder().json().flatten_event(true).with_env_filter(filter).with_writer(writer).finish()
 }
 
 #[cfg(test)]
@@ -124,7 +124,7 @@ mod tests {
         let subscriber = text(filter("info"), false, output.writer());
         tracing::subscriber::with_default(subscriber, || tracing::warn!(lease = 7, "lease expired"));
 
-        let line = output.taken();
+        let line = output.take();
         assert!(line.contains("WARN") && line.contains("lease expired") && line.contains("lease=7"), "{line}");
         assert!(!line.contains('\u{1b}'), "{line:?}");
     }
@@ -135,7 +135,7 @@ mod tests {
         let subscriber = json(filter("info"), output.writer());
         tracing::subscriber::with_default(subscriber, || tracing::info!(lease = 7, "lease granted"));
 
-        let line = output.taken();
+        let line = output.take();
         assert!(line.starts_with('{') && line.ends_with("}\n"), "{line}");
         assert!(line.contains(r#""message":"lease granted""#) && line.contains(r#""lease":7"#), "{line}");
         assert!(!line.contains(r#""fields""#), "{line}");
@@ -147,7 +147,7 @@ mod tests {
         let subscriber = text(filter("warn,telemetry::tests=error"), false, output.writer());
         tracing::subscriber::with_default(subscriber, || tracing::warn!("hidden"));
 
-        assert_eq!(output.taken(), "");
+        assert_eq!(output.take(), "");
     }
 
     #[test]
@@ -157,7 +157,7 @@ mod tests {
         let error = std::io::Error::other("disk on fire");
         tracing::subscriber::with_default(subscriber, || Telemetry { _private: () }.fail(exit::FAILURE, &error));
 
-        let lines = output.taken();
+        let lines = output.take();
         assert_eq!(lines.lines().count(), 1, "{lines}");
         assert!(lines.contains("disk on fire"), "{lines}");
     }
@@ -176,7 +176,7 @@ mod tests {
             move || output.clone()
         }
 
-        fn taken(&self) -> String {
+        fn take(&self) -> String {
             String::from_utf8(std::mem::take(&mut *self.0.lock().unwrap())).unwrap()
         }
     }

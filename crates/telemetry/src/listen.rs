@@ -19,11 +19,11 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 ///
 /// If the fallback also fails, returns the error for the original address.
 pub fn bind_any<T>(address: SocketAddr, bind: impl Fn(SocketAddr) -> io::Result<T>) -> io::Result<T> {
-    let is_every_address = address.is_ipv6() && address.ip().is_unspecified();
+    let is_ipv6_wildcard = address.is_ipv6() && address.ip().is_unspecified();
     match bind(address) {
         // These two errors would occur with IPv4 too, so they get no fallback.
         Err(error)
-            if is_every_address
+            if is_ipv6_wildcard
                 && !matches!(error.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied) =>
         {
             bind((Ipv4Addr::UNSPECIFIED, address.port()).into()).map_err(|_| error)
@@ -49,28 +49,28 @@ mod tests {
     }
 
     #[test]
-    fn every_address_is_every_one_that_there_is() {
+    fn ipv6_wildcard_falls_back_to_ipv4() {
         let (bound, addresses) = tried("[::]:7601");
         assert!(bound.is_ok());
         assert_eq!(addresses, ["[::]:7601", "0.0.0.0:7601"]);
     }
 
     #[test]
-    fn one_address_is_no_other() {
+    fn specific_address_has_no_fallback() {
         let (bound, addresses) = tried("[::1]:7601");
         assert!(bound.is_err());
         assert_eq!(addresses, ["[::1]:7601"]);
     }
 
     #[test]
-    fn ipv4_reaches_what_listens_on_every_address() {
+    fn wildcard_listener_accepts_ipv4() {
         let listener = listen("[::]:0".parse().unwrap()).unwrap();
         let port = listener.local_addr().unwrap().port();
         TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     }
 
     #[test]
-    fn a_port_that_is_taken_is_taken() {
+    fn port_in_use_is_reported() {
         let holder = listen("[::]:0".parse().unwrap()).unwrap();
         let error = listen(holder.local_addr().unwrap()).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);

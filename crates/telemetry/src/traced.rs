@@ -18,10 +18,10 @@ use tracing_subscriber::{
     Layer, filter::Targets, layer::SubscriberExt as _, registry::LookupSpan, util::SubscriberInitExt as _,
 };
 
-use crate::{Args, Format, Telemetry, chain::Chain, collector, colours};
+use crate::{Args, Format, Telemetry, chain::Chain, exporter, use_colours};
 
 /// Timeout for flushing the remaining spans at shutdown.
-const LAST_WORDS: Duration = Duration::from_secs(2);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// [`Telemetry`] that also exports spans. Dropping it flushes buffered spans, so the runtime must outlive it.
 #[derive(Debug)]
@@ -41,14 +41,14 @@ pub struct Traced {
 /// Must be called inside the process's tokio runtime, which drives the connection. If the collector is unreachable,
 /// spans are dropped. An invalid endpoint logs a warning and disables tracing.
 pub fn init_traced(args: &Args, service: &'static str) -> Traced {
-    if !collector::is_named() {
+    if !exporter::is_configured() {
         return Traced { telemetry: crate::init(args), provider: None };
     }
     match provider(service) {
         Ok(provider) => {
-            let lines = lines(args).with_filter(args.log.to_env_filter());
-            let subscriber = tracing_subscriber::registry().with(lines).with(spans(&provider, service));
-            let telemetry = Telemetry::after(subscriber.try_init().is_err());
+            let lines = log_layer(args).with_filter(args.log.to_env_filter());
+            let subscriber = tracing_subscriber::registry().with(lines).with(span_layer(&provider, service));
+            let telemetry = Telemetry::new(subscriber.try_init().is_err());
             Traced { telemetry, provider: Some(provider) }
         }
         Err(error) => {
@@ -69,7 +69,7 @@ impl Traced {
 impl Drop for Traced {
     fn drop(&mut self) {
         if let Some(provider) = &self.provider
-            && let Err(error) = provider.shutdown_with_timeout(LAST_WORDS)
+            && let Err(error) = provider.shutdown_with_timeout(FLUSH_TIMEOUT)
         {
             warn!(%error, "the last spans were not sent");
         }
@@ -77,7 +77,7 @@ impl Drop for Traced {
 }
 
 fn provider(service: &'static str) -> Result<SdkTracerProvider, Box<dyn Error + Send + Sync>> {
-    let exporter = collector::exporter()?;
+    let exporter = exporter::from_env()?;
     let resource = Resource::builder();
     let resource = match env::var_os("OTEL_SERVICE_NAME") {
         Some(_) => resource,
@@ -90,11 +90,11 @@ fn provider(service: &'static str) -> Result<SdkTracerProvider, Box<dyn Error + 
 
 /// Returns a layer that exports spans at `info` and above. Library spans are excluded, because exporting the exporter's
 /// own spans would loop forever.
-fn spans<S>(provider: &SdkTracerProvider, service: &'static str) -> impl Layer<S>
+fn span_layer<S>(provider: &SdkTracerProvider, service: &'static str) -> impl Layer<S>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
 {
-    let quiet = [
+    let excluded = [
         "openraft",
         "h2",
         "hyper",
@@ -106,18 +106,18 @@ where
         "opentelemetry_otlp",
     ];
     let filter = Targets::new().with_default(LevelFilter::INFO);
-    let filter = filter.with_targets(quiet.map(|target| (target, LevelFilter::OFF)));
+    let filter = filter.with_targets(excluded.map(|target| (target, LevelFilter::OFF)));
     tracing_opentelemetry::layer().with_tracer(provider.tracer(service)).with_filter(filter)
 }
 
-fn lines<S>(args: &Args) -> Box<dyn Layer<S> + Send + Sync>
+fn log_layer<S>(args: &Args) -> Box<dyn Layer<S> + Send + Sync>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
 {
     // As in `crate::init`, drop lines that cannot be written.
     let layer = tracing_subscriber::fmt::layer().with_writer(stderr).log_internal_errors(false);
     match args.format(stderr().is_terminal()) {
-        Format::Text => layer.with_ansi(colours()).boxed(),
+        Format::Text => layer.with_ansi(use_colours()).boxed(),
         Format::Json => layer.json().flatten_event(true).boxed(),
     }
 }

@@ -9,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use crate::Kubectl;
-use crate::place::{Place, bash};
-use crate::reads::Reads;
+use crate::checkout::{Checkout, bash};
+use crate::proxy_client::ProxyClient;
 use crate::skip::skip;
 
 /// etcd and kube-apiserver on loopback, without controllers or nodes.
@@ -21,8 +21,8 @@ pub struct ApiServer {
     script: Child,
     kubeconfig: PathBuf,
     kubectl: PathBuf,
-    reads: Arc<Reads>,
-    _folder: TempDir,
+    proxy: Arc<ProxyClient>,
+    _dir: TempDir,
 }
 
 impl ApiServer {
@@ -31,23 +31,23 @@ impl ApiServer {
     /// # Errors
     /// If the binaries are missing or fail to start. The error includes the end of their log.
     pub fn start() -> Result<Self> {
-        let place = Place::find()?;
-        let kubectl = place.program("kubectl")?;
-        let folder = tempfile::Builder::new().prefix("api-server.").tempdir().context("failed to create a folder")?;
-        let mut command = bash(&place.script("api-server.sh"));
-        command.arg(folder.path()).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let checkout = Checkout::find()?;
+        let kubectl = checkout.program("kubectl")?;
+        let dir = tempfile::Builder::new().prefix("api-server.").tempdir().context("failed to create a folder")?;
+        let mut command = bash(&checkout.script("api-server.sh"));
+        command.arg(dir.path()).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut script = command.spawn().context("failed to start api-server.sh")?;
         let mut line = String::new();
         let stdout = script.stdout.take().context("its output is piped")?;
         BufReader::new(stdout).read_line(&mut line).context("failed to read what api-server.sh says")?;
         if line.is_empty() {
-            let mut complaint = String::new();
-            script.stderr.take().context("its complaints are piped")?.read_to_string(&mut complaint)?;
+            let mut stderr = String::new();
+            script.stderr.take().context("its complaints are piped")?.read_to_string(&mut stderr)?;
             script.wait()?;
-            ensure!(!line.is_empty(), "api-server.sh ended: {complaint}");
+            ensure!(!line.is_empty(), "api-server.sh ended: {stderr}");
         }
-        let reads = Arc::new(Reads::new(folder.path().join("api.socket")));
-        Ok(Self { script, kubeconfig: PathBuf::from(line.trim_end()), kubectl, reads, _folder: folder })
+        let proxy = Arc::new(ProxyClient::new(dir.path().join("api.socket")));
+        Ok(Self { script, kubeconfig: PathBuf::from(line.trim_end()), kubectl, proxy, _dir: dir })
     }
 
     /// Starts a server. If the binaries are not built, reports `test` as skipped and returns `None`.
@@ -56,8 +56,8 @@ impl ApiServer {
     /// If the server fails to start, or if the binaries are missing in CI.
     #[must_use]
     pub fn start_or_skip(test: &str) -> Option<Self> {
-        let place = Place::find().expect("tests run in a checkout");
-        if let Some(reason) = place.without_api_server() {
+        let checkout = Checkout::find().expect("tests run in a checkout");
+        if let Some(reason) = checkout.api_server_skip_reason() {
             skip(test, reason);
             return None;
         }
@@ -74,7 +74,7 @@ impl ApiServer {
     pub fn kubectl(&self) -> Kubectl {
         let mut command = vec![self.kubectl.clone().into_os_string(), "--kubeconfig".into()];
         command.push(self.kubeconfig.clone().into_os_string());
-        Kubectl::new(command).with_reads(&self.reads)
+        Kubectl::new(command).with_proxy(&self.proxy)
     }
 }
 
@@ -86,8 +86,8 @@ impl Drop for ApiServer {
 }
 
 /// Builds a command from a program and its leading arguments.
-pub(crate) fn command_of(words: &[std::ffi::OsString]) -> Command {
-    let (program, arguments) = words.split_first().expect("never made empty");
+pub(crate) fn command_from_argv(argv: &[std::ffi::OsString]) -> Command {
+    let (program, arguments) = argv.split_first().expect("never made empty");
     let mut command = Command::new(program);
     command.args(arguments);
     command
@@ -101,27 +101,27 @@ mod tests {
     use crate::{Deadline, eventually};
 
     #[test]
-    fn objects_are_read_as_kubectl_prints_them_and_without_it() {
+    fn proxy_reads_match_kubectl_output() {
         let Some(server) = ApiServer::start_or_skip("objects_are_read_as_kubectl_prints_them_and_without_it") else {
             return;
         };
-        let (kubectl, without) = (server.kubectl(), Kubectl::new(vec!["/nonexistent/kubectl".into()]));
-        let reads = without.with_reads(&server.reads).in_namespace("kube-system");
+        let (kubectl, no_kubectl) = (server.kubectl(), Kubectl::new(vec!["/nonexistent/kubectl".into()]));
+        let proxy = no_kubectl.with_proxy(&server.proxy).in_namespace("kube-system");
         kubectl.run(&["create", "configmap", "told", "--namespace", "kube-system"]).unwrap();
         let deadline = Deadline::after(Duration::from_secs(60));
-        let read = eventually("the socket serves", deadline, || reads.try_get("cm", "told")).unwrap();
-        let printed = kubectl.run(&["get", "configmap", "told", "--namespace", "kube-system", "--output", "json"]);
-        assert_eq!(read, serde_json::from_str::<serde_json::Value>(&printed.unwrap()).unwrap());
-        assert_eq!(reads.try_get("configmap", "untold").unwrap(), None);
-        assert_eq!(reads.try_get("namespaces", "kube-system").unwrap().unwrap()["kind"], "Namespace");
-        let listed = reads.list("configmaps", Some("no=such")).unwrap();
+        let read = eventually("the socket serves", deadline, || proxy.try_get("cm", "told")).unwrap();
+        let stdout = kubectl.run(&["get", "configmap", "told", "--namespace", "kube-system", "--output", "json"]);
+        assert_eq!(read, serde_json::from_str::<serde_json::Value>(&stdout.unwrap()).unwrap());
+        assert_eq!(proxy.try_get("configmap", "untold").unwrap(), None);
+        assert_eq!(proxy.try_get("namespaces", "kube-system").unwrap().unwrap()["kind"], "Namespace");
+        let listed = proxy.list("configmaps", Some("no=such")).unwrap();
         assert_eq!(listed, Vec::<serde_json::Value>::new());
-        assert!(reads.list("configmaps", None).unwrap().contains(&read));
-        assert!(reads.try_get("nonsense", "told").is_err());
+        assert!(proxy.list("configmaps", None).unwrap().contains(&read));
+        assert!(proxy.try_get("nonsense", "told").is_err());
     }
 
     #[test]
-    fn two_at_once_do_not_meet_and_leave_nothing_behind() {
+    fn concurrent_servers_are_isolated_and_clean_up() {
         let Some(one) = ApiServer::start_or_skip("two_at_once_do_not_meet_and_leave_nothing_behind") else { return };
         let other = ApiServer::start().unwrap();
         one.kubectl().run(&["create", "namespace", "only-in-one"]).unwrap();

@@ -10,27 +10,27 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 
 use crate::Kubectl;
-use crate::api_server::command_of;
+use crate::api_server::command_from_argv;
+use crate::checkout::{Checkout, bash};
 use crate::command::run;
-use crate::place::{Place, bash};
-use crate::reads::Reads;
+use crate::proxy_client::ProxyClient;
 
 /// A cluster with nodes. A local cluster is shut down on drop unless `keep` was set.
 #[derive(Debug)]
 pub struct Cluster {
-    place: Place,
+    checkout: Checkout,
     /// `None` for an external cluster.
-    own: Option<Own>,
+    local: Option<LocalCluster>,
 }
 
 /// The IP family of nodes, pods and Services. Clusters are single-stack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Family {
+pub enum IpFamily {
     Ipv4,
     Ipv6,
 }
 
-impl Family {
+impl IpFamily {
     /// Returns the name that `cluster.sh` expects.
     fn as_str(self) -> &'static str {
         match self {
@@ -41,11 +41,11 @@ impl Family {
 }
 
 #[derive(Debug)]
-struct Own {
+struct LocalCluster {
     name: String,
-    family: Family,
+    family: IpFamily,
     keep: bool,
-    reads: Arc<Reads>,
+    proxy: Arc<ProxyClient>,
     /// Held while the cluster is in use, because only one cluster of each name can exist.
     _lock: File,
 }
@@ -61,9 +61,9 @@ pub struct Image {
 impl Cluster {
     /// Returns the external cluster that `KUBECONFIG` names, if it is set.
     #[must_use]
-    pub fn given(place: &Place) -> Option<Self> {
+    pub fn external(checkout: &Checkout) -> Option<Self> {
         env::var_os("KUBECONFIG").filter(|path| !path.is_empty())?;
-        Some(Self { place: place.clone(), own: None })
+        Some(Self { checkout: checkout.clone(), local: None })
     }
 
     /// Starts a local cluster, replacing any leftover one of the same name. With `keep`, reuses a running cluster of
@@ -71,15 +71,15 @@ impl Cluster {
     ///
     /// # Errors
     /// If it fails to start. Its logs are in `/var/tmp/NAME-cluster/log`.
-    pub fn up(place: &Place, name: &str, family: Family, nodes: usize, keep: bool) -> Result<Self> {
+    pub fn up(checkout: &Checkout, name: &str, family: IpFamily, nodes: usize, keep: bool) -> Result<Self> {
         let lock_path = env::temp_dir().join(format!("{name}-cluster.lock"));
         let lock = File::create(&lock_path).with_context(|| format!("failed to create {}", lock_path.display()))?;
         lock.lock().with_context(|| format!("failed to lock {}", lock_path.display()))?;
-        let folder = Path::new("/var/tmp").join(format!("{name}-cluster"));
-        let reads = Arc::new(Reads::new(folder.join("api.socket")));
-        let own = Own { name: name.to_owned(), family, keep, reads, _lock: lock };
-        let cluster = Self { place: place.clone(), own: Some(own) };
-        if keep && is_of(&folder, family) && cluster.kubectl().run(&["get", "--raw", "/readyz"]).is_ok() {
+        let dir = Path::new("/var/tmp").join(format!("{name}-cluster"));
+        let proxy = Arc::new(ProxyClient::new(dir.join("api.socket")));
+        let local = LocalCluster { name: name.to_owned(), family, keep, proxy, _lock: lock };
+        let cluster = Self { checkout: checkout.clone(), local: Some(local) };
+        if keep && has_family(&dir, family) && cluster.kubectl().run(&["get", "--raw", "/readyz"]).is_ok() {
             return Ok(cluster);
         }
         cluster.script(&["down"])?;
@@ -89,16 +89,17 @@ impl Cluster {
 
     /// Returns whether the cluster is local, so that tests may crash and partition its nodes.
     #[must_use]
-    pub fn is_own(&self) -> bool {
-        self.own.is_some()
+    pub fn is_local(&self) -> bool {
+        self.local.is_some()
     }
 
     #[must_use]
     pub fn kubectl(&self) -> Kubectl {
-        let kubectl = self.place.program("kubectl").map_or_else(|_| OsString::from("kubectl"), PathBuf::into_os_string);
-        let kubectl = Kubectl::new([self.beside_it(), vec![kubectl]].concat());
-        match &self.own {
-            Some(own) => kubectl.with_reads(&own.reads),
+        let kubectl =
+            self.checkout.program("kubectl").map_or_else(|_| OsString::from("kubectl"), PathBuf::into_os_string);
+        let kubectl = Kubectl::new([self.command_prefix(), vec![kubectl]].concat());
+        match &self.local {
+            Some(local) => kubectl.with_proxy(&local.proxy),
             None => kubectl,
         }
     }
@@ -108,8 +109,8 @@ impl Cluster {
     /// # Errors
     /// If helm fails. The error includes its message.
     pub fn helm(&self, arguments: &[&str]) -> Result<String> {
-        let helm = self.place.program("helm").map_or_else(|_| OsString::from("helm"), PathBuf::into_os_string);
-        let mut command = command_of(&[self.beside_it(), vec![helm]].concat());
+        let helm = self.checkout.program("helm").map_or_else(|_| OsString::from("helm"), PathBuf::into_os_string);
+        let mut command = command_from_argv(&[self.command_prefix(), vec![helm]].concat());
         command.args(arguments);
         run(command, None)
     }
@@ -117,18 +118,18 @@ impl Cluster {
     /// Returns a command that runs a local program where pod and Service addresses are reachable.
     #[must_use]
     pub fn command(&self, program: &Path) -> Command {
-        command_of(&[self.beside_it(), vec![program.as_os_str().to_owned()]].concat())
+        command_from_argv(&[self.command_prefix(), vec![program.as_os_str().to_owned()]].concat())
     }
 
     /// Disconnects a node from the network. Its pods keep running.
     ///
     /// # Errors
     /// If the cluster is external or has no such node.
-    pub fn cut(&self, node: &str) -> Result<()> {
+    pub fn partition(&self, node: &str) -> Result<()> {
         self.script(&["cut", node])
     }
 
-    /// Reconnects a node after [`Cluster::cut`].
+    /// Reconnects a node after [`Cluster::partition`].
     ///
     /// # Errors
     /// If the cluster is external or has no such node.
@@ -152,14 +153,14 @@ impl Cluster {
         self.script(&["boot", node])
     }
 
-    /// Builds an image from the binaries in `folder` and loads it on every node. The tag is derived from the content.
+    /// Builds an image from the binaries in `dir` and loads it on every node. The tag is derived from the content.
     ///
     /// # Errors
     /// If a binary is missing.
-    pub fn load_dragnet(&self, folder: &Path) -> Result<Image> {
+    pub fn load_dragnet(&self, dir: &Path) -> Result<Image> {
         let archive = tempfile::Builder::new().suffix(".tar").tempfile().context("failed to create a file")?;
-        let mut command = bash(&self.place.script("image.sh"));
-        command.arg("dragnet").arg(folder).arg("dragnet.test/dragnet").arg(archive.path());
+        let mut command = bash(&self.checkout.script("image.sh"));
+        command.arg("dragnet").arg(dir).arg("dragnet.test/dragnet").arg(archive.path());
         let image = Image::parse(run(command, None)?.trim()).context("image.sh did not say what it made")?;
         self.load(archive.path())?;
         Ok(image)
@@ -171,7 +172,7 @@ impl Cluster {
     /// If the image cannot be built or loaded.
     pub fn load_program(&self, program: &Path, name: &str, path: &str) -> Result<()> {
         let archive = tempfile::Builder::new().suffix(".tar").tempfile().context("failed to create a file")?;
-        let mut command = bash(&self.place.script("image.sh"));
+        let mut command = bash(&self.checkout.script("image.sh"));
         command.arg("program").arg(program).arg(name).arg(archive.path()).arg(path);
         run(command, None)?;
         self.load(archive.path())
@@ -194,9 +195,9 @@ impl Cluster {
     }
 
     fn script(&self, arguments: &[&str]) -> Result<()> {
-        let own = self.own.as_ref().context("the cluster is not ours")?;
-        let mut command = bash(&self.place.script("cluster.sh"));
-        command.args(arguments).env("CLUSTER_NAME", &own.name).env("CLUSTER_FAMILY", own.family.as_str());
+        let local = self.local.as_ref().context("the cluster is not ours")?;
+        let mut command = bash(&self.checkout.script("cluster.sh"));
+        command.args(arguments).env("CLUSTER_NAME", &local.name).env("CLUSTER_FAMILY", local.family.as_str());
         // Log to a file. The daemons outlive the script and would keep a pipe open.
         let log = tempfile::tempfile().context("failed to create a file")?;
         let status = command
@@ -210,17 +211,17 @@ impl Cluster {
     }
 
     /// Returns the command prefix that runs a program in the API server's network namespace.
-    fn beside_it(&self) -> Vec<OsString> {
-        let Some(own) = &self.own else { return vec!["env".into()] };
-        let script = self.place.script("cluster.sh").into_os_string();
-        let name = format!("CLUSTER_NAME={}", own.name);
+    fn command_prefix(&self) -> Vec<OsString> {
+        let Some(local) = &self.local else { return vec!["env".into()] };
+        let script = self.checkout.script("cluster.sh").into_os_string();
+        let name = format!("CLUSTER_NAME={}", local.name);
         vec!["env".into(), name.into(), "bash".into(), script, "run".into()]
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if self.own.as_ref().is_some_and(|own| !own.keep)
+        if self.local.as_ref().is_some_and(|local| !local.keep)
             && let Err(error) = self.down()
         {
             eprintln!("the cluster did not go down: {error:#}");
@@ -228,9 +229,9 @@ impl Drop for Cluster {
     }
 }
 
-/// Returns whether the cluster in `folder` uses `family`, according to the file that `cluster.sh` writes.
-fn is_of(folder: &Path, family: Family) -> bool {
-    fs::read_to_string(folder.join("family")).is_ok_and(|made| made.trim() == family.as_str())
+/// Returns whether the cluster in `dir` uses `family`, according to the file that `cluster.sh` writes.
+fn has_family(dir: &Path, family: IpFamily) -> bool {
+    fs::read_to_string(dir.join("family")).is_ok_and(|stored| stored.trim() == family.as_str())
 }
 
 fn read(mut file: File) -> Result<String> {
@@ -262,15 +263,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_that_was_kept_is_used_again_by_its_own_family() {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(!is_of(folder.path(), Family::Ipv4), "there is none");
-        fs::write(folder.path().join("family"), "ipv4\n").unwrap();
-        assert_eq!([Family::Ipv4, Family::Ipv6].map(|family| is_of(folder.path(), family)), [true, false]);
+    fn kept_cluster_is_reused_only_for_the_same_ip_family() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(!has_family(dir.path(), IpFamily::Ipv4), "there is none");
+        fs::write(dir.path().join("family"), "ipv4\n").unwrap();
+        assert_eq!([IpFamily::Ipv4, IpFamily::Ipv6].map(|family| has_family(dir.path(), family)), [true, false]);
     }
 
     #[test]
-    fn names_of_images_come_apart_and_together_again() {
+    fn image_references_round_trip() {
         let name = "registry.example:5000/team/dragnet:0.1.0";
         let image = Image::parse(name).unwrap();
         assert_eq!((image.registry.as_str(), image.repository.as_str()), ("registry.example:5000", "team/dragnet"));

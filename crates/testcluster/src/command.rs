@@ -10,14 +10,14 @@ use anyhow::{Context, Result, bail};
 /// # Errors
 /// If it fails to start or exits with a nonzero status. The error includes the command and its output.
 pub fn run(command: Command, input: Option<&str>) -> Result<String> {
-    let shown = shown(&command);
+    let command_line = display_command(&command);
     let output = output(command, input)?;
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if !output.status.success() {
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        bail!("`{shown}` ended with {}: {}{}", output.status, printed.trim_end(), complaint.trim_end());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        bail!("`{command_line}` ended with {}: {}{}", output.status, stdout.trim_end(), stderr.trim_end());
     }
-    Ok(printed)
+    Ok(stdout)
 }
 
 /// Runs a command to completion with `input` on standard input, and returns its output regardless of the exit status.
@@ -25,27 +25,27 @@ pub fn run(command: Command, input: Option<&str>) -> Result<String> {
 /// # Errors
 /// If it fails to start.
 pub fn output(mut command: Command, input: Option<&str>) -> Result<Output> {
-    let shown = shown(&command);
+    let command_line = display_command(&command);
     command.stdin(if input.is_some() { Stdio::piped() } else { Stdio::null() });
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().with_context(|| format!("failed to start `{shown}`"))?;
+    let mut child = command.spawn().with_context(|| format!("failed to start `{command_line}`"))?;
     if let (Some(input), Some(mut pipe)) = (input, child.stdin.take()) {
         // This cannot deadlock: these programs read all input before their output fills the pipe. Ignore write errors,
         // because a program that exited early reports its own.
         drop(pipe.write_all(input.as_bytes()));
     }
-    child.wait_with_output().with_context(|| format!("failed to wait for `{shown}`"))
+    child.wait_with_output().with_context(|| format!("failed to wait for `{command_line}`"))
 }
 
-fn shown(command: &Command) -> String {
-    let words = std::iter::once(command.get_program()).chain(command.get_args());
-    let mut shown = words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
+fn display_command(command: &Command) -> String {
+    let argv = std::iter::once(command.get_program()).chain(command.get_args());
+    let mut command_line = argv.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
     // Truncate inline scripts, which would clutter the error.
-    if let Some((end, _)) = shown.char_indices().nth(600) {
-        shown.truncate(end);
-        shown.push('…');
+    if let Some((end, _)) = command_line.char_indices().nth(600) {
+        command_line.truncate(end);
+        command_line.push('…');
     }
-    shown
+    command_line
 }
 
 #[cfg(test)]
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_names_the_command_and_its_complaint() {
+    fn error_includes_the_command_and_its_stderr() {
         let mut command = Command::new("sh");
         command.args(["-c", "echo no luck >&2; exit 3"]);
         let error = run(command, None).unwrap_err().to_string();

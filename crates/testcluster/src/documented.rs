@@ -12,17 +12,21 @@ const PAGES: [&str; 4] = ["README.md", "docs", "charts", "examples"];
 
 /// A command and the page that contains it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Documented {
+pub struct DocumentedCommand {
     pub page: PathBuf,
     /// The program and its arguments. A `$(…)` is replaced by `X` and also extracted as a separate command.
-    pub words: Vec<String>,
+    pub argv: Vec<String>,
 }
 
-/// Returns every invocation of `program` in code blocks, and in inline code if it has at least `whole` words.
+/// Returns every invocation of `program` in code blocks, and in inline code if it has at least `min_inline_words` words.
 ///
 /// # Errors
 /// If a page cannot be read.
-pub fn documented(repository: &Path, program: &str, whole: usize) -> Result<Vec<Documented>> {
+pub fn documented_commands(
+    repository: &Path,
+    program: &str,
+    min_inline_words: usize,
+) -> Result<Vec<DocumentedCommand>> {
     let mut pages = Vec::new();
     for start in PAGES {
         collect(&repository.join(start), &mut pages)?;
@@ -31,14 +35,14 @@ pub fn documented(repository: &Path, program: &str, whole: usize) -> Result<Vec<
     for page in pages {
         let text = fs::read_to_string(&page).with_context(|| format!("failed to read {}", page.display()))?;
         let commands = blocks(&text).iter().flat_map(|line| commands(line)).collect::<Vec<_>>();
-        let quoted = spans(&text).into_iter().flat_map(commands_of).filter(|words| words.len() >= whole);
-        let ours = commands.into_iter().chain(quoted).filter(|words| words[0] == program);
-        found.extend(ours.map(|words| Documented { page: page.clone(), words }));
+        let quoted = spans(&text).into_iter().flat_map(inline_commands).filter(|words| words.len() >= min_inline_words);
+        let matching = commands.into_iter().chain(quoted).filter(|words| words[0] == program);
+        found.extend(matching.map(|argv| DocumentedCommand { page: page.clone(), argv }));
     }
     Ok(found)
 }
 
-fn commands_of(span: &str) -> Vec<Vec<String>> {
+fn inline_commands(span: &str) -> Vec<Vec<String>> {
     // A command with an ellipsis is incomplete and cannot be checked.
     if span.contains('…') { Vec::new() } else { commands(span) }
 }
@@ -101,17 +105,17 @@ fn until_closed(rest: &mut impl Iterator<Item = char>) -> String {
 fn blocks(text: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     let mut inside = false;
-    let mut goes_on = false;
+    let mut continues = false;
     for line in text.lines().map(str::trim) {
         if line.starts_with("```") {
             inside = line == "```sh";
         } else if inside {
             let part = line.strip_suffix('\\').unwrap_or(line);
             match lines.last_mut() {
-                Some(last) if goes_on => last.push_str(part),
+                Some(last) if continues => last.push_str(part),
                 _ => lines.push(part.to_owned()),
             }
-            goes_on = line.ends_with('\\');
+            continues = line.ends_with('\\');
         }
     }
     lines
@@ -143,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_split_as_a_shell_splits_it() {
+    fn splits_lines_like_a_shell() {
         let line = r#"kubectl exec a -- /dragnet backup --to "$(kubectl get o -o jsonpath='{.a[?(@.b=="c d")]}')" | jq .x  # why"#;
         let expected = [
             words("kubectl exec a -- /dragnet backup --to X"),
@@ -159,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_and_sentences_are_told_apart() {
+    fn distinguishes_code_blocks_from_inline_code() {
         let page = "Say `kubectl apply` or `kubectl get x -A`.\n\n   ```sh\n   kubectl get y \\\n     --watch   # z\n   ```\n\n```text\nkubectl no\n```\n";
         assert_eq!(blocks(page), ["kubectl get y --watch   # z"]);
         assert_eq!(spans(page), ["kubectl apply", "kubectl get x -A"]);

@@ -8,20 +8,20 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use crate::parts::{S3_ACCESS, S3_IMAGE, S3_NAMESPACE, S3_SECRET, restricted_namespace, s3_server};
-use crate::{Cluster, Deadline, Family, Image, Kubectl, Place, eventually, run};
+use crate::fixtures::{S3_ACCESS_KEY, S3_IMAGE, S3_NAMESPACE, S3_SECRET_KEY, restricted_namespace, s3_server};
+use crate::{Checkout, Cluster, Deadline, Image, IpFamily, Kubectl, eventually, run};
 
 /// The operator's namespace.
-pub const SYSTEM: &str = "dragnet-system";
+pub const SYSTEM_NAMESPACE: &str = "dragnet-system";
 
 /// Timeout for setup steps. They typically take 90 s when two clusters start at once while other tests or builds run.
-const PATIENCE: Duration = Duration::from_secs(300);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A cluster with Dragnet and its prerequisites.
 #[derive(Debug)]
 pub struct Installation {
     cluster: Cluster,
-    place: Place,
+    checkout: Checkout,
     image: Image,
     programs: PathBuf,
 }
@@ -32,22 +32,28 @@ impl Installation {
     ///
     /// # Errors
     /// If the cluster fails to start.
-    pub fn on_own_nodes(place: &Place, name: &str, family: Family, keep: bool, programs: &Path) -> Result<Self> {
-        let cluster = Cluster::up(place, name, family, 3, keep)?;
-        cluster.load_program(&place.s3_server()?, S3_IMAGE, "/usr/local/bin/versitygw")?;
+    pub fn on_local_cluster(
+        checkout: &Checkout,
+        name: &str,
+        family: IpFamily,
+        keep: bool,
+        programs: &Path,
+    ) -> Result<Self> {
+        let cluster = Cluster::up(checkout, name, family, 3, keep)?;
+        cluster.load_program(&checkout.s3_server()?, S3_IMAGE, "/usr/local/bin/versitygw")?;
         let image = cluster.load_dragnet(programs)?;
-        Self::on(cluster, place, image, programs)
+        Self::on_cluster(cluster, checkout, image, programs)
     }
 
     /// Starts the S3 server on an existing cluster whose nodes can obtain `image`.
     ///
     /// # Errors
     /// If the S3 server fails to start.
-    pub fn on(cluster: Cluster, place: &Place, image: Image, programs: &Path) -> Result<Self> {
-        let installation = Self { cluster, place: place.clone(), image, programs: programs.to_owned() };
+    pub fn on_cluster(cluster: Cluster, checkout: &Checkout, image: Image, programs: &Path) -> Result<Self> {
+        let installation = Self { cluster, checkout: checkout.clone(), image, programs: programs.to_owned() };
         installation.kubectl().apply(&s3_server())?;
         let storage = installation.kubectl().in_namespace(S3_NAMESPACE);
-        eventually("the S3 server is ready", Deadline::after(PATIENCE), || {
+        eventually("the S3 server is ready", Deadline::after(SETUP_TIMEOUT), || {
             Ok(storage.list("pods", None)?.iter().any(is_ready).then_some(()))
         })?;
         Ok(installation)
@@ -64,8 +70,8 @@ impl Installation {
     }
 
     #[must_use]
-    pub fn place(&self) -> &Place {
-        &self.place
+    pub fn checkout(&self) -> &Checkout {
+        &self.checkout
     }
 
     /// Returns the image built from this checkout.
@@ -83,7 +89,7 @@ impl Installation {
     /// Returns this checkout's chart directory.
     #[must_use]
     pub fn charts(&self) -> PathBuf {
-        self.place.repository().join("charts")
+        self.checkout.repository().join("charts")
     }
 
     /// Installs or upgrades the charts with settings such as `replicas=1`, and waits until an operator pod is the
@@ -92,23 +98,30 @@ impl Installation {
     /// # Errors
     /// If helm fails or no leader is elected in time.
     pub fn install(&self, charts: &Path, image: &Image, settings: &[&str]) -> Result<()> {
-        self.kubectl().apply(&restricted_namespace(SYSTEM))?;
+        self.kubectl().apply(&restricted_namespace(SYSTEM_NAMESPACE))?;
         let chart = |name: &str| charts.join(name).to_string_lossy().into_owned();
-        self.cluster.helm(&["upgrade", "--install", "dragnet-crds", &chart("dragnet-crds"), "--namespace", SYSTEM])?;
+        self.cluster.helm(&[
+            "upgrade",
+            "--install",
+            "dragnet-crds",
+            &chart("dragnet-crds"),
+            "--namespace",
+            SYSTEM_NAMESPACE,
+        ])?;
         let Image { registry, repository, tag } = image;
-        let of_image = [
+        let image_settings = [
             format!("image.registry={registry}"),
             format!("image.repository={repository}"),
             format!("image.tag={tag}"),
         ];
         let operator = chart("dragnet");
-        let mut arguments = vec!["upgrade", "--install", "dragnet", &operator, "--namespace", SYSTEM];
-        let patience = format!("{}s", PATIENCE.as_secs());
-        arguments.extend(["--wait", "--timeout", &patience]);
-        let settings = of_image.iter().map(String::as_str).chain(settings.iter().copied());
+        let mut arguments = vec!["upgrade", "--install", "dragnet", &operator, "--namespace", SYSTEM_NAMESPACE];
+        let timeout = format!("{}s", SETUP_TIMEOUT.as_secs());
+        arguments.extend(["--wait", "--timeout", &timeout]);
+        let settings = image_settings.iter().map(String::as_str).chain(settings.iter().copied());
         arguments.extend(settings.flat_map(|setting| ["--set", setting]));
         self.cluster.helm(&arguments)?;
-        self.await_operator(Deadline::after(PATIENCE))
+        self.await_operator(Deadline::after(SETUP_TIMEOUT))
     }
 
     /// Removes Dragnet's Helm releases from all namespaces, then its CRDs and therefore all remaining custom resources.
@@ -126,16 +139,18 @@ impl Installation {
                 self.cluster.helm(&["uninstall", name, "--namespace", namespace, "--wait"])?;
             }
         }
-        let ours = "app.kubernetes.io/part-of=dragnet";
-        self.kubectl().run(&["delete", "crd", "--selector", ours, "--wait", "--timeout=300s"])?;
-        self.kubectl().run(&["delete", "namespace", SYSTEM, "--ignore-not-found", "--wait", "--timeout=300s"]).map(drop)
+        let selector = "app.kubernetes.io/part-of=dragnet";
+        self.kubectl().run(&["delete", "crd", "--selector", selector, "--wait", "--timeout=300s"])?;
+        self.kubectl()
+            .run(&["delete", "namespace", SYSTEM_NAMESPACE, "--ignore-not-found", "--wait", "--timeout=300s"])
+            .map(drop)
     }
 
     /// Removes Dragnet and the S3 server from the cluster.
     ///
     /// # Errors
     /// If something cannot be deleted.
-    pub fn leave(&self) -> Result<()> {
+    pub fn tear_down(&self) -> Result<()> {
         self.uninstall()?;
         let storage = ["delete", "namespace", S3_NAMESPACE, "--ignore-not-found", "--wait", "--timeout=300s"];
         self.kubectl().run(&storage).map(drop)
@@ -154,7 +169,7 @@ impl Installation {
     /// # Errors
     /// If there is no Lease.
     pub fn operator_leader(&self) -> Result<Option<String>> {
-        let kubectl = self.kubectl().in_namespace(SYSTEM);
+        let kubectl = self.kubectl().in_namespace(SYSTEM_NAMESPACE);
         let lease = kubectl.get("lease", "dragnet-operator")?;
         let holder = lease["spec"]["holderIdentity"].as_str().unwrap_or_default();
         let pods = kubectl.list("pods", Some("app.kubernetes.io/component=operator"))?;
@@ -166,18 +181,18 @@ impl Installation {
     ///
     /// # Errors
     /// If an upload fails.
-    pub fn upload(&self, folder: &Path, prefix: &str) -> Result<()> {
+    pub fn upload(&self, dir: &Path, prefix: &str) -> Result<()> {
         let storage = self.kubectl().in_namespace(S3_NAMESPACE);
         let pods = storage.list("pods", None)?;
         let pod = pods.iter().find(|pod| is_ready(pod)).context("the S3 server is not ready")?;
-        let way = self.way_to(S3_NAMESPACE, pod, 7070)?;
+        let endpoint = self.pod_endpoint(S3_NAMESPACE, pod, 7070)?;
         let mut command = self.cluster.command(&self.program("dragnet"));
-        command.args(["corpus", "upload"]).arg(folder).arg(format!("s3://dragnet/{prefix}"));
-        command.env("AWS_ENDPOINT", format!("http://{}", way.address())).env("AWS_ALLOW_HTTP", "true");
+        command.args(["corpus", "upload"]).arg(dir).arg(format!("s3://dragnet/{prefix}"));
+        command.env("AWS_ENDPOINT", format!("http://{}", endpoint.address())).env("AWS_ALLOW_HTTP", "true");
         command
             .env("AWS_REGION", "us-east-1")
-            .env("AWS_ACCESS_KEY_ID", S3_ACCESS)
-            .env("AWS_SECRET_ACCESS_KEY", S3_SECRET);
+            .env("AWS_ACCESS_KEY_ID", S3_ACCESS_KEY)
+            .env("AWS_SECRET_ACCESS_KEY", S3_SECRET_KEY);
         run(command, None).map(drop)
     }
 
@@ -186,14 +201,14 @@ impl Installation {
     ///
     /// # Errors
     /// If the pod has no IP address yet, or port forwarding fails.
-    pub fn way_to(&self, namespace: &str, pod: &Value, port: u16) -> Result<Way> {
-        if self.cluster.is_own() {
+    pub fn pod_endpoint(&self, namespace: &str, pod: &Value, port: u16) -> Result<PodEndpoint> {
+        if self.cluster.is_local() {
             let host = pod["status"]["podIP"].as_str().context("the pod has no address yet")?.to_owned();
-            return Ok(Way { host, port, _forwarded: None });
+            return Ok(PodEndpoint { host, port, _port_forward: None });
         }
         let name = pod["metadata"]["name"].as_str().context("a pod has a name")?;
-        let forwarded = Forwarded::open(&self.kubectl().in_namespace(namespace), &format!("pod/{name}"), port)?;
-        Ok(Way { host: "127.0.0.1".to_owned(), port: forwarded.port, _forwarded: Some(forwarded) })
+        let port_forward = PortForward::open(&self.kubectl().in_namespace(namespace), &format!("pod/{name}"), port)?;
+        Ok(PodEndpoint { host: "127.0.0.1".to_owned(), port: port_forward.port, _port_forward: Some(port_forward) })
     }
 
     /// Runs `dragnet` in an orchestrator pod of `namespace`, as that namespace's tenant, and returns the JSON lines it
@@ -209,8 +224,8 @@ impl Installation {
         let instance = pod.rsplit_once("-orchestrator-").context("a pod is named after its Orchestrator")?.0;
         let cluster = format!("{instance}-orchestrator:7601");
         let fixed = ["exec", pod, "--", "/dragnet", "--json", "--tenant", namespace, "--cluster", &cluster];
-        let printed = kubectl.run(&[&fixed, arguments].concat())?;
-        let lines = printed.lines().filter(|line| !line.trim().is_empty());
+        let stdout = kubectl.run(&[&fixed, arguments].concat())?;
+        let lines = stdout.lines().filter(|line| !line.trim().is_empty());
         lines.map(|line| serde_json::from_str(line).with_context(|| format!("no JSON: {line}"))).collect()
     }
 }
@@ -226,22 +241,22 @@ pub fn is_ready(pod: &Value) -> bool {
 pub fn has_condition(object: &Value, condition: &str, status: &str) -> bool {
     let generation = &object["metadata"]["generation"];
     let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.any(|one| {
-        let observed = &one["observedGeneration"];
-        let is_of_now = observed.is_null() || generation.is_null() || observed == generation;
-        one["type"] == condition && one["status"] == status && is_of_now
+    conditions.any(|entry| {
+        let observed = &entry["observedGeneration"];
+        let is_current = observed.is_null() || generation.is_null() || observed == generation;
+        entry["type"] == condition && entry["status"] == status && is_current
     })
 }
 
 /// An address of a pod's port that is reachable from this machine until this value is dropped.
 #[derive(Debug)]
-pub struct Way {
+pub struct PodEndpoint {
     pub host: String,
     pub port: u16,
-    _forwarded: Option<Forwarded>,
+    _port_forward: Option<PortForward>,
 }
 
-impl Way {
+impl PodEndpoint {
     /// Returns `host:port`, with brackets around an IPv6 address.
     #[must_use]
     pub fn address(&self) -> String {
@@ -252,27 +267,29 @@ impl Way {
 
 /// A running `kubectl port-forward`, killed on drop.
 #[derive(Debug)]
-struct Forwarded {
+struct PortForward {
     kubectl: Child,
     port: u16,
 }
 
-impl Forwarded {
-    fn open(kubectl: &Kubectl, to: &str, port: u16) -> Result<Self> {
+impl PortForward {
+    fn open(kubectl: &Kubectl, target: &str, port: u16) -> Result<Self> {
         // kubectl prints a line for each connection and dies if nothing reads its pipe, so it gets a file.
         let output = tempfile::NamedTempFile::new().context("failed to create a file")?;
-        let mut command: Command = kubectl.command(&["port-forward", to, &format!(":{port}")]);
+        let mut command: Command = kubectl.command(&["port-forward", target, &format!(":{port}")]);
         command.stdout(output.reopen()?).stderr(Stdio::null());
-        let mut forwarded = Self { kubectl: command.spawn().context("failed to start kubectl port-forward")?, port: 0 };
-        forwarded.port = eventually(&format!("kubectl forwards to {to}"), Deadline::after(PATIENCE), || {
-            let printed = fs::read_to_string(output.path())?;
-            Ok(printed.split("127.0.0.1:").nth(1).and_then(|rest| rest.split_once(' ')?.0.parse().ok()))
-        })?;
-        Ok(forwarded)
+        let mut port_forward =
+            Self { kubectl: command.spawn().context("failed to start kubectl port-forward")?, port: 0 };
+        port_forward.port =
+            eventually(&format!("kubectl forwards to {target}"), Deadline::after(SETUP_TIMEOUT), || {
+                let stdout = fs::read_to_string(output.path())?;
+                Ok(stdout.split("127.0.0.1:").nth(1).and_then(|rest| rest.split_once(' ')?.0.parse().ok()))
+            })?;
+        Ok(port_forward)
     }
 }
 
-impl Drop for Forwarded {
+impl Drop for PortForward {
     fn drop(&mut self) {
         drop(self.kubectl.kill());
         drop(self.kubectl.wait());
@@ -286,7 +303,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_condition_about_an_older_spec_does_not_count() {
+    fn ignores_conditions_of_older_generations() {
         let object = |observed: u64| {
             let conditions = json!([{ "type": "Ready", "status": "True", "observedGeneration": observed }]);
             json!({ "metadata": { "generation": 2 }, "status": { "conditions": conditions } })

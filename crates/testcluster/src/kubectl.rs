@@ -7,50 +7,50 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use crate::api_server::command_of;
+use crate::api_server::command_from_argv;
 use crate::command::{output, run};
-use crate::reads::Reads;
+use crate::proxy_client::ProxyClient;
 
 /// Timeout for each call, in seconds. `kubectl exec` has none of its own and would hang on a dead node.
-const SECONDS_A_CALL: &str = "330";
+const CALL_TIMEOUT_SECS: &str = "330";
 
 /// A kubectl client for one cluster and, optionally, one namespace.
 #[derive(Clone, Debug)]
 pub struct Kubectl {
-    words: Vec<OsString>,
+    argv: Vec<OsString>,
     namespace: String,
     /// A fast path for reads that avoids starting kubectl, if available.
-    reads: Option<Arc<Reads>>,
+    proxy: Option<Arc<ProxyClient>>,
 }
 
 impl Kubectl {
-    pub(crate) fn new(words: Vec<OsString>) -> Self {
-        Self { words, namespace: "default".to_owned(), reads: None }
+    pub(crate) fn new(argv: Vec<OsString>) -> Self {
+        Self { argv, namespace: "default".to_owned(), proxy: None }
     }
 
-    pub(crate) fn with_reads(self, reads: &Arc<Reads>) -> Self {
-        Self { reads: Some(Arc::clone(reads)), ..self }
+    pub(crate) fn with_proxy(self, proxy: &Arc<ProxyClient>) -> Self {
+        Self { proxy: Some(Arc::clone(proxy)), ..self }
     }
 
     #[must_use]
     pub fn in_namespace(&self, namespace: &str) -> Self {
-        let mut words = self.words.clone();
-        words.extend(["--namespace".into(), namespace.into()]);
-        Self { words, namespace: namespace.to_owned(), reads: self.reads.clone() }
+        let mut argv = self.argv.clone();
+        argv.extend(["--namespace".into(), namespace.into()]);
+        Self { argv, namespace: namespace.to_owned(), proxy: self.proxy.clone() }
     }
 
     /// Returns a client that impersonates `user`.
     #[must_use]
     pub fn as_user(&self, user: &str) -> Self {
-        let mut words = self.words.clone();
-        words.extend(["--as".into(), user.into()]);
-        Self { words, namespace: self.namespace.clone(), reads: None }
+        let mut argv = self.argv.clone();
+        argv.extend(["--as".into(), user.into()]);
+        Self { argv, namespace: self.namespace.clone(), proxy: None }
     }
 
     /// Returns a command for the caller to start. It has no timeout.
     #[must_use]
     pub fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = command_of(&self.words);
+        let mut command = command_from_argv(&self.argv);
         command.args(arguments).stdin(Stdio::null());
         command
     }
@@ -60,7 +60,7 @@ impl Kubectl {
     /// # Errors
     /// If kubectl fails. The error includes its message.
     pub fn run(&self, arguments: &[&str]) -> Result<String> {
-        run(self.bounded(arguments), None)
+        run(self.command_with_timeout(arguments), None)
     }
 
     /// Applies `documents` with server-side apply and returns the output.
@@ -70,16 +70,18 @@ impl Kubectl {
     pub fn apply(&self, documents: &str) -> Result<String> {
         // Strict validation catches misspelled fields in examples.
         let arguments = ["apply", "--server-side", "--force-conflicts", "--validate=strict", "-f", "-"];
-        run(self.bounded(&arguments), Some(documents))
+        run(self.command_with_timeout(&arguments), Some(documents))
     }
 
     /// Applies `documents`, which must be invalid, and returns the API server's error message.
     ///
     /// # Errors
     /// If the API server accepts them.
-    pub fn refusal(&self, documents: &str) -> Result<String> {
-        let output =
-            output(self.bounded(&["apply", "--server-side", "--force-conflicts", "-f", "-"]), Some(documents))?;
+    pub fn apply_invalid(&self, documents: &str) -> Result<String> {
+        let output = output(
+            self.command_with_timeout(&["apply", "--server-side", "--force-conflicts", "-f", "-"]),
+            Some(documents),
+        )?;
         ensure!(!output.status.success(), "this was to be refused and was accepted:\n{documents}");
         Ok(String::from_utf8_lossy(&output.stderr).into_owned())
     }
@@ -97,14 +99,14 @@ impl Kubectl {
     /// # Errors
     /// If the API server is unreachable or the kind is unknown.
     pub fn try_get(&self, kind: &str, name: &str) -> Result<Option<Value>> {
-        if let Some(Ok(found)) = self.reads.as_ref().map(|reads| reads.one(kind, &self.namespace, name)) {
+        if let Some(Ok(found)) = self.proxy.as_ref().map(|proxy| proxy.get(kind, &self.namespace, name)) {
             return Ok(found);
         }
-        let printed = self.run(&["get", kind, name, "--ignore-not-found", "--output", "json"])?;
-        if printed.trim().is_empty() {
+        let stdout = self.run(&["get", kind, name, "--ignore-not-found", "--output", "json"])?;
+        if stdout.trim().is_empty() {
             return Ok(None);
         }
-        serde_json::from_str(&printed).map(Some).context("kubectl printed no JSON")
+        serde_json::from_str(&stdout).map(Some).context("kubectl printed no JSON")
     }
 
     /// Returns the objects of a kind, optionally filtered by a label selector.
@@ -112,7 +114,7 @@ impl Kubectl {
     /// # Errors
     /// If the API server is unreachable or the kind is unknown.
     pub fn list(&self, kind: &str, selector: Option<&str>) -> Result<Vec<Value>> {
-        if let Some(Ok(found)) = self.reads.as_ref().map(|reads| reads.all(kind, &self.namespace, selector)) {
+        if let Some(Ok(found)) = self.proxy.as_ref().map(|proxy| proxy.list(kind, &self.namespace, selector)) {
             return Ok(found);
         }
         let mut arguments = vec!["get", kind, "--output", "json"];
@@ -135,9 +137,9 @@ impl Kubectl {
         self.run(&["patch", kind, name, "--type", "merge", "--patch", &patch.to_string()]).map(drop)
     }
 
-    fn bounded(&self, arguments: &[&str]) -> Command {
+    fn command_with_timeout(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("timeout");
-        command.args(["--kill-after=5", SECONDS_A_CALL]).args(&self.words).args(arguments);
+        command.args(["--kill-after=5", CALL_TIMEOUT_SECS]).args(&self.argv).args(arguments);
         command
     }
 }

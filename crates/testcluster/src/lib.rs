@@ -14,26 +14,26 @@
 //! cheap, reads go through a `kubectl proxy` socket if the cluster has one.
 
 mod api_server;
+mod checkout;
 mod cluster;
 mod command;
+mod diagnostics;
 mod documented;
-mod explain;
+pub mod fixtures;
 mod installation;
 mod kubectl;
-pub mod parts;
-mod place;
-mod reads;
+mod proxy_client;
 mod s3_server;
 mod skip;
 mod wait;
 
 pub use api_server::ApiServer;
-pub use cluster::{Cluster, Family, Image};
+pub use checkout::{Checkout, must_not_skip};
+pub use cluster::{Cluster, Image, IpFamily};
 pub use command::{output, run};
-pub use documented::{Documented, commands, documented};
-pub use installation::{Installation, SYSTEM, has_condition, is_ready};
+pub use documented::{DocumentedCommand, commands, documented_commands};
+pub use installation::{Installation, SYSTEM_NAMESPACE, has_condition, is_ready};
 pub use kubectl::Kubectl;
-pub use place::{Place, must_not_skip};
 pub use s3_server::S3Server;
 pub use skip::skip;
 pub use wait::{Deadline, eventually};

@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use tempfile::TempDir;
 
-use crate::parts::{S3_ACCESS, S3_SECRET};
-use crate::{Deadline, Place, eventually, skip};
+use crate::fixtures::{S3_ACCESS_KEY, S3_SECRET_KEY};
+use crate::{Checkout, Deadline, eventually, skip};
 
 /// versitygw on loopback, serving one bucket from a temporary directory. It stops when dropped.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub struct S3Server {
     process: Child,
     address: String,
     bucket: PathBuf,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl S3Server {
@@ -28,20 +28,23 @@ impl S3Server {
     /// When the server does not start, and in CI also when it is not built.
     #[must_use]
     pub fn start_or_skip(test: &str, bucket: &str) -> Option<Self> {
-        let program = Place::find().and_then(|place| place.s3_server()).map_err(|reason| skip(test, reason)).ok()?;
+        let program =
+            Checkout::find().and_then(|checkout| checkout.s3_server()).map_err(|reason| skip(test, reason)).ok()?;
         Some(Self::start(&program, bucket).expect("the S3 server starts"))
     }
 
     fn start(program: &Path, bucket: &str) -> Result<Self> {
-        let folder = tempfile::tempdir()?;
-        let bucket = folder.path().join(bucket);
+        let dir = tempfile::tempdir()?;
+        let bucket = dir.path().join(bucket);
         fs::create_dir(&bucket)?;
         let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
         let mut command = Command::new(program);
-        command.args(["--port", &address, "--access", S3_ACCESS, "--secret", S3_SECRET, "posix"]).arg(folder.path());
+        command
+            .args(["--port", &address, "--access", S3_ACCESS_KEY, "--secret", S3_SECRET_KEY, "posix"])
+            .arg(dir.path());
         let process =
             command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().context("failed to start versitygw")?;
-        let server = Self { process, address, bucket, _folder: folder };
+        let server = Self { process, address, bucket, _dir: dir };
         let deadline = Deadline::after(Duration::from_secs(60));
         eventually("the S3 server listens", deadline, || Ok(TcpStream::connect(&server.address).ok()))?;
         Ok(server)
@@ -54,8 +57,8 @@ impl S3Server {
             ("AWS_ENDPOINT", format!("http://{}", self.address)),
             ("AWS_ALLOW_HTTP", "true".to_owned()),
             ("AWS_REGION", "us-east-1".to_owned()),
-            ("AWS_ACCESS_KEY_ID", S3_ACCESS.to_owned()),
-            ("AWS_SECRET_ACCESS_KEY", S3_SECRET.to_owned()),
+            ("AWS_ACCESS_KEY_ID", S3_ACCESS_KEY.to_owned()),
+            ("AWS_SECRET_ACCESS_KEY", S3_SECRET_KEY.to_owned()),
         ]
     }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use crate::place::{Place, must_not_skip};
+use crate::checkout::{Checkout, must_not_skip};
 
 /// File in the checkout with one line per skipped test: name, tab, reason. `cargo xtask verify` prints and counts them.
 const SKIPPED: &str = "target/skipped.txt";
@@ -20,7 +20,9 @@ pub fn skip(test: &str, reason: impl Display) {
     let reason = format!("{reason:#}");
     assert!(!must_not_skip(), "{test} cannot run: {reason}");
     eprintln!("skipped: {test}: {reason}");
-    if let Err(error) = Place::find().and_then(|place| append(&place.repository().join(SKIPPED), test, &reason)) {
+    if let Err(error) =
+        Checkout::find().and_then(|checkout| append(&checkout.repository().join(SKIPPED), test, &reason))
+    {
         eprintln!("and nobody will hear of it: {error:#}");
     }
 }
@@ -28,8 +30,8 @@ pub fn skip(test: &str, reason: impl Display) {
 /// Appends the line in a single write, so that concurrent test binaries do not interleave their output.
 fn append(path: &Path, test: &str, reason: &str) -> Result<()> {
     let line = format!("{test}\t{}\n", reason.split_whitespace().collect::<Vec<_>>().join(" "));
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
+    if let Some(dir) = path.parent() {
+        fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     }
     let file = OpenOptions::new().create(true).append(true).open(path);
     let written = file.and_then(|mut file| file.write_all(line.as_bytes()));
@@ -43,9 +45,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_many_tests_at_once_stay_whole() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("not/yet/there.txt");
+    fn concurrent_appends_do_not_interleave() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("not/yet/there.txt");
         thread::scope(|scope| {
             for number in 0..8 {
                 let path = &path;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-const BETWEEN_LOOKS: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The point in time at which a wait fails.
 #[derive(Clone, Copy, Debug)]
@@ -16,13 +16,13 @@ pub struct Deadline(Instant);
 
 impl Deadline {
     #[must_use]
-    pub fn after(time: Duration) -> Self {
-        Self(Instant::now() + time)
+    pub fn after(timeout: Duration) -> Self {
+        Self(Instant::now() + timeout)
     }
 
     /// Returns the earlier of two deadlines.
     #[must_use]
-    pub fn or(self, other: Self) -> Self {
+    pub fn min(self, other: Self) -> Self {
         Self(self.0.min(other.0))
     }
 
@@ -32,24 +32,24 @@ impl Deadline {
     }
 }
 
-/// Polls `look` until it returns a value. Errors are retried, because requests can fail while a cluster is changing.
+/// Polls `poll` until it returns a value. Errors are retried, because requests can fail while a cluster is changing.
 ///
 /// # Errors
 /// If the deadline passes first. Includes the last poll's error, if any.
-pub fn eventually<T>(what: &str, deadline: Deadline, mut look: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+pub fn eventually<T>(description: &str, deadline: Deadline, mut poll: impl FnMut() -> Result<Option<T>>) -> Result<T> {
     loop {
-        let seen = look();
-        if let Ok(Some(seen)) = seen {
-            return Ok(seen);
+        let result = poll();
+        if let Ok(Some(result)) = result {
+            return Ok(result);
         }
         if deadline.has_passed() {
-            let mut complaint = format!("in vain waited until {what}");
-            if let Err(error) = seen {
-                let _always_fits = write!(complaint, "; the last look failed: {error:#}");
+            let mut message = format!("in vain waited until {description}");
+            if let Err(error) = result {
+                let _infallible = write!(message, "; the last look failed: {error:#}");
             }
-            bail!(complaint);
+            bail!(message);
         }
-        sleep(BETWEEN_LOOKS);
+        sleep(POLL_INTERVAL);
     }
 }
 
@@ -60,17 +60,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_comes_later_is_waited_for() {
-        let mut looks = 0;
-        let seen = eventually("the third look", Deadline::after(Duration::from_secs(60)), || {
-            looks += 1;
-            Ok((looks == 3).then_some(looks))
+    fn polls_until_the_condition_holds() {
+        let mut polls = 0;
+        let result = eventually("the third look", Deadline::after(Duration::from_secs(60)), || {
+            polls += 1;
+            Ok((polls == 3).then_some(polls))
         });
-        assert_eq!(seen.unwrap(), 3);
+        assert_eq!(result.unwrap(), 3);
     }
 
     #[test]
-    fn what_never_comes_is_named_with_the_last_error() {
+    fn timeout_error_includes_the_last_failure() {
         let waited =
             eventually("pigs fly", Deadline::after(Duration::ZERO), || Err::<Option<()>, _>(anyhow!("no wings")));
         let error = waited.unwrap_err().to_string();

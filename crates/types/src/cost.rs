@@ -33,11 +33,11 @@ pub struct UnitCosts {
     pub format: u32,
     /// Number of updates so far.
     pub revision: u64,
-    pub units: BTreeMap<Digest, KeptCost>,
+    pub units: BTreeMap<Digest, StoredCost>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct KeptCost {
+pub struct StoredCost {
     #[serde(flatten)]
     pub cost: UnitCost,
     /// The revision in which the unit last ran.
@@ -55,21 +55,21 @@ impl UnitCosts {
     /// Maximum number of units (about 1.5 MB of JSON). The least recently run are evicted.
     pub const MAX_UNITS: usize = 10_000;
 
-    /// Moves the costs of units that have ever run out of `fresh` and adds them. The rest stay in `fresh` until their
+    /// Moves the costs of units that have ever run out of `unreported` and adds them. The rest stay in `unreported` until their
     /// unit first runs.
-    pub fn add(&mut self, fresh: &mut BTreeMap<Digest, UnitCost>) {
+    pub fn add(&mut self, unreported: &mut BTreeMap<Digest, UnitCost>) {
         self.revision += 1;
-        fresh.retain(|unit, cost| {
+        unreported.retain(|unit, cost| {
             let last_ran = self.revision;
             match self.units.entry(*unit) {
-                Entry::Occupied(mut kept) => {
-                    let kept = kept.get_mut();
-                    kept.cost.add(*cost);
-                    kept.last_ran = if cost.ran > 0 { last_ran } else { kept.last_ran };
+                Entry::Occupied(mut stored) => {
+                    let stored = stored.get_mut();
+                    stored.cost.add(*cost);
+                    stored.last_ran = if cost.ran > 0 { last_ran } else { stored.last_ran };
                     false
                 }
-                Entry::Vacant(place) if cost.ran > 0 => {
-                    place.insert(KeptCost { cost: *cost, last_ran });
+                Entry::Vacant(entry) if cost.ran > 0 => {
+                    entry.insert(StoredCost { cost: *cost, last_ran });
                     false
                 }
                 Entry::Vacant(_) => true,
@@ -77,7 +77,7 @@ impl UnitCosts {
         });
         if let Some(surplus) = self.units.len().checked_sub(Self::MAX_UNITS).filter(|surplus| *surplus > 0) {
             let mut by_age: Vec<_> =
-                self.units.iter().map(|(unit, kept)| (kept.last_ran, kept.cost.ran, *unit)).collect();
+                self.units.iter().map(|(unit, stored)| (stored.last_ran, stored.cost.ran, *unit)).collect();
             by_age.sort_unstable();
             for (_, _, unit) in &by_age[..surplus] {
                 self.units.remove(unit);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_a_unit_count_from_the_first_one_although_it_ran_later_and_elsewhere() {
+    fn counts_files_scanned_before_a_unit_first_ran() {
         let mut costs = UnitCosts::default();
         let mut idle = BTreeMap::from([(unit(1), cost(1000, 0)), (unit(2), cost(1000, 0))]);
         costs.add(&mut idle);
@@ -109,14 +109,14 @@ mod tests {
         costs.add(&mut other);
         assert!(other.is_empty());
         costs.add(&mut idle);
-        assert_eq!(costs.units[&unit(1)], KeptCost { cost: cost(1050, 3), last_ran: 2 });
+        assert_eq!(costs.units[&unit(1)], StoredCost { cost: cost(1050, 3), last_ran: 2 });
         assert_eq!(idle.keys().collect::<Vec<_>>(), [&unit(2)]);
         let json = serde_json::to_vec(&costs).unwrap();
         assert_eq!(serde_json::from_slice::<UnitCosts>(&json).unwrap(), costs);
     }
 
     #[test]
-    fn units_that_ran_longest_ago_make_room() {
+    fn evicts_least_recently_run_units() {
         let mut costs = UnitCosts::default();
         costs.add(&mut BTreeMap::from([(unit(0), cost(9, 9))]));
         costs.add(&mut (1..=UnitCosts::MAX_UNITS).map(|number| (unit(number), cost(1, 1))).collect());

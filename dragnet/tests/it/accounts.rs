@@ -37,25 +37,25 @@ impl Program {
     }
 }
 
-fn mode(folder: &Path) -> u32 {
-    fs::metadata(folder).unwrap().permissions().mode() & 0o777
+fn mode(dir: &Path) -> u32 {
+    fs::metadata(dir).unwrap().permissions().mode() & 0o777
 }
 
 #[test]
-fn another_account_is_refused_until_its_group_is_let_in() {
+fn other_user_is_rejected_until_its_group_is_allowed() {
     if !geteuid().is_root() {
         return testcluster::skip("accounts::another_account_is_refused_until_its_group_is_let_in", "needs root");
     }
     let mut cluster = Cluster::start();
     assert_eq!(mode(&cluster.data()), 0o700);
     let program = Program::copy();
-    let files = cluster.folder("files", &[("a.txt", "hello")]);
+    let files = cluster.write_dir("files", &[("a.txt", "hello")]);
     cluster.ok(&["corpus", "add", "some", files.to_str().unwrap()]);
 
     for args in [&["corpus", "list"][..], &["corpus", "remove", "some"], &["status"], &["cluster", "snapshot"]] {
-        let refused = program.run_as_nobody(&cluster, args);
-        assert_eq!(refused.status.code(), Some(1), "{args:?}");
-        let text = stderr(&refused);
+        let rejected = program.run_as_nobody(&cluster, args);
+        assert_eq!(rejected.status.code(), Some(1), "{args:?}");
+        let text = stderr(&rejected);
         assert!(
             text.contains("nobody may not use it") && text.contains("dragnet up --group GROUP"),
             "{args:?}: {text}"

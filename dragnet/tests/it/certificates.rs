@@ -14,21 +14,21 @@ use crate::cluster::{dragnet, free_port, stderr, stdout, wait_for};
 
 /// An orchestrator, and certificates for `boss` (admin), `cora` and `anna` (curator and analyst of tenant `red`) and
 /// `bert` (curator of tenant `blue`).
-struct Secured {
+struct SecuredCluster {
     _dir: TempDir,
     root: PathBuf,
     address: String,
     processes: Vec<Child>,
 }
 
-impl Secured {
+impl SecuredCluster {
     fn start(access: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let (root, address) = (dir.path().canonicalize().unwrap(), format!("127.0.0.1:{}", free_port(1)));
         let mut cluster = Self { _dir: dir, root, address, processes: Vec::new() };
         cluster.ok("identity authority ca");
-        for holder in ["member one", "admin boss", "curator cora --tenant red", "analyst anna --tenant red"] {
-            cluster.issue(holder);
+        for subject in ["member one", "admin boss", "curator cora --tenant red", "analyst anna --tenant red"] {
+            cluster.issue(subject);
         }
         cluster.issue("curator bert --tenant blue");
         cluster.write("text.yar", "rule text { strings: $a = \"marker\" condition: $a }");
@@ -50,8 +50,8 @@ impl Secured {
         self.spawn(&format!("scan-worker --orchestrators {address} --scanners 1 --identity {name} --name {name}"));
     }
 
-    fn issue(&self, holder: &str) {
-        self.ok(&format!("identity issue {holder} --authority ca --out {}", holder.split(' ').nth(1).unwrap()));
+    fn issue(&self, subject: &str) {
+        self.ok(&format!("identity issue {subject} --authority ca --out {}", subject.split(' ').nth(1).unwrap()));
     }
 
     fn spawn(&mut self, line: &str) {
@@ -98,7 +98,7 @@ impl Secured {
     }
 
     /// Returns the names of the files with findings, sorted.
-    fn found(&self, arguments: &str) -> Vec<String> {
+    fn matched_files(&self, arguments: &str) -> Vec<String> {
         let paths = self.column(&format!("findings --through-leader {arguments}"), "/path");
         let mut names: Vec<_> =
             paths.iter().map(|it| it.as_str().unwrap().rsplit('/').next().unwrap().into()).collect();
@@ -107,7 +107,7 @@ impl Secured {
     }
 }
 
-impl Drop for Secured {
+impl Drop for SecuredCluster {
     fn drop(&mut self) {
         self.stop();
     }
@@ -117,13 +117,13 @@ const STRICT: &str = "--access strict --identity one";
 
 #[test]
 fn worker_does_not_follow_a_link_out_of_the_approved_location() {
-    let mut cluster = Secured::start(STRICT);
+    let mut cluster = SecuredCluster::start(STRICT);
     cluster.start_worker("main", "");
     cluster.write("approved/mine/first", "marker");
     cluster.ok("approval add approved --identity cora");
     cluster.ok("corpus add mine approved/mine --list-every 100ms --identity anna");
     cluster.ok("rules push text.yar --identity anna");
-    wait_for("the file is found", || cluster.found("--identity anna") == ["first"]);
+    wait_for("the file is found", || cluster.matched_files("--identity anna") == ["first"]);
     let stored = format!("scan --on-cluster --stored {}/approved/mine/first --identity anna", cluster.root.display());
     assert!(cluster.ok(&stored).contains("text"));
 
@@ -131,13 +131,13 @@ fn worker_does_not_follow_a_link_out_of_the_approved_location() {
     cluster.write("outside/secret", "marker");
     symlink("../outside", cluster.root.join("approved/mine")).unwrap();
     wait_for("the listing fails", || cluster.ok("corpus show mine --identity anna").contains("approved location"));
-    assert_eq!(cluster.found("--identity anna"), ["first"]);
+    assert_eq!(cluster.matched_files("--identity anna"), ["first"]);
     cluster.fails(&stored, "first");
 }
 
 #[test]
 fn revoked_approval_suspends_a_corpus_until_it_is_renewed() {
-    let mut cluster = Secured::start(STRICT);
+    let mut cluster = SecuredCluster::start(STRICT);
     cluster.start_worker("main", "");
     cluster.write("approved/mine/first", "marker");
     cluster.fails("corpus add mine approved/mine --identity anna", "not in an approved location");
@@ -146,7 +146,7 @@ fn revoked_approval_suspends_a_corpus_until_it_is_renewed() {
     cluster.ok("corpus add mine approved/mine --list-every 100ms --identity anna");
     cluster.fails("corpus remove official --identity anna", "added by a curator");
     cluster.ok("rules push text.yar --identity anna");
-    let found = |corpus: &str| cluster.found(&format!("--corpus {corpus} --identity anna"));
+    let found = |corpus: &str| cluster.matched_files(&format!("--corpus {corpus} --identity anna"));
     wait_for("the file is found", || found("mine") == ["first"]);
     assert_eq!(cluster.column("approval list --identity anna", "/used_by"), [json!(["mine"])]);
     assert_eq!(cluster.ok("approval list --json --identity bert"), "");
@@ -168,8 +168,8 @@ fn revoked_approval_suspends_a_corpus_until_it_is_renewed() {
 }
 
 #[test]
-fn corpora_from_before_certificates_approve_their_locations() {
-    let mut cluster = Secured::start("");
+fn corpora_added_before_mtls_approve_their_locations() {
+    let mut cluster = SecuredCluster::start("");
     cluster.write("approved/mine/first", "marker");
     cluster.ok("corpus add official approved --tenant red");
     cluster.stop();
@@ -181,8 +181,8 @@ fn corpora_from_before_certificates_approve_their_locations() {
 }
 
 #[test]
-fn worker_of_one_tenant_leaves_other_tenants_to_other_workers() {
-    let mut cluster = Secured::start(STRICT);
+fn tenant_scoped_worker_scans_only_its_tenant() {
+    let mut cluster = SecuredCluster::start(STRICT);
     for (curator, tenant) in [("bert", "blue"), ("cora", "red")] {
         cluster.write(&format!("{tenant}/of-{tenant}"), "marker");
         cluster.ok(&format!("corpus add files {tenant} --identity {curator}"));
@@ -190,12 +190,12 @@ fn worker_of_one_tenant_leaves_other_tenants_to_other_workers() {
     }
     cluster.start_worker("redpool", "--tenant red");
     // Blue's listing has been due for longer, so it would have been assigned first.
-    wait_for("red's file is found", || cluster.found("--identity cora") == ["of-red"]);
+    wait_for("red's file is found", || cluster.matched_files("--identity cora") == ["of-red"]);
     assert_eq!(cluster.column("corpus list --identity bert", "/last_listed_at_ms"), [Value::Null]);
     assert!(cluster.ok("hunt list --tenant blue --identity boss").contains("no worker is connected"));
     assert!(cluster.ok("scan --on-cluster red/of-red --identity cora").contains("text"));
     cluster.fails("scan --on-cluster blue/of-blue --identity bert", "no worker is connected");
 
     cluster.start_worker("shared", "");
-    wait_for("blue's file is found", || cluster.found("--identity bert") == ["of-blue"]);
+    wait_for("blue's file is found", || cluster.matched_files("--identity bert") == ["of-blue"]);
 }

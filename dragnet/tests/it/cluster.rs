@@ -15,7 +15,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 /// Timeout for waits. Long enough for a busy 2-core machine, and reached only on failure.
-const DEADLINE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_dragnet");
 
@@ -69,18 +69,18 @@ impl Cluster {
         self.up.as_ref().unwrap().id()
     }
 
-    pub(crate) fn up_says(&self) -> String {
+    pub(crate) fn up_output(&self) -> String {
         fs::read_to_string(self.dir.path().join("up.out")).unwrap()
     }
 
     /// Creates a subdirectory of the test directory with the given files.
-    pub(crate) fn folder(&self, name: &str, files: &[(&str, &str)]) -> PathBuf {
-        let folder = self.dir.path().join(name);
-        fs::create_dir_all(&folder).unwrap();
+    pub(crate) fn write_dir(&self, name: &str, files: &[(&str, &str)]) -> PathBuf {
+        let dir = self.dir.path().join(name);
+        fs::create_dir_all(&dir).unwrap();
         for (name, text) in files {
-            fs::write(folder.join(name), text).unwrap();
+            fs::write(dir.join(name), text).unwrap();
         }
-        folder
+        dir
     }
 
     /// Runs a command against the cluster.
@@ -156,15 +156,15 @@ pub(crate) fn stderr(output: &Output) -> String {
 }
 
 /// Waits for a condition, and panics on timeout.
-pub(crate) fn wait_for(what: &str, condition: impl FnMut() -> bool) {
-    assert!(comes_true(condition), "not within {DEADLINE:?}: {what}");
+pub(crate) fn wait_for(description: &str, condition: impl FnMut() -> bool) {
+    assert!(poll_until(condition), "not within {TIMEOUT:?}: {description}");
 }
 
 /// Waits for a condition, and returns `false` on timeout so that the caller can add diagnostics.
-pub(crate) fn comes_true(mut condition: impl FnMut() -> bool) -> bool {
+pub(crate) fn poll_until(mut condition: impl FnMut() -> bool) -> bool {
     let started = SystemTime::now();
     while !condition() {
-        if started.elapsed().unwrap_or_default() > DEADLINE {
+        if started.elapsed().unwrap_or_default() > TIMEOUT {
             return false;
         }
         sleep(Duration::from_millis(50));
@@ -191,7 +191,7 @@ pub(crate) fn is_alive(pid: u32) -> bool {
 }
 
 /// Returns the processes whose command line contains the path.
-pub(crate) fn processes_of(path: &Path) -> Vec<u32> {
+pub(crate) fn processes_using(path: &Path) -> Vec<u32> {
     let own = std::process::id();
     let pids = fs::read_dir("/proc").unwrap().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok());
     let named = |pid: &u32| {

@@ -14,45 +14,45 @@ use tempfile::TempDir;
 
 use crate::cluster::{dragnet, stderr, stdout, wait_for};
 
-struct World {
-    folder: TempDir,
+struct Fixture {
+    dir: TempDir,
     url: String,
 }
 
-impl World {
+impl Fixture {
     fn new() -> Self {
-        let folder = TempDir::new().unwrap();
-        let url = format!("file://{}/facts", folder.path().display());
-        Self { folder, url }
+        let dir = TempDir::new().unwrap();
+        let url = format!("file://{}/facts", dir.path().display());
+        Self { dir, url }
     }
 
-    fn build(&self, rows: &str, more: &[&str]) -> Output {
+    fn build(&self, rows: &str, extra_args: &[&str]) -> Output {
         let source = self.write("rows.csv", rows);
         let arguments = ["dataset", "build", "--from", &source, "--key", "key", "--value", "value", "--to", &self.url];
-        dragnet(&[&arguments[..], more].concat()).output().unwrap()
+        dragnet(&[&arguments[..], extra_args].concat()).output().unwrap()
     }
 
-    fn run(&self, command: &str, more: &[&str]) -> Output {
-        dragnet(&[&["dataset", command, &self.url], more].concat()).output().unwrap()
+    fn run(&self, command: &str, extra_args: &[&str]) -> Output {
+        dragnet(&[&["dataset", command, &self.url], extra_args].concat()).output().unwrap()
     }
 
     /// Runs a command with `--json` and returns the parsed objects.
-    fn json(&self, command: &str, more: &[&str]) -> Vec<Value> {
-        objects(&self.run(command, &[more, &["--json"]].concat()))
+    fn json(&self, command: &str, extra_args: &[&str]) -> Vec<Value> {
+        objects(&self.run(command, &[extra_args, &["--json"]].concat()))
     }
 
     /// Writes a file next to the dataset and returns its path.
     fn write(&self, name: &str, text: &str) -> String {
-        let path = self.folder.path().join(name);
+        let path = self.dir.path().join(name);
         fs::write(&path, text).unwrap();
         path.to_str().unwrap().to_owned()
     }
 
     /// Flips the first bit of the data file of a single-shard version. Returns the file's path.
-    fn damage(&self, version: &str) -> PathBuf {
-        let shard = self.folder.path().join(format!("facts/versions/{version}/shard-0000"));
+    fn corrupt(&self, version: &str) -> PathBuf {
+        let shard = self.dir.path().join(format!("facts/versions/{version}/shard-0000"));
         let files = fs::read_dir(&shard).unwrap().map(|entry| entry.unwrap().path());
-        let file = files.into_iter().find(|path| path.extension().is_some_and(|ending| ending == "sst")).unwrap();
+        let file = files.into_iter().find(|path| path.extension().is_some_and(|extension| extension == "sst")).unwrap();
         let mut bytes = fs::read(&file).unwrap();
         bytes[0] ^= 1;
         fs::write(&file, bytes).unwrap();
@@ -61,25 +61,25 @@ impl World {
 }
 
 /// A running build that is blocked on reading its first row from a FIFO.
-struct Waiting {
+struct BlockedBuild {
     process: Child,
     pipe: File,
     log: PathBuf,
 }
 
-impl Waiting {
-    fn start(world: &World) -> Self {
-        let (rows, log) = (world.folder.path().join("pipe.csv"), world.folder.path().join("build.log"));
+impl BlockedBuild {
+    fn start(fixture: &Fixture) -> Self {
+        let (rows, log) = (fixture.dir.path().join("pipe.csv"), fixture.dir.path().join("build.log"));
         assert!(Command::new("mkfifo").arg(&rows).status().unwrap().success());
         // Opening for both reading and writing does not block.
         let pipe = File::options().read(true).write(true).open(&rows).unwrap();
         let from = rows.to_str().unwrap();
-        let arguments = ["dataset", "build", "--from", from, "--key", "key", "--value", "value", "--to", &world.url];
+        let arguments = ["dataset", "build", "--from", from, "--key", "key", "--value", "value", "--to", &fixture.url];
         let mut command = dragnet(&arguments);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log).unwrap());
-        let waiting = Self { process: command.spawn().unwrap(), pipe, log };
-        wait_for("the build has a folder", || !folders_of_builds(world).is_empty());
-        waiting
+        let build = Self { process: command.spawn().unwrap(), pipe, log };
+        wait_for("the build has a folder", || !build_dirs(fixture).is_empty());
+        build
     }
 
     fn signal(&self, signal: Signal) {
@@ -87,8 +87,8 @@ impl Waiting {
     }
 }
 
-fn folders_of_builds(world: &World) -> Vec<PathBuf> {
-    let entries = fs::read_dir(world.folder.path().join("facts")).into_iter().flatten();
+fn build_dirs(fixture: &Fixture) -> Vec<PathBuf> {
+    let entries = fs::read_dir(fixture.dir.path().join("facts")).into_iter().flatten();
     let paths = entries.map(|entry| entry.unwrap().path());
     paths.filter(|path| path.file_name().unwrap().to_str().unwrap().starts_with(".build-")).collect()
 }
@@ -100,14 +100,14 @@ struct Server {
 }
 
 impl Server {
-    fn start(world: &World, password_file: &str) -> Self {
-        let folder = world.folder.path();
-        let (ports, log) = (folder.join("ports"), folder.join("server.log"));
+    fn start(fixture: &Fixture, password_file: &str) -> Self {
+        let dir = fixture.dir.path();
+        let (ports, log) = (dir.join("ports"), dir.join("server.log"));
         let out = File::create(&log).unwrap();
         let mut command = dragnet(&["kv-server"]);
-        command.args(["--dataset", &world.url, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]);
+        command.args(["--dataset", &fixture.url, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]);
         command.args(["--poll", "50ms", "--retry-failed", "1h", "--disk-reserve", "1", "--threads", "1"]);
-        command.args(["--password-file", password_file]).arg("--data-dir").arg(folder.join("data"));
+        command.args(["--password-file", password_file]).arg("--data-dir").arg(dir.join("data"));
         command.arg("--port-file").arg(&ports);
         command.stdin(Stdio::null()).stdout(out.try_clone().unwrap()).stderr(out);
         let mut server = Self { process: command.spawn().unwrap(), address: String::new() };
@@ -136,40 +136,40 @@ fn objects(output: &Output) -> Vec<Value> {
 }
 
 #[test]
-fn a_dataset_is_built_shown_looked_up_verified_pinned_and_rolled_back() {
-    let world = World::new();
-    let first = &objects(&world.build("key,value\na,1\nb,2\n", &["--shards", "2", "--json"]))[0];
+fn build_show_get_verify_pin_and_rollback() {
+    let fixture = Fixture::new();
+    let first = &objects(&fixture.build("key,value\na,1\nb,2\n", &["--shards", "2", "--json"]))[0];
     assert_eq!((&first["keys"], &first["shards"], &first["announced"]), (&2.into(), &2.into(), &true.into()));
-    let second = world.build("key,value\na,one\n", &[]);
+    let second = fixture.build("key,value\na,one\n", &[]);
     assert!(second.status.success() && stdout(&second).contains("it is announced"), "{}", stderr(&second));
 
-    let versions = world.json("list", &[]);
+    let versions = fixture.json("list", &[]);
     assert_eq!(versions[1]["version"], first["version"], "newest first");
     let (old, new) = (first["version"].as_str().unwrap(), versions[0]["version"].as_str().unwrap());
     assert_eq!((&versions[0]["target"], &versions[1]["state"]), (&true.into(), &"previous".into()));
-    assert!(stdout(&world.run("list", &[])).contains("VERSION"));
+    assert!(stdout(&fixture.run("list", &[])).contains("VERSION"));
 
-    assert_eq!(stdout(&world.run("get", &["a"])), "one\n");
-    assert_eq!(stdout(&world.run("get", &["b", "--version", old])), "2\n");
-    assert_eq!(world.json("get", &["a"])[0]["value"], "one");
-    let missing = world.run("get", &["none"]);
+    assert_eq!(stdout(&fixture.run("get", &["a"])), "one\n");
+    assert_eq!(stdout(&fixture.run("get", &["b", "--version", old])), "2\n");
+    assert_eq!(fixture.json("get", &["a"])[0]["value"], "one");
+    let missing = fixture.run("get", &["none"]);
     assert!(!missing.status.success() && stderr(&missing).contains("has no key \"none\""), "{}", stderr(&missing));
 
-    assert!(stdout(&world.run("verify", &[])).contains("is whole: 1 key,"));
-    assert_eq!(world.json("verify", &["--version", old])[0]["keys"], 2);
-    assert!(stdout(&world.run("show", &[])).contains(&format!("version      {new} (announced)")));
-    assert_eq!(world.json("show", &["--version", old])[0]["manifest"]["version"], old);
+    assert!(stdout(&fixture.run("verify", &[])).contains("is whole: 1 key,"));
+    assert_eq!(fixture.json("verify", &["--version", old])[0]["keys"], 2);
+    assert!(stdout(&fixture.run("show", &[])).contains(&format!("version      {new} (announced)")));
+    assert_eq!(fixture.json("show", &["--version", old])[0]["manifest"]["version"], old);
 
-    assert_eq!(world.json("pin", &[old])[0]["bad"], Value::Null);
-    assert_eq!(stdout(&world.run("get", &["a"])), "1\n", "what is pinned is what is served");
-    let refused = world.run("rollback", &[]);
-    assert!(!refused.status.success() && stderr(&refused).contains("is pinned"), "{}", stderr(&refused));
-    assert_eq!(world.json("unpin", &[])[0]["target"], new);
-    assert_eq!(world.json("rollback", &["--reason", "wrong"])[0]["announced"], old);
-    assert!(stdout(&world.run("list", &[])).contains("bad: wrong"));
-    let refused = world.run("announce", &[new]);
-    assert!(stderr(&refused).contains("marked bad (wrong); pin it"), "{}", stderr(&refused));
-    assert!(stdout(&world.run("pin", &[new])).contains("it is marked bad, mind you: wrong"));
+    assert_eq!(fixture.json("pin", &[old])[0]["bad"], Value::Null);
+    assert_eq!(stdout(&fixture.run("get", &["a"])), "1\n", "what is pinned is what is served");
+    let rejected = fixture.run("rollback", &[]);
+    assert!(!rejected.status.success() && stderr(&rejected).contains("is pinned"), "{}", stderr(&rejected));
+    assert_eq!(fixture.json("unpin", &[])[0]["target"], new);
+    assert_eq!(fixture.json("rollback", &["--reason", "wrong"])[0]["announced"], old);
+    assert!(stdout(&fixture.run("list", &[])).contains("bad: wrong"));
+    let rejected = fixture.run("announce", &[new]);
+    assert!(stderr(&rejected).contains("marked bad (wrong); pin it"), "{}", stderr(&rejected));
+    assert!(stdout(&fixture.run("pin", &[new])).contains("it is marked bad, mind you: wrong"));
 }
 
 /// Returns a process's peak memory in bytes, or `None` if it has exited.
@@ -182,12 +182,12 @@ fn peak(process: u32) -> Option<u64> {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_build_stays_within_its_memory_whatever_the_size_of_its_source() {
+fn build_stays_within_its_memory_limit() {
     const MEMORY: u64 = 32 << 20;
     /// Memory for the program, thread stacks, RocksDB and the allocator. Most of it is needed even for a single row.
     const OVERHEAD: u64 = 48 << 20;
-    let world = World::new();
-    let source = world.folder.path().join("rows.csv");
+    let fixture = Fixture::new();
+    let source = fixture.dir.path().join("rows.csv");
     let mut out = std::io::BufWriter::new(File::create(&source).unwrap());
     let value = "0123456789abcdef".repeat(12);
     writeln!(out, "key,value").unwrap();
@@ -199,118 +199,118 @@ fn a_build_stays_within_its_memory_whatever_the_size_of_its_source() {
     drop(out);
     assert!(source.metadata().unwrap().len() > 10 * MEMORY);
     let from = source.to_str().unwrap();
-    let arguments = ["dataset", "build", "--from", from, "--key", "key", "--value", "value", "--to", &world.url];
+    let arguments = ["dataset", "build", "--from", from, "--key", "key", "--value", "value", "--to", &fixture.url];
     let mut command = dragnet(&[&arguments[..], &["--memory", "32MiB", "--shards", "2", "--json"]].concat());
     let mut build = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut most = 0;
+    let mut max_rss = 0;
     wait_for("the build ends", || {
-        most = peak(build.id()).unwrap_or(0).max(most);
+        max_rss = peak(build.id()).unwrap_or(0).max(max_rss);
         build.try_wait().unwrap().is_some()
     });
     let output = build.wait_with_output().unwrap();
     assert_eq!(objects(&output)[0]["keys"], 1_600_000);
-    assert!(most > MEMORY / 4 && most < MEMORY + OVERHEAD, "{} MiB", most >> 20);
+    assert!(max_rss > MEMORY / 4 && max_rss < MEMORY + OVERHEAD, "{} MiB", max_rss >> 20);
 }
 
 #[test]
-fn old_versions_are_shown_and_then_removed() {
-    let world = World::new();
+fn prune_removes_old_versions() {
+    let fixture = Fixture::new();
     let versions: Vec<_> = (0..5)
-        .map(|value| objects(&world.build(&format!("key,value\na,{value}\n"), &["--json"]))[0]["version"].clone())
+        .map(|value| objects(&fixture.build(&format!("key,value\na,{value}\n"), &["--json"]))[0]["version"].clone())
         .collect();
-    world.run("pin", &[versions[1].as_str().unwrap()]);
-    let shown = world.run("prune", &["--keep", "1", "--dry-run"]);
+    fixture.run("pin", &[versions[1].as_str().unwrap()]);
+    let shown = fixture.run("prune", &["--keep", "1", "--dry-run"]);
     let text = stdout(&shown);
     assert!(text.contains("VERSION") && text.contains("2 versions of") && text.contains("would be removed"), "{text}");
-    assert_eq!(world.json("list", &[]).len(), 5);
+    assert_eq!(fixture.json("list", &[]).len(), 5);
 
-    let removed = world.json("prune", &["--keep", "1"]);
-    let told: Vec<_> = removed.iter().map(|it| (&it["version"], &it["removed"])).collect();
-    assert_eq!(told, [(&versions[0], &true.into()), (&versions[2], &true.into())]);
+    let removed = fixture.json("prune", &["--keep", "1"]);
+    let reported: Vec<_> = removed.iter().map(|it| (&it["version"], &it["removed"])).collect();
+    assert_eq!(reported, [(&versions[0], &true.into()), (&versions[2], &true.into())]);
     assert!(removed[0]["bytes"].as_u64() > Some(100), "{removed:?}");
-    let left: Vec<_> = world.json("list", &[]).iter().map(|it| it["version"].clone()).collect();
+    let left: Vec<_> = fixture.json("list", &[]).iter().map(|it| it["version"].clone()).collect();
     assert_eq!(left, [versions[4].clone(), versions[3].clone(), versions[1].clone()], "pinned, before it, announced");
-    assert!(stdout(&world.run("prune", &["--keep", "1"])).contains("nothing to remove"));
-    assert!(!world.run("prune", &[]).status.success(), "how many stay is for people to say");
-    world.run("unpin", &[]);
-    assert_eq!(world.json("rollback", &[])[0]["announced"], versions[3]);
+    assert!(stdout(&fixture.run("prune", &["--keep", "1"])).contains("nothing to remove"));
+    assert!(!fixture.run("prune", &[]).status.success(), "how many stay is for people to say");
+    fixture.run("unpin", &[]);
+    assert_eq!(fixture.json("rollback", &[])[0]["announced"], versions[3]);
 }
 
 #[test]
-fn a_build_that_is_told_to_end_leaves_nothing_behind() {
+fn interrupted_build_cleans_up() {
     // Under `nohup`, SIGHUP must stay ignored.
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap_or("0").trim();
-    let hears_hangup = u64::from_str_radix(ignored, 16).unwrap() & 1 == 0;
-    for signal in [Signal::INT, Signal::TERM].into_iter().chain(hears_hangup.then_some(Signal::HUP)) {
-        let world = World::new();
-        let mut build = Waiting::start(&world);
+    let handles_hangup = u64::from_str_radix(ignored, 16).unwrap() & 1 == 0;
+    for signal in [Signal::INT, Signal::TERM].into_iter().chain(handles_hangup.then_some(Signal::HUP)) {
+        let fixture = Fixture::new();
+        let mut build = BlockedBuild::start(&fixture);
         build.signal(signal);
-        let told = || fs::read_to_string(&build.log).unwrap().contains("interrupted; nothing was published");
-        wait_for("the build says that it ends", || told() || build.process.try_wait().unwrap().is_some());
+        let reported = || fs::read_to_string(&build.log).unwrap().contains("interrupted; nothing was published");
+        wait_for("the build says that it ends", || reported() || build.process.try_wait().unwrap().is_some());
         drop(build.pipe);
         assert_eq!(build.process.wait().unwrap().code(), Some(1), "{signal:?}");
-        assert_eq!(folders_of_builds(&world), Vec::<PathBuf>::new(), "{signal:?}");
+        assert_eq!(build_dirs(&fixture), Vec::<PathBuf>::new(), "{signal:?}");
     }
 }
 
 #[test]
-fn what_a_build_cannot_take_back_is_named() {
-    let world = World::new();
-    let builds = world.folder.path().join("facts/builds/a");
+fn failed_cleanup_lists_the_leftover_objects() {
+    let fixture = Fixture::new();
+    let builds = fixture.dir.path().join("facts/builds/a");
     fs::create_dir_all(&builds).unwrap();
     // A file in place of the directory makes both writing and cleanup fail.
     fs::write(builds.join("shard-0000"), "").unwrap();
-    let output = world.build("key,value\na,1\n", &["--build-id", "a", "--part", "0"]);
+    let output = fixture.build("key,value\na,1\n", &["--build-id", "a", "--part", "0"]);
     assert_eq!(output.status.code(), Some(1));
     let text = stderr(&output);
     assert!(text.contains("stay in the dataset's storage") && text.contains("builds/a/shard-0000/"), "{text}");
 }
 
 #[test]
-fn what_a_killed_build_left_is_removed_once_it_is_old() {
-    let world = World::new();
-    world.build("key,value\na,1\n", &[]);
-    let mut build = Waiting::start(&world);
+fn prune_removes_stale_directories_of_killed_builds() {
+    let fixture = Fixture::new();
+    fixture.build("key,value\na,1\n", &[]);
+    let mut build = BlockedBuild::start(&fixture);
     build.signal(Signal::KILL);
     build.process.wait().unwrap();
-    assert!(stdout(&world.run("prune", &["--keep", "1"])).contains("nothing to remove"), "it might be running");
-    let folders = folders_of_builds(&world);
+    assert!(stdout(&fixture.run("prune", &["--keep", "1"])).contains("nothing to remove"), "it might be running");
+    let dirs = build_dirs(&fixture);
     let long_ago = SystemTime::now() - Duration::from_secs(8 * 24 * 3600);
-    File::open(&folders[0]).unwrap().set_modified(long_ago).unwrap();
-    let name = folders[0].file_name().unwrap().to_str().unwrap();
+    File::open(&dirs[0]).unwrap().set_modified(long_ago).unwrap();
+    let name = dirs[0].file_name().unwrap().to_str().unwrap();
 
-    let shown = stdout(&world.run("prune", &["--keep", "1", "--dry-run"]));
-    assert!(shown.contains(name) && shown.contains("0 versions and 1 folder of") && folders[0].exists(), "{shown}");
-    let removed = &world.json("prune", &["--keep", "1"])[0];
+    let shown = stdout(&fixture.run("prune", &["--keep", "1", "--dry-run"]));
+    assert!(shown.contains(name) && shown.contains("0 versions and 1 folder of") && dirs[0].exists(), "{shown}");
+    let removed = &fixture.json("prune", &["--keep", "1"])[0];
     assert_eq!((&removed["folder"], &removed["removed"]), (&name.into(), &true.into()), "{removed}");
-    assert_eq!(folders_of_builds(&world), Vec::<PathBuf>::new());
-    assert_eq!(stdout(&world.run("get", &["a"])), "1\n");
+    assert_eq!(build_dirs(&fixture), Vec::<PathBuf>::new());
+    assert_eq!(stdout(&fixture.run("get", &["a"])), "1\n");
 }
 
 #[test]
-fn a_row_that_cannot_be_used_is_named_and_nothing_is_built() {
-    let world = World::new();
-    let output = world.build("key,value\na,1\na,2\n", &[]);
+fn duplicate_key_fails_the_build_and_names_the_rows() {
+    let fixture = Fixture::new();
+    let output = fixture.build("key,value\na,1\na,2\n", &[]);
     assert_eq!(output.status.code(), Some(1));
     let text = stderr(&output);
     assert!(
         text.contains("key a stands in") && text.contains("row 1, and again in") && text.contains("row 2"),
         "{text}"
     );
-    assert!(!world.folder.path().join("facts").exists(), "nor is there a folder of nothing");
+    assert!(!fixture.dir.path().join("facts").exists(), "nor is there a folder of nothing");
     assert_eq!(
-        objects(&world.build("key,value\na,1\na,2\n", &["--on-duplicate", "last", "--json"]))[0]["duplicate_rows"],
+        objects(&fixture.build("key,value\na,1\na,2\n", &["--on-duplicate", "last", "--json"]))[0]["duplicate_rows"],
         1
     );
 }
 
 #[test]
-fn damage_is_told_by_file_and_offset() {
-    let world = World::new();
-    let version = objects(&world.build("key,value\na,1\n", &["--json"]))[0]["version"].as_str().unwrap().to_owned();
-    let file = world.damage(&version);
-    let output = world.run("verify", &[]);
+fn verify_reports_the_corrupt_file_and_offset() {
+    let fixture = Fixture::new();
+    let version = objects(&fixture.build("key,value\na,1\n", &["--json"]))[0]["version"].as_str().unwrap().to_owned();
+    let file = fixture.corrupt(&version);
+    let output = fixture.run("verify", &[]);
     assert_eq!(output.status.code(), Some(1));
     let text = stderr(&output);
     assert!(
@@ -320,69 +320,69 @@ fn damage_is_told_by_file_and_offset() {
 }
 
 #[test]
-fn a_place_without_any_dataset_is_told_from_one_where_nothing_is_announced() {
-    let world = World::new();
-    let output = world.run("show", &[]);
+fn show_distinguishes_missing_from_unannounced_datasets() {
+    let fixture = Fixture::new();
+    let output = fixture.run("show", &[]);
     assert!(stderr(&output).contains("/facts does not exist"), "{}", stderr(&output));
-    fs::create_dir(world.folder.path().join("facts")).expect("showing it did not make it");
-    let output = world.run("show", &[]);
+    fs::create_dir(fixture.dir.path().join("facts")).expect("showing it did not make it");
+    let output = fixture.run("show", &[]);
     assert_eq!(output.status.code(), Some(1), "an address may be misspelt");
     assert!(stdout(&output).contains("there is no dataset here yet. Is the address right?"), "{}", stdout(&output));
-    assert!(world.build("key,value\na,1\n", &["--no-announce"]).status.success());
-    let output = world.run("show", &[]);
+    assert!(fixture.build("key,value\na,1\n", &["--no-announce"]).status.success());
+    let output = fixture.run("show", &[]);
     assert!(output.status.success() && stdout(&output).contains("announced    -"), "{}", stdout(&output));
 }
 
 #[test]
-fn a_server_that_does_not_answer_hides_nothing() {
-    let world = World::new();
-    world.build("key,value\na,1\n", &[]);
+fn show_reports_storage_state_if_the_server_is_unreachable() {
+    let fixture = Fixture::new();
+    fixture.build("key,value\na,1\n", &[]);
     // The listener is dropped at once, so nothing listens on this port.
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let output = world.run("show", &["--server", &format!("127.0.0.1:{port}")]);
+    let output = fixture.run("show", &["--server", &format!("127.0.0.1:{port}")]);
     assert!(output.status.success(), "{}", stderr(&output));
     let text = stdout(&output);
     assert!(text.contains("announced    000001-") && text.contains("failed to ask 127.0.0.1"), "{text}");
 }
 
 #[test]
-fn storage_that_fails_hides_nothing_of_what_a_server_says() {
-    let world = World::new();
-    let built = &objects(&world.build("key,value\na,1\n", &["--json"]))[0];
+fn show_reports_server_state_if_the_storage_fails() {
+    let fixture = Fixture::new();
+    let built = &objects(&fixture.build("key,value\na,1\n", &["--json"]))[0];
     let version = built["version"].as_str().unwrap();
-    let password = world.write("password", "open sesame\n");
-    let server = Server::start(&world, &password);
+    let password = fixture.write("password", "open sesame\n");
+    let server = Server::start(&fixture, &password);
     let logged_in = ["--server", &server.address, "--password-file", &password];
     wait_for("the version is served", || {
-        world.json("show", &logged_in)[0]["server"]["datasets"][0]["serving"].is_string()
+        fixture.json("show", &logged_in)[0]["server"]["datasets"][0]["serving"].is_string()
     });
     let show = |expected: &[&str]| {
-        let output = world.run("show", &logged_in);
+        let output = fixture.run("show", &logged_in);
         let text = stdout(&output);
         assert_eq!((output.status.code(), stderr(&output).as_str()), (Some(1), ""), "{text}");
         let serving = text.lines().any(|line| line.contains("serving") && line.contains(version));
         assert!(serving && expected.iter().all(|expected| text.contains(expected)), "{text}");
     };
     let announced = format!("announced    {version}");
-    let place = world.folder.path().join("facts");
-    let manifest = place.join(format!("versions/{version}/manifest.json"));
+    let location = fixture.dir.path().join("facts");
+    let manifest = location.join(format!("versions/{version}/manifest.json"));
     fs::write(&manifest, "{}").unwrap();
     show(&[&announced, &format!("version      {version} is unusable: the manifest of version")]);
     fs::remove_file(&manifest).unwrap();
     show(&[&announced, &format!("version      {version} is unusable: there is no version")]);
-    fs::write(place.join("announced.json"), "{").unwrap();
+    fs::write(location.join("announced.json"), "{").unwrap();
     show(&["announced    unknown: ", "announced.json is no announcement"]);
-    let output = world.run("show", &[&logged_in[..], &["--version", version, "--json"]].concat());
+    let output = fixture.run("show", &[&logged_in[..], &["--version", version, "--json"]].concat());
     let object: Value = serde_json::from_str(&stdout(&output)).unwrap();
-    let told = |part: &str, text: &str| object[part]["error"].as_str().is_some_and(|error| error.contains(text));
-    assert!(told("announcement", "is no announcement") && told("manifest", "there is no version"), "{object}");
+    let reported = |part: &str, text: &str| object[part]["error"].as_str().is_some_and(|error| error.contains(text));
+    assert!(reported("announcement", "is no announcement") && reported("manifest", "there is no version"), "{object}");
     assert_eq!((output.status.code(), &object["server"]["datasets"][0]["serving"]), (Some(1), &version.into()));
 
     // The endpoint refuses connections, and the storage client would retry for minutes.
     let arguments = ["dataset", "show", "s3://bucket/facts", "--storage-timeout", "200ms"];
-    let mut away = dragnet(&[&arguments[..], &logged_in].concat());
-    away.envs([("AWS_ENDPOINT", "http://127.0.0.1:1"), ("AWS_ALLOW_HTTP", "true"), ("AWS_REGION", "here")]);
-    let output = away.env("AWS_ACCESS_KEY_ID", "a").env("AWS_SECRET_ACCESS_KEY", "b").output().unwrap();
+    let mut unreachable = dragnet(&[&arguments[..], &logged_in].concat());
+    unreachable.envs([("AWS_ENDPOINT", "http://127.0.0.1:1"), ("AWS_ALLOW_HTTP", "true"), ("AWS_REGION", "here")]);
+    let output = unreachable.env("AWS_ACCESS_KEY_ID", "a").env("AWS_SECRET_ACCESS_KEY", "b").output().unwrap();
     let text = stdout(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(text.contains("no answer of the object storage in 200ms"), "{text}");
@@ -390,54 +390,60 @@ fn storage_that_fails_hides_nothing_of_what_a_server_says() {
 }
 
 #[test]
-fn a_server_that_was_told_its_password_says_which_file_of_the_next_version_is_damaged() {
-    let world = World::new();
-    world.build("key,value\na,1\n", &[]);
-    let password = world.write("password", "open sesame\n");
-    let server = Server::start(&world, &password);
+fn authenticated_server_reports_the_corrupt_file_of_the_next_version() {
+    let fixture = Fixture::new();
+    fixture.build("key,value\na,1\n", &[]);
+    let password = fixture.write("password", "open sesame\n");
+    let server = Server::start(&fixture, &password);
     let logged_in = ["--server", &server.address, "--password-file", &password];
-    let state = || world.json("show", &logged_in)[0]["server"]["datasets"][0].clone();
+    let state = || fixture.json("show", &logged_in)[0]["server"]["datasets"][0].clone();
     wait_for("the first version is served", || state()["serving"].is_string());
 
-    let second = &objects(&world.build("key,value\na,2\n", &["--no-announce", "--json"]))[0];
+    let second = &objects(&fixture.build("key,value\na,2\n", &["--no-announce", "--json"]))[0];
     let second = second["version"].as_str().unwrap();
-    let damaged = world.damage(second);
-    assert!(world.run("announce", &[second]).status.success());
+    let damaged = fixture.corrupt(second);
+    assert!(fixture.run("announce", &[second]).status.success());
     wait_for("the second version failed", || state()["last_error"].is_object());
 
-    let file = damaged.strip_prefix(world.folder.path().join("facts")).unwrap().to_str().unwrap();
+    let file = damaged.strip_prefix(fixture.dir.path().join("facts")).unwrap().to_str().unwrap();
     let error = &state()["last_error"];
     assert_eq!((&error["file"], &error["offset"]), (&file.into(), &0.into()), "{error}");
-    let shown = stdout(&world.run("show", &logged_in));
+    let shown = stdout(&fixture.run("show", &logged_in));
     let line = shown.lines().find(|line| line.contains("last_error")).unwrap_or_else(|| panic!("{shown}"));
     let about = format!("verification failed, version {second}, file {file}, offset 0: ");
     assert!(line.contains(&about) && !line.contains('{'), "{line}");
 
     // Without the password the server's state is unavailable, but the state in object storage is still shown.
-    let silent = stdout(&world.run("show", &["--server", &server.address]));
-    assert!(silent.contains("it asks for a password: ") && silent.contains("--password-file"), "{silent}");
-    assert!(silent.contains(&format!("announced    {second}")) && !silent.contains("last_error"), "{silent}");
-    let wrong = world.write("wrong", "open barley\n");
-    let refused = stdout(&world.run("show", &["--server", &server.address, "--password-file", &wrong]));
-    assert!(refused.contains(&format!("it refuses the password in {wrong}: ")), "{refused}");
-    let missing = world.run("show", &["--server", &server.address, "--password-file", "/nowhere"]);
+    let unauthenticated = stdout(&fixture.run("show", &["--server", &server.address]));
+    assert!(
+        unauthenticated.contains("it asks for a password: ") && unauthenticated.contains("--password-file"),
+        "{unauthenticated}"
+    );
+    assert!(
+        unauthenticated.contains(&format!("announced    {second}")) && !unauthenticated.contains("last_error"),
+        "{unauthenticated}"
+    );
+    let wrong = fixture.write("wrong", "open barley\n");
+    let rejected = stdout(&fixture.run("show", &["--server", &server.address, "--password-file", &wrong]));
+    assert!(rejected.contains(&format!("it refuses the password in {wrong}: ")), "{rejected}");
+    let missing = fixture.run("show", &["--server", &server.address, "--password-file", "/nowhere"]);
     assert_eq!(missing.status.code(), Some(1));
     assert!(stderr(&missing).contains("failed to read the password in /nowhere"), "{}", stderr(&missing));
 }
 
 #[test]
-fn a_folder_of_spark_is_built_where_it_lies_and_where_it_was_fetched_to() {
-    let world = World::new();
-    for folder in ["rows/day=2026-12-01", "rows/_temporary/0"] {
-        fs::create_dir_all(world.folder.path().join(folder)).unwrap();
+fn builds_from_spark_output_in_place_and_after_fetch() {
+    let fixture = Fixture::new();
+    for dir in ["rows/day=2026-12-01", "rows/_temporary/0"] {
+        fs::create_dir_all(fixture.dir.path().join(dir)).unwrap();
     }
-    world.write("rows/_SUCCESS", "");
-    world.write("rows/.part-0.csv.crc", "crc");
-    world.write("rows/_temporary/0/part-7.csv", "no rows of anybody");
-    world.write("rows/part-0.csv", "key,value\na,1\n");
-    world.write("rows/part-1.csv", "");
-    world.write("rows/day=2026-12-01/part-0.csv", "key,value\nb,2\n");
-    let (rows, fetched) = (world.folder.path().join("rows"), world.folder.path().join("fetched"));
+    fixture.write("rows/_SUCCESS", "");
+    fixture.write("rows/.part-0.csv.crc", "crc");
+    fixture.write("rows/_temporary/0/part-7.csv", "no rows of anybody");
+    fixture.write("rows/part-0.csv", "key,value\na,1\n");
+    fixture.write("rows/part-1.csv", "");
+    fixture.write("rows/day=2026-12-01/part-0.csv", "key,value\nb,2\n");
+    let (rows, fetched) = (fixture.dir.path().join("rows"), fixture.dir.path().join("fetched"));
     let url = format!("file://{}", rows.display());
     let fetch = dragnet(&["dataset", "fetch", &url, "--to", fetched.to_str().unwrap(), "--json"]).output().unwrap();
     assert!(fetch.status.success(), "{}", stderr(&fetch));
@@ -446,24 +452,24 @@ fn a_folder_of_spark_is_built_where_it_lies_and_where_it_was_fetched_to() {
     assert_eq!(names, ["day=2026-12-01/part-0.csv", "part-0.csv", "part-1.csv"]);
     // The second form is the one that a BatchDataset uses.
     let formats: [&[&str]; 2] = [&[], &["--format=csv"]];
-    for (folder, format) in [&rows, &fetched].into_iter().zip(formats) {
-        let from = folder.to_str().unwrap();
-        let build = ["dataset", "build", "--from", from, "--key", "key", "--value-json", "--to", &world.url];
+    for (dir, format) in [&rows, &fetched].into_iter().zip(formats) {
+        let from = dir.to_str().unwrap();
+        let build = ["dataset", "build", "--from", from, "--key", "key", "--value-json", "--to", &fixture.url];
         let built = dragnet(&[&build[..], format].concat()).output().unwrap();
         assert!(built.status.success(), "{}", stderr(&built));
-        let get = |key| stdout(&world.run("get", &[key])).trim().to_owned();
+        let get = |key| stdout(&fixture.run("get", &[key])).trim().to_owned();
         assert_eq!((get("a"), get("b")), (r#"{"value":"1"}"#.into(), r#"{"day":"2026-12-01","value":"2"}"#.into()));
     }
-    world.write("fetched/older.csv", "key,value\nc,3\n");
+    fixture.write("fetched/older.csv", "key,value\nc,3\n");
     let others = dragnet(&["dataset", "fetch", &url, "--to", fetched.to_str().unwrap()]).output().unwrap();
     assert!(stderr(&others).contains("older.csv is not at the URL"), "{}", stderr(&others));
 }
 
 #[test]
-fn a_folder_that_was_mistyped_is_not_made() {
-    let world = World::new();
-    world.write("my rows.csv", "key,value\na,1\n");
-    let path = |name: &str| world.folder.path().join(name).to_str().unwrap().to_owned();
+fn mistyped_directory_is_not_created() {
+    let fixture = Fixture::new();
+    fixture.write("my rows.csv", "key,value\na,1\n");
+    let path = |name: &str| fixture.dir.path().join(name).to_str().unwrap().to_owned();
     let fetch = |name: &str| {
         let url = format!("file://{}", path(name));
         dragnet(&["dataset", "fetch", &url, "--to", &path("fetched")]).output().unwrap()
@@ -471,31 +477,32 @@ fn a_folder_that_was_mistyped_is_not_made() {
     for name in ["typo", "typo/rows.csv"] {
         let output = fetch(name);
         assert!(!output.status.success() && stderr(&output).contains("there is no folder"), "{}", stderr(&output));
-        assert!(!world.folder.path().join("fetched").exists(), "nor is one for what nobody found");
+        assert!(!fixture.dir.path().join("fetched").exists(), "nor is one for what nobody found");
     }
     for (rows, key) in [("typo.csv", "key"), ("my rows.csv", "typo")] {
         let to = format!("file://{}", path("new/dataset"));
         let build = ["dataset", "build", "--from", &path(rows), "--key", key, "--value-json", "--to", &to];
         let output = dragnet(&build).output().unwrap();
         assert!(!output.status.success() && stderr(&output).contains("typo"), "{}", stderr(&output));
-        assert!(!world.folder.path().join("new").exists(), "{}", stderr(&output));
+        assert!(!fixture.dir.path().join("new").exists(), "{}", stderr(&output));
     }
     let fetched = fetch("my%20rows.csv");
     assert!(fetched.status.success(), "{}", stderr(&fetched));
-    assert!(world.folder.path().join("fetched/my rows.csv").exists());
+    assert!(fixture.dir.path().join("fetched/my rows.csv").exists());
     let (typo, data) = (format!("file://{}", path("typo")), path("data"));
     let up = dragnet(&["up", "--dir", &data, "--port", "1234", "--dataset", &typo]).output().unwrap();
     assert!(!up.status.success() && stderr(&up).contains("there is no folder"), "{}", stderr(&up));
-    assert!(!world.folder.path().join("typo").exists());
+    assert!(!fixture.dir.path().join("typo").exists());
 }
 
 #[test]
-fn wrong_usage_says_what_to_write() {
-    let world = World::new();
-    let neither = dragnet(&["dataset", "build", "--from", "a.csv", "--key", "k", "--to", &world.url]).output().unwrap();
+fn usage_errors_suggest_a_fix() {
+    let fixture = Fixture::new();
+    let neither =
+        dragnet(&["dataset", "build", "--from", "a.csv", "--key", "k", "--to", &fixture.url]).output().unwrap();
     assert_eq!(neither.status.code(), Some(2));
     assert!(stderr(&neither).contains("--value-json"), "{}", stderr(&neither));
-    let odd = ["dataset", "build", "--from", "a.txt", "--key", "k", "--value-json", "--to", &world.url];
+    let odd = ["dataset", "build", "--from", "a.txt", "--key", "k", "--value-json", "--to", &fixture.url];
     let odd = dragnet(&odd).output().unwrap();
     assert_eq!(odd.status.code(), Some(64));
     assert!(stderr(&odd).contains("say --format"), "{}", stderr(&odd));

@@ -6,63 +6,71 @@ use std::{
     process::{Command, ExitStatus, Stdio},
 };
 
-use crate::cluster::{comes_true, dragnet, stderr};
+use crate::cluster::{dragnet, poll_until, stderr};
 
 /// A directory of programs that every Debian system has, some of which match the example rules.
 const PACKAGED: &str = "/usr/sbin";
 /// Number of directories. Each is a corpus with at least one job, so the sweep can be interrupted midway.
-const FOLDERS: usize = 16;
-const FOLDER_BYTES: u64 = 4 << 20;
+const DIRS: usize = 16;
+const DIR_BYTES: u64 = 4 << 20;
 /// Maximum file size, so that each directory has enough files.
-const LARGEST: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 #[test]
-fn the_demo_tells_its_whole_story_and_every_claim_holds() {
+fn demo_runs_every_step_and_passes_its_checks() {
     let dir = tempfile::tempdir().unwrap();
-    let places = fill(&dir.path().join("programs"));
+    let corpus_dirs = fill(&dir.path().join("programs"));
     let mut command = dragnet(&["up", "--demo", "--scanners", "1"]);
     command.arg("--dir").arg(dir.path().join("demo"));
-    for place in [PathBuf::from(PACKAGED)].iter().chain(&places) {
-        command.arg("--place").arg(place);
+    for location in [PathBuf::from(PACKAGED)].iter().chain(&corpus_dirs) {
+        command.arg("--place").arg(location);
     }
-    let (status, told) = tell(command, &dir.path().join("told"));
+    let (status, reported) = run_demo(command, &dir.path().join("told"));
     let logs = logs(&dir.path().join("demo/logs"));
-    assert!(status.success(), "the demo ended with {status}:\n{told}\n{logs}");
+    assert!(status.success(), "the demo ended with {status}:\n{reported}\n{logs}");
 
-    let holds = |what: &str, words: &[&str]| {
-        let is = |line: &str| words.iter().all(|word| line.contains(word));
-        assert!(told.lines().any(is), "{what}: no line with {words:?} in\n{told}");
+    let assert_line = |description: &str, words: &[&str]| {
+        let is_match = |line: &str| words.iter().all(|word| line.contains(word));
+        assert!(reported.lines().any(is_match), "{description}: no line with {words:?} in\n{reported}");
     };
-    let never = |what: &str, words: &str| assert!(!told.contains(words), "{what}: {words:?} is in\n{told}");
-    holds("each hunt's receipt adds up", &["incoming", " yes "]);
-    never("each hunt's receipt adds up", " NO ");
-    holds("a rule that changed is scanned alone", &["version 2: ", "carried over"]);
-    holds("files that arrive are answered", &["had answered for all of them"]);
-    holds("the leader is killed", &["kill -9", ", which leads"]);
-    holds("another one leads", &[" leads after "]);
-    holds("the sweep goes on to its end", &["the sweep ended after", "nothing lost"]);
-    holds("the killed one comes back", &["is back as node"]);
-    holds("it ends with a summary", &["total time"]);
+    let assert_absent = |description: &str, words: &str| {
+        assert!(!reported.contains(words), "{description}: {words:?} is in\n{reported}")
+    };
+    assert_line("each hunt's receipt adds up", &["incoming", " yes "]);
+    assert_absent("each hunt's receipt adds up", " NO ");
+    assert_line("a rule that changed is scanned alone", &["version 2: ", "carried over"]);
+    assert_line("files that arrive are answered", &["had answered for all of them"]);
+    assert_line("the leader is killed", &["kill -9", ", which leads"]);
+    assert_line("another one leads", &[" leads after "]);
+    assert_line("the sweep goes on to its end", &["the sweep ended after", "nothing lost"]);
+    assert_line("the killed one comes back", &["is back as node"]);
+    assert_line("it ends with a summary", &["total time"]);
     if Path::new("/var/lib/dpkg/status").is_file() {
-        holds("a dataset is built of this machine's packages", &["dataset packages 000001-", "in 2 shards"]);
-        holds("packages stand beside findings", &[PACKAGED, "  packages: "]);
-        never("packages stand beside findings", "of these, 0 are in files of a package");
-        holds("the version is switched during the sweep", &["packages 000002-", "is served, by each server after"]);
-        holds("no lookup failed by it", &["looked up since the switch began", ", 0 lookups failed"]);
-        holds("a rule asks the dataset", &["demo-sweep/program_of_no_package fired on "]);
-        holds("answered by the version that came in between", &["the version of packages that said so", "000002-"]);
-        holds(
+        assert_line("a dataset is built of this machine's packages", &["dataset packages 000001-", "in 2 shards"]);
+        assert_line("packages stand beside findings", &[PACKAGED, "  packages: "]);
+        assert_absent("packages stand beside findings", "of these, 0 are in files of a package");
+        assert_line(
+            "the version is switched during the sweep",
+            &["packages 000002-", "is served, by each server after"],
+        );
+        assert_line("no lookup failed by it", &["looked up since the switch began", ", 0 lookups failed"]);
+        assert_line("a rule asks the dataset", &["demo-sweep/program_of_no_package fired on "]);
+        assert_line(
+            "answered by the version that came in between",
+            &["the version of packages that said so", "000002-"],
+        );
+        assert_line(
             "and finds what no package brought",
             &["program_of_no_package", "incoming/program-of-nobody", "packages: -"],
         );
-        never("nothing is left out", "NOT SHOWN");
+        assert_absent("nothing is left out", "NOT SHOWN");
     } else {
-        holds("what cannot be shown here is named", &["NOT SHOWN", "no dpkg"]);
+        assert_line("what cannot be shown here is named", &["NOT SHOWN", "no dpkg"]);
     }
 }
 
 #[test]
-fn places_that_the_demo_cannot_hunt_in_are_named_before_anything_starts() {
+fn demo_rejects_missing_directories_before_starting() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("demo");
     let output =
@@ -77,7 +85,7 @@ fn fill(root: &Path) -> Vec<PathBuf> {
     let mut programs: Vec<(PathBuf, u64)> = Vec::new();
     for entry in fs::read_dir(PACKAGED).unwrap().flatten() {
         let metadata = fs::symlink_metadata(entry.path()).unwrap();
-        if metadata.is_file() && metadata.len() <= LARGEST {
+        if metadata.is_file() && metadata.len() <= MAX_FILE_BYTES {
             programs.push((entry.path(), metadata.len()));
         }
     }
@@ -85,39 +93,39 @@ fn fill(root: &Path) -> Vec<PathBuf> {
     assert!(!programs.is_empty(), "there are no programs in {PACKAGED}");
     let mut copied = programs.iter().cycle().enumerate();
     let fill_one = |number: usize| {
-        let folder = root.join(format!("part-{number:02}"));
-        fs::create_dir_all(&folder).unwrap();
+        let dir = root.join(format!("part-{number:02}"));
+        fs::create_dir_all(&dir).unwrap();
         let mut bytes = 0;
-        while bytes < FOLDER_BYTES {
+        while bytes < DIR_BYTES {
             let (copy, (program, size)) = copied.next().unwrap();
-            fs::copy(program, folder.join(copy.to_string())).unwrap();
+            fs::copy(program, dir.join(copy.to_string())).unwrap();
             bytes += size.max(&1);
         }
-        folder
+        dir
     };
-    (0..FOLDERS).map(fill_one).collect()
+    (0..DIRS).map(fill_one).collect()
 }
 
 /// Runs the demo to completion, and returns its exit status and output.
-fn tell(mut command: Command, log: &Path) -> (ExitStatus, String) {
+fn run_demo(mut command: Command, log: &Path) -> (ExitStatus, String) {
     let out = File::create(log).unwrap();
     let mut demo = command.stdin(Stdio::null()).stdout(out.try_clone().unwrap()).stderr(out).spawn().unwrap();
-    let ended = comes_true(|| demo.try_wait().unwrap().is_some());
-    let told = fs::read_to_string(log).unwrap();
+    let ended = poll_until(|| demo.try_wait().unwrap().is_some());
+    let reported = fs::read_to_string(log).unwrap();
     if !ended {
         demo.kill().unwrap();
     }
     let status = demo.wait().unwrap();
-    assert!(ended, "the demo does not end; so far it said:\n{told}");
-    (status, told)
+    assert!(ended, "the demo does not end; so far it said:\n{reported}");
+    (status, reported)
 }
 
 /// Returns the last log lines of each of the demo's processes.
-fn logs(folder: &Path) -> String {
+fn logs(dir: &Path) -> String {
     let mut text = String::new();
-    for log in fs::read_dir(folder).into_iter().flatten().flatten() {
-        let said = fs::read_to_string(log.path()).unwrap_or_default();
-        let lines: Vec<_> = said.lines().collect();
+    for log in fs::read_dir(dir).into_iter().flatten().flatten() {
+        let message = fs::read_to_string(log.path()).unwrap_or_default();
+        let lines: Vec<_> = message.lines().collect();
         let last = lines[lines.len().saturating_sub(15)..].join("\n");
         text.push_str(&format!("--- {}\n{last}\n", log.file_name().display()));
     }

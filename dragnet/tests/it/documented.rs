@@ -2,10 +2,10 @@
 
 use clap::{CommandFactory as _, Parser as _};
 use cli::args::Args;
-use testcluster::{Place, commands, documented};
+use testcluster::{Checkout, commands, documented_commands};
 
 /// Replaces placeholders with valid values.
-fn filled_in(word: &str) -> String {
+fn fill_placeholders(word: &str) -> String {
     let mut word = word.to_owned();
     for placeholder in ["NAMESPACE", "NAME", "ORDINAL", "POD", "RULESET"] {
         word = word.replace(placeholder, &placeholder.to_lowercase());
@@ -13,37 +13,37 @@ fn filled_in(word: &str) -> String {
     word
 }
 
-fn refusal(words: &[String]) -> Option<String> {
-    let words_of = |from: usize| words[from..].iter().map(|word| filled_in(word));
-    let refused = match words.get(1).map(String::as_str) {
+fn parse_error(words: &[String]) -> Option<String> {
+    let words_of = |from: usize| words[from..].iter().map(|word| fill_placeholders(word));
+    let rejected = match words.get(1).map(String::as_str) {
         Some("kv-server") => kv_server::config::Args::try_parse_from(words_of(1)).err(),
         Some("orchestrator") => orchestrator::config::Args::try_parse_from(words_of(1)).err(),
         Some("scan-worker") => scan_worker::config::Args::try_parse_from(words_of(1)).err(),
         _ => Args::try_parse_from(words_of(0)).err(),
     };
-    refused.filter(clap::Error::use_stderr).map(|error| format!("{}\n{error}", words.join(" ")))
+    rejected.filter(clap::Error::use_stderr).map(|error| format!("{}\n{error}", words.join(" ")))
 }
 
 #[test]
-fn every_command_of_the_documentation_is_understood() {
-    let root = Place::find().unwrap().repository().to_owned();
-    let mut asked = documented(&root, "dragnet", usize::MAX).unwrap();
-    for mut inside in documented(&root, "kubectl", 4).unwrap() {
-        if let Some(at) = inside.words.iter().position(|word| word == "/dragnet") {
-            inside.words.drain(..at);
-            asked.push(inside);
+fn documented_commands_parse() {
+    let root = Checkout::find().unwrap().repository().to_owned();
+    let mut examples = documented_commands(&root, "dragnet", usize::MAX).unwrap();
+    for mut inside in documented_commands(&root, "kubectl", 4).unwrap() {
+        if let Some(at) = inside.argv.iter().position(|word| word == "/dragnet") {
+            inside.argv.drain(..at);
+            examples.push(inside);
         }
     }
-    let refused: Vec<String> = asked
+    let rejected: Vec<String> = examples
         .iter()
-        .filter_map(|command| refusal(&command.words).map(|why| format!("{}: {why}", command.page.display())))
+        .filter_map(|command| parse_error(&command.argv).map(|error| format!("{}: {error}", command.page.display())))
         .collect();
-    assert!(refused.is_empty(), "{}", refused.join("\n"));
-    assert!(asked.len() > 30, "only {} commands", asked.len());
+    assert!(rejected.is_empty(), "{}", rejected.join("\n"));
+    assert!(examples.len() > 30, "only {} commands", examples.len());
 }
 
 #[test]
-fn every_example_of_the_help_is_understood() {
+fn help_examples_parse() {
     fn examples(command: &clap::Command, into: &mut Vec<Vec<String>>) {
         let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
         let help: String = help.split("\\\n").map(str::trim_start).collect();
@@ -58,24 +58,24 @@ fn every_example_of_the_help_is_understood() {
     }
     let mut all = Vec::new();
     examples(&Args::command(), &mut all);
-    let refused: Vec<String> = all.iter().filter_map(|words| refusal(words)).collect();
-    assert!(refused.is_empty(), "{}", refused.join("\n"));
+    let rejected: Vec<String> = all.iter().filter_map(|words| parse_error(words)).collect();
+    assert!(rejected.is_empty(), "{}", rejected.join("\n"));
     assert!(all.len() > 40, "only {} examples", all.len());
 }
 
 #[test]
-fn what_is_unknown_is_noticed() {
-    for mistaken in
+fn invalid_commands_are_detected() {
+    for invalid in
         ["dragnet receipt --exception x", "dragnet cluster backups --of", "dragnet corpus ad programs /usr/bin"]
     {
-        let words: Vec<String> = mistaken.split(' ').map(str::to_owned).collect();
-        assert!(refusal(&words).is_some(), "{mistaken}");
+        let words: Vec<String> = invalid.split(' ').map(str::to_owned).collect();
+        assert!(parse_error(&words).is_some(), "{invalid}");
     }
 }
 
 /// A duplicate makes debug builds panic at startup, and tests are built without debug assertions.
 #[test]
-fn no_command_has_two_groups_of_one_name() {
+fn argument_group_names_are_unique() {
     let mut commands = vec![
         Args::command(),
         kv_server::config::Args::command(),

@@ -6,7 +6,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use types::Digest;
 
-use crate::cluster::{Cluster, dragnet, processes_of, stderr, stdout, wait_for};
+use crate::cluster::{Cluster, dragnet, processes_using, stderr, stdout, wait_for};
 
 const RULES: &str = r#"
 rule of_nobody { condition: not known_good }
@@ -16,8 +16,8 @@ rule needle { strings: $a = "needle" condition: $a }
 
 /// Builds and announces a dataset keyed by the hashes of `contents`. Returns its URL.
 fn build(cluster_dir: &std::path::Path, contents: &[(&str, Value)], shards: u16) -> String {
-    let folder = cluster_dir.join("sets/packages");
-    fs::create_dir_all(&folder).unwrap();
+    let dir = cluster_dir.join("sets/packages");
+    fs::create_dir_all(&dir).unwrap();
     let mut rows = String::new();
     for (content, fields) in contents {
         let mut row = fields.clone();
@@ -26,7 +26,7 @@ fn build(cluster_dir: &std::path::Path, contents: &[(&str, Value)], shards: u16)
     }
     let source = cluster_dir.join("rows.jsonl");
     fs::write(&source, rows).unwrap();
-    let url = format!("file://{}", folder.display());
+    let url = format!("file://{}", dir.display());
     let output = dragnet(&[
         "dataset",
         "build",
@@ -45,7 +45,7 @@ fn build(cluster_dir: &std::path::Path, contents: &[(&str, Value)], shards: u16)
     url
 }
 
-fn good() -> Value {
+fn known_good_row() -> Value {
     serde_json::json!({"package": "coreutils", "version": "9.1-1", "known_good": true})
 }
 
@@ -53,13 +53,13 @@ fn up(dir: &tempfile::TempDir, contents: &[(&str, Value)], servers: u16) -> Clus
     let url = build(dir.path(), contents, servers);
     let cluster =
         Cluster::start_with(&["--orchestrators", "1", "--dataset", &url, "--kv-servers", &servers.to_string()]);
-    let ready: Value = cluster.up_says().lines().find_map(|line| serde_json::from_str(line).ok()).unwrap();
+    let ready: Value = cluster.up_output().lines().find_map(|line| serde_json::from_str(line).ok()).unwrap();
     assert_eq!(ready["datasets"], serde_json::json!(["packages"]));
     for admin in ready["kv_admin"].as_array().unwrap() {
         wait_for("the dataset is served", || {
             get(admin.as_str().unwrap(), "/datasets")
                 .and_then(|body| serde_json::from_str::<Value>(&body).ok())
-                .is_some_and(|told| told["datasets"][0]["serving"].is_string())
+                .is_some_and(|reported| reported["datasets"][0]["serving"].is_string())
         });
     }
     cluster
@@ -69,13 +69,13 @@ fn get(address: &str, path: &str) -> Option<String> {
     use std::io::{Read as _, Write as _};
     let mut stream = std::net::TcpStream::connect(address).ok()?;
     write!(stream, "GET {path} HTTP/1.0\r\nHost: x\r\n\r\n").ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    Some(answer.split_once("\r\n\r\n")?.1.to_owned())
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    Some(response.split_once("\r\n\r\n")?.1.to_owned())
 }
 
 /// Returns the findings as sorted tuples of file name, rule and dataset values.
-fn found(cluster: &Cluster) -> Vec<(String, String, Value)> {
+fn findings(cluster: &Cluster) -> Vec<(String, String, Value)> {
     let mut found = Vec::new();
     for line in cluster.objects(&["findings"]) {
         let name = line["path"].as_str().unwrap().rsplit('/').next().unwrap().to_owned();
@@ -88,20 +88,20 @@ fn found(cluster: &Cluster) -> Vec<(String, String, Value)> {
 }
 
 #[test]
-fn findings_name_the_package_and_rules_ask_for_it() {
+fn findings_and_rules_see_dataset_values() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = up(&dir, &[("as installed, a needle", good()), ("unrelated", good())], 2);
-    let files = cluster.folder("files", &[("known", "as installed, a needle"), ("unknown", "a needle of nobody")]);
+    let cluster = up(&dir, &[("as installed, a needle", known_good_row()), ("unrelated", known_good_row())], 2);
+    let files = cluster.write_dir("files", &[("known", "as installed, a needle"), ("unknown", "a needle of nobody")]);
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--list-every", "500ms", "--dataset", "packages"]);
-    let rules = cluster.folder("asking", &[("asking.yar", RULES)]);
+    let rules = cluster.write_dir("asking", &[("asking.yar", RULES)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
 
-    let found = found(&cluster);
+    let found = findings(&cluster);
     let names: Vec<_> = found.iter().map(|(file, rule, _)| (file.as_str(), rule.as_str())).collect();
     assert_eq!(names, [("known", "needle"), ("known", "of_somebody"), ("unknown", "needle"), ("unknown", "of_nobody")]);
     let (known, unknown) = (&found[0].2, &found[2].2);
-    assert_eq!((&known["state"], &known["value"]), (&"found".into(), &good()));
+    assert_eq!((&known["state"], &known["value"]), (&"found".into(), &known_good_row()));
     assert!(known["version"].as_str().unwrap().starts_with("000001-"), "{known}");
     assert_eq!((&unknown["state"], &unknown["value"]), (&"missing".into(), &Value::Null));
     assert_eq!(unknown["version"], known["version"], "missing from a version, not from nowhere");
@@ -111,24 +111,24 @@ fn findings_name_the_package_and_rules_ask_for_it() {
 }
 
 #[test]
-fn servers_killed_in_the_middle_of_a_sweep_cost_facts_and_no_answer() {
+fn losing_kv_servers_mid_sweep_loses_enrichment_but_no_results() {
     const FILES: usize = 600;
     let dir = tempfile::tempdir().unwrap();
     let text = |number: usize| format!("needle {number} {}", "hay ".repeat(2_000));
     let texts: Vec<_> = (0..FILES).map(text).collect();
-    let contents: Vec<_> = texts.iter().map(|text| (text.as_str(), good())).collect();
+    let contents: Vec<_> = texts.iter().map(|text| (text.as_str(), known_good_row())).collect();
     let cluster = up(&dir, &contents, 1);
-    let files = cluster.folder("files", &[]);
+    let files = cluster.write_dir("files", &[]);
     let write = |range: std::ops::Range<usize>| {
         range.for_each(|number| fs::write(files.join(format!("{number:04}")), &texts[number]).unwrap());
     };
     write(0..FILES / 2);
-    let rules = cluster.folder("asking", &[("asking.yar", RULES)]);
+    let rules = cluster.write_dir("asking", &[("asking.yar", RULES)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--list-every", "300ms", "--dataset", "packages"]);
     wait_for("something is found", || !cluster.objects(&["findings"]).is_empty());
     // Also kill any replacement that `up` starts.
-    let servers = || processes_of(&cluster.data().join("kv-server-1"));
+    let servers = || processes_using(&cluster.data().join("kv-server-1"));
     assert!(!servers().is_empty());
     fs::remove_dir_all(cluster.data().join("kv-server-1")).unwrap();
     fs::remove_dir_all(dir.path().join("sets")).unwrap();
@@ -142,10 +142,11 @@ fn servers_killed_in_the_middle_of_a_sweep_cost_facts_and_no_answer() {
 
     let receipt = &cluster.objects(&["receipt"])[0];
     assert_eq!((&receipt["stored_files"], &receipt["clean"]), (&FILES.into(), &0.into()), "{receipt}");
-    let found = found(&cluster);
+    let found = findings(&cluster);
     assert_eq!(found.iter().filter(|(_, rule, _)| rule == "needle").count(), FILES);
-    let with =
-        |rule: &str, state: &str| found.iter().filter(|(_, of, fact)| of == rule && fact["state"] == state).count();
+    let with = |rule: &str, state: &str| {
+        found.iter().filter(|(_, name, enrichment)| name == rule && enrichment["state"] == state).count()
+    };
     // Every successful lookup reported a known-good file. After a failed lookup, rules saw an unknown file.
     assert_eq!(with("of_somebody", "found") + with("of_nobody", "unavailable"), FILES);
     assert!(with("of_somebody", "found") > 0 && with("of_nobody", "unavailable") > 0);
@@ -156,7 +157,7 @@ fn servers_killed_in_the_middle_of_a_sweep_cost_facts_and_no_answer() {
 #[test]
 fn datasets_of_a_corpus_are_shown_and_can_be_changed() {
     let cluster = Cluster::start();
-    let files = cluster.folder("files", &[("a", "x")]);
+    let files = cluster.write_dir("files", &[("a", "x")]);
     let add = |flags: &[&str]| {
         let args = [&["corpus", "add", "files", files.to_str().unwrap()], flags].concat();
         cluster.ok(&args)
@@ -175,23 +176,23 @@ fn datasets_of_a_corpus_are_shown_and_can_be_changed() {
 }
 
 #[test]
-fn what_no_rule_will_understand_is_told_when_a_corpus_is_added() {
+fn corpus_add_warns_about_unusable_datasets() {
     let dir = tempfile::tempdir().unwrap();
     let odd = serde_json::json!({"package": "coreutils", "known_good": "perhaps"});
     let cluster = up(&dir, &[("x", odd)], 1);
-    let files = cluster.folder("files", &[("a", "x")]);
+    let files = cluster.write_dir("files", &[("a", "x")]);
     let add = ["corpus", "add", "files", files.to_str().unwrap(), "--dataset", "packages", "--dataset", "typing-error"];
     // The dataset has only just been served, and the worker retries every 2 s.
     wait_for("a warning about the value", || stderr(&cluster.run(&add)).contains(r#"known_good is "perhaps" for"#));
-    let told = stderr(&cluster.run(&add));
-    assert!(told.contains("warning: dataset typing-error: no worker was told where it is served"), "{told}");
+    let reported = stderr(&cluster.run(&add));
+    assert!(reported.contains("warning: dataset typing-error: no worker was told where it is served"), "{reported}");
     let shown = cluster.objects(&["corpus", "show", "files"]);
     assert_eq!(shown[0]["dataset_notes"][0]["dataset"], "packages", "{shown:?}");
     assert!(cluster.ok(&["corpus", "show", "files"]).contains("note         packages: known_good is"));
 }
 
 #[test]
-fn a_dataset_that_is_not_there_is_named_before_anything_starts() {
+fn up_rejects_a_missing_dataset_before_starting() {
     let dir = tempfile::tempdir().unwrap();
     let url = format!("file://{}/nothing", dir.path().display());
     let data = dir.path().join("data");

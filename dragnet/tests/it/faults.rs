@@ -5,16 +5,16 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::cluster::{Cluster, is_alive, processes_of, wait_for};
+use crate::cluster::{Cluster, is_alive, processes_using, wait_for};
 
 const FILES: usize = 1_200;
 
 /// Writes files that each have one match and enough filler to keep a scanner busy briefly.
-fn fill(folder: &Path) {
+fn fill(dir: &Path) {
     let hay: String = (0..8_000).map(|number| format!("straw{} ", number * 7919 % 8191)).collect();
-    fs::create_dir_all(folder).unwrap();
+    fs::create_dir_all(dir).unwrap();
     for number in 0..FILES {
-        fs::write(folder.join(format!("{number:04}.txt")), format!("{hay}needle{number:04} {hay}")).unwrap();
+        fs::write(dir.join(format!("{number:04}.txt")), format!("{hay}needle{number:04} {hay}")).unwrap();
     }
 }
 
@@ -30,7 +30,7 @@ rule needle
 "#;
 
 /// Returns a cluster in which a sweep is in progress.
-fn sweeping(flags: &[&str]) -> Cluster {
+fn start_sweep(flags: &[&str]) -> Cluster {
     let cluster = Cluster::start_with(flags);
     let files = cluster.dir.path().join("files");
     fill(&files);
@@ -40,7 +40,7 @@ fn sweeping(flags: &[&str]) -> Cluster {
         let shown = cluster.objects(&["corpus", "show", "files"]);
         shown[0]["files"] == FILES
     });
-    let rules = cluster.folder("needles", &[("needles.yar", RULES)]);
+    let rules = cluster.write_dir("needles", &[("needles.yar", RULES)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
     wait_for("a worker scans", || {
         let worker = worker_of(&cluster);
@@ -104,8 +104,8 @@ fn stat(pid: u32) -> Option<Vec<String>> {
 }
 
 #[test]
-fn a_worker_killed_in_the_middle_of_a_sweep_loses_and_doubles_nothing() {
-    let cluster = sweeping(&["--orchestrators", "1"]);
+fn killing_the_worker_mid_sweep_loses_and_duplicates_nothing() {
+    let cluster = start_sweep(&["--orchestrators", "1"]);
     let worker = worker_of(&cluster);
     let scanners = scanners_of(worker);
 
@@ -117,8 +117,8 @@ fn a_worker_killed_in_the_middle_of_a_sweep_loses_and_doubles_nothing() {
 }
 
 #[test]
-fn a_scanner_killed_in_the_middle_of_a_sweep_costs_no_file_its_answer() {
-    let cluster = sweeping(&["--orchestrators", "1"]);
+fn killing_a_scanner_mid_sweep_loses_no_results() {
+    let cluster = start_sweep(&["--orchestrators", "1"]);
     let worker = worker_of(&cluster);
 
     kill(scanners_of(worker)[0]);
@@ -128,29 +128,29 @@ fn a_scanner_killed_in_the_middle_of_a_sweep_costs_no_file_its_answer() {
 }
 
 #[test]
-fn a_leader_killed_in_the_middle_of_a_sweep_loses_and_doubles_nothing() {
-    let cluster = sweeping(&[]);
+fn killing_the_leader_mid_sweep_loses_and_duplicates_nothing() {
+    let cluster = start_sweep(&[]);
     let mut address = String::new();
     wait_for("a member leads", || {
         let objects = cluster.try_objects(&["status"]).unwrap_or_default();
-        let told = objects.first().and_then(|object| object["cluster"]["leader_address"].as_str());
-        address = told.unwrap_or_default().to_owned();
+        let reported = objects.first().and_then(|object| object["cluster"]["leader_address"].as_str());
+        address = reported.unwrap_or_default().to_owned();
         !address.is_empty()
     });
     let port: u16 = address.rsplit_once(':').unwrap().1.parse().unwrap();
     let leader = cluster.data().join(format!("orchestrator-{}", port - cluster.port + 1));
 
-    kill(processes_of(&leader)[0]);
+    kill(processes_using(&leader)[0]);
 
     check_all_found_once(&cluster);
 }
 
 #[test]
-fn an_orchestrator_that_lost_its_directory_comes_back_as_a_new_member() {
-    let cluster = sweeping(&[]);
+fn orchestrator_without_its_directory_rejoins_as_a_new_member() {
+    let cluster = start_sweep(&[]);
     let lost = cluster.data().join("orchestrator-3");
 
-    kill(processes_of(&lost)[0]);
+    kill(processes_using(&lost)[0]);
     // `up` restarts the member after 1 s, so rename its directory first and delete it afterwards.
     let gone = cluster.dir.path().join("gone");
     fs::rename(&lost, &gone).unwrap();

@@ -22,7 +22,7 @@ fn times(cluster: &Cluster, flags: &[&str]) -> BTreeMap<String, (u64, u64)> {
 #[test]
 fn a_finding_keeps_its_time_through_new_versions_and_rescans() {
     let cluster = Cluster::start();
-    let files = cluster.folder("files", &[("one.txt", "a needle")]);
+    let files = cluster.write_dir("files", &[("one.txt", "a needle")]);
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap()]);
     let path = cluster.dir.path().join("words.yar");
     let push = |rules: &[(&str, &str)]| {
@@ -42,8 +42,8 @@ fn a_finding_keeps_its_time_through_new_versions_and_rescans() {
 
     cluster.ok(&["hunt", "again", "words"]);
     catch_up(&cluster);
-    let again = times(&cluster, &[]);
-    assert_eq!([again["kept"], again["edited"], again["added"]], [(first, 2), (first, 2), (added, 2)]);
+    let rescanned = times(&cluster, &[]);
+    assert_eq!([rescanned["kept"], rescanned["edited"], rescanned["added"]], [(first, 2), (first, 2), (added, 2)]);
 
     let since = |time: &str| times(&cluster, &["--since", time]).into_keys().collect::<Vec<_>>();
     assert_eq!(since(&added.to_string()), ["added"]);

@@ -35,25 +35,25 @@ rule says_hay
 "#;
 
 /// Returns a cluster in which the ruleset `words` has scanned all of the corpus `files`.
-fn hunted() -> Cluster {
+fn cluster_with_hunt() -> Cluster {
     let cluster = Cluster::start();
-    hunt_in(&cluster);
+    run_sample_hunt(&cluster);
     cluster
 }
 
-pub(crate) fn hunt_in(cluster: &Cluster) {
+pub(crate) fn run_sample_hunt(cluster: &Cluster) {
     let files =
-        cluster.folder("files", &[("one.txt", "a needle in a haystack"), ("two.txt", "nothing"), ("empty", "")]);
+        cluster.write_dir("files", &[("one.txt", "a needle in a haystack"), ("two.txt", "nothing"), ("empty", "")]);
     fs::write(files.join(OsStr::from_bytes(b"bad\xff.txt")), "another needle").unwrap();
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--list-every", "500ms"]);
-    let rules = cluster.folder("words", &[("words.yar", RULES)]);
+    let rules = cluster.write_dir("words", &[("words.yar", RULES)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
 }
 
 #[test]
 fn findings_name_rule_file_offset_and_bytes() {
-    let cluster = hunted();
+    let cluster = cluster_with_hunt();
     let text = cluster.ok(&["findings"]);
     assert!(text.contains("words/says_needle  [high]"), "{text}");
     assert!(text.contains("one.txt\n    0x00000002  $needle  needle"), "{text}");
@@ -73,9 +73,9 @@ fn findings_name_rule_file_offset_and_bytes() {
 
 /// Pushes the same sources under another owner, with a forged unit that compiles to nothing.
 #[test]
-fn units_that_somebody_forged_hide_nothing_from_others() {
+fn forged_units_do_not_affect_other_tenants() {
     let cluster = Cluster::start();
-    let rules = cluster.folder("words", &[("words.yar", RULES)]);
+    let rules = cluster.write_dir("words", &[("words.yar", RULES)]);
     let mut forged = rules::split_loaded(&rules::load(&rules).unwrap(), &[]).0;
     forged.units.truncate(1);
     (forged.units[0].rules, forged.units[0].ranges) = (vec!["nothing".to_owned()], vec![(0, 0)]);
@@ -93,23 +93,23 @@ fn units_that_somebody_forged_hide_nothing_from_others() {
     let put = runtime.block_on(leader.call(Duration::from_secs(60), put)).unwrap().into_inner();
     assert_eq!(put.units_new, 2, "each rule is a unit, whatever was sent");
 
-    hunt_in(&cluster);
+    run_sample_hunt(&cluster);
     let findings = cluster.objects(&["findings"]);
     assert_eq!(findings.len(), 2, "{findings:?}");
 }
 
 #[test]
-fn findings_are_told_as_they_are_and_move_no_cursor() {
+fn findings_escape_control_characters() {
     let cluster = Cluster::start();
     let name = "a\\b\u{1b}[2J\u{9b}.txt";
-    let files = cluster.folder("files", &[(name, "needle  )\"\"#+\"")]);
+    let files = cluster.write_dir("files", &[(name, "needle  )\"\"#+\"")]);
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap()]);
     let rules = cluster.dir.path().join("rules");
-    for (folder, severity) in [("a", "low"), ("b", "critical")] {
+    for (dir, severity) in [("a", "low"), ("b", "critical")] {
         let meta = format!("meta: severity = \"{severity}\"");
-        fs::create_dir_all(rules.join(folder)).unwrap();
+        fs::create_dir_all(rules.join(dir)).unwrap();
         let rule = format!("rule same {{ {meta} strings: $a = \"needle\" xor condition: $a }}");
-        fs::write(rules.join(folder).join("x.yar"), rule).unwrap();
+        fs::write(rules.join(dir).join("x.yar"), rule).unwrap();
     }
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
@@ -131,8 +131,8 @@ fn findings_are_told_as_they_are_and_move_no_cursor() {
 }
 
 #[test]
-fn a_ruleset_is_explained_with_what_its_rules_cost() {
-    let cluster = hunted();
+fn rules_explain_reports_rule_costs() {
+    let cluster = cluster_with_hunt();
     // The first cost report may arrive before the last file is scanned.
     wait_for("workers report", || {
         cluster.objects(&["rules", "explain", "words"]).iter().all(|rule| !rule["cost"].is_null())
@@ -147,8 +147,8 @@ fn a_ruleset_is_explained_with_what_its_rules_cost() {
 }
 
 #[test]
-fn a_changed_file_has_its_findings_once_and_a_vanished_one_none() {
-    let cluster = hunted();
+fn changed_and_deleted_files_lose_their_old_findings() {
+    let cluster = cluster_with_hunt();
     let files = cluster.dir.path().join("files");
     fs::write(files.join("one.txt"), "the needle moved, in another haystack").unwrap();
     fs::remove_file(files.join(OsStr::from_bytes(b"bad\xff.txt"))).unwrap();
@@ -168,7 +168,7 @@ fn a_changed_file_has_its_findings_once_and_a_vanished_one_none() {
 
 #[test]
 fn receipts_add_up() {
-    let cluster = hunted();
+    let cluster = cluster_with_hunt();
     let receipts = cluster.objects(&["receipt"]);
     assert_eq!(receipts.len(), 1);
     let receipt = &receipts[0];
@@ -192,36 +192,36 @@ fn receipts_add_up() {
 #[test]
 fn files_above_the_limit_are_exceptions_with_a_reason() {
     let cluster = Cluster::start();
-    let files = cluster.folder("files", &[("small", "x"), ("large", &"x".repeat(5000))]);
+    let files = cluster.write_dir("files", &[("small", "x"), ("large", &"x".repeat(5000))]);
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--max-file-size", "4KiB"]);
-    let rules = cluster.folder("words", &[("words.yar", RULES)]);
+    let rules = cluster.write_dir("words", &[("words.yar", RULES)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
-    let excepted = cluster.objects(&["receipt", "--exceptions"]);
-    assert_eq!(excepted.len(), 1, "{excepted:?}");
-    assert_eq!((&excepted[0]["file"], &excepted[0]["reason"]), (&"large".into(), &"too_large".into()));
+    let exceptions = cluster.objects(&["receipt", "--exceptions"]);
+    assert_eq!(exceptions.len(), 1, "{exceptions:?}");
+    assert_eq!((&exceptions[0]["file"], &exceptions[0]["reason"]), (&"large".into(), &"too_large".into()));
     assert!(cluster.ok(&["receipt", "--exceptions"]).contains("too_large   files/large"));
 }
 
 #[test]
-fn rules_without_an_answer_are_named_with_the_reason() {
+fn exceptions_list_rules_without_a_result() {
     let cluster = Cluster::start();
     // More matches than libyara keeps of one pattern.
-    let files =
-        cluster.folder("files", &[("zeros", &"\0".repeat(1_200_000)), ("both", &("x".repeat(1_200_000) + "needle"))]);
+    let files = cluster
+        .write_dir("files", &[("zeros", &"\0".repeat(1_200_000)), ("both", &("x".repeat(1_200_000) + "needle"))]);
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap()]);
     let rules = "rule zeros { strings: $a = { 00 00 } condition: #a == 7 }
         rule letters { strings: $a = \"xx\" condition: #a == 7 }
         rule needle { strings: $a = \"needle\" condition: $a }";
-    let rules = cluster.folder("many", &[("many.yar", rules)]);
+    let rules = cluster.write_dir("many", &[("many.yar", rules)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
-    let excepted = cluster.objects(&["receipt", "--exceptions"]);
-    let told: Vec<_> =
-        excepted.iter().map(|row| ["file", "reason"].map(|field| row[field].as_str().unwrap().to_owned())).collect();
-    assert_eq!(told, [["both", "matched"], ["zeros", "timed_out"]], "{excepted:?}");
+    let exceptions = cluster.objects(&["receipt", "--exceptions"]);
+    let reported: Vec<_> =
+        exceptions.iter().map(|row| ["file", "reason"].map(|field| row[field].as_str().unwrap().to_owned())).collect();
+    assert_eq!(reported, [["both", "matched"], ["zeros", "timed_out"]], "{exceptions:?}");
     assert_eq!(
-        (&excepted[0]["rules"][0]["rule"], &excepted[1]["rules"][0]["rule"]),
+        (&exceptions[0]["rules"][0]["rule"], &exceptions[1]["rules"][0]["rule"]),
         (&"letters".into(), &"zeros".into())
     );
     let text = cluster.ok(&["receipt", "--exceptions"]);
@@ -230,22 +230,22 @@ fn rules_without_an_answer_are_named_with_the_reason() {
         "{text}"
     );
     // The leader checks once per second whether all members support the format that records these rules.
-    let is_told = |_| {
+    let is_reported = |_| {
         cluster.ok(&["hunt", "again", "many"]);
         cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
         cluster.ok(&["status"]).contains("some rules have no answer about ")
     };
-    assert!((0..50).any(is_told));
+    assert!((0..50).any(is_reported));
     for list in [&["status"][..], &["hunt", "list"], &["receipt"]] {
-        let told = cluster.ok(list);
+        let reported = cluster.ok(list);
         assert!(
-            told.contains("some rules have no answer about ") && told.contains("zeros, a pattern has more"),
-            "{told}"
+            reported.contains("some rules have no answer about ") && reported.contains("zeros, a pattern has more"),
+            "{reported}"
         );
     }
     assert_eq!(cluster.objects(&["findings"]).len(), 1);
     // The same holds if every file has findings.
-    let matched = cluster.folder("matched", &[("both", &("x".repeat(1_200_000) + "needle"))]);
+    let matched = cluster.write_dir("matched", &[("both", &("x".repeat(1_200_000) + "needle"))]);
     cluster.ok(&["corpus", "add", "matched", matched.to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
     let text = cluster.ok(&["hunt", "again", "many", "--corpus", "matched", "--exceptions"]);
@@ -253,38 +253,38 @@ fn rules_without_an_answer_are_named_with_the_reason() {
 }
 
 #[test]
-fn an_expression_that_libyara_gives_up_on_is_named_and_costs_no_other_rule_its_finding() {
+fn regex_failure_is_reported_and_other_rules_still_match() {
     let cluster = Cluster::start();
     // This input needs more concurrent regex states than libyara allows.
     let pairs = "xy".repeat(2000) + "z1w";
     let both = format!("needle {pairs}");
-    let files = cluster.folder("files", &[("both", both.as_str()), ("pairs", pairs.as_str())]);
+    let files = cluster.write_dir("files", &[("both", both.as_str()), ("pairs", pairs.as_str())]);
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap()]);
     let rules = "rule open { strings: $a = /(x|y|xy){1,400}z[0-9]{1,400}w/ condition: $a }
         rule needle { strings: $a = \"needle\" condition: $a }";
-    let rules = cluster.folder("words", &[("words.yar", rules)]);
+    let rules = cluster.write_dir("words", &[("words.yar", rules)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
     let found = cluster.objects(&["findings"]);
     assert!(found.len() == 1 && found[0]["rules"][0]["identifier"] == "needle", "{found:?}");
-    let excepted = cluster.objects(&["receipt", "--exceptions"]);
-    let told: Vec<_> =
-        excepted.iter().map(|row| ["file", "reason"].map(|field| row[field].as_str().unwrap().to_owned())).collect();
-    assert_eq!(told, [["both", "matched"], ["pairs", "crashed"]], "{excepted:?}");
-    assert!(excepted.iter().all(|row| row["rules"][0]["rule"] == "open"), "{excepted:?}");
+    let exceptions = cluster.objects(&["receipt", "--exceptions"]);
+    let reported: Vec<_> =
+        exceptions.iter().map(|row| ["file", "reason"].map(|field| row[field].as_str().unwrap().to_owned())).collect();
+    assert_eq!(reported, [["both", "matched"], ["pairs", "crashed"]], "{exceptions:?}");
+    assert!(exceptions.iter().all(|row| row["rules"][0]["rule"] == "open"), "{exceptions:?}");
     let text = cluster.ok(&["receipt", "--exceptions"]);
     assert!(text.contains("error 46"), "{text}");
 }
 
 #[test]
-fn the_same_sources_twice_make_no_version_and_one_new_rule_carries_the_others() {
-    let cluster = hunted();
-    let folder = cluster.dir.path().join("words");
-    let push = ["rules", "push", folder.to_str().unwrap()];
+fn identical_push_creates_no_version_and_new_rule_reuses_other_units() {
+    let cluster = cluster_with_hunt();
+    let dir = cluster.dir.path().join("words");
+    let push = ["rules", "push", dir.to_str().unwrap()];
     assert!(cluster.ok(&push).contains("nothing changed"));
     assert_eq!(cluster.objects(&push)[0]["created"], false);
 
-    fs::write(folder.join("more.yar"), "rule says_nothing { strings: $a = \"nothing\" condition: $a }").unwrap();
+    fs::write(dir.join("more.yar"), "rule says_nothing { strings: $a = \"nothing\" condition: $a }").unwrap();
     let pushed = &cluster.objects(&push)[0];
     let numbers = ["version", "units_new", "units_carried"].map(|field| pushed[field].as_u64().unwrap());
     assert_eq!(numbers, [2, 1, 2], "{pushed}");
@@ -297,11 +297,11 @@ fn the_same_sources_twice_make_no_version_and_one_new_rule_carries_the_others() 
 }
 
 #[test]
-fn a_ruleset_hunts_without_what_does_not_compile_and_says_so_until_it_is_mended() {
-    let cluster = hunted();
-    let folder = cluster.dir.path().join("words");
-    fs::write(folder.join("broken.yar"), "rule broken { condition: nope }").unwrap();
-    let push = ["rules", "push", folder.to_str().unwrap()];
+fn skipped_invalid_rules_are_reported_until_fixed() {
+    let cluster = cluster_with_hunt();
+    let dir = cluster.dir.path().join("words");
+    fs::write(dir.join("broken.yar"), "rule broken { condition: nope }").unwrap();
+    let push = ["rules", "push", dir.to_str().unwrap()];
     assert!(stderr(&cluster.run(&push)).contains("--skip-invalid"));
 
     let pushed = &cluster.objects(&[&push[..], &["--skip-invalid"]].concat())[0];
@@ -317,13 +317,13 @@ fn a_ruleset_hunts_without_what_does_not_compile_and_says_so_until_it_is_mended(
     cluster.ok(&["hunt", "watch", "words", "--until-caught-up", "--timeout", "60s"]);
     assert_eq!(cluster.objects(&["findings"]).len(), 2);
 
-    fs::write(folder.join("broken.yar"), "rule mended { condition: filesize < 0 }").unwrap();
+    fs::write(dir.join("broken.yar"), "rule mended { condition: filesize < 0 }").unwrap();
     cluster.ok(&push);
     assert_eq!(cluster.objects(&["rules", "show", "words"])[0]["left_out"], serde_json::json!([]));
 }
 
 #[test]
-fn names_that_are_not_there_are_never_an_answer() {
+fn unknown_names_are_errors() {
     let cluster = Cluster::start();
     assert!(cluster.ok(&["receipt"]).contains("no hunts yet"));
     for (args, text) in [
@@ -338,7 +338,7 @@ fn names_that_are_not_there_are_never_an_answer() {
         assert_eq!(output.status.code(), Some(1), "{args:?}");
         assert!(stderr(&output).contains(text), "{args:?}: {}", stderr(&output));
     }
-    let rules = cluster.folder("words", &[("words.yar", RULES)]);
+    let rules = cluster.write_dir("words", &[("words.yar", RULES)]);
     let push = ["rules", "push", rules.to_str().unwrap()];
     let output = cluster.run(&[&push[..], &["--corpus", "nope"]].concat());
     assert!(output.status.success());
@@ -351,8 +351,8 @@ fn names_that_are_not_there_are_never_an_answer() {
 }
 
 #[test]
-fn a_listing_that_fails_is_told_everywhere() {
-    let cluster = hunted();
+fn listing_failure_appears_in_every_report() {
+    let cluster = cluster_with_hunt();
     assert!(cluster.ok(&["hunt", "watch", "--timeout", "5s"]).contains("1 hunt caught up"));
     fs::rename(cluster.dir.path().join("files"), cluster.dir.path().join("moved")).unwrap();
     wait_for("the listing fails", || cluster.objects(&["receipt"])[0]["listing_error"].is_string());
@@ -361,22 +361,22 @@ fn a_listing_that_fails_is_told_everywhere() {
     assert!(cluster.ok(&["findings"]).contains("so far; listing corpus files failed"));
     let output = cluster.run(&["hunt", "watch", "--until-caught-up", "--timeout", "5s"]);
     assert_eq!(output.status.code(), Some(1));
-    let said = stderr(&output);
+    let message = stderr(&output);
     assert!(
-        said.contains("1 hunt has not caught up within ") && said.contains(" s; listing corpus files fails"),
-        "{said}"
+        message.contains("1 hunt has not caught up within ") && message.contains(" s; listing corpus files fails"),
+        "{message}"
     );
     assert!(stdout(&output).contains("listing corpus files fails"), "{}", stdout(&output));
 }
 
 #[test]
-fn a_hunt_that_cannot_write_findings_says_so_and_promises_no_time() {
+fn failure_to_write_findings_is_reported_without_an_eta() {
     let cluster = Cluster::start();
     // A file in place of the directory blocks writes even for root.
-    let findings = cluster.folder("data/objects", &[("findings", "")]).join("findings");
-    let files = cluster.folder("files", &[("one.txt", "a needle")]);
+    let findings = cluster.write_dir("data/objects", &[("findings", "")]).join("findings");
+    let files = cluster.write_dir("files", &[("one.txt", "a needle")]);
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap()]);
-    let rules = cluster.folder("words", &[("words.yar", RULES)]);
+    let rules = cluster.write_dir("words", &[("words.yar", RULES)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
 
     let hunt = || cluster.objects(&["hunt", "list"]).remove(0);
@@ -395,7 +395,7 @@ fn a_hunt_that_cannot_write_findings_says_so_and_promises_no_time() {
 
 #[test]
 fn a_paused_ruleset_is_not_watched_and_resumes() {
-    let cluster = hunted();
+    let cluster = cluster_with_hunt();
     assert!(cluster.ok(&["rules", "pause", "words"]).contains("paused now"));
     assert_eq!(cluster.objects(&["rules", "list"])[0]["state"], "paused");
     let output = cluster.run(&["hunt", "watch", "--until-caught-up"]);
@@ -409,19 +409,19 @@ fn a_paused_ruleset_is_not_watched_and_resumes() {
 }
 
 #[test]
-fn a_corpus_that_is_removed_is_hunted_in_no_more() {
-    let cluster = hunted();
+fn removing_a_corpus_ends_its_hunts() {
+    let cluster = cluster_with_hunt();
     assert!(cluster.ok(&["corpus", "remove", "files"]).contains("corpus files is removed"));
     assert!(cluster.ok(&["corpus", "list"]).contains("no corpora yet"));
     assert!(cluster.ok(&["receipt"]).contains("no hunts yet"));
     assert!(cluster.dir.path().join("files/one.txt").exists());
-    hunt_in(&cluster);
+    run_sample_hunt(&cluster);
     assert_eq!(cluster.objects(&["corpus", "remove", "files"])[0]["removed"], true);
 }
 
 #[test]
-fn a_share_for_a_tenant_without_anything_is_set_with_a_note() {
-    let cluster = hunted();
+fn setting_the_share_of_an_empty_tenant_prints_a_note() {
+    let cluster = cluster_with_hunt();
     let note = |tenant: &str| {
         let output = cluster.run(&["cluster", "share", tenant, "--weight", "200"]);
         assert!(output.status.success(), "{}", stderr(&output));
@@ -437,7 +437,7 @@ fn a_share_for_a_tenant_without_anything_is_set_with_a_note() {
 #[test]
 fn rulesets_are_listed_with_their_priority() {
     let cluster = Cluster::start();
-    let rules = cluster.folder("words", &[("words.yar", RULES)]);
+    let rules = cluster.write_dir("words", &[("words.yar", RULES)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap(), "--priority", "background"]);
     let text = cluster.ok(&["rules", "list"]);
     assert!(text.contains("STATE   PRIORITY") && text.contains("active  background"), "{text}");
@@ -445,8 +445,8 @@ fn rulesets_are_listed_with_their_priority() {
 }
 
 #[test]
-fn every_list_speaks_ndjson() {
-    let cluster = hunted();
+fn every_list_supports_ndjson() {
+    let cluster = cluster_with_hunt();
     for command in
         [&["corpus", "list"][..], &["corpus", "show", "files"], &["rules", "list"], &["hunt", "list"], &["status"]]
     {
@@ -458,8 +458,8 @@ fn every_list_speaks_ndjson() {
 }
 
 #[test]
-fn a_reader_of_findings_may_leave_early() {
-    let cluster = hunted();
+fn findings_tolerate_a_closed_pipe() {
+    let cluster = cluster_with_hunt();
     let members = format!("127.0.0.1:{}", cluster.port);
     let mut child =
         dragnet(&["findings", "--cluster", &members]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -473,26 +473,26 @@ fn a_reader_of_findings_may_leave_early() {
 /// The storage path depends on each process's working directory. This simulates Kubernetes, where members can reach
 /// storage that a laptop cannot.
 #[test]
-fn findings_are_listed_where_the_object_storage_is_not_reached() {
+fn findings_fall_back_to_the_leader_if_storage_is_unreachable() {
     let cluster = Cluster::start_in(&["--orchestrators", "1"], |dir| {
         fs::create_dir(dir.join("members-only")).unwrap();
         fs::create_dir(dir.join("data")).unwrap();
         symlink("/proc/self/cwd/members-only", dir.join("data/objects")).unwrap();
     });
-    hunt_in(&cluster);
-    let elsewhere = cluster.folder("elsewhere", &[]);
-    let listed = |folder: &Path, flags: &[&str]| {
-        let output = cluster.command(&[&["findings", "--json"], flags].concat()).current_dir(folder).output().unwrap();
+    run_sample_hunt(&cluster);
+    let elsewhere = cluster.write_dir("elsewhere", &[]);
+    let listed = |cwd: &Path, flags: &[&str]| {
+        let output = cluster.command(&[&["findings", "--json"], flags].concat()).current_dir(cwd).output().unwrap();
         assert!(output.status.success(), "{}", stderr(&output));
         (stdout(&output), stderr(&output))
     };
-    let (near, nothing_to_note) = listed(cluster.dir.path(), &[]);
-    assert!(near.contains("says_needle") && nothing_to_note.is_empty(), "{near}{nothing_to_note}");
-    let (far, note) = listed(&elsewhere, &[]);
-    assert_eq!(far, near);
+    let (direct, direct_stderr) = listed(cluster.dir.path(), &[]);
+    assert!(direct.contains("says_needle") && direct_stderr.is_empty(), "{direct}{direct_stderr}");
+    let (through_leader, note) = listed(&elsewhere, &[]);
+    assert_eq!(through_leader, direct);
     assert!(note.contains("through the leader") && note.contains("not reached from here"), "{note}");
     assert!(fs::read_dir(&elsewhere).unwrap().next().is_none(), "nothing was made here in its place");
-    assert_eq!(listed(&elsewhere, &["--through-leader"]), (near, String::new()));
+    assert_eq!(listed(&elsewhere, &["--through-leader"]), (direct, String::new()));
 
     // A missing object is an error and not an empty result.
     fs::remove_dir_all(cluster.dir.path().join("members-only/findings")).unwrap();

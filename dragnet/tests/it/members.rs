@@ -45,8 +45,8 @@ impl Nodes {
         format!("127.0.0.1:{}", self.port + number)
     }
 
-    fn url(&self, folder: &str) -> String {
-        format!("file://{}/{folder}", self.dir.path().display())
+    fn url(&self, dir: &str) -> String {
+        format!("file://{}/{dir}", self.dir.path().display())
     }
 
     fn run(&self, args: &[&str]) -> Output {
@@ -82,16 +82,16 @@ impl Drop for Nodes {
 }
 
 #[test]
-fn nodes_become_a_cluster_that_is_backed_up_and_restored() {
+fn bootstrap_change_members_back_up_and_restore() {
     let nodes = Nodes::start(4);
-    let place = nodes.url("backups");
+    let location = nodes.url("backups");
     assert!(nodes.ok(&["cluster", "found", &nodes.address(0), "--name", "blue"]).contains("cluster blue is founded"));
     assert!(
         nodes.ok(&["cluster", "found", &nodes.address(0), "--name", "blue"]).contains("is node 1"),
         "twice is once"
     );
-    let refused = nodes.run(&["cluster", "found", &nodes.address(0), "--name", "green"]);
-    assert!(stderr(&refused).contains("node 1 of cluster blue already"), "{}", stderr(&refused));
+    let rejected = nodes.run(&["cluster", "found", &nodes.address(0), "--name", "green"]);
+    assert!(stderr(&rejected).contains("node 1 of cluster blue already"), "{}", stderr(&rejected));
 
     assert!(nodes.ok(&["cluster", "add", &nodes.address(1)]).contains("is node 2, a voter"));
     assert!(nodes.ok(&["cluster", "add", &nodes.address(2), "--learner"]).contains("is node 3, a learner"));
@@ -109,14 +109,14 @@ fn nodes_become_a_cluster_that_is_backed_up_and_restored() {
     assert_eq!((role(2), nodes.members().len()), (None, 2), "a leader hands over before it goes");
 
     assert_eq!(nodes.objects(&["cluster", "snapshot"]).len(), 2);
-    let refused = nodes.run(&["cluster", "backup"]);
-    assert!(stderr(&refused).contains("--backup-url"), "{}", stderr(&refused));
-    let backup = nodes.objects(&["cluster", "backup", "--to", &place, "--keep", "3"]).remove(0);
-    let listed = nodes.objects(&["cluster", "backups", "--at", &place]);
+    let rejected = nodes.run(&["cluster", "backup"]);
+    assert!(stderr(&rejected).contains("--backup-url"), "{}", stderr(&rejected));
+    let backup = nodes.objects(&["cluster", "backup", "--to", &location, "--keep", "3"]).remove(0);
+    let listed = nodes.objects(&["cluster", "backups", "--at", &location]);
     assert_eq!(listed, [backup["backup"].clone()]);
-    assert!(nodes.ok(&["cluster", "backups", "--at", &place]).contains("blue"));
+    assert!(nodes.ok(&["cluster", "backups", "--at", &location]).contains("blue"));
 
-    let restored = nodes.ok(&["cluster", "restore", &nodes.address(3), "--from", &place, "--name", "green"]);
+    let restored = nodes.ok(&["cluster", "restore", &nodes.address(3), "--from", &location, "--name", "green"]);
     assert!(restored.contains("of cluster blue") && restored.contains("cluster green is founded"), "{restored}");
     let green = nodes.address(3);
     wait_for("the new cluster leads itself", || {
@@ -129,7 +129,7 @@ fn nodes_become_a_cluster_that_is_backed_up_and_restored() {
 
 /// Two of three members are lost with their disks, and there is no backup.
 #[test]
-fn a_member_that_is_left_alone_writes_what_it_knows_and_a_new_cluster_begins_with_it() {
+fn backup_from_the_last_surviving_member_restores_a_new_cluster() {
     let mut nodes = Nodes::start(4);
     nodes.ok(&["cluster", "found", &nodes.address(0), "--name", "blue"]);
     for number in [1, 2] {
@@ -139,10 +139,11 @@ fn a_member_that_is_left_alone_writes_what_it_knows_and_a_new_cluster_begins_wit
     std::fs::create_dir(&files).unwrap();
     nodes.ok(&["corpus", "add", "kept", &files.display().to_string()]);
     let survivor = nodes.address(2);
-    let has = |address: &str| nodes.objects(&["cluster", "snapshot", address]).remove(0)["index"].as_u64().unwrap();
-    let decided = has(&nodes.address(0));
-    wait_for("the one that will be left has heard of it", || has(&survivor) >= decided);
-    let knows = |address: &str| {
+    let snapshot_index =
+        |address: &str| nodes.objects(&["cluster", "snapshot", address]).remove(0)["index"].as_u64().unwrap();
+    let committed = snapshot_index(&nodes.address(0));
+    wait_for("the one that will be left has heard of it", || snapshot_index(&survivor) >= committed);
+    let has_corpus = |address: &str| {
         let corpora = dragnet(&["corpus", "list", "--json", "--cluster", address]).output().unwrap();
         stdout(&corpora).contains("kept")
     };
@@ -150,13 +151,13 @@ fn a_member_that_is_left_alone_writes_what_it_knows_and_a_new_cluster_begins_wit
         nodes.processes[number].kill().unwrap();
         nodes.processes[number].wait().unwrap();
     }
-    let place = nodes.url("rescued");
-    let alone = dragnet(&["cluster", "backup", "--to", &place, "--cluster", &survivor]).output().unwrap();
-    assert!(!alone.status.success(), "nobody leads: {}", stdout(&alone));
-    let backup = nodes.objects(&["cluster", "backup", "--to", &place, "--member", &survivor]).remove(0);
-    let listed = nodes.objects(&["cluster", "backups", "--at", &place, "--member", &survivor]);
+    let location = nodes.url("rescued");
+    let without_quorum = dragnet(&["cluster", "backup", "--to", &location, "--cluster", &survivor]).output().unwrap();
+    assert!(!without_quorum.status.success(), "nobody leads: {}", stdout(&without_quorum));
+    let backup = nodes.objects(&["cluster", "backup", "--to", &location, "--member", &survivor]).remove(0);
+    let listed = nodes.objects(&["cluster", "backups", "--at", &location, "--member", &survivor]);
     assert_eq!(listed, [backup["backup"].clone()], "whoever is left says what there is");
     let new = nodes.address(3);
-    nodes.ok(&["cluster", "restore", &new, "--from", &place, "--name", "green"]);
-    wait_for("the new cluster has what was decided", || knows(&new));
+    nodes.ok(&["cluster", "restore", &new, "--from", &location, "--name", "green"]);
+    wait_for("the new cluster has what was decided", || has_corpus(&new));
 }

@@ -2,20 +2,20 @@
 
 use std::{fs, process::Command};
 
-use crate::{cluster::wait_for, site::Site};
+use crate::{cluster::wait_for, corpus_fixture::CorpusFixture};
 
-fn with_needles(directory: &str, files: u32) -> Site {
-    let site = Site::start();
+fn with_needles(directory: &str, files: u32) -> CorpusFixture {
+    let fixture = CorpusFixture::start();
     for number in 0..files {
-        site.write(&format!("{directory}/{number}"), &format!("needle {number}"));
+        fixture.write(&format!("{directory}/{number}"), &format!("needle {number}"));
     }
-    site
+    fixture
 }
 
-fn listing_error(site: &Site) -> String {
+fn listing_error(fixture: &CorpusFixture) -> String {
     let mut error = None;
     wait_for("a listing fails", || {
-        error = site.corpus()["listing_error"].as_str().map(str::to_owned);
+        error = fixture.corpus()["listing_error"].as_str().map(str::to_owned);
         error.is_some()
     });
     error.unwrap()
@@ -31,86 +31,86 @@ fn can_mount(test: &str) -> bool {
 }
 
 #[test]
-fn directory_that_is_away_during_a_hunt_is_scanned_once_when_it_returns() {
-    let site = with_needles("files/share", 3);
-    let _worker = site.worker("worker-a");
-    site.list_every("1h");
-    wait_for("the first listing", || !site.corpus()["last_listed_at_ms"].is_null());
-    site.rename("files/share", "away");
-    site.hunt("first");
-    assert_eq!(site.corpus()["gone_files"], 3, "a listing confirmed it ahead of schedule");
+fn directory_missing_during_a_hunt_is_scanned_once_when_it_returns() {
+    let fixture = with_needles("files/share", 3);
+    let _worker = fixture.worker("worker-a");
+    fixture.list_every("1h");
+    wait_for("the first listing", || !fixture.corpus()["last_listed_at_ms"].is_null());
+    fixture.rename("files/share", "away");
+    fixture.hunt("first");
+    assert_eq!(fixture.corpus()["gone_files"], 3, "a listing confirmed it ahead of schedule");
 
-    site.rename("away", "files/share");
-    site.list_every("100ms");
-    site.next_listing();
-    site.hunt("second");
-    assert_eq!((site.counts("first"), site.counts("second")), ([6, 3, 3], [6, 3, 3]));
+    fixture.rename("away", "files/share");
+    fixture.list_every("100ms");
+    fixture.next_listing();
+    fixture.hunt("second");
+    assert_eq!((fixture.counts("first"), fixture.counts("second")), ([6, 3, 3], [6, 3, 3]));
 }
 
 #[test]
 fn empty_directory_at_the_root_fails_the_listing_on_any_worker() {
-    let site = with_needles("files", 3);
-    let first = site.worker("worker-a");
-    site.list_every("100ms");
-    site.hunt("first");
+    let fixture = with_needles("files", 3);
+    let first = fixture.worker("worker-a");
+    fixture.list_every("100ms");
+    fixture.hunt("first");
     drop(first);
-    site.rename("files", "volume");
-    fs::create_dir(site.path("files")).unwrap();
-    let _second = site.worker("worker-b");
-    wait_for("the error names the mount", || listing_error(&site).contains("mount its volume"));
+    fixture.rename("files", "volume");
+    fs::create_dir(fixture.path("files")).unwrap();
+    let _second = fixture.worker("worker-b");
+    wait_for("the error names the mount", || listing_error(&fixture).contains("mount its volume"));
 
-    site.rename("volume", "files");
-    site.next_listing();
-    assert_eq!((site.counts("first"), &site.corpus()["gone_files"]), ([3, 3, 0], &0.into()));
+    fixture.rename("volume", "files");
+    fixture.next_listing();
+    assert_eq!((fixture.counts("first"), &fixture.corpus()["gone_files"]), ([3, 3, 0], &0.into()));
 }
 
 #[test]
 fn replaced_root_is_accepted_once_it_holds_a_file() {
-    let site = with_needles("files", 3);
-    let _worker = site.worker("worker-a");
-    site.list_every("100ms");
-    site.hunt("first");
-    fs::create_dir(site.path("empty")).unwrap();
-    site.rename("files", "old");
-    site.rename("empty", "files");
-    wait_for("the error says what to do", || listing_error(&site).contains("create any file"));
+    let fixture = with_needles("files", 3);
+    let _worker = fixture.worker("worker-a");
+    fixture.list_every("100ms");
+    fixture.hunt("first");
+    fs::create_dir(fixture.path("empty")).unwrap();
+    fixture.rename("files", "old");
+    fixture.rename("empty", "files");
+    wait_for("the error says what to do", || listing_error(&fixture).contains("create any file"));
 
-    site.write("files/.keep", "");
-    site.next_listing();
-    fs::remove_file(site.path("files/.keep")).unwrap();
-    site.next_listing();
-    site.catch_up();
-    assert_eq!(site.corpus()["gone_files"], 4);
+    fixture.write("files/.keep", "");
+    fixture.next_listing();
+    fs::remove_file(fixture.path("files/.keep")).unwrap();
+    fixture.next_listing();
+    fixture.catch_up();
+    assert_eq!(fixture.corpus()["gone_files"], 4);
 }
 
 #[test]
-fn worker_with_the_volume_scans_all_that_another_one_cannot_see() {
+fn worker_with_the_volume_scans_files_that_another_cannot_see() {
     if !can_mount("mounts::worker_with_the_volume_scans_all_that_another_one_cannot_see") {
         return;
     }
     for mount_point in ["files", "files/nested"] {
-        let site = with_needles("volume", 1_500);
-        fs::create_dir_all(site.path(mount_point)).unwrap();
+        let fixture = with_needles("volume", 1_500);
+        fs::create_dir_all(fixture.path(mount_point)).unwrap();
         // The first worker is the first to be offered each job.
-        let _blind = site.worker("worker-blind");
-        let _mounted = site.worker_with_mount("worker-mounted", mount_point);
-        site.list_every("500ms");
-        wait_for("the files are listed", || site.corpus()["files"] == 1_500);
-        site.hunt("first");
-        site.next_listing();
-        assert_eq!(site.counts("first"), [1_500, 1_500, 0], "{mount_point}");
-        assert_eq!(site.corpus()["gone_files"], 0, "{mount_point}");
+        let _blind = fixture.worker("worker-blind");
+        let _mounted = fixture.worker_with_mount("worker-mounted", mount_point);
+        fixture.list_every("500ms");
+        wait_for("the files are listed", || fixture.corpus()["files"] == 1_500);
+        fixture.hunt("first");
+        fixture.next_listing();
+        assert_eq!(fixture.counts("first"), [1_500, 1_500, 0], "{mount_point}");
+        assert_eq!(fixture.corpus()["gone_files"], 0, "{mount_point}");
     }
 }
 
 #[test]
 fn worker_releases_a_removed_corpus() {
-    let site = with_needles("files", 1);
-    let _worker = site.worker("worker-a");
-    site.list_every("100ms");
-    site.next_listing();
-    let log = || fs::read_to_string(site.path("worker-a.log")).unwrap();
+    let fixture = with_needles("files", 1);
+    let _worker = fixture.worker("worker-a");
+    fixture.list_every("100ms");
+    fixture.next_listing();
+    let log = || fs::read_to_string(fixture.path("worker-a.log")).unwrap();
     assert!(!log().contains("released the memory"));
-    site.ok(&["corpus", "remove", "files"]);
+    fixture.ok(&["corpus", "remove", "files"]);
     wait_for("the memory is released", || log().contains("released the memory"));
 }

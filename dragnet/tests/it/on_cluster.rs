@@ -7,16 +7,16 @@ use types::Digest;
 
 use crate::{
     cluster::{Cluster, stderr, stdout},
-    hunting::hunt_in,
+    hunting::run_sample_hunt,
 };
 
 #[test]
-fn a_file_is_scanned_with_the_clusters_rules_and_changes_no_receipt() {
+fn on_demand_scan_uses_cluster_rules_and_changes_no_receipt() {
     let cluster = Cluster::start();
-    hunt_in(&cluster);
+    run_sample_hunt(&cluster);
     let receipt = cluster.ok(&["receipt"]);
-    let sent = cluster.folder("sent", &[("new.txt", "one needle more"), ("clean.txt", "nothing")]);
-    let (found, clean) = (sent.join("new.txt"), sent.join("clean.txt"));
+    let uploads = cluster.write_dir("sent", &[("new.txt", "one needle more"), ("clean.txt", "nothing")]);
+    let (found, clean) = (uploads.join("new.txt"), uploads.join("clean.txt"));
     let scan = |args: &[&str]| cluster.objects(&[&["scan", "--on-cluster"], args].concat());
 
     let lines = scan(&[found.to_str().unwrap(), clean.to_str().unwrap()]);
@@ -38,20 +38,20 @@ fn a_file_is_scanned_with_the_clusters_rules_and_changes_no_receipt() {
         (vec!["--stored", "/nowhere/x"], "no corpus has a file /nowhere/x"),
         (vec!["--stored", "one.txt"], "whole path"),
         (vec!["--ruleset", "nothing", found.to_str().unwrap()], "there is no ruleset nothing"),
-        (vec![sent.to_str().unwrap()], "dragnet corpus add"),
+        (vec![uploads.to_str().unwrap()], "dragnet corpus add"),
     ] {
-        let refused = cluster.run(&[vec!["scan", "--on-cluster"], args].concat());
+        let rejected = cluster.run(&[vec!["scan", "--on-cluster"], args].concat());
         assert!(
-            !refused.status.success() && stderr(&refused).contains(hint),
+            !rejected.status.success() && stderr(&rejected).contains(hint),
             "{}{}",
-            stdout(&refused),
-            stderr(&refused)
+            stdout(&rejected),
+            stderr(&rejected)
         );
     }
 }
 
 /// Runs a scan and returns its exit code, JSON lines and standard error.
-fn scanned(cluster: &Cluster, args: &[&str]) -> (Option<i32>, Vec<Value>, String) {
+fn run_scan(cluster: &Cluster, args: &[&str]) -> (Option<i32>, Vec<Value>, String) {
     let output = cluster.run(&[&["scan", "--on-cluster", "--json"], args].concat());
     let lines = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     (output.status.code(), lines, stderr(&output))
@@ -62,27 +62,27 @@ fn counts<const N: usize>(lines: &[Value], terms: [&str; N]) -> [u64; N] {
 }
 
 fn push(cluster: &Cluster, name: &str, rule: &str) {
-    let rules = cluster.folder(name, &[("rules.yar", rule)]);
+    let rules = cluster.write_dir(name, &[("rules.yar", rule)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
 }
 
 const NEEDLE: &str = r#"rule needle { strings: $a = "needle" condition: $a }"#;
 
 #[test]
-fn a_stored_file_that_is_too_large_or_changed_crashed_no_scanner() {
+fn oversized_or_changed_stored_file_is_not_counted_as_a_crash() {
     let cluster = Cluster::start();
-    let files = cluster.folder("files", &[("large", &"x".repeat(5000)), ("changed", "before")]);
+    let files = cluster.write_dir("files", &[("large", &"x".repeat(5000)), ("changed", "before")]);
     let files = files.canonicalize().unwrap();
-    let folder = files.to_str().unwrap();
-    cluster.ok(&["corpus", "add", "files", folder, "--max-file-size", "4KiB", "--list-every", "1h"]);
+    let dir = files.to_str().unwrap();
+    cluster.ok(&["corpus", "add", "files", dir, "--max-file-size", "4KiB", "--list-every", "1h"]);
     push(&cluster, "words", NEEDLE);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
     fs::write(files.join("changed"), "after the listing").unwrap();
 
-    let (large, changed) = (format!("{folder}/large"), format!("{folder}/changed"));
-    let (_, lines, said) = scanned(&cluster, &["--stored", &large, &changed]);
-    assert_eq!(counts(&lines, ["files", "too_large", "gone", "crashed", "clean"]), [2, 1, 1, 0, 0], "{said}");
-    assert!(said.contains("larger than its corpus allows") && said.contains("changed or vanished"), "{said}");
+    let (large, changed) = (format!("{dir}/large"), format!("{dir}/changed"));
+    let (_, lines, message) = run_scan(&cluster, &["--stored", &large, &changed]);
+    assert_eq!(counts(&lines, ["files", "too_large", "gone", "crashed", "clean"]), [2, 1, 1, 0, 0], "{message}");
+    assert!(message.contains("larger than its corpus allows") && message.contains("changed or vanished"), "{message}");
     let text = cluster.ok(&["scan", "--on-cluster", "--stored", &large, &changed]);
     for line in ["1 too large", "1 gone before the scan", "0 crashed the scanner", "2 listed; the sum adds up"] {
         assert!(text.contains(line), "{text}");
@@ -90,7 +90,7 @@ fn a_stored_file_that_is_too_large_or_changed_crashed_no_scanner() {
 }
 
 #[test]
-fn a_file_is_clean_only_if_every_ruleset_answered() {
+fn file_is_clean_only_if_every_ruleset_has_a_result() {
     // Without a corpus, the worker loads no ruleset before the first on-demand scan.
     let cluster = Cluster::start();
     push(&cluster, "damaged", r#"rule hay { strings: $a = "haystack" condition: $a }"#);
@@ -98,73 +98,88 @@ fn a_file_is_clean_only_if_every_ruleset_answered() {
         fs::write(object.unwrap().path(), "damaged").unwrap();
     }
     push(&cluster, "words", NEEDLE);
-    let sent = cluster.folder("sent", &[("found.txt", "a needle"), ("open.txt", "a haystack")]);
-    let (found, open) = (sent.join("found.txt"), sent.join("open.txt"));
+    let uploads = cluster.write_dir("sent", &[("found.txt", "a needle"), ("open.txt", "a haystack")]);
+    let (found, open) = (uploads.join("found.txt"), uploads.join("open.txt"));
 
-    let (code, lines, said) = scanned(&cluster, &[found.to_str().unwrap(), open.to_str().unwrap()]);
-    assert_eq!(counts(&lines, ["files", "matched", "clean", "crashed", "ruleset_failed"]), [2, 1, 0, 0, 1], "{said}");
-    assert!(said.contains("open.txt: ruleset damaged failed: "), "{said}");
-    assert!(said.contains("some rules have no answer for "), "{said}");
+    let (code, lines, message) = run_scan(&cluster, &[found.to_str().unwrap(), open.to_str().unwrap()]);
+    assert_eq!(
+        counts(&lines, ["files", "matched", "clean", "crashed", "ruleset_failed"]),
+        [2, 1, 0, 0, 1],
+        "{message}"
+    );
+    assert!(message.contains("open.txt: ruleset damaged failed: "), "{message}");
+    assert!(message.contains("some rules have no answer for "), "{message}");
     assert_eq!(code, Some(0), "a scan without a cluster also ends so when a file has no answer");
 
-    let (_, lines, said) = scanned(&cluster, &["--ruleset", "words", open.to_str().unwrap()]);
-    assert_eq!(counts(&lines, ["clean", "ruleset_failed"]), [1, 0], "{said}");
+    let (_, lines, message) = run_scan(&cluster, &["--ruleset", "words", open.to_str().unwrap()]);
+    assert_eq!(counts(&lines, ["clean", "ruleset_failed"]), [1, 0], "{message}");
 }
 
 #[test]
 fn rules_see_the_name_of_a_link_and_not_of_its_target() {
     let cluster = Cluster::start();
     push(&cluster, "names", r"rule program { condition: filename matches /\.exe$/ }");
-    let sent = cluster.folder("sent", &[("one.txt", "text")]);
-    let (link, target) = (sent.join("link.exe"), sent.join("one.txt"));
+    let uploads = cluster.write_dir("sent", &[("one.txt", "text")]);
+    let (link, target) = (uploads.join("link.exe"), uploads.join("one.txt"));
     symlink("one.txt", &link).unwrap();
-    let (_, lines, said) = scanned(&cluster, &[link.to_str().unwrap(), target.to_str().unwrap()]);
-    assert_eq!(counts(&lines, ["matched", "clean"]), [1, 1], "{said}");
+    let (_, lines, message) = run_scan(&cluster, &[link.to_str().unwrap(), target.to_str().unwrap()]);
+    assert_eq!(counts(&lines, ["matched", "clean"]), [1, 1], "{message}");
     assert_eq!(lines[0]["path"], link.to_str().unwrap());
 }
 
 #[test]
-fn a_file_that_the_cluster_refuses_does_not_end_the_batch() {
+fn rejected_file_does_not_end_the_batch() {
     let cluster = Cluster::start();
-    hunt_in(&cluster);
+    run_sample_hunt(&cluster);
     let files = cluster.dir.path().join("files").canonicalize().unwrap();
     let (one, two) = (files.join("one.txt"), files.join("two.txt"));
     let (one, two) = (one.to_str().unwrap(), two.to_str().unwrap());
 
-    let (code, lines, said) = scanned(&cluster, &["--stored", two, "/nowhere/x", one]);
-    assert_eq!((code, counts(&lines, ["files", "clean", "not_found", "matched"])), (Some(1), [3, 1, 1, 1]), "{said}");
-    assert!(said.contains("no answer for /nowhere/x") && said.contains("1 file could not be scanned"), "{said}");
+    let (code, lines, message) = run_scan(&cluster, &["--stored", two, "/nowhere/x", one]);
+    assert_eq!(
+        (code, counts(&lines, ["files", "clean", "not_found", "matched"])),
+        (Some(1), [3, 1, 1, 1]),
+        "{message}"
+    );
+    assert!(
+        message.contains("no answer for /nowhere/x") && message.contains("1 file could not be scanned"),
+        "{message}"
+    );
 
     let large = cluster.dir.path().join("large");
     fs::File::create(&large).unwrap().set_len((512 << 20) + 1).unwrap();
-    let (code, lines, said) = scanned(&cluster, &[two, large.to_str().unwrap(), one]);
-    assert_eq!((code, counts(&lines, ["files", "clean", "too_large", "matched"])), (Some(1), [3, 1, 1, 1]), "{said}");
+    let (code, lines, message) = run_scan(&cluster, &[two, large.to_str().unwrap(), one]);
+    assert_eq!(
+        (code, counts(&lines, ["files", "clean", "too_large", "matched"])),
+        (Some(1), [3, 1, 1, 1]),
+        "{message}"
+    );
 
-    let (code, lines, said) = scanned(&cluster, &["--tenant", "other", "--stored", one, two]);
-    assert_eq!((code, lines.len(), said.matches("no ruleset is active").count()), (Some(1), 0, 1), "{said}");
+    let (code, lines, message) = run_scan(&cluster, &["--tenant", "other", "--stored", one, two]);
+    assert_eq!((code, lines.len(), message.matches("no ruleset is active").count()), (Some(1), 0, 1), "{message}");
 }
 
 #[test]
-fn a_stored_file_is_found_as_findings_show_it_and_by_its_url() {
+fn stored_file_is_found_by_displayed_path_and_by_url() {
     let cluster = Cluster::start();
-    let files = cluster.folder("files", &[(r"back\x41", "needle 1"), ("backA", "nothing"), ("a b#c", "needle 2")]);
-    hunt_in(&cluster);
-    let folder = files.canonicalize().unwrap();
-    let folder = folder.to_str().unwrap();
+    let files = cluster.write_dir("files", &[(r"back\x41", "needle 1"), ("backA", "nothing"), ("a b#c", "needle 2")]);
+    run_sample_hunt(&cluster);
+    let dir = files.canonicalize().unwrap();
+    let dir = dir.to_str().unwrap();
     for (name, content) in [
-        (format!(r"{folder}/bad\xff.txt"), "another needle"),
-        (format!(r"{folder}/back\x41"), "needle 1"),
-        (format!(r"{folder}/back\\x41"), "needle 1"),
-        (format!("file://{folder}/one.txt"), "a needle in a haystack"),
-        (format!("file://{folder}/bad%FF.txt"), "another needle"),
-        (format!("file://{folder}/a%20b#c"), "needle 2"),
+        (format!(r"{dir}/bad\xff.txt"), "another needle"),
+        (format!(r"{dir}/back\x41"), "needle 1"),
+        (format!(r"{dir}/back\\x41"), "needle 1"),
+        (format!("file://{dir}/one.txt"), "a needle in a haystack"),
+        (format!("file://{dir}/bad%FF.txt"), "another needle"),
+        (format!("file://{dir}/a%20b#c"), "needle 2"),
     ] {
-        let (code, lines, said) = scanned(&cluster, &["--stored", &name]);
+        let (code, lines, message) = run_scan(&cluster, &["--stored", &name]);
         assert_eq!(
             (code, counts(&lines, ["matched", "bytes"])),
             (Some(0), [1, content.len() as u64]),
-            "{name}: {said}"
+            "{name}: {message}"
         );
     }
-    assert_eq!(scanned(&cluster, &["--stored", "file://one.txt"]).0, Some(64));
+    assert_eq!(run_scan(&cluster, &["--stored", "file://one.txt"]).0, Some(64));
 }

@@ -7,7 +7,7 @@ use std::{
     process::{Command, Output},
 };
 
-use testcluster::{Place, skip};
+use testcluster::{Checkout, skip};
 
 use crate::cluster::{PROGRAM, stderr, stdout};
 
@@ -98,13 +98,13 @@ struct Packages {
 }
 
 impl Packages {
-    fn make(folder: &Path) -> Self {
-        let script = Place::find().unwrap().repository().join("tools/package.sh");
-        let made = ok(Command::new(script).arg("dist").arg(PROGRAM).arg(folder));
-        let made = |end: &str| made.lines().find(|line| line.ends_with(end)).map(PathBuf::from);
-        let root = folder.join("root");
-        for folder in ["proc", "dev", "tmp", "srv/files", "usr/local"] {
-            fs::create_dir_all(root.join(folder)).unwrap();
+    fn make(dir: &Path) -> Self {
+        let script = Checkout::find().unwrap().repository().join("tools/package.sh");
+        let built = ok(Command::new(script).arg("dist").arg(PROGRAM).arg(dir));
+        let built = |end: &str| built.lines().find(|line| line.ends_with(end)).map(PathBuf::from);
+        let root = dir.join("root");
+        for dir in ["proc", "dev", "tmp", "srv/files", "usr/local"] {
+            fs::create_dir_all(root.join(dir)).unwrap();
         }
         copy(Path::new(SHELL), &root);
         for program in [PROGRAM, SHELL] {
@@ -113,7 +113,7 @@ impl Packages {
                 copy(Path::new(library), &root);
             }
         }
-        Self { root, archive: made(".tar.gz").unwrap(), debian: made(".deb") }
+        Self { root, archive: built(".tar.gz").unwrap(), debian: built(".deb") }
     }
 }
 
@@ -140,12 +140,13 @@ fn isolated(script: &str, arguments: &[&Path]) -> Option<Output> {
         command.args(["--mount", "--pid", "--fork", "--kill-child", "--net", "bash", "-c", script, "bash"]);
         command.args(arguments).output()
     };
-    let can = unshare("ip link set lo up && mount -t proc proc /proc").is_ok_and(|output| output.status.success());
-    can.then(|| unshare(script).unwrap())
+    let is_permitted =
+        unshare("ip link set lo up && mount -t proc proc /proc").is_ok_and(|output| output.status.success());
+    is_permitted.then(|| unshare(script).unwrap())
 }
 
 #[test]
-fn a_package_in_an_empty_root_hunts_from_the_first_command_on() {
+fn package_runs_a_hunt_in_an_empty_root() {
     let dir = tempfile::tempdir().unwrap();
     let Packages { root, archive, debian } = Packages::make(dir.path());
     fs::write(root.join("srv/files/upload.php"), "<?php system($_GET['command']); ?>").unwrap();
@@ -153,10 +154,11 @@ fn a_package_in_an_empty_root_hunts_from_the_first_command_on() {
     let Some(session) = isolated(SESSION, &[&root, &archive, debian.as_deref().unwrap_or(Path::new(""))]) else {
         return skip(TEST, "unshare gives this user no root of its own");
     };
-    let told = format!("{}{}", stdout(&session), stderr(&session));
-    assert!(session.status.success(), "{told}");
+    let reported = format!("{}{}", stdout(&session), stderr(&session));
+    assert!(session.status.success(), "{reported}");
     let after = |command: &str| {
-        let rest = told.split_once(&format!("$ {command}\n")).unwrap_or_else(|| panic!("no {command} in\n{told}")).1;
+        let rest =
+            reported.split_once(&format!("$ {command}\n")).unwrap_or_else(|| panic!("no {command} in\n{reported}")).1;
         rest.split("\n$ ").next().unwrap()
     };
     let unpacked = after("dragnet scan /srv/files/upload.php");
@@ -167,20 +169,20 @@ fn a_package_in_an_empty_root_hunts_from_the_first_command_on() {
     assert!(scanned.contains("php_runs_request") && scanned.contains("2 listed; the sum adds up"), "{scanned}");
     let found = after("dragnet findings");
     assert!(found.contains("my-rules/php_runs_request  [high]  /srv/files/upload.php"), "{found}");
-    assert!(after("dragnet receipt").contains("2 stored; the sum adds up"), "{told}");
-    assert!(after("kv-server --version").starts_with("kv-server "), "{told}");
+    assert!(after("dragnet receipt").contains("2 stored; the sum adds up"), "{reported}");
+    assert!(after("kv-server --version").starts_with("kv-server "), "{reported}");
     // Malware rules must not match this program itself.
-    let itself = told.split_once("bin/dragnet\n").expect("it was scanned").1.split("\n$ ").next().unwrap();
-    let accused = ["medium", "high", "critical", "test_eicar"].iter().find(|word| itself.contains(*word));
-    assert!(accused.is_none() && itself.contains("1 listed; the sum adds up"), "{itself}");
-    assert!(after("dragnet status").contains("3 of 3 voters answer"), "{told}");
-    assert!(debian.is_none() || told.contains("left by the package: 0\n"), "{told}");
+    let itself = reported.split_once("bin/dragnet\n").expect("it was scanned").1.split("\n$ ").next().unwrap();
+    let false_positive = ["medium", "high", "critical", "test_eicar"].iter().find(|word| itself.contains(*word));
+    assert!(false_positive.is_none() && itself.contains("1 listed; the sum adds up"), "{itself}");
+    assert!(after("dragnet status").contains("3 of 3 voters answer"), "{reported}");
+    assert!(debian.is_none() || reported.contains("left by the package: 0\n"), "{reported}");
 }
 
 #[test]
-fn what_is_installed_is_complete_and_stands_where_systems_look_for_it() {
+fn install_puts_all_files_in_standard_locations() {
     let dir = tempfile::tempdir().unwrap();
-    let script = Place::find().unwrap().repository().join("tools/package.sh");
+    let script = Checkout::find().unwrap().repository().join("tools/package.sh");
     ok(Command::new(script).args(["install", PROGRAM, "/opt/dragnet"]).env("DESTDIR", dir.path()));
     let prefix = dir.path().join("opt/dragnet");
     let read = |path: &str| fs::read_to_string(prefix.join(path)).unwrap_or_else(|error| panic!("{path}: {error}"));
@@ -202,8 +204,8 @@ fn what_is_installed_is_complete_and_stands_where_systems_look_for_it() {
             fs::write(units.join(unit), text).unwrap();
             let verified = Command::new("systemd-analyze").args(["verify", "--man=no"]).arg(units.join(unit)).output();
             // It may also report problems with this machine's own units.
-            let said = stderr(&verified.unwrap());
-            assert!(!said.contains("dragnet"), "{said}");
+            let message = stderr(&verified.unwrap());
+            assert!(!message.contains("dragnet"), "{message}");
         }
     }
     assert!(read("share/bash-completion/completions/dragnet").contains("dragnet__subcmd__scan"));

@@ -4,7 +4,7 @@ use std::{fs, os::unix::fs::symlink, process::Output};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testcluster::{ApiServer, Place};
+use testcluster::{ApiServer, Checkout};
 
 use crate::cluster::{PROGRAM, dragnet, stderr, stdout};
 
@@ -16,14 +16,14 @@ struct User {
 
 impl User {
     /// Sets up the user, or skips the test. `status` is what the operator would have written.
-    fn or_skip(test: &str, status: &Value) -> Option<Self> {
+    fn new_or_skip(test: &str, status: &Value) -> Option<Self> {
         let user = Self { server: ApiServer::start_or_skip(test)?, home: tempfile::tempdir().unwrap() };
-        let place = Place::find().unwrap();
-        symlink(place.program("kubectl").unwrap(), user.home.path().join("kubectl")).unwrap();
+        let location = Checkout::find().unwrap();
+        symlink(location.program("kubectl").unwrap(), user.home.path().join("kubectl")).unwrap();
         symlink(PROGRAM, user.home.path().join("kubectl-dragnet")).unwrap();
         let kubectl = user.server.kubectl().in_namespace("team");
         kubectl.run(&["create", "namespace", "team"]).unwrap();
-        let definition = place.repository().join("crds/dragnet.dev_orchestrators.yaml");
+        let definition = location.repository().join("crds/dragnet.dev_orchestrators.yaml");
         kubectl.apply(&fs::read_to_string(definition).unwrap()).unwrap();
         kubectl.run(&["wait", "--for=condition=Established", "--timeout=60s", "crd", "--all"]).unwrap();
         let orchestrator = json!({
@@ -47,7 +47,7 @@ impl User {
 #[test]
 fn kubectls_reason_for_a_failed_port_forward_is_shown() {
     let test = "plugin::kubectls_reason_for_a_failed_port_forward_is_shown";
-    let Some(user) = User::or_skip(test, &json!({ "leader": "main-orchestrator-0" })) else { return };
+    let Some(user) = User::new_or_skip(test, &json!({ "leader": "main-orchestrator-0" })) else { return };
     for (args, expected) in [
         (&["dragnet", "-n", "team", "status"][..], r#"pods "main-orchestrator-0" not found"#),
         (&["dragnet", "corpus", "list", "--namespace=team"], "cannot forward a port to pod main-orchestrator-0"),
@@ -62,7 +62,7 @@ fn kubectls_reason_for_a_failed_port_forward_is_shown() {
 #[test]
 fn logging_in_again_gets_the_current_role() {
     let status = json!({ "access": { "wanted": "strict", "members": "strict" } });
-    let Some(user) = User::or_skip("plugin::logging_in_again_gets_the_current_role", &status) else { return };
+    let Some(user) = User::new_or_skip("plugin::logging_in_again_gets_the_current_role", &status) else { return };
     let ok = |output: Output| {
         assert!(output.status.success(), "{}", stderr(&output));
         stdout(&output)
@@ -73,8 +73,8 @@ fn logging_in_again_gets_the_current_role() {
         identity(&["issue", role, "ada", "--authority", "ca", "--out", "own"]);
         let files = "--from-file=ca.crt=own/ca.crt,main.crt=own/tls.crt,main.key=own/tls.key";
         ok(user.kubectl(&["-n", "team", "create", "secret", "generic", &format!("dragnet-{role}"), files]));
-        let told: Value =
+        let reported: Value =
             serde_json::from_str(&ok(user.kubectl(&["dragnet", "-n", "team", "login", "--json"]))).unwrap();
-        assert_eq!(told["identity"], format!("spiffe://dragnet.local/ns/default/{role}/ada"));
+        assert_eq!(reported["identity"], format!("spiffe://dragnet.local/ns/default/{role}/ada"));
     }
 }

@@ -64,7 +64,7 @@ impl Programs {
         wait_for("the member leads", || self.run("--identity admin corpus list").status.success());
     }
 
-    fn folder_storage(&self) -> String {
+    fn local_storage_url(&self) -> String {
         format!("file://{}/objects", self.dir.path().display())
     }
 }
@@ -135,9 +135,9 @@ fn findings_and_exceptions_come_through_the_leader() {
 }
 
 #[test]
-fn an_untrusted_certificate_ends_commands_long_before_their_deadlines() {
+fn untrusted_certificate_fails_commands_before_their_timeouts() {
     let mut programs = Programs::new();
-    programs.start_strict(&programs.folder_storage(), Vec::new());
+    programs.start_strict(&programs.local_storage_url(), Vec::new());
     programs.ok("identity authority other");
     programs.ok("identity issue admin eve --authority other --out eve");
     fs::copy(programs.dir.path().join("ca/ca.crt"), programs.dir.path().join("eve/ca.crt")).unwrap();
@@ -158,10 +158,10 @@ fn an_untrusted_certificate_ends_commands_long_before_their_deadlines() {
 }
 
 #[test]
-fn status_shows_a_member_out_of_reach_as_the_leader_sees_it() {
+fn status_shows_the_leaders_view_of_an_unreachable_member() {
     let mut programs = Programs::new();
     let (first, second, storage) =
-        (programs.address.clone(), format!("127.0.0.1:{}", free_port(1)), programs.folder_storage());
+        (programs.address.clone(), format!("127.0.0.1:{}", free_port(1)), programs.local_storage_url());
     // Only the first member trusts the client's CA, so the client cannot talk to the second.
     for line in [
         "identity authority ca",

@@ -5,107 +5,121 @@ use std::{
     os::unix::fs::PermissionsExt as _,
 };
 
-use crate::{cluster::wait_for, site::Site};
+use crate::{cluster::wait_for, corpus_fixture::CorpusFixture};
 
 /// Replaces a file's content and restores its modification time.
-fn rewrite(site: &Site, name: &str, content: &str) {
-    let modified = fs::metadata(site.path(name)).unwrap().modified().unwrap();
-    site.write(name, content);
-    File::options().write(true).open(site.path(name)).unwrap().set_modified(modified).unwrap();
+fn rewrite(fixture: &CorpusFixture, name: &str, content: &str) {
+    let modified = fs::metadata(fixture.path(name)).unwrap().modified().unwrap();
+    fixture.write(name, content);
+    File::options().write(true).open(fixture.path(name)).unwrap().set_modified(modified).unwrap();
 }
 
-fn chmod(site: &Site, name: &str) {
-    fs::set_permissions(site.path(name), Permissions::from_mode(0o744)).unwrap();
+fn chmod(fixture: &CorpusFixture, name: &str) {
+    fs::set_permissions(fixture.path(name), Permissions::from_mode(0o744)).unwrap();
 }
 
-fn with_three_files() -> Site {
-    let site = Site::start();
-    site.write("files/rewritten", "clean!");
-    site.write("files/chmodded", "needle");
-    site.write("files/untouched", "clean!");
-    site
+fn with_three_files() -> CorpusFixture {
+    let fixture = CorpusFixture::start();
+    fixture.write("files/rewritten", "clean!");
+    fixture.write("files/chmodded", "needle");
+    fixture.write("files/untouched", "clean!");
+    fixture
 }
 
-fn assert_only_the_rewritten_file_is_new(site: &Site) {
-    site.next_listing();
-    site.catch_up();
-    assert_eq!(site.counts("first"), [4, 2, 0]);
-    assert_eq!(site.corpus()["gone_files"], 1);
-    assert!(site.ok(&["findings"]).contains("files/rewritten"));
+fn assert_only_the_rewritten_file_is_new(fixture: &CorpusFixture) {
+    fixture.next_listing();
+    fixture.catch_up();
+    assert_eq!(fixture.counts("first"), [4, 2, 0]);
+    assert_eq!(fixture.corpus()["gone_files"], 1);
+    assert!(fixture.ok(&["findings"]).contains("files/rewritten"));
 }
 
 #[test]
-fn file_rewritten_with_its_old_time_is_scanned_again_and_chmod_changes_nothing() {
-    let site = with_three_files();
-    let _worker = site.worker("worker-a");
-    site.list_every("100ms");
-    site.hunt("first");
-    site.next_listing();
-    chmod(&site, "files/chmodded");
-    rewrite(&site, "files/rewritten", "needle");
-    assert_only_the_rewritten_file_is_new(&site);
+fn rewrite_with_old_mtime_is_rescanned_and_chmod_is_not() {
+    let fixture = with_three_files();
+    let _worker = fixture.worker("worker-a");
+    fixture.list_every("100ms");
+    fixture.hunt("first");
+    fixture.next_listing();
+    chmod(&fixture, "files/chmodded");
+    rewrite(&fixture, "files/rewritten", "needle");
+    assert_only_the_rewritten_file_is_new(&fixture);
 
-    site.hunt("second");
-    assert_eq!(site.counts("second"), [4, 2, 1], "the old entry has the same etag, and must not match too");
+    fixture.hunt("second");
+    assert_eq!(fixture.counts("second"), [4, 2, 1], "the old entry has the same etag, and must not match too");
 }
 
 #[test]
 fn segments_without_change_times_are_compared_by_content() {
-    let site = with_three_files();
-    let worker = site.worker("worker-a");
-    site.list_every("100ms");
-    site.hunt("first");
+    let fixture = with_three_files();
+    let worker = fixture.worker("worker-a");
+    fixture.list_every("100ms");
+    fixture.hunt("first");
     drop(worker);
-    fs::remove_dir_all(site.path("objects/ctimes")).unwrap(); // simulates storage from an older release
-    chmod(&site, "files/chmodded");
-    rewrite(&site, "files/rewritten", "needle");
-    let _worker = site.worker("worker-b");
-    assert_only_the_rewritten_file_is_new(&site);
+    fs::remove_dir_all(fixture.path("objects/ctimes")).unwrap(); // simulates storage from an older release
+    chmod(&fixture, "files/chmodded");
+    rewrite(&fixture, "files/rewritten", "needle");
+    let _worker = fixture.worker("worker-b");
+    assert_only_the_rewritten_file_is_new(&fixture);
 }
 
 #[test]
 fn file_touched_before_its_first_scan_is_stored_once() {
-    let site = with_three_files();
-    let _worker = site.worker("worker-a");
-    site.list_every("100ms");
-    site.next_listing();
-    chmod(&site, "files/chmodded");
-    rewrite(&site, "files/rewritten", "needle");
-    site.next_listing();
-    site.hunt("first");
-    site.next_listing();
-    assert_eq!(site.counts("first"), [3, 2, 0]);
+    let fixture = with_three_files();
+    let _worker = fixture.worker("worker-a");
+    fixture.list_every("100ms");
+    fixture.next_listing();
+    chmod(&fixture, "files/chmodded");
+    rewrite(&fixture, "files/rewritten", "needle");
+    fixture.next_listing();
+    fixture.hunt("first");
+    fixture.next_listing();
+    assert_eq!(fixture.counts("first"), [3, 2, 0]);
 }
 
 #[test]
-fn file_that_is_scanned_late_gets_a_hash_for_the_comparison() {
-    let site = Site::start();
-    site.write("files/large", &"clean ".repeat(1_000));
-    site.write("files/small", "clean");
-    let _worker = site.worker("worker-a");
-    site.ok(&["corpus", "add", "files", "files", "--list-every", "100ms", "--max-file-size", "1KiB"]);
-    site.hunt("first");
-    site.list_every("100ms");
-    wait_for("the large file is scanned", || site.objects(&["receipt"])[0]["clean"] == 2);
-    chmod(&site, "files/large");
-    site.next_listing();
-    assert_eq!(site.counts("first"), [2, 0, 0]);
+fn file_scanned_late_gets_a_hash_for_change_detection() {
+    let fixture = CorpusFixture::start();
+    fixture.write("files/large", &"clean ".repeat(1_000));
+    fixture.write("files/small", "clean");
+    let _worker = fixture.worker("worker-a");
+    fixture.ok(&["corpus", "add", "files", "files", "--list-every", "100ms", "--max-file-size", "1KiB"]);
+    fixture.hunt("first");
+    fixture.list_every("100ms");
+    wait_for("the large file is scanned", || fixture.objects(&["receipt"])[0]["clean"] == 2);
+    chmod(&fixture, "files/large");
+    fixture.next_listing();
+    assert_eq!(fixture.counts("first"), [2, 0, 0]);
 }
 
 #[test]
-fn corpus_shows_its_patterns_and_counts_what_they_leave_out() {
-    let site = Site::start();
+fn corpus_shows_its_patterns_and_counts_excluded_files() {
+    let fixture = CorpusFixture::start();
     for name in ["a.exe", "B.EXE", "tmp/c.exe"] {
-        site.write(&format!("files/{name}"), "needle");
+        fixture.write(&format!("files/{name}"), "needle");
     }
-    let _worker = site.worker("worker-a");
-    site.ok(&["corpus", "add", "files", "files", "--include", "**/*.exe", "--exclude", "tmp/**", "--list-every", "1h"]);
-    site.hunt("first");
-    let left_out = "2 files left out by include and exclude patterns";
-    let shown = site.ok(&["corpus", "show", "files"]);
-    for line in [left_out, "include      **/*.exe", "exclude      tmp/**"] {
+    let _worker = fixture.worker("worker-a");
+    fixture.ok(&[
+        "corpus",
+        "add",
+        "files",
+        "files",
+        "--include",
+        "**/*.exe",
+        "--exclude",
+        "tmp/**",
+        "--list-every",
+        "1h",
+    ]);
+    fixture.hunt("first");
+    let excluded = "2 files left out by include and exclude patterns";
+    let shown = fixture.ok(&["corpus", "show", "files"]);
+    for line in [excluded, "include      **/*.exe", "exclude      tmp/**"] {
         assert!(shown.contains(line), "{shown}");
     }
-    assert!(site.ok(&["receipt"]).contains(left_out));
-    assert_eq!((&site.corpus()["skipped"]["filtered"], &site.corpus()["exclude"][0]), (&2.into(), &"tmp/**".into()));
+    assert!(fixture.ok(&["receipt"]).contains(excluded));
+    assert_eq!(
+        (&fixture.corpus()["skipped"]["filtered"], &fixture.corpus()["exclude"][0]),
+        (&2.into(), &"tmp/**".into())
+    );
 }

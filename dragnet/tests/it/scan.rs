@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, PROGRAM, dragnet, stderr, stdout};
 
-fn world() -> tempfile::TempDir {
+fn setup() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
         let path = dir.path().join(name);
@@ -33,13 +33,13 @@ fn world() -> tempfile::TempDir {
     dir
 }
 
-fn scan(folder: &Path, args: &[&str]) -> std::process::Output {
-    dragnet(&[&["scan", "--rules", "my-rules"], args].concat()).current_dir(folder).output().unwrap()
+fn scan(dir: &Path, args: &[&str]) -> std::process::Output {
+    dragnet(&[&["scan", "--rules", "my-rules"], args].concat()).current_dir(dir).output().unwrap()
 }
 
 #[test]
-fn findings_come_with_a_receipt_and_the_way_to_hunt_for_ever() {
-    let dir = world();
+fn prints_findings_receipt_and_a_hint_for_hunts() {
+    let dir = setup();
     let output = scan(dir.path(), &["in"]);
     let text = stdout(&output);
     assert_eq!((output.status.code(), stderr(&output).as_str()), (Some(0), ""), "{text}");
@@ -54,30 +54,33 @@ fn findings_come_with_a_receipt_and_the_way_to_hunt_for_ever() {
         "         +      0 unreadable",
     ];
     let terms: Vec<_> = sum.iter().map(|line| line.split_whitespace().collect::<Vec<_>>()).collect();
-    let told: Vec<_> = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()).collect();
-    assert!(told.windows(terms.len()).any(|lines| lines == terms), "{text}");
+    let reported: Vec<_> = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()).collect();
+    assert!(reported.windows(terms.len()).any(|lines| lines == terms), "{text}");
     assert!(text.contains(" 4 listed; the sum adds up\n"), "{text}");
-    let folder = fs::canonicalize(dir.path().join("in")).unwrap();
+    let scanned_dir = fs::canonicalize(dir.path().join("in")).unwrap();
     let last = text.lines().last().unwrap();
-    assert!(last.contains(&format!("corpus add files {} && dragnet rules push my-rules", folder.display())), "{last}");
+    assert!(
+        last.contains(&format!("corpus add files {} && dragnet rules push my-rules", scanned_dir.display())),
+        "{last}"
+    );
 }
 
 #[test]
-fn programs_get_a_line_per_file_and_the_receipt() {
-    let dir = world();
+fn json_output_has_a_line_per_file_and_the_receipt() {
+    let dir = setup();
     let output = scan(dir.path(), &["--json", "in/a.txt", "in/clean.txt", "in/evil.bin"]);
     let lines: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let [file, receipt] = &lines[..] else { panic!("{}{}", stdout(&output), stderr(&output)) };
     assert_eq!((&file["path"], &file["rules"][0]["identifier"]), (&"in/a.txt".into(), &"evil".into()));
     assert_eq!(file["rules"][0]["strings"].as_array().unwrap().len(), 2);
     let receipt = &receipt["receipt"];
-    let told = ["files", "matched", "clean", "findings"].map(|term| receipt[term].as_u64().unwrap());
-    assert_eq!(told, [3, 1, 2, 1]);
+    let reported = ["files", "matched", "clean", "findings"].map(|term| receipt[term].as_u64().unwrap());
+    assert_eq!(reported, [3, 1, 2, 1]);
 }
 
 #[test]
-fn mistakes_end_it_before_anything_is_scanned() {
-    let dir = world();
+fn invalid_input_fails_before_scanning() {
+    let dir = setup();
     let output = scan(dir.path(), &["in", "not-there"]);
     assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(1), ""));
     assert!(stderr(&output).contains("not-there"), "{}", stderr(&output));
@@ -88,8 +91,8 @@ fn mistakes_end_it_before_anything_is_scanned() {
 }
 
 #[test]
-fn rules_take_the_options_with_which_they_would_be_pushed() {
-    let dir = world();
+fn accepts_the_rule_options_of_push() {
+    let dir = setup();
     let rule = "rule two { strings: $a = \"evil\" condition: $a and place == \"over there\" }";
     fs::write(dir.path().join("my-rules/two.yar"), rule).unwrap();
     fs::write(dir.path().join("my-rules/bad.yar"), "rule bad { condition: nonsense }").unwrap();
@@ -105,39 +108,39 @@ fn rules_take_the_options_with_which_they_would_be_pushed() {
         dragnet(&args).current_dir(dir.path()).output().unwrap()
     };
     assert!(stdout(&explain(&["--rules", "my-rules"])).contains("\"evil\""));
-    let of_a_ruleset = explain(&[]);
-    assert!(of_a_ruleset.status.code() == Some(64) && stderr(&of_a_ruleset).contains("name them with --rules PATH"));
+    let without_path = explain(&[]);
+    assert!(without_path.status.code() == Some(64) && stderr(&without_path).contains("name them with --rules PATH"));
 }
 
 /// A pipe is not scanned, so it must not count as clean. A pipe without a writer must not block the scan.
 #[test]
-fn what_is_no_file_has_no_answer() {
-    let dir = world();
+fn special_file_is_not_counted_as_clean() {
+    let dir = setup();
     let pipe = dir.path().join("pipe");
     rustix::fs::mknodat(CWD, &pipe, FileType::Fifo, Mode::RWXU, 0).unwrap();
     let output = scan(dir.path(), &["--json", "pipe", "/dev/null", "in/a.txt"]);
     let last: Value = serde_json::from_str(stdout(&output).lines().last().unwrap()).unwrap();
-    let told = ["unreadable", "clean", "matched"].map(|term| last["receipt"][term].as_u64().unwrap());
-    assert_eq!(told, [1, 1, 1]);
+    let reported = ["unreadable", "clean", "matched"].map(|term| last["receipt"][term].as_u64().unwrap());
+    assert_eq!(reported, [1, 1, 1]);
     assert!(stderr(&output).contains("no answer for pipe: it is a pipe"), "{}", stderr(&output));
 }
 
 #[test]
-fn more_files_are_open_than_a_shell_allows_at_first() {
-    let dir = world();
+fn raises_the_open_file_limit() {
+    let dir = setup();
     for number in 0..1000 {
         fs::write(dir.path().join(format!("in/{number}")), "clean").unwrap();
     }
-    let few = "ulimit -Sn 100 && exec \"$0\" scan --json --threads 2 --rules my-rules in";
-    let output = Command::new("sh").args(["-c", few, PROGRAM]).current_dir(dir.path()).output().unwrap();
+    let script = "ulimit -Sn 100 && exec \"$0\" scan --json --threads 2 --rules my-rules in";
+    let output = Command::new("sh").args(["-c", script, PROGRAM]).current_dir(dir.path()).output().unwrap();
     let last: Value = serde_json::from_str(stdout(&output).lines().last().unwrap()).unwrap();
     assert_eq!((&last["receipt"]["matched"], &last["receipt"]["clean"]), (&2.into(), &1002.into()), "{output:?}");
 }
 
 /// A dumb terminal, as in an editor, gets all findings but no progress bar.
 #[test]
-fn a_terminal_that_only_adds_lines_gets_findings_and_warnings() {
-    let dir = world();
+fn dumb_terminal_gets_findings_and_warnings() {
+    let dir = setup();
     rustix::fs::mknodat(CWD, dir.path().join("pipe"), FileType::Fifo, Mode::RWXU, 0).unwrap();
     let command = format!("'{PROGRAM}' scan --rules my-rules in pipe");
     let shown = |terminal: &str| {
@@ -157,21 +160,21 @@ fn a_terminal_that_only_adds_lines_gets_findings_and_warnings() {
 
 /// Starts a scan of a matching file, a file that never finishes, and one more. It has its own process group, as in a
 /// terminal.
-fn endless(world: &Path) -> Child {
+fn start_endless_scan(fixture: &Path) -> Child {
     let slow =
         "rule slow { condition: extension == \".slow\" and for all i in (0..9000000000000) : (uint8(i & 1) != 3) }";
-    fs::write(world.join("my-rules/slow.yar"), slow).unwrap();
-    fs::write(world.join("for-ever.slow"), "slow").unwrap();
+    fs::write(fixture.join("my-rules/slow.yar"), slow).unwrap();
+    fs::write(fixture.join("for-ever.slow"), "slow").unwrap();
     let files = ["in/a.txt", "for-ever.slow", "in/clean.txt"];
     let mut scan = dragnet(&[&["scan", "--json", "--threads", "1", "--rules", "my-rules"][..], &files].concat());
-    scan.current_dir(world).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0).spawn().unwrap()
+    scan.current_dir(fixture).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0).spawn().unwrap()
 }
 
 /// A slow file must not delay the output for earlier files.
 #[test]
-fn what_is_found_is_told_at_once() {
-    let dir = world();
-    let mut scan = endless(dir.path());
+fn findings_are_printed_immediately() {
+    let dir = setup();
+    let mut scan = start_endless_scan(dir.path());
     let mut line = String::new();
     BufReader::new(scan.stdout.take().unwrap()).read_line(&mut line).unwrap();
     let is_scanning = scan.try_wait().unwrap().is_none();
@@ -181,33 +184,34 @@ fn what_is_found_is_told_at_once() {
 }
 
 #[test]
-fn who_interrupts_it_learns_what_was_scanned_and_what_was_not() {
+fn interrupted_scan_prints_a_partial_receipt() {
     for (signal, code) in [(Signal::INT, 130), (Signal::TERM, 143)] {
-        let dir = world();
-        let mut scan = endless(dir.path());
+        let dir = setup();
+        let mut scan = start_endless_scan(dir.path());
         let mut lines = BufReader::new(scan.stdout.take().unwrap()).lines().map(Result::unwrap);
         assert!(lines.next().unwrap().contains("in/a.txt"));
         // Signal the whole process group, including the scanner, as a terminal does.
         kill_process_group(Pid::from_raw(scan.id().cast_signed()).unwrap(), signal).unwrap();
         let last: Value = serde_json::from_str(&lines.next().unwrap()).unwrap();
         let output = scan.wait_with_output().unwrap();
-        let told = ["files", "matched", "clean", "crashed", "not_scanned"].map(|term| last["receipt"][term].as_u64());
-        assert_eq!(told, [3, 1, 0, 0, 2].map(Some), "{last} {}", stderr(&output));
+        let reported =
+            ["files", "matched", "clean", "crashed", "not_scanned"].map(|term| last["receipt"][term].as_u64());
+        assert_eq!(reported, [3, 1, 0, 0, 2].map(Some), "{last} {}", stderr(&output));
         assert_eq!((&last["receipt"]["interrupted"], output.status.code()), (&true.into(), Some(code)));
     }
 }
 
-/// Copies the files that YARA-X scanned to `files` in `folder`. Returns the rules directory and the recorded output,
+/// Copies the files that YARA-X scanned to `files` in `dir`. Returns the rules directory and the recorded output,
 /// one line per file.
 ///
 /// `testdata/yr/README.md` describes how the output was recorded.
-fn recorded_by_yara_x(folder: &Path) -> (PathBuf, Vec<Value>) {
+fn recorded_by_yara_x(dir: &Path) -> (PathBuf, Vec<Value>) {
     let recording = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/yr");
-    fs::create_dir(folder.join("files")).unwrap();
+    fs::create_dir(dir.join("files")).unwrap();
     for file in fs::read_dir(recording.join("files")).unwrap().map(Result::unwrap) {
         let name = file.file_name().into_string().unwrap();
         let name = if name == "odd.txt" { "odd \"name\" \\x41 ü.txt" } else { &name };
-        fs::copy(file.path(), folder.join("files").join(name)).unwrap();
+        fs::copy(file.path(), dir.join("files").join(name)).unwrap();
     }
     let found = fs::read_to_string(recording.join("recorded.ndjson")).unwrap();
     (recording.join("rules"), found.lines().map(|line| serde_json::from_str(line).unwrap()).collect())
@@ -215,7 +219,7 @@ fn recorded_by_yara_x(folder: &Path) -> (PathBuf, Vec<Value>) {
 
 /// Our output is a superset of that of YARA-X.
 #[test]
-fn programs_that_read_the_output_of_yara_x_read_ours() {
+fn scan_output_is_compatible_with_yara_x() {
     let dir = tempfile::tempdir().unwrap();
     let (rules, theirs) = recorded_by_yara_x(dir.path());
     let scan = ["scan", "--json", "--rules", rules.to_str().unwrap(), "files"];
@@ -230,18 +234,18 @@ fn programs_that_read_the_output_of_yara_x_read_ours() {
 
 /// The same holds for findings that a worker has stored.
 #[test]
-fn programs_that_read_the_output_of_yara_x_read_the_findings_of_a_hunt() {
+fn hunt_findings_are_compatible_with_yara_x() {
     let cluster = Cluster::start();
-    let folder = cluster.dir.path().canonicalize().unwrap();
-    let (rules, theirs) = recorded_by_yara_x(&folder);
-    cluster.ok(&["corpus", "add", "files", folder.join("files").to_str().unwrap()]);
+    let dir = cluster.dir.path().canonicalize().unwrap();
+    let (rules, theirs) = recorded_by_yara_x(&dir);
+    cluster.ok(&["corpus", "add", "files", dir.join("files").to_str().unwrap()]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
     let ours = cluster.objects(&["findings"]);
     assert_eq!(ours.len(), theirs.len(), "a line per file: {ours:#?}");
     for mut theirs in theirs {
         // Findings in a corpus have absolute paths.
-        let path = folder.join(theirs["path"].as_str().unwrap());
+        let path = dir.join(theirs["path"].as_str().unwrap());
         theirs["path"] = Value::from(path.to_str().unwrap());
         let ours = ours.iter().find(|ours| ours["path"] == theirs["path"]);
         assert_eq!(ours.map(|ours| common(&theirs, ours)), Some(theirs));

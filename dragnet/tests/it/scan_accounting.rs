@@ -11,11 +11,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use cli::scan::{self, ListedFile, Plan};
+use cli::scan::{self, ListedFile, ScanPlan};
 use rustix::fs::{CWD, FileType, Mode};
 use scanner::{
     Launcher,
-    wire::{HashWish, Settings},
+    wire::{HashPolicy, Settings},
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -28,7 +28,7 @@ const RULE: &str = "rule marker { strings: $a = \"tiger-beetle\" condition: $a }
 const OLD_ATIME: u32 = 1_500_000_000;
 
 /// Creates `marker.yar` and the files. Those with `bad` in their path match it.
-fn world(files: &[&str]) -> TempDir {
+fn setup(files: &[&str]) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("marker.yar"), RULE).unwrap();
     for name in files {
@@ -74,7 +74,7 @@ fn has_old_atime(path: &Path) -> bool {
 
 #[test]
 fn a_file_that_reports_size_zero_is_scanned_to_its_end() {
-    let dir = world(&[]);
+    let dir = setup(&[]);
     // Longer than a page, so that the marker is not in the first read.
     let value = format!("{}tiger-beetle", "x".repeat(100_000));
     let mut cat = Command::new("cat").env_clear().env("A", &value).stdin(Stdio::piped()).spawn().unwrap();
@@ -96,13 +96,13 @@ fn a_file_that_reports_size_zero_is_scanned_to_its_end() {
 
 #[test]
 fn endless_content_is_unreadable_and_not_clean() {
-    let (_, receipt) = parse(&scan(&world(&[]), &["--json", &format!("/proc/{}/pagemap", std::process::id())]));
+    let (_, receipt) = parse(&scan(&setup(&[]), &["--json", &format!("/proc/{}/pagemap", std::process::id())]));
     assert_eq!((&receipt["unreadable"], &receipt["clean"]), (&json!(1), &json!(0)));
 }
 
 #[test]
-fn the_limit_for_wrong_sizes_does_not_apply_to_ordinary_files() {
-    let dir = world(&[]);
+fn limit_for_unsized_files_does_not_apply_to_regular_files() {
+    let dir = setup(&[]);
     let size = scanner::content::MAX_UNSIZED_BYTES as u64 + 1;
     File::create(dir.path().join("large")).unwrap().set_len(size).unwrap();
     // Console output takes a second pass over the file.
@@ -114,7 +114,7 @@ fn the_limit_for_wrong_sizes_does_not_apply_to_ordinary_files() {
 
 #[test]
 fn links_and_special_files_are_counted() {
-    let dir = world(&["store/bad", "in/plain"]);
+    let dir = setup(&["store/bad", "in/plain"]);
     symlink("../store/bad", dir.path().join("in/first")).unwrap();
     symlink("../store", dir.path().join("in/current")).unwrap();
     fifo(&dir.path().join("in/pipe"));
@@ -126,8 +126,8 @@ fn links_and_special_files_are_counted() {
 }
 
 #[test]
-fn a_pseudo_file_system_below_the_folder_is_reported_and_not_entered() {
-    let dir = world(&["in/plain"]);
+fn nested_pseudo_file_system_is_reported_and_skipped() {
+    let dir = setup(&["in/plain"]);
     let script = "mkdir in/proc; mount --rbind /proc in/proc
         \"$0\" scan --json --rules marker.yar in; \"$0\" yara -r marker.yar in";
     let Some(output) = with_own_mounts(&dir, script) else {
@@ -141,7 +141,7 @@ fn a_pseudo_file_system_below_the_folder_is_reported_and_not_entered() {
 
 #[test]
 fn patterns_select_files_and_the_rest_is_counted() {
-    let dir = world(&["in/bad.exe", "in/bin/bad.exe", "in/bin/bad.txt", "in/cache/bad.exe", "in/cache/deep/bad"]);
+    let dir = setup(&["in/bad.exe", "in/bin/bad.exe", "in/bin/bad.txt", "in/cache/bad.exe", "in/cache/deep/bad"]);
     let selected = |args: &[&str]| {
         let (found, receipt) = parse(&scan(&dir, &[&["--json"], args].concat()));
         let mut paths: Vec<_> = found.iter().map(|file| file["path"].as_str().unwrap()).collect();
@@ -159,14 +159,14 @@ fn patterns_select_files_and_the_rest_is_counted() {
     assert!(text.contains("/in --include '**/*.exe' --exclude 'cache/**' && dragnet rules push"), "{text}");
     assert!(stderr(&scan(&dir, &["--include", "*.EXE", "in"])).contains("the patterns leave out every file"));
     for pattern in ["", "/srv/cache/**", "./cache/**", "cache/"] {
-        let refused = scan(&dir, &["--exclude", pattern, "in"]);
-        assert!(refused.status.code() == Some(2) && stderr(&refused).contains("relative to"), "{refused:?}");
+        let rejected = scan(&dir, &["--exclude", pattern, "in"]);
+        assert!(rejected.status.code() == Some(2) && stderr(&rejected).contains("relative to"), "{rejected:?}");
     }
 }
 
 #[test]
 fn fail_on_sets_the_exit_code() {
-    let dir = world(&["plain", "bad", "linked/plain"]);
+    let dir = setup(&["plain", "bad", "linked/plain"]);
     fifo(&dir.path().join("pipe"));
     symlink("..", dir.path().join("linked/up")).unwrap();
     let options: [&[&str]; 5] = [
@@ -191,8 +191,8 @@ fn fail_on_sets_the_exit_code() {
 }
 
 #[test]
-fn fail_on_holds_when_nobody_reads_the_output() {
-    let dir = world(&["bad"]);
+fn fail_on_applies_when_stdout_is_closed() {
+    let dir = setup(&["bad"]);
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let mut scan = dragnet(&["scan", "--rules", "marker.yar", "bad", "--fail-on", "findings"]);
@@ -202,7 +202,7 @@ fn fail_on_holds_when_nobody_reads_the_output() {
 
 #[test]
 fn fail_on_and_patterns_apply_on_the_cluster() {
-    let (dir, cluster) = (world(&["plain", "bad"]), Cluster::start());
+    let (dir, cluster) = (setup(&["plain", "bad"]), Cluster::start());
     cluster.ok(&["rules", "push", dir.path().join("marker.yar").to_str().unwrap()]);
     let scan = |args: &[&str]| {
         cluster.command(&[&["scan", "--json", "--on-cluster"], args].concat()).current_dir(&dir).output().unwrap()
@@ -222,7 +222,7 @@ fn fail_on_and_patterns_apply_on_the_cluster() {
 
 #[test]
 fn scans_and_hunts_preserve_access_times() {
-    let (dir, cluster) = (world(&["in/bad", "in/sub/bad", "in/sub/plain"]), Cluster::start());
+    let (dir, cluster) = (setup(&["in/bad", "in/sub/bad", "in/sub/plain"]), Cluster::start());
     // Large enough to be mapped.
     fs::write(dir.path().join("in/large"), [&vec![0; 5 << 20][..], b"tiger-beetle"].concat()).unwrap();
     let paths = ["in", "in/sub", "in/bad", "in/sub/bad", "in/sub/plain", "in/large"].map(|name| dir.path().join(name));
@@ -250,7 +250,7 @@ fn files_of_other_owners_are_scanned_without_o_noatime() {
     if !rustix::process::geteuid().is_root() {
         return skip("scan_accounting::files_of_other_owners_are_scanned_without_o_noatime", "it needs root");
     }
-    let dir = world(&["in/bad", "in/closed/bad"]);
+    let dir = setup(&["in/bad", "in/closed/bad"]);
     // The build directory may be closed to other users.
     fs::copy(PROGRAM, dir.path().join("dragnet")).unwrap();
     for (name, mode) in [("", 0o755), ("in", 0o755), ("in/bad", 0o644), ("marker.yar", 0o644), ("in/closed", 0o700)] {
@@ -270,24 +270,24 @@ fn files_of_other_owners_are_scanned_without_o_noatime() {
 /// No rule is known to defeat the prefilter, so the test corrupts the prefilter's condition for one.
 #[test]
 fn a_false_negative_of_the_prefilter_is_reported_with_its_file() {
-    let dir = world(&["bad"]);
+    let dir = setup(&["bad"]);
     let artifact = rules::split(vec![RulesetSource { namespace: "n".to_owned(), text: RULE.to_owned() }]);
     let mut units = serde_json::to_value(rules::program(&artifact, None).units).unwrap();
     units["units"][0]["need"] = "Never".into();
     let launcher = scan::launcher(Duration::from_secs(60), Settings::default(), true);
-    let plan = Plan {
+    let plan = ScanPlan {
         units: serde_json::from_value::<rules::Units>(units).unwrap().into(),
         scanners: 1,
         launcher: Launcher { executable: PROGRAM.into(), ..launcher },
-        hash: HashWish::Never,
+        hash: HashPolicy::Never,
         deadline: None,
         interrupt: None,
     };
     let file = ListedFile { path: dir.path().join("bad"), size: 0 };
     let list = |put: &mut dyn FnMut(ListedFile) -> bool| assert!((0..4096).all(|_| put(file.clone())));
     let mut warnings = Vec::new();
-    scan::scan(&plan, list, |answer, _| {
-        warnings.extend(answer.iter().flat_map(scan::Answer::prefilter_warnings));
+    scan::scan(&plan, list, |response, _| {
+        warnings.extend(response.iter().flat_map(scan::FileReport::prefilter_warnings));
         Ok(())
     })
     .unwrap();

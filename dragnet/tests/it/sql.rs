@@ -9,11 +9,11 @@ use std::{
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{Cluster, comes_true, stderr, stdout},
-    hunting::hunt_in,
+    cluster::{Cluster, poll_until, stderr, stdout},
+    hunting::run_sample_hunt,
 };
 
-fn ask(cluster: &Cluster, query: &str) -> Vec<Value> {
+fn query_rows(cluster: &Cluster, query: &str) -> Vec<Value> {
     cluster.objects(&["sql", query])
 }
 
@@ -32,9 +32,9 @@ fn a_long_table_has_one_header_and_is_printed_before_the_query_ends() {
 }
 
 #[test]
-fn every_table_is_there_and_tells_what_other_commands_tell() {
+fn all_tables_exist_and_agree_with_other_commands() {
     let cluster = Cluster::start();
-    hunt_in(&cluster);
+    run_sample_hunt(&cluster);
     let text = cluster.ok(&["sql", "select corpus, ruleset, stored_files, matched, clean from hunts"]);
     assert!(
         text.contains("CORPUS  RULESET  STORED_FILES  MATCHED  CLEAN\nfiles   words               4        2      2"),
@@ -44,14 +44,14 @@ fn every_table_is_there_and_tells_what_other_commands_tell() {
 
     for table in cluster.objects(&["sql", ".tables"]) {
         let (name, columns) = (table["table"].as_str().unwrap(), table["columns"].as_array().unwrap());
-        let rows = ask(&cluster, &format!("select * from {name}"));
+        let rows = query_rows(&cluster, &format!("select * from {name}"));
         // A listing may hold a lease at this moment.
         assert!(name == "leases" || rows.is_empty() == (name == "exceptions"), "{name}: {rows:?}");
         assert!(rows.iter().all(|row| row.as_object().unwrap().len() == columns.len()), "{name}: {rows:?}");
     }
     let joined = "select s.files, v.digest = r.digest as same, w.worker is not null as worker, m.role \
                   from segments s, versions v, (select digest from versions) r, sessions w, members m";
-    assert_eq!(ask(&cluster, joined), [json!({ "files": 4, "same": 1, "worker": 1, "role": "leader" })]);
+    assert_eq!(query_rows(&cluster, joined), [json!({ "files": 4, "same": 1, "worker": 1, "role": "leader" })]);
     let found =
         "select rule, severity, name, json_extract(matches, '$[0].offset') as place from findings order by rule, name";
     let expected = [
@@ -59,19 +59,19 @@ fn every_table_is_there_and_tells_what_other_commands_tell() {
         json!({ "rule": "says_needle", "severity": "high", "name": "bad\\xff.txt", "place": 8 }),
         json!({ "rule": "says_needle", "severity": "high", "name": "one.txt", "place": 2 }),
     ];
-    assert_eq!(ask(&cluster, found), expected);
+    assert_eq!(query_rows(&cluster, found), expected);
 
-    let of_others = cluster.run(&["sql", "select * from corpora", "--json", "--tenant", "others"]);
-    assert_eq!(stdout(&of_others), "", "{}", stderr(&of_others));
+    let other_tenant = cluster.run(&["sql", "select * from corpora", "--json", "--tenant", "others"]);
+    assert_eq!(stdout(&other_tenant), "", "{}", stderr(&other_tenant));
     assert_eq!(cluster.objects(&["sql", "select * from corpora", "--tenant", "others", "--all-tenants"]).len(), 1);
 }
 
 #[test]
-fn formulas_stay_text_and_mistakes_are_explained() {
+fn csv_escapes_formulas_and_errors_have_hints() {
     let cluster = Cluster::start();
-    let files = cluster.folder("files", &[("=1+1", "x")]);
+    let files = cluster.write_dir("files", &[("=1+1", "x")]);
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--max-file-size", "1"]);
-    let rules = cluster.folder("all", &[("all.yar", "rule every { condition: true }")]);
+    let rules = cluster.write_dir("all", &[("all.yar", "rule every { condition: true }")]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
     let csv =
@@ -80,14 +80,14 @@ fn formulas_stay_text_and_mistakes_are_explained() {
     assert!(stderr(&csv).contains("log index "), "{}", stderr(&csv));
     let values = cluster.ok(&["sql", "--csv", "select '007' as text, 7 as number"]);
     assert_eq!(values, "\"text\",\"number\"\n\"'007\",7\n");
-    assert_eq!(ask(&cluster, "select '007' as text"), [json!({ "text": "007" })]);
+    assert_eq!(query_rows(&cluster, "select '007' as text"), [json!({ "text": "007" })]);
 
     for (query, hint) in
         [("select * from hunt", "hunts"), ("drop table hunts", "only SELECT"), ("selec", "syntax error")]
     {
-        let refused = cluster.run(&["sql", query]);
-        assert_eq!(refused.status.code(), Some(64), "{query}");
-        assert!(stderr(&refused).contains(hint), "{}", stderr(&refused));
+        let rejected = cluster.run(&["sql", query]);
+        assert_eq!(rejected.status.code(), Some(64), "{query}");
+        assert!(stderr(&rejected).contains(hint), "{}", stderr(&rejected));
     }
 
     let mut shell = cluster.command(&["sql", "--json"]);
@@ -98,9 +98,9 @@ fn formulas_stay_text_and_mistakes_are_explained() {
 }
 
 #[test]
-fn capitals_and_joins_by_column_name_see_all_rows() {
+fn upper_case_names_and_natural_joins_see_all_rows() {
     let cluster = Cluster::start();
-    hunt_in(&cluster);
+    run_sample_hunt(&cluster);
     for (from, count) in [
         ("FINDINGS", 3),
         ("main.\"HUNTS\"", 1),
@@ -109,24 +109,28 @@ fn capitals_and_joins_by_column_name_see_all_rows() {
         ("findings a join findings b using (name, rule, matches)", 3),
         ("hunts where exists (select 1 from Findings)", 1),
     ] {
-        assert_eq!(ask(&cluster, &format!("select count(*) as n from {from}")), [json!({ "n": count })], "{from}");
+        assert_eq!(
+            query_rows(&cluster, &format!("select count(*) as n from {from}")),
+            [json!({ "n": count })],
+            "{from}"
+        );
     }
 }
 
 #[test]
 fn a_join_by_name_sees_the_names_of_exceptions() {
     let cluster = Cluster::start();
-    let files = cluster.folder("files", &[("one", "too large"), ("two", "too large as well")]);
+    let files = cluster.write_dir("files", &[("one", "too large"), ("two", "too large as well")]);
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--max-file-size", "1"]);
-    let rules = cluster.folder("all", &[("all.yar", "rule every { condition: true }")]);
+    let rules = cluster.write_dir("all", &[("all.yar", "rule every { condition: true }")]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
     let joined = "select count(*) as n from exceptions a join exceptions b using (name)";
-    assert_eq!(ask(&cluster, joined), [json!({ "n": 2 })]);
+    assert_eq!(query_rows(&cluster, joined), [json!({ "n": 2 })]);
 }
 
 #[test]
-fn piped_commands_work_as_typed_ones_do() {
+fn dot_commands_work_through_a_pipe() {
     let cluster = Cluster::start();
     let mut shell = cluster.command(&["sql"]);
     let mut shell = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -139,9 +143,9 @@ fn piped_commands_work_as_typed_ones_do() {
         text.ends_with("create table \"members\" (\"node_id\" integer, \"address\" text, \"role\" text);\n"),
         "{text}"
     );
-    assert_eq!(ask(&cluster, ".schema").len(), ask(&cluster, ".tables").len());
-    for mistake in [".schema hunt", ".mode csv"] {
-        assert_eq!(cluster.run(&["sql", mistake]).status.code(), Some(64), "{mistake}");
+    assert_eq!(query_rows(&cluster, ".schema").len(), query_rows(&cluster, ".tables").len());
+    for invalid in [".schema hunt", ".mode csv"] {
+        assert_eq!(cluster.run(&["sql", invalid]).status.code(), Some(64), "{invalid}");
     }
 }
 
@@ -166,10 +170,10 @@ fn ctrl_c_ends_the_query_and_not_the_shell() {
     let endless = "with recursive n(i) as (select 1 union all select i + 1 from n) select i from n where i < 2000;\n";
     let steps =
         [("", "Ctrl-D"), (endless, "{\"i\":1}"), ("\x03", "interrupted"), ("select 6 * 7 as i2;\n", "{\"i2\":42}")];
-    let went_on = steps.into_iter().all(|(keys, expected)| {
-        keyboard.write_all(keys.as_bytes()).is_ok() && comes_true(|| shown().contains(expected))
+    let succeeded = steps.into_iter().all(|(keys, expected)| {
+        keyboard.write_all(keys.as_bytes()).is_ok() && poll_until(|| shown().contains(expected))
     });
     terminal.kill().unwrap();
     terminal.wait().unwrap();
-    assert!(went_on, "{}", shown());
+    assert!(succeeded, "{}", shown());
 }

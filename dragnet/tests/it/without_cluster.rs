@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::cluster::{dragnet, stderr, stdout};
 
 #[test]
-fn a_mistake_in_a_rule_is_shown_with_its_place_and_nothing_is_pushed() {
+fn rule_error_shows_its_location_and_prevents_the_push() {
     let dir = tempfile::tempdir().unwrap();
     let rules = dir.path().join("bad.yar");
     fs::write(&rules, "rule fine { condition: true }\n\nrule broken {\n    condition:\n        fine and nonsense\n}\n")
@@ -30,7 +30,7 @@ fn a_mistake_in_a_rule_is_shown_with_its_place_and_nothing_is_pushed() {
 }
 
 #[test]
-fn manifests_are_checked_before_anybody_applies_them() {
+fn lint_validates_manifests() {
     let lint = |manifest: &str| {
         let mut lint = dragnet(&["lint", "-"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         lint.stdin.take().unwrap().write_all(manifest.as_bytes()).unwrap();
@@ -55,7 +55,7 @@ fn manifests_are_checked_before_anybody_applies_them() {
 }
 
 #[test]
-fn an_include_that_is_not_there_is_shown_where_it_is_written() {
+fn missing_include_is_reported_at_its_location() {
     let dir = tempfile::tempdir().unwrap();
     let rules = dir.path().join("a.yar");
     fs::write(&rules, "include \"gone.yar\"\nrule a { condition: true }\n").unwrap();
@@ -69,49 +69,55 @@ fn an_include_that_is_not_there_is_shown_where_it_is_written() {
 }
 
 #[test]
-fn what_is_left_out_of_a_ruleset_is_said() {
+fn skipped_rule_files_are_reported() {
     let dir = tempfile::tempdir().unwrap();
-    let folder = dir.path().join("rules");
-    fs::create_dir(&folder).unwrap();
-    fs::write(folder.join("UPPER.YAR"), "rule one { strings: $a = \"needle one\" condition: $a }").unwrap();
+    let subdir = dir.path().join("rules");
+    fs::create_dir(&subdir).unwrap();
+    fs::write(subdir.join("UPPER.YAR"), "rule one { strings: $a = \"needle one\" condition: $a }").unwrap();
     fs::write(dir.path().join("two.yar"), "rule two { strings: $a = \"needle two\" condition: $a }").unwrap();
-    std::os::unix::fs::symlink("../two.yar", folder.join("two.yar")).unwrap();
+    std::os::unix::fs::symlink("../two.yar", subdir.join("two.yar")).unwrap();
     let check = |flags: &[&str]| {
-        let output = dragnet(&[&["rules", "check", folder.to_str().unwrap()], flags].concat()).output().unwrap();
+        let output = dragnet(&[&["rules", "check", subdir.to_str().unwrap()], flags].concat()).output().unwrap();
         assert!(output.status.success(), "{}", stderr(&output));
         (stdout(&output), stderr(&output))
     };
-    let (counted, said) = check(&[]);
+    let (counted, message) = check(&[]);
     assert!(counted.starts_with("1 rule in 1 source"), "{counted}");
-    assert!(said.contains("two.yar is left out: it links to") && said.contains("help: give --follow-links"), "{said}");
-    let (_, said) = check(&["--json"]);
-    let problem: serde_json::Value = serde_json::from_str(said.trim()).unwrap();
+    assert!(
+        message.contains("two.yar is left out: it links to") && message.contains("help: give --follow-links"),
+        "{message}"
+    );
+    let (_, message) = check(&["--json"]);
+    let problem: serde_json::Value = serde_json::from_str(message.trim()).unwrap();
     assert_eq!((&problem["severity"], &problem["length"]), (&"warning".into(), &0.into()));
-    let (counted, said) = check(&["--follow-links"]);
-    assert!(counted.starts_with("2 rules in 2 sources") && said.is_empty(), "{counted}{said}");
+    let (counted, message) = check(&["--follow-links"]);
+    assert!(counted.starts_with("2 rules in 2 sources") && message.is_empty(), "{counted}{message}");
 }
 
 #[test]
-fn problems_move_no_cursor() {
+fn diagnostics_escape_control_characters() {
     let dir = tempfile::tempdir().unwrap();
-    let odd = "\u{1b}[2J\u{9b}\u{202e}";
-    let file = dir.path().join(format!("{odd}.yar"));
-    fs::write(&file, format!("rule a {{ condition: /* {odd} */ nonsense }}")).unwrap();
-    let said = |args: &[&str]| {
+    let control_chars = "\u{1b}[2J\u{9b}\u{202e}";
+    let file = dir.path().join(format!("{control_chars}.yar"));
+    fs::write(&file, format!("rule a {{ condition: /* {control_chars} */ nonsense }}")).unwrap();
+    let message = |args: &[&str]| {
         let output = dragnet(&[&["rules", "check"], args].concat()).output().unwrap();
         assert_eq!(output.status.code(), Some(1));
         assert!(!stderr(&output).contains(['\u{1b}', '\u{9b}', '\u{202e}']), "{:?}", stderr(&output));
         stderr(&output)
     };
-    let text = said(&[file.to_str().unwrap()]);
+    let text = message(&[file.to_str().unwrap()]);
     let lines: Vec<&str> = text.lines().collect();
     let mark = lines.iter().position(|line| line.contains('^')).unwrap();
-    let column = |line: &str, what: &str| line[..line.find(what).unwrap()].chars().count();
+    let column = |line: &str, description: &str| line[..line.find(description).unwrap()].chars().count();
     assert_eq!(column(lines[mark], "^"), column(lines[mark - 1], "nonsense"), "{text}");
-    let json = said(&[file.to_str().unwrap(), "--json"]);
+    let json = message(&[file.to_str().unwrap(), "--json"]);
     let problem: serde_json::Value = serde_json::from_str(json.trim()).unwrap();
-    assert!(problem["file"].as_str().unwrap().contains(odd) && problem["excerpt"].as_str().unwrap().contains(odd));
-    said(&[dir.path().join(odd).to_str().unwrap()]);
+    assert!(
+        problem["file"].as_str().unwrap().contains(control_chars)
+            && problem["excerpt"].as_str().unwrap().contains(control_chars)
+    );
+    message(&[dir.path().join(control_chars).to_str().unwrap()]);
 }
 
 #[test]
@@ -125,9 +131,11 @@ fn rules_that_compile_are_counted() {
 }
 
 #[test]
-fn rules_that_do_not_compile_are_left_out_if_that_is_wished() {
+fn skip_invalid_skips_rules_that_do_not_compile() {
     let dir = tempfile::tempdir().unwrap();
-    let check = |more: &[&str]| dragnet(&[&["rules", "check", dir.path().to_str().unwrap()], more].concat()).output();
+    let check = |extra_args: &[&str]| {
+        dragnet(&[&["rules", "check", dir.path().to_str().unwrap()], extra_args].concat()).output()
+    };
     fs::write(dir.path().join("bad.yar"), "import \"androguard\"\nrule bad { condition: androguard.x }").unwrap();
     let nothing = check(&["--skip-invalid"]).unwrap();
     assert!(stderr(&nothing).contains("2 errors in "), "{}", stderr(&nothing));
@@ -145,12 +153,12 @@ fn rules_that_do_not_compile_are_left_out_if_that_is_wished() {
     fs::write(dir.path().join("latin.yar"), b"rule l\xe4tin { condition: true } rule fine { condition: true }")
         .unwrap();
     fs::write(dir.path().join("good.yar"), "rule good { condition: true }").unwrap();
-    let refused = check(&[]).unwrap();
-    assert_eq!(refused.status.code(), Some(1));
+    let rejected = check(&[]).unwrap();
+    assert_eq!(rejected.status.code(), Some(1));
     let checked = check(&["--skip-invalid", "--json"]).unwrap();
     let object: serde_json::Value = serde_json::from_str(&stdout(&checked)).unwrap();
-    let left_out = object["left_out"].as_array().unwrap();
-    let named: Vec<_> = left_out.iter().map(|part| (part["file"].as_str().unwrap(), part["rule"].as_str())).collect();
+    let skipped = object["left_out"].as_array().unwrap();
+    let named: Vec<_> = skipped.iter().map(|part| (part["file"].as_str().unwrap(), part["rule"].as_str())).collect();
     let expected = [
         ("a_open.inc", Some("a")),
         ("bad.yar", None),
@@ -160,18 +168,18 @@ fn rules_that_do_not_compile_are_left_out_if_that_is_wished() {
     ];
     assert_eq!(named, expected, "{object}");
     assert_eq!((&object["rules"], &object["sources"]), (&4.into(), &3.into()), "{object}");
-    let said = stdout(&check(&["--skip-invalid"]).unwrap());
-    assert!(said.contains("left out: 4 rules, 1 other statement\n"), "{said}");
-    assert!(said.contains("bad.yar:2:1: there is no module \"androguard\" (rule bad)"), "{said}");
+    let message = stdout(&check(&["--skip-invalid"]).unwrap());
+    assert!(message.contains("left out: 4 rules, 1 other statement\n"), "{message}");
+    assert!(message.contains("bad.yar:2:1: there is no module \"androguard\" (rule bad)"), "{message}");
 
     fs::remove_file(dir.path().join("latin.yar")).unwrap();
     fs::remove_file(dir.path().join("index.yar")).unwrap();
-    let refused = check(&[]).unwrap();
-    assert!(stderr(&refused).contains("1 other file compiles; --skip-invalid"), "{}", stderr(&refused));
+    let rejected = check(&[]).unwrap();
+    assert!(stderr(&rejected).contains("1 other file compiles; --skip-invalid"), "{}", stderr(&rejected));
 }
 
 #[test]
-fn rules_are_left_out_with_a_global_rule_of_a_file_that_cannot_be_loaded() {
+fn rules_are_skipped_with_the_global_rule_of_an_unloadable_file() {
     let dir = tempfile::tempdir().unwrap();
     for (file, text) in [
         ("main.yar", "include \"limits.inc\"\nrule governed { condition: true }"),
@@ -180,23 +188,25 @@ fn rules_are_left_out_with_a_global_rule_of_a_file_that_cannot_be_loaded() {
     ] {
         fs::write(dir.path().join(file), text).unwrap();
     }
-    let said = stdout(&dragnet(&["rules", "check", dir.path().to_str().unwrap(), "--skip-invalid"]).output().unwrap());
+    let message =
+        stdout(&dragnet(&["rules", "check", dir.path().to_str().unwrap(), "--skip-invalid"]).output().unwrap());
     for line in [
         "left out: 1 file, 2 rules\n",
         "limits.inc:3:1: its file is left out (rule small)",
         "main.yar:2:1: it depends on the global rule \"small\", which is left out (rule governed)",
         "1 rule in 1 source",
     ] {
-        assert!(said.contains(line), "{said}");
+        assert!(message.contains(line), "{message}");
     }
 }
 
 #[test]
-fn variables_are_defined_beside_the_rules() {
+fn define_sets_external_variables() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().to_str().unwrap();
     fs::write(dir.path().join("a.yar"), "rule a { condition: level > 3 }").unwrap();
-    let check = |more: &[&str]| dragnet(&[&["rules", "check", path, "--json"], more].concat()).output().unwrap();
+    let check =
+        |extra_args: &[&str]| dragnet(&[&["rules", "check", path, "--json"], extra_args].concat()).output().unwrap();
     let digest = |value: &str| {
         let output = check(&["--define", value, "--define", "other=x"]);
         let object: serde_json::Value = serde_json::from_str(&stdout(&output)).unwrap();
@@ -210,14 +220,14 @@ fn variables_are_defined_beside_the_rules() {
         ("level", 2, "NAME=VALUE"),
         ("filesize=1", 2, "a word of the rules' language"),
     ] {
-        let refused = check(&["--define", definition]);
-        assert_eq!(refused.status.code(), Some(code), "{definition}");
-        assert!(stderr(&refused).contains(text), "{}", stderr(&refused));
+        let rejected = check(&["--define", definition]);
+        assert_eq!(rejected.status.code(), Some(code), "{definition}");
+        assert!(stderr(&rejected).contains(text), "{}", stderr(&rejected));
     }
 }
 
 #[test]
-fn weak_rules_are_warned_of_in_one_line_and_explained() {
+fn weak_rules_get_one_warning_and_an_explanation() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.yar");
     let text =
@@ -251,24 +261,24 @@ fn weak_rules_are_warned_of_in_one_line_and_explained() {
 }
 
 #[test]
-fn a_ruleset_without_rules_or_with_too_many_bytes_is_refused_by_name() {
+fn rejects_empty_and_oversized_rulesets() {
     let dir = tempfile::tempdir().unwrap();
-    let refusal = |file: &str, text: &str| {
+    let push_error = |file: &str, text: &str| {
         let path = dir.path().join(file);
         fs::write(&path, text).unwrap();
         let output = dragnet(&["rules", "push", path.to_str().unwrap()]).output().unwrap();
         assert_eq!(output.status.code(), Some(1));
         stderr(&output)
     };
-    assert!(refusal("empty.yar", "").contains("holds no rules"));
-    assert!(refusal("typo.yar", "Rule typo { condition: true }").contains("typo.yar:1:1"));
+    assert!(push_error("empty.yar", "").contains("holds no rules"));
+    assert!(push_error("typo.yar", "Rule typo { condition: true }").contains("typo.yar:1:1"));
     let padding = "/* */".repeat((16 << 20) / 5 + 1);
-    let text = refusal("large.yar", &format!("rule a {{ condition: true }} {padding}"));
+    let text = push_error("large.yar", &format!("rule a {{ condition: true }} {padding}"));
     assert!(text.contains("16 MiB"), "{text}");
 }
 
 #[test]
-fn a_cluster_that_is_not_there_is_an_error_with_help() {
+fn unreachable_cluster_is_an_error_with_a_hint() {
     let output = dragnet(&["corpus", "list"]).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let text = stderr(&output);
@@ -300,29 +310,29 @@ fn wrong_usage_has_its_own_exit_codes() {
 }
 
 #[test]
-fn places_that_are_no_folders_are_refused_before_anyone_is_asked() {
-    for (place, reason) in
+fn invalid_corpus_locations_are_rejected_before_connecting() {
+    for (location, reason) in
         [("/nowhere/at/all", "does not exist"), ("/etc/passwd", "is a file"), ("ftp://x/y", "file://")]
     {
-        let output = dragnet(&["corpus", "add", "x", place]).output().unwrap();
-        assert_eq!(output.status.code(), Some(1), "{place}");
+        let output = dragnet(&["corpus", "add", "x", location]).output().unwrap();
+        assert_eq!(output.status.code(), Some(1), "{location}");
         assert!(stderr(&output).contains(reason), "{}", stderr(&output));
     }
 }
 
 #[test]
-fn a_reader_that_goes_away_is_no_failure() {
+fn closed_stdout_is_not_a_failure() {
     let mut child = dragnet(&["completions", "bash"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     drop(child.stdout.take());
     let status = child.wait().unwrap();
-    let mut said = String::new();
-    child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-    assert!(status.success(), "{status}: {said}");
-    assert_eq!(said, "");
+    let mut message = String::new();
+    child.stderr.take().unwrap().read_to_string(&mut message).unwrap();
+    assert!(status.success(), "{status}: {message}");
+    assert_eq!(message, "");
 }
 
 #[test]
-fn completions_are_there_for_each_shell() {
+fn completions_exist_for_each_shell() {
     for shell in ["bash", "zsh", "fish"] {
         let output = dragnet(&["completions", shell]).output().unwrap();
         assert!(output.status.success() && stdout(&output).contains("receipt"), "{shell}");
@@ -330,15 +340,15 @@ fn completions_are_there_for_each_shell() {
 }
 
 #[test]
-fn a_folder_may_be_called_anything() {
+fn directory_names_need_not_be_utf8() {
     let dir = tempfile::tempdir().unwrap();
     let name = OsStr::from_bytes(b"caf\xe9");
     for command in [&["rules", "examples"][..], &["manual"], &["identity", "authority"]] {
-        let folder = dir.path().join(command[0]).join(name);
-        fs::create_dir_all(folder.parent().unwrap()).unwrap();
-        let output = dragnet(command).arg("--json").arg(&folder).output().unwrap();
-        let told: Value = serde_json::from_str(&stdout(&output)).unwrap_or_else(|_| panic!("{}", stderr(&output)));
-        assert!(told["folder"].as_str().unwrap().ends_with("caf\u{fffd}"), "{told}");
-        assert!(folder.exists());
+        let subdir = dir.path().join(command[0]).join(name);
+        fs::create_dir_all(subdir.parent().unwrap()).unwrap();
+        let output = dragnet(command).arg("--json").arg(&subdir).output().unwrap();
+        let reported: Value = serde_json::from_str(&stdout(&output)).unwrap_or_else(|_| panic!("{}", stderr(&output)));
+        assert!(reported["folder"].as_str().unwrap().ends_with("caf\u{fffd}"), "{reported}");
+        assert!(subdir.exists());
     }
 }

@@ -12,7 +12,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-use testcluster::Place;
+use testcluster::Checkout;
 
 use crate::cluster::{PROGRAM, dragnet, stderr, stdout, wait_for};
 
@@ -41,47 +41,47 @@ rule always { condition: true }
 "#;
 
 /// A directory with rules and a variety of files.
-struct World {
+struct Fixture {
     dir: TempDir,
 }
 
-impl World {
+impl Fixture {
     fn new() -> Self {
-        let world = Self { dir: tempfile::tempdir().unwrap() };
-        world.write("rules.yar", RULES);
-        world.write("more.yar", "include \"deep/included.yar\"\nrule more { condition: included or hidden_below }\n");
-        world.write(
+        let fixture = Self { dir: tempfile::tempdir().unwrap() };
+        fixture.write("rules.yar", RULES);
+        fixture.write("more.yar", "include \"deep/included.yar\"\nrule more { condition: included or hidden_below }\n");
+        fixture.write(
             "deep/included.yar",
             "include \"below.yar\"\nrule included { strings: $a = \"world\" condition: $a }\n",
         );
-        world.write("deep/below.yar", "private rule hidden_below { condition: filesize == 0 }\n");
-        world.write("latin.yar", b"rule latin { strings: $a = \"caf\xe9\" condition: $a } // \xe9\n");
-        world.write(
+        fixture.write("deep/below.yar", "private rule hidden_below { condition: filesize == 0 }\n");
+        fixture.write("latin.yar", b"rule latin { strings: $a = \"caf\xe9\" condition: $a } // \xe9\n");
+        fixture.write(
             "variables.yar",
             "rule variables { condition: name matches /^a.c$/ and filesize > size and on and part < 1.5 }\n",
         );
-        world.write("names.yar", "rule names { condition: filename == \"text\" }\n");
-        world.write("open.yar", "rule first { condition: true } /* never closed\nrule second { condition: true }\n");
+        fixture.write("names.yar", "rule names { condition: filename == \"text\" }\n");
+        fixture.write("open.yar", "rule first { condition: true } /* never closed\nrule second { condition: true }\n");
         let mistakes =
             "rule a { condition: nothing }\nrule b { strings: $a = \"x\" condition: true }\nimport \"none\"\n";
-        world.write("mistakes.yar", mistakes);
-        world.write("syntax.yar", "rule a { condition: true }\nrule b { condition: and }\n");
-        world.write("again.yar", "rule always { condition: true }\n");
-        world.write("none.yar", "rule nothing { condition: false }\ninclude \"missing.yar\"\n");
-        world.write("files/text", "Hello world x, hello anonymous\u{1}\n");
-        world.write("files/latin", b"a caf\xe9");
-        world.write("files/long", format!("start{}end", "-".repeat(600)));
-        world.write("files/empty", "");
-        world.write("files/x", "x");
-        world.write("files/many", "x ".repeat(3000));
-        world.write("files/below/text", "another world");
-        world.write(Path::new("files").join(std::ffi::OsStr::from_bytes(b"odd \x1b[31m\xe9 name")), "hello");
-        fs::copy("/usr/bin/env", world.path("files/program")).unwrap();
-        symlink("../files/text", world.path("files/link")).unwrap();
-        symlink("below", world.path("files/folder-link")).unwrap();
-        symlink("nowhere", world.path("files/dangling")).unwrap();
-        world.write("list", "files/text\nmissing\nfiles/below\n\nfiles/x\n");
-        world
+        fixture.write("mistakes.yar", mistakes);
+        fixture.write("syntax.yar", "rule a { condition: true }\nrule b { condition: and }\n");
+        fixture.write("again.yar", "rule always { condition: true }\n");
+        fixture.write("none.yar", "rule nothing { condition: false }\ninclude \"missing.yar\"\n");
+        fixture.write("files/text", "Hello world x, hello anonymous\u{1}\n");
+        fixture.write("files/latin", b"a caf\xe9");
+        fixture.write("files/long", format!("start{}end", "-".repeat(600)));
+        fixture.write("files/empty", "");
+        fixture.write("files/x", "x");
+        fixture.write("files/many", "x ".repeat(3000));
+        fixture.write("files/below/text", "another world");
+        fixture.write(Path::new("files").join(std::ffi::OsStr::from_bytes(b"odd \x1b[31m\xe9 name")), "hello");
+        fs::copy("/usr/bin/env", fixture.path("files/program")).unwrap();
+        symlink("../files/text", fixture.path("files/link")).unwrap();
+        symlink("below", fixture.path("files/folder-link")).unwrap();
+        symlink("nowhere", fixture.path("files/dangling")).unwrap();
+        fixture.write("list", "files/text\nmissing\nfiles/below\n\nfiles/x\n");
+        fixture
     }
 
     fn path(&self, name: impl AsRef<Path>) -> PathBuf {
@@ -107,39 +107,39 @@ impl World {
     fn compare(&self, line: &str) {
         let args: Vec<_> = line.split(' ').collect();
         let (ours, theirs) = (self.ours(&args), self.theirs(&args));
-        let told = || format!("{line}\nours:\n{}\nyara:\n{}", shown(&ours), shown(&theirs));
-        assert_eq!(ours.status.code(), theirs.status.code(), "{}", told());
-        let is_folder = args.last().is_some_and(|last| self.path(last).is_dir()) || args.contains(&"--scan-list");
+        let reported = || format!("{line}\nours:\n{}\nyara:\n{}", display_output(&ours), display_output(&theirs));
+        assert_eq!(ours.status.code(), theirs.status.code(), "{}", reported());
+        let is_dir = args.last().is_some_and(|last| self.path(last).is_dir()) || args.contains(&"--scan-list");
         let lines = |text: &[u8]| {
             let mut lines: Vec<_> = text.split(|byte| *byte == b'\n').map(<[u8]>::to_vec).collect();
-            if is_folder {
+            if is_dir {
                 lines.sort();
             }
             lines
         };
-        assert_eq!(lines(&ours.stdout), lines(&theirs.stdout), "{}", told());
-        let complaints = |output: &Output| {
-            let mut lines: Vec<_> = output.stderr.split(|byte| *byte == b'\n').map(plain).collect();
+        assert_eq!(lines(&ours.stdout), lines(&theirs.stdout), "{}", reported());
+        let stderr_lines = |output: &Output| {
+            let mut lines: Vec<_> = output.stderr.split(|byte| *byte == b'\n').map(strip_syntax_details).collect();
             lines.sort();
             lines
         };
-        assert_eq!(complaints(&ours), complaints(&theirs), "{}", told());
+        assert_eq!(stderr_lines(&ours), stderr_lines(&theirs), "{}", reported());
     }
 }
 
 /// Truncates a message at `syntax error`, because the details vary between libyara versions.
-fn plain(line: &[u8]) -> String {
+fn strip_syntax_details(line: &[u8]) -> String {
     let line = String::from_utf8_lossy(line).into_owned();
     line.find("syntax error").map_or(line.clone(), |at| line[..at].to_owned())
 }
 
-fn shown(output: &Output) -> String {
+fn display_output(output: &Output) -> String {
     format!("{}{}", output.stdout.escape_ascii(), output.stderr.escape_ascii()).replace("\\n", "\n")
 }
 
 #[test]
-fn options_mean_the_same_as_for_yara() {
-    let world = World::new();
+fn options_match_yara() {
+    let fixture = Fixture::new();
     for line in [
         "rules.yar files/text",
         "-w rules.yar files/text",
@@ -182,13 +182,13 @@ fn options_mean_the_same_as_for_yara() {
         "-w --scan-list rules.yar files",
         "-w --scan-list rules.yar missing",
     ] {
-        world.compare(line);
+        fixture.compare(line);
     }
 }
 
 #[test]
-fn rule_files_are_taken_as_yara_takes_them() {
-    let world = World::new();
+fn rule_file_handling_matches_yara() {
+    let fixture = Fixture::new();
     for line in [
         "-e more.yar files/text",
         "-we more.yar rules.yar files/text",
@@ -211,13 +211,13 @@ fn rule_files_are_taken_as_yara_takes_them() {
         "rules.yar missing.yar files/text",
         "x:missing.yar files/text",
     ] {
-        world.compare(line);
+        fixture.compare(line);
     }
 }
 
 #[test]
-fn mistakes_of_the_command_line_end_alike() {
-    let world = World::new();
+fn usage_errors_match_yara() {
+    let fixture = Fixture::new();
     for line in [
         "-w rules.yar missing",
         "-w rules.yar -",
@@ -230,7 +230,7 @@ fn mistakes_of_the_command_line_end_alike() {
         "rules.yar files/text -t",
     ] {
         let (ours, theirs) =
-            (world.ours(&line.split(' ').collect::<Vec<_>>()), world.theirs(&line.split(' ').collect::<Vec<_>>()));
+            (fixture.ours(&line.split(' ').collect::<Vec<_>>()), fixture.theirs(&line.split(' ').collect::<Vec<_>>()));
         assert_eq!((ours.status.code(), &ours.stdout), (theirs.status.code(), &theirs.stdout), "{line}");
         let first = |output: &Output| stderr(output).lines().next().map(str::to_owned);
         assert_eq!(first(&ours), first(&theirs), "{line}");
@@ -238,17 +238,17 @@ fn mistakes_of_the_command_line_end_alike() {
 }
 
 #[test]
-fn the_example_rules_find_what_they_find_with_yara() {
-    let place = Place::find().unwrap();
-    let examples = place.repository().join("examples");
-    let world = World::new();
+fn example_rules_match_the_same_files_as_with_yara() {
+    let location = Checkout::find().unwrap();
+    let examples = location.repository().join("examples");
+    let fixture = Fixture::new();
     for sample in fs::read_dir(examples.join("samples")).unwrap() {
         let sample = sample.unwrap();
-        fs::copy(sample.path(), world.path("files").join(sample.file_name())).unwrap();
+        fs::copy(sample.path(), fixture.path("files").join(sample.file_name())).unwrap();
     }
     let mut rules = Vec::new();
-    for folder in fs::read_dir(examples.join("rules")).unwrap().map(|folder| folder.unwrap().path()) {
-        let files = fs::read_dir(folder).into_iter().flatten().map(|file| file.unwrap().path());
+    for dir in fs::read_dir(examples.join("rules")).unwrap().map(|dir| dir.unwrap().path()) {
+        let files = fs::read_dir(dir).into_iter().flatten().map(|file| file.unwrap().path());
         rules.extend(files.filter(|file| file.extension().is_some_and(|extension| extension == "yar")));
     }
     assert!(rules.len() > 10, "{rules:?}");
@@ -256,25 +256,27 @@ fn the_example_rules_find_what_they_find_with_yara() {
         // Dragnet predefines these variables, and yara does not.
         let defined = "-d filename=f -d filepath=/f -d extension= -d file_size=1 -d known_good=false";
         let rules = rules.display();
-        world.compare(&format!("{defined} -d package= -d package_version= -d prevalence=0 -rgs {rules} files"));
+        fixture.compare(&format!("{defined} -d package= -d package_version= -d prevalence=0 -rgs {rules} files"));
     }
 }
 
 #[test]
-fn a_link_called_yara_is_yara() {
-    let world = World::new();
-    symlink(PROGRAM, world.path("yara")).unwrap();
-    let output =
-        Command::new(world.path("yara")).args(["-w", "again.yar", "files/x"]).current_dir(world.dir.path()).output();
+fn link_named_yara_runs_the_yara_command() {
+    let fixture = Fixture::new();
+    symlink(PROGRAM, fixture.path("yara")).unwrap();
+    let output = Command::new(fixture.path("yara"))
+        .args(["-w", "again.yar", "files/x"])
+        .current_dir(fixture.dir.path())
+        .output();
     let output = output.unwrap();
     assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(0), "always files/x\n"), "{}", stderr(&output));
 }
 
 #[test]
-fn a_list_that_windows_saved_names_the_same_files() {
-    let world = World::new();
-    world.write("list", "\u{feff}files/x\r\nfiles/empty\r\n");
-    let output = world.ours(&["-w", "--scan-list", "again.yar", "list"]);
+fn scan_list_accepts_bom_and_crlf() {
+    let fixture = Fixture::new();
+    fixture.write("list", "\u{feff}files/x\r\nfiles/empty\r\n");
+    let output = fixture.ours(&["-w", "--scan-list", "again.yar", "list"]);
     assert_eq!(stdout(&output), "always files/x\nalways files/empty\n", "{}", stderr(&output));
 }
 
@@ -290,27 +292,27 @@ rule program { strings: $a = { 4D 5A 90 00 } condition: $a }
 "#;
 
 #[test]
-fn counts_gaps_keys_and_wide_letters_are_found_as_yara_finds_them() {
-    let world = World::new();
-    world.write("forms.yar", FORMS);
+fn counts_jumps_xor_and_wide_strings_match_yara() {
+    let fixture = Fixture::new();
+    fixture.write("forms.yar", FORMS);
     let keyed = |text: &[u8], key: u8| text.iter().map(|byte| byte ^ key).collect::<Vec<_>>();
     let words = [b"alphabet ".repeat(5), keyed(b"This program", 7), b"b\0e\0t\0a\0".to_vec()].concat();
     let wide_keys = [keyed(b"b\0e\0t\0a\0", 9), keyed(b"b\0e\0t\0a\0", 200)].concat();
     let zeros = |count| [&vec![0; count][..], b"MZ\x90\0"].concat();
-    world.write("forms/words", &words);
-    world.write("forms/keys", [&wide_keys[..], &words].concat());
-    world.write("forms/gap", [&words[..], &zeros(350), &words].concat());
-    world.write("forms/near", zeros(299));
+    fixture.write("forms/words", &words);
+    fixture.write("forms/keys", [&wide_keys[..], &words].concat());
+    fixture.write("forms/gap", [&words[..], &zeros(350), &words].concat());
+    fixture.write("forms/near", zeros(299));
     for file in ["words", "keys", "gap", "near"] {
-        world.compare(&format!("-ws forms.yar forms/{file}"));
+        fixture.compare(&format!("-ws forms.yar forms/{file}"));
     }
-    world.write("forms/zeros", zeros(900_000));
-    world.compare("-w forms.yar forms/zeros");
+    fixture.write("forms/zeros", zeros(900_000));
+    fixture.compare("-w forms.yar forms/zeros");
 
     // Here libyara disables the pattern of `gap`. yara warns about it and prints the other rules.
-    world.write("forms/zeros", zeros(1_100_000));
+    fixture.write("forms/zeros", zeros(1_100_000));
     let args = ["forms.yar", "forms/zeros"];
-    let (ours, theirs) = (world.ours(&args), world.theirs(&args));
+    let (ours, theirs) = (fixture.ours(&args), fixture.theirs(&args));
     assert_eq!((stdout(&ours), stdout(&ours).as_str()), (stdout(&theirs), "program forms/zeros\n"));
     assert!(stderr(&theirs).contains("rule \"gap\": too many matches"), "{}", stderr(&theirs));
     assert!(
@@ -323,9 +325,9 @@ fn counts_gaps_keys_and_wide_letters_are_found_as_yara_finds_them() {
 
 #[test]
 fn rules_may_come_from_standard_input() {
-    let world = World::new();
+    let fixture = Fixture::new();
     let mut child = dragnet(&["yara", "-", "files/x"])
-        .current_dir(world.dir.path())
+        .current_dir(fixture.dir.path())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -340,15 +342,15 @@ const SLOW: &str = "rule slow { condition: uint32be(0) == 0x736c6f77 and for all
                     rule always { condition: true }\n";
 
 #[test]
-fn a_file_that_kills_its_scanner_twice_has_no_answer_and_the_others_have() {
-    let world = World::new();
-    world.write("slow.yar", SLOW);
+fn file_that_crashes_its_scanner_twice_does_not_affect_others() {
+    let fixture = Fixture::new();
+    fixture.write("slow.yar", SLOW);
     for name in ["a", "b", "c"] {
-        world.write(format!("some/{name}"), if name == "b" { "slow" } else { "quick" });
+        fixture.write(format!("some/{name}"), if name == "b" { "slow" } else { "quick" });
     }
-    let out = File::create(world.path("out")).unwrap();
+    let out = File::create(fixture.path("out")).unwrap();
     let child = dragnet(&["yara", "-w", "-p", "1", "slow.yar", "some"])
-        .current_dir(world.dir.path())
+        .current_dir(fixture.dir.path())
         .stdout(out)
         .stderr(Stdio::piped())
         .spawn()
@@ -356,7 +358,7 @@ fn a_file_that_kills_its_scanner_twice_has_no_answer_and_the_others_have() {
     for _ in 0..2 {
         let mut busy = None;
         wait_for("a scanner works at the file", || {
-            busy = scanners(child.id()).into_iter().find(|pid| processor_ticks(*pid) > 20);
+            busy = scanners(child.id()).into_iter().find(|pid| cpu_ticks(*pid) > 20);
             busy.is_some()
         });
         let pid = busy.unwrap();
@@ -364,7 +366,7 @@ fn a_file_that_kills_its_scanner_twice_has_no_answer_and_the_others_have() {
         wait_for("it is gone", || !scanners(child.id()).contains(&pid));
     }
     let output = child.wait_with_output().unwrap();
-    let mut lines: Vec<_> = fs::read_to_string(world.path("out")).unwrap().lines().map(str::to_owned).collect();
+    let mut lines: Vec<_> = fs::read_to_string(fixture.path("out")).unwrap().lines().map(str::to_owned).collect();
     lines.sort();
     assert_eq!(lines, ["always some/a", "always some/c"]);
     let text = stderr(&output);
@@ -373,25 +375,28 @@ fn a_file_that_kills_its_scanner_twice_has_no_answer_and_the_others_have() {
 }
 
 #[test]
-fn a_file_that_takes_too_long_ends_as_with_yara() {
-    let world = World::new();
-    world.write("slow.yar", SLOW);
-    world.write("slow", "slow");
-    world.compare("-a 1 slow.yar slow");
+fn timeout_behaviour_matches_yara() {
+    let fixture = Fixture::new();
+    fixture.write("slow.yar", SLOW);
+    fixture.write("slow", "slow");
+    fixture.compare("-a 1 slow.yar slow");
 }
 
 #[test]
-fn whoever_reads_no_further_ends_it() {
-    let world = World::new();
+fn closed_stdout_ends_the_scan() {
+    let fixture = Fixture::new();
     let script = format!("{PROGRAM} yara -wrs rules.yar files | head -n 1");
-    let output = Command::new("sh").args(["-c", &script]).current_dir(world.dir.path()).output().unwrap();
+    let output = Command::new("sh").args(["-c", &script]).current_dir(fixture.dir.path()).output().unwrap();
     assert_eq!((stdout(&output).lines().count(), stderr(&output).as_str()), (1, ""));
 }
 
 fn children(parent: u32) -> Vec<u32> {
     let tasks = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
-    let of_task = |task: fs::DirEntry| fs::read_to_string(task.path().join("children")).unwrap_or_default();
-    tasks.map(of_task).flat_map(|pids| pids.split(' ').filter_map(|pid| pid.parse().ok()).collect::<Vec<_>>()).collect()
+    let task_children = |task: fs::DirEntry| fs::read_to_string(task.path().join("children")).unwrap_or_default();
+    tasks
+        .map(task_children)
+        .flat_map(|pids| pids.split(' ').filter_map(|pid| pid.parse().ok()).collect::<Vec<_>>())
+        .collect()
 }
 
 /// Returns the scanners' process IDs. With PID namespaces, they are the program's grandchildren.
@@ -401,7 +406,7 @@ fn scanners(program: u32) -> Vec<u32> {
 }
 
 /// Returns a process's user CPU time in ticks of 10 ms.
-fn processor_ticks(pid: u32) -> u64 {
+fn cpu_ticks(pid: u32) -> u64 {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
     fields.split(' ').nth(11).and_then(|ticks| ticks.parse().ok()).unwrap_or(0)

@@ -8,13 +8,13 @@
 //! Dragnet is removed from that cluster afterwards. `DRAGNET_E2E_KEEP=1` keeps local clusters and external
 //! installations for the next run.
 
+mod context;
 mod runner;
-mod scene;
-mod stories;
-mod world;
+mod scenarios;
+mod setup;
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    runner::run(stories::ALL, stories::AHEAD)
+    runner::run(scenarios::ALL, scenarios::PREPARATIONS)
 }

@@ -24,39 +24,39 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 use serde_json::json;
 use tempfile::TempDir;
-use testcluster::{Installation, Place, must_not_skip};
+use testcluster::{Checkout, Installation, must_not_skip};
 
-use crate::scene::{Scene, Skip};
-use crate::world;
+use crate::context::{Skip, TestContext};
+use crate::setup;
 
 /// An end-to-end test.
-pub(crate) struct Story {
+pub(crate) struct Scenario {
     /// The test's name, which states the expected behavior.
     pub(crate) name: &'static str,
     /// Time limit for the whole test on an idle machine. It also caps every wait in the test.
-    pub(crate) deadline: Duration,
-    pub(crate) needs: Needs,
-    pub(crate) tell: fn(&mut Scene) -> Result<()>,
+    pub(crate) timeout: Duration,
+    pub(crate) cluster: ClusterUse,
+    pub(crate) run: fn(&mut TestContext) -> Result<()>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Needs {
+pub(crate) enum ClusterUse {
     /// Any cluster, shared with other tests.
-    Cluster,
+    Shared,
     /// Exclusive use of any cluster, because the test reinstalls or kills the operator.
-    ClusterAlone,
+    Exclusive,
     /// Exclusive use of a local cluster, to crash or partition nodes or to use images that are not in a registry.
-    OwnNodesAlone,
+    ExclusiveLocal,
 }
 
 /// Slow preparation for a test, started as soon as a local cluster is up. The test itself reports any failure.
-pub(crate) type Ahead = fn(&Place) -> Result<()>;
+pub(crate) type Preparation = fn(&Checkout) -> Result<()>;
 
 /// Number of concurrent tests on a shared cluster. More would only compete for CPU on a 2-core machine.
-const AT_A_TIME: usize = 2;
+const CONCURRENCY: usize = 2;
 
 #[derive(Debug)]
-enum Ending {
+enum Outcome {
     Passed,
     Failed(anyhow::Error),
     Skipped(String),
@@ -64,235 +64,244 @@ enum Ending {
 
 /// The supported subset of the test harness's arguments.
 #[derive(Debug, Default)]
-struct Choice {
+struct HarnessArgs {
     list: bool,
-    words: Vec<String>,
-    without: Vec<String>,
+    filters: Vec<String>,
+    skip: Vec<String>,
 }
 
-impl Choice {
+impl HarnessArgs {
     fn from_arguments(mut arguments: impl Iterator<Item = String>) -> Self {
-        let mut choice = Self::default();
+        let mut args = Self::default();
         while let Some(argument) = arguments.next() {
             match argument.as_str() {
-                "--list" => choice.list = true,
-                "--skip" => choice.without.extend(arguments.next()),
+                "--list" => args.list = true,
+                "--skip" => args.skip.extend(arguments.next()),
                 "--test-threads" | "--format" | "--color" => drop(arguments.next()),
                 other if other.starts_with('-') => {} // ignore `--nocapture` and similar flags
-                _word => choice.words.push(argument),
+                _filter => args.filters.push(argument),
             }
         }
-        choice
+        args
     }
 
-    fn has(&self, name: &str) -> bool {
-        let is_wanted = self.words.is_empty() || self.words.iter().any(|word| name.contains(word.as_str()));
-        is_wanted && !self.without.iter().any(|word| name.contains(word.as_str()))
+    fn selects(&self, name: &str) -> bool {
+        let is_included = self.filters.is_empty() || self.filters.iter().any(|filter| name.contains(filter.as_str()));
+        is_included && !self.skip.iter().any(|filter| name.contains(filter.as_str()))
     }
 }
 
-pub(crate) fn run(all: &[Story], ahead: &[(&str, Ahead)]) -> ExitCode {
-    let choice = Choice::from_arguments(env::args().skip(1));
-    if choice.list {
-        for story in all {
-            println!("{}: test", story.name);
+pub(crate) fn run(all: &[Scenario], preparations: &[(&str, Preparation)]) -> ExitCode {
+    let args = HarnessArgs::from_arguments(env::args().skip(1));
+    if args.list {
+        for scenario in all {
+            println!("{}: test", scenario.name);
         }
         return ExitCode::SUCCESS;
     }
-    let chosen: Vec<&Story> = all.iter().filter(|story| choice.has(story.name)).collect();
-    assert_eq!(all.iter().map(|story| story.name).collect::<BTreeSet<_>>().len(), all.len(), "two stories of one name");
-    println!("\nrunning {} tests", chosen.len());
+    let selected: Vec<&Scenario> = all.iter().filter(|scenario| args.selects(scenario.name)).collect();
+    assert_eq!(
+        all.iter().map(|scenario| scenario.name).collect::<BTreeSet<_>>().len(),
+        all.len(),
+        "two stories of one name"
+    );
+    println!("\nrunning {} tests", selected.len());
     let started = Instant::now();
-    let is_chosen = |name: &str| !world::is_given() && chosen.iter().any(|story| story.name == name);
-    let ahead = ahead.iter().filter(|(name, _)| is_chosen(name)).map(|(_, prepare)| *prepare).collect();
-    let ended = if chosen.is_empty() { Vec::new() } else { tell_all(&chosen, ahead) };
-    report(all.len() - chosen.len(), &ended, started.elapsed())
+    let is_selected = |name: &str| !setup::is_external() && selected.iter().any(|scenario| scenario.name == name);
+    let preparations = preparations.iter().filter(|(name, _)| is_selected(name)).map(|(_, prepare)| *prepare).collect();
+    let results = if selected.is_empty() { Vec::new() } else { run_all(&selected, preparations) };
+    report(all.len() - selected.len(), &results, started.elapsed())
 }
 
 /// A test, its result and its duration.
-type Ended<'a> = (&'a Story, Ending, Duration);
+type TestResult<'a> = (&'a Scenario, Outcome, Duration);
 
-fn tell_all<'a>(chosen: &[&'a Story], ahead: Vec<Ahead>) -> Vec<Ended<'a>> {
-    let (together, alone): (VecDeque<&Story>, VecDeque<&Story>) =
-        chosen.iter().partition(|story| story.needs == Needs::Cluster);
-    let clusters = if world::is_given() || together.is_empty() || alone.is_empty() { 1 } else { 2 };
+fn run_all<'a>(selected: &[&'a Scenario], preparations: Vec<Preparation>) -> Vec<TestResult<'a>> {
+    let (shared, exclusive): (VecDeque<&Scenario>, VecDeque<&Scenario>) =
+        selected.iter().partition(|scenario| scenario.cluster == ClusterUse::Shared);
+    let clusters = if setup::is_external() || shared.is_empty() || exclusive.is_empty() { 1 } else { 2 };
     let queues = Queues {
-        together: Mutex::new(together),
-        alone: Mutex::new(alone),
-        ahead: Mutex::new(ahead),
+        shared: Mutex::new(shared),
+        exclusive: Mutex::new(exclusive),
+        preparations: Mutex::new(preparations),
         clusters: AtomicUsize::new(clusters),
     };
-    let programs = world::programs();
+    let programs = setup::link_programs();
     thread::scope(|scope| {
         let (queues, programs) = (&queues, &programs);
-        let tellers: Vec<_> =
-            (1..=clusters).map(|number| scope.spawn(move || tell_on_cluster(number, programs, queues))).collect();
-        tellers.into_iter().flat_map(|teller| teller.join().expect("a story's panic is caught")).collect()
+        let threads: Vec<_> =
+            (1..=clusters).map(|number| scope.spawn(move || run_on_cluster(number, programs, queues))).collect();
+        threads.into_iter().flat_map(|handle| handle.join().expect("a story's panic is caught")).collect()
     })
 }
 
 /// Tests that have not started yet.
 struct Queues<'a> {
-    together: Mutex<VecDeque<&'a Story>>,
-    alone: Mutex<VecDeque<&'a Story>>,
+    shared: Mutex<VecDeque<&'a Scenario>>,
+    exclusive: Mutex<VecDeque<&'a Scenario>>,
     /// Preparation tasks. The first cluster to start takes all of them.
-    ahead: Mutex<Vec<Ahead>>,
+    preparations: Mutex<Vec<Preparation>>,
     /// Number of clusters that have started or may still start.
     clusters: AtomicUsize,
 }
 
 impl<'a> Queues<'a> {
-    fn next_of(queue: &Mutex<VecDeque<&'a Story>>) -> Option<&'a Story> {
+    fn pop(queue: &Mutex<VecDeque<&'a Scenario>>) -> Option<&'a Scenario> {
         queue.lock().expect("no story is told under the lock").pop_front()
     }
 }
 
 /// Starts a cluster and runs tests on it. The first cluster starts with the shared tests, and the others with the
 /// exclusive ones.
-fn tell_on_cluster<'a>(number: usize, programs: &Result<TempDir>, queues: &Queues<'a>) -> Vec<Ended<'a>> {
-    let begin = || {
+fn run_on_cluster<'a>(number: usize, programs: &Result<TempDir>, queues: &Queues<'a>) -> Vec<TestResult<'a>> {
+    let start = || {
         let programs = programs.as_ref().map_err(|error| anyhow!("{error:#}"))?;
-        world::begin(&Place::find()?, number, programs.path())
+        setup::start(&Checkout::find()?, number, programs.path())
     };
-    let why = match begin() {
-        Ok(Ok(world)) => {
-            let told = thread::scope(|scope| {
-                for prepare in mem::take(&mut *queues.ahead.lock().expect("nobody panics under the lock")) {
-                    let place = world.place();
-                    scope.spawn(move || drop(prepare(place)));
+    let cause = match start() {
+        Ok(Ok(installation)) => {
+            let results = thread::scope(|scope| {
+                for prepare in mem::take(&mut *queues.preparations.lock().expect("nobody panics under the lock")) {
+                    let checkout = installation.checkout();
+                    scope.spawn(move || drop(prepare(checkout)));
                 }
-                tell_both(number, &world, queues)
+                drain_queues(number, &installation, queues)
             });
-            world::end(&world);
-            return told;
+            setup::tear_down(&installation);
+            return results;
         }
         Ok(Err(reason)) => Ok(reason),
         Err(error) => Err(error.context(format!("cluster {number}"))),
     };
     // Fail one test to report the error, and leave the rest to another cluster if there is one.
     let is_last = queues.clusters.fetch_sub(1, Ordering::Relaxed) == 1;
-    let left = std::iter::from_fn(|| Queues::next_of(&queues.alone).or_else(|| Queues::next_of(&queues.together)));
-    left.take(if is_last { usize::MAX } else { 1 }).map(|story| all_alike(story, &why)).collect()
+    let remaining = std::iter::from_fn(|| Queues::pop(&queues.exclusive).or_else(|| Queues::pop(&queues.shared)));
+    remaining.take(if is_last { usize::MAX } else { 1 }).map(|scenario| not_started(scenario, &cause)).collect()
 }
 
-fn tell_both<'a>(number: usize, world: &Installation, queues: &Queues<'a>) -> Vec<Ended<'a>> {
-    let alone = || {
-        let told = std::iter::from_fn(|| Queues::next_of(&queues.alone)).map(|story| tell_one(story, world));
-        told.collect::<Vec<_>>()
+fn drain_queues<'a>(number: usize, installation: &Installation, queues: &Queues<'a>) -> Vec<TestResult<'a>> {
+    let exclusive = || {
+        let results =
+            std::iter::from_fn(|| Queues::pop(&queues.exclusive)).map(|scenario| run_one(scenario, installation));
+        results.collect::<Vec<_>>()
     };
-    let first = if number == 1 { Vec::new() } else { alone() };
-    let together = tell_together(&queues.together, world);
-    first.into_iter().chain(together).chain(alone()).collect()
+    let first = if number == 1 { Vec::new() } else { exclusive() };
+    let shared = run_shared(&queues.shared, installation);
+    first.into_iter().chain(shared).chain(exclusive()).collect()
 }
 
-fn tell_together<'a>(queue: &Mutex<VecDeque<&'a Story>>, world: &Installation) -> Vec<Ended<'a>> {
-    let told = || std::iter::from_fn(|| Queues::next_of(queue)).map(|story| tell_one(story, world)).collect::<Vec<_>>();
+fn run_shared<'a>(queue: &Mutex<VecDeque<&'a Scenario>>, installation: &Installation) -> Vec<TestResult<'a>> {
+    let drain = || {
+        std::iter::from_fn(|| Queues::pop(queue)).map(|scenario| run_one(scenario, installation)).collect::<Vec<_>>()
+    };
     thread::scope(|scope| {
-        let tellers: Vec<_> = (0..AT_A_TIME).map(|_| scope.spawn(told)).collect();
-        tellers.into_iter().flat_map(|teller| teller.join().expect("a story's panic is caught")).collect()
+        let threads: Vec<_> = (0..CONCURRENCY).map(|_| scope.spawn(drain)).collect();
+        threads.into_iter().flat_map(|handle| handle.join().expect("a story's panic is caught")).collect()
     })
 }
 
-fn tell_one<'a>(story: &'a Story, world: &Installation) -> Ended<'a> {
-    println!("test {} ...", story.name);
+fn run_one<'a>(scenario: &'a Scenario, installation: &Installation) -> TestResult<'a> {
+    println!("test {} ...", scenario.name);
     let started = Instant::now();
-    let ending = match story.needs {
+    let outcome = match scenario.cluster {
         // Skip even in CI, because using an external cluster was a deliberate choice.
-        Needs::OwnNodesAlone if !world.cluster().is_own() => {
-            Ending::Skipped("the nodes of this cluster are not ours".to_owned())
+        ClusterUse::ExclusiveLocal if !installation.cluster().is_local() => {
+            Outcome::Skipped("the nodes of this cluster are not ours".to_owned())
         }
-        Needs::Cluster | Needs::ClusterAlone | Needs::OwnNodesAlone => tell(story, world),
+        ClusterUse::Shared | ClusterUse::Exclusive | ClusterUse::ExclusiveLocal => execute(scenario, installation),
     };
-    finish(story, ending, started.elapsed())
+    finish(scenario, outcome, started.elapsed())
 }
 
 /// Returns the result of a test that could not start: skipped with a reason, or failed with an error.
-fn all_alike<'a>(story: &'a Story, why: &Result<String>) -> Ended<'a> {
-    let ending = match why {
+fn not_started<'a>(scenario: &'a Scenario, cause: &Result<String>) -> TestResult<'a> {
+    let outcome = match cause {
         Ok(reason) => skipped(reason),
-        Err(error) => Ending::Failed(anyhow!("{error:#}")),
+        Err(error) => Outcome::Failed(anyhow!("{error:#}")),
     };
-    finish(story, ending, Duration::ZERO)
+    finish(scenario, outcome, Duration::ZERO)
 }
 
-fn skipped(reason: &str) -> Ending {
+fn skipped(reason: &str) -> Outcome {
     if must_not_skip() {
-        Ending::Failed(anyhow!("it cannot run here: {reason}"))
+        Outcome::Failed(anyhow!("it cannot run here: {reason}"))
     } else {
-        Ending::Skipped(reason.to_owned())
+        Outcome::Skipped(reason.to_owned())
     }
 }
 
-fn finish(story: &Story, ending: Ending, took: Duration) -> Ended<'_> {
-    match &ending {
-        Ending::Passed => println!("test {} ... ok ({:.1} s)", story.name, took.as_secs_f64()),
-        Ending::Failed(error) => println!("test {} ... FAILED ({:.1} s)\n{error:#}", story.name, took.as_secs_f64()),
-        Ending::Skipped(reason) => println!("test {} ... ignored, skipped: {reason}", story.name),
+fn finish(scenario: &Scenario, outcome: Outcome, duration: Duration) -> TestResult<'_> {
+    match &outcome {
+        Outcome::Passed => println!("test {} ... ok ({:.1} s)", scenario.name, duration.as_secs_f64()),
+        Outcome::Failed(error) => {
+            println!("test {} ... FAILED ({:.1} s)\n{error:#}", scenario.name, duration.as_secs_f64())
+        }
+        Outcome::Skipped(reason) => println!("test {} ... ignored, skipped: {reason}", scenario.name),
     }
-    (story, ending, took)
+    (scenario, outcome, duration)
 }
 
-fn tell(story: &Story, world: &Installation) -> Ending {
-    let mut scene = match Scene::open(world, story.name, story.deadline) {
-        Ok(scene) => scene,
-        Err(error) => return Ending::Failed(error),
+fn execute(scenario: &Scenario, installation: &Installation) -> Outcome {
+    let mut ctx = match TestContext::open(installation, scenario.name, scenario.timeout) {
+        Ok(ctx) => ctx,
+        Err(error) => return Outcome::Failed(error),
     };
     // A failed assertion must end only this test.
-    let told = catch_unwind(AssertUnwindSafe(|| (story.tell)(&mut scene)));
-    let told = told.unwrap_or_else(|panic| {
+    let result = catch_unwind(AssertUnwindSafe(|| (scenario.run)(&mut ctx)));
+    let result = result.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
         Err(anyhow!("panicked: {}", text.unwrap_or_default()))
     });
-    match told {
-        Ok(()) => match scene.close() {
-            Ok(()) => Ending::Passed,
-            Err(error) => Ending::Failed(error.context("the story passed and did not clean up")),
+    match result {
+        Ok(()) => match ctx.close() {
+            Ok(()) => Outcome::Passed,
+            Err(error) => Outcome::Failed(error.context("the story passed and did not clean up")),
         },
         Err(error) if error.is::<Skip>() => {
-            drop(scene.close());
+            drop(ctx.close());
             skipped(&error.to_string())
         }
         Err(error) => {
-            scene.explain();
-            drop(scene.close());
-            Ending::Failed(error)
+            ctx.print_diagnostics();
+            drop(ctx.close());
+            Outcome::Failed(error)
         }
     }
 }
 
-fn report(filtered: usize, ended: &[Ended<'_>], took: Duration) -> ExitCode {
-    let count = |is: fn(&Ending) -> bool| ended.iter().filter(|(_, ending, _)| is(ending)).count();
-    let passed = count(|ending| matches!(ending, Ending::Passed));
-    let failed = count(|ending| matches!(ending, Ending::Failed(_)));
-    let ignored = count(|ending| matches!(ending, Ending::Skipped(_)));
-    if let Err(error) = save(ended) {
+fn report(filtered: usize, results: &[TestResult<'_>], duration: Duration) -> ExitCode {
+    let count = |is: fn(&Outcome) -> bool| results.iter().filter(|(_, outcome, _)| is(outcome)).count();
+    let passed = count(|outcome| matches!(outcome, Outcome::Passed));
+    let failed = count(|outcome| matches!(outcome, Outcome::Failed(_)));
+    let ignored = count(|outcome| matches!(outcome, Outcome::Skipped(_)));
+    if let Err(error) = save(results) {
         eprintln!("{error:#}");
     }
     let verdict = if failed == 0 { "ok" } else { "FAILED" };
     println!(
         "\ntest result: {verdict}. {passed} passed; {failed} failed; {ignored} ignored; 0 measured; {filtered} filtered out; \
          finished in {:.2}s\n",
-        took.as_secs_f64()
+        duration.as_secs_f64()
     );
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Saves each test's result and duration in `target/e2e`.
-fn save(ended: &[Ended<'_>]) -> Result<()> {
-    let folder = Place::find()?.repository().join("target/e2e");
-    fs::create_dir_all(&folder).with_context(|| format!("failed to create {}", folder.display()))?;
-    let rows: Vec<_> = ended
+fn save(results: &[TestResult<'_>]) -> Result<()> {
+    let dir = Checkout::find()?.repository().join("target/e2e");
+    fs::create_dir_all(&dir).with_context(|| format!("failed to create {}", dir.display()))?;
+    let rows: Vec<_> = results
         .iter()
-        .map(|(story, ending, took)| {
-            let (ending, reason) = match ending {
-                Ending::Passed => ("passed", None),
-                Ending::Failed(error) => ("failed", Some(format!("{error:#}"))),
-                Ending::Skipped(reason) => ("skipped", Some(reason.clone())),
+        .map(|(scenario, outcome, duration)| {
+            let (outcome, reason) = match outcome {
+                Outcome::Passed => ("passed", None),
+                Outcome::Failed(error) => ("failed", Some(format!("{error:#}"))),
+                Outcome::Skipped(reason) => ("skipped", Some(reason.clone())),
             };
-            json!({ "story": story.name, "ending": ending, "reason": reason, "seconds": took.as_secs_f64() })
+            json!({ "story": scenario.name, "ending": outcome, "reason": reason, "seconds": duration.as_secs_f64() })
         })
         .collect();
     let text = serde_json::to_string_pretty(&rows).context("failed to encode the report")?;
-    fs::write(folder.join("stories.json"), text + "\n").context("failed to write the report")
+    fs::write(dir.join("stories.json"), text + "\n").context("failed to write the report")
 }

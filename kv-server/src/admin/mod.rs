@@ -18,25 +18,25 @@
 //!
 //! The semantics of switching and rollback are in [`crate::manage`].
 
-mod access;
-mod answer;
+mod api_error;
+mod authorization;
 mod routes;
 mod serve;
 
 use std::{path::PathBuf, sync::Arc};
 
-pub use access::Token;
+pub use authorization::Token;
 pub use serve::{Server, run};
 
-use crate::manage::Desks;
+use crate::manage::Datasets;
 
 /// State and callbacks that the routes use, supplied by the code that assembles the server.
 pub struct Admin {
-    pub desks: Arc<Desks>,
+    pub managed: Arc<Datasets>,
     /// Renders the process's own counters in the Prometheus text format, without the `# EOF` line. Does not block.
     pub metrics: Box<dyn Fn() -> String + Send + Sync>,
     /// Renders the version metrics. May block on a `Desk`.
-    pub metrics_of_versions: Box<dyn Fn() -> String + Send + Sync>,
+    pub version_metrics: Box<dyn Fn() -> String + Send + Sync>,
     /// Returns the reason if the server is not ready. The route checks the datasets separately.
     pub ready: Box<dyn Fn() -> Result<(), String> + Send + Sync>,
     /// Applies a topology. Returns the resulting epoch, or the reason for rejecting it.

@@ -2,14 +2,14 @@
 
 use std::{io, net::SocketAddr};
 
-use listen::Scraping;
+use service::MetricsAuth;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::{
     Admin, Error,
-    access::Access,
-    routes::{ASKING, router},
+    authorization::Authorizer,
+    routes::{MAX_BLOCKING_CALLS, router},
 };
 
 /// The bound admin port.
@@ -32,19 +32,20 @@ impl Server {
 }
 
 /// Serves on the calling thread until `stop` is cancelled.
-pub fn run(server: Server, admin: Admin, scraping: Scraping, stop: CancellationToken) -> io::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(ASKING).build()?;
+pub fn run(server: Server, admin: Admin, scraping: MetricsAuth, stop: CancellationToken) -> io::Result<()> {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(MAX_BLOCKING_CALLS).build()?;
     // The admin token also grants access to the metrics, which the operator reads to detect a failing version.
     let scraping = match admin.token.clone() {
-        Some(token) => scraping.or(move |headers| token.is_shown(headers)),
+        Some(token) => scraping.or_allow(move |headers| token.is_presented(headers)),
         None => scraping,
     };
-    let access = Access { token: admin.token.clone(), address: server.address };
+    let authorizer = Authorizer { token: admin.token.clone(), address: server.address };
     let serving = async {
-        listen::http::serve(TcpListener::from_std(server.listener)?, router(admin, access), scraping, stop).await;
+        service::http::serve(TcpListener::from_std(server.listener)?, router(admin, authorizer), scraping, stop).await;
         Ok(())
     };
-    let ended = runtime.block_on(serving);
+    let result = runtime.block_on(serving);
     runtime.shutdown_background(); // do not wait for tasks blocked on a hung disk
-    ended
+    result
 }

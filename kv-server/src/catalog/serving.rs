@@ -23,7 +23,7 @@ pub struct Slot {
 
 /// The result of routing a key.
 #[derive(Clone, Copy)]
-pub enum Found<'a> {
+pub enum Route<'a> {
     Version {
         version: &'a Version,
         /// The key as stored, without the dataset's prefix.
@@ -32,7 +32,7 @@ pub enum Found<'a> {
     /// The dataset has no version open yet.
     Loading,
     /// No dataset in the database has a matching prefix.
-    Nowhere,
+    NoDataset,
 }
 
 /// The prefix and index of each dataset, by database, longest prefix first.
@@ -53,7 +53,7 @@ impl Serving {
     }
 
     /// Returns a copy in which dataset `index` serves `version`, and the replaced version.
-    pub(super) fn with(&self, index: usize, version: Arc<Version>) -> (Self, Option<Arc<Version>>) {
+    pub(super) fn with_version(&self, index: usize, version: Arc<Version>) -> (Self, Option<Arc<Version>>) {
         let mut next = self.clone();
         next.generation += 1;
         let slot = &mut next.slots[index];
@@ -85,16 +85,16 @@ impl Serving {
 
     /// Returns the version that serves `key`, using the longest matching prefix.
     #[inline]
-    pub fn find<'a>(&'a self, db: usize, key: &'a [u8]) -> Found<'a> {
-        let Some(routes) = self.routes.0.get(db) else { return Found::Nowhere };
+    pub fn find<'a>(&'a self, db: usize, key: &'a [u8]) -> Route<'a> {
+        let Some(routes) = self.routes.0.get(db) else { return Route::NoDataset };
         for (prefix, index) in routes {
             if let Some(key) = key.strip_prefix(prefix.as_slice()) {
                 return match &self.slots[*index].current {
-                    Some(version) => Found::Version { version, key },
-                    None => Found::Loading,
+                    Some(version) => Route::Version { version, key },
+                    None => Route::Loading,
                 };
             }
         }
-        Found::Nowhere
+        Route::NoDataset
     }
 }

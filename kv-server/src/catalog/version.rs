@@ -12,18 +12,18 @@ use std::{
 
 use dataset::{Manifest, SlotRange, VersionId};
 use resp::{HASH_SLOTS, hash_slot};
-use shard::{InMemory, OpenOptions, Residence, Shard};
+use shard::{InMemory, OpenOptions, ReadMode, Shard};
 
-use super::Memory;
+use super::MemoryBudget;
 
 /// Minimum fraction of a mapped shard's pages that must be resident for event loops to read it directly.
 ///
 /// At 0.999, 1 read in 1,000 blocks for 0.1 ms, which does not affect the p99 latency.
-const RESIDENT_ENOUGH: f64 = 0.999;
+const MIN_RESIDENT_FRACTION: f64 = 0.999;
 
 /// Selects the shards of a version that this server holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Wanted {
+pub enum ShardSelection {
     #[default]
     All,
     Only(BTreeSet<u32>),
@@ -31,7 +31,7 @@ pub enum Wanted {
     Slots(SlotRange),
 }
 
-impl Wanted {
+impl ShardSelection {
     /// Returns whether shard `index`, which covers `slots`, is selected.
     pub fn contains(&self, index: u32, slots: SlotRange) -> bool {
         match self {
@@ -44,29 +44,29 @@ impl Wanted {
 
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    #[error("failed to open shard {index} of the version in {}", folder.display())]
-    Shard { index: u32, folder: PathBuf, source: shard::Error },
-    #[error("failed to look at the files in {}", folder.display())]
-    Look { folder: PathBuf, source: std::io::Error },
+    #[error("failed to open shard {index} of the version in {}", dir.display())]
+    Shard { index: u32, dir: PathBuf, source: shard::Error },
+    #[error("failed to look at the files in {}", dir.display())]
+    ListFiles { dir: PathBuf, source: std::io::Error },
     #[error(
         "the version was built for keys that begin with {built_for:?}, and the server was told {served_as:?}: give the dataset \
          ,prefix={built_for}"
     )]
     Prefix { built_for: String, served_as: String },
-    #[error("the manifest of the version in {} leaves out or repeats hash slots", folder.display())]
-    Slots { folder: PathBuf },
+    #[error("the manifest of the version in {} leaves out or repeats hash slots", dir.display())]
+    Slots { dir: PathBuf },
 }
 
 /// An open, immutable version. Closed on drop.
 pub struct Version {
     manifest: Option<Arc<Manifest>>,
-    folder: PathBuf,
+    dir: PathBuf,
     /// All shards in slot order, including those that this server does not hold.
     parts: Vec<Part>,
     keys: u64,
     bytes: u64,
     /// Number of keys shadowed by other datasets' prefixes. Computed on first use.
-    hidden: OnceLock<u64>,
+    shadowed: OnceLock<u64>,
 }
 
 /// One shard of a version: a range of hash slots.
@@ -78,7 +78,7 @@ pub struct Part {
     /// Number of keys, or 0 if this server does not hold the shard.
     keys: u64,
     /// Whether reads rarely block on the disk, and so may run on an event loop.
-    inline: AtomicBool,
+    is_nonblocking: AtomicBool,
     /// Key counts by hash slot. Computed on first use, which scans every key.
     by_slot: OnceLock<Box<[u32]>>,
     counting: Mutex<()>,
@@ -86,44 +86,52 @@ pub struct Part {
 
 impl Version {
     pub(super) fn open(
-        folder: &Path,
+        dir: &Path,
         manifest: Option<Arc<Manifest>>,
-        wanted: &Wanted,
-        memory: &Memory,
-        beside: u64,
+        wanted: &ShardSelection,
+        memory: &MemoryBudget,
+        other_bytes: u64,
     ) -> Result<Self, OpenError> {
-        let planned = plan(folder, manifest.as_deref())?;
-        let wanted: BTreeSet<u32> = planned
+        let layout = shard_layout(dir, manifest.as_deref())?;
+        let wanted: BTreeSet<u32> = layout
             .iter()
             .filter(|(index, _, slots)| manifest.is_none() || wanted.contains(*index, *slots))
             .map(|(index, ..)| *index)
             .collect();
-        let held = |index: u32| wanted.contains(&index);
+        let is_held = |index: u32| wanted.contains(&index);
         let mut bytes = 0;
-        for (_, folder, _) in planned.iter().filter(|(index, ..)| held(*index)) {
-            bytes += shard::bytes_in(folder).map_err(|source| OpenError::Look { folder: folder.clone(), source })?;
+        for (_, dir, _) in layout.iter().filter(|(index, ..)| is_held(*index)) {
+            bytes += shard::size_on_disk(dir).map_err(|source| OpenError::ListFiles { dir: dir.clone(), source })?;
         }
-        let residence = memory.residence(bytes, beside);
+        let read_mode = memory.read_mode(bytes, other_bytes);
         // Downloaded versions are already verified, but external directories are not. Even so, skip checksums for
         // mapped files: a block would be checked on every read, which costs about 12% of the time at 16 requests per
         // batch.
-        let verify_checksums = manifest.is_none() && matches!(residence, Residence::Cached(_));
-        let options = OpenOptions { residence, verify_checksums, ..OpenOptions::default() };
+        let verify_checksums = manifest.is_none() && matches!(read_mode, ReadMode::Cached(_));
+        let options = OpenOptions { read_mode, verify_checksums, ..OpenOptions::default() };
         let mut parts = Vec::new();
-        for (index, folder, slots) in planned {
-            let open = || Shard::open(&folder, &options);
-            let failed = |source| OpenError::Shard { index, folder: folder.clone(), source };
-            let shard = held(index).then(open).transpose().map_err(failed)?;
-            let inline = AtomicBool::new(shard.as_ref().is_some_and(|shard| !shard.is_mapped()));
+        for (index, dir, slots) in layout {
+            let open = || Shard::open(&dir, &options);
+            let failed = |source| OpenError::Shard { index, dir: dir.clone(), source };
+            let shard = is_held(index).then(open).transpose().map_err(failed)?;
+            let is_nonblocking = AtomicBool::new(shard.as_ref().is_some_and(|shard| !shard.is_mapped()));
             let counted =
                 manifest.as_ref().and_then(|manifest| Some(manifest.shards.get(usize::try_from(index).ok()?)?.keys));
             let keys = shard.as_ref().map_or(0, |shard| counted.unwrap_or_else(|| shard.keys()));
-            parts.push(Part { index, slots, shard, inline, keys, by_slot: OnceLock::new(), counting: Mutex::new(()) });
+            parts.push(Part {
+                index,
+                slots,
+                shard,
+                is_nonblocking,
+                keys,
+                by_slot: OnceLock::new(),
+                counting: Mutex::new(()),
+            });
         }
         let keys = parts.iter().map(Part::keys).sum();
-        let (folder, hidden) = (folder.to_owned(), OnceLock::new());
-        let version = Self { manifest, folder, parts, keys, bytes, hidden };
-        version.look_at_residence(|| ControlFlow::Continue(()));
+        let (dir, shadowed) = (dir.to_owned(), OnceLock::new());
+        let version = Self { manifest, dir, parts, keys, bytes, shadowed };
+        version.check_residency(|| ControlFlow::Continue(()));
         Ok(version)
     }
 
@@ -141,8 +149,8 @@ impl Version {
         self.manifest.as_ref()
     }
 
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// Returns the number of keys in the shards that this server holds.
@@ -153,16 +161,16 @@ impl Version {
     /// Returns the number of keys shadowed by another dataset's longer prefix.
     ///
     /// The result of `count` is cached, because prefixes do not change while the server runs.
-    pub fn hidden(&self, count: impl FnOnce() -> Result<u64, shard::Error>) -> Result<u64, shard::Error> {
-        match self.hidden.get() {
-            Some(hidden) => Ok(*hidden),
-            None => count().map(|hidden| *self.hidden.get_or_init(|| hidden)),
+    pub fn shadowed(&self, count: impl FnOnce() -> Result<u64, shard::Error>) -> Result<u64, shard::Error> {
+        match self.shadowed.get() {
+            Some(shadowed) => Ok(*shadowed),
+            None => count().map(|shadowed| *self.shadowed.get_or_init(|| shadowed)),
         }
     }
 
-    /// Returns whether the result of [`Version::hidden`] is already cached.
-    pub fn knows_hidden(&self) -> bool {
-        self.hidden.get().is_some()
+    /// Returns whether the result of [`Version::shadowed`] is already cached.
+    pub fn is_shadowed_cached(&self) -> bool {
+        self.shadowed.get().is_some()
     }
 
     /// Returns the size on disk of the shards that this server holds.
@@ -182,7 +190,7 @@ impl Version {
 
     /// Returns the part that contains `key`. The key must include its prefix, which affects the hash slot.
     #[inline]
-    pub fn part_of(&self, key: &[u8]) -> &Part {
+    pub fn part_for(&self, key: &[u8]) -> &Part {
         match &self.parts[..] {
             [only] => only,
             parts => {
@@ -200,18 +208,18 @@ impl Version {
     /// Rechecks which mapped shards are resident enough for event loops to read. Returns `false` if a check failed.
     ///
     /// Call this periodically and after warming, because pages can be evicted. It costs 1 to 2 ms of CPU per shard.
-    /// `pace` is called between steps and may sleep or cancel the check.
-    pub fn look_at_residence(&self, mut pace: impl FnMut() -> ControlFlow<()>) -> bool {
-        let mut all_told = true;
+    /// `throttle` is called between steps and may sleep or cancel the check.
+    pub fn check_residency(&self, mut throttle: impl FnMut() -> ControlFlow<()>) -> bool {
+        let mut all_checked = true;
         for part in &self.parts {
             let Some(shard) = part.shard.as_ref().filter(|shard| shard.is_mapped()) else { continue };
             // If the file system cannot report residency, assume that the shard is resident.
-            let resident = shard.resident_fraction(&mut pace);
-            let resident = resident.map(|fraction| fraction.is_none_or(|it| it >= RESIDENT_ENOUGH));
-            all_told &= resident.is_ok();
-            part.inline.store(resident.unwrap_or(true), Ordering::Relaxed);
+            let resident = shard.resident_fraction(&mut throttle);
+            let resident = resident.map(|fraction| fraction.is_none_or(|it| it >= MIN_RESIDENT_FRACTION));
+            all_checked &= resident.is_ok();
+            part.is_nonblocking.store(resident.unwrap_or(true), Ordering::Relaxed);
         }
-        all_told
+        all_checked
     }
 }
 
@@ -244,69 +252,69 @@ impl Part {
         is_counted: impl Fn(&[u8]) -> bool,
     ) -> Result<Option<u64>, shard::Error> {
         let Some(shard) = &self.shard else { return Ok(Some(0)) };
-        let told = |counts: &[u32]| Ok(counts.get(usize::from(slot)).copied().map(u64::from));
+        let lookup = |counts: &[u32]| Ok(counts.get(usize::from(slot)).copied().map(u64::from));
         if let Some(counts) = self.by_slot.get() {
-            return told(counts);
+            return lookup(counts);
         }
-        let _ours = match self.counting.try_lock() {
+        let _guard = match self.counting.try_lock() {
             Ok(guard) => guard,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
             Err(TryLockError::WouldBlock) => return Ok(None),
         };
         if let Some(counts) = self.by_slot.get() {
-            return told(counts); // another thread just finished counting
+            return lookup(counts); // another thread just finished counting
         }
         let mut counts = vec![0_u32; usize::from(HASH_SLOTS)];
-        let mut asked = prefix.to_vec();
-        let _to_the_end = shard.scan_checked(|key, _| {
+        let mut full_key = prefix.to_vec();
+        let _flow = shard.scan_checked(|key, _| {
             if !is_counted(key) {
                 return ControlFlow::Continue(());
             }
-            asked.truncate(prefix.len());
-            asked.extend_from_slice(key);
-            let count = &mut counts[usize::from(hash_slot(&asked))];
+            full_key.truncate(prefix.len());
+            full_key.extend_from_slice(key);
+            let count = &mut counts[usize::from(hash_slot(&full_key))];
             *count = count.saturating_add(1);
             ControlFlow::Continue(())
         })?;
-        told(self.by_slot.get_or_init(|| counts.into()))
+        lookup(self.by_slot.get_or_init(|| counts.into()))
     }
 
     /// Returns whether the shard is mapped and resident, so that an event loop can serve any read from it.
     #[inline]
     pub fn is_in_memory(&self) -> bool {
-        self.inline.load(Ordering::Relaxed) && self.shard.as_ref().is_some_and(Shard::is_mapped)
+        self.is_nonblocking.load(Ordering::Relaxed) && self.shard.as_ref().is_some_and(Shard::is_mapped)
     }
 }
 
 /// Reads the stored key `key`, unless the read is expected to block on the disk.
 #[inline]
-pub(crate) fn get_now<R>(
+pub(crate) fn get_nonblocking<R>(
     part: &Part,
     shard: &Shard,
     key: &[u8],
     read: impl FnOnce(Option<&[u8]>) -> R,
 ) -> Result<InMemory<R>, shard::Error> {
-    if !part.inline.load(Ordering::Relaxed) {
+    if !part.is_nonblocking.load(Ordering::Relaxed) {
         return Ok(InMemory::MayNeedDisk);
     }
     shard.get_in_memory(key, read)
 }
 
 /// Returns the index, directory and hash slots of each shard.
-fn plan(folder: &Path, manifest: Option<&Manifest>) -> Result<Vec<(u32, PathBuf, SlotRange)>, OpenError> {
-    let Some(manifest) = manifest else { return Ok(vec![(0, folder.to_owned(), SlotRange::ALL)]) };
-    let mut planned = Vec::new();
+fn shard_layout(dir: &Path, manifest: Option<&Manifest>) -> Result<Vec<(u32, PathBuf, SlotRange)>, OpenError> {
+    let Some(manifest) = manifest else { return Ok(vec![(0, dir.to_owned(), SlotRange::ALL)]) };
+    let mut layout = Vec::new();
     let mut next_slot = 0;
     for (index, shard) in (0..).zip(&manifest.shards) {
         let SlotRange { first, last } = shard.slots;
         if first != next_slot || last < first {
-            return Err(OpenError::Slots { folder: folder.to_owned() });
+            return Err(OpenError::Slots { dir: dir.to_owned() });
         }
         next_slot = last + 1;
-        planned.push((index, folder.join(format!("shard-{index:04}")), shard.slots));
+        layout.push((index, dir.join(format!("shard-{index:04}")), shard.slots));
     }
     if next_slot != HASH_SLOTS {
-        return Err(OpenError::Slots { folder: folder.to_owned() });
+        return Err(OpenError::Slots { dir: dir.to_owned() });
     }
-    Ok(planned)
+    Ok(layout)
 }

@@ -11,7 +11,7 @@ pub(super) fn whoami(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
 }
 
 pub(super) fn users(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
-    let users = context.shared.door.users();
+    let users = context.shared.client_auth.users();
     let mut reply = context.reply();
     reply.array(users.len());
     users.iter().for_each(|user| reply.bulk(user.as_bytes()));

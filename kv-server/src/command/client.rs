@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use resp::{Request, parse_integer};
 
-use super::{Flow, Patience, c_string, executor::Context};
+use super::{Flow, Lane, c_string, executor::Context};
 
 /// Maximum length in bytes of a connection or library name. Redis has no limit, but these are stored per connection.
-const LONGEST_WORD: usize = 1024;
+const MAX_NAME_BYTES: usize = 1024;
 
 pub(super) fn id(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
     let id = context.session.client.id;
@@ -16,7 +16,7 @@ pub(super) fn id(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
 }
 
 pub(super) fn getname(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
-    let name = context.session.client.words().name.clone();
+    let name = context.session.client.info().name.clone();
     match name.is_empty() {
         true => context.reply().null(),
         false => context.reply().bulk(&name),
@@ -26,10 +26,10 @@ pub(super) fn getname(context: &mut Context<'_>, _request: Request<'_>) -> Flow 
 
 pub(super) fn setname(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     let name = request.get(2).unwrap_or_default();
-    if let Err(text) = check_word("Client names", name) {
+    if let Err(text) = validate_name("Client names", name) {
         return context.error(text);
     }
-    context.session.client.words().name = name.to_vec();
+    context.session.client.info().name = name.to_vec();
     context.ok()
 }
 
@@ -40,25 +40,25 @@ pub(super) fn setinfo(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     if !is_name && !is_version {
         return context.error([b"ERR Unrecognized option '", attribute, b"'"].concat());
     }
-    if let Err(text) = check_word(if is_name { "lib-name" } else { "lib-ver" }, value) {
+    if let Err(text) = validate_name(if is_name { "lib-name" } else { "lib-ver" }, value) {
         return context.error(text);
     }
-    let mut words = context.session.client.words();
+    let mut info = context.session.client.info();
     match is_name {
-        true => words.library = value.to_vec(),
-        false => words.library_version = value.to_vec(),
+        true => info.library = value.to_vec(),
+        false => info.library_version = value.to_vec(),
     }
-    drop(words);
+    drop(info);
     context.ok()
 }
 
 /// Validates a name. It must not contain characters that would end a field or line of `CLIENT LIST`.
-pub(super) fn check_word(what: &str, word: &[u8]) -> Result<(), String> {
+pub(super) fn validate_name(what: &str, word: &[u8]) -> Result<(), String> {
     if !word.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
         return Err(format!("ERR {what} cannot contain spaces, newlines or special characters."));
     }
-    if word.len() > LONGEST_WORD {
-        return Err(format!("ERR {what} cannot be longer than {LONGEST_WORD} bytes."));
+    if word.len() > MAX_NAME_BYTES {
+        return Err(format!("ERR {what} cannot be longer than {MAX_NAME_BYTES} bytes."));
     }
     Ok(())
 }
@@ -90,7 +90,7 @@ pub(super) fn list(context: &mut Context<'_>, request: Request<'_>) -> Flow {
         _ => return context.syntax_error(),
     };
     // Formatting thousands of connections takes milliseconds, which is too long for an event loop.
-    if let Some(flow) = context.not_here(Patience::Reads) {
+    if let Some(flow) = context.require_lane(Lane::ReadPool) {
         return flow;
     }
     let mut lines = Vec::new();
@@ -105,20 +105,20 @@ pub(super) fn list(context: &mut Context<'_>, request: Request<'_>) -> Flow {
 }
 
 /// Parses `ON` or `OFF`.
-fn switch(word: Option<&[u8]>) -> Option<bool> {
+fn parse_on_off(word: Option<&[u8]>) -> Option<bool> {
     let word = word?;
     let on = word.eq_ignore_ascii_case(b"on");
     (on || word.eq_ignore_ascii_case(b"off")).then_some(on)
 }
 
 pub(super) fn no_evict(context: &mut Context<'_>, request: Request<'_>) -> Flow {
-    let Some(on) = switch(request.get(2)) else { return context.syntax_error() };
+    let Some(on) = parse_on_off(request.get(2)) else { return context.syntax_error() };
     context.session.no_evict = on;
     context.ok()
 }
 
 pub(super) fn no_touch(context: &mut Context<'_>, request: Request<'_>) -> Flow {
-    let Some(on) = switch(request.get(2)) else { return context.syntax_error() };
+    let Some(on) = parse_on_off(request.get(2)) else { return context.syntax_error() };
     context.session.no_touch = on;
     context.ok()
 }
@@ -126,7 +126,7 @@ pub(super) fn no_touch(context: &mut Context<'_>, request: Request<'_>) -> Flow 
 pub(super) fn reply(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     let (word, session) = (request.get(2).unwrap_or_default(), &mut *context.session);
     if word.eq_ignore_ascii_case(b"on") {
-        (session.replies_off, session.skips_this) = (false, false);
+        (session.replies_off, session.skip_reply) = (false, false);
         return context.ok();
     }
     if word.eq_ignore_ascii_case(b"off") {
@@ -134,7 +134,7 @@ pub(super) fn reply(context: &mut Context<'_>, request: Request<'_>) -> Flow {
         return Flow::Done;
     }
     if word.eq_ignore_ascii_case(b"skip") {
-        session.skips_next = !session.replies_off;
+        session.skip_next_reply = !session.replies_off;
         return Flow::Done;
     }
     context.syntax_error()

@@ -5,9 +5,9 @@ use std::{fmt::Write as _, ops::ControlFlow};
 use resp::{HASH_SLOTS, Reply, Request, hash_slot, parse_integer};
 
 use super::{
-    Flow, Patience,
+    Flow, Lane,
     executor::Context,
-    keyspace::{Failure, Found, MOST_KEYS, count_slot, walk_slot},
+    keyspace::{KeyList, MAX_SCANNED_KEYS, ScanError, count_slot, scan_slot},
 };
 use crate::cluster::{Node, Topology};
 
@@ -127,7 +127,7 @@ fn my_id(context: &Context<'_>) -> String {
 }
 
 pub(super) fn info(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
-    let covered = context.topology.map_or(usize::from(HASH_SLOTS), |topology| topology.covered());
+    let covered = context.topology.map_or(usize::from(HASH_SLOTS), |topology| topology.assigned_slots());
     let state = if covered == usize::from(HASH_SLOTS) { "ok" } else { "fail" };
     let groups = groups(context);
     let known: usize = groups.iter().map(|group| 1 + group.replicas.len()).sum();
@@ -174,14 +174,14 @@ pub(super) fn role(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
 
 pub(super) fn countkeysinslot(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     let Some(slot) = slot(request) else { return context.error("ERR Invalid slot") };
-    if let Some(flow) = context.not_here(Patience::Walks) {
+    if let Some(flow) = context.require_lane(Lane::ScanPool) {
         return flow;
     }
     match count_slot(context, slot) {
         Ok(Some(count)) => context.integer(i64::try_from(count).unwrap_or(i64::MAX)),
         Ok(None) => context.error("TRYAGAIN the keys of this node's slots are being counted, which is done once"),
-        Err(Failure::Refused(text)) => context.error(text),
-        Err(Failure::Read(error)) => {
+        Err(ScanError::Rejected(text)) => context.error(text),
+        Err(ScanError::Read(error)) => {
             context.read_failed(&error);
             Flow::Done
         }
@@ -190,24 +190,24 @@ pub(super) fn countkeysinslot(context: &mut Context<'_>, request: Request<'_>) -
 
 pub(super) fn getkeysinslot(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     let Some(slot) = slot(request) else { return context.error("ERR Invalid slot or number of keys") };
-    let most = request.get(3).and_then(parse_integer).and_then(|most| usize::try_from(most).ok());
-    let Some(most) = most else { return context.error("ERR Invalid slot or number of keys") };
-    if let Some(flow) = context.not_here(Patience::Walks) {
+    let max = request.get(3).and_then(parse_integer).and_then(|max| usize::try_from(max).ok());
+    let Some(max) = max else { return context.error("ERR Invalid slot or number of keys") };
+    if let Some(flow) = context.require_lane(Lane::ScanPool) {
         return flow;
     }
     let limit = context.shared.settings.output_limit;
-    let mut found = Found::default();
-    let walked = walk_slot(context, slot, |prefix, key| {
-        if found.count() < most {
+    let mut found = KeyList::default();
+    let scanned = scan_slot(context, slot, |prefix, key| {
+        if found.count() < max {
             found.push(prefix, key, None);
         }
         let has_room = found.bytes() <= limit;
-        if found.count() < most && has_room { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if found.count() < max && has_room { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
     if found.bytes() > limit {
-        return Flow::TooMuchOutput;
+        return Flow::OutputLimit;
     }
-    finish(context, walked, |context| {
+    finish(context, scanned, |context| {
         found.reply(&mut context.reply());
         Flow::Done
     })
@@ -220,16 +220,16 @@ fn slot(request: Request<'_>) -> Option<u16> {
 
 fn finish(
     context: &mut Context<'_>,
-    walked: Result<bool, Failure>,
-    answer: impl FnOnce(&mut Context<'_>) -> Flow,
+    scanned: Result<bool, ScanError>,
+    write_reply: impl FnOnce(&mut Context<'_>) -> Flow,
 ) -> Flow {
-    match walked {
-        Ok(true) => answer(context),
+    match scanned {
+        Ok(true) => write_reply(context),
         Ok(false) => {
-            context.error(format!("ERR more than {MOST_KEYS} keys would have to be looked at, use SCAN instead"))
+            context.error(format!("ERR more than {MAX_SCANNED_KEYS} keys would have to be looked at, use SCAN instead"))
         }
-        Err(Failure::Refused(text)) => context.error(text),
-        Err(Failure::Read(error)) => {
+        Err(ScanError::Rejected(text)) => context.error(text),
+        Err(ScanError::Read(error)) => {
             context.read_failed(&error);
             Flow::Done
         }

@@ -2,19 +2,19 @@
 
 use resp::{Request, glob_matches};
 
-use super::{Flow, LONGEST_PATTERN, executor::Context};
+use super::{Flow, MAX_PATTERN_BYTES, executor::Context};
 
 /// Maximum number of patterns per request. Each is matched against every setting on the event loop.
-const MOST_PATTERNS: usize = 64;
+const MAX_PATTERNS: usize = 64;
 
 pub(super) fn get(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     let patterns = request.from(2);
-    if patterns.len() > MOST_PATTERNS || patterns.iter().any(|pattern| pattern.len() > LONGEST_PATTERN) {
-        return context.error(format!("ERR at most {MOST_PATTERNS} patterns of {LONGEST_PATTERN} bytes"));
+    if patterns.len() > MAX_PATTERNS || patterns.iter().any(|pattern| pattern.len() > MAX_PATTERN_BYTES) {
+        return context.error(format!("ERR at most {MAX_PATTERNS} patterns of {MAX_PATTERN_BYTES} bytes"));
     }
     let settings = settings(context);
-    let asked = |name: &str| patterns.iter().any(|pattern| glob_matches(pattern, name.as_bytes(), true));
-    let found: Vec<_> = settings.iter().filter(|(name, _)| asked(name)).collect();
+    let requested = |name: &str| patterns.iter().any(|pattern| glob_matches(pattern, name.as_bytes(), true));
+    let found: Vec<_> = settings.iter().filter(|(name, _)| requested(name)).collect();
     let mut reply = context.reply();
     reply.map(found.len());
     for (name, value) in found {

@@ -3,26 +3,26 @@
 use resp::{Request, parse_integer};
 
 use super::{
-    Flow, Patience,
-    executor::{Context, ENOUGH_OUTPUT},
+    Flow, Lane,
+    executor::{Context, OUTPUT_FLUSH_BYTES},
 };
 
 pub(super) fn ping(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     match (request.len(), request.get(1)) {
         (1, _) => context.reply().simple("PONG"),
-        (2, Some(message)) => return repeat(context, message),
+        (2, Some(message)) => return echo_message(context, message),
         _more => return context.error("ERR wrong number of arguments for 'ping' command"),
     }
     Flow::Done
 }
 
 pub(super) fn echo(context: &mut Context<'_>, request: Request<'_>) -> Flow {
-    repeat(context, request.get(1).unwrap_or_default())
+    echo_message(context, request.get(1).unwrap_or_default())
 }
 
-fn repeat(context: &mut Context<'_>, message: &[u8]) -> Flow {
-    if message.len() > ENOUGH_OUTPUT
-        && let Some(flow) = context.not_here(Patience::Reads)
+fn echo_message(context: &mut Context<'_>, message: &[u8]) -> Flow {
+    if message.len() > OUTPUT_FLUSH_BYTES
+        && let Some(flow) = context.require_lane(Lane::ReadPool)
     {
         return flow;
     }
@@ -53,7 +53,7 @@ pub(super) fn quit(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
 }
 
 pub(super) fn reset(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
-    context.session.reset(context.shared.door.without_password());
+    context.session.reset(context.shared.client_auth.anonymous_login());
     context.reply().simple("RESET");
     Flow::Done
 }

@@ -4,7 +4,7 @@ use resp::Reply;
 use shard::{InMemory, Shard};
 
 use super::{Flow, executor::Context};
-use crate::catalog::{Found, Part, Serving, Version, get_now};
+use crate::catalog::{Part, Route, Serving, Version, get_nonblocking};
 
 /// Reply for a failed shard read. The cause goes to the log, not to the client.
 const READ_FAILED: &str = "ERR the dataset could not be read; the server's log says why";
@@ -16,14 +16,14 @@ pub(super) enum Fetched<R> {
     Done(R),
     NeedsDisk,
     /// An error reply was written.
-    Refused,
+    Failed,
 }
 
 impl<R> Fetched<R> {
     /// Converts the result to a `Flow`, for commands that write nothing further.
     pub(super) fn flow(&self) -> Flow {
         match self {
-            Self::Done(_) | Self::Refused => Flow::Done,
+            Self::Done(_) | Self::Failed => Flow::Done,
             Self::NeedsDisk => Flow::NeedsDisk,
         }
     }
@@ -41,23 +41,23 @@ pub(super) fn batch<'a>(
     serving: &'a Serving,
     db: usize,
     keys: impl ExactSizeIterator<Item = &'a [u8]>,
-    may_wait: bool,
+    may_block: bool,
 ) -> Option<Batch<'a>> {
     let mut batch: Option<(&Version, &Part, Batch<'a>)> = None;
     let count = keys.len();
     for key in keys {
-        let Found::Version { version, key: stored } = serving.find(db, key) else { return None };
+        let Route::Version { version, key: stored } = serving.find(db, key) else { return None };
         match &mut batch {
-            Some((the_version, part, batch)) => {
-                let same = std::ptr::eq(*the_version, version) && std::ptr::eq(*part, version.part_of(key));
+            Some((first_version, part, batch)) => {
+                let same = std::ptr::eq(*first_version, version) && std::ptr::eq(*part, version.part_for(key));
                 if !same {
                     return None;
                 }
                 batch.keys.push(stored);
             }
             None => {
-                let part = version.part_of(key);
-                let shard = part.shard().filter(|_| may_wait || part.is_in_memory())?;
+                let part = version.part_for(key);
+                let shard = part.shard().filter(|_| may_block || part.is_in_memory())?;
                 let mut keys = Vec::with_capacity(count);
                 keys.push(stored);
                 batch = Some((version, part, Batch { shard, keys }));
@@ -73,25 +73,25 @@ impl Context<'_> {
     pub(super) fn fetch<R>(&mut self, key: &[u8], read: impl FnOnce(Option<&[u8]>, &mut Reply<'_>) -> R) -> Fetched<R> {
         let serving = self.serving;
         let (version, stored) = match serving.find(self.session.db, key) {
-            Found::Version { version, key } => (version, key),
-            Found::Nowhere => return Fetched::Done(read(None, &mut self.reply())),
-            Found::Loading => return self.refused(LOADING),
+            Route::Version { version, key } => (version, key),
+            Route::NoDataset => return Fetched::Done(read(None, &mut self.reply())),
+            Route::Loading => return self.fail(LOADING),
         };
-        let part = version.part_of(key);
-        let Some(shard) = part.shard() else { return self.refused(CLUSTER_DOWN) };
-        let may_wait = self.may_wait;
+        let part = version.part_for(key);
+        let Some(shard) = part.shard() else { return self.fail(CLUSTER_DOWN) };
+        let may_block = self.may_block;
         let mut reply = self.reply();
         let read = |value: Option<&[u8]>| read(value, &mut reply);
-        let fetched = match may_wait {
+        let fetched = match may_block {
             true => shard.get(stored, read).map(InMemory::Done),
-            false => get_now(part, shard, stored, read),
+            false => get_nonblocking(part, shard, stored, read),
         };
         match fetched {
             Ok(InMemory::Done(result)) => Fetched::Done(result),
             Ok(InMemory::MayNeedDisk) => Fetched::NeedsDisk,
             Err(error) => {
                 self.read_failed(&error);
-                Fetched::Refused
+                Fetched::Failed
             }
         }
     }
@@ -102,8 +102,8 @@ impl Context<'_> {
         self.error(READ_FAILED);
     }
 
-    fn refused<R>(&mut self, text: &str) -> Fetched<R> {
+    fn fail<R>(&mut self, text: &str) -> Fetched<R> {
         self.error(text);
-        Fetched::Refused
+        Fetched::Failed
     }
 }

@@ -8,7 +8,7 @@ pub(super) struct Docs {
 
 impl Docs {
     /// Returns the docs of a command, or of a subcommand's container. All refused commands share one summary.
-    pub(super) fn of(name: &str) -> Self {
+    pub(super) fn for_command(name: &str) -> Self {
         let name = name.split('|').next().unwrap_or(name);
         match DOCS.iter().find(|(known, ..)| *known == name) {
             Some((_, since, group, summary)) => Self { summary, since, group },

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use resp::{Decoded, Decoder, Protocol, Reply, Request};
 use tokio::time::Instant;
 
-use super::{Command, Flow, Patience, Run, Session, ahead::Ahead, lookup, names};
+use super::{Command, Flow, Lane, Run, Session, get_batch::GetBatch, lookup, names};
 use crate::{
     catalog::Serving,
     clients::unix_seconds,
@@ -19,7 +19,7 @@ use crate::{
 ///
 /// It is large enough to make full use of one write on an idle connection, and small enough that 1,000 slow readers
 /// hold little memory.
-pub(super) const ENOUGH_OUTPUT: usize = 256 * 1024;
+pub(super) const OUTPUT_FLUSH_BYTES: usize = 256 * 1024;
 
 /// Per-thread state for executing commands.
 pub struct Executor {
@@ -29,9 +29,9 @@ pub struct Executor {
     view: Arc<View>,
     stats: Arc<Stats>,
     tally: Tally,
-    ahead: Ahead,
+    get_batch: GetBatch,
     /// Command number of GET, used to count batched GETs.
-    get: usize,
+    get_command: usize,
 }
 
 /// The result of executing an input buffer.
@@ -48,17 +48,17 @@ pub enum Stop {
     /// The next request is incomplete.
     NeedsInput,
     /// The output buffer is full.
-    Full,
+    OutputFull,
     /// The next request may block on the disk.
     NeedsDisk,
     /// The next request may run for a long time.
-    NeedsWalk,
+    NeedsScan,
     /// The connection must close after its output is sent.
     Close,
     /// The input violates the protocol. The connection closes as for `Close`.
     Malformed(resp::Error),
     /// A reply exceeds the output limit. The connection closes as for `Close`, after an error reply.
-    TooMuchOutput,
+    OutputLimit,
 }
 
 /// The state available to a command.
@@ -69,9 +69,9 @@ pub(crate) struct Context<'a> {
     pub(crate) view: &'a View,
     pub(crate) session: &'a mut Session,
     pub(crate) out: &'a mut Vec<u8>,
-    pub(crate) patience: Patience,
-    /// Whether reads may block on the disk, that is, `patience` is above `Patience::None`.
-    pub(crate) may_wait: bool,
+    pub(crate) lane: Lane,
+    /// Whether reads may block on the disk, that is, `patience` is above `Lane::None`.
+    pub(crate) may_block: bool,
     pub(crate) tally: &'a mut Tally,
     pub(crate) stats: &'a Stats,
     pub(crate) command: &'static Command,
@@ -102,23 +102,23 @@ impl Context<'_> {
     ///
     /// The limit is `--output-limit`, or less on an event loop, where copying a large reply would delay other
     /// connections.
-    pub(crate) fn most_output(&self) -> (usize, Flow) {
+    pub(crate) fn reply_limit(&self) -> (usize, Flow) {
         match self.shared.settings.output_limit {
-            limit if self.may_wait || limit <= ENOUGH_OUTPUT => (limit, Flow::TooMuchOutput),
-            _larger => (ENOUGH_OUTPUT, Flow::NeedsDisk),
+            limit if self.may_block || limit <= OUTPUT_FLUSH_BYTES => (limit, Flow::OutputLimit),
+            _larger => (OUTPUT_FLUSH_BYTES, Flow::NeedsDisk),
         }
     }
 
-    /// Returns the `Flow` to stop with if the reply that starts at `before` exceeds [`Context::most_output`].
-    pub(crate) fn replies_too_much(&self, before: usize) -> Option<Flow> {
-        let (most, beyond) = self.most_output();
-        (self.out.len() - before > most).then_some(beyond)
+    /// Returns the `Flow` to stop with if the reply that starts at `start` exceeds [`Context::reply_limit`].
+    pub(crate) fn check_reply_limit(&self, start: usize) -> Option<Flow> {
+        let (max, overflow) = self.reply_limit();
+        (self.out.len() - start > max).then_some(overflow)
     }
 
     /// Returns the `Flow` that moves the request to a thread that allows `needed`, or `None` if this thread does.
-    pub(crate) fn not_here(&self, needed: Patience) -> Option<Flow> {
-        let elsewhere = if needed == Patience::Walks { Flow::NeedsWalk } else { Flow::NeedsDisk };
-        (self.patience < needed).then_some(elsewhere)
+    pub(crate) fn require_lane(&self, needed: Lane) -> Option<Flow> {
+        let flow = if needed == Lane::ScanPool { Flow::NeedsScan } else { Flow::NeedsDisk };
+        (self.lane < needed).then_some(flow)
     }
 
     pub(crate) fn syntax_error(&mut self) -> Flow {
@@ -130,39 +130,39 @@ impl Context<'_> {
     }
 
     /// Validates and executes one request, inside or outside a transaction.
-    pub(super) fn carry_out(&mut self, request: Request<'_>) -> Flow {
+    pub(super) fn execute(&mut self, request: Request<'_>) -> Flow {
         let (command, number) = match lookup(request) {
             Ok(found) => found,
             // A web page made a browser send HTTP to this port. Close without a reply, so that the body is not run as
             // commands.
             Err(_) if is_http(request) => return Flow::Close,
-            Err(text) => return self.refuse(text),
+            Err(text) => return self.reject(text),
         };
         self.command = command;
         if !command.accepts(request.len()) {
-            return self.refuse(format!("ERR wrong number of arguments for '{}' command", command.name));
+            return self.reject(format!("ERR wrong number of arguments for '{}' command", command.name));
         }
         if !self.session.authenticated && !command.no_auth {
-            return self.refuse("NOAUTH Authentication required.");
+            return self.reject("NOAUTH Authentication required.");
         }
         self.tally.count(number);
         match command.run {
             Run::Refuse => {
                 self.stats.refused.add(1);
-                self.refuse(self.shared.settings.mutation_error.text(command.name))
+                self.reject(self.shared.settings.mutation_error.text(command.name))
             }
             // the arity check makes this unreachable, but do not panic
-            Run::Container => self.refuse("ERR syntax error"),
-            Run::Do(run) => {
-                if let Some(flow) = self.not_here(Patience::of_arguments(request.len())) {
+            Run::Container => self.reject("ERR syntax error"),
+            Run::Handler(run) => {
+                if let Some(flow) = self.require_lane(Lane::for_argument_count(request.len())) {
                     return flow;
                 }
-                if !command.keys.are_none()
-                    && let Some(flow) = self.elsewhere(command, request)
+                if !command.keys.is_empty()
+                    && let Some(flow) = self.check_slot(command, request)
                 {
                     return flow;
                 }
-                if self.session.transaction.is_some() && super::transaction::waits(command.name) {
+                if self.session.transaction.is_some() && super::transaction::is_queued(command.name) {
                     return super::transaction::queue(self, request);
                 }
                 run(self, request)
@@ -171,31 +171,39 @@ impl Context<'_> {
     }
 
     /// Writes an error reply and marks the current transaction, if any, as failed.
-    fn refuse(&mut self, text: impl AsRef<[u8]>) -> Flow {
+    fn reject(&mut self, text: impl AsRef<[u8]>) -> Flow {
         if self.command.name == "exec" {
             self.session.transaction = None;
             let reason = text.as_ref().strip_prefix(b"ERR ").unwrap_or(text.as_ref());
             return self.error([b"EXECABORT Transaction discarded because of: ", reason].concat());
         }
         if let Some(transaction) = &mut self.session.transaction {
-            transaction.spoil();
+            transaction.abort();
         }
         self.error(text)
     }
 
     /// Rejects the request if its keys are not served by this cluster node.
-    fn elsewhere(&mut self, command: &Command, request: Request<'_>) -> Option<Flow> {
+    fn check_slot(&mut self, command: &Command, request: Request<'_>) -> Option<Flow> {
         let topology = self.topology?;
-        let refusal = topology.refusal(command.keys.of(request), self.session.reads_from_replicas)?;
-        Some(self.refuse(refusal))
+        let error = topology.routing_error(command.keys.extract(request), self.session.reads_from_replicas)?;
+        Some(self.reject(error))
     }
 }
 
 impl Executor {
     pub fn new(shared: Arc<Shared>, stats: Arc<Stats>) -> Self {
         let view = shared.cluster.view();
-        let get = names().iter().position(|name| *name == "get").unwrap_or(0);
-        Self { shared, serving: None, view, stats, tally: Tally::default(), ahead: Ahead::default(), get }
+        let get_command = names().iter().position(|name| *name == "get").unwrap_or(0);
+        Self {
+            shared,
+            serving: None,
+            view,
+            stats,
+            tally: Tally::default(),
+            get_batch: GetBatch::default(),
+            get_command,
+        }
     }
 
     /// Loads the current versions and topology, and uses them until the next call. Returns [`Serving::generation`].
@@ -213,7 +221,7 @@ impl Executor {
 
     /// Releases the versions until the next [`Executor::refresh`]. An idle thread would otherwise keep closed versions,
     /// and their files, alive.
-    pub fn rest(&mut self) {
+    pub fn release(&mut self) {
         self.serving = None;
     }
 
@@ -225,41 +233,41 @@ impl Executor {
         &self.stats
     }
 
-    /// Executes the requests in `input`, stopping at the first that needs more `patience`. Appends complete replies to
+    /// Executes the requests in `input`, stopping at the first that needs more `lane`. Appends complete replies to
     /// `out` in order.
     pub fn run(
         &mut self,
-        patience: Patience,
+        lane: Lane,
         session: &mut Session,
         decoder: &mut Decoder,
         input: &[u8],
         out: &mut Vec<u8>,
     ) -> Outcome {
-        let Self { shared, serving, view, stats, tally, ahead, get } = self;
+        let Self { shared, serving, view, stats, tally, get_batch, get_command } = self;
         let serving: &Serving = serving.get_or_insert_with(|| shared.catalog.serving());
-        let may_wait = patience > Patience::None;
-        session.look_at_login();
+        let may_block = lane > Lane::EventLoop;
+        session.check_login();
         let mut consumed = 0;
         let stop = loop {
             if decoder.is_between_requests()
-                && let Some(answered) =
-                    ahead.answer(session, serving, view.topology(), &input[consumed..], may_wait, out, tally)
+                && let Some(batch) =
+                    get_batch.execute(session, serving, view.topology(), &input[consumed..], may_block, out, tally)
             {
-                consumed += answered.consumed;
-                tally.count_many(*get, answered.requests);
-                session.use_up_caching();
-                if out.len() >= ENOUGH_OUTPUT {
-                    break Stop::Full;
+                consumed += batch.consumed;
+                tally.count_many(*get_command, batch.requests);
+                session.consume_caching();
+                if out.len() >= OUTPUT_FLUSH_BYTES {
+                    break Stop::OutputFull;
                 }
                 continue;
             }
             let limits = shared.settings.limits(session.authenticated);
             let request = match decoder.decode(&input[consumed..], &limits) {
                 Ok(Decoded::Incomplete) => break Stop::NeedsInput,
-                Ok(Decoded::Nothing { consumed: bytes }) => {
+                Ok(Decoded::Empty { consumed: bytes }) => {
                     consumed += bytes;
-                    session.use_up_caching(); // Redis counts an empty request as a command
-                    session.use_up_skip();
+                    session.consume_caching(); // Redis counts an empty request as a command
+                    session.consume_skip();
                     continue;
                 }
                 Ok(Decoded::Request { request, consumed: bytes }) => {
@@ -275,7 +283,7 @@ impl Executor {
                 }
             };
             let (request, bytes) = request;
-            let (before, counted) = (out.len(), tally.mark());
+            let (start, checkpoint) = (out.len(), tally.checkpoint());
             let mut context = Context {
                 shared,
                 serving,
@@ -283,52 +291,52 @@ impl Executor {
                 view,
                 session,
                 out,
-                patience,
-                may_wait,
+                lane,
+                may_block,
                 tally,
                 stats,
-                command: super::table_head(),
+                command: super::placeholder_command(),
             };
-            let flow = context.carry_out(request);
-            let is_about_clients = context.command.name.starts_with("client|");
+            let flow = context.execute(request);
+            let is_client_command = context.command.name.starts_with("client|");
             if session.is_silent() {
-                out.truncate(before);
+                out.truncate(start);
             }
             match flow {
-                Flow::Done if is_about_clients => {} // these include `CLIENT CACHING` itself
-                Flow::Done => session.use_up_caching(),
+                Flow::Done if is_client_command => {} // these include `CLIENT CACHING` itself
+                Flow::Done => session.consume_caching(),
                 Flow::Close => break Stop::Close,
-                Flow::NeedsDisk | Flow::NeedsWalk => {
-                    tally.back_to(counted);
-                    out.truncate(before);
+                Flow::NeedsDisk | Flow::NeedsScan => {
+                    tally.restore(checkpoint);
+                    out.truncate(start);
                     consumed -= bytes;
-                    break if flow == Flow::NeedsDisk { Stop::NeedsDisk } else { Stop::NeedsWalk };
+                    break if flow == Flow::NeedsDisk { Stop::NeedsDisk } else { Stop::NeedsScan };
                 }
-                Flow::TooMuchOutput => {
-                    out.truncate(before);
+                Flow::OutputLimit => {
+                    out.truncate(start);
                     if !session.is_silent() {
                         stats.errors.add(1);
                         Reply::new(out, session.protocol).error("ERR reply larger than --output-limit");
                     }
-                    break Stop::TooMuchOutput;
+                    break Stop::OutputLimit;
                 }
             }
-            session.use_up_skip();
-            if out.len() >= ENOUGH_OUTPUT {
-                break Stop::Full;
+            session.consume_skip();
+            if out.len() >= OUTPUT_FLUSH_BYTES {
+                break Stop::OutputFull;
             }
         };
         Outcome { consumed, stop }
     }
 
-    /// Records metrics for the requests executed since the last call. `heard` is when the server first noticed them,
+    /// Records metrics for the requests executed since the last call. `received_at` is when the server first noticed them,
     /// and `started` is when execution began.
-    pub fn end_batch(&mut self, session: &Session, heard: Instant, started: Instant, now: Instant) {
+    pub fn end_batch(&mut self, session: &Session, received_at: Instant, started: Instant, now: Instant) {
         let Some(last) = self.tally.last() else { return };
         let resp3 = session.protocol == Protocol::Resp3;
-        session.client.saw(last, session.db, resp3, self.shared.clock.seconds());
+        session.client.record_command(last, session.db, resp3, self.shared.clock.seconds());
         let since = |moment| now.saturating_duration_since(moment);
-        self.stats.record(&mut self.tally, since(started), since(heard));
+        self.stats.record(&mut self.tally, since(started), since(received_at));
     }
 }
 

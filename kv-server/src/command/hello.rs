@@ -22,15 +22,15 @@ pub(super) fn hello(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     while let Some(option) = options.next() {
         if option.eq_ignore_ascii_case(b"AUTH") && options.len() >= 2 {
             let [user, password] = [(); 2].map(|()| options.next().unwrap_or_default());
-            if !logs_in(context, Some(user), password) {
+            if !authenticate(context, Some(user), password) {
                 return context.error(WRONG_PASSWORD);
             }
         } else if option.eq_ignore_ascii_case(b"SETNAME") && options.len() >= 1 {
             let name = options.next().unwrap_or_default();
-            if let Err(text) = client::check_word("Client names", name) {
+            if let Err(text) = client::validate_name("Client names", name) {
                 return context.error(text);
             }
-            context.session.client.words().name = name.to_vec();
+            context.session.client.info().name = name.to_vec();
         } else {
             let text = option.split(|byte| *byte == 0).next().unwrap_or_default(); // Redis prints it as a C string
             return context.error([b"ERR Syntax error in HELLO option '", text, b"'"].concat());
@@ -42,11 +42,11 @@ pub(super) fn hello(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     if let Some(protocol) = protocol {
         context.session.protocol = protocol;
     }
-    answer(context);
+    write_hello(context);
     Flow::Done
 }
 
-fn answer(context: &mut Context<'_>) {
+fn write_hello(context: &mut Context<'_>) {
     let id = context.session.client.id;
     let mode = if context.topology.is_some() { "cluster" } else { "standalone" };
     let role = if context.topology.is_some_and(|topology| topology.is_replica()) { "replica" } else { "master" };
@@ -71,20 +71,20 @@ fn answer(context: &mut Context<'_>) {
 
 pub(super) fn auth(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     let (user, password) = match (request.len(), request.get(1), request.get(2)) {
-        (2, Some(password), _) if context.shared.door.without_password().is_none() => (None, password),
+        (2, Some(password), _) if context.shared.client_auth.anonymous_login().is_none() => (None, password),
         (2, ..) => return context.error(NO_PASSWORD_SET),
         (3, Some(user), Some(password)) => (Some(user), password),
         _more => return context.syntax_error(),
     };
-    match logs_in(context, user, password) {
+    match authenticate(context, user, password) {
         true => context.ok(),
         false => context.error(WRONG_PASSWORD),
     }
 }
 
 /// Authenticates the session. On failure, the session keeps its current user.
-fn logs_in(context: &mut Context<'_>, user: Option<&[u8]>, password: &[u8]) -> bool {
-    let Some(login) = context.shared.door.log_in(user, password) else {
+fn authenticate(context: &mut Context<'_>, user: Option<&[u8]>, password: &[u8]) -> bool {
+    let Some(login) = context.shared.client_auth.log_in(user, password) else {
         context.stats.wrong_passwords.add(1);
         return false;
     };

@@ -10,8 +10,8 @@ pub(super) fn help(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     let mut lines = vec![format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")];
     for subcommand in container.subcommands {
         let arguments = usize::from(subcommand.arity.unsigned_abs()).saturating_sub(2);
-        let more = if subcommand.arity < 0 { " [...]" } else { "" };
-        lines.push(subcommand.short_name().to_uppercase() + &" <arg>".repeat(arguments) + more);
+        let extra = if subcommand.arity < 0 { " [...]" } else { "" };
+        lines.push(subcommand.short_name().to_uppercase() + &" <arg>".repeat(arguments) + extra);
     }
     let mut reply = context.reply();
     reply.array(lines.len());

@@ -7,7 +7,7 @@ use resp::Request;
 use super::{
     Flow,
     executor::Context,
-    keyspace::{open_keys, until_all_counted},
+    keyspace::{open_keys, require_all_key_counts},
 };
 use crate::shared::REDIS_VERSION;
 
@@ -30,21 +30,21 @@ const SECTIONS: &[(&str, bool, Section)] = &[
 ];
 
 pub(super) fn info(context: &mut Context<'_>, request: Request<'_>) -> Flow {
-    let asked = request.from(1);
+    let requested = request.from(1);
     let names = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-    let everything = asked.iter().any(|word| names(word, "all") || names(word, "everything"));
-    let by_default = asked.len() == 0 || asked.iter().any(|word| names(word, "default"));
-    let is_told = |name: &str, is_default: bool| {
-        everything || (by_default && is_default) || asked.iter().any(|word| names(word, name))
+    let everything = requested.iter().any(|word| names(word, "all") || names(word, "everything"));
+    let by_default = requested.len() == 0 || requested.iter().any(|word| names(word, "default"));
+    let is_included = |name: &str, is_default: bool| {
+        everything || (by_default && is_default) || requested.iter().any(|word| names(word, name))
     };
-    if is_told("Keyspace", true)
-        && let Some(flow) = until_all_counted(context)
+    if is_included("Keyspace", true)
+        && let Some(flow) = require_all_key_counts(context)
     {
         return flow;
     }
     let mut text = String::new();
     for (name, is_default, section) in SECTIONS {
-        if is_told(name, *is_default) {
+        if is_included(name, *is_default) {
             if !text.is_empty() {
                 text.push_str("\r\n");
             }

@@ -2,7 +2,7 @@
 
 use resp::{Reply, Request, glob_matches};
 
-use super::{Command, Flow, Keys, LONGEST_PATTERN, all as every, by_name, docs::Docs, executor::Context};
+use super::{Command, Flow, Keys, MAX_PATTERN_BYTES, all as every, by_name, docs::Docs, executor::Context};
 
 pub(super) fn all(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
     let mut reply = context.reply();
@@ -19,15 +19,15 @@ pub(super) fn info(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     if request.len() == 2 {
         return all(context, request);
     }
-    let (names, before) = (request.from(2), context.out.len());
+    let (names, start) = (request.from(2), context.out.len());
     context.reply().array(names.len());
     for name in names.iter() {
         let mut reply = context.reply();
-        match named(name) {
+        match find_command(name) {
             Some(command) => describe(&mut reply, command),
             None => reply.null(),
         }
-        if let Some(flow) = context.replies_too_much(before) {
+        if let Some(flow) = context.check_reply_limit(start) {
             return flow;
         }
     }
@@ -35,7 +35,7 @@ pub(super) fn info(context: &mut Context<'_>, request: Request<'_>) -> Flow {
 }
 
 /// Looks up a command, or a subcommand written as `container|name`.
-fn named(name: &[u8]) -> Option<&'static Command> {
+fn find_command(name: &[u8]) -> Option<&'static Command> {
     match name.iter().position(|byte| *byte == b'|') {
         Some(bar) => by_name(&name[..bar])?.subcommand(&name[bar + 1..]),
         None => by_name(name),
@@ -47,11 +47,11 @@ fn describe(reply: &mut Reply<'_>, command: &Command) {
     reply.array(10);
     reply.bulk(command.name.as_bytes());
     reply.integer(command.arity.into());
-    words(reply, command.flags);
+    write_words(reply, command.flags);
     for position in [first, last, step] {
         reply.integer(position.into());
     }
-    words(reply, command.categories);
+    write_words(reply, command.categories);
     let tips = command.tips.split_whitespace();
     reply.set(tips.clone().count());
     tips.for_each(|tip| reply.bulk(tip.as_bytes()));
@@ -63,7 +63,7 @@ fn describe(reply: &mut Reply<'_>, command: &Command) {
     command.subcommands.iter().for_each(|subcommand| describe(reply, subcommand));
 }
 
-fn words(reply: &mut Reply<'_>, words: &str) {
+fn write_words(reply: &mut Reply<'_>, words: &str) {
     let words = words.split_whitespace();
     reply.set(words.clone().count());
     words.for_each(|word| reply.simple(word));
@@ -73,7 +73,7 @@ fn key_specification(reply: &mut Reply<'_>, flags: &str, Keys(first, last, step)
     reply.set(1);
     reply.map(3);
     reply.bulk(b"flags");
-    words(reply, flags);
+    write_words(reply, flags);
     reply.bulk(b"begin_search");
     reply.map(2);
     reply.bulk(b"type");
@@ -105,17 +105,18 @@ pub(super) fn list(context: &mut Context<'_>, request: Request<'_>) -> Flow {
             .map(|it| it.name)
             .collect()
     };
-    let (by, what) = (request.get(3).unwrap_or_default(), request.get(4).unwrap_or_default());
+    let (filter_kind, filter_value) = (request.get(3).unwrap_or_default(), request.get(4).unwrap_or_default());
     let filters = request.get(2).is_some_and(|word| word.eq_ignore_ascii_case(b"filterby"));
     let found = match request.len() {
         2 => names(&|_| true),
-        5 if filters && by.eq_ignore_ascii_case(b"module") => Vec::new(),
-        5 if filters && by.eq_ignore_ascii_case(b"aclcat") => names(&|command| {
-            let wanted = |category: &str| what.eq_ignore_ascii_case(category.trim_start_matches('@').as_bytes());
+        5 if filters && filter_kind.eq_ignore_ascii_case(b"module") => Vec::new(),
+        5 if filters && filter_kind.eq_ignore_ascii_case(b"aclcat") => names(&|command| {
+            let wanted =
+                |category: &str| filter_value.eq_ignore_ascii_case(category.trim_start_matches('@').as_bytes());
             command.categories.split_whitespace().any(wanted)
         }),
-        5 if filters && by.eq_ignore_ascii_case(b"pattern") && what.len() <= LONGEST_PATTERN => {
-            names(&|command| glob_matches(what, command.name.as_bytes(), true))
+        5 if filters && filter_kind.eq_ignore_ascii_case(b"pattern") && filter_value.len() <= MAX_PATTERN_BYTES => {
+            names(&|command| glob_matches(filter_value, command.name.as_bytes(), true))
         }
         _ => return context.syntax_error(),
     };
@@ -128,21 +129,21 @@ pub(super) fn list(context: &mut Context<'_>, request: Request<'_>) -> Flow {
 pub(super) fn docs(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     let wanted: Vec<&Command> = match request.len() {
         2 => every().iter().collect(),
-        _ => request.from(2).iter().filter_map(named).collect(),
+        _ => request.from(2).iter().filter_map(find_command).collect(),
     };
-    let before = context.out.len();
+    let start = context.out.len();
     context.reply().map(wanted.len());
     for command in wanted {
-        describe_in_words(&mut context.reply(), command);
-        if let Some(flow) = context.replies_too_much(before) {
+        describe_docs(&mut context.reply(), command);
+        if let Some(flow) = context.check_reply_limit(start) {
             return flow; // a request can repeat a 10-byte name whose docs take thousands of bytes
         }
     }
     Flow::Done
 }
 
-fn describe_in_words(reply: &mut Reply<'_>, command: &Command) {
-    let docs = Docs::of(command.name);
+fn describe_docs(reply: &mut Reply<'_>, command: &Command) {
+    let docs = Docs::for_command(command.name);
     reply.bulk(command.name.as_bytes());
     reply.map(if command.subcommands.is_empty() { 3 } else { 4 });
     for (name, text) in [("summary", docs.summary), ("since", docs.since), ("group", docs.group)] {
@@ -152,7 +153,7 @@ fn describe_in_words(reply: &mut Reply<'_>, command: &Command) {
     if !command.subcommands.is_empty() {
         reply.bulk(b"subcommands");
         reply.map(command.subcommands.len());
-        command.subcommands.iter().for_each(|subcommand| describe_in_words(reply, subcommand));
+        command.subcommands.iter().for_each(|subcommand| describe_docs(reply, subcommand));
     }
 }
 
@@ -162,13 +163,13 @@ pub(super) fn getkeys(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     let command =
         command.and_then(|it| if it.subcommands.is_empty() { Some(it) } else { it.subcommand(inner.get(1)?) });
     let Some(command) = command else { return context.error("ERR Invalid command specified") };
-    if command.keys.are_none() {
+    if command.keys.is_empty() {
         return context.error("ERR The command has no key arguments");
     }
     if !command.accepts(inner.len()) {
         return context.error("ERR Invalid number of arguments specified for command");
     }
-    let keys = command.keys.of(inner);
+    let keys = command.keys.extract(inner);
     let mut reply = context.reply();
     reply.array(keys.clone().count());
     keys.for_each(|key| reply.bulk(key));

@@ -5,9 +5,9 @@ use std::ops::{Bound, ControlFlow};
 use resp::{Reply, Request, glob_matches, literal_prefix, parse_integer};
 
 use super::{
-    Flow, LONGEST_PATTERN, Patience,
+    Flow, Lane, MAX_PATTERN_BYTES,
     data::LOADING,
-    executor::{Context, ENOUGH_OUTPUT},
+    executor::{Context, OUTPUT_FLUSH_BYTES},
 };
 use crate::{
     catalog::{Serving, Version},
@@ -15,27 +15,27 @@ use crate::{
 };
 
 /// Maximum number of keys that one command may examine. 1 million keys take about 1 s on a read pool thread.
-pub(super) const MOST_KEYS: usize = 1_000_000;
+pub(super) const MAX_SCANNED_KEYS: usize = 1_000_000;
 /// Maximum effective `COUNT` of a `SCAN`.
-const MOST_COUNT: usize = 100_000;
+const MAX_COUNT: usize = 100_000;
 /// Largest `COUNT` for which a `SCAN` is scheduled as an ordinary read.
 const SMALL_COUNT: usize = 1000;
 /// Maximum number of random choices that `RANDOMKEY` makes to reach a key. Each takes about 20 seeks. 1 billion keys
 /// written in binary digits need 30 choices.
-const MOST_CHOICES: usize = 64;
+const MAX_CHOICES: usize = 64;
 const PATTERN_TOO_LONG: &str = "ERR the pattern is longer than 1024 bytes";
 /// Default `COUNT` of a `SCAN`, as in Redis.
 const DEFAULT_COUNT: usize = 10;
 
 pub(super) fn dbsize(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
-    let areas = match areas(context.serving, context.session.db) {
-        Ok(areas) => areas,
+    let views = match dataset_views(context.serving, context.session.db) {
+        Ok(views) => views,
         Err(text) => return context.error(text),
     };
-    if let Some(flow) = until_counted(context, &areas) {
+    if let Some(flow) = require_key_counts(context, &views) {
         return flow;
     }
-    match areas.iter().map(Area::keys).sum::<Result<u64, _>>() {
+    match views.iter().map(DatasetView::keys).sum::<Result<u64, _>>() {
         Ok(keys) => context.reply().unsigned(keys),
         Err(error) => context.read_failed(&error),
     }
@@ -44,75 +44,75 @@ pub(super) fn dbsize(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
 
 /// Returns the `Flow` that moves the request to a thread that may count shadowed keys. Returns `None` if they are
 /// already counted or this thread may count them.
-fn until_counted(context: &Context<'_>, areas: &[Area<'_>]) -> Option<Flow> {
-    let are_counted = |area: &Area<'_>| area.longer.is_empty() || area.version.knows_hidden();
-    if areas.iter().all(are_counted) { None } else { context.not_here(Patience::Walks) }
+fn require_key_counts(context: &Context<'_>, views: &[DatasetView<'_>]) -> Option<Flow> {
+    let are_counted = |view: &DatasetView<'_>| view.shadowing.is_empty() || view.version.is_shadowed_cached();
+    if views.iter().all(are_counted) { None } else { context.require_lane(Lane::ScanPool) }
 }
 
-/// Like [`until_counted`], but for all databases.
-pub(super) fn until_all_counted(context: &Context<'_>) -> Option<Flow> {
-    (0..context.serving.databases()).find_map(|db| until_counted(context, &open_areas(context.serving, db)))
+/// Like [`require_key_counts`], but for all databases.
+pub(super) fn require_all_key_counts(context: &Context<'_>) -> Option<Flow> {
+    (0..context.serving.databases()).find_map(|db| require_key_counts(context, &open_views(context.serving, db)))
 }
 
 /// Returns the number of visible keys in a database's open datasets.
 pub(super) fn open_keys(serving: &Serving, db: usize) -> u64 {
     // Ignore read errors here. They are reported when a client reads from the shard.
-    open_areas(serving, db).iter().map(|area| area.keys().unwrap_or(area.version.keys())).sum()
+    open_views(serving, db).iter().map(|view| view.keys().unwrap_or(view.version.keys())).sum()
 }
 
 /// One dataset of a database: its prefix, its index in the catalog, and the version that is served.
-struct Area<'a> {
+struct DatasetView<'a> {
     prefix: &'a [u8],
     dataset: usize,
     version: &'a Version,
     /// The suffixes by which other datasets' prefixes extend `prefix`, longest first. Stored keys that start with one
     /// are shadowed.
-    longer: Vec<&'a [u8]>,
+    shadowing: Vec<&'a [u8]>,
 }
 
 /// Returns the datasets of a database. Fails if one is not open yet, because a partial result would look complete.
-fn areas<'a>(serving: &'a Serving, db: usize) -> Result<Vec<Area<'a>>, &'static str> {
+fn dataset_views<'a>(serving: &'a Serving, db: usize) -> Result<Vec<DatasetView<'a>>, &'static str> {
     let is_open = serving.in_database(db).all(|(.., slot)| slot.current.is_some());
-    if is_open { Ok(open_areas(serving, db)) } else { Err(LOADING) }
+    if is_open { Ok(open_views(serving, db)) } else { Err(LOADING) }
 }
 
-fn open_areas(serving: &Serving, db: usize) -> Vec<Area<'_>> {
-    let areas = serving.in_database(db).enumerate().filter_map(|(index, (prefix, dataset, slot))| {
+fn open_views(serving: &Serving, db: usize) -> Vec<DatasetView<'_>> {
+    let views = serving.in_database(db).enumerate().filter_map(|(index, (prefix, dataset, slot))| {
         // Longer prefixes come before shorter ones.
-        let before = serving.in_database(db).take(index);
-        let longer = before.filter_map(|(longer, ..)| longer.strip_prefix(prefix)).collect();
-        Some(Area { prefix, dataset, version: slot.current.as_deref()?, longer })
+        let earlier = serving.in_database(db).take(index);
+        let shadowing = earlier.filter_map(|(longer, ..)| longer.strip_prefix(prefix)).collect();
+        Some(DatasetView { prefix, dataset, version: slot.current.as_deref()?, shadowing })
     });
-    areas.collect()
+    views.collect()
 }
 
-impl<'a> Area<'a> {
+impl<'a> DatasetView<'a> {
     /// Returns the suffix that shadows a stored key, if any.
-    fn elsewhere(&self, key: &[u8]) -> Option<&'a [u8]> {
-        self.longer.iter().copied().find(|longer| key.starts_with(longer))
+    fn shadowed_by(&self, key: &[u8]) -> Option<&'a [u8]> {
+        self.shadowing.iter().copied().find(|longer| key.starts_with(longer))
     }
 
     /// Returns the number of visible keys. Scans the shadowed keys once per version.
     fn keys(&self) -> Result<u64, shard::Error> {
-        let hidden = if self.longer.is_empty() { 0 } else { self.version.hidden(|| self.count_hidden())? };
-        Ok(self.version.keys().saturating_sub(hidden)) // the key count may be an underestimate
+        let shadowed = if self.shadowing.is_empty() { 0 } else { self.version.shadowed(|| self.count_shadowed())? };
+        Ok(self.version.keys().saturating_sub(shadowed)) // the key count may be an underestimate
     }
 
-    fn count_hidden(&self) -> Result<u64, shard::Error> {
-        let mut hidden = 0;
-        for longer in &self.longer {
+    fn count_shadowed(&self) -> Result<u64, shard::Error> {
+        let mut shadowed = 0;
+        for longer in &self.shadowing {
             for shard in self.version.shards() {
-                let _to_their_end = shard.scan_from(Bound::Included(*longer), |key, _| {
+                let _flow = shard.scan_from(Bound::Included(*longer), |key, _| {
                     if !key.starts_with(longer) {
                         return ControlFlow::Break(());
                     }
                     // otherwise it is counted under a longer prefix
-                    hidden += u64::from(self.elsewhere(key) == Some(*longer));
+                    shadowed += u64::from(self.shadowed_by(key) == Some(*longer));
                     ControlFlow::Continue(())
                 })?;
             }
         }
-        Ok(hidden)
+        Ok(shadowed)
     }
 }
 
@@ -129,23 +129,23 @@ pub(super) fn scan(context: &mut Context<'_>, request: Request<'_>) -> Flow {
         Ok(options) => options,
         Err(text) => return context.error(text),
     };
-    let needed = if options.count > SMALL_COUNT { Patience::Walks } else { Patience::Reads };
-    if let Some(flow) = context.not_here(needed) {
+    let needed = if options.count > SMALL_COUNT { Lane::ScanPool } else { Lane::ReadPool };
+    if let Some(flow) = context.require_lane(needed) {
         return flow;
     }
-    let areas = match areas(context.serving, context.session.db) {
-        Ok(areas) => areas,
+    let views = match dataset_views(context.serving, context.session.db) {
+        Ok(views) => views,
         Err(text) => return context.error(text),
     };
     let from = match options.cursor {
         0 => None,
         cursor => match context.shared.cursors.get(cursor) {
-            Some(position) if areas.iter().any(|area| area.dataset == position.dataset) => Some(position),
+            Some(position) if views.iter().any(|view| view.dataset == position.dataset) => Some(position),
             _unknown => return context.error("ERR invalid cursor"),
         },
     };
-    let mut found = Found::default();
-    let next = match walk(&areas, from, &options, &mut found) {
+    let mut found = KeyList::default();
+    let next = match scan_page(&views, from, &options, &mut found) {
         Ok(next) => next,
         Err(error) => {
             context.read_failed(&error);
@@ -162,36 +162,36 @@ pub(super) fn scan(context: &mut Context<'_>, request: Request<'_>) -> Flow {
 
 /// Scans up to `options.count` keys (fewer if they are long), starting at `from` or at the beginning. Returns the
 /// position to resume from, or `None` at the end.
-fn walk(
-    areas: &[Area<'_>],
+fn scan_page(
+    views: &[DatasetView<'_>],
     mut from: Option<Position>,
     options: &ScanOptions<'_>,
-    found: &mut Found,
+    found: &mut KeyList,
 ) -> Result<Option<Position>, shard::Error> {
-    let mut left = options.count;
-    let first = from.as_ref().and_then(|from| areas.iter().position(|area| area.dataset == from.dataset)).unwrap_or(0);
-    for area in &areas[first..] {
+    let mut remaining = options.count;
+    let first = from.as_ref().and_then(|from| views.iter().position(|view| view.dataset == from.dataset)).unwrap_or(0);
+    for view in &views[first..] {
         let first_slot = from.as_ref().map_or(0, |from| from.slots.first);
-        for part in area.version.parts_from(first_slot) {
+        for part in view.version.parts_from(first_slot) {
             // The version may have changed to one with different shards. The last key says nothing about progress in a
             // shard with different slots, so restart that shard: SCAN may repeat keys but must not miss any.
             let after = from.take().filter(|from| from.slots == part.slots()).map(|from| from.after);
             let Some(shard) = part.shard() else { continue };
             let bound = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
             let mut last: Option<Box<[u8]>> = None;
-            let _until_enough = shard.scan_from(bound, |key, _| {
-                if options.strings && area.elsewhere(key).is_none() {
-                    found.push(area.prefix, key, options.pattern);
+            let _flow = shard.scan_from(bound, |key, _| {
+                if options.strings && view.shadowed_by(key).is_none() {
+                    found.push(view.prefix, key, options.pattern);
                 }
-                left -= 1;
-                if left > 0 && found.bytes.len() < ENOUGH_OUTPUT {
+                remaining -= 1;
+                if remaining > 0 && found.bytes.len() < OUTPUT_FLUSH_BYTES {
                     return ControlFlow::Continue(());
                 }
                 last = Some(key.into());
                 ControlFlow::Break(())
             })?;
             if let Some(after) = last {
-                return Ok(Some(Position { dataset: area.dataset, slots: part.slots(), after }));
+                return Ok(Some(Position { dataset: view.dataset, slots: part.slots(), after }));
             }
         }
     }
@@ -199,7 +199,7 @@ fn walk(
 }
 
 fn scan_options(request: Request<'_>) -> Result<ScanOptions<'_>, &'static str> {
-    let cursor = cursor(request.get(1).unwrap_or_default()).ok_or("ERR invalid cursor")?;
+    let cursor = parse_cursor(request.get(1).unwrap_or_default()).ok_or("ERR invalid cursor")?;
     let mut options = ScanOptions { cursor, count: DEFAULT_COUNT, pattern: None, strings: true };
     let mut arguments = request.from(2).iter();
     while let Some(name) = arguments.next() {
@@ -207,9 +207,9 @@ fn scan_options(request: Request<'_>) -> Result<ScanOptions<'_>, &'static str> {
         if name.eq_ignore_ascii_case(b"count") {
             let count = parse_integer(value).ok_or("ERR value is not an integer or out of range")?;
             let count = usize::try_from(count).ok().filter(|count| *count > 0).ok_or("ERR syntax error")?;
-            options.count = count.min(MOST_COUNT);
+            options.count = count.min(MAX_COUNT);
         } else if name.eq_ignore_ascii_case(b"match") {
-            if value.len() > LONGEST_PATTERN {
+            if value.len() > MAX_PATTERN_BYTES {
                 return Err(PATTERN_TOO_LONG);
             }
             options.pattern = Some(value).filter(|pattern| *pattern != b"*");
@@ -223,7 +223,7 @@ fn scan_options(request: Request<'_>) -> Result<ScanOptions<'_>, &'static str> {
 }
 
 /// Parses a cursor like C's `strtoul`, which Redis uses only here: a sign is allowed, and the empty string is 0.
-fn cursor(text: &[u8]) -> Option<u64> {
+fn parse_cursor(text: &[u8]) -> Option<u64> {
     let (negative, digits) = match text {
         [] => return Some(0),
         [b'-', digits @ ..] => (true, digits),
@@ -239,48 +239,49 @@ fn cursor(text: &[u8]) -> Option<u64> {
 
 pub(super) fn keys(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     let pattern = request.get(1).unwrap_or_default();
-    if pattern.len() > LONGEST_PATTERN {
+    if pattern.len() > MAX_PATTERN_BYTES {
         return context.error(PATTERN_TOO_LONG);
     }
-    if let Some(flow) = context.not_here(Patience::Walks) {
+    if let Some(flow) = context.require_lane(Lane::ScanPool) {
         return flow;
     }
-    let areas = match areas(context.serving, context.session.db) {
-        Ok(areas) => areas,
+    let views = match dataset_views(context.serving, context.session.db) {
+        Ok(views) => views,
         Err(text) => return context.error(text),
     };
     let prefix = literal_prefix(pattern);
-    let (mut found, mut left, mut are_too_many) = (Found::default(), MOST_KEYS, false);
+    let (mut found, mut remaining, mut limit_reached) = (KeyList::default(), MAX_SCANNED_KEYS, false);
     let limit = context.shared.settings.output_limit;
-    for area in &areas {
+    for view in &views {
         // Strip the dataset's prefix from the pattern's literal prefix. The scan starts at the remainder.
-        let Some(begin) = prefix.strip_prefix(area.prefix).or(area.prefix.starts_with(prefix).then_some(&[])) else {
+        let Some(seek_key) = prefix.strip_prefix(view.prefix).or(view.prefix.starts_with(prefix).then_some(&[])) else {
             continue;
         };
-        for shard in area.version.shards() {
-            let walked = shard.scan_from(Bound::Included(begin), |key, _| {
-                if !key.starts_with(begin) {
+        for shard in view.version.shards() {
+            let scanned = shard.scan_from(Bound::Included(seek_key), |key, _| {
+                if !key.starts_with(seek_key) {
                     return ControlFlow::Break(());
                 }
-                are_too_many = left == 0;
-                if are_too_many || found.bytes.len() > limit {
+                limit_reached = remaining == 0;
+                if limit_reached || found.bytes.len() > limit {
                     return ControlFlow::Break(());
                 }
-                left -= 1;
-                if area.elsewhere(key).is_none() {
-                    found.push(area.prefix, key, Some(pattern));
+                remaining -= 1;
+                if view.shadowed_by(key).is_none() {
+                    found.push(view.prefix, key, Some(pattern));
                 }
                 ControlFlow::Continue(())
             });
-            if let Err(error) = walked {
+            if let Err(error) = scanned {
                 context.read_failed(&error);
                 return Flow::Done;
             }
             if found.bytes.len() > limit {
-                return Flow::TooMuchOutput;
+                return Flow::OutputLimit;
             }
-            if are_too_many {
-                return context.error(format!("ERR KEYS would look at more than {MOST_KEYS} keys, use SCAN instead"));
+            if limit_reached {
+                return context
+                    .error(format!("ERR KEYS would look at more than {MAX_SCANNED_KEYS} keys, use SCAN instead"));
             }
         }
     }
@@ -290,30 +291,30 @@ pub(super) fn keys(context: &mut Context<'_>, request: Request<'_>) -> Flow {
 
 /// Handles `RANDOMKEY` by seeking to a random position in a shard. Keys that follow wide gaps are chosen more often.
 pub(super) fn randomkey(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
-    if !context.may_wait {
+    if !context.may_block {
         return Flow::NeedsDisk;
     }
-    let areas = match areas(context.serving, context.session.db) {
-        Ok(areas) => areas,
+    let views = match dataset_views(context.serving, context.session.db) {
+        Ok(views) => views,
         Err(text) => return context.error(text),
     };
-    let shards: Vec<_> = areas
+    let shards: Vec<_> = views
         .iter()
-        .flat_map(|area| area.version.parts().iter().map(move |part| (area, part)))
+        .flat_map(|view| view.version.parts().iter().map(move |part| (view, part)))
         // the key count may be an estimate of 0
-        .filter_map(|(area, part)| Some((area, part.shard()?, part.keys().max(1))))
+        .filter_map(|(view, part)| Some((view, part.shard()?, part.keys().max(1))))
         .collect();
     let all: u64 = shards.iter().map(|(_, _, keys)| keys).sum();
     let mut ticket = random().checked_rem(all).unwrap_or(0);
     // Wrap around, in case the remaining shards have no visible keys.
-    for (area, shard, keys) in shards.iter().chain(&shards) {
+    for (view, shard, keys) in shards.iter().chain(&shards) {
         if ticket >= *keys {
             ticket -= keys;
             continue;
         }
-        match random_key_of(area, shard) {
+        match random_key_in(view, shard) {
             Ok(Some(key)) => {
-                context.reply().bulk(&[area.prefix, &key].concat());
+                context.reply().bulk(&[view.prefix, &key].concat());
                 return Flow::Done;
             }
             Ok(None) => ticket = 0, // take the next shard that has a key
@@ -327,71 +328,72 @@ pub(super) fn randomkey(context: &mut Context<'_>, _request: Request<'_>) -> Flo
     Flow::Done
 }
 
-fn random_key_of(area: &Area<'_>, shard: &shard::Shard) -> Result<Option<Vec<u8>>, shard::Error> {
+fn random_key_in(view: &DatasetView<'_>, shard: &shard::Shard) -> Result<Option<Vec<u8>>, shard::Error> {
     // Returns the first key at or after `from`, if it starts with `prefix`.
-    let first_of = |prefix: &[u8], from: &[u8]| {
-        Ok::<_, shard::Error>(first_from(area, shard, from)?.filter(|key| key.starts_with(prefix)))
+    let first_with_prefix = |prefix: &[u8], from: &[u8]| {
+        Ok::<_, shard::Error>(first_from(view, shard, from)?.filter(|key| key.starts_with(prefix)))
     };
-    let Some(mut chosen) = first_from(area, shard, &[])? else { return Ok(None) };
-    // The candidates are the keys that share the first `settled` bytes of `chosen`, which is the smallest of them.
-    let mut settled = 0;
-    for _ in 0..MOST_CHOICES {
+    let Some(mut chosen) = first_from(view, shard, &[])? else { return Ok(None) };
+    // The candidates are the keys that share the first `fixed_len` bytes of `chosen`, which is the smallest of them.
+    let mut fixed_len = 0;
+    for _ in 0..MAX_CHOICES {
         // Binary search for the longest prefix that all candidates share. There is no choice to make within it.
-        let (mut alike, mut differ) = (settled, chosen.len() + 1);
-        while differ - alike > 1 {
-            let middle = usize::midpoint(alike, differ);
-            let after = beyond(&chosen[..middle]).map(|beyond| first_of(&chosen[..settled], &beyond));
+        let (mut common_len, mut upper_len) = (fixed_len, chosen.len() + 1);
+        while upper_len - common_len > 1 {
+            let middle = usize::midpoint(common_len, upper_len);
+            let after = prefix_successor(&chosen[..middle])
+                .map(|successor| first_with_prefix(&chosen[..fixed_len], &successor));
             match after.transpose()?.flatten() {
-                Some(_) => differ = middle,
-                None => alike = middle,
+                Some(_) => upper_len = middle,
+                None => common_len = middle,
             }
         }
-        let prefix = &chosen[..alike];
-        let goes_on = |byte: u8| first_of(prefix, &[prefix, &[byte]].concat());
+        let prefix = &chosen[..common_len];
+        let first_with_byte = |byte: u8| first_with_prefix(prefix, &[prefix, &[byte]].concat());
         // Find the smallest and largest byte that follow the prefix. There is none if `chosen` is the only candidate.
-        let Some(least) = goes_on(0)?.and_then(|key| key.get(alike).copied()) else { break };
-        let (mut greatest, mut beyond) = (least, u16::from(u8::MAX) + 1);
-        while let Ok(middle) = u8::try_from((u16::from(greatest) + beyond) / 2)
+        let Some(smallest) = first_with_byte(0)?.and_then(|key| key.get(common_len).copied()) else { break };
+        let (mut greatest, mut successor) = (smallest, u16::from(u8::MAX) + 1);
+        while let Ok(middle) = u8::try_from((u16::from(greatest) + successor) / 2)
             && middle > greatest
         {
-            match goes_on(middle)? {
+            match first_with_byte(middle)? {
                 Some(_) => greatest = middle,
-                None => beyond = middle.into(),
+                None => successor = middle.into(),
             }
         }
         // A key that ends at the prefix is one more choice.
-        let (bytes, ends) = (u64::from(greatest - least) + 1, alike == chosen.len());
+        let (bytes, ends) = (u64::from(greatest - smallest) + 1, common_len == chosen.len());
         let choice = random() % (bytes + u64::from(ends));
         if choice == bytes {
             break;
         }
-        let Some(next) = goes_on(least + u8::try_from(choice).unwrap_or(0))? else { break };
-        (chosen, settled) = (next, alike + 1);
+        let Some(next) = first_with_byte(smallest + u8::try_from(choice).unwrap_or(0))? else { break };
+        (chosen, fixed_len) = (next, common_len + 1);
     }
     Ok(Some(chosen))
 }
 
 /// Returns the first visible key at or after `from`.
-fn first_from(area: &Area<'_>, shard: &shard::Shard, from: &[u8]) -> Result<Option<Vec<u8>>, shard::Error> {
+fn first_from(view: &DatasetView<'_>, shard: &shard::Shard, from: &[u8]) -> Result<Option<Vec<u8>>, shard::Error> {
     let mut from = from.to_vec();
     loop {
         let mut first = None;
-        let _after_one = shard.scan_from(Bound::Included(from.as_slice()), |key, _| {
+        let _flow = shard.scan_from(Bound::Included(from.as_slice()), |key, _| {
             first = Some(key.to_vec());
             ControlFlow::Break(())
         })?;
-        let Some(hidden) = first.as_deref().and_then(|key| area.elsewhere(key)) else { return Ok(first) };
-        let Some(beyond) = beyond(hidden) else { return Ok(None) };
-        from = beyond;
+        let Some(shadowed) = first.as_deref().and_then(|key| view.shadowed_by(key)) else { return Ok(first) };
+        let Some(successor) = prefix_successor(shadowed) else { return Ok(None) };
+        from = successor;
     }
 }
 
 /// Returns the smallest key greater than all keys that start with `prefix`, if there is one.
-fn beyond(prefix: &[u8]) -> Option<Vec<u8>> {
+fn prefix_successor(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
-    let mut beyond = prefix[..=last].to_vec();
-    beyond[last] += 1;
-    Some(beyond)
+    let mut successor = prefix[..=last].to_vec();
+    successor[last] += 1;
+    Some(successor)
 }
 
 /// Returns a random number from the standard library's randomly keyed hasher, which is good enough to pick a key.
@@ -402,13 +404,13 @@ fn random() -> u64 {
 
 /// Keys encoded for a reply, and their count.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct KeyList {
     bytes: Vec<u8>,
     count: usize,
     key: Vec<u8>,
 }
 
-impl Found {
+impl KeyList {
     pub(super) fn push(&mut self, prefix: &[u8], key: &[u8], pattern: Option<&[u8]>) {
         self.key.clear();
         self.key.extend_from_slice(prefix);
@@ -435,12 +437,12 @@ impl Found {
 }
 
 /// Counts a database's keys in a hash slot. Returns `None` while another connection is counting.
-pub(super) fn count_slot(context: &Context<'_>, slot: u16) -> Result<Option<u64>, Failure> {
+pub(super) fn count_slot(context: &Context<'_>, slot: u16) -> Result<Option<u64>, ScanError> {
     let mut count = 0;
-    for area in areas(context.serving, context.session.db).map_err(Failure::Refused)? {
-        let part = &area.version.parts_from(slot)[0];
-        let counted = part.keys_in_slot(area.prefix, slot, |key| area.elsewhere(key).is_none());
-        match counted.map_err(Failure::Read)? {
+    for view in dataset_views(context.serving, context.session.db).map_err(ScanError::Rejected)? {
+        let part = &view.version.parts_from(slot)[0];
+        let counted = part.keys_in_slot(view.prefix, slot, |key| view.shadowed_by(key).is_none());
+        match counted.map_err(ScanError::Read)? {
             Some(keys) => count += keys,
             None => return Ok(None),
         }
@@ -449,57 +451,57 @@ pub(super) fn count_slot(context: &Context<'_>, slot: u16) -> Result<Option<u64>
 }
 
 /// Visits a database's keys in a hash slot until `visit` breaks. Returns `false` if there are too many keys to examine.
-pub(super) fn walk_slot(
+pub(super) fn scan_slot(
     context: &Context<'_>,
     slot: u16,
     mut visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
-) -> Result<bool, Failure> {
-    let (mut left, mut are_too_many) = (MOST_KEYS, false);
-    let mut asked = Vec::new();
-    for area in areas(context.serving, context.session.db).map_err(Failure::Refused)? {
-        let Some(shard) = area.version.parts_from(slot)[0].shard() else { continue };
-        let walked = shard.scan_from(Bound::Unbounded, |key, _| {
-            are_too_many = left == 0;
-            if are_too_many {
+) -> Result<bool, ScanError> {
+    let (mut remaining, mut limit_reached) = (MAX_SCANNED_KEYS, false);
+    let mut requested = Vec::new();
+    for view in dataset_views(context.serving, context.session.db).map_err(ScanError::Rejected)? {
+        let Some(shard) = view.version.parts_from(slot)[0].shard() else { continue };
+        let scanned = shard.scan_from(Bound::Unbounded, |key, _| {
+            limit_reached = remaining == 0;
+            if limit_reached {
                 return ControlFlow::Break(());
             }
-            left -= 1;
-            asked.clear();
-            asked.extend_from_slice(area.prefix);
-            asked.extend_from_slice(key);
-            let is_told = resp::hash_slot(&asked) == slot && area.elsewhere(key).is_none();
-            if is_told { visit(area.prefix, key) } else { ControlFlow::Continue(()) }
+            remaining -= 1;
+            requested.clear();
+            requested.extend_from_slice(view.prefix);
+            requested.extend_from_slice(key);
+            let is_match = resp::hash_slot(&requested) == slot && view.shadowed_by(key).is_none();
+            if is_match { visit(view.prefix, key) } else { ControlFlow::Continue(()) }
         });
-        let broken = walked.map_err(Failure::Read)?.is_break();
-        if are_too_many {
+        let stopped = scanned.map_err(ScanError::Read)?.is_break();
+        if limit_reached {
             return Ok(false);
         }
-        if broken {
+        if stopped {
             break;
         }
     }
     Ok(true)
 }
 
-pub(super) enum Failure {
-    Refused(&'static str),
+pub(super) enum ScanError {
+    Rejected(&'static str),
     Read(shard::Error),
 }
 
 #[cfg(test)]
 mod tests {
-    use super::cursor;
+    use super::parse_cursor;
 
     #[test]
-    fn cursors_are_read_as_c_reads_them() {
-        assert_eq!(cursor(b"0"), Some(0));
-        assert_eq!(cursor(b""), Some(0));
-        assert_eq!(cursor(b"007"), Some(7));
-        assert_eq!(cursor(b"+7"), Some(7));
-        assert_eq!(cursor(b"-1"), Some(u64::MAX));
-        assert_eq!(cursor(b"18446744073709551615"), Some(u64::MAX));
+    fn parses_cursors_like_strtoul() {
+        assert_eq!(parse_cursor(b"0"), Some(0));
+        assert_eq!(parse_cursor(b""), Some(0));
+        assert_eq!(parse_cursor(b"007"), Some(7));
+        assert_eq!(parse_cursor(b"+7"), Some(7));
+        assert_eq!(parse_cursor(b"-1"), Some(u64::MAX));
+        assert_eq!(parse_cursor(b"18446744073709551615"), Some(u64::MAX));
         for text in ["18446744073709551616", "x", "1x", " 1", "+", "-"] {
-            assert_eq!(cursor(text.as_bytes()), None, "{text:?}");
+            assert_eq!(parse_cursor(text.as_bytes()), None, "{text:?}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use resp::{Reply, Request};
 
-use super::{Flow, Patience, executor::Context};
+use super::{Flow, Lane, executor::Context};
 
 /// Replies with a dataset's current version, or null if it has none. The name is optional if there is only one dataset.
 pub(super) fn version(context: &mut Context<'_>, request: Request<'_>) -> Flow {
@@ -26,7 +26,7 @@ pub(super) fn version(context: &mut Context<'_>, request: Request<'_>) -> Flow {
 pub(super) fn datasets(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
     // A switch holds the status lock while it writes to the disk, which may hang. Run as a walk so that reads keep
     // their threads.
-    if let Some(flow) = context.not_here(Patience::Walks) {
+    if let Some(flow) = context.require_lane(Lane::ScanPool) {
         return flow;
     }
     let states = (context.shared.datasets)();
@@ -34,15 +34,15 @@ pub(super) fn datasets(context: &mut Context<'_>, _request: Request<'_>) -> Flow
     match states {
         serde_json::Value::Array(states) => {
             reply.array(states.len());
-            states.iter().for_each(|state| tell(&mut reply, state));
+            states.iter().for_each(|state| write_json(&mut reply, state));
         }
-        other => tell(&mut reply, &other),
+        other => write_json(&mut reply, &other),
     }
     Flow::Done
 }
 
 /// Writes JSON as a RESP reply. Values with no RESP equivalent are written as strings.
-fn tell(reply: &mut Reply<'_>, value: &serde_json::Value) {
+fn write_json(reply: &mut Reply<'_>, value: &serde_json::Value) {
     use serde_json::Value;
     match value {
         Value::Null => reply.null(),
@@ -54,13 +54,13 @@ fn tell(reply: &mut Reply<'_>, value: &serde_json::Value) {
         Value::String(text) => reply.bulk(text.as_bytes()),
         Value::Array(values) => {
             reply.array(values.len());
-            values.iter().for_each(|value| tell(reply, value));
+            values.iter().for_each(|value| write_json(reply, value));
         }
         Value::Object(fields) => {
             reply.map(fields.len());
             for (name, value) in fields {
                 reply.bulk(name.as_bytes());
-                tell(reply, value);
+                write_json(reply, value);
             }
         }
     }

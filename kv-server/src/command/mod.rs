@@ -5,7 +5,6 @@
 //! ```
 
 mod acl;
-mod ahead;
 mod client;
 mod cluster;
 mod config;
@@ -13,14 +12,15 @@ mod connection;
 mod data;
 mod docs;
 mod executor;
+mod get_batch;
 mod hello;
 mod help;
 mod info;
 mod introspection;
 mod keyspace;
 mod kv;
-mod programs;
 mod read;
+mod scripting;
 mod session;
 mod table;
 mod tracking;
@@ -37,32 +37,32 @@ use executor::Context;
 
 /// Maximum length of a glob pattern in bytes. Redis has no limit, but matching costs O(pattern × key) for each of up to
 /// 1 million keys.
-const LONGEST_PATTERN: usize = 1024;
+const MAX_PATTERN_BYTES: usize = 1024;
 
 /// Maximum number of arguments for a request on an event loop, where each lookup delays other connections by up to 1
 /// µs.
-const MOST_AT_ONCE: usize = 1024;
+const MAX_EVENT_LOOP_ARGUMENTS: usize = 1024;
 /// Maximum number of arguments for an ordinary read. At 0.1 ms per key from disk, larger requests take over 1 s.
-const MOST_OF_A_READ: usize = 16 * 1024;
+const MAX_READ_POOL_ARGUMENTS: usize = 16 * 1024;
 
 /// The longest delay that a thread allows a request. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Patience {
+pub enum Lane {
     /// No blocking: the thread is an event loop.
-    None,
+    EventLoop,
     /// Reads may block on the disk.
-    Reads,
+    ReadPool,
     /// The request may take 1 s or more, such as a walk over 1 million keys.
-    Walks,
+    ScanPool,
 }
 
-impl Patience {
+impl Lane {
     /// Returns the level that any request with `count` arguments needs.
-    fn of_arguments(count: usize) -> Self {
+    fn for_argument_count(count: usize) -> Self {
         match count {
-            _ if count <= MOST_AT_ONCE => Self::None,
-            _ if count <= MOST_OF_A_READ => Self::Reads,
-            _more => Self::Walks,
+            _ if count <= MAX_EVENT_LOOP_ARGUMENTS => Self::EventLoop,
+            _ if count <= MAX_READ_POOL_ARGUMENTS => Self::ReadPool,
+            _more => Self::ScanPool,
         }
     }
 }
@@ -75,11 +75,11 @@ pub(crate) enum Flow {
     /// Nothing was written. Retry on a thread that may block on the disk.
     NeedsDisk,
     /// Nothing was written. Retry on a thread where it delays neither event loops nor reads.
-    NeedsWalk,
+    NeedsScan,
     /// The reply was written, and the connection must close.
     Close,
     /// The reply would exceed the output limit.
-    TooMuchOutput,
+    OutputLimit,
 }
 
 /// Positions of the keys in a command's arguments: first, last (negative counts from the end) and step. `(0, 0, 0)`
@@ -89,7 +89,7 @@ pub(crate) struct Keys(i8, i8, i8);
 
 #[derive(Clone, Copy)]
 enum Run {
-    Do(fn(&mut Context<'_>, Request<'_>) -> Flow),
+    Handler(fn(&mut Context<'_>, Request<'_>) -> Flow),
     /// The command would modify data or the server.
     Refuse,
     /// The command only groups subcommands.
@@ -131,7 +131,7 @@ impl Command {
         categories: &'static str,
         run: fn(&mut Context<'_>, Request<'_>) -> Flow,
     ) -> Self {
-        Self::new(name, arity, flags, keys, categories, Run::Do(run))
+        Self::new(name, arity, flags, keys, categories, Run::Handler(run))
     }
 
     const fn refused(name: &'static str, arity: i8, flags: &'static str, keys: Keys, categories: &'static str) -> Self {
@@ -157,12 +157,12 @@ impl Command {
         Self { key_flags, ..self }
     }
 
-    const fn with(self, subcommands: &'static [Command]) -> Self {
+    const fn with_subcommands(self, subcommands: &'static [Command]) -> Self {
         Self { subcommands, ..self }
     }
 
     /// Allows the command before authentication.
-    const fn before_password(self) -> Self {
+    const fn allow_unauthenticated(self) -> Self {
         Self { no_auth: true, ..self }
     }
 
@@ -178,10 +178,10 @@ impl Command {
 
     /// Returns whether the command may run for a long time regardless of its argument count, for example to scan many
     /// keys.
-    fn may_walk(&self) -> bool {
-        let walks =
+    fn may_scan(&self) -> bool {
+        let scans =
             ["cluster|countkeysinslot", "cluster|getkeysinslot", "dbsize", "info", "keys", "kv.datasets", "scan"];
-        walks.contains(&self.name)
+        scans.contains(&self.name)
     }
 
     fn subcommand(&self, name: &[u8]) -> Option<&'static Command> {
@@ -190,12 +190,12 @@ impl Command {
 }
 
 impl Keys {
-    pub(crate) const fn are_none(self) -> bool {
+    pub(crate) const fn is_empty(self) -> bool {
         self.0 == 0
     }
 
     /// Returns the request's key arguments.
-    pub(crate) fn of<'a>(self, request: Request<'a>) -> impl Iterator<Item = &'a [u8]> + Clone {
+    pub(crate) fn extract<'a>(self, request: Request<'a>) -> impl Iterator<Item = &'a [u8]> + Clone {
         let Self(first, last, step) = self;
         let length = request.len();
         let last = match last {
@@ -226,7 +226,7 @@ pub(crate) fn lookup(request: Request<'_>) -> Result<(&'static Command, usize), 
 }
 
 /// Returns a placeholder for a command that has not been looked up yet.
-fn table_head() -> &'static Command {
+fn placeholder_command() -> &'static Command {
     &table::TABLE[0]
 }
 
@@ -284,23 +284,23 @@ fn hash(name: &[u8]) -> usize {
 }
 
 fn unknown_command(request: Request<'_>) -> Vec<u8> {
-    let mut begin = Vec::new();
+    let mut preview = Vec::new();
     for argument in request.from(1).iter() {
-        if begin.len() >= 128 {
+        if preview.len() >= 128 {
             break;
         }
-        let room = 128 - begin.len();
-        begin.push(b'\'');
-        begin.extend_from_slice(c_string(argument, room));
-        begin.extend_from_slice(b"' ");
+        let remaining = 128 - preview.len();
+        preview.push(b'\'');
+        preview.extend_from_slice(c_string(argument, remaining));
+        preview.extend_from_slice(b"' ");
     }
     let name = c_string(request.name(), 128);
-    [b"ERR unknown command '", name, b"', with args beginning with: ", &begin].concat()
+    [b"ERR unknown command '", name, b"', with args beginning with: ", &preview].concat()
 }
 
 /// Truncates `bytes` like C's `%.*s`, because Redis's messages end at a NUL byte.
-fn c_string(bytes: &[u8], most: usize) -> &[u8] {
-    let end = bytes.iter().take(most).position(|byte| *byte == 0).unwrap_or(bytes.len().min(most));
+fn c_string(bytes: &[u8], max: usize) -> &[u8] {
+    let end = bytes.iter().take(max).position(|byte| *byte == 0).unwrap_or(bytes.len().min(max));
     &bytes[..end]
 }
 

@@ -27,23 +27,23 @@ pub(super) fn get(context: &mut Context<'_>, request: Request<'_>) -> Flow {
         }
     });
     if let Fetched::Done(hit) = fetched {
-        context.tally.looked_up(hit);
+        context.tally.record_lookup(hit);
     }
     fetched.flow()
 }
 
 pub(super) fn mget(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     let keys = request.from(1);
-    let before = context.out.len();
+    let start = context.out.len();
     context.reply().array(keys.len());
     if keys.len() > 1
-        && let Some(batch) = batch(context.serving, context.session.db, keys.iter(), context.may_wait)
+        && let Some(batch) = batch(context.serving, context.session.db, keys.iter(), context.may_block)
     {
-        return mget_batch(context, batch.shard, &batch.keys, before);
+        return mget_batch(context, batch.shard, &batch.keys, start);
     }
     for key in keys.iter() {
-        let began = context.out.len();
-        if let Some(flow) = context.replies_too_much(before) {
+        let value_start = context.out.len();
+        if let Some(flow) = context.check_reply_limit(start) {
             return flow;
         }
         match context.fetch(key, |value, reply| match value {
@@ -56,10 +56,10 @@ pub(super) fn mget(context: &mut Context<'_>, request: Request<'_>) -> Flow {
                 false
             }
         }) {
-            Fetched::Done(hit) => context.tally.looked_up(hit),
+            Fetched::Done(hit) => context.tally.record_lookup(hit),
             Fetched::NeedsDisk => return Flow::NeedsDisk,
-            Fetched::Refused => {
-                context.out.drain(before..began); // the error replaces the whole reply
+            Fetched::Failed => {
+                context.out.drain(start..value_start); // the error replaces the whole reply
                 return Flow::Done;
             }
         }
@@ -67,14 +67,14 @@ pub(super) fn mget(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     Flow::Done
 }
 
-fn mget_batch(context: &mut Context<'_>, shard: &shard::Shard, keys: &[&[u8]], before: usize) -> Flow {
-    let (most, beyond) = context.most_output();
-    let (mut hits, mut too_much) = (0, false);
-    let may_wait = context.may_wait;
+fn mget_batch(context: &mut Context<'_>, shard: &shard::Shard, keys: &[&[u8]], start: usize) -> Flow {
+    let (max, overflow) = context.reply_limit();
+    let (mut hits, mut over_limit) = (0, false);
+    let may_block = context.may_block;
     let mut reply = context.reply();
-    let read = shard.multi_get(keys, may_wait, |_, value| {
-        too_much = reply.written() - before > most;
-        if too_much {
+    let read = shard.multi_get(keys, may_block, |_, value| {
+        over_limit = reply.written() - start > max;
+        if over_limit {
             return ControlFlow::Break(());
         }
         match value {
@@ -90,15 +90,15 @@ fn mget_batch(context: &mut Context<'_>, shard: &shard::Shard, keys: &[&[u8]], b
         Ok(InMemory::Done(())) => {}
         Ok(InMemory::MayNeedDisk) => return Flow::NeedsDisk,
         Err(error) => {
-            context.out.truncate(before);
+            context.out.truncate(start);
             context.read_failed(&error);
             return Flow::Done;
         }
     }
-    if too_much {
-        return beyond;
+    if over_limit {
+        return overflow;
     }
-    context.tally.looked_up_many(hits, keys.len() - hits);
+    context.tally.record_lookups(hits, keys.len() - hits);
     Flow::Done
 }
 
@@ -108,7 +108,7 @@ pub(super) fn exists(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     for key in request.from(1).iter() {
         match context.fetch(key, |value, _| value.is_some()) {
             Fetched::Done(exists) => {
-                context.tally.looked_up(exists);
+                context.tally.record_lookup(exists);
                 found += i64::from(exists);
             }
             other => return other.flow(),
@@ -123,7 +123,7 @@ pub(super) fn strlen(context: &mut Context<'_>, request: Request<'_>) -> Flow {
         reply.unsigned(value.map_or(0, <[u8]>::len) as u64);
         value.is_some()
     });
-    counted(context, fetched)
+    record_lookup(context, fetched)
 }
 
 /// Handles `GETRANGE` and its old name `SUBSTR`. Negative positions count from the end.
@@ -132,13 +132,13 @@ pub(super) fn getrange(context: &mut Context<'_>, request: Request<'_>) -> Flow 
     let (Some(start), Some(end)) = (integer(2), integer(3)) else { return context.not_an_integer() };
     let key = request.get(1).unwrap_or_default();
     let fetched = context.fetch(key, |value, reply| {
-        reply.bulk(value.map_or(&[][..], |value| part_of(value, start, end)));
+        reply.bulk(value.map_or(&[][..], |value| substring(value, start, end)));
         value.is_some()
     });
-    counted(context, fetched)
+    record_lookup(context, fetched)
 }
 
-fn part_of(value: &[u8], start: i64, end: i64) -> &[u8] {
+fn substring(value: &[u8], start: i64, end: i64) -> &[u8] {
     if start < 0 && end < 0 && start > end {
         return &[];
     }
@@ -158,7 +158,7 @@ pub(super) fn type_of(context: &mut Context<'_>, request: Request<'_>) -> Flow {
         reply.simple(if value.is_some() { "string" } else { "none" });
         value.is_some()
     });
-    counted(context, fetched)
+    record_lookup(context, fetched)
 }
 
 /// Handles `TTL`, `PTTL`, `EXPIRETIME` and `PEXPIRETIME`. Keys never expire.
@@ -168,7 +168,7 @@ pub(super) fn ttl(context: &mut Context<'_>, request: Request<'_>) -> Flow {
         reply.integer(if value.is_some() { -1 } else { -2 });
         value.is_some()
     });
-    counted(context, fetched)
+    record_lookup(context, fetched)
 }
 
 pub(super) fn memory_usage(context: &mut Context<'_>, request: Request<'_>) -> Flow {
@@ -191,19 +191,19 @@ pub(super) fn memory_usage(context: &mut Context<'_>, request: Request<'_>) -> F
     fetched.flow()
 }
 
-fn counted(context: &mut Context<'_>, fetched: Fetched<bool>) -> Flow {
+fn record_lookup(context: &mut Context<'_>, fetched: Fetched<bool>) -> Flow {
     if let Fetched::Done(hit) = fetched {
-        context.tally.looked_up(hit);
+        context.tally.record_lookup(hit);
     }
     fetched.flow()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::part_of;
+    use super::substring;
 
     #[test]
-    fn ranges_are_cut_as_redis_cuts_them() {
+    fn getrange_matches_redis() {
         let cases: [(i64, i64, &[u8]); 12] = [
             (0, 3, b"This"),
             (-3, -1, b"ing"),
@@ -219,8 +219,8 @@ mod tests {
             (i64::MAX, i64::MIN, b""),
         ];
         for (start, end, expected) in cases {
-            assert_eq!(part_of(b"This is a string", start, end), expected, "{start} {end}");
+            assert_eq!(substring(b"This is a string", start, end), expected, "{start} {end}");
         }
-        assert_eq!(part_of(b"", 0, -1), b"");
+        assert_eq!(substring(b"", 0, -1), b"");
     }
 }

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, sync::Arc};
 use resp::{Protocol, Reply};
 
 use super::transaction::Transaction;
-use crate::{clients::Client, door::Login};
+use crate::{client_auth::Login, clients::Client};
 
 /// The command state of one connection. It moves with the connection to the read pool and back.
 pub struct Session {
@@ -21,9 +21,9 @@ pub struct Session {
     /// Whether `CLIENT REPLY OFF` is in effect.
     pub(crate) replies_off: bool,
     /// Whether the previous command was `CLIENT REPLY SKIP`.
-    pub(crate) skips_this: bool,
+    pub(crate) skip_reply: bool,
     /// Whether the current command is `CLIENT REPLY SKIP`.
-    pub(crate) skips_next: bool,
+    pub(crate) skip_next_reply: bool,
     pub(crate) tracking: Option<Tracking>,
     pub(crate) transaction: Option<Transaction>,
     pub(crate) no_evict: bool,
@@ -55,8 +55,8 @@ impl Session {
             db: 0,
             reads_from_replicas: false,
             replies_off: false,
-            skips_this: false,
-            skips_next: false,
+            skip_reply: false,
+            skip_next_reply: false,
             tracking: None,
             transaction: None,
             no_evict: false,
@@ -65,7 +65,7 @@ impl Session {
     }
 
     pub(crate) fn log_in(&mut self, login: Arc<Login>) {
-        self.client.words().user.clone_from(&login.name);
+        self.client.info().user.clone_from(&login.name);
         (self.authenticated, self.login) = (true, Some(login));
     }
 
@@ -74,9 +74,9 @@ impl Session {
     }
 
     /// Logs the session out if its user has been removed.
-    pub(crate) fn look_at_login(&mut self) {
-        if self.login.as_ref().is_some_and(|login| login.has_ended()) {
-            self.client.words().user.clear();
+    pub(crate) fn check_login(&mut self) {
+        if self.login.as_ref().is_some_and(|login| login.is_revoked()) {
+            self.client.info().user.clear();
             (self.authenticated, self.login) = (false, None);
         }
     }
@@ -88,7 +88,7 @@ impl Session {
     }
 
     /// Clears the `CLIENT CACHING` flag after a command. In a transaction, the flag lasts until the transaction ends.
-    pub(crate) fn use_up_caching(&mut self) {
+    pub(crate) fn consume_caching(&mut self) {
         if let Some(tracking) = &mut self.tracking
             && self.transaction.is_none()
         {
@@ -98,19 +98,19 @@ impl Session {
 
     /// Returns whether the current reply is suppressed.
     pub(crate) fn is_silent(&self) -> bool {
-        self.replies_off || self.skips_this
+        self.replies_off || self.skip_reply
     }
 
     /// Advances the `CLIENT REPLY SKIP` state after a command.
-    pub(crate) fn use_up_skip(&mut self) {
-        self.skips_this = std::mem::take(&mut self.skips_next);
+    pub(crate) fn consume_skip(&mut self) {
+        self.skip_reply = std::mem::take(&mut self.skip_next_reply);
     }
 
     /// Restores the initial state for `RESET`. A preceding `CLIENT REPLY SKIP` still suppresses its reply.
     pub(crate) fn reset(&mut self, login: Option<Arc<Login>>) {
         self.client.reset();
-        let skips_this = self.skips_this;
-        *self = Self { skips_this, ..Self::new(self.client.clone(), self.local, login) };
+        let skip_reply = self.skip_reply;
+        *self = Self { skip_reply, ..Self::new(self.client.clone(), self.local, login) };
     }
 
     /// Sends an invalidation of all keys if the client uses tracking and RESP3.

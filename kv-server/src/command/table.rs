@@ -4,8 +4,8 @@
 //! Write commands are listed too, so that they are refused before any data is accessed.
 
 use super::{
-    Command, Keys, acl, client, cluster, config, connection, hello, help, info, introspection, keyspace, kv, programs,
-    read, tracking, transaction,
+    Command, Keys, acl, client, cluster, config, connection, hello, help, info, introspection, keyspace, kv, read,
+    scripting, tracking, transaction,
 };
 
 pub(super) static TABLE: &[Command] = &[
@@ -18,7 +18,7 @@ pub(super) static TABLE: &[Command] = &[
         "@fast @connection",
         hello::auth,
     )
-    .before_password(),
+    .allow_unauthenticated(),
     Command::served("dbsize", 1, "readonly fast", Keys(0, 0, 0), "@keyspace @read @fast", keyspace::dbsize)
         .tips("request_policy:all_shards response_policy:agg_sum"),
     Command::served(
@@ -54,7 +54,7 @@ pub(super) static TABLE: &[Command] = &[
         "@fast @connection",
         hello::hello,
     )
-    .before_password(),
+    .allow_unauthenticated(),
     Command::served("info", -1, "loading stale", Keys(0, 0, 0), "@slow @dangerous", info::info)
         .tips("nondeterministic_output request_policy:all_shards response_policy:special"),
     Command::served("keys", 2, "readonly", Keys(0, 0, 0), "@keyspace @read @slow @dangerous", keyspace::keys)
@@ -94,7 +94,7 @@ pub(super) static TABLE: &[Command] = &[
         "@fast @connection",
         connection::quit,
     )
-    .before_password(),
+    .allow_unauthenticated(),
     Command::served("randomkey", 1, "readonly", Keys(0, 0, 0), "@keyspace @read @slow", keyspace::randomkey)
         .tips("request_policy:all_shards nondeterministic_output"),
     Command::served("readonly", 1, "loading stale fast", Keys(0, 0, 0), "@fast @connection", connection::readonly),
@@ -107,7 +107,7 @@ pub(super) static TABLE: &[Command] = &[
         "@fast @connection",
         connection::reset,
     )
-    .before_password(),
+    .allow_unauthenticated(),
     Command::served("role", 1, "noscript loading stale fast", Keys(0, 0, 0), "@admin @fast @dangerous", cluster::role),
     Command::served("scan", -2, "readonly", Keys(0, 0, 0), "@keyspace @read @slow", keyspace::scan)
         .tips("nondeterministic_output request_policy:special"),
@@ -434,7 +434,7 @@ pub(super) static TABLE: &[Command] = &[
     ),
     Command::served("command", -1, "loading stale", Keys(0, 0, 0), "@slow @connection", introspection::all)
         .tips("nondeterministic_output_order")
-        .with(&[
+        .with_subcommands(&[
             Command::served(
                 "command|count",
                 2,
@@ -550,7 +550,7 @@ pub(super) static TABLE: &[Command] = &[
                 "@write @slow @scripting",
             ),
             Command::served("function|help", 2, "loading stale", Keys(0, 0, 0), "@slow @scripting", help::help),
-            Command::served("function|list", -2, "noscript", Keys(0, 0, 0), "@slow @scripting", programs::functions)
+            Command::served("function|list", -2, "noscript", Keys(0, 0, 0), "@slow @scripting", scripting::functions)
                 .tips("nondeterministic_output_order"),
         ],
     ),
@@ -589,7 +589,7 @@ pub(super) static TABLE: &[Command] = &[
                 "admin noscript",
                 Keys(0, 0, 0),
                 "@admin @slow @dangerous",
-                programs::modules,
+                scripting::modules,
             )
             .tips("nondeterministic_output_order"),
         ],
@@ -611,7 +611,7 @@ pub(super) static TABLE: &[Command] = &[
                 "noscript",
                 Keys(0, 0, 0),
                 "@slow @scripting",
-                programs::scripts_exist,
+                scripting::scripts_exist,
             )
             .tips("request_policy:all_shards response_policy:agg_logical_and"),
             Command::served("script|help", 2, "loading stale", Keys(0, 0, 0), "@slow @scripting", help::help),

@@ -2,21 +2,21 @@ use resp::{Decoded, Decoder, Limits};
 
 use super::*;
 
-fn with_request<T>(line: &str, look: impl FnOnce(Request<'_>) -> T) -> T {
+fn with_request<T>(line: &str, check: impl FnOnce(Request<'_>) -> T) -> T {
     let mut decoder = Decoder::default();
     let limits = Limits { authenticated: true, arguments: 1024, bulk: 1024 };
     match decoder.decode(format!("{line}\n").as_bytes(), &limits) {
-        Ok(Decoded::Request { request, .. }) => look(request),
+        Ok(Decoded::Request { request, .. }) => check(request),
         other => panic!("{line}: {other:?}"),
     }
 }
 
-fn refusal(line: &str) -> String {
+fn lookup_error(line: &str) -> String {
     with_request(line, |request| String::from_utf8(lookup(request).err().unwrap()).unwrap())
 }
 
 #[test]
-fn names_are_found_in_any_case_and_once_each() {
+fn names_are_unique_and_case_insensitive() {
     for command in all() {
         let found = by_name(command.name.to_uppercase().as_bytes()).unwrap();
         assert!(std::ptr::eq(found, command), "{}", command.name);
@@ -29,7 +29,7 @@ fn names_are_found_in_any_case_and_once_each() {
 }
 
 #[test]
-fn every_command_has_a_number_of_its_own() {
+fn command_numbers_are_unique() {
     for (number, command) in flattened().enumerate() {
         let line = command.name.replace('|', " ") + " x";
         with_request(&line, |request| {
@@ -42,7 +42,7 @@ fn every_command_has_a_number_of_its_own() {
 }
 
 #[test]
-fn what_writes_is_refused() {
+fn write_commands_are_refused() {
     for command in flattened().filter(|command| command.flags.split(' ').any(|flag| flag == "write")) {
         assert!(matches!(command.run, Run::Refuse), "{}", command.name);
     }
@@ -50,35 +50,35 @@ fn what_writes_is_refused() {
 }
 
 #[test]
-fn the_handbook_names_every_command_that_is_served() {
-    let folder = std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo says it");
-    let handbook = std::fs::read_to_string(std::path::Path::new(&folder).join("../docs/kv-server.md")).unwrap();
-    let (_, table) = handbook.split_once("\n| for | commands |\n").unwrap();
+fn docs_list_every_served_command() {
+    let dir = std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo says it");
+    let docs = std::fs::read_to_string(std::path::Path::new(&dir).join("../docs/kv-server.md")).unwrap();
+    let (_, table) = docs.split_once("\n| for | commands |\n").unwrap();
     let (table, _) = table.split_once("\n\n").unwrap();
-    let mut named: Vec<String> =
+    let mut documented: Vec<String> =
         table.split('`').skip(1).step_by(2).map(|name| name.to_lowercase().replace(' ', "|")).collect();
-    named.sort();
-    let mut served: Vec<_> = flattened().filter(|it| matches!(it.run, Run::Do(_))).map(|it| it.name).collect();
+    documented.sort();
+    let mut served: Vec<_> = flattened().filter(|it| matches!(it.run, Run::Handler(_))).map(|it| it.name).collect();
     served.sort_unstable();
-    assert_eq!(named, served);
+    assert_eq!(documented, served);
 }
 
 #[test]
-fn unknown_names_are_told_as_redis_tells_them() {
-    assert_eq!(refusal("foo"), "ERR unknown command 'foo', with args beginning with: ");
-    assert_eq!(refusal("foo a b"), "ERR unknown command 'foo', with args beginning with: 'a' 'b' ");
+fn unknown_command_errors_match_redis() {
+    assert_eq!(lookup_error("foo"), "ERR unknown command 'foo', with args beginning with: ");
+    assert_eq!(lookup_error("foo a b"), "ERR unknown command 'foo', with args beginning with: 'a' 'b' ");
     let long = "x".repeat(200);
-    let told = refusal(&format!("{long} {long} more"));
-    assert_eq!(told, format!("ERR unknown command '{0}', with args beginning with: '{0}' ", "x".repeat(128)));
-    assert_eq!(refusal("client foo"), "ERR unknown subcommand 'foo'. Try CLIENT HELP.");
+    let error = lookup_error(&format!("{long} {long} more"));
+    assert_eq!(error, format!("ERR unknown command '{0}', with args beginning with: '{0}' ", "x".repeat(128)));
+    assert_eq!(lookup_error("client foo"), "ERR unknown subcommand 'foo'. Try CLIENT HELP.");
 }
 
 #[test]
-fn keys_are_found_where_the_table_says() {
+fn extracts_keys_by_table_positions() {
     let keys = |line: &str| {
         with_request(line, |request| {
             let (command, _) = lookup(request).ok().unwrap();
-            command.keys.of(request).map(|key| String::from_utf8(key.to_vec()).unwrap()).collect::<Vec<_>>()
+            command.keys.extract(request).map(|key| String::from_utf8(key.to_vec()).unwrap()).collect::<Vec<_>>()
         })
     };
     assert_eq!(keys("get a"), ["a"]);

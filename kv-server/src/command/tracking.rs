@@ -6,12 +6,12 @@ use resp::{Request, parse_integer};
 use super::{Flow, Tracking, c_string, executor::Context};
 
 /// Maximum number of prefixes per connection. They are stored only to be reported back.
-const MOST_PREFIXES: usize = 64;
+const MAX_PREFIXES: usize = 64;
 /// Maximum total size of a connection's prefixes, equal to the maximum key length.
-const MOST_PREFIX_BYTES: usize = 64 << 10;
+const MAX_PREFIX_BYTES: usize = 64 << 10;
 
 pub(super) fn tracking(context: &mut Context<'_>, request: Request<'_>) -> Flow {
-    let mut wanted = Tracking::default();
+    let mut requested = Tracking::default();
     let mut options = request.from(3).iter();
     while let Some(option) = options.next() {
         let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
@@ -22,15 +22,15 @@ pub(super) fn tracking(context: &mut Context<'_>, request: Request<'_>) -> Flow 
                 None => return context.not_an_integer(),
             }
         } else if is(b"bcast") {
-            wanted.broadcast = true;
+            requested.broadcast = true;
         } else if is(b"optin") {
-            wanted.opt_in = true;
+            requested.opt_in = true;
         } else if is(b"optout") {
-            wanted.opt_out = true;
+            requested.opt_out = true;
         } else if is(b"noloop") {
-            wanted.no_loop = true;
+            requested.no_loop = true;
         } else if is(b"prefix") && options.len() >= 1 {
-            wanted.prefixes.extend(options.next().map(<[u8]>::to_vec));
+            requested.prefixes.extend(options.next().map(<[u8]>::to_vec));
         } else {
             return context.syntax_error();
         }
@@ -44,33 +44,33 @@ pub(super) fn tracking(context: &mut Context<'_>, request: Request<'_>) -> Flow 
         return context.syntax_error();
     }
     let current = context.session.tracking.as_ref();
-    if let Some(text) = contradiction(&wanted, current) {
+    if let Some(text) = conflicting_options(&requested, current) {
         return context.error(text);
     }
-    if let Some(text) = overlap(&wanted.prefixes, current) {
+    if let Some(text) = overlap(&requested.prefixes, current) {
         return context.error(text);
     }
-    if wanted.broadcast && wanted.prefixes.is_empty() {
-        wanted.prefixes.push(Vec::new());
+    if requested.broadcast && requested.prefixes.is_empty() {
+        requested.prefixes.push(Vec::new());
     }
     if let Some(current) = context.session.tracking.take() {
-        wanted.caching = current.caching;
-        if wanted.broadcast {
-            wanted.prefixes.extend(current.prefixes); // prefixes accumulate across calls
+        requested.caching = current.caching;
+        if requested.broadcast {
+            requested.prefixes.extend(current.prefixes); // prefixes accumulate across calls
         }
     }
-    wanted.prefixes.sort_unstable();
-    wanted.prefixes.dedup();
-    context.session.tracking = Some(wanted);
+    requested.prefixes.sort_unstable();
+    requested.prefixes.dedup();
+    context.session.tracking = Some(requested);
     context.ok()
 }
 
 /// Returns an error reply if one of the connection's prefixes starts with another.
-fn overlap(wanted: &[Vec<u8>], current: Option<&Tracking>) -> Option<Vec<u8>> {
+fn overlap(requested: &[Vec<u8>], current: Option<&Tracking>) -> Option<Vec<u8>> {
     let existing = current.map_or(&[][..], |current| &current.prefixes);
-    wanted.iter().enumerate().find_map(|(index, prefix)| {
+    requested.iter().enumerate().find_map(|(index, prefix)| {
         let existing = existing.iter().map(|other| (other, "an existing"));
-        let mut others = existing.chain(wanted[index + 1..].iter().map(|other| (other, "another provided")));
+        let mut others = existing.chain(requested[index + 1..].iter().map(|other| (other, "another provided")));
         let (other, which) = others.find(|(other, _)| other.starts_with(prefix) || prefix.starts_with(other))?;
         let [prefix, other] = [prefix, other].map(|prefix| c_string(prefix, prefix.len()));
         let which = which.as_bytes();
@@ -89,26 +89,27 @@ fn overlap(wanted: &[Vec<u8>], current: Option<&Tracking>) -> Option<Vec<u8>> {
     })
 }
 
-fn contradiction(wanted: &Tracking, current: Option<&Tracking>) -> Option<&'static str> {
-    if !wanted.broadcast && !wanted.prefixes.is_empty() {
+fn conflicting_options(requested: &Tracking, current: Option<&Tracking>) -> Option<&'static str> {
+    if !requested.broadcast && !requested.prefixes.is_empty() {
         return Some("ERR PREFIX option requires BCAST mode to be enabled");
     }
-    let prefixes = || wanted.prefixes.iter().chain(current.into_iter().flat_map(|current| &current.prefixes));
-    if prefixes().count() > MOST_PREFIXES || prefixes().map(Vec::len).sum::<usize>() > MOST_PREFIX_BYTES {
+    let prefixes = || requested.prefixes.iter().chain(current.into_iter().flat_map(|current| &current.prefixes));
+    if prefixes().count() > MAX_PREFIXES || prefixes().map(Vec::len).sum::<usize>() > MAX_PREFIX_BYTES {
         return Some("ERR too many prefixes");
     }
-    if current.is_some_and(|current| current.broadcast != wanted.broadcast) {
+    if current.is_some_and(|current| current.broadcast != requested.broadcast) {
         return Some(
             "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode.",
         );
     }
-    if wanted.broadcast && (wanted.opt_in || wanted.opt_out) {
+    if requested.broadcast && (requested.opt_in || requested.opt_out) {
         return Some("ERR OPTIN and OPTOUT are not compatible with BCAST");
     }
-    if wanted.opt_in && wanted.opt_out {
+    if requested.opt_in && requested.opt_out {
         return Some("ERR You can't specify both OPTIN mode and OPTOUT mode");
     }
-    let other_mode = |current: &&Tracking| (wanted.opt_in && current.opt_out) || (wanted.opt_out && current.opt_in);
+    let other_mode =
+        |current: &&Tracking| (requested.opt_in && current.opt_out) || (requested.opt_out && current.opt_in);
     if current.filter(other_mode).is_some() {
         return Some(
             "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.",

@@ -3,10 +3,10 @@
 
 use resp::{Decoded, Decoder, Request};
 
-use super::{Flow, Patience, executor::Context};
+use super::{Flow, Lane, executor::Context};
 
 /// Maximum size in bytes of the requests queued for `EXEC`.
-const MOST_BYTES: usize = 16 << 20;
+const MAX_QUEUED_BYTES: usize = 16 << 20;
 
 /// The requests queued since `MULTI`, as concatenated frames.
 #[derive(Debug, Default)]
@@ -15,30 +15,30 @@ pub(crate) struct Transaction {
     requests: usize,
     /// Total number of arguments in all requests.
     arguments: usize,
-    spoiled: bool,
+    aborted: bool,
     /// Whether a request has no keys. Such a request may change connection state, such as the database.
     has_keyless: bool,
     /// Whether a request may scan many keys.
-    may_walk: bool,
+    may_scan: bool,
 }
 
 impl Transaction {
     /// Marks the transaction as failed, so that `EXEC` aborts it.
-    pub(super) fn spoil(&mut self) {
-        self.spoiled = true;
+    pub(super) fn abort(&mut self) {
+        self.aborted = true;
     }
 
     /// Returns the level needed to run the whole transaction.
     ///
     /// A transaction that starts at too low a level is rerun from the start, and by then its later requests may have
     /// changed the state that earlier ones depend on.
-    fn patience(&self) -> Patience {
-        let of_requests = match (self.may_walk, self.has_keyless) {
-            (true, _) => Patience::Walks,
-            (false, true) => Patience::Reads,
-            (false, false) => Patience::None,
+    fn lane(&self) -> Lane {
+        let by_command = match (self.may_scan, self.has_keyless) {
+            (true, _) => Lane::ScanPool,
+            (false, true) => Lane::ReadPool,
+            (false, false) => Lane::EventLoop,
         };
-        of_requests.max(Patience::of_arguments(self.arguments))
+        by_command.max(Lane::for_argument_count(self.arguments))
     }
 
     /// Returns the heap memory held, in bytes.
@@ -48,23 +48,23 @@ impl Transaction {
 }
 
 /// Returns whether a command is queued, rather than executed, inside a transaction.
-pub(super) fn waits(command: &str) -> bool {
+pub(super) fn is_queued(command: &str) -> bool {
     !matches!(command, "exec" | "discard" | "multi" | "watch" | "quit" | "reset")
 }
 
 pub(super) fn queue(context: &mut Context<'_>, request: Request<'_>) -> Flow {
-    let (is_keyless, may_walk) = (context.command.keys.are_none(), context.command.may_walk());
+    let (is_keyless, may_scan) = (context.command.keys.is_empty(), context.command.may_scan());
     let Some(transaction) = &mut context.session.transaction else { return Flow::Done };
     let bytes: usize = request.iter().map(|argument| argument.len() + 16).sum();
-    if transaction.frames.len() + bytes > MOST_BYTES {
-        transaction.spoil();
+    if transaction.frames.len() + bytes > MAX_QUEUED_BYTES {
+        transaction.abort();
         return context.error("ERR too many bytes wait for EXEC");
     }
     resp::write_request(request.iter(), &mut transaction.frames);
     transaction.requests += 1;
     transaction.arguments += request.len();
     transaction.has_keyless |= is_keyless;
-    transaction.may_walk |= may_walk;
+    transaction.may_scan |= may_scan;
     context.reply().simple("QUEUED");
     Flow::Done
 }
@@ -100,27 +100,27 @@ pub(super) fn exec(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
     let Some(transaction) = context.session.transaction.take() else {
         return context.error("ERR EXEC without MULTI");
     };
-    if transaction.spoiled {
+    if transaction.aborted {
         return context.error("EXECABORT Transaction discarded because of previous errors.");
     }
-    if let Some(flow) = context.not_here(transaction.patience()) {
+    if let Some(flow) = context.require_lane(transaction.lane()) {
         context.session.transaction = Some(transaction);
         return flow;
     }
-    let (before, exec) = (context.out.len(), context.command);
+    let (start, exec) = (context.out.len(), context.command);
     context.reply().array(transaction.requests);
     let mut decoder = Decoder::default();
     let limits = context.shared.settings.limits(true);
     let mut rest = &transaction.frames[..];
     let mut flow = Flow::Done;
     while let Ok(Decoded::Request { request, consumed }) = decoder.decode(rest, &limits) {
-        match context.replies_too_much(before).unwrap_or_else(|| context.carry_out(request)) {
+        match context.check_reply_limit(start).unwrap_or_else(|| context.execute(request)) {
             Flow::Done => {}
-            more @ (Flow::NeedsDisk | Flow::NeedsWalk) => {
-                flow = more;
+            extra @ (Flow::NeedsDisk | Flow::NeedsScan) => {
+                flow = extra;
                 break;
             }
-            ends @ (Flow::Close | Flow::TooMuchOutput) => return ends,
+            ends @ (Flow::Close | Flow::OutputLimit) => return ends,
         }
         rest = &rest[consumed..];
     }

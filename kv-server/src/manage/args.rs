@@ -5,12 +5,12 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use super::{
-    Pause, Pauses,
+    Backoff, BackoffPolicy,
     decide::{Policy, SwitchMode},
-    keeper::Config,
+    reconciler::Config,
 };
 use crate::{
-    catalog::Wanted,
+    catalog::ShardSelection,
     units::{parse_bytes, parse_duration},
 };
 
@@ -67,24 +67,24 @@ pub enum Switch {
 }
 
 impl VersionArgs {
-    pub fn to_config(&self, wanted: Wanted) -> Config {
+    pub fn to_config(&self, shards: ShardSelection) -> Config {
         let Self { switch, keep, poll, download_rate, prepare_rate, storage_timeout, disk_reserve, retry_failed } =
             self.clone();
         let switch = match switch {
             Switch::Auto => SwitchMode::Auto,
-            Switch::WhenTold => SwitchMode::WhenTold,
+            Switch::WhenTold => SwitchMode::Manual,
         };
-        let pauses = Pauses::default();
-        let other = Pause { first: retry_failed, longest: pauses.other.longest.max(retry_failed) };
+        let backoff = BackoffPolicy::default();
+        let other = Backoff { initial: retry_failed, max: backoff.other.max.max(retry_failed) };
         Config {
             policy: Policy { switch, keep },
             poll,
-            wanted,
+            shards,
             download_rate,
             prepare_rate,
             storage_timeout,
             reserve: disk_reserve,
-            pauses: Pauses { other, ..pauses },
+            backoff: BackoffPolicy { other, ..backoff },
         }
     }
 }

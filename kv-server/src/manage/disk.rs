@@ -24,8 +24,8 @@ use dataset::{VersionId, manifest::ShardEntry};
 use serde::{Serialize, de::DeserializeOwned};
 use tracing::{info, warn};
 
-const DOWNLOAD: &str = ".tmp-";
-const GONE: &str = ".gone-";
+const DOWNLOAD_PREFIX: &str = ".tmp-";
+const DELETING_PREFIX: &str = ".gone-";
 
 /// Deletion rate limit in bytes per second. Freeing many blocks at once can stall other writes to the disk.
 const REMOVAL_RATE: u64 = 512 << 20;
@@ -34,8 +34,8 @@ const REMOVAL_RATE: u64 = 512 << 20;
 pub enum Error {
     #[error("failed to {what} {}", path.display())]
     Io { what: &'static str, path: PathBuf, source: io::Error },
-    #[error("another {who} uses {}: give this one a --data-dir of its own", folder.display())]
-    Locked { who: &'static str, folder: PathBuf },
+    #[error("another {who} uses {}: give this one a --data-dir of its own", dir.display())]
+    Locked { who: &'static str, dir: PathBuf },
     #[error("dataset name {name:?} cannot be a folder: use letters, digits, '-', '_' and '.', not in front")]
     Name { name: String },
 }
@@ -50,23 +50,23 @@ pub struct Lock(#[expect(dead_code, reason = "held, not read")] File);
 
 impl Lock {
     /// Takes the lock for the process that serves from `data_dir`.
-    pub fn of_server(data_dir: &Path) -> Result<Self, Error> {
-        Self::take(data_dir, "server.lock", "server")
+    pub fn for_server(data_dir: &Path) -> Result<Self, Error> {
+        Self::acquire(data_dir, "server.lock", "server")
     }
 
     /// Takes the lock for the process that downloads to and deletes from `data_dir`.
-    pub fn of_manager(data_dir: &Path) -> Result<Self, Error> {
-        Self::take(data_dir, "manager.lock", "manager")
+    pub fn for_manager(data_dir: &Path) -> Result<Self, Error> {
+        Self::acquire(data_dir, "manager.lock", "manager")
     }
 
-    fn take(data_dir: &Path, name: &str, who: &'static str) -> Result<Self, Error> {
+    fn acquire(data_dir: &Path, name: &str, who: &'static str) -> Result<Self, Error> {
         fs::create_dir_all(data_dir).map_err(failed("create", data_dir))?;
         let path = data_dir.join(name);
         let file = File::options().create(true).truncate(false).write(true).open(&path);
         let file = file.map_err(failed("open", &path))?;
         match file.try_lock() {
             Ok(()) => Ok(Self(file)),
-            Err(TryLockError::WouldBlock) => Err(Error::Locked { who, folder: data_dir.to_owned() }),
+            Err(TryLockError::WouldBlock) => Err(Error::Locked { who, dir: data_dir.to_owned() }),
             Err(TryLockError::Error(source)) => Err(failed("lock", &path)(source)),
         }
     }
@@ -74,33 +74,33 @@ impl Lock {
 
 /// The directory of one dataset. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Home {
-    folder: PathBuf,
+pub(crate) struct DatasetDir {
+    dir: PathBuf,
 }
 
-impl Home {
+impl DatasetDir {
     /// Opens the dataset's directory, creating it if necessary.
     pub(crate) fn open(data_dir: &Path, dataset: &str) -> Result<Self, Error> {
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
         if dataset.is_empty() || dataset.starts_with('.') || !dataset.chars().all(plain) {
             return Err(Error::Name { name: dataset.to_owned() });
         }
-        let folder = data_dir.join(dataset);
-        fs::create_dir_all(&folder).map_err(failed("create", &folder))?;
-        sync_folder(data_dir)?;
-        Ok(Self { folder })
+        let dir = data_dir.join(dataset);
+        fs::create_dir_all(&dir).map_err(failed("create", &dir))?;
+        sync_dir(data_dir)?;
+        Ok(Self { dir })
     }
 
-    pub(crate) fn folder(&self) -> &Path {
-        &self.folder
+    pub(crate) fn path(&self) -> &Path {
+        &self.dir
     }
 
     pub(crate) fn version(&self, version: VersionId) -> PathBuf {
-        self.folder.join(version.to_string())
+        self.dir.join(version.to_string())
     }
 
     pub(crate) fn download(&self, version: VersionId) -> PathBuf {
-        self.folder.join(format!("{DOWNLOAD}{version}"))
+        self.dir.join(format!("{DOWNLOAD_PREFIX}{version}"))
     }
 
     /// Returns the complete versions, in arbitrary order.
@@ -116,85 +116,86 @@ impl Home {
     /// Returns the garbage left by killed processes: unfinished deletions, and download directories with invalid names.
     pub(crate) fn leftovers(&self) -> Result<Vec<PathBuf>, Error> {
         let mut names = self.names()?;
-        names.retain(|name| name.starts_with(GONE) || (name.starts_with(DOWNLOAD) && download(name).is_none()));
-        Ok(names.iter().map(|name| self.folder.join(name)).collect())
+        names.retain(|name| {
+            name.starts_with(DELETING_PREFIX) || (name.starts_with(DOWNLOAD_PREFIX) && download(name).is_none())
+        });
+        Ok(names.iter().map(|name| self.dir.join(name)).collect())
     }
 
     /// Returns how many bytes of `shards` a partial download has on disk, whether or not they are valid.
     pub(crate) fn downloaded(&self, version: VersionId, shards: &[&ShardEntry]) -> u64 {
-        let folder = self.download(version);
-        let files = shards.iter().flat_map(|shard| shard.files.iter().map(|file| (shard.folder(), file)));
-        let here = |name: PathBuf| fs::symlink_metadata(name).map_or(0, |metadata| metadata.len());
-        files.map(|(shard, file)| here(folder.join(shard).join(&file.name)).min(file.size)).sum()
+        let dir = self.download(version);
+        let files = shards.iter().flat_map(|shard| shard.files.iter().map(|file| (shard.dir_name(), file)));
+        let size_on_disk = |name: PathBuf| fs::symlink_metadata(name).map_or(0, |metadata| metadata.len());
+        files.map(|(shard, file)| size_on_disk(dir.join(shard).join(&file.name)).min(file.size)).sum()
     }
 
     /// Durably renames a verified download into place as a version.
-    pub(crate) fn adopt(&self, version: VersionId) -> Result<(), Error> {
+    pub(crate) fn commit_download(&self, version: VersionId) -> Result<(), Error> {
         let (from, to) = (self.download(version), self.version(version));
         sync_tree(&from)?;
         fs::rename(&from, &to).map_err(failed("rename to", &to))?;
-        sync_folder(&self.folder)
+        sync_dir(&self.dir)
     }
 
     /// Moves a partial download aside, if there is one. Pass the returned directory to [`remove_slowly`].
     pub(crate) fn set_download_aside(&self, version: VersionId) -> Result<Option<PathBuf>, Error> {
         let from = self.download(version);
         match from.exists() {
-            true => self.move_away(&from, version).map(Some),
+            true => self.move_aside(&from, version).map(Some),
             false => Ok(None),
         }
     }
 
     /// Moves a version aside, so that it is no longer listed. Pass the returned directory to [`remove_slowly`].
     pub(crate) fn set_aside(&self, version: VersionId) -> Result<PathBuf, Error> {
-        self.move_away(&self.version(version), version)
+        self.move_aside(&self.version(version), version)
     }
 
-    fn move_away(&self, from: &Path, version: VersionId) -> Result<PathBuf, Error> {
+    fn move_aside(&self, from: &Path, version: VersionId) -> Result<PathBuf, Error> {
         // An earlier directory of the same version may still be in the process of being deleted.
-        let mut names = (0..).map(|number| self.folder.join(format!("{GONE}{version}-{number}")));
+        let mut names = (0..).map(|number| self.dir.join(format!("{DELETING_PREFIX}{version}-{number}")));
         let to = names.find(|name| !name.exists()).expect("numbers do not end");
         fs::rename(from, &to).map_err(failed("rename", from))?;
-        sync_folder(&self.folder)?;
+        sync_dir(&self.dir)?;
         Ok(to)
     }
 
     fn names(&self) -> Result<Vec<String>, Error> {
-        let failed = || failed("list", &self.folder);
-        let entries = fs::read_dir(&self.folder).map_err(failed())?;
+        let failed = || failed("list", &self.dir);
+        let entries = fs::read_dir(&self.dir).map_err(failed())?;
         let names = entries.map(|entry| Ok(entry?.file_name().into_string().unwrap_or_default()));
         names.collect::<io::Result<_>>().map_err(failed())
     }
 }
 
 fn download(name: &str) -> Option<VersionId> {
-    name.strip_prefix(DOWNLOAD)?.parse().ok()
+    name.strip_prefix(DOWNLOAD_PREFIX)?.parse().ok()
 }
 
-/// Returns the free space available in `folder`, in bytes.
-pub(crate) fn free_bytes(folder: &Path) -> Result<u64, Error> {
-    let stat =
-        rustix::fs::statvfs(folder).map_err(|error| failed("ask for the free space of", folder)(error.into()))?;
+/// Returns the free space available in `dir`, in bytes.
+pub(crate) fn free_bytes(dir: &Path) -> Result<u64, Error> {
+    let stat = rustix::fs::statvfs(dir).map_err(|error| failed("ask for the free space of", dir)(error.into()))?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 /// Deletes a directory file by file at a limited rate. Failures are logged and retried at the next start.
-pub(crate) async fn remove_slowly(folder: PathBuf) {
-    match remove_files(&folder).await {
-        Ok(bytes) => info!(folder = %folder.display(), bytes, "deleted"),
-        Err(error) => warn!(folder = %folder.display(), error = %error, "failed to delete; the next start tries again"),
+pub(crate) async fn remove_slowly(dir: PathBuf) {
+    match remove_files(&dir).await {
+        Ok(bytes) => info!(folder = %dir.display(), bytes, "deleted"),
+        Err(error) => warn!(folder = %dir.display(), error = %error, "failed to delete; the next start tries again"),
     }
 }
 
-async fn remove_files(folder: &Path) -> io::Result<u64> {
+async fn remove_files(dir: &Path) -> io::Result<u64> {
     let mut bytes = 0;
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        let mut entries = tokio::fs::read_dir(&folder).await?;
+    let mut dirs = vec![dir.to_owned()];
+    while let Some(dir) = dirs.pop() {
+        let mut entries = tokio::fs::read_dir(&dir).await?;
         while let Some(entry) = entries.next_entry().await? {
             let metadata = entry.metadata().await?;
             if metadata.is_dir() {
-                folders.push(entry.path());
+                dirs.push(entry.path());
                 continue;
             }
             tokio::fs::remove_file(entry.path()).await?;
@@ -202,7 +203,7 @@ async fn remove_files(folder: &Path) -> io::Result<u64> {
             tokio::time::sleep(Duration::from_millis(metadata.len() * 1000 / REMOVAL_RATE)).await;
         }
     }
-    tokio::fs::remove_dir_all(folder).await?; // only empty directories remain
+    tokio::fs::remove_dir_all(dir).await?; // only empty directories remain
     Ok(bytes)
 }
 
@@ -213,7 +214,7 @@ pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Erro
     let mut file = File::create(&new).map_err(failed("create", &new))?;
     file.write_all(&text).and_then(|()| file.sync_all()).map_err(failed("write", &new))?;
     fs::rename(&new, path).map_err(failed("replace", path))?;
-    sync_folder(path.parent().expect("a file in a folder"))
+    sync_dir(path.parent().expect("a file in a folder"))
 }
 
 /// Reads a file written by [`write_json`]. Returns the default if the file is missing, unreadable or corrupt, and logs
@@ -233,20 +234,20 @@ pub(crate) fn read_json<T: DeserializeOwned + Default>(path: &Path) -> T {
     })
 }
 
-fn sync_folder(folder: &Path) -> Result<(), Error> {
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed("flush", folder))
+fn sync_dir(dir: &Path) -> Result<(), Error> {
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed("flush", dir))
 }
 
-/// Flushes `folder` and everything in it to disk.
-fn sync_tree(folder: &Path) -> Result<(), Error> {
-    for entry in fs::read_dir(folder).map_err(failed("list", folder))? {
-        let path = entry.map_err(failed("list", folder))?.path();
+/// Flushes `dir` and everything in it to disk.
+fn sync_tree(dir: &Path) -> Result<(), Error> {
+    for entry in fs::read_dir(dir).map_err(failed("list", dir))? {
+        let path = entry.map_err(failed("list", dir))?.path();
         match path.is_dir() {
             true => sync_tree(&path)?,
             false => File::open(&path).and_then(|file| file.sync_all()).map_err(failed("flush", &path))?,
         }
     }
-    sync_folder(folder)
+    sync_dir(dir)
 }
 
 #[cfg(test)]
@@ -258,61 +259,65 @@ mod tests {
     }
 
     #[test]
-    fn one_manager_and_one_server_use_a_folder_at_a_time() {
-        let folder = tempfile::tempdir().unwrap();
-        let manager = Lock::of_manager(folder.path()).unwrap();
-        let _server = Lock::of_server(folder.path()).unwrap();
-        assert!(matches!(Lock::of_manager(folder.path()), Err(Error::Locked { who: "manager", .. })));
-        assert!(matches!(Lock::of_server(folder.path()), Err(Error::Locked { who: "server", .. })));
+    fn directory_allows_one_manager_and_one_server() {
+        let dir = tempfile::tempdir().unwrap();
+        let manager = Lock::for_manager(dir.path()).unwrap();
+        let _server = Lock::for_server(dir.path()).unwrap();
+        assert!(matches!(Lock::for_manager(dir.path()), Err(Error::Locked { who: "manager", .. })));
+        assert!(matches!(Lock::for_server(dir.path()), Err(Error::Locked { who: "server", .. })));
         drop(manager);
-        Lock::of_manager(folder.path()).unwrap();
+        Lock::for_manager(dir.path()).unwrap();
     }
 
     #[test]
-    fn a_dataset_cannot_be_named_out_of_the_folder() {
-        let folder = tempfile::tempdir().unwrap();
+    fn rejects_dataset_names_that_escape_the_directory() {
+        let dir = tempfile::tempdir().unwrap();
         for name in ["", "..", ".hidden", "a/b", "../x", "a b"] {
-            assert!(matches!(Home::open(folder.path(), name), Err(Error::Name { .. })), "{name:?}");
+            assert!(matches!(DatasetDir::open(dir.path(), name), Err(Error::Name { .. })), "{name:?}");
         }
-        Home::open(folder.path(), "packages_v1.2-a").unwrap();
+        DatasetDir::open(dir.path(), "packages_v1.2-a").unwrap();
     }
 
     #[test]
-    fn only_what_was_adopted_is_a_version() {
-        let folder = tempfile::tempdir().unwrap();
-        let home = Home::open(folder.path(), "facts").unwrap();
-        fs::create_dir_all(home.download(version()).join("shard-0000")).unwrap();
-        fs::write(home.download(version()).join("shard-0000/1.sst"), "records").unwrap();
-        fs::write(home.folder().join("serving.json"), "{}").unwrap();
-        assert_eq!(home.versions().unwrap(), []);
-        assert_eq!((home.downloads().unwrap(), home.leftovers().unwrap()), (vec![version()], Vec::new()));
-        fs::create_dir(home.folder().join(".tmp-f3Xk2a")).unwrap();
-        assert_eq!(home.leftovers().unwrap(), [home.folder().join(".tmp-f3Xk2a")], "of a version that cannot be told");
-        fs::remove_dir(home.folder().join(".tmp-f3Xk2a")).unwrap();
+    fn download_becomes_a_version_only_when_committed() {
+        let dir = tempfile::tempdir().unwrap();
+        let dataset_dir = DatasetDir::open(dir.path(), "facts").unwrap();
+        fs::create_dir_all(dataset_dir.download(version()).join("shard-0000")).unwrap();
+        fs::write(dataset_dir.download(version()).join("shard-0000/1.sst"), "records").unwrap();
+        fs::write(dataset_dir.path().join("serving.json"), "{}").unwrap();
+        assert_eq!(dataset_dir.versions().unwrap(), []);
+        assert_eq!((dataset_dir.downloads().unwrap(), dataset_dir.leftovers().unwrap()), (vec![version()], Vec::new()));
+        fs::create_dir(dataset_dir.path().join(".tmp-f3Xk2a")).unwrap();
+        assert_eq!(
+            dataset_dir.leftovers().unwrap(),
+            [dataset_dir.path().join(".tmp-f3Xk2a")],
+            "of a version that cannot be told"
+        );
+        fs::remove_dir(dataset_dir.path().join(".tmp-f3Xk2a")).unwrap();
 
-        home.adopt(version()).unwrap();
-        assert_eq!(home.versions().unwrap(), [version()]);
-        assert_eq!((home.downloads().unwrap(), home.leftovers().unwrap()), (Vec::new(), Vec::new()));
+        dataset_dir.commit_download(version()).unwrap();
+        assert_eq!(dataset_dir.versions().unwrap(), [version()]);
+        assert_eq!((dataset_dir.downloads().unwrap(), dataset_dir.leftovers().unwrap()), (Vec::new(), Vec::new()));
     }
 
     #[tokio::test]
-    async fn a_version_is_gone_at_once_and_its_files_after_a_while() {
-        let folder = tempfile::tempdir().unwrap();
-        let home = Home::open(folder.path(), "facts").unwrap();
-        fs::create_dir_all(home.version(version()).join("shard-0000")).unwrap();
-        fs::write(home.version(version()).join("shard-0000/1.sst"), "records").unwrap();
+    async fn removal_unlists_a_version_before_deleting_its_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let dataset_dir = DatasetDir::open(dir.path(), "facts").unwrap();
+        fs::create_dir_all(dataset_dir.version(version()).join("shard-0000")).unwrap();
+        fs::write(dataset_dir.version(version()).join("shard-0000/1.sst"), "records").unwrap();
 
-        let gone = home.set_aside(version()).unwrap();
-        assert_eq!(home.versions().unwrap(), []);
-        assert_eq!(home.leftovers().unwrap(), std::slice::from_ref(&gone));
-        remove_slowly(gone.clone()).await;
-        assert!(!gone.exists());
+        let deleting = dataset_dir.set_aside(version()).unwrap();
+        assert_eq!(dataset_dir.versions().unwrap(), []);
+        assert_eq!(dataset_dir.leftovers().unwrap(), std::slice::from_ref(&deleting));
+        remove_slowly(deleting.clone()).await;
+        assert!(!deleting.exists());
     }
 
     #[test]
-    fn notes_survive_and_nonsense_is_taken_for_none() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("serving.json");
+    fn state_file_round_trips_and_corruption_yields_the_default() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("serving.json");
         assert!(read_json::<Vec<u32>>(&path).is_empty());
         write_json(&path, &[1, 2]).unwrap();
         assert_eq!(read_json::<Vec<u32>>(&path), [1, 2]);

@@ -9,31 +9,31 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use dataset::{Arrived, Fetch, Manifest, RateLimit, VersionId, manifest::ShardEntry};
+use dataset::{FetchOptions, FetchProgress, Manifest, RateLimit, VersionId, manifest::ShardEntry};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    desk::read_manifest,
-    disk::{Home, free_bytes},
+    disk::{DatasetDir, free_bytes},
     error::Error,
-    keeper::Config,
-    pace::Pace,
+    open_versions::read_manifest,
+    reconciler::Config,
     storage::Storage,
+    throttle::Throttle,
     verify,
 };
-use crate::catalog::Wanted;
+use crate::catalog::ShardSelection;
 
 pub(crate) struct Download {
     pub(crate) storage: Storage,
-    pub(crate) home: Home,
+    pub(crate) dataset_dir: DatasetDir,
     pub(crate) version: VersionId,
     /// The version being served during the download.
     pub(crate) served: Option<VersionId>,
     pub(crate) config: Arc<Config>,
     pub(crate) rate: RateLimit,
     /// Throttle for reading local files.
-    pub(crate) pace: Pace,
+    pub(crate) throttle: Throttle,
     pub(crate) cancel: CancellationToken,
     /// Progress of this download: bytes on disk, and total bytes.
     pub(crate) done_bytes: Arc<AtomicU64>,
@@ -52,79 +52,80 @@ impl Download {
             fetched = self.fetch() => fetched?,
         }
         self.verifying.cancel();
-        let (folder, wanted) = (self.home.download(version), self.config.wanted.clone());
-        verify::records(folder, version, wanted, self.cancel.clone(), self.pace.clone()).await?;
-        let home = self.home.clone();
-        let adopted = tokio::task::spawn_blocking(move || home.adopt(version)).await;
-        Ok(adopted.map_err(|panic| Error::Panicked { what: panic.to_string() })??)
+        let (dir, selection) = (self.dataset_dir.download(version), self.config.shards.clone());
+        verify::records(dir, version, selection, self.cancel.clone(), self.throttle.clone()).await?;
+        let dataset_dir = self.dataset_dir.clone();
+        let committed = tokio::task::spawn_blocking(move || dataset_dir.commit_download(version)).await;
+        Ok(committed.map_err(|panic| Error::Panicked { what: panic.to_string() })??)
     }
 
     async fn fetch(&self) -> Result<(), Error> {
         let version = self.version;
         let manifest = self.manifest().await?;
-        let shards = wanted(&manifest, &self.config)?;
-        self.make_sure_of_keys(&manifest, &shards)?;
-        self.make_sure_of_room(&shards)?;
-        let folder = self.home.download(version);
+        let shards = selected_shards(&manifest, &self.config)?;
+        self.check_slot_coverage(&manifest, &shards)?;
+        self.check_free_space(&shards)?;
+        let dir = self.dataset_dir.download(version);
         let (done, fetched) = (self.done_bytes.clone(), self.fetched_bytes.clone());
-        let how = Fetch {
+        let options = FetchOptions {
             rate: self.rate.clone(),
-            check_rate: self.pace.rate(),
-            quiet: self.pace.is_quiet(),
+            check_rate: self.throttle.rate(),
+            low_priority: self.throttle.is_low_priority(),
             chunk_timeout: self.config.storage_timeout,
-            progress: Arc::new(move |arrived: Arrived| {
+            progress: Arc::new(move |arrived: FetchProgress| {
                 done.fetch_add(arrived.bytes(), Ordering::Relaxed);
-                if let Arrived::Fetched(bytes) = arrived {
+                if let FetchProgress::Fetched(bytes) = arrived {
                     fetched.fetch_add(bytes, Ordering::Relaxed);
                 }
             }),
-            ..Fetch::default()
+            ..FetchOptions::default()
         };
         let indexes: Vec<u16> = shards.iter().map(|shard| shard.index).collect();
-        let fetched = self.storage.repository().await?.fetch(&manifest, &indexes, &folder, &how).await;
+        let fetched = self.storage.repository().await?.fetch(&manifest, &indexes, &dir, &options).await;
         fetched.map_err(|source| Error::Fetch { version, source: Box::new(source) })
     }
 
     async fn manifest(&self) -> Result<Manifest, Error> {
-        let (version, within) = (self.version, self.config.storage_timeout);
-        let stalled = |_| Error::Stalled { what: format!("the manifest of version {version}"), within };
+        let (version, max_wait) = (self.version, self.config.storage_timeout);
+        let stalled =
+            |_| Error::StorageTimeout { what: format!("the manifest of version {version}"), within: max_wait };
         let repository = self.storage.repository().await?;
-        let read = timeout(within, repository.manifest(&version)).await.map_err(stalled)?;
+        let read = timeout(max_wait, repository.manifest(&version)).await.map_err(stalled)?;
         read.map_err(|source| Error::Manifest { version, source })
     }
 
     /// Fails if the new version would drop hash slots that are served now. Shard numbers cover different keys when the
     /// shard count changes, and clients would not know.
-    fn make_sure_of_keys(&self, manifest: &Manifest, shards: &[&ShardEntry]) -> Result<(), Error> {
-        let (Wanted::Only(_), Some(served)) = (&self.config.wanted, self.served) else { return Ok(()) };
-        let Ok(before) = read_manifest(&self.home.version(served), served) else { return Ok(()) };
+    fn check_slot_coverage(&self, manifest: &Manifest, shards: &[&ShardEntry]) -> Result<(), Error> {
+        let (ShardSelection::Only(_), Some(served)) = (&self.config.shards, self.served) else { return Ok(()) };
+        let Ok(before) = read_manifest(&self.dataset_dir.version(served), served) else { return Ok(()) };
         let is_held = |slot: &u16| shards.iter().any(|shard| (shard.slots.first..=shard.slots.last).contains(slot));
-        let mut slots =
-            verify::wanted(&before, &self.config.wanted).flat_map(|shard| shard.slots.first..=shard.slots.last);
+        let mut slots = verify::selected_shards(&before, &self.config.shards)
+            .flat_map(|shard| shard.slots.first..=shard.slots.last);
         match slots.find(|slot| !is_held(slot)) {
             None => Ok(()),
-            Some(slot) => Err(Error::OtherKeys { version: self.version, shards: manifest.shards.len(), slot }),
+            Some(slot) => Err(Error::SlotsChanged { version: self.version, shards: manifest.shards.len(), slot }),
         }
     }
 
-    fn make_sure_of_room(&self, shards: &[&ShardEntry]) -> Result<(), Error> {
+    fn check_free_space(&self, shards: &[&ShardEntry]) -> Result<(), Error> {
         let needed = shards.iter().map(|shard| shard.file_bytes()).fold(0, u64::saturating_add);
         self.total_bytes.store(needed, Ordering::Relaxed);
-        let (version, folder, reserve) = (self.version, self.home.folder().to_owned(), self.config.reserve);
-        let free = free_bytes(&folder)?;
-        let needed = needed.saturating_sub(self.home.downloaded(version, shards));
+        let (version, dir, reserve) = (self.version, self.dataset_dir.path().to_owned(), self.config.reserve);
+        let free = free_bytes(&dir)?;
+        let needed = needed.saturating_sub(self.dataset_dir.downloaded(version, shards));
         match needed.saturating_add(reserve) <= free {
             true => Ok(()),
-            false => Err(Error::NoRoom { version, folder, needed, reserve, free }),
+            false => Err(Error::NoSpace { version, folder: dir, needed, reserve, free }),
         }
     }
 }
 
 /// Returns the version's shards that this server holds. Fails if there are none.
-fn wanted<'a>(manifest: &'a Manifest, config: &'a Config) -> Result<Vec<&'a ShardEntry>, Error> {
-    let held: Vec<_> = verify::wanted(manifest, &config.wanted).collect();
+fn selected_shards<'a>(manifest: &'a Manifest, config: &'a Config) -> Result<Vec<&'a ShardEntry>, Error> {
+    let held: Vec<_> = verify::selected_shards(manifest, &config.shards).collect();
     match held.is_empty() {
-        true => Err(Error::NoWantedShard { version: manifest.version, shards: manifest.shards.len() }),
+        true => Err(Error::NoSelectedShard { version: manifest.version, shards: manifest.shards.len() }),
         false => Ok(held),
     }
 }

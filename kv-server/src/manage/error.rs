@@ -10,8 +10,8 @@ use dataset::{FetchError, VersionId, verify};
 use telemetry::chain;
 
 use super::{
-    desk::OrderError,
     disk,
+    open_versions::VersionError,
     status::{Kind, LastError, now_ms},
 };
 
@@ -25,28 +25,28 @@ pub enum Error {
         "there is no announced.json in {url} any more, so what it said last (epoch {epoch}) still holds: look whether the folder \
          is mounted and the URL is right; if the file is lost, announce a version again"
     )]
-    AnnouncementGone { url: String, epoch: u64 },
+    AnnouncementMissing { url: String, epoch: u64 },
     #[error(
         "the announced.json in {url} is an old one (epoch {epoch}), so what it said last (epoch {known}) still holds: a replica or a \
          cache may lag behind; if the file was put back from a backup, remove it and announce a version again"
     )]
-    AnnouncementOld { url: String, epoch: u64, known: u64 },
+    AnnouncementStale { url: String, epoch: u64, known: u64 },
     #[error("failed to read the manifest of version {version}")]
     Manifest { version: VersionId, source: dataset::Error },
     #[error("object storage did not answer within {} s: {what}", within.as_secs_f32())]
-    Stalled { what: String, within: Duration },
+    StorageTimeout { what: String, within: Duration },
     #[error("version {version} has {shards} shards, and none of those that --shards names")]
-    NoWantedShard { version: VersionId, shards: usize },
+    NoSelectedShard { version: VersionId, shards: usize },
     #[error(
         "version {version} has {shards} shards, and those that --shards names are without hash slot {slot}, which is served now: \
          restart with --shards part:I/N, which means the same keys in every version"
     )]
-    OtherKeys { version: VersionId, shards: usize, slot: u16 },
+    SlotsChanged { version: VersionId, shards: usize, slot: u16 },
     #[error(
         "version {version} needs {needed} bytes in {}, where {free} are free and {reserve} stay free: make room, or give \
          --data-dir another disk", folder.display()
     )]
-    NoRoom { version: VersionId, folder: PathBuf, needed: u64, free: u64, reserve: u64 },
+    NoSpace { version: VersionId, folder: PathBuf, needed: u64, free: u64, reserve: u64 },
     #[error("failed to download version {version}")]
     Fetch { version: VersionId, source: Box<FetchError> },
     #[error("version {version} is not what was built")]
@@ -58,11 +58,11 @@ pub enum Error {
     #[error(transparent)]
     Disk(#[from] disk::Error),
     #[error(transparent)]
-    Order(#[from] OrderError),
+    Version(#[from] VersionError),
     #[error("the server does not do as the manager says: {what}")]
     Server { what: String },
     #[error("the server does not answer, or has ended: {what}")]
-    NoAnswer { what: String },
+    ServerUnreachable { what: String },
     #[error("a job ended without a result: {what}")]
     Panicked { what: String },
 }
@@ -71,18 +71,18 @@ impl Error {
     /// Returns whether a partial download can be resumed after this error.
     pub(crate) fn keeps_download(&self) -> bool {
         match self {
-            Self::Fetch { source, .. } => source.keeps_what_came(),
+            Self::Fetch { source, .. } => source.is_resumable(),
             // The error occurred before the transfer or interrupted it.
             Self::Repository { .. }
             | Self::Announcement { .. }
-            | Self::AnnouncementGone { .. }
-            | Self::AnnouncementOld { .. }
+            | Self::AnnouncementMissing { .. }
+            | Self::AnnouncementStale { .. }
             | Self::Manifest { .. } => true,
-            Self::Stalled { .. } | Self::Cancelled => true,
-            Self::Server { .. } | Self::NoAnswer { .. } | Self::Order(_) => true,
+            Self::StorageTimeout { .. } | Self::Cancelled => true,
+            Self::Server { .. } | Self::ServerUnreachable { .. } | Self::Version(_) => true,
             // The data is corrupt, uses needed space, or is in an unknown state.
-            Self::NoWantedShard { .. } | Self::OtherKeys { .. } | Self::NoRoom { .. } => false,
-            Self::Verify { source, .. } => is_unread(source),
+            Self::NoSelectedShard { .. } | Self::SlotsChanged { .. } | Self::NoSpace { .. } => false,
+            Self::Verify { source, .. } => is_io_error(source),
             Self::LocalManifest { .. } => false,
             Self::Disk(_) | Self::Panicked { .. } => false,
         }
@@ -90,30 +90,30 @@ impl Error {
 
     /// Converts the error to a timestamped status entry.
     pub(crate) fn to_last_error(&self, version: Option<VersionId>) -> LastError {
-        let (file, offset) = self.place();
-        LastError { at_ms: now_ms(), version, kind: self.kind(), error: store::brief(&chain(self)), file, offset }
+        let (file, offset) = self.location();
+        LastError { at_ms: now_ms(), version, kind: self.kind(), error: store::summarize(&chain(self)), file, offset }
     }
 
     pub(crate) fn kind(&self) -> Kind {
         match self {
-            Self::Announcement { source } | Self::Manifest { source, .. } => of_storage(source),
-            Self::Fetch { source, .. } => of_fetch(source),
-            Self::Repository { .. } | Self::Stalled { .. } => Kind::Storage,
-            Self::AnnouncementGone { .. } | Self::AnnouncementOld { .. } => Kind::Storage,
-            Self::Verify { source, .. } if is_unread(source) => Kind::Local,
+            Self::Announcement { source } | Self::Manifest { source, .. } => storage_kind(source),
+            Self::Fetch { source, .. } => fetch_kind(source),
+            Self::Repository { .. } | Self::StorageTimeout { .. } => Kind::Storage,
+            Self::AnnouncementMissing { .. } | Self::AnnouncementStale { .. } => Kind::Storage,
+            Self::Verify { source, .. } if is_io_error(source) => Kind::Local,
             Self::Verify { .. } | Self::LocalManifest { .. } => Kind::Verification,
-            Self::NoWantedShard { .. } | Self::OtherKeys { .. } => Kind::Verification,
-            Self::NoRoom { .. } => Kind::NoSpace,
-            Self::Disk(disk::Error::Io { source, .. }) => of_disk(source),
-            Self::Disk(_) | Self::Order(_) | Self::Panicked { .. } | Self::Cancelled => Kind::Local,
-            Self::Server { .. } | Self::NoAnswer { .. } => Kind::Local,
+            Self::NoSelectedShard { .. } | Self::SlotsChanged { .. } => Kind::Verification,
+            Self::NoSpace { .. } => Kind::NoSpace,
+            Self::Disk(disk::Error::Io { source, .. }) => disk_kind(source),
+            Self::Disk(_) | Self::Version(_) | Self::Panicked { .. } | Self::Cancelled => Kind::Local,
+            Self::Server { .. } | Self::ServerUnreachable { .. } => Kind::Local,
         }
     }
 
     /// Returns the file and offset that the error refers to.
-    fn place(&self) -> (Option<String>, Option<u64>) {
+    fn location(&self) -> (Option<String>, Option<u64>) {
         let (file, offset) = match self {
-            Self::Announcement { .. } | Self::AnnouncementGone { .. } | Self::AnnouncementOld { .. } => {
+            Self::Announcement { .. } | Self::AnnouncementMissing { .. } | Self::AnnouncementStale { .. } => {
                 ("announced.json".to_owned(), None)
             }
             Self::Manifest { version, .. } => (format!("versions/{version}/manifest.json"), None),
@@ -121,23 +121,27 @@ impl Error {
             Self::Fetch { source, .. } => match &**source {
                 FetchError::Download { file, offset, .. }
                 | FetchError::Stalled { file, offset, .. }
-                | FetchError::Chunk { file, offset, .. }
-                | FetchError::Short { file, found: offset, .. } => (file.clone(), Some(*offset)),
-                FetchError::Whole { file, .. } => (file.clone(), None),
+                | FetchError::ChunkDigest { file, offset, .. }
+                | FetchError::Truncated { file, found: offset, .. } => (file.clone(), Some(*offset)),
+                FetchError::FileDigest { file, .. } => (file.clone(), None),
                 FetchError::Write { path, offset, .. } => (path.display().to_string(), *offset),
                 _ => return (None, None),
             },
-            Self::Verify { folder, source, .. } => match &**source {
-                verify::Error::Chunk { file, offset, .. } => (below(folder, file), Some(*offset)),
-                verify::Error::Size { file, found, expected } => (below(folder, file), Some(*found.min(expected))),
+            Self::Verify { folder: dir, source, .. } => match &**source {
+                verify::Error::ChunkDigest { file, offset, .. } => (relative_path(dir, file), Some(*offset)),
+                verify::Error::Size { file, found, expected } => (relative_path(dir, file), Some(*found.min(expected))),
                 verify::Error::Missing { file }
                 | verify::Error::Unexpected { file }
-                | verify::Error::Whole { file, .. }
+                | verify::Error::FileDigest { file, .. }
                 | verify::Error::Read { path: file, .. }
-                | verify::Error::Content { folder: file, .. }
-                | verify::Error::Slot { folder: file, .. } => (below(folder, file), None),
-                verify::Error::Shard(shard::Error::Astray { table, offset, .. }) => (below(folder, table), *offset),
-                verify::Error::Shard(shard::Error::Surplus { table, .. }) => (below(folder, table), None),
+                | verify::Error::Content { dir: file, .. }
+                | verify::Error::Slot { dir: file, .. } => (relative_path(dir, file), None),
+                verify::Error::Shard(shard::Error::LocatorMismatch { table, offset, .. }) => {
+                    (relative_path(dir, table), *offset)
+                }
+                verify::Error::Shard(shard::Error::LocatorExtraEntries { table, .. }) => {
+                    (relative_path(dir, table), None)
+                }
                 _ => return (None, None),
             },
             _ => return (None, None),
@@ -147,12 +151,12 @@ impl Error {
 }
 
 /// Returns the path of `file` relative to the version's directory, whose own location is temporary.
-fn below(folder: &Path, file: &Path) -> String {
-    file.strip_prefix(folder).unwrap_or(file).display().to_string()
+fn relative_path(dir: &Path, file: &Path) -> String {
+    file.strip_prefix(dir).unwrap_or(file).display().to_string()
 }
 
 /// Returns whether verification failed with an I/O error, which does not imply corrupt data.
-fn is_unread(error: &verify::Error) -> bool {
+fn is_io_error(error: &verify::Error) -> bool {
     match error {
         verify::Error::Read { .. } => true,
         verify::Error::Shard(error) => error.is_io(),
@@ -160,23 +164,23 @@ fn is_unread(error: &verify::Error) -> bool {
     }
 }
 
-fn of_storage(error: &dataset::Error) -> Kind {
+fn storage_kind(error: &dataset::Error) -> Kind {
     match error {
         dataset::Error::Store(_) => Kind::Storage,
         _ => Kind::Verification, // storage responded, but with corrupt data
     }
 }
 
-fn of_fetch(error: &FetchError) -> Kind {
+fn fetch_kind(error: &FetchError) -> Kind {
     match error {
         FetchError::Download { source: store::Error::NotFound { .. }, .. } => Kind::Verification,
         FetchError::Download { .. } | FetchError::Stalled { .. } => Kind::Storage,
-        FetchError::Write { source, .. } => of_disk(source),
+        FetchError::Write { source, .. } => disk_kind(source),
         _ => Kind::Verification,
     }
 }
 
-fn of_disk(error: &io::Error) -> Kind {
+fn disk_kind(error: &io::Error) -> Kind {
     use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     match error.kind() {
         StorageFull | QuotaExceeded | FileTooLarge => Kind::NoSpace,

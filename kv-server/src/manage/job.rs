@@ -32,13 +32,13 @@ pub(super) enum Work {
     Open,
 }
 
-pub(super) enum Ended {
+pub(super) enum TaskResult {
     Poll(Result<Announcement, Error>),
     Job { number: u64, result: Result<(), Error> },
 }
 
 /// Waits until the running download starts verification, if that has not been reported yet.
-pub(super) async fn all_bytes_here(job: &Option<Job>, reported: State) {
+pub(super) async fn transfer_complete(job: &Option<Job>, reported: State) {
     match job {
         Some(job) if job.work == Work::Download && reported == State::Downloading => job.verifying.cancelled().await,
         _ => std::future::pending().await,

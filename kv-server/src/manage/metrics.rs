@@ -29,18 +29,18 @@ use prometheus_client::{
 };
 
 use super::{
-    desks::Desks,
+    datasets::Datasets,
     status::{Kind, Status, now_ms},
 };
 
 const PREFIX: &str = "dragnet_kv_dataset";
 
 /// Registers the metrics of all datasets with `registry`.
-pub fn register(desks: Arc<Desks>, registry: &mut Registry) {
-    registry.register_collector(Box::new(Versions(desks)));
+pub fn register(managed: Arc<Datasets>, registry: &mut Registry) {
+    registry.register_collector(Box::new(Versions(managed)));
 }
 
-struct Versions(Arc<Desks>);
+struct Versions(Arc<Datasets>);
 
 impl fmt::Debug for Versions {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {

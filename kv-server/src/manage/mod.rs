@@ -14,32 +14,32 @@
 //! Reads and key routing are in [`crate::catalog`]. Announcements are defined in [`dataset`].
 
 mod args;
-mod beside;
+mod datasets;
 pub mod decide;
-mod desk;
-mod desks;
 mod disk;
 mod download;
 mod error;
 mod job;
-mod keeper;
 mod metrics;
-mod notes;
-mod pace;
+mod open_versions;
+mod persisted;
+mod reconciler;
 mod retry;
 mod run;
 mod server;
+mod sidecar_client;
 mod status;
 mod storage;
+mod throttle;
 mod verify;
 
 pub use args::{Switch, VersionArgs};
-pub use desk::{Desk, Instruction, OrderError, Warmth};
-pub use desks::Desks;
+pub use datasets::Datasets;
 pub use disk::{Error as DiskError, Lock};
 pub use error::Error;
-pub use keeper::Config;
 pub use metrics::register;
-pub use retry::{Pause, Pauses};
-pub use run::{Manager, run, start_alone};
+pub use open_versions::{Instruction, OpenVersions, VersionError, WarmUp};
+pub use reconciler::Config;
+pub use retry::{Backoff, BackoffPolicy};
+pub use run::{Manager, run, start_without_manager};
 pub use status::{Announcement, Counters, Kind, LastError, Progress, Report, State, Status};

@@ -12,45 +12,47 @@ use super::{
 
 /// Exponential backoff settings. A delay starts at `first` and doubles with each failure, up to `longest`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pauses {
+pub struct BackoffPolicy {
     /// Backoff for object storage failures, which are usually transient and cheap to retry.
-    pub storage: Pause,
+    pub storage: Backoff,
     /// Backoff for all other failures, which are likely to recur and may need a full download to retry.
-    pub other: Pause,
+    pub other: Backoff,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pause {
-    pub first: Duration,
-    pub longest: Duration,
+pub struct Backoff {
+    pub initial: Duration,
+    pub max: Duration,
 }
 
-const LOOK_FOR_ROOM: Duration = Duration::from_secs(30);
+const NO_SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-impl Default for Pauses {
+impl Default for BackoffPolicy {
     fn default() -> Self {
         Self {
-            storage: Pause { first: Duration::from_secs(1), longest: Duration::from_secs(30) },
-            other: Pause { first: Duration::from_secs(60), longest: Duration::from_secs(60 * 60) },
+            storage: Backoff { initial: Duration::from_secs(1), max: Duration::from_secs(30) },
+            other: Backoff { initial: Duration::from_secs(60), max: Duration::from_secs(60 * 60) },
         }
     }
 }
 
-impl Pauses {
-    fn after(&self, kind: Kind, attempts: u32) -> Duration {
-        let pause = match kind {
+impl BackoffPolicy {
+    fn delay(&self, kind: Kind, attempts: u32) -> Duration {
+        let delay = match kind {
             Kind::Storage => self.storage,
             // Retrying is cheap, because free space is checked before downloading.
-            Kind::NoSpace => Pause { first: self.other.first.min(LOOK_FOR_ROOM), longest: LOOK_FOR_ROOM },
+            Kind::NoSpace => {
+                Backoff { initial: self.other.initial.min(NO_SPACE_RETRY_INTERVAL), max: NO_SPACE_RETRY_INTERVAL }
+            }
             Kind::Verification | Kind::Local => self.other,
         };
-        pause.first.saturating_mul(2_u32.saturating_pow(attempts.saturating_sub(1))).min(pause.longest)
+        delay.initial.saturating_mul(2_u32.saturating_pow(attempts.saturating_sub(1))).min(delay.max)
     }
 }
 
 /// The failure record of one version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Failed {
+pub(crate) struct FailureRecord {
     pub(crate) attempts: u32,
     pub(crate) retry_at: Millis,
     pub(crate) error: LastError,
@@ -58,31 +60,31 @@ pub(crate) struct Failed {
 
 /// Failure records by version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Failures(BTreeMap<VersionId, Failed>);
+pub(crate) struct Failures(BTreeMap<VersionId, FailureRecord>);
 
 /// Maximum number of failure records. The oldest versions are dropped first.
-const REMEMBERED: usize = 64;
+const MAX_RECORDS: usize = 64;
 
 impl Failures {
-    pub(crate) fn add(&mut self, version: VersionId, error: LastError, pauses: &Pauses) -> Millis {
+    pub(crate) fn add(&mut self, version: VersionId, error: LastError, backoff: &BackoffPolicy) -> Millis {
         // A different kind of failure resets the attempt count.
         let before = self.0.get(&version).filter(|failed| failed.error.kind == error.kind);
         let attempts = before.map_or(0, |failed| failed.attempts).saturating_add(1);
-        let pause = pauses.after(error.kind, attempts).as_millis();
-        let retry_at = error.at_ms.saturating_add(Millis::try_from(pause).unwrap_or(Millis::MAX));
-        self.0.insert(version, Failed { attempts, retry_at, error });
-        while self.0.len() > REMEMBERED {
+        let delay = backoff.delay(error.kind, attempts).as_millis();
+        let retry_at = error.at_ms.saturating_add(Millis::try_from(delay).unwrap_or(Millis::MAX));
+        self.0.insert(version, FailureRecord { attempts, retry_at, error });
+        while self.0.len() > MAX_RECORDS {
             self.0.pop_first();
         }
         retry_at
     }
 
-    pub(crate) fn forget(&mut self, version: VersionId) -> bool {
+    pub(crate) fn remove(&mut self, version: VersionId) -> bool {
         self.0.remove(&version).is_some()
     }
 
     /// Clears storage failures, so that they are retried at once after a restart or when storage recovers.
-    pub(crate) fn forget_storage(&mut self) {
+    pub(crate) fn clear_storage_failures(&mut self) {
         self.0.retain(|_, failed| failed.error.kind != Kind::Storage);
     }
 
@@ -94,13 +96,13 @@ impl Failures {
         self.0.values().map(|failed| &failed.error).max_by_key(|error| error.at_ms)
     }
 
-    pub(crate) fn to_facts(&self) -> BTreeMap<VersionId, Failure> {
-        let fact = |failed: &Failed| Failure {
+    pub(crate) fn to_model(&self) -> BTreeMap<VersionId, Failure> {
+        let convert = |failed: &FailureRecord| Failure {
             at: failed.error.at_ms,
             retry_at: failed.retry_at,
-            is_damaged: failed.error.kind == Kind::Verification,
+            is_corrupt: failed.error.kind == Kind::Verification,
         };
-        self.0.iter().map(|(version, failed)| (*version, fact(failed))).collect()
+        self.0.iter().map(|(version, failed)| (*version, convert(failed))).collect()
     }
 }
 
@@ -117,36 +119,36 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_up_to_the_longest() {
-        let (mut failures, pauses) = (Failures::default(), Pauses::default());
-        let mut pause = |kind| failures.add(version(), error(kind, 1_000_000), &pauses) - 1_000_000;
-        assert_eq!([pause(Kind::Verification), pause(Kind::Verification)], [60_000, 120_000]);
-        let longest = (0..60).map(|_| pause(Kind::Verification)).last();
-        assert_eq!(longest, Some(3_600_000));
-        assert_eq!(pause(Kind::Storage), 1_000, "another kind begins anew");
-        assert_eq!([pause(Kind::NoSpace), pause(Kind::NoSpace)], [30_000, 30_000]);
+    fn backoff_doubles_up_to_the_maximum() {
+        let (mut failures, backoff) = (Failures::default(), BackoffPolicy::default());
+        let mut delay = |kind| failures.add(version(), error(kind, 1_000_000), &backoff) - 1_000_000;
+        assert_eq!([delay(Kind::Verification), delay(Kind::Verification)], [60_000, 120_000]);
+        let max = (0..60).map(|_| delay(Kind::Verification)).last();
+        assert_eq!(max, Some(3_600_000));
+        assert_eq!(delay(Kind::Storage), 1_000, "another kind begins anew");
+        assert_eq!([delay(Kind::NoSpace), delay(Kind::NoSpace)], [30_000, 30_000]);
     }
 
     #[test]
-    fn storage_failures_do_not_outlive_the_storage_that_failed() {
-        let (mut failures, pauses) = (Failures::default(), Pauses::default());
-        failures.add(version(), error(Kind::Storage, 1), &pauses);
-        failures.forget_storage();
+    fn clearing_storage_failures_keeps_other_failures() {
+        let (mut failures, backoff) = (Failures::default(), BackoffPolicy::default());
+        failures.add(version(), error(Kind::Storage, 1), &backoff);
+        failures.clear_storage_failures();
         assert_eq!(failures, Failures::default());
-        failures.add(version(), error(Kind::Verification, 1), &pauses);
-        failures.forget_storage();
-        assert_eq!(failures.to_facts()[&version()], Failure { at: 1, retry_at: 60_001, is_damaged: true });
-        assert!(failures.forget(version()));
+        failures.add(version(), error(Kind::Verification, 1), &backoff);
+        failures.clear_storage_failures();
+        assert_eq!(failures.to_model()[&version()], Failure { at: 1, retry_at: 60_001, is_corrupt: true });
+        assert!(failures.remove(version()));
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
-        let (mut failures, pauses) = (Failures::default(), Pauses::default());
+    fn failure_records_are_bounded() {
+        let (mut failures, backoff) = (Failures::default(), BackoffPolicy::default());
         for sequence in 0..200 {
             let version = format!("{sequence:06}-1a2b3c4d").parse().unwrap();
-            failures.add(version, error(Kind::Verification, 1), &pauses);
+            failures.add(version, error(Kind::Verification, 1), &backoff);
         }
-        assert_eq!(failures.0.len(), REMEMBERED);
+        assert_eq!(failures.0.len(), MAX_RECORDS);
         assert!(failures.0.keys().next_back().unwrap().to_string().starts_with("000199"));
     }
 }

@@ -10,23 +10,23 @@ use tracing::{error, info, warn};
 use url::Url;
 
 use super::{
-    Config, Desks, Error,
-    beside::{self, Remote},
+    Config, Datasets, Error,
     decide::{Announced, Failure, Local, Policy, Step, decide},
-    desk::{Desk, Warmth},
-    disk::{Home, Lock},
-    keeper::Keeper,
-    notes::Notes,
+    disk::{DatasetDir, Lock},
+    open_versions::{OpenVersions, WarmUp},
+    persisted::PersistedState,
+    reconciler::DatasetReconciler,
     server::Server,
+    sidecar_client::{self, SidecarClient},
     status::{Report, now_ms},
     storage::Storage,
     verify,
 };
-use crate::{admin::Token, catalog::Wanted};
+use crate::{admin::Token, catalog::ShardSelection};
 
-/// The version manager, with one `Keeper` per dataset. Holds the manager lock on the data directory.
+/// The version manager, with one `DatasetReconciler` per dataset. Holds the manager lock on the data directory.
 pub struct Manager {
-    keepers: Vec<Keeper>,
+    reconcilers: Vec<DatasetReconciler>,
     _lock: Lock,
 }
 
@@ -34,39 +34,51 @@ impl Manager {
     /// Creates a manager for the datasets of the server in this process.
     ///
     /// Fails if another manager holds the directory, a URL is invalid, or the directory cannot be read.
-    pub fn inside(desks: &Desks, data_dir: &Path, config: Config) -> Result<Self, Error> {
-        let lock = Lock::of_manager(data_dir)?;
+    pub fn in_process(managed: &Datasets, data_dir: &Path, config: Config) -> Result<Self, Error> {
+        let lock = Lock::for_manager(data_dir)?;
         let config = Arc::new(config);
-        let keepers = desks.iter().map(|desk| {
-            let storage = Storage::new(desk.url())?;
-            let server = Server::Inside(desk.clone());
-            Keeper::new(desk.name(), storage, desk.home().clone(), server, config.clone())
+        let reconcilers = managed.iter().map(|open_versions| {
+            let storage = Storage::new(open_versions.url())?;
+            let server = Server::InProcess(open_versions.clone());
+            DatasetReconciler::new(
+                open_versions.name(),
+                storage,
+                open_versions.dataset_dir().clone(),
+                server,
+                config.clone(),
+            )
         });
-        Ok(Self { keepers: keepers.collect::<Result<_, _>>()?, _lock: lock })
+        Ok(Self { reconcilers: reconcilers.collect::<Result<_, _>>()?, _lock: lock })
     }
 
     /// Creates a sidecar manager for `datasets` (URLs by name) of a local server that uses the same data directory.
-    pub fn beside(
+    pub fn sidecar(
         server: &Url,
         token: Option<Token>,
         datasets: &BTreeMap<String, Url>,
         data_dir: &Path,
         config: Config,
     ) -> Result<Self, Error> {
-        let lock = Lock::of_manager(data_dir)?;
-        let (config, client) = (Arc::new(config), beside::client()?);
-        let keepers = datasets.iter().map(|(name, url)| {
-            let remote = Remote::new(client.clone(), server.clone(), name, token.clone());
-            let home = Home::open(data_dir, name)?;
-            Keeper::new(name, Storage::new(url.as_str())?, home, Server::Beside(remote), config.clone())
+        let lock = Lock::for_manager(data_dir)?;
+        let (config, client) = (Arc::new(config), sidecar_client::client()?);
+        let reconcilers = datasets.iter().map(|(name, url)| {
+            let sidecar_client = SidecarClient::new(client.clone(), server.clone(), name, token.clone());
+            let dataset_dir = DatasetDir::open(data_dir, name)?;
+            DatasetReconciler::new(
+                name,
+                Storage::new(url.as_str())?,
+                dataset_dir,
+                Server::Remote(sidecar_client),
+                config.clone(),
+            )
         });
-        Ok(Self { keepers: keepers.collect::<Result<_, _>>()?, _lock: lock })
+        Ok(Self { reconcilers: reconcilers.collect::<Result<_, _>>()?, _lock: lock })
     }
 
-    async fn keep(self, stop: CancellationToken) {
+    async fn run_reconcilers(self, stop: CancellationToken) {
         let mut tasks = JoinSet::new();
-        for keeper in self.keepers {
-            tasks.spawn(keeper.run(stop.clone()));
+        for reconciler in self.reconcilers {
+            tasks.spawn(reconciler.run(stop.clone()));
         }
         while let Some(ended) = tasks.join_next().await {
             if let Err(error) = ended {
@@ -77,24 +89,24 @@ impl Manager {
     }
 }
 
-/// Creates a manager and runs it on the calling thread until `stop` is cancelled. `made` receives the result of
+/// Creates a manager and runs it on the calling thread until `stop` is cancelled. `created` receives the result of
 /// creating it.
 ///
 /// Give it a dedicated thread: keepers write to the disk, and a hung disk must not block anything else.
 pub fn run(
-    make: impl FnOnce() -> Result<Manager, Error>,
-    made: oneshot::Sender<Result<(), Error>>,
+    create: impl FnOnce() -> Result<Manager, Error>,
+    created: oneshot::Sender<Result<(), Error>>,
     stop: CancellationToken,
 ) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         // Sending fails only if the process is shutting down.
-        match make() {
+        match create() {
             Ok(manager) => {
-                let _ = made.send(Ok(()));
-                manager.keep(stop).await;
+                let _ = created.send(Ok(()));
+                manager.run_reconcilers(stop).await;
             }
-            Err(error) => drop(made.send(Err(error))),
+            Err(error) => drop(created.send(Err(error))),
         }
     });
     runtime.shutdown_background(); // do not wait for tasks blocked on a hung disk
@@ -104,17 +116,17 @@ pub fn run(
 /// Starts serving local versions without waiting for the sidecar manager, which may be down.
 ///
 /// Each dataset serves its target version or the best allowed alternative. No versions are downloaded or deleted.
-pub async fn start_alone(desks: &Desks, wanted: &Wanted, policy: Policy) {
-    for desk in desks.iter() {
-        start(desk, wanted, policy).await;
+pub async fn start_without_manager(managed: &Datasets, shards: &ShardSelection, policy: Policy) {
+    for open_versions in managed.iter() {
+        start(open_versions, shards, policy).await;
     }
 }
 
-async fn start(desk: &Arc<Desk>, wanted: &Wanted, policy: Policy) {
-    let (reader, wanted) = (Arc::clone(desk), wanted.clone());
+async fn start(open_versions: &Arc<OpenVersions>, shards: &ShardSelection, policy: Policy) {
+    let (reader, shards) = (Arc::clone(open_versions), shards.clone());
     // Use a blocking thread, because the disk may be slow.
     let reading = tokio::task::spawn_blocking(move || {
-        let versions = reader.home().versions().unwrap_or_else(|error| {
+        let versions = reader.dataset_dir().versions().unwrap_or_else(|error| {
             warn!(
                 dataset = reader.name(),
                 error = chain(&error),
@@ -122,33 +134,33 @@ async fn start(desk: &Arc<Desk>, wanted: &Wanted, policy: Policy) {
             );
             Vec::new()
         });
-        let is_verified = |it: &VersionId| verify::is_verified(&reader.home().version(*it), *it, &wanted);
-        (Notes::read(reader.home()), versions.into_iter().filter(is_verified).collect())
+        let is_verified = |it: &VersionId| verify::is_verified(&reader.dataset_dir().version(*it), *it, &shards);
+        (PersistedState::read(reader.dataset_dir()), versions.into_iter().filter(is_verified).collect())
     });
-    let Ok((notes, verified)) = reading.await else { return };
-    let announced = notes.announcement.as_ref().map(Announced::from);
-    if let Some(announcement) = notes.announcement {
+    let Ok((persisted, verified)) = reading.await else { return };
+    let announced = persisted.announcement.as_ref().map(Announced::from);
+    if let Some(announcement) = persisted.announcement {
         // Restore the announcement, so that overrides use its epoch and respect its pin even before the manager is
         // back.
-        desk.report(Report { announcement, managed_since_ms: Some(now_ms()), ..Report::default() });
+        open_versions.report(Report { announcement, managed_since_ms: Some(now_ms()), ..Report::default() });
     }
-    let mut local = Local { verified, failures: notes.failures.to_facts(), now: now_ms(), ..Local::default() };
+    let mut local = Local { verified, failures: persisted.failures.to_model(), now: now_ms(), ..Local::default() };
     loop {
-        let observed = desk.observed();
+        let observed = open_versions.observed();
         match decide(&observed, announced.as_ref(), &local, policy) {
             // If a version is already served, this opens the previous one for rollback.
             Step::Open(version) if observed.serving.is_none() || observed.previous == Some(version) => {
-                if let Err(error) = desk.open(version, Warmth::Told(observed.serving.is_none())).await {
-                    warn!(dataset = desk.name(), %version, error = chain(&error), "failed to open");
+                if let Err(error) = open_versions.open(version, WarmUp::Unthrottled(observed.serving.is_none())).await {
+                    warn!(dataset = open_versions.name(), %version, error = chain(&error), "failed to open");
                     let at = local.now;
-                    local.failures.insert(version, Failure { at, retry_at: u64::MAX, is_damaged: false });
+                    local.failures.insert(version, Failure { at, retry_at: u64::MAX, is_corrupt: false });
                 }
             }
-            Step::Switch(version) if observed.serving.is_none() && desk.switch(version).is_ok() => {}
+            Step::Switch(version) if observed.serving.is_none() && open_versions.switch(version).is_ok() => {}
             _ => break,
         }
     }
-    if desk.observed().serving.is_none() {
-        info!(dataset = desk.name(), "nothing to serve yet; waiting for the manager");
+    if open_versions.observed().serving.is_none() {
+        info!(dataset = open_versions.name(), "nothing to serve yet; waiting for the manager");
     }
 }

@@ -5,66 +5,66 @@ use std::sync::Arc;
 use dataset::VersionId;
 
 use super::{
-    beside::Remote,
     decide::Observed,
-    desk::{Desk, Instruction, Warmth},
     error::Error,
+    open_versions::{Instruction, OpenVersions, WarmUp},
+    sidecar_client::SidecarClient,
     status::Report,
 };
 
 #[derive(Clone)]
 pub(crate) enum Server {
-    Inside(Arc<Desk>),
-    Beside(Remote),
+    InProcess(Arc<OpenVersions>),
+    Remote(SidecarClient),
 }
 
 impl Server {
     pub(crate) async fn observed(&self) -> Result<Observed, Error> {
         match self {
-            Self::Inside(desk) => Ok(desk.observed()),
-            Self::Beside(remote) => Ok(remote.status().await?.observed),
+            Self::InProcess(versions) => Ok(versions.observed()),
+            Self::Remote(remote) => Ok(remote.status().await?.observed),
         }
     }
 
-    pub(crate) async fn open(&self, version: VersionId, warm: Warmth) -> Result<(), Error> {
+    pub(crate) async fn open(&self, version: VersionId, warm: WarmUp) -> Result<(), Error> {
         match self {
-            Self::Inside(desk) => Ok(desk.open(version, warm).await?),
-            Self::Beside(remote) => remote.instruct(&Instruction::Open { version, warm }).await,
+            Self::InProcess(versions) => Ok(versions.open(version, warm).await?),
+            Self::Remote(remote) => remote.instruct(&Instruction::Open { version, warm }).await,
         }
     }
 
     pub(crate) async fn switch(&self, version: VersionId) -> Result<(), Error> {
         match self {
-            Self::Inside(desk) => Ok(desk.switch(version)?),
-            Self::Beside(remote) => remote.instruct(&Instruction::Switch { version }).await,
+            Self::InProcess(versions) => Ok(versions.switch(version)?),
+            Self::Remote(remote) => remote.instruct(&Instruction::Switch { version }).await,
         }
     }
 
     pub(crate) async fn close(&self, version: VersionId) -> Result<(), Error> {
         match self {
-            Self::Inside(desk) => {
-                desk.close(version);
+            Self::InProcess(versions) => {
+                versions.close(version);
                 Ok(())
             }
-            Self::Beside(remote) => remote.instruct(&Instruction::Close { version }).await,
+            Self::Remote(remote) => remote.instruct(&Instruction::Close { version }).await,
         }
     }
 
     pub(crate) async fn report(&self, report: Report) -> Result<(), Error> {
         match self {
-            Self::Inside(desk) => {
-                desk.report(report);
+            Self::InProcess(versions) => {
+                versions.report(report);
                 Ok(())
             }
-            Self::Beside(remote) => remote.instruct(&Instruction::Report { report: Box::new(report) }).await,
+            Self::Remote(remote) => remote.instruct(&Instruction::Report { report: Box::new(report) }).await,
         }
     }
 
     /// Waits for a manual switch or rollback. Never completes for a sidecar, which sees overrides on its next poll.
-    pub(crate) async fn rung(&self) {
+    pub(crate) async fn wait_for_override(&self) {
         match self {
-            Self::Inside(desk) => desk.rung().await,
-            Self::Beside(_) => std::future::pending().await,
+            Self::InProcess(versions) => versions.wait_for_override().await,
+            Self::Remote(_) => std::future::pending().await,
         }
     }
 }

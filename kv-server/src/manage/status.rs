@@ -192,10 +192,10 @@ impl Counters {
 impl Announcement {
     /// Returns whether this announcement was recreated after `known` was lost, in which case their epochs are not
     /// comparable.
-    pub(crate) fn is_anew(&self, known: &Self) -> bool {
+    pub(crate) fn is_recreated(&self, known: &Self) -> bool {
         // An announcement written by an older release has no lineage and gains one on its next update.
-        let goes_on = known.lineage.is_none() && self.epoch > known.epoch;
-        known.epoch > 0 && self.lineage.is_some() && self.lineage != known.lineage && !goes_on
+        let is_continuation = known.lineage.is_none() && self.epoch > known.epoch;
+        known.epoch > 0 && self.lineage.is_some() && self.lineage != known.lineage && !is_continuation
     }
 }
 
@@ -236,18 +236,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_announcement_is_anew_when_it_does_not_go_on_from_the_known_one() {
-        let of = |lineage: Option<&str>, epoch| Announcement {
+    fn detects_a_recreated_announcement() {
+        let announcement = |lineage: Option<&str>, epoch| Announcement {
             epoch,
             lineage: lineage.map(str::to_owned),
             ..Announcement::default()
         };
-        let known = of(Some("a"), 5);
-        assert!(of(Some("b"), 1).is_anew(&known) && of(Some("b"), 9).is_anew(&known));
-        assert!(!of(Some("a"), 6).is_anew(&known) && !of(None, 6).is_anew(&known));
-        assert!(!of(Some("a"), 1).is_anew(&of(None, 0)), "nothing was known");
-        let older = of(None, 5);
-        assert!(!of(Some("a"), 6).is_anew(&older), "its next change names it");
-        assert!(of(Some("a"), 1).is_anew(&older));
+        let known = announcement(Some("a"), 5);
+        assert!(announcement(Some("b"), 1).is_recreated(&known) && announcement(Some("b"), 9).is_recreated(&known));
+        assert!(!announcement(Some("a"), 6).is_recreated(&known) && !announcement(None, 6).is_recreated(&known));
+        assert!(!announcement(Some("a"), 1).is_recreated(&announcement(None, 0)), "nothing was known");
+        let older = announcement(None, 5);
+        assert!(!announcement(Some("a"), 6).is_recreated(&older), "its next change names it");
+        assert!(announcement(Some("a"), 1).is_recreated(&older));
     }
 }

@@ -35,8 +35,8 @@ impl Storage {
     pub(crate) async fn repository(&self) -> Result<Repository, Error> {
         let Inner { url, opened } = &*self.0;
         let open = || async {
-            let again = url.clone();
-            let opening = tokio::task::spawn_blocking(move || Repository::open(&again)).await;
+            let owned_url = url.clone();
+            let opening = tokio::task::spawn_blocking(move || Repository::open(&owned_url)).await;
             opening.map_err(|panic| Error::Panicked { what: panic.to_string() })?.map_err(failed(url))
         };
         opened.get_or_try_init(open).await.cloned()

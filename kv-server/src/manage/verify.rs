@@ -5,65 +5,68 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dataset::{Manifest, VersionId, manifest::ShardEntry, proof, verify};
+use dataset::{Manifest, VersionId, manifest::ShardEntry, verified_marker, verify};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::{desk::read_manifest, disk, error::Error, pace::Pace};
-use crate::catalog::Wanted;
+use super::{disk, error::Error, open_versions::read_manifest, throttle::Throttle};
+use crate::catalog::ShardSelection;
 
 /// Returns the version's shards that this server holds.
-pub(crate) fn wanted<'a>(manifest: &'a Manifest, wanted: &'a Wanted) -> impl Iterator<Item = &'a ShardEntry> {
-    manifest.shards.iter().filter(|shard| wanted.contains(shard.index.into(), shard.slots))
+pub(crate) fn selected_shards<'a>(
+    manifest: &'a Manifest,
+    selection: &'a ShardSelection,
+) -> impl Iterator<Item = &'a ShardEntry> {
+    manifest.shards.iter().filter(|shard| selection.contains(shard.index.into(), shard.slots))
 }
 
 /// Verifies every file and record in a version's directory, and tries to record the success on disk.
-pub(crate) async fn whole(
-    folder: PathBuf,
+pub(crate) async fn files_and_records(
+    dir: PathBuf,
     version: VersionId,
-    wanted: Wanted,
+    selection: ShardSelection,
     cancel: CancellationToken,
-    pace: Pace,
+    throttle: Throttle,
 ) -> Result<(), Error> {
-    let check = |folder: &Path, manifest: &Manifest, shard: &ShardEntry, watch: verify::Watch<'_>| {
-        verify::shard(folder, manifest, shard, watch)
+    let check = |dir: &Path, manifest: &Manifest, shard: &ShardEntry, watch: verify::OnProgress<'_>| {
+        verify::shard(dir, manifest, shard, watch)
     };
-    in_background(folder, version, wanted, cancel, pace, check).await
+    in_background(dir, version, selection, cancel, throttle, check).await
 }
 
 /// Like `whole`, but verifies only the records. Use it for files whose checksums were checked during the download.
 pub(crate) async fn records(
-    folder: PathBuf,
+    dir: PathBuf,
     version: VersionId,
-    wanted: Wanted,
+    selection: ShardSelection,
     cancel: CancellationToken,
-    pace: Pace,
+    throttle: Throttle,
 ) -> Result<(), Error> {
-    let check = |folder: &Path, manifest: &Manifest, shard: &ShardEntry, watch: verify::Watch<'_>| {
-        verify::content(folder, &manifest.key_prefix, shard, watch)
+    let check = |dir: &Path, manifest: &Manifest, shard: &ShardEntry, watch: verify::OnProgress<'_>| {
+        verify::content(dir, &manifest.key_prefix, shard, watch)
     };
-    in_background(folder, version, wanted, cancel, pace, check).await
+    in_background(dir, version, selection, cancel, throttle, check).await
 }
 
-type Check = fn(&Path, &Manifest, &ShardEntry, verify::Watch<'_>) -> Result<(), verify::Error>;
+type Check = fn(&Path, &Manifest, &ShardEntry, verify::OnProgress<'_>) -> Result<(), verify::Error>;
 
 async fn in_background(
-    folder: PathBuf,
+    dir: PathBuf,
     version: VersionId,
-    held: Wanted,
+    selection: ShardSelection,
     cancel: CancellationToken,
-    pace: Pace,
+    throttle: Throttle,
     check: Check,
 ) -> Result<(), Error> {
-    let paced = pace.clone();
-    let checking = pace.run("kv-verify", move || {
-        let manifest = read_manifest(&folder, version).map_err(|what| Error::LocalManifest { version, what })?;
-        let mut watch = |bytes| paced.after(bytes, || cancel.is_cancelled());
-        for shard in wanted(&manifest, &held) {
-            let checked = check(&folder.join(shard.folder()), &manifest, shard, &mut watch);
-            checked.map_err(|source| Error::Verify { version, folder: folder.clone(), source: Box::new(source) })?;
+    let task_throttle = throttle.clone();
+    let checking = throttle.run("kv-verify", move || {
+        let manifest = read_manifest(&dir, version).map_err(|what| Error::LocalManifest { version, what })?;
+        let mut watch = |bytes| task_throttle.wait_after(bytes, || cancel.is_cancelled());
+        for shard in selected_shards(&manifest, &selection) {
+            let checked = check(&dir.join(shard.dir_name()), &manifest, shard, &mut watch);
+            checked.map_err(|source| Error::Verify { version, folder: dir.clone(), source: Box::new(source) })?;
         }
-        if let Err(error) = proof::record(&folder, &manifest, wanted(&manifest, &held)) {
+        if let Err(error) = verified_marker::record(&dir, &manifest, selected_shards(&manifest, &selection)) {
             warn!(%version, %error, "what was verified could not be noted; a restart will verify it again");
         }
         Ok(())
@@ -72,17 +75,17 @@ async fn in_background(
 }
 
 /// Returns whether the files are unchanged since verification. Returns `false` if they cannot be read.
-pub(crate) fn is_verified(folder: &Path, version: VersionId, held: &Wanted) -> bool {
-    let Ok(manifest) = read_manifest(folder, version) else { return false };
-    proof::holds(folder, &manifest, wanted(&manifest, held)).unwrap_or(false)
+pub(crate) fn is_verified(dir: &Path, version: VersionId, selection: &ShardSelection) -> bool {
+    let Ok(manifest) = read_manifest(dir, version) else { return false };
+    verified_marker::is_current(dir, &manifest, selected_shards(&manifest, selection)).unwrap_or(false)
 }
 
 /// Deletes the verification record, so that the version is verified again before it is next opened.
-pub(crate) fn forget(folder: &Path) -> Result<(), Error> {
-    let note = folder.join(proof::FILE);
-    match fs::remove_file(&note) {
+pub(crate) fn remove_marker(dir: &Path) -> Result<(), Error> {
+    let marker = dir.join(verified_marker::FILE);
+    match fs::remove_file(&marker) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
-            Err(disk::Error::Io { what: "delete", path: note, source }.into())
+            Err(disk::Error::Io { what: "delete", path: marker, source }.into())
         }
         _ => Ok(()),
     }

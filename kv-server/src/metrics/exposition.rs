@@ -9,7 +9,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use super::{Closed, Metrics};
+use super::{CloseReason, Metrics};
 use crate::shared::Shared;
 
 /// Registers the request and connection metrics with `registry`.
@@ -50,7 +50,7 @@ impl Collector for Exposition {
         let name = "dragnet_kv_closed_connections";
         let mut family =
             encoder.encode_descriptor(name, "Connections closed by the server", None, MetricType::Counter)?;
-        for reason in Closed::ALL {
+        for reason in CloseReason::ALL {
             let labels = [("reason", reason.as_str())];
             ConstCounter::new(totals.closed[reason as usize]).encode(family.encode_family(&labels)?)?;
         }

@@ -29,8 +29,8 @@ impl Histogram {
     }
 
     pub fn add(&self, other: &Self) {
-        for (bucket, more) in self.buckets.iter().zip(&other.buckets) {
-            bucket.add(more.value());
+        for (bucket, extra) in self.buckets.iter().zip(&other.buckets) {
+            bucket.add(extra.value());
         }
         self.nanos.add(other.nanos.value());
     }
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_duration_is_counted_below_its_bound() {
+    fn durations_fall_below_their_bucket_bound() {
         for (nanos, bound) in [(0, 1024e-9), (1023, 1024e-9), (1024, 2048e-9), (1_000_000, 1.048_576e-3)] {
             let histogram = Histogram::default();
             histogram.record(nanos, 3);
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_too_long_to_be_counted() {
+    fn last_bucket_is_unbounded() {
         let histogram = Histogram::default();
         histogram.record(u64::MAX, 1);
         assert_eq!(histogram.buckets()[BUCKETS - 1], (f64::INFINITY, 1));

@@ -25,7 +25,7 @@ const STOP: Token = Token(1);
 /// Listen backlog, sized for a burst of reconnecting clients.
 const BACKLOG: i32 = 1024;
 /// Delay before retrying a failed accept, such as when the process is out of file descriptors.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// TCP keepalive time, as in Redis. Dead peers are detected within about 10 minutes.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 const TOO_MANY: &[u8] = b"-ERR max number of clients reached\r\n";
@@ -89,7 +89,7 @@ impl Acceptor {
                 match self.listener.accept() {
                     Ok((stream, peer)) => {
                         stats.connections.add(1);
-                        self.deal(stream, peer, shared, stats, &loops[next % loops.len()])?;
+                        self.dispatch(stream, peer, shared, stats, &loops[next % loops.len()])?;
                         next = next.wrapping_add(1);
                     }
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
@@ -97,7 +97,7 @@ impl Acceptor {
                     Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                     Err(error) => {
                         shared.events.accept_failed(&error);
-                        pause = Some(PAUSE); // polling is edge-triggered, so queued connections raise no new event
+                        pause = Some(ACCEPT_RETRY_DELAY); // polling is edge-triggered, so queued connections raise no new event
                         break;
                     }
                 }
@@ -105,7 +105,7 @@ impl Acceptor {
         }
     }
 
-    fn deal(
+    fn dispatch(
         &self,
         mut stream: TcpStream,
         peer: SocketAddr,
@@ -113,11 +113,11 @@ impl Acceptor {
         stats: &Stats,
         to: &Mailbox,
     ) -> io::Result<()> {
-        let most = u64::try_from(shared.settings.max_connections).unwrap_or(u64::MAX);
-        if shared.metrics.open.load(Ordering::Relaxed) >= most {
+        let max = u64::try_from(shared.settings.max_connections).unwrap_or(u64::MAX);
+        if shared.metrics.open.load(Ordering::Relaxed) >= max {
             stats.rejected.add(1);
             shared.events.too_many_connections(peer);
-            if !shared.door.speaks_tls() {
+            if !shared.client_auth.has_tls() {
                 let _ = stream.write(TOO_MANY); // best effort; the send buffer is empty, so this does not block
             }
             return Ok(());
@@ -127,17 +127,17 @@ impl Acceptor {
         // These fail only if the peer has disconnected, which the event loop detects.
         let _ = socket.set_tcp_nodelay(true);
         let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE / 3));
-        let local = as_written(local.unwrap_or(self.address));
-        if let Some(Err(rejected)) = shared.door.accounts().map(|accounts| accounts.authenticate(peer, local)) {
+        let local = canonical(local.unwrap_or(self.address));
+        if let Some(Err(rejected)) = shared.client_auth.accounts().map(|accounts| accounts.authenticate(peer, local)) {
             stats.rejected.add(1);
             tracing::debug!(%peer, %rejected, "connection rejected");
-            if !shared.door.speaks_tls() {
+            if !shared.client_auth.has_tls() {
                 // Redis in protected mode uses the same error code. The send buffer is empty, so this does not block.
                 let _ = stream.write(format!("-DENIED {rejected}\r\n").as_bytes());
             }
             return Ok(());
         }
-        let client = shared.clients.connect(as_written(peer), local, stream.as_raw_fd());
+        let client = shared.clients.connect(canonical(peer), local, stream.as_raw_fd());
         shared.metrics.open.fetch_add(1, Ordering::Relaxed);
         to.send(Message::Connected { stream, client })
     }
@@ -153,7 +153,7 @@ fn listen(address: SocketAddr) -> io::Result<std::net::TcpListener> {
 }
 
 /// Converts an IPv4-mapped address from a dual-stack socket, such as `::ffff:10.0.0.1`, to plain IPv4.
-fn as_written(address: SocketAddr) -> SocketAddr {
+fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
@@ -162,9 +162,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_those_that_people_know() {
-        let written = |address: &str| as_written(address.parse().unwrap()).to_string();
-        assert_eq!(written("[::ffff:10.0.0.1]:6379"), "10.0.0.1:6379");
-        assert_eq!(written("[fd00::1]:6379"), "[fd00::1]:6379");
+    fn ipv4_mapped_addresses_become_ipv4() {
+        let canonicalize = |address: &str| canonical(address.parse().unwrap()).to_string();
+        assert_eq!(canonicalize("[::ffff:10.0.0.1]:6379"), "10.0.0.1:6379");
+        assert_eq!(canonicalize("[fd00::1]:6379"), "[fd00::1]:6379");
     }
 }

@@ -14,7 +14,7 @@ use super::{
 use crate::command::Session;
 
 /// The state needed to execute requests, without the socket. It moves to the read pool and back.
-pub(super) struct Dialogue {
+pub(super) struct ConnectionState {
     pub(super) session: Session,
     pub(super) decoder: Decoder,
     /// Received bytes that have not been executed. Empty if the connection is idle.
@@ -26,63 +26,63 @@ pub(super) struct Connection {
     /// `None` for a plaintext connection.
     pub(super) tls: Option<Box<Tls>>,
     /// `None` while the read pool has it.
-    pub(super) dialogue: Option<Box<Dialogue>>,
+    pub(super) state: Option<Box<ConnectionState>>,
     /// Memory in bytes that moved to the read pool with `dialogue`.
-    pub(super) lent: usize,
+    pub(super) pool_bytes: usize,
     pub(super) output: Pending,
     /// Whether the socket may be readable. Set by an event and cleared when a read drains it.
     pub(super) readable: bool,
     /// Whether the peer has closed its side, possibly together with its last bytes.
-    pub(super) ended: bool,
+    pub(super) peer_closed: bool,
     /// Whether `input` may contain a complete request.
-    pub(super) more: bool,
+    pub(super) has_input: bool,
     /// Whether to close the connection after its output is sent.
     pub(super) closing: bool,
     /// Whether the connection is in the event loop's ready list.
-    pub(super) listed: bool,
+    pub(super) queued: bool,
     /// Whether to send a tracking invalidation when the read pool returns `dialogue`.
     pub(super) must_invalidate: bool,
     /// Time at which the connection last executed a request, started one, or was idle. The idle and request timeouts
     /// count from here.
-    pub(super) progressed: Instant,
+    pub(super) last_request_progress: Instant,
     /// Time at which output last made progress.
-    pub(super) moved: Instant,
+    pub(super) last_output_progress: Instant,
 }
 
 impl Connection {
     pub(super) fn new(stream: TcpStream, tls: Option<ServerConnection>, session: Session, now: Instant) -> Self {
-        let dialogue = Box::new(Dialogue { session, decoder: Decoder::default(), input: Vec::new() });
+        let state = Box::new(ConnectionState { session, decoder: Decoder::default(), input: Vec::new() });
         Self {
             stream,
             tls: tls.map(|tls| Box::new(Tls::new(tls))),
-            dialogue: Some(dialogue),
-            lent: 0,
+            state: Some(state),
+            pool_bytes: 0,
             output: Pending::default(),
             readable: true, // data may have arrived before registration
-            ended: false,
-            more: false,
+            peer_closed: false,
+            has_input: false,
             closing: false,
-            listed: false,
+            queued: false,
             must_invalidate: false,
-            progressed: now,
-            moved: now,
+            last_request_progress: now,
+            last_output_progress: now,
         }
     }
 
     /// Returns whether the connection is idle, with no partial request or unsent reply.
-    pub(super) fn rests(&self) -> bool {
-        self.is_sent() && self.dialogue.as_ref().is_some_and(|dialogue| dialogue.input.is_empty())
+    pub(super) fn is_idle(&self) -> bool {
+        self.is_flushed() && self.state.as_ref().is_some_and(|state| state.input.is_empty())
     }
 
     /// Returns whether all output has been sent.
-    pub(super) fn is_sent(&self) -> bool {
-        self.output.is_empty() && self.tls.as_ref().is_none_or(|tls| tls.is_sent())
+    pub(super) fn is_flushed(&self) -> bool {
+        self.output.is_empty() && self.tls.as_ref().is_none_or(|tls| tls.is_flushed())
     }
 
     /// Returns whether the TLS handshake and authentication, where required, are complete. Until then, the stall
     /// timeout applies.
-    pub(super) fn has_entered(&self) -> bool {
-        self.dialogue.as_ref().is_some_and(|dialogue| dialogue.session.authenticated)
+    pub(super) fn is_established(&self) -> bool {
+        self.state.as_ref().is_some_and(|state| state.session.authenticated)
             && self.tls.as_ref().is_none_or(|tls| !tls.is_handshaking())
     }
 
@@ -96,8 +96,8 @@ impl Connection {
 
     /// Returns the heap memory held, in bytes.
     pub(super) fn memory(&self) -> usize {
-        let of =
-            |dialogue: &Dialogue| dialogue.input.capacity() + dialogue.decoder.memory() + dialogue.session.memory();
-        self.output.len() + self.dialogue.as_deref().map_or(0, of)
+        let state_bytes =
+            |state: &ConnectionState| state.input.capacity() + state.decoder.memory() + state.session.memory();
+        self.output.len() + self.state.as_deref().map_or(0, state_bytes)
     }
 }

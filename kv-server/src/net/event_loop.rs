@@ -13,29 +13,29 @@ use tokio::time::Instant;
 use super::{
     Mailbox, Message, Pool,
     buffers::{Sent, recycle},
-    connection::{Connection, Dialogue},
-    pool::{Answer, Job},
+    connection::{Connection, ConnectionState},
+    pool::{Job, JobResult},
 };
 use crate::{
     clients::Client,
-    command::{Executor, Outcome, Patience, Session, Stop},
-    metrics::Closed,
+    command::{Executor, Lane, Outcome, Session, Stop},
+    metrics::CloseReason,
     shared::Shared,
 };
 
 const WAKER: Token = Token(usize::MAX);
 /// Maximum number of events per poll.
-const EVENTS: usize = 256;
+const MAX_EVENTS: usize = 256;
 /// Maximum bytes read from one socket per turn. Enough for about 1,000 pipelined GETs.
 const READ_BUFFER: usize = 64 * 1024;
 /// Maximum capacity of the reply buffer that is kept for reuse.
-const KEEP_OUTPUT: usize = 1 << 20;
+const MAX_RETAINED_OUTPUT: usize = 1 << 20;
 /// Size above which a request or reply triggers an immediate check of the memory budget.
-const LARGE: usize = 1 << 20;
+const LARGE_BYTES: usize = 1 << 20;
 /// Interval between timeout checks.
 const TICK: Duration = Duration::from_secs(1);
 /// Maximum buffered input of an unauthenticated client, as in Redis.
-const UNAUTHENTICATED_QUERY: usize = 1 << 20;
+const MAX_UNAUTHENTICATED_INPUT: usize = 1 << 20;
 
 pub struct EventLoop {
     poll: Poll,
@@ -45,7 +45,7 @@ pub struct EventLoop {
     executor: Executor,
     connections: Slab<Connection>,
     /// Total memory in bytes of this loop's connections that are in the read pool.
-    lent: usize,
+    pool_bytes: usize,
     /// Connections that have work to do.
     ready: Vec<usize>,
     read_buffer: Box<[u8]>,
@@ -53,7 +53,7 @@ pub struct EventLoop {
     /// The catalog generation for which tracking invalidations were last sent.
     generation: u64,
     /// Start time of the current iteration. Batch latency counts from here.
-    woken: Instant,
+    woke_at: Instant,
     /// The latest clock reading. It marks both the end of one batch and the start of the next.
     now: Instant,
     next_tick: Instant,
@@ -62,18 +62,18 @@ pub struct EventLoop {
 
 /// Whether a connection stays open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
-    Stays,
+enum Disposition {
+    Keep,
     /// The peer disconnected or asked to.
-    Ends,
-    Closed(Closed),
+    Disconnect,
+    Closed(CloseReason),
 }
 
 impl EventLoop {
     pub fn new(shared: Arc<Shared>, pool: Arc<Pool>) -> io::Result<Self> {
         let poll = Poll::new()?;
         let mailbox = Arc::new(Mailbox::new(Waker::new(poll.registry(), WAKER)?));
-        let mut executor = Executor::new(shared.clone(), shared.metrics.block());
+        let mut executor = Executor::new(shared.clone(), shared.metrics.register_thread());
         let (generation, now) = (executor.refresh(), Instant::now());
         Ok(Self {
             poll,
@@ -82,12 +82,12 @@ impl EventLoop {
             pool,
             executor,
             connections: Slab::new(),
-            lent: 0,
+            pool_bytes: 0,
             ready: Vec::new(),
             read_buffer: vec![0; READ_BUFFER].into_boxed_slice(),
             output: Vec::new(),
             generation,
-            woken: now,
+            woke_at: now,
             now,
             next_tick: now + TICK,
             deadline: None,
@@ -100,7 +100,7 @@ impl EventLoop {
 
     /// Serves connections until draining completes. Fails only if polling fails.
     pub fn run(mut self) -> io::Result<()> {
-        let mut events = Events::with_capacity(EVENTS);
+        let mut events = Events::with_capacity(MAX_EVENTS);
         let mut messages = Vec::new();
         loop {
             let timeout =
@@ -110,13 +110,13 @@ impl EventLoop {
                 other => other?,
             }
             self.now = Instant::now();
-            self.woken = self.now;
+            self.woke_at = self.now;
             // Take messages before checking for a switch, because the read pool may have replied from a newer version.
             self.mailbox.take(&mut messages);
-            self.look_for_switch();
+            self.check_for_switch();
             for event in &events {
                 if event.token() != WAKER {
-                    self.note(event);
+                    self.on_event(event);
                 }
             }
             for message in messages.drain(..) {
@@ -134,7 +134,7 @@ impl EventLoop {
         }
     }
 
-    fn look_for_switch(&mut self) {
+    fn check_for_switch(&mut self) {
         let generation = self.executor.refresh();
         if generation == self.generation {
             return;
@@ -143,13 +143,13 @@ impl EventLoop {
         let tokens: Vec<_> = self.connections.iter().map(|(token, _)| token).collect();
         for token in tokens {
             let connection = &mut self.connections[token];
-            match &connection.dialogue {
-                Some(dialogue) => {
+            match &connection.state {
+                Some(state) => {
                     let mut message = Vec::new();
-                    dialogue.session.invalidate_all(&mut message);
+                    state.session.invalidate_all(&mut message);
                     connection.output.push(&message);
                     if !message.is_empty() {
-                        self.list(token);
+                        self.enqueue(token);
                     }
                 }
                 None => connection.must_invalidate = true,
@@ -157,18 +157,18 @@ impl EventLoop {
         }
     }
 
-    fn note(&mut self, event: &mio::event::Event) {
+    fn on_event(&mut self, event: &mio::event::Event) {
         let token = event.token().0;
         // The connection may have been closed earlier in this iteration.
         let Some(connection) = self.connections.get_mut(token) else { return };
         connection.readable |= event.is_readable() || event.is_read_closed() || event.is_error();
-        connection.ended |= event.is_read_closed() || event.is_error();
-        self.list(token);
+        connection.peer_closed |= event.is_read_closed() || event.is_error();
+        self.enqueue(token);
     }
 
-    fn list(&mut self, token: usize) {
+    fn enqueue(&mut self, token: usize) {
         let connection = &mut self.connections[token];
-        if !std::mem::replace(&mut connection.listed, true) {
+        if !std::mem::replace(&mut connection.queued, true) {
             self.ready.push(token);
         }
     }
@@ -176,14 +176,14 @@ impl EventLoop {
     fn receive(&mut self, message: Message) {
         match message {
             Message::Connected { stream, client } => self.connect(stream, client),
-            Message::Answered(answer) => self.take_back(answer),
+            Message::JobFinished(result) => self.on_job_finished(result),
             Message::Drain { deadline } => {
                 self.deadline = Some(deadline);
                 let tokens: Vec<_> = self.connections.iter().map(|(token, _)| token).collect();
                 for token in tokens {
                     // Requests sent before the drain started still get replies.
                     self.connections[token].readable = true;
-                    self.list(token);
+                    self.enqueue(token);
                 }
             }
         }
@@ -194,145 +194,148 @@ impl EventLoop {
         let token = entry.key();
         let interest = Interest::READABLE | Interest::WRITABLE;
         let is_registered = self.poll.registry().register(&mut stream, Token(token), interest).is_ok();
-        let (true, Ok(tls)) = (is_registered, self.shared.door.accept().transpose()) else {
+        let (true, Ok(tls)) = (is_registered, self.shared.client_auth.accept().transpose()) else {
             self.shared.clients.disconnect(&client);
             self.shared.metrics.open.fetch_sub(1, Ordering::Relaxed);
             return;
         };
         let local = client.local;
-        let session = Session::new(client, local, self.shared.door.without_password());
+        let session = Session::new(client, local, self.shared.client_auth.anonymous_login());
         entry.insert(Connection::new(stream, tls, session, self.now));
-        self.list(token);
+        self.enqueue(token);
     }
 
     /// Takes a connection back from the read pool, with its replies.
-    fn take_back(&mut self, answer: Answer) {
-        let Answer { token, dialogue, output, stop } = answer;
-        let is_large = output.len() > LARGE;
+    fn on_job_finished(&mut self, result: JobResult) {
+        let JobResult { token, state, output, stop } = result;
+        let is_large = output.len() > LARGE_BYTES;
         let connection = &mut self.connections[token];
-        self.lent -= std::mem::take(&mut connection.lent);
-        connection.output.take_over(output);
+        self.pool_bytes -= std::mem::take(&mut connection.pool_bytes);
+        connection.output.push_owned(output);
         if std::mem::take(&mut connection.must_invalidate) {
             let mut message = Vec::new();
-            dialogue.session.invalidate_all(&mut message);
+            state.session.invalidate_all(&mut message);
             connection.output.push(&message);
         }
-        connection.dialogue = Some(dialogue);
+        connection.state = Some(state);
         // only authenticated clients reach the pool, even if they have since been logged out
-        connection.progressed = self.now;
-        match self.after(token, stop) {
-            Fate::Stays => self.list(token),
-            fate => self.close(token, fate),
+        connection.last_request_progress = self.now;
+        match self.handle_stop(token, stop) {
+            Disposition::Keep => self.enqueue(token),
+            disposition => self.close(token, disposition),
         }
         if is_large {
-            self.relieve(); // many large replies can arrive between ticks
+            self.enforce_memory_budget(); // many large replies can arrive between ticks
         }
     }
 
     fn serve(&mut self, token: usize) {
         let Some(connection) = self.connections.get_mut(token) else { return };
-        connection.listed = false;
-        if connection.dialogue.is_none() {
+        connection.queued = false;
+        if connection.state.is_none() {
             return; // the read pool will return it
         }
         match self.try_to_serve(token) {
-            Ok(Fate::Stays) => {}
-            Ok(fate) => self.close(token, fate),
-            Err(_peer_is_gone) => self.close(token, Fate::Ends),
+            Ok(Disposition::Keep) => {}
+            Ok(disposition) => self.close(token, disposition),
+            Err(_peer_is_gone) => self.close(token, Disposition::Disconnect),
         }
     }
 
     /// Runs one turn: sends pending output, reads once, executes the requests and writes the replies. Fails on socket
     /// errors.
-    fn try_to_serve(&mut self, token: usize) -> io::Result<Fate> {
+    fn try_to_serve(&mut self, token: usize) -> io::Result<Disposition> {
         let connection = &mut self.connections[token];
-        if !connection.is_sent() {
+        if !connection.is_flushed() {
             let (sent, bytes) = connection.send()?;
             self.executor.stats().bytes_out.add(bytes as u64);
             if bytes > 0 {
-                connection.moved = self.now;
+                connection.last_output_progress = self.now;
             }
             match sent {
                 Sent::All => {}
-                Sent::Enough => {
-                    self.list(token);
-                    return Ok(Fate::Stays);
+                Sent::TurnLimit => {
+                    self.enqueue(token);
+                    return Ok(Disposition::Keep);
                 }
-                Sent::Blocked => return Ok(Fate::Stays), // backpressure: stop reading until the client reads
+                Sent::Blocked => return Ok(Disposition::Keep), // backpressure: stop reading until the client reads
             }
         }
         if connection.closing {
-            return Ok(Fate::Ends);
+            return Ok(Disposition::Disconnect);
         }
         let started = self.now;
-        let arrived = match (connection.more, connection.readable) {
-            (true, _) => Arrived::Bytes(0), // buffered input remains
+        let arrived = match (connection.has_input, connection.readable) {
+            (true, _) => ReadResult::Bytes(0), // buffered input remains
             (false, true) => read(connection, &mut self.read_buffer)?,
-            (false, false) => Arrived::Nothing,
+            (false, false) => ReadResult::Nothing,
         };
         let count = match arrived {
-            Arrived::Nothing => return Ok(self.at_rest(token)),
-            Arrived::End => return Ok(Fate::Ends),
-            Arrived::Bytes(count) => count,
+            ReadResult::Nothing => return Ok(self.on_idle(token)),
+            ReadResult::End => return Ok(Disposition::Disconnect),
+            ReadResult::Bytes(count) => count,
         };
         self.executor.stats().bytes_in.add(count as u64);
-        let dialogue = connection.dialogue.as_mut().expect("looked at before the turn");
-        let (begins, was_authenticated) = (dialogue.input.is_empty(), dialogue.session.authenticated);
-        let outcome = run(&mut self.executor, dialogue, &self.read_buffer[..count], &mut self.output);
+        let state = connection.state.as_mut().expect("looked at before the turn");
+        let (starts_request, was_authenticated) = (state.input.is_empty(), state.session.authenticated);
+        let outcome = run(&mut self.executor, state, &self.read_buffer[..count], &mut self.output);
         if !self.output.is_empty() {
             let sent = write(connection, &self.output);
             // even after an error, because the next connection reuses this buffer
-            recycle(&mut self.output, KEEP_OUTPUT);
+            recycle(&mut self.output, MAX_RETAINED_OUTPUT);
             self.executor.stats().bytes_out.add(sent? as u64);
         }
         self.now = Instant::now();
-        let Some(dialogue) = &connection.dialogue else { return Ok(Fate::Stays) };
-        self.executor.end_batch(&dialogue.session, self.woken, started, self.now);
-        connection.moved = self.now;
+        let Some(state) = &connection.state else { return Ok(Disposition::Keep) };
+        self.executor.end_batch(&state.session, self.woke_at, started, self.now);
+        connection.last_output_progress = self.now;
         // A request's timeout counts from its first byte, not from the preceding idle time. After `RESET`, the time to
         // authenticate counts from that command.
-        if (begins || outcome.consumed > 0) && (was_authenticated || dialogue.session.authenticated) {
-            connection.progressed = self.now;
+        if (starts_request || outcome.consumed > 0) && (was_authenticated || state.session.authenticated) {
+            connection.last_request_progress = self.now;
         }
-        Ok(match self.after(token, outcome.stop) {
-            Fate::Stays => self.go_on(token),
-            fate => fate,
+        Ok(match self.handle_stop(token, outcome.stop) {
+            Disposition::Keep => self.reschedule(token),
+            disposition => disposition,
         })
     }
 
     /// Handles the reason that execution stopped.
-    fn after(&mut self, token: usize, stop: Stop) -> Fate {
+    fn handle_stop(&mut self, token: usize, stop: Stop) -> Disposition {
         let connection = &mut self.connections[token];
-        connection.more = false;
-        let peer = || connection.dialogue.as_ref().map(|dialogue| dialogue.session.client.address);
+        connection.has_input = false;
+        let peer = || connection.state.as_ref().map(|state| state.session.client.address);
         match stop {
             Stop::NeedsInput => {
-                let Some(dialogue) = &mut connection.dialogue else { return Fate::Stays };
-                let limit = match dialogue.session.authenticated {
+                let Some(state) = &mut connection.state else { return Disposition::Keep };
+                let limit = match state.session.authenticated {
                     true => self.shared.settings.query_limit,
-                    false => UNAUTHENTICATED_QUERY,
+                    false => MAX_UNAUTHENTICATED_INPUT,
                 };
-                if dialogue.input.len() > limit {
-                    return Fate::Closed(Closed::Query);
+                if state.input.len() > limit {
+                    return Disposition::Closed(CloseReason::Query);
                 }
-                if dialogue.input.is_empty() && dialogue.decoder.memory() > READ_BUFFER {
-                    dialogue.decoder.reset();
+                if state.input.is_empty() && state.decoder.memory() > READ_BUFFER {
+                    state.decoder.reset();
                 }
             }
-            Stop::Full => connection.more = true,
-            Stop::NeedsDisk | Stop::NeedsWalk => {
-                let lent = connection.memory();
-                if lent > LARGE && self.lent > 0 && self.lent + lent > self.shared.settings.memory_of_a_thread() {
-                    return Fate::Closed(Closed::Memory);
+            Stop::OutputFull => connection.has_input = true,
+            Stop::NeedsDisk | Stop::NeedsScan => {
+                let pool_bytes = connection.memory();
+                if pool_bytes > LARGE_BYTES
+                    && self.pool_bytes > 0
+                    && self.pool_bytes + pool_bytes > self.shared.settings.memory_per_event_loop()
+                {
+                    return Disposition::Closed(CloseReason::Memory);
                 }
-                self.lent += lent;
-                connection.lent = lent;
+                self.pool_bytes += pool_bytes;
+                connection.pool_bytes = pool_bytes;
                 self.executor.stats().waits.add(1);
                 self.shared.metrics.waiting.fetch_add(1, Ordering::Relaxed);
-                let needs = if matches!(stop, Stop::NeedsWalk) { Patience::Walks } else { Patience::Reads };
-                if let Some(dialogue) = connection.dialogue.take() {
-                    let (output, heard, home) = (Vec::new(), self.woken, self.mailbox.clone());
-                    self.pool.submit(Job { token, dialogue, output, heard, home }, needs);
+                let lane = if matches!(stop, Stop::NeedsScan) { Lane::ScanPool } else { Lane::ReadPool };
+                if let Some(state) = connection.state.take() {
+                    let (output, received_at, mailbox) = (Vec::new(), self.woke_at, self.mailbox.clone());
+                    self.pool.submit(Job { token, state, output, received_at, mailbox }, lane);
                 }
             }
             Stop::Close => connection.closing = true,
@@ -340,46 +343,46 @@ impl EventLoop {
                 if let Some(peer) = peer() {
                     self.shared.events.malformed(peer, error);
                 }
-                self.executor.stats().closed(Closed::Malformed);
+                self.executor.stats().closed(CloseReason::Malformed);
                 connection.closing = true;
             }
-            Stop::TooMuchOutput => {
+            Stop::OutputLimit => {
                 if let Some(peer) = peer() {
-                    self.shared.events.closed(peer, Closed::Output);
+                    self.shared.events.closed(peer, CloseReason::Output);
                 }
-                self.executor.stats().closed(Closed::Output);
+                self.executor.stats().closed(CloseReason::Output);
                 connection.closing = true;
             }
         }
-        Fate::Stays
+        Disposition::Keep
     }
 
     /// Schedules the connection for the next iteration if it has more work.
-    fn go_on(&mut self, token: usize) -> Fate {
+    fn reschedule(&mut self, token: usize) -> Disposition {
         let connection = &mut self.connections[token];
-        if connection.closing && connection.is_sent() {
-            return Fate::Ends;
+        if connection.closing && connection.is_flushed() {
+            return Disposition::Disconnect;
         }
-        if connection.is_sent() && connection.dialogue.is_some() && (connection.more || connection.readable) {
-            self.list(token);
-            return Fate::Stays;
+        if connection.is_flushed() && connection.state.is_some() && (connection.has_input || connection.readable) {
+            self.enqueue(token);
+            return Disposition::Keep;
         }
-        self.at_rest(token)
+        self.on_idle(token)
     }
 
     /// Updates an idle connection's timer, or ends it if the server is draining.
-    fn at_rest(&mut self, token: usize) -> Fate {
+    fn on_idle(&mut self, token: usize) -> Disposition {
         let connection = &mut self.connections[token];
-        if connection.rests() {
+        if connection.is_idle() {
             // Do not extend the deadline of a client that has not authenticated, whatever else it sends.
-            if connection.has_entered() {
-                connection.progressed = self.now;
+            if connection.is_established() {
+                connection.last_request_progress = self.now;
             }
             if self.deadline.is_some() {
-                return Fate::Ends;
+                return Disposition::Disconnect;
             }
         }
-        Fate::Stays
+        Disposition::Keep
     }
 
     fn tick(&mut self) {
@@ -388,45 +391,53 @@ impl EventLoop {
         if self.deadline.is_some_and(|deadline| self.now >= deadline) {
             // This includes connections in the read pool. Their replies are dropped, because the loop exits.
             let tokens: Vec<_> = self.connections.iter().map(|(token, _)| token).collect();
-            tokens.into_iter().for_each(|token| self.close(token, Fate::Ends));
+            tokens.into_iter().for_each(|token| self.close(token, Disposition::Disconnect));
             return;
         }
         let (idle, stall) = (self.shared.settings.idle_timeout, self.shared.settings.stall_timeout);
-        let mut late = Vec::new();
+        let mut expired = Vec::new();
         for (token, connection) in &self.connections {
-            let Some(dialogue) = &connection.dialogue else { continue };
+            let Some(state) = &connection.state else { continue };
             let since = |moment: Instant| self.now.saturating_duration_since(moment);
-            let fate = if !connection.is_sent() {
-                if since(connection.moved) > stall { Fate::Closed(Closed::Stalled) } else { Fate::Stays }
-            } else if !dialogue.input.is_empty() || !connection.has_entered() {
-                if since(connection.progressed) > stall { Fate::Closed(Closed::Stalled) } else { Fate::Stays }
-            } else if idle.is_some_and(|idle| since(connection.progressed) > idle) {
-                Fate::Closed(Closed::Idle)
+            let disposition = if !connection.is_flushed() {
+                if since(connection.last_output_progress) > stall {
+                    Disposition::Closed(CloseReason::Stalled)
+                } else {
+                    Disposition::Keep
+                }
+            } else if !state.input.is_empty() || !connection.is_established() {
+                if since(connection.last_request_progress) > stall {
+                    Disposition::Closed(CloseReason::Stalled)
+                } else {
+                    Disposition::Keep
+                }
+            } else if idle.is_some_and(|idle| since(connection.last_request_progress) > idle) {
+                Disposition::Closed(CloseReason::Idle)
             } else {
-                Fate::Stays
+                Disposition::Keep
             };
-            if fate != Fate::Stays {
-                late.push((token, fate));
+            if disposition != Disposition::Keep {
+                expired.push((token, disposition));
             }
         }
-        for (token, fate) in late {
-            self.close(token, fate);
+        for (token, disposition) in expired {
+            self.close(token, disposition);
         }
-        self.relieve();
+        self.enforce_memory_budget();
     }
 
     /// Closes the connections that use the most memory until the others fit the budget.
     ///
     /// One connection may exceed the budget, because it has its own limits. Connections in the read pool are checked
     /// when they are submitted.
-    fn relieve(&mut self) {
-        let budget = self.shared.settings.memory_of_a_thread();
-        let here = || self.connections.iter().filter(|(_, connection)| connection.dialogue.is_some());
-        let mut memory: usize = here().map(|(_, connection)| connection.memory()).sum();
+    fn enforce_memory_budget(&mut self) {
+        let budget = self.shared.settings.memory_per_event_loop();
+        let local_connections = || self.connections.iter().filter(|(_, connection)| connection.state.is_some());
+        let mut memory: usize = local_connections().map(|(_, connection)| connection.memory()).sum();
         if memory <= budget {
             return;
         }
-        let mut holders: Vec<_> = here().map(|(token, connection)| (connection.memory(), token)).collect();
+        let mut holders: Vec<_> = local_connections().map(|(token, connection)| (connection.memory(), token)).collect();
         holders.sort_unstable();
         while let Some((held, token)) = holders.pop() {
             let rest = memory.saturating_sub(held);
@@ -434,20 +445,20 @@ impl EventLoop {
                 return;
             }
             memory = rest;
-            self.close(token, Fate::Closed(Closed::Memory));
+            self.close(token, Disposition::Closed(CloseReason::Memory));
         }
     }
 
-    fn close(&mut self, token: usize, fate: Fate) {
+    fn close(&mut self, token: usize, disposition: Disposition) {
         let Some(mut connection) = self.connections.try_remove(token) else { return };
         if let Some(tls) = connection.tls.as_mut().filter(|_| connection.output.is_empty()) {
-            tls.say_farewell(&mut connection.stream);
+            tls.send_close_notify(&mut connection.stream);
         }
         let _ = self.poll.registry().deregister(&mut connection.stream); // dropping the socket also deregisters it
         self.shared.metrics.open.fetch_sub(1, Ordering::Relaxed);
-        let Some(dialogue) = connection.dialogue else { return };
-        let client = &dialogue.session.client;
-        if let Fate::Closed(reason) = fate {
+        let Some(state) = connection.state else { return };
+        let client = &state.session.client;
+        if let Disposition::Closed(reason) = disposition {
             self.executor.stats().closed(reason);
             self.shared.events.closed(client.address, reason);
         }
@@ -456,16 +467,16 @@ impl EventLoop {
 }
 
 /// Executes a connection's buffered input followed by `arrived`.
-fn run(executor: &mut Executor, dialogue: &mut Dialogue, arrived: &[u8], output: &mut Vec<u8>) -> Outcome {
-    let Dialogue { session, decoder, input } = dialogue;
+fn run(executor: &mut Executor, state: &mut ConnectionState, arrived: &[u8], output: &mut Vec<u8>) -> Outcome {
+    let ConnectionState { session, decoder, input } = state;
     if input.is_empty() {
         // Common case: execute directly from the read buffer. The requests are usually complete, so nothing is copied.
-        let outcome = executor.run(Patience::None, session, decoder, arrived, output);
+        let outcome = executor.run(Lane::EventLoop, session, decoder, arrived, output);
         input.extend_from_slice(&arrived[outcome.consumed..]);
         return outcome;
     }
     input.extend_from_slice(arrived);
-    let outcome = executor.run(Patience::None, session, decoder, input, output);
+    let outcome = executor.run(Lane::EventLoop, session, decoder, input, output);
     match outcome.consumed == input.len() {
         true => recycle(input, READ_BUFFER),
         false => drop(input.drain(..outcome.consumed)),
@@ -473,36 +484,36 @@ fn run(executor: &mut Executor, dialogue: &mut Dialogue, arrived: &[u8], output:
     outcome
 }
 
-enum Arrived {
+enum ReadResult {
     Nothing,
     Bytes(usize),
     End,
 }
 
 /// Reads once. A short read means that the socket is drained, which saves a second system call.
-fn read(connection: &mut Connection, buffer: &mut [u8]) -> io::Result<Arrived> {
+fn read(connection: &mut Connection, buffer: &mut [u8]) -> io::Result<ReadResult> {
     if let Some(tls) = &mut connection.tls {
         return match tls.read(&mut connection.stream, buffer) {
-            Ok(0) => Ok(Arrived::End),
+            Ok(0) => Ok(ReadResult::End),
             // The TLS buffer or the socket may have more.
-            Ok(bytes) => Ok(Arrived::Bytes(bytes)),
+            Ok(bytes) => Ok(ReadResult::Bytes(bytes)),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 connection.readable = false;
-                Ok(Arrived::Nothing)
+                Ok(ReadResult::Nothing)
             }
             Err(error) => Err(error),
         };
     }
     loop {
         return match connection.stream.read(buffer) {
-            Ok(0) => Ok(Arrived::End),
+            Ok(0) => Ok(ReadResult::End),
             Ok(bytes) => {
-                connection.readable = bytes == buffer.len() || connection.ended;
-                Ok(Arrived::Bytes(bytes))
+                connection.readable = bytes == buffer.len() || connection.peer_closed;
+                Ok(ReadResult::Bytes(bytes))
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 connection.readable = false;
-                Ok(Arrived::Nothing)
+                Ok(ReadResult::Nothing)
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) => Err(error),
@@ -518,13 +529,13 @@ fn write(connection: &mut Connection, bytes: &[u8]) -> io::Result<usize> {
     }
     if connection.tls.is_some() {
         connection.output.push(bytes);
-        let mut went = 0;
+        let mut total = 0;
         loop {
             let (sent, bytes) = connection.send()?;
-            went += bytes;
+            total += bytes;
             // Either everything is sent, or a writable event will follow.
-            if sent != Sent::Enough {
-                return Ok(went);
+            if sent != Sent::TurnLimit {
+                return Ok(total);
             }
         }
     }
@@ -544,9 +555,9 @@ fn write(connection: &mut Connection, bytes: &[u8]) -> io::Result<usize> {
 mod tests {
     use super::*;
     use crate::{
-        catalog::{Catalog, Memory, Wanted},
+        catalog::{Catalog, MemoryBudget, ShardSelection},
+        client_auth::{AuthConfig, Files},
         cluster::Cluster,
-        door::{Door, Files},
         shared::{MutationError, Settings},
     };
 
@@ -568,21 +579,21 @@ mod tests {
             query_limit: 1 << 20,
             client_memory: 1 << 30,
         };
-        let catalog = Arc::new(Catalog::new(Vec::new(), Wanted::All, Memory::new(1 << 20)).unwrap());
+        let catalog = Arc::new(Catalog::new(Vec::new(), ShardSelection::All, MemoryBudget::new(1 << 20)).unwrap());
         let cluster = Arc::new(Cluster::new(None, None));
         let shared = Arc::new(Shared::new(
             settings,
-            Arc::new(Door::new(files).unwrap()),
+            Arc::new(AuthConfig::new(files).unwrap()),
             catalog,
             cluster,
             Box::new(|| serde_json::Value::Null),
         ));
-        let (pool, _work_of_no_thread) = Pool::new(0, &shared);
+        let (pool, _work) = Pool::new(0, &shared);
         EventLoop::new(shared, pool).unwrap()
     }
 
     /// Connects an authenticated client that sends `bytes` after a long idle period.
-    fn hear_after_a_long_rest(event_loop: &mut EventLoop, bytes: &[u8]) -> std::net::TcpStream {
+    fn send_after_long_idle(event_loop: &mut EventLoop, bytes: &[u8]) -> std::net::TcpStream {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let mut peer = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (stream, address) = listener.accept().unwrap();
@@ -593,47 +604,47 @@ mod tests {
         event_loop.connect(TcpStream::from_std(stream), client);
 
         let connection = &mut event_loop.connections[0];
-        connection.dialogue.as_mut().unwrap().session.authenticated = true;
-        connection.progressed -= 2 * STALL;
+        connection.state.as_mut().unwrap().session.authenticated = true;
+        connection.last_request_progress -= 2 * STALL;
         event_loop.serve(0);
         peer
     }
 
     #[track_caller]
-    fn has_all_its_time_and_no_more(mut event_loop: EventLoop) {
-        let begun = event_loop.now;
+    fn assert_full_stall_timeout(mut event_loop: EventLoop) {
+        let start = event_loop.now;
         let mut stays_until = |moment| {
             event_loop.now = moment;
             event_loop.tick();
             !event_loop.connections.is_empty()
         };
-        assert!(stays_until(begun + STALL / 2));
-        assert!(!stays_until(begun + 2 * STALL));
+        assert!(stays_until(start + STALL / 2));
+        assert!(!stays_until(start + 2 * STALL));
     }
 
     #[test]
-    fn a_request_that_begins_after_a_long_rest_has_all_its_time_and_no_more() {
+    fn stall_timeout_starts_at_the_first_byte_of_a_request() {
         let mut event_loop = event_loop(None);
-        let _peer = hear_after_a_long_rest(&mut event_loop, b"PI");
-        has_all_its_time_and_no_more(event_loop);
+        let _peer = send_after_long_idle(&mut event_loop, b"PI");
+        assert_full_stall_timeout(event_loop);
     }
 
     #[test]
-    fn who_gives_up_its_login_after_a_long_rest_has_all_its_time_to_log_in_again_and_no_more() {
+    fn reset_restarts_the_authentication_timeout() {
         let mut event_loop = event_loop(Some("open sesame"));
-        let _peer = hear_after_a_long_rest(&mut event_loop, b"RESET\r\n");
-        has_all_its_time_and_no_more(event_loop);
+        let _peer = send_after_long_idle(&mut event_loop, b"RESET\r\n");
+        assert_full_stall_timeout(event_loop);
     }
 
     #[test]
-    fn who_gives_up_its_login_in_the_read_pool_has_all_its_time_too() {
+    fn logout_in_the_read_pool_restarts_the_authentication_timeout() {
         let mut event_loop = event_loop(Some("open sesame"));
-        let _peer = hear_after_a_long_rest(&mut event_loop, b"PING\r\n");
+        let _peer = send_after_long_idle(&mut event_loop, b"PING\r\n");
         let connection = &mut event_loop.connections[0];
-        connection.progressed -= 2 * STALL; // simulate a long walk
-        let mut dialogue = connection.dialogue.take().unwrap();
-        dialogue.session.authenticated = false;
-        event_loop.take_back(Answer { token: 0, dialogue, output: Vec::new(), stop: Stop::NeedsInput });
-        has_all_its_time_and_no_more(event_loop);
+        connection.last_request_progress -= 2 * STALL; // simulate a long walk
+        let mut state = connection.state.take().unwrap();
+        state.session.authenticated = false;
+        event_loop.on_job_finished(JobResult { token: 0, state, output: Vec::new(), stop: Stop::NeedsInput });
+        assert_full_stall_timeout(event_loop);
     }
 }

@@ -11,14 +11,14 @@ use std::{
 use mio::{Waker, net::TcpStream};
 use tokio::time::Instant;
 
-use super::pool::Answer;
+use super::pool::JobResult;
 use crate::clients::Client;
 
 pub enum Message {
     /// A new connection.
     Connected { stream: TcpStream, client: Arc<Client> },
     /// A connection returning from the read pool.
-    Answered(Answer),
+    JobFinished(JobResult),
     /// Finish in-flight requests, accept no more, and exit by the deadline.
     Drain { deadline: Instant },
 }

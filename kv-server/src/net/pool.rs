@@ -18,9 +18,9 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::{Mailbox, Message, connection::Dialogue};
+use super::{Mailbox, Message, connection::ConnectionState};
 use crate::{
-    command::{Executor, Outcome, Patience, Stop},
+    command::{Executor, Lane, Outcome, Stop},
     metrics::Stats,
     shared::Shared,
 };
@@ -28,18 +28,18 @@ use crate::{
 /// A connection's buffered requests, the first of which cannot run on an event loop.
 pub(super) struct Job {
     pub(super) token: usize,
-    pub(super) dialogue: Box<Dialogue>,
+    pub(super) state: Box<ConnectionState>,
     /// Replies produced so far.
     pub(super) output: Vec<u8>,
     /// Time at which the event loop noticed the requests.
-    pub(super) heard: Instant,
-    pub(super) home: Arc<Mailbox>,
+    pub(super) received_at: Instant,
+    pub(super) mailbox: Arc<Mailbox>,
 }
 
 /// A finished job: the connection's state and its replies.
-pub struct Answer {
+pub struct JobResult {
     pub(super) token: usize,
-    pub(super) dialogue: Box<Dialogue>,
+    pub(super) state: Box<ConnectionState>,
     pub(super) output: Vec<u8>,
     pub(super) stop: Stop,
 }
@@ -47,42 +47,42 @@ pub struct Answer {
 /// The read pool.
 pub struct Pool {
     queue: Mutex<Queue<Job>>,
-    more: Condvar,
+    job_available: Condvar,
 }
 
 struct Queue<J> {
     reads: VecDeque<J>,
-    walks: VecDeque<J>,
+    scans: VecDeque<J>,
     /// Number of threads running a walk.
-    walking: usize,
+    running_scans: usize,
     /// Maximum number of concurrent walks.
-    most_walking: usize,
+    max_scans: usize,
     /// Whether the last job taken was a walk.
-    walked: bool,
+    last_was_scan: bool,
     stopped: bool,
 }
 
 impl<J> Queue<J> {
     fn new(threads: usize) -> Self {
-        let (reads, walks) = (VecDeque::new(), VecDeque::new());
-        Self { reads, walks, walking: 0, most_walking: (threads / 4).max(1), walked: false, stopped: false }
+        let (reads, scans) = (VecDeque::new(), VecDeque::new());
+        Self { reads, scans, running_scans: 0, max_scans: (threads / 4).max(1), last_was_scan: false, stopped: false }
     }
 
-    fn put(&mut self, job: J, needs: Patience) {
-        let lane = if needs == Patience::Walks { &mut self.walks } else { &mut self.reads };
-        lane.push_back(job);
+    fn put(&mut self, job: J, lane: Lane) {
+        let jobs = if lane == Lane::ScanPool { &mut self.scans } else { &mut self.reads };
+        jobs.push_back(job);
     }
 
     /// Returns the next job that may start, and its level. Reads and walks alternate when both are available.
-    fn take(&mut self) -> Option<(J, Patience)> {
-        let may_walk = self.walking < self.most_walking && (self.reads.is_empty() || !self.walked);
-        self.walked = may_walk && !self.walks.is_empty();
-        match self.walked {
+    fn take(&mut self) -> Option<(J, Lane)> {
+        let may_scan = self.running_scans < self.max_scans && (self.reads.is_empty() || !self.last_was_scan);
+        self.last_was_scan = may_scan && !self.scans.is_empty();
+        match self.last_was_scan {
             true => {
-                self.walking += 1;
-                self.walks.pop_front().map(|job| (job, Patience::Walks))
+                self.running_scans += 1;
+                self.scans.pop_front().map(|job| (job, Lane::ScanPool))
             }
-            false => self.reads.pop_front().map(|job| (job, Patience::Reads)),
+            false => self.reads.pop_front().map(|job| (job, Lane::ReadPool)),
         }
     }
 }
@@ -91,53 +91,53 @@ impl Pool {
     /// Creates a pool and one closure for each of its `threads` to run. The closures return after [`Pool::stop`], once
     /// the queue is empty.
     pub fn new(threads: usize, shared: &Arc<Shared>) -> (Arc<Self>, Vec<impl FnOnce() + Send + use<>>) {
-        let pool = Arc::new(Self { queue: Mutex::new(Queue::new(threads)), more: Condvar::new() });
+        let pool = Arc::new(Self { queue: Mutex::new(Queue::new(threads)), job_available: Condvar::new() });
         let work = (0..threads).map(|_| {
-            let (pool, shared, stats) = (pool.clone(), shared.clone(), shared.metrics.block());
+            let (pool, shared, stats) = (pool.clone(), shared.clone(), shared.metrics.register_thread());
             move || pool.work(shared, stats)
         });
         let work = work.collect();
         (pool, work)
     }
 
-    pub(super) fn submit(&self, job: Job, needs: Patience) {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner).put(job, needs);
-        self.more.notify_one();
+    pub(super) fn submit(&self, job: Job, lane: Lane) {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner).put(job, lane);
+        self.job_available.notify_one();
     }
 
     pub fn stop(&self) {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner).stopped = true;
-        self.more.notify_all();
+        self.job_available.notify_all();
     }
 
     fn work(&self, shared: Arc<Shared>, stats: Arc<Stats>) {
         let mut executor = Executor::new(shared.clone(), stats);
-        let mut ended = None;
+        let mut previous_lane = None;
         loop {
-            executor.rest();
-            let Some((job, patience)) = self.next(ended) else { return };
-            ended = Some(patience);
-            let Job { token, mut dialogue, mut output, heard, home } = job;
+            executor.release();
+            let Some((job, lane)) = self.next(previous_lane) else { return };
+            previous_lane = Some(lane);
+            let Job { token, mut state, mut output, received_at, mailbox } = job;
             executor.refresh();
             let started = Instant::now();
-            let Dialogue { session, decoder, input } = &mut *dialogue;
-            let Outcome { consumed, stop } = executor.run(patience, session, decoder, input, &mut output);
+            let ConnectionState { session, decoder, input } = &mut *state;
+            let Outcome { consumed, stop } = executor.run(lane, session, decoder, input, &mut output);
             input.drain(..consumed);
-            executor.end_batch(session, heard, started, Instant::now());
-            if matches!(stop, Stop::NeedsWalk) {
-                self.submit(Job { token, dialogue, output, heard, home }, Patience::Walks);
+            executor.end_batch(session, received_at, started, Instant::now());
+            if matches!(stop, Stop::NeedsScan) {
+                self.submit(Job { token, state, output, received_at, mailbox }, Lane::ScanPool);
                 continue;
             }
             shared.metrics.waiting.fetch_sub(1, Ordering::Relaxed);
             // This fails only if the event loop has exited, and the connection with it.
-            let _ = home.send(Message::Answered(Answer { token, dialogue, output, stop }));
+            let _ = mailbox.send(Message::JobFinished(JobResult { token, state, output, stop }));
         }
     }
 
-    /// Waits for the next job. `ended` is the level of this thread's previous job.
-    fn next(&self, ended: Option<Patience>) -> Option<(Job, Patience)> {
+    /// Waits for the next job. `previous_lane` is the level of this thread's previous job.
+    fn next(&self, previous_lane: Option<Lane>) -> Option<(Job, Lane)> {
         let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
-        queue.walking -= usize::from(ended == Some(Patience::Walks));
+        queue.running_scans -= usize::from(previous_lane == Some(Lane::ScanPool));
         loop {
             if let Some(job) = queue.take() {
                 return Some(job);
@@ -145,7 +145,7 @@ impl Pool {
             if queue.stopped {
                 return None; // threads that are running walks finish the remaining ones
             }
-            queue = self.more.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            queue = self.job_available.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
     }
 }
@@ -160,32 +160,32 @@ mod tests {
     }
 
     #[test]
-    fn walks_leave_most_threads_to_reads() {
+    fn scans_leave_most_threads_to_reads() {
         let mut queue = Queue::new(16);
-        (0..100).for_each(|job| queue.put(job, Patience::Walks));
+        (0..100).for_each(|job| queue.put(job, Lane::ScanPool));
         assert_eq!(taken(&mut queue), [0, 1, 2, 3]);
-        queue.put(1000, Patience::Reads);
-        assert_eq!(queue.take(), Some((1000, Patience::Reads)));
-        queue.walking -= 1;
-        assert_eq!(queue.take(), Some((4, Patience::Walks)));
+        queue.put(1000, Lane::ReadPool);
+        assert_eq!(queue.take(), Some((1000, Lane::ReadPool)));
+        queue.running_scans -= 1;
+        assert_eq!(queue.take(), Some((4, Lane::ScanPool)));
     }
 
     #[test]
-    fn reads_and_walks_take_turns() {
+    fn reads_and_scans_alternate() {
         let mut queue = Queue::new(16);
-        (0..10).for_each(|job| queue.put(job, Patience::Reads));
-        (100..110).for_each(|job| queue.put(job, Patience::Walks));
+        (0..10).for_each(|job| queue.put(job, Lane::ReadPool));
+        (100..110).for_each(|job| queue.put(job, Lane::ScanPool));
         assert_eq!(taken(&mut queue)[..6], [100, 0, 101, 1, 102, 2]);
     }
 
     #[test]
-    fn a_thread_alone_does_both() {
+    fn single_thread_runs_both_reads_and_scans() {
         let mut queue = Queue::new(1);
-        queue.put(1, Patience::Walks);
-        queue.put(2, Patience::Reads);
-        queue.put(3, Patience::Walks);
-        assert_eq!(queue.take(), Some((1, Patience::Walks)));
-        queue.walking -= 1;
+        queue.put(1, Lane::ScanPool);
+        queue.put(2, Lane::ReadPool);
+        queue.put(3, Lane::ScanPool);
+        assert_eq!(queue.take(), Some((1, Lane::ScanPool)));
+        queue.running_scans -= 1;
         assert_eq!(taken(&mut queue), [2, 3]);
     }
 }

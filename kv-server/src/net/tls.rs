@@ -10,20 +10,20 @@ use tokio_rustls::rustls::{Error, InvalidMessage, ServerConnection};
 use super::buffers::{Pending, Sent};
 
 /// Number of bytes to encrypt at a time.
-const PIECE: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 /// Plaintext error for clients that connect without TLS, so that they can display it.
 const TLS_ONLY: &[u8] = b"-ERR this port speaks TLS only\r\n";
 
 pub(super) struct Tls {
     connection: ServerConnection,
     /// Encrypted bytes that have not been sent yet.
-    sealed: Pending,
+    encrypted: Pending,
 }
 
 impl Tls {
     pub(super) fn new(mut connection: ServerConnection) -> Self {
         connection.set_buffer_limit(None); // input is already limited to `PIECE` bytes at a time
-        Self { connection, sealed: Pending::default() }
+        Self { connection, encrypted: Pending::default() }
     }
 
     /// Returns whether the handshake is still in progress.
@@ -32,8 +32,8 @@ impl Tls {
     }
 
     /// Returns whether all encrypted bytes have been sent.
-    pub(super) fn is_sent(&self) -> bool {
-        self.sealed.is_empty()
+    pub(super) fn is_flushed(&self) -> bool {
+        self.encrypted.is_empty()
     }
 
     /// Reads plaintext. Returns 0 at the end of the stream, and fails with [`ErrorKind::WouldBlock`] if none is
@@ -52,64 +52,64 @@ impl Tls {
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) => return Err(error),
             }
-            let understood = self.connection.process_new_packets();
-            if matches!(understood, Err(Error::InvalidMessage(InvalidMessage::InvalidContentType)))
+            let processed = self.connection.process_new_packets();
+            if matches!(processed, Err(Error::InvalidMessage(InvalidMessage::InvalidContentType)))
                 && self.connection.is_handshaking()
             {
                 let _ = stream.write(TLS_ONLY); // the send buffer is empty, so this does not block
                 return Err(ErrorKind::InvalidData.into());
             }
-            self.seal();
-            let sent = self.sealed.send(stream);
-            understood.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
+            self.collect_encrypted();
+            let sent = self.encrypted.send(stream);
+            processed.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
             sent?;
         }
     }
 
-    /// Encrypts and sends `waiting`, like [`Pending::send`].
-    pub(super) fn send(&mut self, waiting: &mut Pending, stream: &mut impl Write) -> io::Result<(Sent, usize)> {
-        let (sent, bytes) = waiting.send(&mut Sealing { tls: &mut *self, stream: &mut *stream })?;
+    /// Encrypts and sends `plaintext`, like [`Pending::send`].
+    pub(super) fn send(&mut self, plaintext: &mut Pending, stream: &mut impl Write) -> io::Result<(Sent, usize)> {
+        let (sent, bytes) = plaintext.send(&mut EncryptingWriter { tls: &mut *self, stream: &mut *stream })?;
         match sent {
-            Sent::All if !self.sealed.is_empty() => Ok((self.sealed.send(stream)?.0, bytes)),
+            Sent::All if !self.encrypted.is_empty() => Ok((self.encrypted.send(stream)?.0, bytes)),
             sent => Ok((sent, bytes)),
         }
     }
 
     /// Sends `close_notify` on a best-effort basis, so that the client does not see a truncated stream.
-    pub(super) fn say_farewell(&mut self, stream: &mut impl Write) {
-        if self.sealed.is_empty() && !self.connection.is_handshaking() {
+    pub(super) fn send_close_notify(&mut self, stream: &mut impl Write) {
+        if self.encrypted.is_empty() && !self.connection.is_handshaking() {
             self.connection.send_close_notify();
-            self.seal();
-            let _ = self.sealed.send(stream);
+            self.collect_encrypted();
+            let _ = self.encrypted.send(stream);
         }
     }
 
-    fn seal(&mut self) {
+    fn collect_encrypted(&mut self) {
         let mut bytes = Vec::new();
         while self.connection.wants_write() {
             if self.connection.write_tls(&mut bytes).is_err() {
                 break; // writing to a `Vec` cannot fail
             }
         }
-        self.sealed.take_over(bytes);
+        self.encrypted.push_owned(bytes);
     }
 }
 
 /// A writer that encrypts one chunk at a time, and only after the previous chunk has been sent.
-struct Sealing<'a, W> {
+struct EncryptingWriter<'a, W> {
     tls: &'a mut Tls,
     stream: &'a mut W,
 }
 
-impl<W: Write> Write for Sealing<'_, W> {
+impl<W: Write> Write for EncryptingWriter<'_, W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Self { tls, stream } = self;
-        if tls.sealed.send(stream)?.0 != Sent::All {
+        if tls.encrypted.send(stream)?.0 != Sent::All {
             return Err(ErrorKind::WouldBlock.into());
         }
-        let taken = tls.connection.writer().write(&bytes[..bytes.len().min(PIECE)])?;
-        tls.seal();
-        tls.sealed.send(stream)?;
+        let taken = tls.connection.writer().write(&bytes[..bytes.len().min(CHUNK_BYTES)])?;
+        tls.collect_encrypted();
+        tls.encrypted.send(stream)?;
         Ok(taken)
     }
 

@@ -18,35 +18,35 @@ use crate::{
 };
 
 /// Interval between checks. After pages are evicted, an event loop may block on the disk until the next check.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause between the steps of a residency check, which take about 50 µs each. An event loop on the same core is delayed
 /// by at most one step, and the check uses 1% of a core.
-const BETWEEN_PIECES: Duration = Duration::from_millis(5);
+const RESIDENCY_STEP_DELAY: Duration = Duration::from_millis(5);
 
 /// Periodically rechecks whether event loops may read the mapped shards.
-pub(super) async fn watch_residence(catalog: Arc<Catalog>, stop: CancellationToken) {
-    while !ends_within(&stop, LOOK).await {
+pub(super) async fn watch_residency(catalog: Arc<Catalog>, stop: CancellationToken) {
+    while !is_stopped_within(&stop, POLL_INTERVAL).await {
         let (serving, stop) = (catalog.serving(), stop.clone());
-        let looking = tokio::task::spawn_blocking(move || {
+        let check = tokio::task::spawn_blocking(move || {
             for version in serving.slots().iter().filter_map(|slot| slot.current.as_ref()) {
-                version.look_at_residence(|| {
-                    std::thread::sleep(BETWEEN_PIECES);
+                version.check_residency(|| {
+                    std::thread::sleep(RESIDENCY_STEP_DELAY);
                     if stop.is_cancelled() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
                 });
             }
         });
-        if let Err(error) = looking.await {
+        if let Err(error) = check.await {
             warn!(%error, "failed to see what of the datasets is in memory");
         }
     }
 }
 
 /// Reloads passwords and the certificate when their files change.
-pub(super) async fn watch_door(shared: Arc<Shared>, stop: CancellationToken) {
-    while !ends_within(&stop, LOOK).await {
+pub(super) async fn watch_credentials(shared: Arc<Shared>, stop: CancellationToken) {
+    while !is_stopped_within(&stop, POLL_INTERVAL).await {
         let shared = shared.clone();
         // the panic hook has already reported any panic
-        let _ = tokio::task::spawn_blocking(move || shared.door.look_again()).await;
+        let _ = tokio::task::spawn_blocking(move || shared.client_auth.reload()).await;
     }
 }
 
@@ -54,44 +54,44 @@ pub(super) async fn watch_door(shared: Arc<Shared>, stop: CancellationToken) {
 pub(super) struct TopologyFile {
     path: PathBuf,
     /// Modification time of the file when it was last applied.
-    taken: Option<SystemTime>,
+    applied: Option<SystemTime>,
     /// Modification time of the file when it was last logged, whether applied or not.
-    told: Option<SystemTime>,
+    logged: Option<SystemTime>,
 }
 
 impl TopologyFile {
     /// Applies the topology in `path` to `cluster`.
-    pub(super) fn take(path: PathBuf, cluster: &Cluster) -> Result<Self, cluster::Error> {
-        let written = modified(&path); // get the time first, so that a concurrent write is detected later
+    pub(super) fn load(path: PathBuf, cluster: &Cluster) -> Result<Self, cluster::Error> {
+        let modified_at = modified(&path); // get the time first, so that a concurrent write is detected later
         cluster.read(&path)?;
-        Ok(Self { path, taken: written, told: written })
+        Ok(Self { path, applied: modified_at, logged: modified_at })
     }
 
     /// Applies the topology whenever the file changes.
     pub(super) async fn watch(mut self, cluster: Arc<Cluster>, stop: CancellationToken) {
-        while !ends_within(&stop, LOOK).await {
-            self.look(&cluster);
+        while !is_stopped_within(&stop, POLL_INTERVAL).await {
+            self.reload(&cluster);
         }
     }
 
     /// Applies the file if it has changed. A failure is logged once but retried on every check, because the file may be
     /// partly written.
-    fn look(&mut self, cluster: &Cluster) {
-        let written = modified(&self.path);
-        if written == self.taken {
+    fn reload(&mut self, cluster: &Cluster) {
+        let modified_at = modified(&self.path);
+        if modified_at == self.applied {
             return;
         }
         match cluster.read(&self.path) {
             Ok(epoch) => {
-                self.taken = written;
+                self.applied = modified_at;
                 info!(epoch, path = %self.path.display(), "took a topology");
             }
-            Err(error) if written != self.told => {
+            Err(error) if modified_at != self.logged => {
                 warn!(%error, path = %self.path.display(), "left the topology as it is");
             }
-            Err(_known) => {}
+            Err(_already_logged) => {}
         }
-        self.told = written;
+        self.logged = modified_at;
     }
 }
 
@@ -100,14 +100,14 @@ pub(super) fn warm(version: Arc<Version>) {
     std::thread::spawn(move || {
         for shard in version.shards().filter(|shard| shard.is_mapped()) {
             if let Err(error) = shard.warm(|_| ControlFlow::Continue(())) {
-                warn!(%error, folder = %version.folder().display(), "failed to warm; reads will wait for the disk");
+                warn!(%error, folder = %version.dir().display(), "failed to warm; reads will wait for the disk");
             }
         }
-        version.look_at_residence(|| ControlFlow::Continue(()));
+        version.check_residency(|| ControlFlow::Continue(()));
     });
 }
 
-async fn ends_within(stop: &CancellationToken, time: Duration) -> bool {
+async fn is_stopped_within(stop: &CancellationToken, time: Duration) -> bool {
     tokio::select! {
         () = stop.cancelled() => true,
         () = sleep(time) => false,
@@ -123,9 +123,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topology_that_is_written_while_the_server_starts_is_taken_and_half_a_one_once_it_is_whole() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("topology.json");
+    fn topology_file_is_reloaded_after_concurrent_or_partial_writes() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("topology.json");
         let id = "1".repeat(40);
         let topology = |epoch: u64| {
             format!(r#"{{"epoch":{epoch},"nodes":[{{"id":"{id}","host":"kv-0","port":6379,"slots":[[0,16383]]}}]}}"#)
@@ -139,16 +139,16 @@ mod tests {
         let epoch = || cluster.view().topology().map(|topology| topology.epoch);
 
         write(&topology(7), 1);
-        let mut file = TopologyFile::take(path.clone(), &cluster).unwrap();
+        let mut file = TopologyFile::load(path.clone(), &cluster).unwrap();
         write(&topology(8), 2); // as if while the datasets are being opened
-        file.look(&cluster);
+        file.reload(&cluster);
         assert_eq!(epoch(), Some(8));
 
         write(&topology(9)[..50], 3);
-        file.look(&cluster);
+        file.reload(&cluster);
         assert_eq!(epoch(), Some(8));
         write(&topology(9), 3);
-        file.look(&cluster);
+        file.reload(&cluster);
         assert_eq!(epoch(), Some(9));
     }
 }

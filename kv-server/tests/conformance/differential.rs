@@ -35,34 +35,34 @@ const REQUESTS: u64 = 120_000;
 const SEED: u64 = 20_240_229;
 
 /// Number of differing conversations after which the test stops.
-const ENOUGH: usize = 30;
+const MAX_FAILURES: usize = 30;
 
 /// Time limit for shrinking a failure. If the failure is a timeout, every attempt is slow.
-const SHRINKING: Duration = Duration::from_secs(30);
+const SHRINK_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
-fn redis_and_we_answer_the_same_bytes() {
+fn replies_match_redis_byte_for_byte() {
     let data = Data::new();
-    let Some(redis) = Redis::holding(&data, None) else { return skip("the differential test", "redis-server") };
-    let ours = Datasets::of(&data).serve(&[]);
+    let Some(redis) = Redis::with_data(&data, None) else { return skip("the differential test", "redis-server") };
+    let ours = Datasets::new(&data).serve(&[]);
     let (seed, requests) = (number("DIFFERENTIAL_SEED", SEED), number("DIFFERENTIAL_REQUESTS", REQUESTS));
 
     let generator = Generator::new(&data);
-    let (mut sent, mut intended, mut tries) = (0, 0, 0);
+    let (mut sent, mut intended, mut failed) = (0, 0, 0);
     // Group failures by command, so that one common bug does not hide the others.
     let mut failures = BTreeMap::new();
     for conversation_number in 0.. {
-        if sent >= requests || tries >= ENOUGH {
+        if sent >= requests || failed >= MAX_FAILURES {
             break;
         }
         // Each conversation has its own seed, so that a failure can be reproduced alone.
         let conversation_seed = seed.wrapping_add(conversation_number);
         let conversation = generator.conversation(&mut Random::new(conversation_seed));
-        sent += (conversation.requests.len() + conversation.wild.len()) as u64;
+        sent += (conversation.requests.len() + conversation.unpredictable.len()) as u64;
         match exchange(&conversation, redis.port, ours.port) {
             Ok(differences) => intended += differences,
             Err(difference) => {
-                tries += 1;
+                failed += 1;
                 let (smallest, difference) = shrink(conversation, difference, redis.port, ours.port);
                 let report = format!("{smallest}{difference}");
                 failures.insert(difference.command(&smallest), (conversation_seed, report));
@@ -79,12 +79,12 @@ fn redis_and_we_answer_the_same_bytes() {
 }
 
 #[test]
-fn what_writes_in_redis_is_refused_here_and_counted() {
+fn every_redis_write_command_is_refused_and_counted() {
     let data = Data::new();
-    let Some(redis) = Redis::holding(&data, None) else { return skip("the list of writes", "redis-server") };
-    let ours = Datasets::of(&data).serve(&[]);
+    let Some(redis) = Redis::with_data(&data, None) else { return skip("the list of writes", "redis-server") };
+    let ours = Datasets::new(&data).serve(&[]);
     let mut theirs = Connection::open(redis.port).unwrap();
-    let writes = theirs.ask(&["COMMAND", "LIST", "FILTERBY", "ACLCAT", "write"]).unwrap();
+    let writes = theirs.call(&["COMMAND", "LIST", "FILTERBY", "ACLCAT", "write"]).unwrap();
     let described = described(redis.port);
     let mut client = Connection::open(ours.port).unwrap();
     let mut refused = 0_u64;
@@ -92,7 +92,7 @@ fn what_writes_in_redis_is_refused_here_and_counted() {
         let mut request: Vec<&str> = write.split('|').collect();
         let arity: i64 = described[&write].0.parse().unwrap();
         request.resize(usize::try_from(arity.unsigned_abs()).unwrap(), "1");
-        let reply = client.ask(&request).unwrap();
+        let reply = client.call(&request).unwrap();
         assert!(reply.is_error() && reply.text().starts_with("READONLY"), "{write}: {reply}");
         refused += 1;
     }
@@ -101,34 +101,34 @@ fn what_writes_in_redis_is_refused_here_and_counted() {
 }
 
 #[test]
-fn beyond_our_limits_we_refuse_and_redis_does_not() {
+fn enforces_limits_that_redis_does_not_have() {
     let data = Data::new();
-    let Some(redis) = Redis::holding(&data, None) else { return skip("the list of limits", "redis-server") };
-    let ours = Datasets::of(&data).serve(&["--output-limit", "1MiB"]);
-    intended::LIMITS.iter().for_each(|limit| beyond(limit, redis.port, ours.port));
+    let Some(redis) = Redis::with_data(&data, None) else { return skip("the list of limits", "redis-server") };
+    let ours = Datasets::new(&data).serve(&["--output-limit", "1MiB"]);
+    intended::LIMITS.iter().for_each(|limit| assert_limit(limit, redis.port, ours.port));
 }
 
 #[test]
-fn over_a_million_keys_we_refuse_keys_and_redis_does_not() {
-    let Some(redis) = Redis::holding(&Data::new(), None) else { return skip("the limit of KEYS", "redis-server") };
+fn keys_is_limited_to_a_million_keys() {
+    let Some(redis) = Redis::with_data(&Data::new(), None) else { return skip("the limit of KEYS", "redis-server") };
     let keys: Vec<String> = (0..1_000_001).map(|number| format!("{number:07}")).collect();
     let mut theirs = Connection::open(redis.port).unwrap();
-    theirs.ask(&["REPLICAOF", "NO", "ONE"]).unwrap();
+    theirs.call(&["REPLICAOF", "NO", "ONE"]).unwrap();
     for keys in keys.chunks(10_000) {
         let words: Vec<&str> = ["MSET"].into_iter().chain(keys.iter().flat_map(|key| [key.as_str(), ""])).collect();
-        assert_eq!(theirs.ask(&words).unwrap().text(), "OK");
+        assert_eq!(theirs.call(&words).unwrap().text(), "OK");
     }
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let options = shard::WriteOptions::default();
-    let mut writer = shard::Writer::create(folder.path(), &options).unwrap();
+    let mut writer = shard::Writer::create(dir.path(), &options).unwrap();
     keys.iter().for_each(|key| writer.put(key.as_bytes(), b"").unwrap());
     writer.finish().unwrap();
-    let ours = KvServer::of_directory(folder.path());
-    beyond(&intended::KEYS_LIMIT, redis.port, ours.port);
+    let ours = KvServer::for_directory(dir.path());
+    assert_limit(&intended::KEYS_LIMIT, redis.port, ours.port);
 }
 
 /// Checks that Redis accepts requests beyond `limit`, while kv-server returns an error or closes the connection.
-fn beyond(limit: &intended::Limit, redis: u16, ours: u16) {
+fn assert_limit(limit: &intended::Limit, redis: u16, ours: u16) {
     let last_reply = |port| {
         let mut connection = Connection::open(port).unwrap();
         let requests = (limit.requests)();
@@ -145,29 +145,31 @@ fn beyond(limit: &intended::Limit, redis: u16, ours: u16) {
 }
 
 #[test]
-fn the_handbook_has_every_limit() {
-    let folder = env::var_os("CARGO_MANIFEST_DIR").expect("cargo says it");
-    let handbook = fs::read_to_string(Path::new(&folder).join("../docs/kv-server.md")).unwrap();
+fn docs_list_every_limit() {
+    let dir = env::var_os("CARGO_MANIFEST_DIR").expect("cargo says it");
+    let docs = fs::read_to_string(Path::new(&dir).join("../docs/kv-server.md")).unwrap();
     for limit in intended::LIMITS.iter().chain([&intended::KEYS_LIMIT]) {
-        assert!(handbook.contains(&format!("\n| {} |", limit.name)), "{}", limit.name);
+        assert!(docs.contains(&format!("\n| {} |", limit.name)), "{}", limit.name);
     }
 }
 
 #[test]
-fn commands_are_described_as_redis_describes_them() {
-    let Some(redis) = Redis::holding(&Data::new(), None) else { return skip("the table of commands", "redis-server") };
-    let ours = Datasets::of(&Data::new()).serve(&[]);
+fn command_metadata_matches_redis() {
+    let Some(redis) = Redis::with_data(&Data::new(), None) else {
+        return skip("the table of commands", "redis-server");
+    };
+    let ours = Datasets::new(&Data::new()).serve(&[]);
     let (theirs, ours) = (described(redis.port), described(ours.port));
     assert!(ours.len() > 200, "{} commands and subcommands", ours.len());
     let mut differ = BTreeMap::new();
-    for (name, told) in &ours {
+    for (name, metadata) in &ours {
         match theirs.get(name) {
-            Some(same) if same == told => {}
-            Some(other) => _ = differ.insert(name.as_str(), format!("redis {other:?}, ours {told:?}")),
+            Some(same) if same == metadata => {}
+            Some(other) => _ = differ.insert(name.as_str(), format!("redis {other:?}, ours {metadata:?}")),
             None => _ = differ.insert(name.as_str(), "redis has none".to_owned()),
         }
     }
-    let listed: Vec<&str> = intended::TOLD_OTHERWISE.iter().map(|(name, _why)| *name).collect();
+    let listed: Vec<&str> = intended::DIFFERENT_METADATA.iter().map(|(name, _why)| *name).collect();
     let unlisted: Vec<_> = differ.iter().filter(|(name, _)| !listed.contains(name)).collect();
     assert!(unlisted.is_empty(), "not listed in intended.rs: {unlisted:#?}");
     let same: Vec<_> = listed.iter().filter(|name| !differ.contains_key(*name)).collect();
@@ -179,24 +181,27 @@ fn commands_are_described_as_redis_describes_them() {
         Some((container, _)) if ours.contains_key(container) && !has_subcommands(container) => true,
         _ => ours.contains_key(name),
     };
-    let not_here: BTreeSet<&str> = intended::NOT_HERE.iter().flat_map(|(names, _why)| names.split(' ')).collect();
+    let unsupported: BTreeSet<&str> = intended::UNSUPPORTED.iter().flat_map(|(names, _why)| names.split(' ')).collect();
     let is_listed =
-        |name: &str| not_here.contains(name) || name.split_once('|').is_some_and(|(it, _)| not_here.contains(it));
-    let forgotten: Vec<_> = theirs.keys().filter(|name| !is_ours(name) && !is_listed(name)).collect();
-    assert!(forgotten.is_empty(), "redis has them, and they are neither here nor listed in intended.rs: {forgotten:?}");
-    let stale: Vec<_> = not_here.iter().filter(|name| is_ours(name) || !theirs.contains_key(**name)).collect();
+        |name: &str| unsupported.contains(name) || name.split_once('|').is_some_and(|(it, _)| unsupported.contains(it));
+    let unaccounted: Vec<_> = theirs.keys().filter(|name| !is_ours(name) && !is_listed(name)).collect();
+    assert!(
+        unaccounted.is_empty(),
+        "redis has them, and they are neither here nor listed in intended.rs: {unaccounted:?}"
+    );
+    let stale: Vec<_> = unsupported.iter().filter(|name| is_ours(name) || !theirs.contains_key(**name)).collect();
     assert!(stale.is_empty(), "listed in intended.rs as not here, and here or unknown to redis: {stale:?}");
 }
 
 #[test]
-fn who_waits_for_replicas_is_answered_as_by_a_primary() {
-    let Some(redis) = Redis::holding(&Data::new(), None) else { return skip("waiting for replicas", "redis-server") };
-    let server = Datasets::of(&Data::new()).serve(&[]);
+fn wait_replies_like_a_primary() {
+    let Some(redis) = Redis::with_data(&Data::new(), None) else { return skip("waiting for replicas", "redis-server") };
+    let server = Datasets::new(&Data::new()).serve(&[]);
     let (mut theirs, mut ours) = (Connection::open(redis.port).unwrap(), Connection::open(server.port).unwrap());
-    theirs.ask(&["REPLICAOF", "NO", "ONE"]).unwrap();
+    theirs.call(&["REPLICAOF", "NO", "ONE"]).unwrap();
     for [replicas, timeout] in [["0", "0"], ["0", "10"], ["0", "-1"], ["0", "x"], ["x", "-1"], ["-1", "10"]] {
         let request = ["WAIT", replicas, timeout];
-        assert_eq!(ours.ask(&request).unwrap(), theirs.ask(&request).unwrap(), "{request:?}");
+        assert_eq!(ours.call(&request).unwrap(), theirs.call(&request).unwrap(), "{request:?}");
     }
 }
 
@@ -204,7 +209,7 @@ fn who_waits_for_replicas_is_answered_as_by_a_primary() {
 type Described = BTreeMap<String, (String, BTreeSet<String>, Vec<String>)>;
 
 fn described(port: u16) -> Described {
-    let commands = Connection::open(port).unwrap().ask(&["COMMAND"]).unwrap();
+    let commands = Connection::open(port).unwrap().call(&["COMMAND"]).unwrap();
     let mut described = Described::new();
     commands.items().iter().for_each(|command| describe(command, &mut described));
     described
@@ -223,13 +228,14 @@ fn describe(command: &Reply, into: &mut Described) {
 fn shrink(mut failing: Conversation, mut difference: Difference, redis: u16, ours: u16) -> (Conversation, Difference) {
     failing.cuts.clear();
     let started = SystemTime::now();
-    let lists: [fn(&mut Conversation) -> &mut Vec<Request>; 2] = [|all| &mut all.requests, |all| &mut all.wild];
+    let lists: [fn(&mut Conversation) -> &mut Vec<Request>; 2] =
+        [|all| &mut all.requests, |all| &mut all.unpredictable];
     for list in lists {
         let mut part = list(&mut failing).len().div_ceil(2);
         while part > 0 {
             let mut at = 0;
             while at < list(&mut failing).len() {
-                if started.elapsed().unwrap_or_default() > SHRINKING {
+                if started.elapsed().unwrap_or_default() > SHRINK_TIMEOUT {
                     return (failing, difference);
                 }
                 let mut smaller = failing.clone();

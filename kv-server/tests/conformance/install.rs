@@ -20,26 +20,26 @@ pub(crate) fn scripts() -> PathBuf {
 pub(crate) fn python() -> io::Result<Option<PathBuf>> {
     let Some(python) = program("python3") else { return Ok(None) };
     let requirements = scripts().join("python/requirements.txt");
-    let folder = install("python", &[&requirements], |folder| {
-        run(Command::new(&python).args(["-m", "venv"]).arg(folder))?;
+    let dir = install("python", &[&requirements], |dir| {
+        run(Command::new(&python).args(["-m", "venv"]).arg(dir))?;
         let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps", "-r"];
-        run(Command::new(folder.join("bin/python")).args(pip).arg(&requirements))
+        run(Command::new(dir.join("bin/python")).args(pip).arg(&requirements))
     })?;
-    Ok(Some(folder.join("bin/python")))
+    Ok(Some(dir.join("bin/python")))
 }
 
 /// Returns a `node_modules` directory with both Node clients, or `None` if Node is not installed.
 pub(crate) fn node_modules() -> io::Result<Option<PathBuf>> {
     let (Some(_node), Some(npm)) = (program("node"), program("npm")) else { return Ok(None) };
     let files = ["package.json", "package-lock.json"].map(|file| scripts().join("node").join(file));
-    let folder = install("node", &[&files[0], &files[1]], |folder| {
-        fs::create_dir(folder)?;
+    let dir = install("node", &[&files[0], &files[1]], |dir| {
+        fs::create_dir(dir)?;
         for file in &files {
-            fs::copy(file, folder.join(file.file_name().expect("has a name")))?;
+            fs::copy(file, dir.join(file.file_name().expect("has a name")))?;
         }
-        run(Command::new(&npm).args(["ci", "--no-audit", "--no-fund", "--ignore-scripts"]).current_dir(folder))
+        run(Command::new(&npm).args(["ci", "--no-audit", "--no-fund", "--ignore-scripts"]).current_dir(dir))
     })?;
-    Ok(Some(folder.join("node_modules")))
+    Ok(Some(dir.join("node_modules")))
 }
 
 /// Returns the binary with the Go clients, or `None` if Go is not installed.
@@ -48,14 +48,14 @@ pub(crate) fn go() -> io::Result<Option<PathBuf>> {
     let sources = scripts().join("go");
     let files = ["go.mod", "go.sum", "main.go", "goredis.go", "rueidis.go"].map(|file| sources.join(file));
     let files: Vec<&Path> = files.iter().map(PathBuf::as_path).collect();
-    let folder = install("go", &files, |folder| {
-        fs::create_dir(folder)?;
+    let dir = install("go", &files, |dir| {
+        fs::create_dir(dir)?;
         // Use the installed Go toolchain instead of downloading one.
         let mut build = Command::new(&go);
-        build.args(["build", "-mod=readonly", "-o"]).arg(folder.join("clients")).arg(".");
+        build.args(["build", "-mod=readonly", "-o"]).arg(dir.join("clients")).arg(".");
         run(build.current_dir(&sources).env("GOTOOLCHAIN", "local").env("GOWORK", "off"))
     })?;
-    Ok(Some(folder.join("clients")))
+    Ok(Some(dir.join("clients")))
 }
 
 /// Returns the class path of the Java clients, or `None` if Java or Maven is not installed.
@@ -67,16 +67,16 @@ pub(crate) fn java() -> io::Result<Option<OsString>> {
     let names = ["pom.xml", "Clients.java", "Scenario.java", "WithJedis.java", "WithLettuce.java"];
     let files = names.map(|file| sources.join(file));
     let files: Vec<&Path> = files.iter().map(PathBuf::as_path).collect();
-    let folder = install("java", &files, |folder| {
-        let libraries = folder.join("libraries");
+    let dir = install("java", &files, |dir| {
+        let libraries = dir.join("libraries");
         let mut fetch = Command::new(&maven);
         fetch.args(["--quiet", "--batch-mode", "--file"]).arg(files[0]).arg("dependency:copy-dependencies");
         run(fetch.arg(format!("-DoutputDirectory={}", libraries.display())))?;
         let mut compile = Command::new(&compiler);
         compile.args(["--release", "17", "-classpath"]).arg(libraries.join("*"));
-        run(compile.arg("-d").arg(folder.join("classes")).args(&files[1..]))
+        run(compile.arg("-d").arg(dir.join("classes")).args(&files[1..]))
     })?;
-    Ok(Some(env::join_paths([folder.join("classes"), folder.join("libraries/*")]).map_err(io::Error::other)?))
+    Ok(Some(env::join_paths([dir.join("classes"), dir.join("libraries/*")]).map_err(io::Error::other)?))
 }
 
 /// Returns a cache directory keyed by the contents of `files`, and calls `fill` to create it if it is missing or
@@ -89,16 +89,16 @@ fn install(name: &str, files: &[&Path], fill: impl FnOnce(&Path) -> io::Result<(
     let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".cache")));
     let cache = cache.ok_or_else(|| io::Error::other("there is no home folder"))?.join("dragnet/clients");
     fs::create_dir_all(&cache)?;
-    let folder = cache.join(format!("{name}-{:016x}", hasher.finish()));
-    let lock = File::create(folder.with_extension("lock"))?;
+    let dir = cache.join(format!("{name}-{:016x}", hasher.finish()));
+    let lock = File::create(dir.with_extension("lock"))?;
     lock.lock()?; // released when the file is closed
-    let complete = folder.join(".complete");
+    let complete = dir.join(".complete");
     if !complete.exists() {
-        if folder.exists() {
-            fs::remove_dir_all(&folder)?; // left by an interrupted installation
+        if dir.exists() {
+            fs::remove_dir_all(&dir)?; // left by an interrupted installation
         }
-        fill(&folder)?;
+        fill(&dir)?;
         File::create(complete)?;
     }
-    Ok(folder)
+    Ok(dir)
 }

@@ -25,47 +25,47 @@ const NODES: [&str; 2] = ["1111111111111111111111111111111111111111", "222222222
 pub(crate) struct Datasets {
     main: String,
     other: String,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 pub(crate) struct KvServer {
     pub(crate) port: u16,
     admin: u16,
     running: Running,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Datasets {
-    pub(crate) fn of(data: &Data) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let main = build(folder.path(), "main", &data.all().collect::<Vec<_>>());
-        let other = build(folder.path(), "other", &[&data.other_db.pair]);
-        Self { main, other, folder }
+    pub(crate) fn new(data: &Data) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let main = build(dir.path(), "main", &data.all().collect::<Vec<_>>());
+        let other = build(dir.path(), "other", &[&data.other_db.pair]);
+        Self { main, other, dir }
     }
 
     /// Starts one server with both datasets, as databases 0 and 1.
-    pub(crate) fn serve(&self, more: &[&str]) -> KvServer {
+    pub(crate) fn serve(&self, extra: &[&str]) -> KvServer {
         let [port, admin] = free_ports();
         let other = format!("{},db=1", self.other);
         let mut arguments = vec!["--dataset", &self.main, "--dataset", &other];
-        arguments.extend(more);
+        arguments.extend(extra);
         KvServer::start(port, admin, &arguments)
     }
 
     /// Starts 2 servers with one shard of the main dataset each.
-    pub(crate) fn serve_as_cluster(&self, more: &[&str]) -> [KvServer; 2] {
+    pub(crate) fn serve_as_cluster(&self, extra: &[&str]) -> [KvServer; 2] {
         let [first, second, first_admin, second_admin] = free_ports();
         let topology = serde_json::json!({ "epoch": 1, "nodes": [
             { "id": NODES[0], "host": "127.0.0.1", "port": first, "slots": [[0, 8191]] },
             { "id": NODES[1], "host": "127.0.0.1", "port": second, "slots": [[8192, 16383]] },
         ]});
-        let file = self.folder.path().join(format!("topology-{first}.json"));
+        let file = self.dir.path().join(format!("topology-{first}.json"));
         fs::write(&file, topology.to_string()).unwrap();
         let start = |node: usize, port, admin| {
             let shard = node.to_string();
             let mut arguments = vec!["--dataset", &self.main, "--shards", &shard];
             arguments.extend(["--cluster-topology", file.to_str().unwrap(), "--cluster-node", NODES[node]]);
-            arguments.extend(more);
+            arguments.extend(extra);
             KvServer::start(port, admin, &arguments)
         };
         [start(0, first, first_admin), start(1, second, second_admin)]
@@ -73,7 +73,7 @@ impl Datasets {
 
     /// Writes a file for `--password-file` and returns its path.
     pub(crate) fn password_file(&self, password: &str) -> String {
-        let file = self.folder.path().join("password");
+        let file = self.dir.path().join("password");
         fs::write(&file, password).unwrap();
         file.to_str().unwrap().to_owned()
     }
@@ -81,22 +81,22 @@ impl Datasets {
 
 impl KvServer {
     fn start(port: u16, admin: u16, arguments: &[&str]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_kv-server"));
-        command.args(arguments).arg("--data-dir").arg(folder.path().join("data"));
+        command.args(arguments).arg("--data-dir").arg(dir.path().join("data"));
         command.args(["--listen", &format!("127.0.0.1:{port}"), "--admin-listen", &format!("127.0.0.1:{admin}")]);
-        let running = Running::start(command, &folder.path().join("kv-server.log"));
-        let mut server = Self { port, admin, running, _folder: folder };
+        let running = Running::start(command, &dir.path().join("kv-server.log"));
+        let mut server = Self { port, admin, running, _dir: dir };
         server.running.wait_until("kv-server is ready", || {
-            get(admin, "/readyz").is_some_and(|answer| answer.starts_with("HTTP/1.1 200"))
+            get(admin, "/readyz").is_some_and(|response| response.starts_with("HTTP/1.1 200"))
         });
         server
     }
 
     /// Starts a server for a RocksDB directory.
-    pub(crate) fn of_directory(folder: &Path) -> Self {
+    pub(crate) fn for_directory(dir: &Path) -> Self {
         let [port, admin] = free_ports();
-        Self::start(port, admin, &["--rocksdb", &format!("{},name=records", folder.display())])
+        Self::start(port, admin, &["--rocksdb", &format!("{},name=records", dir.display())])
     }
 
     /// Returns the number of refused writes, according to the server's metrics.
@@ -113,8 +113,8 @@ impl KvServer {
 }
 
 /// Builds and announces a dataset of `pairs` with 2 shards, and returns its URL.
-fn build(folder: &Path, name: &str, pairs: &[&Pair]) -> String {
-    let source = folder.join(format!("{name}.parquet"));
+fn build(dir: &Path, name: &str, pairs: &[&Pair]) -> String {
+    let source = dir.join(format!("{name}.parquet"));
     let column = |bytes: fn(&Pair) -> &[u8]| -> ArrayRef {
         Arc::new(BinaryArray::from_iter_values(pairs.iter().map(|pair| bytes(pair))))
     };
@@ -125,8 +125,8 @@ fn build(folder: &Path, name: &str, pairs: &[&Pair]) -> String {
     writer.write(&rows).unwrap();
     writer.close().unwrap();
 
-    let url = format!("file://{}", folder.join(name).display());
-    fs::create_dir(folder.join(name)).unwrap();
+    let url = format!("file://{}", dir.join(name).display());
+    fs::create_dir(dir.join(name)).unwrap();
     let build = Build {
         name: Name::new(name).unwrap(),
         sources: vec![SourceFile::new(source, Format::Parquet)],
@@ -152,7 +152,7 @@ fn get(port: u16, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    Some(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    Some(response)
 }

@@ -10,7 +10,7 @@ use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
 /// Timeout for a server to start or a client to finish. Allows for a heavily loaded machine.
-const DEADLINE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A child process that is killed on drop.
 pub(crate) struct Running {
@@ -63,7 +63,7 @@ impl Drop for Running {
 pub(crate) fn wait_for(mut condition: impl FnMut() -> bool) -> bool {
     let started = SystemTime::now();
     while !condition() {
-        if started.elapsed().unwrap_or(Duration::ZERO) > DEADLINE {
+        if started.elapsed().unwrap_or(Duration::ZERO) > TIMEOUT {
             return false;
         }
         sleep(Duration::from_millis(10));
@@ -83,8 +83,8 @@ pub(crate) fn free_ports<const COUNT: usize>() -> [u16; COUNT] {
 /// Finds a program on `PATH` or in Go's default installation directory.
 pub(crate) fn program(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/local/go/bin")]);
-    folders.map(|folder| folder.join(name)).find(|file| file.is_file())
+    let dirs = std::env::split_paths(&path).chain([PathBuf::from("/usr/local/go/bin")]);
+    dirs.map(|dir| dir.join(name)).find(|file| file.is_file())
 }
 
 /// Reports that a test is skipped because `program` is missing. Fails in CI, where skipping would hide failures.

@@ -11,38 +11,38 @@ use crate::wire::{Connection, request};
 pub(crate) struct Redis {
     pub(crate) port: u16,
     running: Running,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Redis {
     /// Starts a server, or returns `None` if `redis-server` is not installed.
-    fn start(port: u16, more: &[&str]) -> Option<Self> {
-        let folder = tempfile::tempdir().unwrap();
+    fn start(port: u16, extra: &[&str]) -> Option<Self> {
+        let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new(program("redis-server")?);
         // An empty `save` is the only way to disable snapshots.
         command.args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--port", &port.to_string()]);
-        command.arg("--dir").arg(folder.path()).args(more);
-        let running = Running::start(command, &folder.path().join("redis.log"));
-        let mut redis = Self { port, running, _folder: folder };
+        command.arg("--dir").arg(dir.path()).args(extra);
+        let running = Running::start(command, &dir.path().join("redis.log"));
+        let mut redis = Self { port, running, _dir: dir };
         redis.running.wait_until("redis answers", || {
-            Connection::open(port).and_then(|mut connection| connection.ask(&["PING"])).is_ok()
+            Connection::open(port).and_then(|mut connection| connection.call(&["PING"])).is_ok()
         });
         Some(redis)
     }
 
     /// Starts a server with `data` that refuses writes like kv-server, by making it a replica of an unreachable master.
-    pub(crate) fn holding(data: &Data, password: Option<&str>) -> Option<Self> {
+    pub(crate) fn with_data(data: &Data, password: Option<&str>) -> Option<Self> {
         let [port] = free_ports();
         let redis = Self::start(port, &[])?;
         let mut connection = Connection::open(port).unwrap();
         for pair in data.all() {
             set(&mut connection, pair);
         }
-        ask(&mut connection, &["SELECT", &data.other_db.db.to_string()]);
+        call_ok(&mut connection, &["SELECT", &data.other_db.db.to_string()]);
         set(&mut connection, &data.other_db.pair);
-        ask(&mut connection, &["REPLICAOF", "127.0.0.1", "1"]); // nothing listens on port 1
+        call_ok(&mut connection, &["REPLICAOF", "127.0.0.1", "1"]); // nothing listens on port 1
         if let Some(password) = password {
-            ask(&mut connection, &["CONFIG", "SET", "requirepass", password]);
+            call_ok(&mut connection, &["CONFIG", "SET", "requirepass", password]);
         }
         Some(redis)
     }
@@ -58,15 +58,15 @@ impl Redis {
         let nodes = [start(first, first_bus)?, start(second, second_bus)?];
         let mut connections = [first, second].map(|port| Connection::open(port).unwrap());
         let [one, two] = &mut connections;
-        ask(one, &["CLUSTER", "SET-CONFIG-EPOCH", "1"]);
-        ask(two, &["CLUSTER", "SET-CONFIG-EPOCH", "2"]);
-        ask(one, &["CLUSTER", "ADDSLOTSRANGE", "0", "8191"]);
-        ask(two, &["CLUSTER", "ADDSLOTSRANGE", "8192", "16383"]);
-        ask(one, &["CLUSTER", "MEET", "127.0.0.1", &second.to_string(), &second_bus.to_string()]);
+        call_ok(one, &["CLUSTER", "SET-CONFIG-EPOCH", "1"]);
+        call_ok(two, &["CLUSTER", "SET-CONFIG-EPOCH", "2"]);
+        call_ok(one, &["CLUSTER", "ADDSLOTSRANGE", "0", "8191"]);
+        call_ok(two, &["CLUSTER", "ADDSLOTSRANGE", "8192", "16383"]);
+        call_ok(one, &["CLUSTER", "MEET", "127.0.0.1", &second.to_string(), &second_bus.to_string()]);
         let met = wait_for(|| {
             connections.iter_mut().all(|connection| {
-                let info = connection.ask(&["CLUSTER", "INFO"]).unwrap().text();
-                let slots = connection.ask(&["CLUSTER", "SLOTS"]).unwrap();
+                let info = connection.call(&["CLUSTER", "INFO"]).unwrap().text();
+                let slots = connection.call(&["CLUSTER", "SLOTS"]).unwrap();
                 info.contains("cluster_state:ok") && slots.items().len() == 2
             })
         });
@@ -74,8 +74,8 @@ impl Redis {
         let [one, two] = &mut connections;
         for pair in data.all() {
             let parts = [b"SET".as_slice(), &pair.key.0, &pair.value.0];
-            let is_elsewhere = one.ask(&parts).unwrap().text().starts_with("MOVED");
-            assert!(!is_elsewhere || !two.ask(&parts).unwrap().is_error());
+            let is_elsewhere = one.call(&parts).unwrap().text().starts_with("MOVED");
+            assert!(!is_elsewhere || !two.call(&parts).unwrap().is_error());
         }
         Some(nodes)
     }
@@ -86,7 +86,7 @@ fn set(connection: &mut Connection, pair: &Pair) {
     assert_eq!(connection.reply().unwrap().text(), "OK");
 }
 
-fn ask(connection: &mut Connection, parts: &[&str]) {
-    let reply = connection.ask(parts).unwrap();
+fn call_ok(connection: &mut Connection, parts: &[&str]) {
+    let reply = connection.call(parts).unwrap();
     assert!(!reply.is_error(), "{parts:?}: {}", reply.text());
 }

@@ -81,8 +81,8 @@ impl fmt::Display for Scenario {
 }
 
 impl Scenario {
-    pub(crate) fn write(&self, folder: &Path) -> PathBuf {
-        let file = folder.join("scenario.json");
+    pub(crate) fn write(&self, dir: &Path) -> PathBuf {
+        let file = dir.join("scenario.json");
         fs::write(&file, serde_json::to_vec(self).unwrap()).unwrap();
         file
     }
@@ -157,7 +157,7 @@ fn base64(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn base64_is_as_others_read_it() {
+fn base64_matches_known_vectors() {
     for (bytes, text) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foobar", "Zm9vYmFy")] {
         assert_eq!(base64(bytes.as_bytes()), text);
     }

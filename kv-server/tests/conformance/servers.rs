@@ -13,26 +13,26 @@ const PROTOCOLS: [Option<u8>; 3] = [None, Some(2), Some(3)];
 
 /// Maximum number of attempts for a refused write. A client that gets READONLY may retry on other nodes, but must give
 /// up.
-const MOST_ATTEMPTS: u64 = 20;
+const MAX_ATTEMPTS: u64 = 20;
 
 /// Runs a client through every scenario in turn.
 pub(crate) fn in_all_scenarios(client: impl Fn(&Scenario)) {
     let data = Data::new();
     with_redis(&data, &client);
-    with_ours(&data, &client);
+    with_kv_server(&data, &client);
 }
 
 fn with_redis(data: &Data, client: &impl Fn(&Scenario)) {
-    let Some(redis) = Redis::holding(data, Some(PASSWORD)) else { return skip("clients with redis", "redis-server") };
+    let Some(redis) = Redis::with_data(data, Some(PASSWORD)) else { return skip("clients with redis", "redis-server") };
     for resp in [Some(2), Some(3)] {
-        client(&alone(data, redis.port, resp, "READONLY"));
+        client(&standalone(data, redis.port, resp, "READONLY"));
     }
     let Some(nodes) = Redis::cluster(data) else { return skip("clients with redis", "redis-server") };
     client(&Scenario { cluster: true, ..data.scenario(&[nodes[0].port, nodes[1].port]) });
 }
 
-fn with_ours(data: &Data, client: &impl Fn(&Scenario)) {
-    let datasets = Datasets::of(data);
+fn with_kv_server(data: &Data, client: &impl Fn(&Scenario)) {
+    let datasets = Datasets::new(data);
     let password_file = datasets.password_file(PASSWORD);
     // NOPERM differs only in the error code, so one protocol is enough.
     for (mutation_error, refusal, protocols) in
@@ -40,7 +40,7 @@ fn with_ours(data: &Data, client: &impl Fn(&Scenario)) {
     {
         let server = datasets.serve(&["--password-file", &password_file, "--mutation-error", mutation_error]);
         for &resp in protocols {
-            let scenario = alone(data, server.port, resp, refusal);
+            let scenario = standalone(data, server.port, resp, refusal);
             counting_refusals(std::slice::from_ref(&server), &scenario, client);
         }
         let nodes = datasets.serve_as_cluster(&["--mutation-error", mutation_error]);
@@ -52,7 +52,7 @@ fn with_ours(data: &Data, client: &impl Fn(&Scenario)) {
     }
 }
 
-fn alone(data: &Data, port: u16, resp: Option<u8>, refusal: &'static str) -> Scenario {
+fn standalone(data: &Data, port: u16, resp: Option<u8>, refusal: &'static str) -> Scenario {
     Scenario {
         resp,
         password: Some(PASSWORD.to_owned()),
@@ -68,6 +68,6 @@ fn counting_refusals(servers: &[KvServer], scenario: &Scenario, client: &impl Fn
     let before = refused();
     client(scenario);
     let attempts = refused() - before;
-    assert!((1..=MOST_ATTEMPTS).contains(&attempts), "{scenario}: {attempts} refused mutations");
+    assert!((1..=MAX_ATTEMPTS).contains(&attempts), "{scenario}: {attempts} refused mutations");
     assert!(attempts == 1 || scenario.refusal == Some("READONLY"), "{scenario}: {attempts} attempts after NOPERM");
 }

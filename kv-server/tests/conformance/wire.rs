@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// Timeout for one reply. Only a stuck server exceeds it.
-const REPLY_DEADLINE: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A RESP2 or RESP3 reply. Preserves the type byte and the raw bytes of lines.
 #[derive(Clone, Debug, PartialEq)]
@@ -116,8 +116,8 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) fn open(port: u16) -> io::Result<Self> {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let stream = TcpStream::connect_timeout(&address, REPLY_DEADLINE)?;
-        stream.set_read_timeout(Some(REPLY_DEADLINE))?;
+        let stream = TcpStream::connect_timeout(&address, REPLY_TIMEOUT)?;
+        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
         stream.set_nodelay(true)?;
         Ok(Self { stream, received: Vec::new() })
     }
@@ -143,7 +143,7 @@ impl Connection {
         }
     }
 
-    pub(crate) fn ask<P: AsRef<[u8]>>(&mut self, parts: &[P]) -> io::Result<Reply> {
+    pub(crate) fn call<P: AsRef<[u8]>>(&mut self, parts: &[P]) -> io::Result<Reply> {
         self.send(&request(parts))?;
         self.reply()
     }

@@ -9,7 +9,7 @@ use crate::scenario::{Pair, Scenario};
 use crate::servers::in_all_scenarios;
 
 #[test]
-fn fred_alone_and_in_a_cluster() {
+fn fred_works_standalone_and_in_a_cluster() {
     in_all_scenarios(|scenario| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(run(scenario)).unwrap_or_else(|error| panic!("fred: {scenario}: {error:?}"));

@@ -12,10 +12,10 @@ use crate::scenario::{Pair, Scenario};
 use crate::servers::in_all_scenarios;
 
 /// Response timeout. The client's default of 500 ms is too short on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
-fn redis_rs_alone_and_in_a_cluster() {
+fn redis_rs_works_standalone_and_in_a_cluster() {
     in_all_scenarios(|scenario| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(run(scenario)).unwrap_or_else(|error| panic!("redis-rs: {scenario}: {error:?}"));
@@ -25,7 +25,7 @@ fn redis_rs_alone_and_in_a_cluster() {
 async fn run(scenario: &Scenario) -> Result<(), RedisError> {
     if scenario.cluster {
         let nodes = scenario.nodes.iter().map(|node| format!("redis://{}:{}", node.host, node.port));
-        let mut builder = ClusterClientBuilder::new(nodes).connection_timeout(PATIENCE);
+        let mut builder = ClusterClientBuilder::new(nodes).connection_timeout(RESPONSE_TIMEOUT);
         if let Some(resp) = scenario.resp {
             builder = builder.use_protocol(version(resp));
         }
@@ -62,9 +62,10 @@ async fn connect(
     if let Some(resp) = scenario.resp {
         settings = settings.set_protocol(version(resp));
     }
-    let patient =
-        redis::AsyncConnectionConfig::new().set_connection_timeout(Some(PATIENCE)).set_response_timeout(Some(PATIENCE));
-    Client::open(info.set_redis_settings(settings))?.get_multiplexed_async_connection_with_config(&patient).await
+    let config = redis::AsyncConnectionConfig::new()
+        .set_connection_timeout(Some(RESPONSE_TIMEOUT))
+        .set_response_timeout(Some(RESPONSE_TIMEOUT));
+    Client::open(info.set_redis_settings(settings))?.get_multiplexed_async_connection_with_config(&config).await
 }
 
 fn version(resp: u8) -> ProtocolVersion {

@@ -7,34 +7,34 @@ use crate::scenario::Scenario;
 use crate::servers::in_all_scenarios;
 
 #[test]
-fn redis_cli_alone_and_in_a_cluster() {
+fn redis_cli_works_standalone_and_in_a_cluster() {
     let Some(cli) = program("redis-cli") else { return skip("redis-cli", "redis-cli") };
     in_all_scenarios(|scenario| {
-        let ask = |more: &[&str]| {
+        let call = |extra: &[&str]| {
             let mut command = Command::new(&cli);
             command.args(["-p", &scenario.nodes[0].port.to_string()]);
             command.args(scenario.resp.map(|resp| format!("-{resp}")));
             command.args(scenario.cluster.then_some("-c"));
             command.args(scenario.password.iter().flat_map(|password| ["--no-auth-warning", "-a", password]));
-            output(command.args(more))
+            output(command.args(extra))
         };
         let (key, value) = (text(&scenario.pairs[0].key.0), text(&scenario.pairs[0].value.0));
         let missing = text(&scenario.misses[0].0);
         let tagged: Vec<&str> = scenario.same_slot.iter().map(|pair| text(&pair.key.0)).collect();
         let values: Vec<&str> = scenario.same_slot.iter().map(|pair| text(&pair.value.0)).collect();
 
-        assert_eq!(ask(&["GET", key]), format!("{value}\n"));
-        assert_eq!(ask(&["--no-raw", "GET", missing]), "(nil)\n");
-        assert_eq!(ask(&[&["MGET"], tagged.as_slice()].concat()), values.join("\n") + "\n");
-        assert_eq!(ask(&[&["EXISTS"], tagged.as_slice()].concat()), format!("{}\n", tagged.len()));
-        assert_eq!(ask(&["STRLEN", key]), format!("{}\n", value.len()));
-        assert_eq!(ask(&["GETRANGE", key, "1", "-2"]), format!("{}\n", &value[1..value.len() - 1]));
-        assert_eq!(ask(&["TYPE", key]), "string\n");
-        assert_eq!(ask(&["TTL", key]), "-1\n");
-        assert_eq!(ask(&["TTL", missing]), "-2\n");
-        assert!(ask(&["INFO"]).contains("redis_version:"));
-        assert!(ask(&["COMMAND", "DOCS", "GET"]).contains("summary"));
-        let scanned = ask(&["--scan", "--pattern", "filler:*"]);
+        assert_eq!(call(&["GET", key]), format!("{value}\n"));
+        assert_eq!(call(&["--no-raw", "GET", missing]), "(nil)\n");
+        assert_eq!(call(&[&["MGET"], tagged.as_slice()].concat()), values.join("\n") + "\n");
+        assert_eq!(call(&[&["EXISTS"], tagged.as_slice()].concat()), format!("{}\n", tagged.len()));
+        assert_eq!(call(&["STRLEN", key]), format!("{}\n", value.len()));
+        assert_eq!(call(&["GETRANGE", key, "1", "-2"]), format!("{}\n", &value[1..value.len() - 1]));
+        assert_eq!(call(&["TYPE", key]), "string\n");
+        assert_eq!(call(&["TTL", key]), "-1\n");
+        assert_eq!(call(&["TTL", missing]), "-2\n");
+        assert!(call(&["INFO"]).contains("redis_version:"));
+        assert!(call(&["COMMAND", "DOCS", "GET"]).contains("summary"));
+        let scanned = call(&["--scan", "--pattern", "filler:*"]);
         if scenario.cluster {
             assert!(scanned.lines().count() > 100, "about half of them: this tool scans one node");
             let node = format!("127.0.0.1:{}", scenario.nodes[0].port);
@@ -43,35 +43,35 @@ fn redis_cli_alone_and_in_a_cluster() {
         } else {
             let fillers = scenario.total - scenario.pairs.len() - scenario.same_slot.len();
             assert_eq!(scanned.lines().count(), fillers);
-            let report = ask(&["--bigkeys"]);
+            let report = call(&["--bigkeys"]);
             assert!(report.contains("Biggest string found"), "{report}");
         }
         if let Some(code) = scenario.refusal {
-            assert!(ask(&["SET", key, "other"]).starts_with(code));
+            assert!(call(&["SET", key, "other"]).starts_with(code));
         }
         if let Some(other) = &scenario.other_db {
             let (key, value) = (text(&other.pair.key.0), text(&other.pair.value.0));
-            assert_eq!(ask(&["-n", &other.db.to_string(), "GET", key]), format!("{value}\n"));
+            assert_eq!(call(&["-n", &other.db.to_string(), "GET", key]), format!("{value}\n"));
         }
         if scenario.password.is_some() {
-            let refused = ask(&["--no-auth-warning", "-a", "wrong", "GET", key]);
+            let refused = call(&["--no-auth-warning", "-a", "wrong", "GET", key]);
             assert!(refused.contains("WRONGPASS") && refused.contains("NOAUTH"), "{refused}");
         }
     });
 }
 
 #[test]
-fn redis_benchmark_alone_and_in_a_cluster() {
+fn redis_benchmark_works_standalone_and_in_a_cluster() {
     let Some(benchmark) = program("redis-benchmark") else { return skip("redis-benchmark", "redis-benchmark") };
     in_all_scenarios(|scenario| {
         let Scenario { nodes, cluster, resp, password, .. } = scenario;
-        let measure = |more: &[&str]| {
+        let measure = |extra: &[&str]| {
             let mut command = Command::new(&benchmark);
             command.args(["-p", &nodes[0].port.to_string(), "-n", "5000", "-c", "20", "-q"]);
             command.args((*resp == Some(3)).then_some("-3"));
             command.args(cluster.then_some("--cluster"));
             command.args(password.iter().flat_map(|password| ["-a", password]));
-            output(command.args(more))
+            output(command.args(extra))
         };
         for pipelined in ["1", "16"] {
             let report = measure(&["-P", pipelined, "-t", "get"]);

@@ -13,87 +13,87 @@ use crate::scenario::Scenario;
 use crate::servers::in_all_scenarios;
 
 #[test]
-fn redis_py_alone_and_in_a_cluster() {
+fn redis_py_works_standalone_and_in_a_cluster() {
     let Some(python) = python().unwrap() else { return skip("redis-py", "python3") };
     in_all_scenarios(|scenario| {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new(&python);
         // `-B` stops Python from writing bytecode next to the script.
-        command.arg("-B").arg(scripts().join("python/check.py")).arg(scenario.write(folder.path()));
-        run("redis-py", command, scenario, folder.path())
+        command.arg("-B").arg(scripts().join("python/check.py")).arg(scenario.write(dir.path()));
+        run("redis-py", command, scenario, dir.path())
     });
 }
 
 #[test]
-fn node_redis_alone_and_in_a_cluster() {
+fn node_redis_works_standalone_and_in_a_cluster() {
     on_node("node-redis", "node-redis.mjs");
 }
 
 #[test]
-fn ioredis_alone_and_in_a_cluster() {
+fn ioredis_works_standalone_and_in_a_cluster() {
     on_node("ioredis", "ioredis.mjs");
 }
 
 fn on_node(client: &str, script: &str) {
     let Some(modules) = node_modules().unwrap() else { return skip(client, "node or npm") };
     // Node resolves modules relative to the script, so put both in one temporary directory.
-    let beside: TempDir = tempfile::tempdir().unwrap();
-    symlink(modules, beside.path().join("node_modules")).unwrap();
+    let script_dir: TempDir = tempfile::tempdir().unwrap();
+    symlink(modules, script_dir.path().join("node_modules")).unwrap();
     for file in [script, "scenario.mjs"] {
-        fs::copy(scripts().join("node").join(file), beside.path().join(file)).unwrap();
+        fs::copy(scripts().join("node").join(file), script_dir.path().join(file)).unwrap();
     }
     in_all_scenarios(|scenario| {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new(program("node").expect("found above"));
-        command.arg(beside.path().join(script)).arg(scenario.write(folder.path()));
-        run(client, command, scenario, folder.path())
+        command.arg(script_dir.path().join(script)).arg(scenario.write(dir.path()));
+        run(client, command, scenario, dir.path())
     });
 }
 
 #[test]
-fn go_redis_alone_and_in_a_cluster() {
+fn go_redis_works_standalone_and_in_a_cluster() {
     with_go("go-redis");
 }
 
 #[test]
-fn rueidis_alone_and_in_a_cluster() {
+fn rueidis_works_standalone_and_in_a_cluster() {
     with_go("rueidis");
 }
 
 fn with_go(client: &str) {
     let Some(clients) = go().unwrap() else { return skip(client, "go") };
     in_all_scenarios(|scenario| {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new(&clients);
-        command.arg(client).arg(scenario.write(folder.path()));
-        run(client, command, scenario, folder.path())
+        command.arg(client).arg(scenario.write(dir.path()));
+        run(client, command, scenario, dir.path())
     });
 }
 
 #[test]
-fn jedis_alone_and_in_a_cluster() {
+fn jedis_works_standalone_and_in_a_cluster() {
     with_java("jedis");
 }
 
 #[test]
-fn lettuce_alone_and_in_a_cluster() {
+fn lettuce_works_standalone_and_in_a_cluster() {
     with_java("lettuce");
 }
 
 fn with_java(client: &str) {
     let Some(classes) = java().unwrap() else { return skip(client, "java, javac or mvn") };
     in_all_scenarios(|scenario| {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new(program("java").expect("found above"));
         // The program runs for about 1 s, so optimizing JIT compilation costs more than it saves.
         command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-classpath"]).arg(&classes);
-        command.args(["Clients", client]).arg(scenario.write(folder.path()));
-        run(client, command, scenario, folder.path())
+        command.args(["Clients", client]).arg(scenario.write(dir.path()));
+        run(client, command, scenario, dir.path())
     });
 }
 
-fn run(client: &str, command: Command, scenario: &Scenario, folder: &Path) {
-    let mut running = Running::start(command, &folder.join("client.log"));
+fn run(client: &str, command: Command, scenario: &Scenario, dir: &Path) {
+    let mut running = Running::start(command, &dir.join("client.log"));
     let succeeded = running.finish(client);
     let log = running.logged();
     assert!(succeeded, "{client}, {scenario}:\n{log}");

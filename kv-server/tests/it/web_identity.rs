@@ -14,7 +14,7 @@ use std::{
     thread,
 };
 
-use access::{authority::Authority, tls::Shown};
+use auth::{authority::Authority, tls::ServerCertFiles};
 use jiff::{SignedDuration, Timestamp};
 use store::Store;
 use tempfile::TempDir;
@@ -23,7 +23,7 @@ use types::Name;
 use url::Url;
 
 const ROLE: &str = "arn:aws:iam::111122223333:role/dragnet";
-const OF_THE_CLUSTER: &str = "ey.of-the-cluster";
+const WEB_IDENTITY_TOKEN: &str = "ey.of-the-cluster";
 const KEY: &str = "ASIAOFTHEPOD";
 const TOKEN: &str = "session-of-the-pod";
 const CONTENT: &str = "for the role only";
@@ -35,14 +35,14 @@ fn serve(config: Arc<ServerConfig>) -> String {
     thread::spawn(move || {
         for connection in listener.incoming() {
             let config = Arc::clone(&config);
-            thread::spawn(move || talk(connection.unwrap(), config));
+            thread::spawn(move || handle_connection(connection.unwrap(), config));
         }
     });
     base
 }
 
 /// Handles one request without a body.
-fn talk(connection: TcpStream, config: Arc<ServerConfig>) -> io::Result<()> {
+fn handle_connection(connection: TcpStream, config: Arc<ServerConfig>) -> io::Result<()> {
     let mut stream = StreamOwned::new(ServerConnection::new(config).unwrap(), connection);
     let mut head = Vec::new();
     for line in BufReader::new(&mut stream).lines() {
@@ -52,7 +52,7 @@ fn talk(connection: TcpStream, config: Arc<ServerConfig>) -> io::Result<()> {
         }
         head.push(line);
     }
-    let (status, body) = answer(&head).map_or((403, String::new()), |body| (200, body));
+    let (status, body) = respond(&head).map_or((403, String::new()), |body| (200, body));
     write!(
         stream,
         "HTTP/1.1 {status} -\r\nContent-Length: {}\r\nETag: \"one\"\r\nConnection: close\r\n\r\n{body}",
@@ -63,16 +63,17 @@ fn talk(connection: TcpStream, config: Arc<ServerConfig>) -> io::Result<()> {
 }
 
 /// Returns the response body, or `None` to deny the request.
-fn answer(head: &[String]) -> Option<String> {
+fn respond(head: &[String]) -> Option<String> {
     let url = Url::parse(&format!("https://127.0.0.1{}", head.first()?.split(' ').nth(1)?)).ok()?;
     if url.path() == "/bucket/dragnet/file" {
         let has = |words: String| head.iter().any(|line| line.contains(&words));
         let is_role = has(format!("Credential={KEY}/")) && has(format!("x-amz-security-token: {TOKEN}"));
         return is_role.then(|| CONTENT.to_owned());
     }
-    let asked: BTreeMap<String, String> = url.query_pairs().into_owned().collect();
-    let expected = [("Action", "AssumeRoleWithWebIdentity"), ("RoleArn", ROLE), ("WebIdentityToken", OF_THE_CLUSTER)];
-    let is_pod = expected.into_iter().all(|(name, value)| asked.get(name).map(String::as_str) == Some(value));
+    let query: BTreeMap<String, String> = url.query_pairs().into_owned().collect();
+    let expected =
+        [("Action", "AssumeRoleWithWebIdentity"), ("RoleArn", ROLE), ("WebIdentityToken", WEB_IDENTITY_TOKEN)];
+    let is_pod = expected.into_iter().all(|(name, value)| query.get(name).map(String::as_str) == Some(value));
     is_pod.then(|| {
         format!(
             "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
@@ -84,25 +85,25 @@ fn answer(head: &[String]) -> Option<String> {
 }
 
 #[test]
-fn amazon_lets_a_pod_in_by_its_web_identity() {
-    let (folder, now) = (TempDir::new().unwrap(), Timestamp::now());
+fn pod_authenticates_with_its_web_identity() {
+    let (dir, now) = (TempDir::new().unwrap(), Timestamp::now());
     let authority = Authority::new(Name::new("company").unwrap(), now).unwrap();
     let issued = authority.issue_host(&["127.0.0.1".to_owned()], now, SignedDuration::from_hours(24)).unwrap();
-    issued.write(folder.path()).unwrap();
-    let base = serve(Shown::read(folder.path()).unwrap().config(&[]).unwrap());
-    let token = folder.path().join("token");
-    fs::write(&token, OF_THE_CLUSTER).unwrap();
+    issued.write(dir.path()).unwrap();
+    let base = serve(ServerCertFiles::read(dir.path()).unwrap().config(&[]).unwrap());
+    let token = dir.path().join("token");
+    fs::write(&token, WEB_IDENTITY_TOKEN).unwrap();
 
     // A pod is configured through its environment, so run the test binary again with that environment.
     let mut pod = Command::new(env::current_exe().unwrap());
     pod.args(["--exact", "web_identity::a_pod_reads", "--ignored", "--nocapture"]).env_clear();
     pod.env("AWS_ROLE_ARN", ROLE).env("AWS_WEB_IDENTITY_TOKEN_FILE", &token).env("AWS_REGION", "eu-north-1");
-    pod.env("AWS_CA_BUNDLE", folder.path().join("ca.crt"));
+    pod.env("AWS_CA_BUNDLE", dir.path().join("ca.crt"));
     // Point all endpoints at this server, so that even a client that falls back to node credentials stays local.
     pod.envs(["AWS_ENDPOINT", "AWS_ENDPOINT_URL_STS", "AWS_METADATA_ENDPOINT"].map(|name| (name, &base)));
     let output = pod.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && said.contains("1 passed"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && printed.contains("1 passed"), "{printed}");
 }
 
 #[tokio::test]

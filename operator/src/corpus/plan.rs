@@ -7,8 +7,8 @@ use crd::{
 use protocol::v1;
 
 use crate::{
-    judgement::Judgement,
-    ruleset::status::{cut, number},
+    judgement::ConditionUpdate,
+    ruleset::status::{saturating_i64, truncate},
 };
 
 /// Builds the request that applies the spec. The caller fills in the tenant.
@@ -31,20 +31,27 @@ pub(crate) fn request(name: &str, spec: &CorpusSpec) -> Result<v1::PutCorpusRequ
 }
 
 /// Returns whether the cluster's copy matches the request in all fields that it reports.
-pub(crate) fn is_same(wanted: &v1::PutCorpusRequest, has: &v1::Corpus) -> bool {
+pub(crate) fn is_same(wanted: &v1::PutCorpusRequest, existing: &v1::Corpus) -> bool {
     let v1::PutCorpusRequest { key: _, url, max_file_bytes, listing_interval_ms, datasets, include, exclude } = wanted;
     (url, max_file_bytes, listing_interval_ms, datasets, include, exclude)
-        == (&has.url, &has.max_file_bytes, &has.listing_interval_ms, &has.datasets, &has.include, &has.exclude)
+        == (
+            &existing.url,
+            &existing.max_file_bytes,
+            &existing.listing_interval_ms,
+            &existing.datasets,
+            &existing.include,
+            &existing.exclude,
+        )
 }
 
-/// Returns whether the request must be sent. `has` is the cluster's copy, which can be missing or outdated despite
-/// `was_put` if the cluster was recreated or restored.
-pub(crate) fn is_to_be_put(wanted: &v1::PutCorpusRequest, has: Option<&v1::Corpus>, was_put: bool) -> bool {
-    !was_put || !has.is_some_and(|has| is_same(wanted, has))
+/// Returns whether the request must be sent. `existing` is the cluster's copy, which can be missing or outdated despite
+/// `was_sent` if the cluster was recreated or restored.
+pub(crate) fn needs_update(wanted: &v1::PutCorpusRequest, existing: Option<&v1::Corpus>, was_sent: bool) -> bool {
+    !was_sent || !existing.is_some_and(|existing| is_same(wanted, existing))
 }
 
 /// Inputs for computing the status.
-pub(crate) struct Known<'a> {
+pub(crate) struct StatusInputs<'a> {
     pub(crate) spec: &'a CorpusSpec,
     pub(crate) generation: Option<i64>,
     pub(crate) orchestrator: &'a str,
@@ -56,104 +63,108 @@ pub(crate) struct Known<'a> {
 /// State of the corpus in the cluster.
 pub(crate) enum State<'a> {
     /// The cluster has the corpus.
-    There(&'a v1::Corpus),
+    Present(&'a v1::Corpus),
     /// The corpus was sent, but is not visible yet.
-    Coming,
+    Pending,
     /// The Orchestrator does not respond.
-    Silent,
+    Unreachable,
     /// The spec is invalid, or the cluster rejected it.
-    Refused(&'a str),
+    Rejected(&'a str),
     /// The corpus was paused before it was first sent.
-    NeverPut,
+    NeverSent,
 }
 
-pub(crate) fn status(known: &Known<'_>) -> (CorpusStatus, Vec<Judgement>) {
+pub(crate) fn status(inputs: &StatusInputs<'_>) -> (CorpusStatus, Vec<ConditionUpdate>) {
     // A corpus that no cluster accepted needs no cleanup, so it can be deleted while the Orchestrator is down.
-    let is_kept = matches!(known.state, State::There(_) | State::Coming);
+    let is_registered = matches!(inputs.state, State::Present(_) | State::Pending);
     let mut status = CorpusStatus {
-        observed_generation: known.generation,
-        orchestrator: is_kept.then(|| known.orchestrator.to_owned()),
+        observed_generation: inputs.generation,
+        orchestrator: is_registered.then(|| inputs.orchestrator.to_owned()),
         ..CorpusStatus::default()
     };
-    if let State::There(corpus) = known.state {
+    if let State::Present(corpus) = inputs.state {
         let v1::Skipped { special, symlinks, unreadable, vanished, filtered } = corpus.skipped.unwrap_or_default();
-        status.files = number(corpus.files);
-        status.bytes = number(corpus.bytes);
-        status.gone = number(corpus.gone_files);
+        status.files = saturating_i64(corpus.files);
+        status.bytes = saturating_i64(corpus.bytes);
+        status.gone = saturating_i64(corpus.gone_files);
         status.segments = i64::from(corpus.segments);
-        status.skipped = number(special + symlinks + unreadable + vanished + filtered);
+        status.skipped = saturating_i64(special + symlinks + unreadable + vanished + filtered);
     }
-    let judgements = judge(known);
-    (status, judgements)
+    let updates = condition_updates(inputs);
+    (status, updates)
 }
 
-fn judge(known: &Known<'_>) -> Vec<Judgement> {
-    let listed = listed(known);
-    let silent = || format!("Orchestrator {} does not respond; see its conditions", known.orchestrator);
-    let ready = match known.state {
-        State::There(_) if listed.reason == reason::LISTING_FAILED => {
-            Judgement::no(Ready, reason::LISTING_FAILED, listed.message.clone())
+fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
+    let listed = listed_condition(inputs);
+    let unreachable = || format!("Orchestrator {} does not respond; see its conditions", inputs.orchestrator);
+    let ready = match inputs.state {
+        State::Present(_) if listed.reason == reason::LISTING_FAILED => {
+            ConditionUpdate::no(Ready, reason::LISTING_FAILED, listed.message.clone())
         }
-        State::There(corpus) => {
+        State::Present(corpus) => {
             let notes = corpus
                 .dataset_notes
                 .iter()
                 .filter(|note| !note.passing)
                 .map(|note| format!("; dataset {}: {}", note.dataset, note.note));
             let message = format!("its files are scanned continuously{}", notes.collect::<String>());
-            Judgement::yes(Ready, reason::AS_EXPECTED, cut(&message))
+            ConditionUpdate::yes(Ready, reason::AS_EXPECTED, truncate(&message))
         }
-        State::Coming => Judgement::no(Ready, reason::UNKNOWN, "the corpus was sent to the Orchestrator"),
-        State::Silent => Judgement::no(Ready, reason::ORCHESTRATOR_UNREACHABLE, silent()),
-        State::Refused(why) => Judgement::no(Ready, reason::INVALID_SPEC, why),
-        State::NeverPut => Judgement::no(
+        State::Pending => ConditionUpdate::no(Ready, reason::UNKNOWN, "the corpus was sent to the Orchestrator"),
+        State::Unreachable => ConditionUpdate::no(Ready, reason::ORCHESTRATOR_UNREACHABLE, unreachable()),
+        State::Rejected(cause) => ConditionUpdate::no(Ready, reason::INVALID_SPEC, cause),
+        State::NeverSent => ConditionUpdate::no(
             Ready,
             reason::PAUSED_BY_SPEC,
             "spec.paused is true, so the corpus has not been added to the Orchestrator",
         ),
     };
-    let progressing = match known.state {
-        State::There(_) if listed.reason == reason::LISTING => {
-            Judgement::yes(Progressing, reason::LISTING, "the first listing is in progress or waits for a worker")
+    let progressing = match inputs.state {
+        State::Present(_) if listed.reason == reason::LISTING => {
+            ConditionUpdate::yes(Progressing, reason::LISTING, "the first listing is in progress or waits for a worker")
         }
-        State::Coming | State::Silent => Judgement::yes(Progressing, reason::UNKNOWN, "waiting for the Orchestrator"),
-        State::There(_) | State::Refused(_) | State::NeverPut => Judgement::no(Progressing, reason::AS_EXPECTED, ""),
+        State::Pending | State::Unreachable => {
+            ConditionUpdate::yes(Progressing, reason::UNKNOWN, "waiting for the Orchestrator")
+        }
+        State::Present(_) | State::Rejected(_) | State::NeverSent => {
+            ConditionUpdate::no(Progressing, reason::AS_EXPECTED, "")
+        }
     };
-    let degraded = match known.state {
-        State::Silent => Judgement::yes(Degraded, reason::ORCHESTRATOR_UNREACHABLE, silent()),
-        State::Refused(why) => Judgement::yes(Degraded, reason::INVALID_SPEC, why),
-        State::There(_) if listed.reason == reason::LISTING_FAILED => {
-            Judgement::yes(Degraded, reason::LISTING_FAILED, listed.message.clone())
+    let degraded = match inputs.state {
+        State::Unreachable => ConditionUpdate::yes(Degraded, reason::ORCHESTRATOR_UNREACHABLE, unreachable()),
+        State::Rejected(cause) => ConditionUpdate::yes(Degraded, reason::INVALID_SPEC, cause),
+        State::Present(_) if listed.reason == reason::LISTING_FAILED => {
+            ConditionUpdate::yes(Degraded, reason::LISTING_FAILED, listed.message.clone())
         }
-        _ if !known.missing_datasets.is_empty() => {
+        _ if !inputs.missing_datasets.is_empty() => {
             let message = format!(
                 "spec.datasets: there is no BatchDataset {} in this namespace; findings lack its data until it is \
                  created",
-                known.missing_datasets.join(", ")
+                inputs.missing_datasets.join(", ")
             );
-            Judgement::yes(Degraded, reason::REFERENCE_NOT_FOUND, message)
+            ConditionUpdate::yes(Degraded, reason::REFERENCE_NOT_FOUND, message)
         }
-        State::There(_) | State::Coming | State::NeverPut => Judgement::no(Degraded, reason::AS_EXPECTED, ""),
+        State::Present(_) | State::Pending | State::NeverSent => ConditionUpdate::no(Degraded, reason::AS_EXPECTED, ""),
     };
-    let paused = match known.spec.paused {
-        true => Judgement::yes(
+    let paused = match inputs.spec.paused {
+        true => ConditionUpdate::yes(
             Paused,
             reason::PAUSED_BY_SPEC,
             "spec.paused is true; changes are not applied, and listings continue",
         ),
-        false => Judgement::no(Paused, reason::AS_EXPECTED, ""),
+        false => ConditionUpdate::no(Paused, reason::AS_EXPECTED, ""),
     };
     vec![ready, progressing, degraded, paused, listed]
 }
 
-fn listed(known: &Known<'_>) -> Judgement {
-    match known.state {
-        State::There(corpus) if !corpus.listing_error.is_empty() => {
+fn listed_condition(inputs: &StatusInputs<'_>) -> ConditionUpdate {
+    match inputs.state {
+        State::Present(corpus) if !corpus.listing_error.is_empty() => {
             let error = &corpus.listing_error;
-            let message = format!("new files are not discovered: {}{}", cut(error), remedy(error));
-            Judgement::no(Listed, reason::LISTING_FAILED, message)
+            let message = format!("new files are not discovered: {}{}", truncate(error), remedy(error));
+            ConditionUpdate::no(Listed, reason::LISTING_FAILED, message)
         }
-        State::There(corpus) if corpus.last_listed_at_ms.is_some() => {
+        State::Present(corpus) if corpus.last_listed_at_ms.is_some() => {
             let v1::Skipped { special, symlinks, unreadable, vanished, filtered } = corpus.skipped.unwrap_or_default();
             let message = match special + symlinks + unreadable + vanished + filtered {
                 0 => "every file below the URL is listed".to_owned(),
@@ -162,15 +173,15 @@ fn listed(known: &Known<'_>) -> Judgement {
                      during the listing, {filtered} filtered by spec.include and spec.exclude"
                 ),
             };
-            Judgement::yes(Listed, reason::AS_EXPECTED, message)
+            ConditionUpdate::yes(Listed, reason::AS_EXPECTED, message)
         }
-        State::There(_) => {
+        State::Present(_) => {
             let message = "the first listing has not finished; it needs a ready ScanWorker";
-            Judgement::no(Listed, reason::LISTING, message)
+            ConditionUpdate::no(Listed, reason::LISTING, message)
         }
-        State::Coming | State::Silent | State::Refused(_) | State::NeverPut => Judgement {
+        State::Pending | State::Unreachable | State::Rejected(_) | State::NeverSent => ConditionUpdate {
             condition: Listed,
-            holds: None,
+            status: None,
             reason: reason::UNKNOWN,
             message: "the Orchestrator has not reported yet".to_owned(),
         },
@@ -180,12 +191,12 @@ fn listed(known: &Known<'_>) -> Judgement {
 /// Returns a hint about which field to check after a failed listing. Workers do the listing, so their credentials
 /// apply.
 fn remedy(error: &str) -> &'static str {
-    let says = |codes: &[&str]| codes.iter().any(|code| error.contains(code));
-    if says(&["RequestTimeTooSkewed"]) {
+    let contains_any = |codes: &[&str]| codes.iter().any(|code| error.contains(code));
+    if contains_any(&["RequestTimeTooSkewed"]) {
         "; check the clocks of the nodes: they differ too much from that of the object storage"
-    } else if says(&["NoSuchBucket", "404 Not Found"]) {
+    } else if contains_any(&["NoSuchBucket", "404 Not Found"]) {
         "; check spec.url"
-    } else if says(&["401 Unauthorized", "403 Forbidden"]) {
+    } else if contains_any(&["401 Unauthorized", "403 Forbidden"]) {
         "; check the Secret in spec.storage.credentialsSecret of the ScanWorkers, and its permissions"
     } else {
         ""
@@ -201,7 +212,7 @@ mod tests {
         serde_json::from_value(spec).unwrap()
     }
 
-    fn there() -> v1::Corpus {
+    fn listed_corpus() -> v1::Corpus {
         v1::Corpus {
             url: "s3://samples/in".into(),
             max_file_bytes: 1 << 20,
@@ -218,104 +229,107 @@ mod tests {
 
     fn conditions(state: State<'_>, missing: &[String]) -> String {
         let spec = spec();
-        let known = Known { spec: &spec, generation: Some(1), orchestrator: "main", state, missing_datasets: missing };
-        let said = |it: Judgement| {
-            let holds = it.holds.map_or("?", |holds| if holds { "+" } else { "-" });
-            format!("{}{holds}{}", it.condition, it.reason)
+        let inputs =
+            StatusInputs { spec: &spec, generation: Some(1), orchestrator: "main", state, missing_datasets: missing };
+        let formatted = |it: ConditionUpdate| {
+            let is_true = it.status.map_or("?", |is_true| if is_true { "+" } else { "-" });
+            format!("{}{is_true}{}", it.condition, it.reason)
         };
-        status(&known).1.into_iter().map(said).collect::<Vec<_>>().join(" ")
+        status(&inputs).1.into_iter().map(formatted).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
-    fn a_request_says_what_the_spec_says() {
+    fn request_matches_the_spec() {
         let wanted = request("in", &spec()).unwrap();
-        assert!(is_same(&wanted, &there()));
-        assert!(!is_same(&wanted, &v1::Corpus { max_file_bytes: 1, ..there() }));
+        assert!(is_same(&wanted, &listed_corpus()));
+        assert!(!is_same(&wanted, &v1::Corpus { max_file_bytes: 1, ..listed_corpus() }));
         let mut unreadable = spec();
         unreadable.max_file_size.0 = "much".into();
         assert!(request("in", &unreadable).unwrap_err().contains("spec.maxFileSize"));
     }
 
     #[test]
-    fn a_corpus_is_put_until_the_cluster_has_it_and_again_when_it_has_lost_it() {
-        let (wanted, has) = (request("in", &spec()).unwrap(), there());
-        assert!(is_to_be_put(&wanted, None, false));
-        assert!(!is_to_be_put(&wanted, Some(&has), true));
-        assert!(is_to_be_put(&wanted, None, true), "its volumes were lost, or it was restored");
-        assert!(is_to_be_put(&wanted, Some(&v1::Corpus { max_file_bytes: 1, ..has }), true));
+    fn corpus_is_sent_until_the_cluster_has_it() {
+        let (wanted, existing) = (request("in", &spec()).unwrap(), listed_corpus());
+        assert!(needs_update(&wanted, None, false));
+        assert!(!needs_update(&wanted, Some(&existing), true));
+        assert!(needs_update(&wanted, None, true), "its volumes were lost, or it was restored");
+        assert!(needs_update(&wanted, Some(&v1::Corpus { max_file_bytes: 1, ..existing }), true));
     }
 
     #[test]
-    fn an_orchestrator_is_named_once_it_has_the_corpus() {
+    fn status_names_the_orchestrator_once_it_has_the_corpus() {
         let named = |state: State<'_>| {
             let spec = spec();
-            let known = Known { spec: &spec, generation: Some(1), orchestrator: "main", state, missing_datasets: &[] };
-            status(&known).0.orchestrator.is_some()
+            let inputs =
+                StatusInputs { spec: &spec, generation: Some(1), orchestrator: "main", state, missing_datasets: &[] };
+            status(&inputs).0.orchestrator.is_some()
         };
-        assert!(named(State::There(&there())) && named(State::Coming));
-        assert!(!named(State::Silent) && !named(State::Refused("no")) && !named(State::NeverPut));
+        assert!(named(State::Present(&listed_corpus())) && named(State::Pending));
+        assert!(!named(State::Unreachable) && !named(State::Rejected("no")) && !named(State::NeverSent));
     }
 
     #[test]
     fn a_listed_corpus_is_ready() {
         let expected =
             "Ready+AsExpected Progressing-AsExpected Degraded-AsExpected Paused-AsExpected Listed+AsExpected";
-        assert_eq!(conditions(State::There(&there()), &[]), expected);
-        let new = v1::Corpus { last_listed_at_ms: None, ..there() };
+        assert_eq!(conditions(State::Present(&listed_corpus()), &[]), expected);
+        let new = v1::Corpus { last_listed_at_ms: None, ..listed_corpus() };
         let expected = "Ready+AsExpected Progressing+Listing Degraded-AsExpected Paused-AsExpected Listed-Listing";
-        assert_eq!(conditions(State::There(&new), &[]), expected);
+        assert_eq!(conditions(State::Present(&new), &[]), expected);
     }
 
     /// Returns the message of the Ready condition.
     fn ready(corpus: &v1::Corpus) -> String {
-        let (spec, state) = (spec(), State::There(corpus));
-        let known = Known { spec: &spec, generation: Some(1), orchestrator: "main", state, missing_datasets: &[] };
-        status(&known).1.into_iter().find(|it| it.condition == Ready).unwrap().message
+        let (spec, state) = (spec(), State::Present(corpus));
+        let inputs =
+            StatusInputs { spec: &spec, generation: Some(1), orchestrator: "main", state, missing_datasets: &[] };
+        status(&inputs).1.into_iter().find(|it| it.condition == Ready).unwrap().message
     }
 
     #[test]
-    fn what_workers_say_of_a_dataset_is_told() {
+    fn dataset_warnings_appear_in_the_ready_message() {
         let note = v1::DatasetNote { dataset: "known".into(), note: "it has other keys".into(), passing: false };
-        let told = ready(&v1::Corpus { dataset_notes: vec![note], ..there() });
-        assert_eq!(told, "its files are scanned continuously; dataset known: it has other keys");
+        let reported = ready(&v1::Corpus { dataset_notes: vec![note], ..listed_corpus() });
+        assert_eq!(reported, "its files are scanned continuously; dataset known: it has other keys");
     }
 
     #[test]
-    fn a_failed_listing_names_the_field_to_look_at() {
-        let told = |error: &str| ready(&v1::Corpus { listing_error: error.to_owned(), ..there() });
-        let denied = told("failed to list objects below \"in\": 403 Forbidden (SignatureDoesNotMatch)");
+    fn failed_listing_names_the_field_to_check() {
+        let reported = |error: &str| ready(&v1::Corpus { listing_error: error.to_owned(), ..listed_corpus() });
+        let denied = reported("failed to list objects below \"in\": 403 Forbidden (SignatureDoesNotMatch)");
         assert!(denied.contains("spec.storage.credentialsSecret of the ScanWorkers"), "{denied}");
-        let missing = told("failed to list objects below \"in\": 404 Not Found (NoSuchBucket)");
+        let missing = reported("failed to list objects below \"in\": 404 Not Found (NoSuchBucket)");
         assert!(missing.ends_with("; check spec.url"), "{missing}");
-        let skewed = told("failed to list objects below \"in\": 403 Forbidden (RequestTimeTooSkewed)");
+        let skewed = reported("failed to list objects below \"in\": 403 Forbidden (RequestTimeTooSkewed)");
         assert!(skewed.contains("check the clocks of the nodes"), "{skewed}");
-        assert!(told("connection refused").ends_with(": connection refused"));
+        assert!(reported("connection refused").ends_with(": connection refused"));
     }
 
     #[test]
-    fn argo_cd_sees_whether_files_are_found() {
-        let sees = |spec: &CorpusSpec, state: State<'_>, health| {
-            let known = Known { spec, generation: Some(1), orchestrator: "main", state, missing_datasets: &[] };
-            crate::argo::sees(crd::Kind::Corpus, &status(&known).1, health);
+    fn argo_cd_reports_corpus_health() {
+        let assert_health = |spec: &CorpusSpec, state: State<'_>, health| {
+            let inputs = StatusInputs { spec, generation: Some(1), orchestrator: "main", state, missing_datasets: &[] };
+            crate::argo::assert_health(crd::Kind::Corpus, &status(&inputs).1, health);
         };
-        sees(&spec(), State::There(&there()), "Healthy");
-        sees(&spec(), State::Coming, "Progressing");
-        sees(&spec(), State::Refused("no"), "Degraded");
-        sees(&CorpusSpec { paused: true, ..spec() }, State::There(&there()), "Suspended");
+        assert_health(&spec(), State::Present(&listed_corpus()), "Healthy");
+        assert_health(&spec(), State::Pending, "Progressing");
+        assert_health(&spec(), State::Rejected("no"), "Degraded");
+        assert_health(&CorpusSpec { paused: true, ..spec() }, State::Present(&listed_corpus()), "Suspended");
     }
 
     #[test]
-    fn what_goes_wrong_is_told() {
-        let failing = v1::Corpus { listing_error: "no such bucket".into(), ..there() };
+    fn failures_appear_in_conditions() {
+        let failing = v1::Corpus { listing_error: "no such bucket".into(), ..listed_corpus() };
         let expected =
             "Ready-ListingFailed Progressing-AsExpected Degraded+ListingFailed Paused-AsExpected Listed-ListingFailed";
-        assert_eq!(conditions(State::There(&failing), &[]), expected);
+        assert_eq!(conditions(State::Present(&failing), &[]), expected);
         let expected = "Ready-InvalidSpec Progressing-AsExpected Degraded+InvalidSpec Paused-AsExpected Listed?Unknown";
-        assert_eq!(conditions(State::Refused("no"), &[]), expected);
+        assert_eq!(conditions(State::Rejected("no"), &[]), expected);
         let expected = "Ready-OrchestratorUnreachable Progressing+Unknown Degraded+OrchestratorUnreachable Paused-AsExpected \
                         Listed?Unknown";
-        assert_eq!(conditions(State::Silent, &[]), expected);
-        let missing = conditions(State::There(&there()), &["known".to_owned()]);
+        assert_eq!(conditions(State::Unreachable, &[]), expected);
+        let missing = conditions(State::Present(&listed_corpus()), &["known".to_owned()]);
         assert!(missing.contains("Degraded+ReferenceNotFound") && missing.starts_with("Ready+"), "{missing}");
     }
 }

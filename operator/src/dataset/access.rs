@@ -8,45 +8,49 @@ use k8s_openapi::api::core::v1::{
 };
 
 use super::names;
-use crate::{frame::pods, identities};
+use crate::{pki, runtime::pods};
 
 /// Key of the password in its Secret, and the name of the mounted file.
 const PASSWORD: &str = "password";
 const CERTIFICATE: &str = "tls.crt";
 const KEY: &str = "tls.key";
-const AUTHORITIES: &str = "ca.crt";
+const CA_BUNDLE: &str = "ca.crt";
 /// User name of the scan workers.
-const WORKERS: &str = "dragnet";
+const WORKER_USER: &str = "dragnet";
 
 /// Configures a server container for `access`. Returns its flags and the volumes that its pod needs.
-pub(super) fn guard(container: &mut Container, dataset: &str, access: &DatasetAccess) -> (Vec<String>, Vec<Volume>) {
+pub(super) fn configure_server(
+    container: &mut Container,
+    dataset: &str,
+    access: &DatasetAccess,
+) -> (Vec<String>, Vec<Volume>) {
     let DatasetAccess { password_secret, users_secret, tls } = access;
     let (mut flags, mut volumes) = (Vec::new(), Vec::new());
     if let Some(secret) = password_secret {
-        let folder = mount(container, &mut volumes, "password", vec![some(&secret.name, &[(PASSWORD, PASSWORD)])]);
-        flags.push(format!("--password-file={folder}/{PASSWORD}"));
+        let dir = mount(container, &mut volumes, "password", vec![project_keys(&secret.name, &[(PASSWORD, PASSWORD)])]);
+        flags.push(format!("--password-file={dir}/{PASSWORD}"));
     }
     if let Some(secret) = users_secret {
-        let workers = some(identities::SECRET, &[(&names::lookups(dataset), WORKERS)]);
-        let folder = mount(container, &mut volumes, "users", vec![all(secret), workers]);
-        flags.push(format!("--users={folder}"));
+        let workers = project_keys(pki::SECRET, &[(&names::worker_password(dataset), WORKER_USER)]);
+        let dir = mount(container, &mut volumes, "users", vec![project_all(secret), workers]);
+        flags.push(format!("--users={dir}"));
     }
     if let Some(tls) = tls {
         let source = match &tls.certificate_secret {
-            Some(secret) => some(&secret.name, &[(CERTIFICATE, CERTIFICATE), (KEY, KEY)]),
+            Some(secret) => project_keys(&secret.name, &[(CERTIFICATE, CERTIFICATE), (KEY, KEY)]),
             None => {
                 let host = names::host_certificate(dataset);
-                some(identities::SECRET, &[(&format!("{host}.crt"), CERTIFICATE), (&format!("{host}.key"), KEY)])
+                project_keys(pki::SECRET, &[(&format!("{host}.crt"), CERTIFICATE), (&format!("{host}.key"), KEY)])
             }
         };
-        let folder = mount(container, &mut volumes, "tls", vec![source]);
-        flags.push(format!("--tls={folder}"));
+        let dir = mount(container, &mut volumes, "tls", vec![source]);
+        flags.push(format!("--tls={dir}"));
     }
     (flags, volumes)
 }
 
 /// Mounts the credentials for `access` into a scan worker. Returns `source`, a `--kv` value, with the matching options.
-pub(crate) fn enter(
+pub(crate) fn configure_worker(
     container: &mut Container,
     volumes: &mut Vec<Volume>,
     dataset: &str,
@@ -54,47 +58,47 @@ pub(crate) fn enter(
     access: &DatasetAccess,
 ) -> String {
     let DatasetAccess { password_secret, users_secret, tls } = access;
-    let (mut options, mut shown) = (Vec::new(), Vec::new());
-    let folder = format!("/etc/dragnet/password-{dataset}");
+    let (mut options, mut projections) = (Vec::new(), Vec::new());
+    let dir = format!("/etc/dragnet/password-{dataset}");
     if let Some(secret) = password_secret {
-        shown.push(some(&secret.name, &[(PASSWORD, PASSWORD)]));
+        projections.push(project_keys(&secret.name, &[(PASSWORD, PASSWORD)]));
     } else if users_secret.is_some() {
-        shown.push(some(identities::SECRET, &[(&names::lookups(dataset), PASSWORD)]));
-        options.push(format!("user={WORKERS}"));
+        projections.push(project_keys(pki::SECRET, &[(&names::worker_password(dataset), PASSWORD)]));
+        options.push(format!("user={WORKER_USER}"));
     }
-    if !shown.is_empty() {
-        options.push(format!("password_file={folder}/{PASSWORD}"));
+    if !projections.is_empty() {
+        options.push(format!("password_file={dir}/{PASSWORD}"));
     }
     if let Some(tls) = tls {
-        let secret = tls.certificate_secret.as_ref().map_or(identities::SECRET, |secret| &secret.name);
-        shown.push(some(secret, &[(AUTHORITIES, AUTHORITIES)]));
-        options.push(format!("ca_file={folder}/{AUTHORITIES}"));
+        let secret = tls.certificate_secret.as_ref().map_or(pki::SECRET, |secret| &secret.name);
+        projections.push(project_keys(secret, &[(CA_BUNDLE, CA_BUNDLE)]));
+        options.push(format!("ca_file={dir}/{CA_BUNDLE}"));
     }
-    mount(container, volumes, &format!("password-{dataset}"), shown);
+    mount(container, volumes, &format!("password-{dataset}"), projections);
     let source = if tls.is_some() { source.replacen("=redis://", "=rediss://", 1) } else { source.to_owned() };
-    let mark = if source.contains('?') { '&' } else { '?' };
-    format!("{source}{mark}{}", options.join("&"))
+    let separator = if source.contains('?') { '&' } else { '?' };
+    format!("{source}{separator}{}", options.join("&"))
 }
 
 /// Mounts `sources` into one directory of the container, and returns its path.
 fn mount(container: &mut Container, volumes: &mut Vec<Volume>, name: &str, sources: Vec<VolumeProjection>) -> String {
-    let folder = format!("/etc/dragnet/{name}");
-    container.volume_mounts.get_or_insert_default().push(pods::mount(name, &folder));
+    let dir = format!("/etc/dragnet/{name}");
+    container.volume_mounts.get_or_insert_default().push(pods::mount(name, &dir));
     let projected = ProjectedVolumeSource { sources: Some(sources), default_mode: None };
     volumes.push(Volume { name: name.to_owned(), projected: Some(projected), ..Volume::default() });
-    folder
+    dir
 }
 
 /// Projects keys of a Secret to files. The projection is optional, because a pod that waits for a volume gives no
 /// useful error, while one that fails on a missing file does.
-fn some(secret: &str, files: &[(&str, &str)]) -> VolumeProjection {
+fn project_keys(secret: &str, files: &[(&str, &str)]) -> VolumeProjection {
     let items =
         files.iter().map(|(key, path)| KeyToPath { key: (*key).to_owned(), path: (*path).to_owned(), mode: None });
     let secret = SecretProjection { name: secret.to_owned(), items: Some(items.collect()), optional: Some(true) };
     VolumeProjection { secret: Some(secret), ..VolumeProjection::default() }
 }
 
-fn all(secret: &LocalRef) -> VolumeProjection {
+fn project_all(secret: &LocalRef) -> VolumeProjection {
     let secret = SecretProjection { name: secret.name.clone(), items: None, optional: Some(true) };
     VolumeProjection { secret: Some(secret), ..VolumeProjection::default() }
 }
@@ -110,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_ask_for_what_workers_show() {
+    fn server_and_worker_settings_match() {
         let cases = [
             (
                 json!({ "passwordSecret": { "name": "p" } }),
@@ -128,22 +132,23 @@ mod tests {
                 "known=rediss://a:1?cluster=true&ca_file=/etc/dragnet/password-known/ca.crt",
             ),
         ];
-        for (said, flags, source) in cases {
+        for (spec, flags, source) in cases {
             let (mut server, mut worker, mut volumes) = (Container::default(), Container::default(), Vec::new());
-            let said = access(said);
-            assert_eq!(guard(&mut server, "known", &said).0.join(" "), flags);
-            let entered = enter(&mut worker, &mut volumes, "known", "known=redis://a:1?cluster=true", &said);
-            assert_eq!(entered, source);
+            let spec = access(spec);
+            assert_eq!(configure_server(&mut server, "known", &spec).0.join(" "), flags);
+            let configured =
+                configure_worker(&mut worker, &mut volumes, "known", "known=redis://a:1?cluster=true", &spec);
+            assert_eq!(configured, source);
             assert_eq!((volumes.len(), worker.volume_mounts.unwrap().len()), (1, 1));
         }
     }
 
     #[test]
-    fn who_brings_a_certificate_brings_its_authority() {
-        let said = access(json!({ "tls": { "certificateSecret": { "name": "mine" } } }));
+    fn user_certificate_secret_also_supplies_the_ca() {
+        let spec = access(json!({ "tls": { "certificateSecret": { "name": "mine" } } }));
         let (mut container, mut volumes) = (Container::default(), Vec::new());
-        enter(&mut container, &mut volumes, "known", "known=redis://a:1", &said);
-        volumes.extend(guard(&mut container, "known", &said).1);
+        configure_worker(&mut container, &mut volumes, "known", "known=redis://a:1", &spec);
+        volumes.extend(configure_server(&mut container, "known", &spec).1);
         let volumes = json!(volumes);
         assert_eq!(volumes[0]["projected"]["sources"][0]["secret"]["name"], "mine");
         assert_eq!(volumes[1]["projected"]["sources"][0]["secret"]["name"], "mine");

@@ -35,7 +35,7 @@ pub(crate) struct Observed<'a> {
 
 /// The Job to create next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Missing {
+pub(crate) enum NextJob {
     Build,
     Finish,
 }
@@ -48,7 +48,7 @@ struct Report {
 }
 
 /// Returns the status of the build for this input, and the Job to create, if any.
-pub(crate) fn plan(observed: &Observed<'_>) -> (BuildStatus, Option<Missing>) {
+pub(crate) fn plan(observed: &Observed<'_>) -> (BuildStatus, Option<NextJob>) {
     let same = observed.before.filter(|before| before.input == observed.input);
     if let Some(before) = same.filter(|before| before.phase != RUNNING) {
         // A finished build keeps its result after its Jobs are deleted.
@@ -66,35 +66,35 @@ pub(crate) fn plan(observed: &Observed<'_>) -> (BuildStatus, Option<Missing>) {
         // The build Job may be gone while the finish Job runs. Its output remains in storage.
         return match observed.finish {
             Some(finish) => (finishing(observed, finish, status), None),
-            None => (status, Some(Missing::Build)),
+            None => (status, Some(NextJob::Build)),
         };
     };
     let done = build.status.as_ref().and_then(|status| status.succeeded).unwrap_or(0);
     let status = BuildStatus { shards_done: done, progress: format!("{done}/{}", observed.shards), ..status };
-    if ending(build).is_none()
-        && let Some(why) = too_large(observed)
+    if job_result(build).is_none()
+        && let Some(cause) = disk_eviction_error(observed)
     {
         return (
-            BuildStatus { phase: FAILED.to_owned(), progress: "failed".to_owned(), error: Some(why), ..status },
+            BuildStatus { phase: FAILED.to_owned(), progress: "failed".to_owned(), error: Some(cause), ..status },
             None,
         );
     }
-    match (ending(build), observed.finish) {
-        (Some(Ending::Failed(why)), _) => (failed(observed, build, status, why), None),
+    match (job_result(build), observed.finish) {
+        (Some(JobResult::Failed(cause)), _) => (failed(observed, build, status, cause), None),
         (None, _) => (status, None),
-        (Some(Ending::Complete), None) => {
-            (BuildStatus { progress: "finishing".to_owned(), ..status }, Some(Missing::Finish))
+        (Some(JobResult::Complete), None) => {
+            (BuildStatus { progress: "finishing".to_owned(), ..status }, Some(NextJob::Finish))
         }
-        (Some(Ending::Complete), Some(finish)) => (finishing(observed, finish, status), None),
+        (Some(JobResult::Complete), Some(finish)) => (finishing(observed, finish, status), None),
     }
 }
 
 fn finishing(observed: &Observed<'_>, finish: &Job, status: BuildStatus) -> BuildStatus {
-    match ending(finish) {
+    match job_result(finish) {
         None => BuildStatus { progress: "finishing".to_owned(), ..status },
-        Some(Ending::Failed(why)) => failed(observed, finish, status, why),
-        Some(Ending::Complete) => {
-            let messages = messages(observed.pods, &finish.name_any());
+        Some(JobResult::Failed(cause)) => failed(observed, finish, status, cause),
+        Some(JobResult::Complete) => {
+            let messages = termination_messages(observed.pods, &finish.name_any());
             let report = messages.iter().find_map(|(_, text)| serde_json::from_str::<Report>(text).ok());
             let (version, bytes) = report.map_or((None, None), |report| (Some(report.version), Some(report.bytes)));
             let shards_done = observed.shards;
@@ -110,23 +110,23 @@ fn finishing(observed: &Observed<'_>, finish: &Job, status: BuildStatus) -> Buil
     }
 }
 
-fn failed(observed: &Observed<'_>, job: &Job, status: BuildStatus, why: String) -> BuildStatus {
-    let messages = messages(observed.pods, &job.name_any());
-    let said =
+fn failed(observed: &Observed<'_>, job: &Job, status: BuildStatus, cause: String) -> BuildStatus {
+    let messages = termination_messages(observed.pods, &job.name_any());
+    let output =
         messages.into_iter().find(|(exit, text)| *exit != 0 && !text.is_empty()).map(|(_, text)| last_lines(&text));
-    let error = said.map_or(why.clone(), |said| format!("{said} ({why})"));
+    let error = output.map_or(cause.clone(), |output| format!("{output} ({cause})"));
     BuildStatus { phase: FAILED.to_owned(), progress: "failed".to_owned(), error: Some(error), ..status }
 }
 
 /// Returns an error if one shard's pod was repeatedly evicted for lack of disk space. A Job does not count evictions as
 /// failures, so it would retry indefinitely.
-fn too_large(observed: &Observed<'_>) -> Option<String> {
+fn disk_eviction_error(observed: &Observed<'_>) -> Option<String> {
     let mut evicted: BTreeMap<&str, i32> = BTreeMap::new();
     for pod in observed.pods.iter().filter(|pod| pod.labels().get(JOB_NAME) == Some(&observed.build_name)) {
         let status = pod.status.as_ref();
-        let told =
+        let eviction_message =
             status.filter(|status| status.reason.as_deref() == Some("Evicted")).and_then(|it| it.message.as_deref());
-        if told.is_some_and(|message| message.contains("ephemeral-storage")) {
+        if eviction_message.is_some_and(|message| message.contains("ephemeral-storage")) {
             *evicted.entry(pod.labels().get(INDEX).map_or("", String::as_str)).or_default() += 1;
         }
     }
@@ -141,29 +141,29 @@ fn too_large(observed: &Observed<'_>) -> Option<String> {
 
 /// Returns whether the Job is still running.
 pub(crate) fn is_running(job: &Job) -> bool {
-    ending(job).is_none() && job.metadata.deletion_timestamp.is_none()
+    job_result(job).is_none() && job.metadata.deletion_timestamp.is_none()
 }
 
-enum Ending {
+enum JobResult {
     Complete,
     Failed(String),
 }
 
-fn ending(job: &Job) -> Option<Ending> {
+fn job_result(job: &Job) -> Option<JobResult> {
     let conditions = job.status.as_ref()?.conditions.as_ref()?;
-    let holds = |type_: &str| conditions.iter().find(|it| it.type_ == type_ && it.status == "True");
-    if holds("Complete").is_some() {
-        return Some(Ending::Complete);
+    let find_true = |type_: &str| conditions.iter().find(|it| it.type_ == type_ && it.status == "True");
+    if find_true("Complete").is_some() {
+        return Some(JobResult::Complete);
     }
-    let failed = holds("Failed")?;
+    let failed = find_true("Failed")?;
     let text = |text: &Option<String>| text.clone().unwrap_or_default();
-    Some(Ending::Failed(format!("{}: {}", text(&failed.reason), text(&failed.message))))
+    Some(JobResult::Failed(format!("{}: {}", text(&failed.reason), text(&failed.message))))
 }
 
 /// Returns the exit codes and termination messages of a Job's containers.
-fn messages(pods: &[Arc<Pod>], job: &str) -> Vec<(i32, String)> {
-    let of_job = pods.iter().filter(|pod| pod.labels().get(JOB_NAME).is_some_and(|name| name == job));
-    let statuses = of_job.filter_map(|pod| pod.status.as_ref());
+fn termination_messages(pods: &[Arc<Pod>], job: &str) -> Vec<(i32, String)> {
+    let job_pods = pods.iter().filter(|pod| pod.labels().get(JOB_NAME).is_some_and(|name| name == job));
+    let statuses = job_pods.filter_map(|pod| pod.status.as_ref());
     statuses
         .flat_map(|status| status.container_statuses.iter().chain(&status.init_container_statuses).flatten())
         .filter_map(|container| container.state.as_ref()?.terminated.as_ref())
@@ -173,9 +173,9 @@ fn messages(pods: &[Arc<Pod>], job: &str) -> Vec<(i32, String)> {
 
 /// Returns the end of a log, which holds the error.
 fn last_lines(text: &str) -> String {
-    const LONGEST: usize = 600;
+    const MAX_CHARS: usize = 600;
     let text = text.trim();
-    let from = text.char_indices().rev().nth(LONGEST).map_or(0, |(at, _)| at);
+    let from = text.char_indices().rev().nth(MAX_CHARS).map_or(0, |(at, _)| at);
     text[from..].lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ")
 }
 
@@ -189,7 +189,7 @@ mod tests {
 
     use super::*;
 
-    fn job(name: &str, succeeded: i32, ending: Option<&str>) -> Job {
+    fn job(name: &str, succeeded: i32, result: Option<&str>) -> Job {
         let condition = |type_: &str| JobCondition {
             type_: type_.into(),
             status: "True".into(),
@@ -197,7 +197,7 @@ mod tests {
             message: Some("too often".into()),
             ..JobCondition::default()
         };
-        let conditions = ending.map(|type_| vec![condition(type_)]);
+        let conditions = result.map(|type_| vec![condition(type_)]);
         let status = JobStatus { succeeded: Some(succeeded), conditions, ..JobStatus::default() };
         let metadata = ObjectMeta { name: Some(name.into()), ..ObjectMeta::default() };
         Job { metadata, status: Some(status), ..Job::default() }
@@ -217,65 +217,70 @@ mod tests {
         Arc::new(Pod { metadata, status: Some(status), ..Pod::default() })
     }
 
-    fn look(
+    fn plan_for(
         build: Option<&Job>,
         finish: Option<&Job>,
         pods: &[Arc<Pod>],
         before: Option<&BuildStatus>,
-    ) -> (BuildStatus, Option<Missing>) {
+    ) -> (BuildStatus, Option<NextJob>) {
         let build_name = "b".into();
         plan(&Observed { input: "abc", id: "1", shards: 3, retries: 1, build_name, build, finish, pods, before })
     }
 
     #[test]
-    fn a_build_that_no_node_has_room_for_is_given_up() {
-        let evicted = |index: &str, why: &str| {
+    fn repeated_disk_evictions_fail_the_build() {
+        let evicted = |index: &str, cause: &str| {
             let mut evicted = Pod::clone(&pod("b", 137, ""));
             evicted.labels_mut().insert(INDEX.to_owned(), index.to_owned());
             let status = evicted.status.get_or_insert_default();
             status.reason = Some("Evicted".to_owned());
-            status.message = Some(format!("The node was low on resource: {why}. Threshold quantity: 1, available: 0."));
+            status.message =
+                Some(format!("The node was low on resource: {cause}. Threshold quantity: 1, available: 0."));
             Arc::new(evicted)
         };
         let running = job("b", 0, None);
-        let look = |pods: &[Arc<Pod>]| look(Some(&running), None, pods, None).0;
+        let status_with = |pods: &[Arc<Pod>]| plan_for(Some(&running), None, pods, None).0;
         let disk = |index: &str| evicted(index, "ephemeral-storage");
-        assert_eq!(look(&[disk("0"), disk("1")]).phase, RUNNING, "each has another try");
-        assert_eq!(look(&[disk("1"), evicted("1", "memory")]).phase, RUNNING, "another node may have more");
-        let status = look(&[disk("0"), disk("1"), disk("1")]);
+        assert_eq!(status_with(&[disk("0"), disk("1")]).phase, RUNNING, "each has another try");
+        assert_eq!(status_with(&[disk("1"), evicted("1", "memory")]).phase, RUNNING, "another node may have more");
+        let status = status_with(&[disk("0"), disk("1"), disk("1")]);
         assert_eq!(status.phase, FAILED);
-        let told = status.error.unwrap();
-        assert!(told.contains("shard 1") && told.contains("spec.build.scratch"), "{told}");
+        let eviction_message = status.error.unwrap();
+        assert!(
+            eviction_message.contains("shard 1") && eviction_message.contains("spec.build.scratch"),
+            "{eviction_message}"
+        );
     }
 
     #[test]
-    fn a_build_goes_from_shards_to_a_version() {
-        let (status, missing) = look(None, None, &[], None);
-        assert_eq!((status.phase.as_str(), missing), (RUNNING, Some(Missing::Build)));
-        let (status, missing) = look(Some(&job("b", 2, None)), None, &[], Some(&status));
-        assert_eq!((status.progress.as_str(), missing), ("2/3", None));
+    fn build_runs_shards_then_publishes_a_version() {
+        let (status, next_job) = plan_for(None, None, &[], None);
+        assert_eq!((status.phase.as_str(), next_job), (RUNNING, Some(NextJob::Build)));
+        let (status, next_job) = plan_for(Some(&job("b", 2, None)), None, &[], Some(&status));
+        assert_eq!((status.progress.as_str(), next_job), ("2/3", None));
         let built = job("b", 3, Some("Complete"));
-        let (status, missing) = look(Some(&built), None, &[], Some(&status));
-        assert_eq!((status.progress.as_str(), missing), ("finishing", Some(Missing::Finish)));
+        let (status, next_job) = plan_for(Some(&built), None, &[], Some(&status));
+        assert_eq!((status.progress.as_str(), next_job), ("finishing", Some(NextJob::Finish)));
         let report = pod("f", 0, r#"{"version":"000001-aaaaaaaa","bytes":12,"keys":3}"#);
         let finish = job("f", 1, Some("Complete"));
-        let (status, missing) = look(Some(&built), Some(&finish), &[report], Some(&status));
-        assert_eq!((status.version.as_deref(), status.bytes, missing), (Some("000001-aaaaaaaa"), Some(12), None));
-        assert_eq!(look(None, None, &[], Some(&status)), (status.clone(), None), "it is not built again");
+        let (status, next_job) = plan_for(Some(&built), Some(&finish), &[report], Some(&status));
+        assert_eq!((status.version.as_deref(), status.bytes, next_job), (Some("000001-aaaaaaaa"), Some(12), None));
+        assert_eq!(plan_for(None, None, &[], Some(&status)), (status.clone(), None), "it is not built again");
     }
 
     #[test]
-    fn a_failure_says_what_the_builder_said() {
+    fn failure_includes_the_builders_output() {
         let error = "error: rows.csv has no column \"sha\"; it has sha256, package\n";
-        let (status, missing) = look(Some(&job("b", 0, Some("Failed"))), None, &[pod("b", 1, error)], None);
-        assert_eq!((status.phase.as_str(), missing), (FAILED, None));
-        let told = status.error.clone().unwrap();
+        let (status, next_job) = plan_for(Some(&job("b", 0, Some("Failed"))), None, &[pod("b", 1, error)], None);
+        assert_eq!((status.phase.as_str(), next_job), (FAILED, None));
+        let eviction_message = status.error.clone().unwrap();
         assert!(
-            told.contains("it has sha256, package") && told.ends_with("(BackoffLimitExceeded: too often)"),
-            "{told}"
+            eviction_message.contains("it has sha256, package")
+                && eviction_message.ends_with("(BackoffLimitExceeded: too often)"),
+            "{eviction_message}"
         );
-        assert_eq!(look(None, None, &[], Some(&status)), (status.clone(), None), "it is not tried for ever");
+        assert_eq!(plan_for(None, None, &[], Some(&status)), (status.clone(), None), "it is not tried for ever");
         let other = BuildStatus { input: "before".into(), ..status };
-        assert_eq!(look(None, None, &[], Some(&other)).1, Some(Missing::Build), "another source is another build");
+        assert_eq!(plan_for(None, None, &[], Some(&other)).1, Some(NextJob::Build), "another source is another build");
     }
 }

@@ -25,174 +25,174 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
 use super::{
-    admin::{self, Admin, Tokens},
-    build::{self, Missing, Observed},
-    facts::Server,
-    growth::{Growth, growth},
+    admin::{self, AdminClient, Tokens},
+    build::{self, NextJob, Observed},
     names::{self, TOKEN_FILE, TOPOLOGY_FILE},
     objects,
-    rollout::{Facts, LATER, SOON, decide},
-    status::{Known, status},
+    observed::Server,
+    rollout::{ACTIVE_POLL_INTERVAL, IDLE_POLL_INTERVAL, RolloutInputs, decide},
+    status::{StatusInputs, status},
     topology::{Topology, topology},
+    volume_resize::{ResizeStep, plan_resize},
 };
 use crate::{
-    frame::{
-        self, Context, Error, Outcome,
+    judgement::ConditionUpdate,
+    pki::{self, EntryGroup, SecretEntry, Subject},
+    runtime::{
+        self, Context, Error, Outcome, affinity,
         apply::apply,
         conditions,
         labels::{Component, selector},
-        placing, pods, policies,
-        staging::{self, Staging},
+        network_policies, pods,
+        upgrade_limit::{self, UpgradeLimiter},
         volumes,
     },
-    identities::{self, Given, Named, Part},
-    judgement::Judgement,
 };
 
 /// Retry delay after a rejected write. A name conflict or an exhausted quota may clear soon.
-const AFTER_REFUSAL: Duration = Duration::from_secs(5);
+const REJECTION_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Interval at which the admin token is reread while servers are not ready.
-const TOKEN_HOLDS: Duration = Duration::from_secs(60);
+const TOKEN_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Requeue delay after a rollout enters a new phase.
-const NEXT: Duration = Duration::from_millis(500);
+const NEXT_PHASE_DELAY: Duration = Duration::from_millis(500);
 
 /// State cached between reconciles. All of it can be rebuilt.
 #[derive(Default)]
-struct Memory {
-    entries: Mutex<BTreeMap<(String, String), Remembered>>,
-    staging: Staging,
+struct ControllerState {
+    entries: Mutex<BTreeMap<(String, String), DatasetState>>,
+    upgrade_limiter: UpgradeLimiter,
 }
 
 #[derive(Clone, Default)]
-struct Remembered {
+struct DatasetState {
     /// Distinguishes this resource from an earlier one with the same name.
     uid: Option<String>,
     /// Admin tokens and the time at which they were read.
     token: Option<(Instant, Tokens)>,
     topology: Option<Topology>,
     /// Topology epoch that was sent to each pod, by UID.
-    told: BTreeMap<String, u64>,
+    sent_epochs: BTreeMap<String, u64>,
     /// Tracks missing server pods and missing build pods.
-    missing: (pods::Missing, pods::Missing),
+    missing: (pods::MissingPod, pods::MissingPod),
 }
 
-impl Memory {
-    fn of(&self, key: &(String, String)) -> Remembered {
+impl ControllerState {
+    fn get(&self, key: &(String, String)) -> DatasetState {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned().unwrap_or_default()
     }
 
-    fn keep(&self, key: &(String, String), remembered: Remembered) {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), remembered);
+    fn insert(&self, key: &(String, String), cached: DatasetState) {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), cached);
     }
 
-    fn forget(&self, key: &(String, String)) {
+    fn remove(&self, key: &(String, String)) {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
     }
 }
 
 pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
-    let memory = Arc::new(Memory::default());
+    let state = Arc::new(ControllerState::default());
     let client = admin::client();
-    let forget = {
-        let memory = Arc::clone(&memory);
-        Arc::new(move |gone: &frame::Key| memory.forget(gone))
+    let on_delete = {
+        let state = Arc::clone(&state);
+        Arc::new(move |deleted: &runtime::Key| state.remove(deleted))
     };
     let reconcile = move |dataset: Arc<BatchDataset>, ctx: Arc<Context>| {
-        let (memory, client) = (Arc::clone(&memory), client.clone());
-        async move { reconcile(&dataset, &ctx, &memory, client).await }
+        let (state, client) = (Arc::clone(&state), client.clone());
+        async move { reconcile(&dataset, &ctx, &state, client).await }
     };
-    frame::run(ctx, Kind::BatchDataset, stop, Box::pin(futures::stream::empty()), reconcile, forget).await;
+    runtime::run(ctx, Kind::BatchDataset, stop, Box::pin(futures::stream::empty()), reconcile, on_delete).await;
 }
 
 async fn reconcile(
     dataset: &BatchDataset,
     ctx: &Context,
-    memory: &Memory,
+    state: &ControllerState,
     client: reqwest::Client,
 ) -> Result<Outcome, Error> {
     let key = (dataset.namespace().unwrap_or_default(), dataset.name_any());
     if dataset.metadata.deletion_timestamp.is_some() {
         // Kubernetes deletes the owned objects, and volumes follow their retention policy.
-        return Ok(Outcome::Later);
+        return Ok(Outcome::Resync);
     }
     let stored = dataset.status.clone();
     let mut dataset = dataset.clone();
     if stored.is_none() {
-        dataset.status.get_or_insert_default().architecture = Some(placing::own_architecture());
+        dataset.status.get_or_insert_default().architecture = Some(affinity::own_architecture());
     }
-    if let Some(word) = pods::restart(&dataset, stored.as_ref().and_then(|status| status.restarted.as_ref())) {
-        dataset.status.get_or_insert_default().restarted = Some(word);
+    if let Some(value) = pods::restart_value(&dataset, stored.as_ref().and_then(|status| status.restarted.as_ref())) {
+        dataset.status.get_or_insert_default().restarted = Some(value);
     }
     let dataset = &dataset;
     let before = dataset.status.clone().unwrap_or_default();
-    let mut remembered = memory.of(&key);
-    if remembered.uid != dataset.uid() {
-        remembered = Remembered { uid: dataset.uid(), ..Remembered::default() };
+    let mut cached = state.get(&key);
+    if cached.uid != dataset.uid() {
+        cached = DatasetState { uid: dataset.uid(), ..DatasetState::default() };
     }
-    let acted = act(dataset, &key, &before, ctx, &mut remembered, &memory.staging, client).await;
-    memory.keep(&key, remembered);
-    let (mut status, judgements, outcome) = match acted {
-        Ok((status, judgements, outcome)) => (status, judgements, Ok(outcome)),
+    let result = sync(dataset, &key, &before, ctx, &mut cached, &state.upgrade_limiter, client).await;
+    state.insert(&key, cached);
+    let (mut status, updates, outcome) = match result {
+        Ok((status, updates, outcome)) => (status, updates, Ok(outcome)),
         Err(error) if error.is_conflict() => return Err(error),
         Err(error) => {
-            let (judgements, is_refused) = judge_failure(&error);
-            let outcome = if is_refused { Ok(Outcome::After(AFTER_REFUSAL)) } else { Err(error) };
+            let (updates, is_rejected) = failure_conditions(&error);
+            let outcome = if is_rejected { Ok(Outcome::After(REJECTION_RETRY_DELAY)) } else { Err(error) };
             // Keep the old observed generation, because the spec change has not been applied.
-            (before.clone(), judgements, outcome)
+            (before.clone(), updates, outcome)
         }
     };
     let generation = dataset.metadata.generation;
     status.conditions =
-        conditions::merge(Kind::BatchDataset, &before.conditions, &judgements, generation, Timestamp::now());
-    frame::status::write(ctx, Kind::BatchDataset, dataset, stored.as_ref(), &status).await?;
+        conditions::merge(Kind::BatchDataset, &before.conditions, &updates, generation, Timestamp::now());
+    runtime::status::write(ctx, Kind::BatchDataset, dataset, stored.as_ref(), &status).await?;
     outcome
 }
 
 /// Returns the conditions for an error, and whether it is a rejection that is worth retrying soon. Other errors do not
 /// affect `Ready`.
-fn judge_failure(error: &Error) -> (Vec<Judgement>, bool) {
+fn failure_conditions(error: &Error) -> (Vec<ConditionUpdate>, bool) {
     let is_taken = matches!(error, Error::NameTaken { .. });
     let reason = if is_taken { reason::NAME_TAKEN } else { reason::API_REFUSED };
-    let is_refused = is_taken || error.refusal().is_some();
-    let degraded = Judgement::yes(crd::ConditionType::Degraded, reason, error.words());
-    let ready = is_refused.then(|| Judgement::no(crd::ConditionType::Ready, reason, error.words()));
-    (ready.into_iter().chain([degraded]).collect(), is_refused)
+    let is_rejected = is_taken || error.rejection_message().is_some();
+    let degraded = ConditionUpdate::yes(crd::ConditionType::Degraded, reason, error.message());
+    let ready = is_rejected.then(|| ConditionUpdate::no(crd::ConditionType::Ready, reason, error.message()));
+    (ready.into_iter().chain([degraded]).collect(), is_rejected)
 }
 
-async fn act(
+async fn sync(
     dataset: &BatchDataset,
     key: &(String, String),
     before: &BatchDatasetStatus,
     ctx: &Context,
-    remembered: &mut Remembered,
-    staging: &Staging,
+    cached: &mut DatasetState,
+    limiter: &UpgradeLimiter,
     client: reqwest::Client,
-) -> Result<(BatchDatasetStatus, Vec<Judgement>, Outcome), Error> {
+) -> Result<(BatchDatasetStatus, Vec<ConditionUpdate>, Outcome), Error> {
     let (namespace, name) = (key.0.as_str(), key.1.as_str());
     let paused = dataset.spec.paused;
     let pods = ctx.children.pods.with_labels(namespace, &selector(Component::KvServer, name));
     let is_waiting = !pods.iter().all(|pod| pods::is_ready(pod));
     // The Secret may have been deleted, and new pods would wait for it.
-    remembered.token.take_if(|(read_at, _)| is_waiting && read_at.elapsed() >= TOKEN_HOLDS);
-    let token = token(dataset, key, ctx, &pods, remembered).await?;
-    let topology = topology_of(dataset, key, &pods, before, ctx, remembered).await?;
-    secure(dataset, key, ctx).await?; // Also while paused, because a pause can outlast a certificate.
-    let mut made = Servers::default();
+    cached.token.take_if(|(read_at, _)| is_waiting && read_at.elapsed() >= TOKEN_REFRESH_INTERVAL);
+    let token = admin_tokens(dataset, key, ctx, &pods, cached).await?;
+    let topology = current_topology(dataset, key, &pods, before, ctx, cached).await?;
+    issue_credentials(dataset, key, ctx).await?; // Also while paused, because a pause can outlast a certificate.
+    let mut applied = ServerChanges::default();
     if !paused {
-        make(dataset, ctx, topology.as_ref()).await?;
-        made = make_servers(dataset, ctx, staging).await?;
+        apply_objects(dataset, ctx, topology.as_ref()).await?;
+        applied = apply_servers(dataset, ctx, limiter).await?;
     }
-    let build = build(dataset, key, before, ctx).await?;
-    let admin = Admin::new(client, token, name.to_owned());
-    let servers = look(dataset, name, &pods, &admin).await;
-    let wrong = |field: &str, error: &crd::SpanError| Error::Other(format!("spec.rollout.{field}: {error}"));
+    let build = sync_build(dataset, key, before, ctx).await?;
+    let admin = AdminClient::new(client, token, name.to_owned());
+    let servers = observe_servers(dataset, name, &pods, &admin).await;
+    let invalid = |field: &str, error: &crd::SpanError| Error::Other(format!("spec.rollout.{field}: {error}"));
     let rules = &dataset.spec.rollout;
-    let decision = decide(&Facts {
+    let decision = decide(&RolloutInputs {
         rules,
-        wait: rules.wait.duration().map_err(|error| wrong("wait", &error))?,
-        deadline: rules.deadline.duration().map_err(|error| wrong("deadline", &error))?,
+        wait: rules.wait.duration().map_err(|error| invalid("wait", &error))?,
+        deadline: rules.deadline.duration().map_err(|error| invalid("deadline", &error))?,
         pin: dataset.spec.pin(),
         spec_changed: before.observed_generation != dataset.metadata.generation,
         paused,
@@ -202,25 +202,26 @@ async fn act(
     });
     if let Some(failed) = &decision.failed {
         let note = format!("rollout of version {} failed ({}): {}", failed.version, failed.reason, failed.message);
-        ctx.warn(dataset, "RolloutFailed", note).await;
+        ctx.warning(dataset, "RolloutFailed", note).await;
     }
     if let Some(version) = &decision.finished {
-        ctx.tell(dataset, "RolledOut", format!("all servers serve version {version}")).await;
+        ctx.event(dataset, "RolledOut", format!("all servers serve version {version}")).await;
     }
-    let mut disobedient = BTreeMap::new();
+    let mut switch_errors = BTreeMap::new();
     if !paused {
-        disobedient = switch(name, &admin, &pods, &servers, &decision.switch).await;
-        tell_topology(&admin, &pods, topology.as_ref(), remembered).await;
+        switch_errors = switch_servers(name, &admin, &pods, &servers, &decision.switch).await;
+        send_topology(&admin, &pods, topology.as_ref(), cached).await;
     }
     let builders = ctx.children.pods.with_labels(namespace, &selector(Component::DatasetBuild, name));
     let running = build.as_ref().is_some_and(|build| build.phase == build::RUNNING);
-    let (now, (of_servers, of_build)) = (Timestamp::now(), &mut remembered.missing);
-    let missing = of_servers.trouble(missing_server(ctx, key, &pods), now);
-    let trouble = pods::trouble(pods.iter().map(AsRef::as_ref)).or(missing);
+    let (now, (missing_servers, missing_builders)) = (Timestamp::now(), &mut cached.missing);
+    let missing = missing_servers.startup_problem(missing_server(ctx, key, &pods), now);
+    let problem = pods::startup_problem(pods.iter().map(AsRef::as_ref)).or(missing);
     let job = build.as_ref().filter(|_| running && builders.is_empty()).map(|build| build.job.as_str());
-    let missing = of_build.trouble(job.map(|job| format!("every pod of Job {job}")), now);
-    let build_trouble = running.then(|| pods::trouble(builders.iter().map(AsRef::as_ref))).flatten().or(missing);
-    let (mut status, judgements) = status(&Known {
+    let missing = missing_builders.startup_problem(job.map(|job| format!("every pod of Job {job}")), now);
+    let build_problem =
+        running.then(|| pods::startup_problem(builders.iter().map(AsRef::as_ref))).flatten().or(missing);
+    let (mut status, updates) = status(&StatusInputs {
         spec: &dataset.spec,
         generation: dataset.metadata.generation,
         service: (namespace, &names::servers(name)),
@@ -228,22 +229,22 @@ async fn act(
         decision: &decision,
         build,
         topology_epoch: topology.as_ref().map(|topology| topology.epoch),
-        trouble: trouble.as_deref(),
-        build_trouble: build_trouble.as_deref(),
-        disobedient: &disobedient,
-        volumes: made.refused.as_deref(),
-        staged: made.staged,
-        under_way: made.under_way,
+        problem: problem.as_deref(),
+        build_problem: build_problem.as_deref(),
+        switch_errors: &switch_errors,
+        resize_error: applied.resize_error.as_deref(),
+        staged: applied.staged,
+        in_progress: applied.in_progress,
         before,
     });
-    status.volume_capacity = made.capacity.or(status.volume_capacity);
+    status.volume_capacity = applied.capacity.or(status.volume_capacity);
     let phase = |rollout: &Option<RolloutStatus>| rollout.as_ref().map(|rollout| rollout.phase);
-    let wait = match decision.look_again.unwrap_or(LATER) {
-        wait if !disobedient.is_empty() => wait.max(SOON),
-        wait if phase(&status.rollout) != phase(&before.rollout) => wait.min(NEXT),
+    let wait = match decision.requeue_after.unwrap_or(IDLE_POLL_INTERVAL) {
+        wait if !switch_errors.is_empty() => wait.max(ACTIVE_POLL_INTERVAL),
+        wait if phase(&status.rollout) != phase(&before.rollout) => wait.min(NEXT_PHASE_DELAY),
         wait => wait,
     };
-    Ok((status, judgements, Outcome::After(wait)))
+    Ok((status, updates, Outcome::After(wait)))
 }
 
 /// Returns the first pod that the StatefulSet should have but does not.
@@ -255,46 +256,48 @@ fn missing_server(ctx: &Context, (namespace, name): &(String, String), pods: &[A
 }
 
 /// Asks servers concurrently to switch versions. Returns the errors by pod name.
-async fn switch(
+async fn switch_servers(
     name: &str,
-    admin: &Admin,
+    admin: &AdminClient,
     pods: &[Arc<Pod>],
     servers: &[Server],
     wanted: &BTreeMap<String, String>,
 ) -> BTreeMap<String, String> {
-    let told = wanted.iter().filter_map(|(pod, version)| {
-        let is_about_it = servers.iter().any(|server| server.pod == *pod && server.is_about(version));
+    let requests = wanted.iter().filter_map(|(pod, version)| {
+        let in_progress = servers.iter().any(|server| server.pod == *pod && server.is_preparing(version));
         let address = pods.iter().find(|it| it.name_any() == *pod).and_then(|pod| address(pod))?;
-        let telling = async move {
+        let request = async move {
             info!(dataset = name, pod, version, "switching server to version");
-            let refused = admin.switch(&address, version).await.err()?;
-            Some((pod.clone(), refused.to_string()))
+            let rejection = admin.switch(&address, version).await.err()?;
+            Some((pod.clone(), rejection.to_string()))
         };
-        (!is_about_it).then_some(telling)
+        (!in_progress).then_some(request)
     });
-    join_all(told).await.into_iter().flatten().collect()
+    join_all(requests).await.into_iter().flatten().collect()
 }
 
 /// Issues the certificates and passwords with which servers and scan workers authenticate.
-async fn secure(dataset: &BatchDataset, key: &(String, String), ctx: &Context) -> Result<(), Error> {
-    ctx.identities.give_metrics(&ctx.settings, dataset).await?;
+async fn issue_credentials(dataset: &BatchDataset, key: &(String, String), ctx: &Context) -> Result<(), Error> {
+    ctx.pki.ensure_metrics(&ctx.settings, dataset).await?;
     let Some(access) = &dataset.spec.access else { return Ok(()) };
     if access.users_secret.is_some() {
-        ctx.identities.word(Part::Lookups, dataset, &names::lookups(&key.1), random_token).await?;
+        ctx.pki
+            .ensure_token(EntryGroup::WorkerPassword, dataset, &names::worker_password(&key.1), random_token)
+            .await?;
     }
     if access.tls.as_ref().is_some_and(|tls| tls.certificate_secret.is_none()) {
-        let host = Named::Host(names::hosts(&key.0, &key.1));
-        let given = Given { key: names::host_certificate(&key.1), names: host };
-        ctx.identities.give_in(identities::SECRET, Part::Host, dataset, &[given]).await?;
+        let host = Subject::Host(names::hosts(&key.0, &key.1));
+        let entries = SecretEntry { key: names::host_certificate(&key.1), subject: host };
+        ctx.pki.ensure_in(pki::SECRET, EntryGroup::Host, dataset, &[entries]).await?;
     }
     Ok(())
 }
 
 /// Applies all objects except the StatefulSet and the Jobs.
-async fn make(dataset: &BatchDataset, ctx: &Context, topology: Option<&Topology>) -> Result<(), Error> {
+async fn apply_objects(dataset: &BatchDataset, ctx: &Context, topology: Option<&Topology>) -> Result<(), Error> {
     let set = names::servers(&dataset.name_any());
     let is_new = ctx.children.stateful_sets.get(&dataset.namespace().unwrap_or_default(), &set).is_none();
-    policies::protect(ctx, dataset, Component::KvServer, is_new && dataset.status.is_none()).await?;
+    network_policies::ensure(ctx, dataset, Component::KvServer, is_new && dataset.status.is_none()).await?;
     apply(ctx, &objects::service_account(dataset)).await?;
     for service in objects::services(dataset) {
         apply(ctx, &service).await?;
@@ -306,62 +309,72 @@ async fn make(dataset: &BatchDataset, ctx: &Context, topology: Option<&Topology>
 
 /// Outstanding changes to the servers, which keep serving meanwhile.
 #[derive(Default)]
-struct Servers {
+struct ServerChanges {
     /// An operator upgrade changed the pod template, and other datasets are updated first.
     staged: bool,
     /// Reason why the volumes cannot be expanded.
-    refused: Option<String>,
+    resize_error: Option<String>,
     /// Capacity of the largest volume.
     capacity: Option<Quantity>,
     /// Reason and message of the change in progress.
-    under_way: Option<(&'static str, &'static str)>,
+    in_progress: Option<(&'static str, &'static str)>,
 }
 
 const RESIZING: (&str, &str) = (reason::RESIZING, "volumes are being expanded");
 
 /// Applies the StatefulSet and expands its volumes.
-async fn make_servers(dataset: &BatchDataset, ctx: &Context, staging: &Staging) -> Result<Servers, Error> {
+async fn apply_servers(
+    dataset: &BatchDataset,
+    ctx: &Context,
+    limiter: &UpgradeLimiter,
+) -> Result<ServerChanges, Error> {
     let mut wanted = objects::stateful_set(&ctx.settings, dataset);
     let (namespace, name) = (dataset.namespace().unwrap_or_default(), dataset.name_any());
     let existing = ctx.children.stateful_sets.get(&namespace, &wanted.name_any());
     if existing.as_ref().is_some_and(|set| set.metadata.deletion_timestamp.is_some()) {
-        return Ok(Servers { under_way: Some(RESIZING), ..Servers::default() });
+        return Ok(ServerChanges { in_progress: Some(RESIZING), ..ServerChanges::default() });
     }
     let size = &dataset.spec.volume.size;
-    let chosen = selector(Component::KvServer, &name);
-    volumes::protect(ctx, &namespace, &chosen).await?;
-    let claims = ctx.children.claims.with_labels(&namespace, &chosen);
-    let growth = growth(crd::bytes_of(size).unwrap_or(0), existing.as_deref(), claims.iter().map(AsRef::as_ref));
+    let server_selector = selector(Component::KvServer, &name);
+    volumes::protect(ctx, &namespace, &server_selector).await?;
+    let claims = ctx.children.claims.with_labels(&namespace, &server_selector);
+    let resize = plan_resize(crd::bytes_of(size).unwrap_or(0), existing.as_deref(), claims.iter().map(AsRef::as_ref));
     let capacity = volumes::largest(claims.iter().map(AsRef::as_ref));
-    let mut refused = claims.iter().find_map(|claim| volumes::failure(claim));
-    if let (Growth::Template, Some(set)) = (&growth, &existing) {
-        volumes::remake(ctx, dataset, set.as_ref()).await?;
-        return Ok(Servers { under_way: Some(RESIZING), capacity, ..Servers::default() });
+    let mut rejection = claims.iter().find_map(|claim| volumes::resize_error(claim));
+    if let (ResizeStep::Template, Some(set)) = (&resize, &existing) {
+        volumes::recreate(ctx, dataset, set.as_ref()).await?;
+        return Ok(ServerChanges { in_progress: Some(RESIZING), capacity, ..ServerChanges::default() });
     }
     let mut staged = false;
     if let Some(existing) = &existing {
         volumes::keep_template(existing, &mut wanted);
-        let made = (existing.annotations(), wanted.annotations());
-        staged = staging.has_to_wait(&(namespace, name), made, is_settled(existing), ctx.settings.upgrades_at_a_time);
+        let applied = (existing.annotations(), wanted.annotations());
+        staged =
+            limiter.must_wait(&(namespace, name), applied, is_settled(existing), ctx.settings.max_concurrent_upgrades);
         if staged {
-            staging::keep_pods(existing, &mut wanted);
+            upgrade_limit::keep_pods(existing, &mut wanted);
         }
     }
     apply(ctx, &wanted).await?;
     // The cached StatefulSet may predate this apply.
-    let is_current =
-        |set: &Arc<StatefulSet>| is_settled(set) && staging::is_same_template(set.annotations(), wanted.annotations());
+    let is_current = |set: &Arc<StatefulSet>| {
+        is_settled(set) && upgrade_limit::is_same_template(set.annotations(), wanted.annotations())
+    };
     let rolling = (reason::ROLLING, "a rolling update of the servers is in progress");
-    let under_way = (!existing.as_ref().is_some_and(is_current)).then_some(rolling);
-    let Growth::Claims(others) = growth else { return Ok(Servers { staged, refused, capacity, under_way }) };
-    for claim in others {
-        match volumes::enlarge(ctx, dataset, &claim, size).await {
-            Err(error) if volumes::is_refusal(&error) => refused = refused.or_else(|| Some(error.words())),
+    let in_progress = (!existing.as_ref().is_some_and(is_current)).then_some(rolling);
+    let ResizeStep::Claims(to_resize) = resize else {
+        return Ok(ServerChanges { staged, resize_error: rejection, capacity, in_progress });
+    };
+    for claim in to_resize {
+        match volumes::resize(ctx, dataset, &claim, size).await {
+            Err(error) if volumes::is_resize_rejection(&error) => {
+                rejection = rejection.or_else(|| Some(error.message()))
+            }
             other => other?,
         }
     }
-    let under_way = under_way.or_else(|| refused.is_none().then_some(RESIZING));
-    Ok(Servers { staged, refused, capacity, under_way })
+    let in_progress = in_progress.or_else(|| rejection.is_none().then_some(RESIZING));
+    Ok(ServerChanges { staged, resize_error: rejection, capacity, in_progress })
 }
 
 /// Returns whether all pods are ready and use the current template.
@@ -375,28 +388,28 @@ fn is_settled(set: &StatefulSet) -> bool {
 }
 
 /// Returns the admin token, creating it once, and the token of servers that an older operator started.
-async fn token(
+async fn admin_tokens(
     dataset: &BatchDataset,
     key: &(String, String),
     ctx: &Context,
     pods: &[Arc<Pod>],
-    remembered: &mut Remembered,
+    cached: &mut DatasetState,
 ) -> Result<Tokens, Error> {
-    if let Some((_, tokens)) = &remembered.token {
+    if let Some((_, tokens)) = &cached.token {
         return Ok(tokens.clone());
     }
-    let now = ctx.identities.word(Part::Own, dataset, &names::token(&key.1), random_token).await?;
-    let former_secret = names::former_secret(&key.1);
-    let former = match pods.iter().any(|pod| mounts(pod, &former_secret)) {
-        true => former_token(ctx, &key.0, &former_secret).await,
+    let current = ctx.pki.ensure_token(EntryGroup::Own, dataset, &names::token(&key.1), random_token).await?;
+    let legacy_secret = names::legacy_secret(&key.1);
+    let legacy = match pods.iter().any(|pod| mounts_secret(pod, &legacy_secret)) {
+        true => legacy_token(ctx, &key.0, &legacy_secret).await,
         false => None,
     };
-    let tokens = Tokens { now, former };
-    remembered.token = Some((Instant::now(), tokens.clone()));
+    let tokens = Tokens { current, legacy };
+    cached.token = Some((Instant::now(), tokens.clone()));
     Ok(tokens)
 }
 
-fn mounts(pod: &Pod, secret: &str) -> bool {
+fn mounts_secret(pod: &Pod, secret: &str) -> bool {
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let mut secrets = volumes.filter_map(|volume| volume.secret.as_ref()?.secret_name.as_deref());
     secrets.any(|name| name == secret)
@@ -404,7 +417,7 @@ fn mounts(pod: &Pod, secret: &str) -> bool {
 
 /// Reads the token Secret of an older operator. The chart grants access to the Secrets that existed at upgrade time.
 /// Without it, those servers are unreachable until they are replaced.
-async fn former_token(ctx: &Context, namespace: &str, secret: &str) -> Option<String> {
+async fn legacy_token(ctx: &Context, namespace: &str, secret: &str) -> Option<String> {
     let secrets: Api<Secret> = Api::namespaced(ctx.client.clone(), namespace);
     ctx.metrics.request("get");
     match secrets.get_opt(secret).await {
@@ -427,43 +440,43 @@ fn random_token() -> Result<String, Error> {
 }
 
 /// Computes the current topology.
-async fn topology_of(
+async fn current_topology(
     dataset: &BatchDataset,
     key: &(String, String),
     pods: &[Arc<Pod>],
     before: &BatchDatasetStatus,
     ctx: &Context,
-    remembered: &mut Remembered,
+    cached: &mut DatasetState,
 ) -> Result<Option<Topology>, Error> {
     let spec = &dataset.spec;
-    if spec.shards > 1 && remembered.topology.is_none() {
+    if spec.shards > 1 && cached.topology.is_none() {
         let maps: Api<ConfigMap> = Api::namespaced(ctx.client.clone(), &key.0);
         let name = names::topology(&key.1);
         ctx.metrics.request("get");
         let found = maps.get_opt(&name).await.map_err(Error::api(format!("read ConfigMap {name}")))?;
         let text = found.and_then(|map| map.data?.remove(TOPOLOGY_FILE));
-        remembered.topology = text.and_then(|text| serde_json::from_str(&text).ok());
+        cached.topology = text.and_then(|text| serde_json::from_str(&text).ok());
     }
     let is_ready = |name: &str| pods.iter().any(|pod| pod.name_any() == name && pods::is_ready(pod));
     let count = |number: i32| u16::try_from(number.max(0)).unwrap_or(u16::MAX);
     let epoch = before.topology_epoch.and_then(|epoch| u64::try_from(epoch).ok()).unwrap_or(0);
-    let place = (key.0.as_str(), key.1.as_str());
-    let known = remembered.topology.as_ref();
-    let topology = topology(place, count(spec.shards), count(spec.replicas).max(1), is_ready, known, epoch);
+    let location = (key.0.as_str(), key.1.as_str());
+    let known = cached.topology.as_ref();
+    let topology = topology(location, count(spec.shards), count(spec.replicas).max(1), is_ready, known, epoch);
     if topology.is_some() {
-        remembered.topology.clone_from(&topology);
+        cached.topology.clone_from(&topology);
     }
     Ok(topology)
 }
 
-async fn tell_topology(admin: &Admin, pods: &[Arc<Pod>], topology: Option<&Topology>, remembered: &mut Remembered) {
+async fn send_topology(admin: &AdminClient, pods: &[Arc<Pod>], topology: Option<&Topology>, cached: &mut DatasetState) {
     let Some(topology) = topology else { return };
     // Send concurrently and skip terminating pods, because many may be on a failed node.
     let untold = pods.iter().filter_map(|pod| {
         let (address, uid) = (address(pod)?, pod.uid()?);
-        let is_to_hear = !is_going(pod) && remembered.told.get(&uid) != Some(&topology.epoch);
-        is_to_hear.then_some(async move {
-            match admin.tell_topology(&address, topology).await {
+        let needs_update = !is_terminating(pod) && cached.sent_epochs.get(&uid) != Some(&topology.epoch);
+        needs_update.then_some(async move {
+            match admin.send_topology(&address, topology).await {
                 Ok(()) => Some(uid),
                 // The server also reads the topology from its mounted file shortly afterwards.
                 Err(error) => {
@@ -474,12 +487,12 @@ async fn tell_topology(admin: &Admin, pods: &[Arc<Pod>], topology: Option<&Topol
         })
     });
     let told = join_all(untold).await;
-    remembered.told.extend(told.into_iter().flatten().map(|uid| (uid, topology.epoch)));
-    remembered.told.retain(|uid, _| pods.iter().any(|pod| pod.uid().as_ref() == Some(uid)));
+    cached.sent_epochs.extend(told.into_iter().flatten().map(|uid| (uid, topology.epoch)));
+    cached.sent_epochs.retain(|uid, _| pods.iter().any(|pod| pod.uid().as_ref() == Some(uid)));
 }
 
 /// Creates the next Job of the build, if any, and returns the build's status.
-async fn build(
+async fn sync_build(
     dataset: &BatchDataset,
     (namespace, name): &(String, String),
     before: &BatchDatasetStatus,
@@ -506,7 +519,7 @@ async fn build(
         before: before.build.as_ref(),
     });
     match missing {
-        Some(Missing::Build) => {
+        Some(NextJob::Build) => {
             // Delete the Jobs of outdated builds.
             for old in ctx.children.jobs.with_labels(namespace, &selector(Component::DatasetBuild, name)) {
                 if ![&build_name, &finish_name].contains(&&old.name_any()) {
@@ -514,22 +527,22 @@ async fn build(
                 }
             }
             if apply(ctx, &objects::build_job(&ctx.settings, dataset, source, &id)).await? {
-                ctx.tell(dataset, "BuildStarted", format!("Job {build_name} builds a version from spec.source")).await;
+                ctx.event(dataset, "BuildStarted", format!("Job {build_name} builds a version from spec.source")).await;
             }
         }
-        Some(Missing::Finish) => {
+        Some(NextJob::Finish) => {
             apply(ctx, &objects::finish_job(&ctx.settings, dataset, source, &id)).await?;
         }
         None => {}
     }
-    let was = before.build.as_ref().filter(|build| build.input == input).map(|build| build.phase.as_str());
+    let previous_phase = before.build.as_ref().filter(|build| build.input == input).map(|build| build.phase.as_str());
     // The failure is already recorded, and the Job would otherwise run until its deadline.
-    if was == Some(build::FAILED) && job.as_deref().is_some_and(build::is_running) {
+    if previous_phase == Some(build::FAILED) && job.as_deref().is_some_and(build::is_running) {
         delete_job(ctx, namespace, &build_name).await?;
     }
-    if was != Some(build::SUCCEEDED) && status.phase == build::SUCCEEDED {
+    if previous_phase != Some(build::SUCCEEDED) && status.phase == build::SUCCEEDED {
         let version = status.version.as_deref().unwrap_or("a version");
-        ctx.tell(dataset, "Built", format!("version {version} was built and announced")).await;
+        ctx.event(dataset, "Built", format!("version {version} was built and announced")).await;
     }
     Ok(Some(status))
 }
@@ -546,23 +559,23 @@ async fn delete_job(ctx: &Context, namespace: &str, name: &str) -> Result<(), Er
 }
 
 /// Collects the state of every expected server.
-async fn look(dataset: &BatchDataset, name: &str, pods: &[Arc<Pod>], admin: &Admin) -> Vec<Server> {
+async fn observe_servers(dataset: &BatchDataset, name: &str, pods: &[Arc<Pod>], admin: &AdminClient) -> Vec<Server> {
     let shards = u16::try_from(dataset.spec.shards.max(1)).unwrap_or(1);
     let found: Vec<(u16, Option<&Arc<Pod>>)> = (0..objects::server_count(&dataset.spec))
         .map(|ordinal| (ordinal, pods.iter().find(|pod| pod.name_any() == names::pod(name, ordinal))))
         .collect();
     let addresses: Vec<String> =
         found.iter().map(|(_, pod)| pod.and_then(|pod| address(pod)).unwrap_or_default()).collect();
-    let asked: Vec<String> = addresses.iter().filter(|address| !address.is_empty()).cloned().collect();
-    let mut answers: BTreeMap<_, _> = asked.iter().cloned().zip(admin.see_all(&asked).await).collect();
+    let requested: Vec<String> = addresses.iter().filter(|address| !address.is_empty()).cloned().collect();
+    let mut responses: BTreeMap<_, _> = requested.iter().cloned().zip(admin.fetch_statuses(&requested).await).collect();
     let server = |((ordinal, pod), address): ((u16, Option<&Arc<Pod>>), &String)| Server {
         pod: names::pod(name, ordinal),
         shard: ordinal % shards,
         ready: pod.is_some_and(|pod| pods::is_ready(pod)),
-        going: pod.is_some_and(|pod| is_going(pod)),
+        terminating: pod.is_some_and(|pod| is_terminating(pod)),
         restarts: pod.map_or(0, |pod| restarts(pod)),
-        resets: pod.map_or(0, |pod| resets(pod)),
-        seen: answers.remove(address).flatten(),
+        node_reboots: pod.map_or(0, |pod| node_reboots(pod)),
+        report: responses.remove(address).flatten(),
     };
     found.into_iter().zip(&addresses).map(server).collect()
 }
@@ -574,7 +587,7 @@ fn address(pod: &Pod) -> Option<String> {
 }
 
 /// Returns whether the pod is being evicted, drained or replaced, or has terminated.
-fn is_going(pod: &Pod) -> bool {
+fn is_terminating(pod: &Pod) -> bool {
     let status = pod.status.as_ref();
     let has_ended =
         status.and_then(|status| status.phase.as_deref()).is_some_and(|it| ["Failed", "Succeeded"].contains(&it));
@@ -592,7 +605,7 @@ fn restarts(pod: &Pod) -> i32 {
 }
 
 /// Counts restarts that were probably caused by a node reboot, for which the termination reason is `Unknown`.
-fn resets(pod: &Pod) -> i32 {
+fn node_reboots(pod: &Pod) -> i32 {
     let last = |container: &ContainerStatus| container.last_state.as_ref()?.terminated.as_ref()?.reason.clone();
     containers(pod).map(|container| i32::from(last(container).as_deref() == Some("Unknown"))).sum()
 }

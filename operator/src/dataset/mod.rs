@@ -13,12 +13,12 @@ pub(crate) mod access;
 mod admin;
 mod build;
 mod controller;
-mod facts;
-mod growth;
 mod names;
 mod objects;
+mod observed;
 mod rollout;
 mod status;
 mod topology;
+mod volume_resize;
 
 pub(crate) use controller::run;

@@ -33,7 +33,7 @@ pub(crate) fn token(dataset: &str) -> String {
 }
 
 /// Returns the key of the scan workers' password in the same Secret.
-pub(crate) fn lookups(dataset: &str) -> String {
+pub(crate) fn worker_password(dataset: &str) -> String {
     format!("{dataset}.kv-server.lookups")
 }
 
@@ -45,14 +45,14 @@ pub(crate) fn host_certificate(dataset: &str) -> String {
 /// Returns all host names that clients use: the Service, each pod, and `localhost` for port forwarding.
 pub(crate) fn hosts(namespace: &str, dataset: &str) -> Vec<String> {
     let service = format!("{}.{namespace}.svc", servers(dataset));
-    let each = format!("*.{}.{namespace}.svc", nodes(dataset));
-    let everywhere = [&service, &each].map(|name| format!("{name}.cluster.local"));
+    let wildcard = format!("*.{}.{namespace}.svc", nodes(dataset));
+    let qualified = [&service, &wildcard].map(|name| format!("{name}.cluster.local"));
     let short = [servers(dataset), format!("{}.{namespace}", servers(dataset)), "localhost".to_owned()];
-    short.into_iter().chain([service, each]).chain(everywhere).collect()
+    short.into_iter().chain([service, wildcard]).chain(qualified).collect()
 }
 
 /// Returns the name of the legacy token Secret, which servers started by an older operator use.
-pub(crate) fn former_secret(dataset: &str) -> String {
+pub(crate) fn legacy_secret(dataset: &str) -> String {
     format!("{dataset}-kv-admin")
 }
 

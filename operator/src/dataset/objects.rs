@@ -34,12 +34,13 @@ use super::{
 };
 use crate::{
     config::Settings,
-    frame::{
+    pki,
+    runtime::{
+        affinity,
         apply::meta,
         labels::{Component, labels, selector},
-        placing, pods, staging, storage, volumes,
+        pods, storage, upgrade_limit, volumes,
     },
-    identities,
 };
 
 /// Exit code for a usage error, which a retry cannot fix.
@@ -47,14 +48,14 @@ const EXIT_USAGE: i32 = 64;
 /// Time for in-flight requests when a pod terminates.
 const GRACE_SECONDS: i64 = 30;
 /// Finished Jobs are kept for one day for inspection.
-const KEPT_SECONDS: i32 = 86_400;
+const FINISHED_JOB_TTL_SECONDS: i32 = 86_400;
 
 /// Returns the desired number of servers.
 pub(crate) fn server_count(spec: &BatchDatasetSpec) -> u16 {
     u16::try_from(spec.shards.max(1) * spec.replicas.max(0)).unwrap_or(0)
 }
 
-fn meta_of(dataset: &BatchDataset, name: String, component: Component) -> ObjectMeta {
+fn object_meta(dataset: &BatchDataset, name: String, component: Component) -> ObjectMeta {
     meta(dataset, name, labels(component, &dataset.name_any()))
 }
 
@@ -65,7 +66,7 @@ pub(crate) fn stateful_set(settings: &Settings, dataset: &BatchDataset) -> State
     let mut mounted = vec![
         // Servers wait for this ConfigMap. The topology may be added to it later, and a single shard has none.
         from_config_map("topology", &names::topology(&name)),
-        identities::files("admin", [(names::token(&name), TOKEN_FILE.to_owned())]),
+        pki::files("admin", [(names::token(&name), TOKEN_FILE.to_owned())]),
     ];
     mounted.extend(volumes);
     let pod = PodSpec {
@@ -95,8 +96,8 @@ pub(crate) fn stateful_set(settings: &Settings, dataset: &BatchDataset) -> State
     };
     let restarted = dataset.status.as_ref().and_then(|status| status.restarted.as_ref());
     let architecture = dataset.status.as_ref().and_then(|status| status.architecture.as_ref());
-    let settings = &placing::settings_for(settings, &spec.pods, architecture);
-    let template = pods::template(settings, &pods::restarted(&spec.pods, restarted), component, &name, pod);
+    let settings = &affinity::settings_for(settings, &spec.pods, architecture);
+    let template = pods::template(settings, &pods::with_restart(&spec.pods, restarted), component, &name, pod);
     let mut requested = serde_json::json!([
         spec.versions,
         spec.source.as_ref().map(|source| &source.prefix),
@@ -110,8 +111,8 @@ pub(crate) fn stateful_set(settings: &Settings, dataset: &BatchDataset) -> State
     if let (Some(access), Some(all)) = (&spec.access, requested.as_array_mut()) {
         all.push(serde_json::json!(access));
     }
-    let mut metadata = meta_of(dataset, names::servers(&name), component);
-    metadata.annotations = Some(staging::annotations(&template, &requested, dataset.metadata.generation));
+    let mut metadata = object_meta(dataset, names::servers(&name), component);
+    metadata.annotations = Some(upgrade_limit::annotations(&template, &requested, dataset.metadata.generation));
     StatefulSet {
         metadata,
         spec: Some(StatefulSetSpec {
@@ -144,8 +145,8 @@ fn server(settings: &Settings, dataset: &BatchDataset) -> (Container, Vec<Volume
     let mut args = vec![
         format!("--dataset={},name={name}{prefix}", spec.versions.url),
         "--data-dir=/data".to_owned(),
-        format!("--listen={}:{REDIS_PORT}", settings.everywhere()),
-        format!("--admin-listen={}:{ADMIN_PORT}", settings.everywhere()),
+        format!("--listen={}:{REDIS_PORT}", settings.wildcard_address()),
+        format!("--admin-listen={}:{ADMIN_PORT}", settings.wildcard_address()),
         format!("--admin-token-file=/etc/dragnet/admin/{TOKEN_FILE}"),
         // The operator triggers each switch, which allows canary rollouts.
         "--switch=when-told".to_owned(),
@@ -157,9 +158,9 @@ fn server(settings: &Settings, dataset: &BatchDataset) -> (Container, Vec<Volume
         args.push(format!("--cluster-topology=/etc/dragnet/topology/{TOPOLOGY_FILE}"));
     }
     let mut container = pods::container(settings, spec.image.as_ref(), "kv-server", &["/kv-server"]);
-    let mut volumes = Vec::from_iter(storage::let_in(&mut container, &spec.versions.credentials(), "storage", ""));
+    let mut volumes = Vec::from_iter(storage::configure(&mut container, &spec.versions.credentials(), "storage", ""));
     if let Some(access) = &spec.access {
-        let (flags, needed) = access::guard(&mut container, &name, access);
+        let (flags, needed) = access::configure_server(&mut container, &name, access);
         args.extend(flags);
         volumes.extend(needed);
     }
@@ -167,13 +168,13 @@ fn server(settings: &Settings, dataset: &BatchDataset) -> (Container, Vec<Volume
     env.extend(pods::tracing_env(settings));
     env.push(pods::from_field("POD_NAME", "metadata.name"));
     env.push(pods::from_field("POD_INDEX", "metadata.labels['apps.kubernetes.io/pod-index']"));
-    volumes.extend(identities::guard_metrics(settings, &mut container, dataset));
+    volumes.extend(pki::secure_metrics(settings, &mut container, dataset));
     container.args = Some(args);
     container.ports = Some(vec![pods::port("redis", REDIS_PORT), pods::port("http", ADMIN_PORT)]);
     container.readiness_probe = Some(pods::probe("/readyz", 2, 2));
     container.liveness_probe = Some(pods::probe("/healthz", 10, 6));
-    let least = [("cpu", "100m".to_owned()), ("memory", "256Mi".to_owned())];
-    container.resources = Some(spec.resources.or(&least).requirements());
+    let defaults = [("cpu", "100m".to_owned()), ("memory", "256Mi".to_owned())];
+    container.resources = Some(spec.resources.with_defaults(&defaults).requirements());
     let mounts = container.volume_mounts.get_or_insert_default();
     mounts.push(pods::mount("data", "/data"));
     mounts.push(pods::mount("admin", "/etc/dragnet/admin"));
@@ -209,7 +210,7 @@ pub(crate) fn services(dataset: &BatchDataset) -> [Service; 2] {
         ..ServiceSpec::default()
     };
     let service = |service_name, spec| Service {
-        metadata: meta_of(dataset, service_name, component),
+        metadata: object_meta(dataset, service_name, component),
         spec: Some(spec),
         status: None,
     };
@@ -217,14 +218,14 @@ pub(crate) fn services(dataset: &BatchDataset) -> [Service; 2] {
 }
 
 pub(crate) fn service_account(dataset: &BatchDataset) -> ServiceAccount {
-    let metadata = meta_of(dataset, names::servers(&dataset.name_any()), Component::KvServer);
+    let metadata = object_meta(dataset, names::servers(&dataset.name_any()), Component::KvServer);
     ServiceAccount { metadata, automount_service_account_token: Some(false), ..ServiceAccount::default() }
 }
 
 pub(crate) fn disruption_budget(dataset: &BatchDataset) -> PodDisruptionBudget {
     let name = dataset.name_any();
     PodDisruptionBudget {
-        metadata: meta_of(dataset, names::servers(&name), Component::KvServer),
+        metadata: object_meta(dataset, names::servers(&name), Component::KvServer),
         spec: Some(PodDisruptionBudgetSpec {
             max_unavailable: Some(IntOrString::Int(1)),
             selector: Some(LabelSelector {
@@ -243,7 +244,7 @@ pub(crate) fn disruption_budget(dataset: &BatchDataset) -> PodDisruptionBudget {
 pub(crate) fn topology_map(dataset: &BatchDataset, topology: Option<&Topology>) -> ConfigMap {
     let json = topology.map(|topology| serde_json::to_string_pretty(topology).unwrap_or_default());
     ConfigMap {
-        metadata: meta_of(dataset, names::topology(&dataset.name_any()), Component::KvServer),
+        metadata: object_meta(dataset, names::topology(&dataset.name_any()), Component::KvServer),
         data: Some(json.into_iter().map(|json| (TOPOLOGY_FILE.to_owned(), json)).collect()),
         ..ConfigMap::default()
     }
@@ -265,12 +266,12 @@ pub(crate) fn build_job(settings: &Settings, dataset: &BatchDataset, source: &Da
         "--to=/scratch/source".to_owned(),
     ]);
     fetch.resources = Some(requirements(&build));
-    let to_rows = storage::let_in(&mut fetch, &source.storage.credentials(), "source-storage", "");
-    let (mut container, to_versions) = builder(settings, dataset, args);
+    let source_volume = storage::configure(&mut fetch, &source.storage.credentials(), "source-storage", "");
+    let (mut container, versions_volume) = builder(settings, dataset, args);
     for container in [&mut fetch, &mut container] {
         container.volume_mounts.get_or_insert_default().push(pods::mount("work", "/scratch"));
     }
-    let volumes = to_rows.into_iter().chain(to_versions).chain([scratch(&build)]).collect();
+    let volumes = source_volume.into_iter().chain(versions_volume).chain([scratch(&build)]).collect();
     let mut spec = job_spec(settings, dataset, container, Some(fetch), volumes);
     spec.completion_mode = Some("Indexed".to_owned());
     spec.completions = Some(dataset.spec.shards);
@@ -278,7 +279,7 @@ pub(crate) fn build_job(settings: &Settings, dataset: &BatchDataset, source: &Da
     spec.backoff_limit = None;
     spec.backoff_limit_per_index = Some(build.retries);
     Job {
-        metadata: meta_of(dataset, names::build_job(&dataset.name_any(), id), Component::DatasetBuild),
+        metadata: object_meta(dataset, names::build_job(&dataset.name_any(), id), Component::DatasetBuild),
         spec: Some(spec),
         status: None,
     }
@@ -288,7 +289,7 @@ pub(crate) fn build_job(settings: &Settings, dataset: &BatchDataset, source: &Da
 pub(crate) fn finish_job(settings: &Settings, dataset: &BatchDataset, source: &DatasetSource, id: &str) -> Job {
     let mut args = build_args(dataset, source, id);
     args.push("--finish".to_owned());
-    let (mut container, to_versions) = builder(settings, dataset, args);
+    let (mut container, versions_volume) = builder(settings, dataset, args);
     if let Some(keep) = dataset.spec.build.as_ref().and_then(|build| build.keep) {
         // Spare the versions that servers may still download but that the announcement does not list.
         let status = dataset.status.clone().unwrap_or_default();
@@ -297,13 +298,13 @@ pub(crate) fn finish_job(settings: &Settings, dataset: &BatchDataset, source: &D
             named.into_iter().flatten().chain(dataset.spec.pin().map(str::to_owned)).collect();
         let spared = Vec::from_iter(spared).join(",");
         // Use environment variables, which an older builder image ignores.
-        let told = [("DRAGNET_BUILD_KEEP", keep.to_string()), ("DRAGNET_BUILD_SPARE", spared)];
-        let told = told.iter().filter(|(_, value)| !value.is_empty());
-        container.env.get_or_insert_default().extend(told.map(|(name, value)| pods::variable(name, value)));
+        let variables = [("DRAGNET_BUILD_KEEP", keep.to_string()), ("DRAGNET_BUILD_SPARE", spared)];
+        let variables = variables.iter().filter(|(_, value)| !value.is_empty());
+        container.env.get_or_insert_default().extend(variables.map(|(name, value)| pods::variable(name, value)));
     }
-    let spec = job_spec(settings, dataset, container, None, to_versions.into_iter().collect());
+    let spec = job_spec(settings, dataset, container, None, versions_volume.into_iter().collect());
     Job {
-        metadata: meta_of(dataset, names::finish_job(&dataset.name_any(), id), Component::DatasetBuild),
+        metadata: object_meta(dataset, names::finish_job(&dataset.name_any(), id), Component::DatasetBuild),
         spec: Some(spec),
         status: None,
     }
@@ -351,13 +352,13 @@ fn builder(settings: &Settings, dataset: &BatchDataset, args: Vec<String>) -> (C
     let mut container = pods::container(settings, dataset.spec.image.as_ref(), "build", &["/dragnet"]);
     container.args = Some(args);
     container.resources = Some(requirements(&dataset.spec.build.clone().unwrap_or_default()));
-    let to_storage = storage::let_in(&mut container, &dataset.spec.versions.credentials(), "storage", "");
-    (container, to_storage)
+    let storage_volume = storage::configure(&mut container, &dataset.spec.versions.credentials(), "storage", "");
+    (container, storage_volume)
 }
 
 /// Returns the resources of each build container. A namespace with a quota rejects a pod if any container has none.
 fn requirements(build: &Build) -> ResourceRequirements {
-    build.resources.or(&[("cpu", "100m".to_owned()), ("memory", "512Mi".to_owned())]).requirements()
+    build.resources.with_defaults(&[("cpu", "100m".to_owned()), ("memory", "512Mi".to_owned())]).requirements()
 }
 
 /// Returns the volume for input rows and intermediate files.
@@ -383,20 +384,20 @@ fn job_spec(
     settings: &Settings,
     dataset: &BatchDataset,
     container: Container,
-    before: Option<Container>,
+    init_container: Option<Container>,
     volumes: Vec<Volume>,
 ) -> JobSpec {
     let build = dataset.spec.build.clone().unwrap_or_default();
     let pod = PodSpec {
         containers: vec![container],
-        init_containers: before.map(|before| vec![before]),
+        init_containers: init_container.map(|init_container| vec![init_container]),
         restart_policy: Some("Never".to_owned()),
         volumes: Some(volumes),
         ..PodSpec::default()
     };
     let component = Component::DatasetBuild;
     let architecture = dataset.status.as_ref().and_then(|status| status.architecture.as_ref());
-    let settings = &placing::settings_for(settings, &dataset.spec.pods, architecture);
+    let settings = &affinity::settings_for(settings, &dataset.spec.pods, architecture);
     let mut template = pods::template(settings, &dataset.spec.pods, component, &dataset.name_any(), pod);
     if let Some(spec) = &mut template.spec {
         // Build pods may share a node. Spreading them costs the scheduler more than it gains.
@@ -430,7 +431,7 @@ fn job_spec(
             ],
         }),
         template,
-        ttl_seconds_after_finished: Some(KEPT_SECONDS),
+        ttl_seconds_after_finished: Some(FINISHED_JOB_TTL_SECONDS),
         ..JobSpec::default()
     }
 }

@@ -19,20 +19,20 @@ use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 use crd::{BadVersion, Baseline, BatchDatasetStatus, Phase, Rollout, RolloutStatus, reason};
 use jiff::{SignedDuration, Timestamp};
 
-use super::facts::Server;
+use super::observed::Server;
 
 /// Poll interval while something changes. A poll costs one request per server and none to the Kubernetes API.
-pub(crate) const SOON: Duration = Duration::from_secs(2);
+pub(crate) const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Poll interval while nothing changes.
-pub(crate) const LATER: Duration = Duration::from_secs(20);
+pub(crate) const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(20);
 /// Time for which a server may be unready before the version is blamed. It allows for two failed probes or a briefly
-/// busy node, and spans 15 polls at [`SOON`].
-const UNREADY_FOR: Duration = Duration::from_secs(30);
+/// busy node, and spans 15 polls at [`ACTIVE_POLL_INTERVAL`].
+const UNREADY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of failed versions that are remembered.
-const MOST_BAD: usize = 20;
+const MAX_BAD_VERSIONS: usize = 20;
 
 /// Inputs of the decision.
-pub(crate) struct Facts<'a> {
+pub(crate) struct RolloutInputs<'a> {
     pub(crate) rules: &'a Rollout,
     /// The parsed `wait` and `deadline` of `rules`.
     pub(crate) wait: Duration,
@@ -63,65 +63,65 @@ pub(crate) struct Decision {
     pub(crate) failed: Option<BadVersion>,
     /// Version whose rollout completed in this step.
     pub(crate) finished: Option<String>,
-    pub(crate) look_again: Option<Duration>,
+    pub(crate) requeue_after: Option<Duration>,
 }
 
-pub(crate) fn decide(facts: &Facts<'_>) -> Decision {
-    let before = facts.before;
+pub(crate) fn decide(inputs: &RolloutInputs<'_>) -> Decision {
+    let before = inputs.before;
     // Without servers, no version can be tested.
-    if facts.paused || facts.servers.is_empty() {
-        return stand_still(facts);
+    if inputs.paused || inputs.servers.is_empty() {
+        return suspend(inputs);
     }
     let mut bad = before.bad_versions.clone();
-    if facts.spec_changed {
+    if inputs.spec_changed {
         // Pinning a failed version retries it.
-        bad.retain(|version| facts.pin != Some(version.version.as_str()));
+        bad.retain(|version| inputs.pin != Some(version.version.as_str()));
     }
-    let serving = before.serving_version.clone().or_else(|| common(facts.servers));
-    let target = target(facts, &bad, serving.as_deref());
+    let serving = before.serving_version.clone().or_else(|| majority_version(inputs.servers));
+    let target = target(inputs, &bad, serving.as_deref());
     let decision =
         Decision { previous: before.previous_version.clone(), bad, target: target.clone(), ..Decision::default() };
     let (Some(serving), Some(target)) = (serving, target) else {
-        return Decision { look_again: Some(SOON), ..decision };
+        return Decision { requeue_after: Some(ACTIVE_POLL_INTERVAL), ..decision };
     };
     let decision = Decision { serving: Some(serving.clone()), ..decision };
     match &before.rollout {
-        Some(rollout) if rollout.phase == Phase::Stopped && !facts.spec_changed => {
+        Some(rollout) if rollout.phase == Phase::Stopped && !inputs.spec_changed => {
             let target = Some(rollout.version.clone());
-            Decision { rollout: Some(rollout.clone()), target, look_again: Some(LATER), ..decision }
+            Decision { rollout: Some(rollout.clone()), target, requeue_after: Some(IDLE_POLL_INTERVAL), ..decision }
         }
-        Some(rollout) if rollout.phase == Phase::RollingBack => go_back(facts, rollout, decision),
-        Some(rollout) if rollout.version == target => go_on(facts, rollout, decision),
+        Some(rollout) if rollout.phase == Phase::RollingBack => roll_back(inputs, rollout, decision),
+        Some(rollout) if rollout.version == target => advance(inputs, rollout, decision),
         // The original version was requested again before the rollout completed.
         Some(rollout) if rollout.from == target => {
-            let back = RolloutStatus { phase: Phase::RollingBack, since: facts.now.to_string(), ..rollout.clone() };
-            go_back(facts, &back, decision)
+            let back = RolloutStatus { phase: Phase::RollingBack, since: inputs.now.to_string(), ..rollout.clone() };
+            roll_back(inputs, &back, decision)
         }
-        None if serving == target => rest(facts, decision),
+        None if serving == target => steady_state(inputs, decision),
         Some(_) | None => {
-            let rollout = begin(facts, &target, &serving);
-            go_on(facts, &rollout, decision)
+            let rollout = start(inputs, &target, &serving);
+            advance(inputs, &rollout, decision)
         }
     }
 }
 
-fn stand_still(facts: &Facts<'_>) -> Decision {
+fn suspend(inputs: &RolloutInputs<'_>) -> Decision {
     let BatchDatasetStatus { serving_version, previous_version, target_version, rollout, bad_versions, .. } =
-        facts.before;
+        inputs.before;
     Decision {
-        serving: serving_version.clone().or_else(|| common(facts.servers)),
+        serving: serving_version.clone().or_else(|| majority_version(inputs.servers)),
         previous: previous_version.clone(),
         target: target_version.clone(),
         rollout: rollout.clone(),
         bad: bad_versions.clone(),
-        look_again: Some(LATER),
+        requeue_after: Some(IDLE_POLL_INTERVAL),
         ..Decision::default()
     }
 }
 
 /// Returns the version that most servers serve, preferring the older one in a tie. It is used when the status has none.
 /// Servers differ if the resource was recreated during a rollout.
-fn common(servers: &[Server]) -> Option<String> {
+fn majority_version(servers: &[Server]) -> Option<String> {
     let mut counts = BTreeMap::<&str, usize>::new();
     for version in servers.iter().filter_map(Server::serving) {
         *counts.entry(version).or_default() += 1;
@@ -130,31 +130,31 @@ fn common(servers: &[Server]) -> Option<String> {
     most.map(|(version, _)| version.to_owned())
 }
 
-fn target(facts: &Facts<'_>, bad: &[BadVersion], serving: Option<&str>) -> Option<String> {
+fn target(inputs: &RolloutInputs<'_>, bad: &[BadVersion], serving: Option<&str>) -> Option<String> {
     let is_bad = |version: &str| bad.iter().any(|it| it.version == version);
-    if let Some(pin) = facts.pin {
+    if let Some(pin) = inputs.pin {
         return if is_bad(pin) { serving.map(str::to_owned) } else { Some(pin.to_owned()) };
     }
-    let seen = || facts.servers.iter().filter_map(|server| server.seen.as_ref());
+    let report = || inputs.servers.iter().filter_map(|server| server.report.as_ref());
     // Servers poll the announcement at different times. Version names sort by age.
-    let pinned = seen().filter_map(|seen| seen.pinned.as_deref()).max();
-    let announced = pinned.or_else(|| seen().filter_map(|seen| seen.announced.as_deref()).max());
-    let is_marked = |version: &str| seen().any(|seen| seen.bad.contains(version));
+    let pinned = report().filter_map(|report| report.pinned.as_deref()).max();
+    let announced = pinned.or_else(|| report().filter_map(|report| report.announced.as_deref()).max());
+    let is_marked = |version: &str| report().any(|report| report.bad.contains(version));
     let announced = announced.filter(|version| !is_bad(version) && (pinned.is_some() || !is_marked(version)));
     // If no server responds, for example because the version crashes them, the rollout is still in effect.
-    let is_silent = seen().next().is_none();
-    let under_way = facts.before.rollout.as_ref().map(|rollout| rollout.version.as_str());
-    let under_way = under_way.filter(|version| is_silent && !is_bad(version));
-    announced.or(under_way).or(serving).map(str::to_owned)
+    let all_unreachable = report().next().is_none();
+    let in_progress = inputs.before.rollout.as_ref().map(|rollout| rollout.version.as_str());
+    let in_progress = in_progress.filter(|version| all_unreachable && !is_bad(version));
+    announced.or(in_progress).or(serving).map(str::to_owned)
 }
 
-fn begin(facts: &Facts<'_>, version: &str, from: &str) -> RolloutStatus {
-    let before = facts.servers.iter().map(|server| (server.pod.clone(), server.baseline())).collect();
+fn start(inputs: &RolloutInputs<'_>, version: &str, from: &str) -> RolloutStatus {
+    let before = inputs.servers.iter().map(|server| (server.pod.clone(), server.baseline())).collect();
     RolloutStatus {
         version: version.to_owned(),
         from: from.to_owned(),
         phase: Phase::Preparing,
-        since: facts.now.to_string(),
+        since: inputs.now.to_string(),
         before,
         unready: BTreeMap::new(),
         absent: Vec::new(),
@@ -162,273 +162,285 @@ fn begin(facts: &Facts<'_>, version: &str, from: &str) -> RolloutStatus {
 }
 
 /// Handles the steady state: switches back any server that serves another version or is about to, such as a new one.
-fn rest(facts: &Facts<'_>, decision: Decision) -> Decision {
+fn steady_state(inputs: &RolloutInputs<'_>, decision: Decision) -> Decision {
     let Some(version) = decision.serving.clone() else { return decision };
     let is_bad = |version: &str| decision.bad.iter().any(|it| it.version == version);
     // A server that was asked for a bad version would keep retrying it.
-    let is_misled = |server: &Server| server.seen.as_ref().and_then(|seen| seen.ordered.as_deref()).is_some_and(is_bad);
-    let is_stray = |server: &Server| server.serving().is_some_and(|serving| serving != version);
+    let requested_bad =
+        |server: &Server| server.report.as_ref().and_then(|report| report.requested.as_deref()).is_some_and(is_bad);
+    let serves_other = |server: &Server| server.serving().is_some_and(|serving| serving != version);
     // An announced version that is not served has failed or is not wanted. Wait until the server has read the
     // announcement, because reading it would discard an earlier override.
-    let is_drawn_away = |server: &Server| {
-        let seen = server.seen.as_ref().filter(|seen| seen.serving.is_none());
-        seen.and_then(|seen| seen.announced.as_deref()).is_some_and(|announced| announced != version)
+    let would_serve_other = |server: &Server| {
+        let report = server.report.as_ref().filter(|report| report.serving.is_none());
+        report.and_then(|report| report.announced.as_deref()).is_some_and(|announced| announced != version)
     };
-    let stray =
-        |server: &&Server| is_stray(server) || is_drawn_away(server) || (server.serves(&version) && is_misled(server));
+    let needs_switch = |server: &&Server| {
+        serves_other(server) || would_serve_other(server) || (server.serves(&version) && requested_bad(server))
+    };
     let switch: BTreeMap<_, _> =
-        facts.servers.iter().filter(stray).map(|server| (server.pod.clone(), version.clone())).collect();
-    let all = facts.servers.iter().all(|server| server.ready && server.serves(&version));
-    Decision { switch, look_again: Some(if all { LATER } else { SOON }), ..decision }
+        inputs.servers.iter().filter(needs_switch).map(|server| (server.pod.clone(), version.clone())).collect();
+    let all = inputs.servers.iter().all(|server| server.ready && server.serves(&version));
+    Decision { switch, requeue_after: Some(if all { IDLE_POLL_INTERVAL } else { ACTIVE_POLL_INTERVAL }), ..decision }
 }
 
-fn go_on(facts: &Facts<'_>, rollout: &RolloutStatus, decision: Decision) -> Decision {
+fn advance(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus, decision: Decision) -> Decision {
     let mut rollout = rollout.clone();
-    if rollout.since.parse().is_ok_and(|since: Timestamp| since > facts.now) {
+    if rollout.since.parse().is_ok_and(|since: Timestamp| since > inputs.now) {
         // Another operator's clock was ahead, or ours was set back. Do not wait for that time.
-        rollout.since = facts.now.to_string();
+        rollout.since = inputs.now.to_string();
     }
     if rollout.phase == Phase::Stopped {
-        rollout = begin(facts, &rollout.version, &rollout.from);
+        rollout = start(inputs, &rollout.version, &rollout.from);
     }
-    look_around(facts, &mut rollout);
-    rollout.unready = unready(facts, &rollout);
-    if let Some(failure) = failure(facts, &rollout) {
-        return give_up(facts, rollout, failure, decision);
+    update_baselines(inputs, &mut rollout);
+    rollout.unready = unready(inputs, &rollout);
+    if let Some(failure) = failure(inputs, &rollout) {
+        return fail(inputs, rollout, failure, decision);
     }
     let version = rollout.version.clone();
-    let canaries = canaries(facts);
-    let turn = |rollout: &mut RolloutStatus, phase| (rollout.phase, rollout.since) = (phase, facts.now.to_string());
+    let canaries = canaries(inputs);
+    let enter_phase =
+        |rollout: &mut RolloutStatus, phase| (rollout.phase, rollout.since) = (phase, inputs.now.to_string());
     // Servers download an unannounced version only when they are asked to serve it.
-    let is_announced = facts
+    let is_announced = inputs
         .servers
         .iter()
-        .any(|server| server.seen.as_ref().is_some_and(|seen| seen.announced.as_deref() == Some(&version)));
+        .any(|server| server.report.as_ref().is_some_and(|report| report.announced.as_deref() == Some(&version)));
     if rollout.phase == Phase::Preparing
         && (!is_announced || canaries.iter().all(|server| server.is_prepared(&version)))
     {
-        turn(&mut rollout, Phase::Canary);
+        enter_phase(&mut rollout, Phase::Canary);
     }
     let canaries_serve = canaries.iter().all(|server| server.serves(&version) && server.ready);
     if rollout.phase == Phase::Canary && canaries_serve {
-        turn(&mut rollout, Phase::Waiting);
+        enter_phase(&mut rollout, Phase::Waiting);
     }
     // Canaries that have disappeared have not validated the version.
-    if rollout.phase == Phase::Waiting && canaries_serve && in_phase(facts, &rollout) >= facts.wait {
-        turn(&mut rollout, Phase::Everywhere);
+    if rollout.phase == Phase::Waiting && canaries_serve && time_in_phase(inputs, &rollout) >= inputs.wait {
+        enter_phase(&mut rollout, Phase::Everywhere);
     }
-    let told = told(facts, &rollout);
-    let late = told.iter().filter(|server| server.seen.is_some() && !server.serves(&version));
+    let targets = switch_targets(inputs, &rollout);
+    let late = targets.iter().filter(|server| server.report.is_some() && !server.serves(&version));
     let late = late.map(|server| (server.pod.clone(), version.clone()));
-    let awaited = awaited(facts, &rollout);
-    let is_early = |server: &&Server| is_drawn_to(server, &version) && !awaited.iter().any(|it| it.pod == server.pod);
-    let early = facts.servers.iter().filter(is_early).map(|server| (server.pod.clone(), rollout.from.clone()));
+    let awaited = awaited(inputs, &rollout);
+    let is_early =
+        |server: &&Server| would_start_with(server, &version) && !awaited.iter().any(|it| it.pod == server.pod);
+    let early = inputs.servers.iter().filter(is_early).map(|server| (server.pod.clone(), rollout.from.clone()));
     let switch = late.chain(early).collect();
-    if rollout.phase == Phase::Everywhere && facts.servers.iter().all(|server| server.serves(&version) && server.ready)
+    if rollout.phase == Phase::Everywhere && inputs.servers.iter().all(|server| server.serves(&version) && server.ready)
     {
         let previous = Some(rollout.from.clone());
         let (serving, finished) = (Some(version.clone()), Some(version));
-        return Decision { serving, previous, finished, look_again: Some(LATER), ..decision };
+        return Decision { serving, previous, finished, requeue_after: Some(IDLE_POLL_INTERVAL), ..decision };
     }
-    let left = facts.wait.saturating_sub(in_phase(facts, &rollout));
-    let look_again = if rollout.phase == Phase::Waiting { left.clamp(Duration::from_secs(1), SOON) } else { SOON };
-    Decision { switch, rollout: Some(rollout), look_again: Some(look_again), ..decision }
+    let left = inputs.wait.saturating_sub(time_in_phase(inputs, &rollout));
+    let requeue_after = if rollout.phase == Phase::Waiting {
+        left.clamp(Duration::from_secs(1), ACTIVE_POLL_INTERVAL)
+    } else {
+        ACTIVE_POLL_INTERVAL
+    };
+    Decision { switch, rollout: Some(rollout), requeue_after: Some(requeue_after), ..decision }
 }
 
-fn give_up(facts: &Facts<'_>, rollout: RolloutStatus, failure: BadVersion, mut decision: Decision) -> Decision {
+fn fail(inputs: &RolloutInputs<'_>, rollout: RolloutStatus, failure: BadVersion, mut decision: Decision) -> Decision {
     decision.bad.retain(|version| version.version != failure.version);
     decision.bad.insert(0, failure.clone());
-    decision.bad.truncate(MOST_BAD);
+    decision.bad.truncate(MAX_BAD_VERSIONS);
     decision.failed = Some(failure);
-    let phase = if facts.rules.automatic_rollback { Phase::RollingBack } else { Phase::Stopped };
+    let phase = if inputs.rules.automatic_rollback { Phase::RollingBack } else { Phase::Stopped };
     let rollout =
-        RolloutStatus { phase, since: facts.now.to_string(), unready: BTreeMap::new(), absent: Vec::new(), ..rollout };
+        RolloutStatus { phase, since: inputs.now.to_string(), unready: BTreeMap::new(), absent: Vec::new(), ..rollout };
     match phase {
-        Phase::RollingBack => go_back(facts, &rollout, decision),
-        _ => Decision { rollout: Some(rollout), look_again: Some(LATER), ..decision },
+        Phase::RollingBack => roll_back(inputs, &rollout, decision),
+        _ => Decision { rollout: Some(rollout), requeue_after: Some(IDLE_POLL_INTERVAL), ..decision },
     }
 }
 
-fn go_back(facts: &Facts<'_>, rollout: &RolloutStatus, decision: Decision) -> Decision {
+fn roll_back(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus, decision: Decision) -> Decision {
     let RolloutStatus { version, from, .. } = rollout;
-    let with_it = facts.servers.iter().filter(|server| server.serves(version));
-    let switch: BTreeMap<_, _> = with_it.map(|server| (server.pod.clone(), from.clone())).collect();
+    let on_new_version = inputs.servers.iter().filter(|server| server.serves(version));
+    let switch: BTreeMap<_, _> = on_new_version.map(|server| (server.pod.clone(), from.clone())).collect();
     // A server that does not respond now is switched back when it returns with the wrong version.
     let rollout = (!switch.is_empty()).then(|| rollout.clone());
-    Decision { switch, rollout, target: Some(from.clone()), look_again: Some(SOON), ..decision }
+    Decision { switch, rollout, target: Some(from.clone()), requeue_after: Some(ACTIVE_POLL_INTERVAL), ..decision }
 }
 
 /// Selects the last pods of each shard, so that damage in any shard shows while other pods still serve the old version.
 /// With one server per shard that would select all, so it selects the last pods overall.
-fn canaries<'a>(facts: &Facts<'a>) -> Vec<&'a Server> {
-    let percent = usize::try_from(facts.rules.canary_percent).unwrap_or(100);
+fn canaries<'a>(inputs: &RolloutInputs<'a>) -> Vec<&'a Server> {
+    let percent = usize::try_from(inputs.rules.canary_percent).unwrap_or(100);
     let last = |servers: &[&'a Server]| {
         let all = servers.len();
         let count = (all * percent).div_ceil(100).clamp(1.min(all), all);
         servers[all - count..].to_vec()
     };
-    let mut parts: BTreeMap<u16, Vec<&Server>> = BTreeMap::new();
-    for server in facts.servers {
-        parts.entry(server.shard).or_default().push(server);
+    let mut shards: BTreeMap<u16, Vec<&Server>> = BTreeMap::new();
+    for server in inputs.servers {
+        shards.entry(server.shard).or_default().push(server);
     }
-    if parts.values().any(|servers| servers.len() > 1) {
-        return parts.values().flat_map(|servers| last(servers)).collect();
+    if shards.values().any(|servers| servers.len() > 1) {
+        return shards.values().flat_map(|servers| last(servers)).collect();
     }
-    last(&facts.servers.iter().collect::<Vec<_>>())
+    last(&inputs.servers.iter().collect::<Vec<_>>())
 }
 
-fn in_phase(facts: &Facts<'_>, rollout: &RolloutStatus) -> Duration {
-    passed(facts, &rollout.since)
+fn time_in_phase(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus) -> Duration {
+    elapsed_since(inputs, &rollout.since)
 }
 
-fn passed(facts: &Facts<'_>, since: &str) -> Duration {
-    let since = since.parse().unwrap_or(facts.now);
-    let passed: SignedDuration = facts.now.duration_since(since);
-    Duration::try_from(passed).unwrap_or_default()
+fn elapsed_since(inputs: &RolloutInputs<'_>, since: &str) -> Duration {
+    let since = since.parse().unwrap_or(inputs.now);
+    let elapsed: SignedDuration = inputs.now.duration_since(since);
+    Duration::try_from(elapsed).unwrap_or_default()
 }
 
 /// Returns whether this is a new server that would start serving the version because it is announced.
-fn is_drawn_to(server: &Server, version: &str) -> bool {
-    let seen = server.seen.as_ref().filter(|seen| seen.serving.is_none());
-    seen.is_some_and(|seen| seen.announced.as_deref() == Some(version))
+fn would_start_with(server: &Server, version: &str) -> bool {
+    let report = server.report.as_ref().filter(|report| report.serving.is_none());
+    report.is_some_and(|report| report.announced.as_deref() == Some(version))
 }
 
 /// Returns the servers that should serve the version in this phase.
-fn told<'a>(facts: &Facts<'a>, rollout: &RolloutStatus) -> Vec<&'a Server> {
+fn switch_targets<'a>(inputs: &RolloutInputs<'a>, rollout: &RolloutStatus) -> Vec<&'a Server> {
     match rollout.phase {
         Phase::Preparing | Phase::RollingBack | Phase::Stopped => Vec::new(),
-        Phase::Canary | Phase::Waiting => canaries(facts),
-        Phase::Everywhere => facts.servers.iter().collect(),
+        Phase::Canary | Phase::Waiting => canaries(inputs),
+        Phase::Everywhere => inputs.servers.iter().collect(),
     }
 }
 
 /// Returns the servers that must have prepared or switched to the version before this phase ends.
-fn awaited<'a>(facts: &Facts<'a>, rollout: &RolloutStatus) -> Vec<&'a Server> {
-    if rollout.phase == Phase::Preparing { canaries(facts) } else { told(facts, rollout) }
+fn awaited<'a>(inputs: &RolloutInputs<'a>, rollout: &RolloutStatus) -> Vec<&'a Server> {
+    if rollout.phase == Phase::Preparing { canaries(inputs) } else { switch_targets(inputs, rollout) }
 }
 
 /// Returns the server's baseline, if its behaviour is valid evidence about the version.
-fn proof<'a>(rollout: &'a RolloutStatus, server: &Server) -> Option<&'a Baseline> {
-    rollout.before.get(&server.pod).filter(|before| before.ready && !server.going)
+fn valid_baseline<'a>(rollout: &'a RolloutStatus, server: &Server) -> Option<&'a Baseline> {
+    rollout.before.get(&server.pod).filter(|before| before.ready && !server.terminating)
 }
 
 /// Records absent servers, and restarts the deadline for those that returned or recovered.
 ///
 /// A server gets a new baseline if it was missing or unready at the start and is now ready with the old version, or if
 /// it restarted before it was asked to switch.
-fn look_around(facts: &Facts<'_>, rollout: &mut RolloutStatus) {
-    let is_away = |server: &&&Server| server.seen.is_none() || server.going;
-    let absent: Vec<_> = awaited(facts, rollout).iter().filter(is_away).map(|server| server.pod.clone()).collect();
+fn update_baselines(inputs: &RolloutInputs<'_>, rollout: &mut RolloutStatus) {
+    let is_absent = |server: &&&Server| server.report.is_none() || server.terminating;
+    let absent: Vec<_> = awaited(inputs, rollout).iter().filter(is_absent).map(|server| server.pod.clone()).collect();
     let is_back = rollout.absent.iter().any(|pod| !absent.contains(pod));
     rollout.absent = absent;
 
-    let is_well = |server: &&Server| server.ready && !server.going && server.serves(&rollout.from);
-    let told = told(facts, rollout);
+    let is_healthy = |server: &&Server| server.ready && !server.terminating && server.serves(&rollout.from);
+    let targets = switch_targets(inputs, rollout);
     let is_new = |server: &&Server| {
-        let is_untold = || !told.iter().any(|told| told.pod == server.pod);
+        let is_not_target = || !targets.iter().any(|targets| targets.pod == server.pod);
         let before = rollout.before.get(&server.pod);
-        before.is_none_or(|before| !before.ready || (before.restarts != server.restarts && is_untold()))
+        before.is_none_or(|before| !before.ready || (before.restarts != server.restarts && is_not_target()))
     };
-    let witnesses = facts.servers.iter().filter(is_well).filter(is_new);
-    let witnesses: Vec<_> = witnesses.map(|server| (server.pod.clone(), server.baseline())).collect();
-    let has_recovered = !witnesses.is_empty();
-    rollout.before.extend(witnesses);
-    for server in told {
+    let baselines = inputs.servers.iter().filter(is_healthy).filter(is_new);
+    let baselines: Vec<_> = baselines.map(|server| (server.pod.clone(), server.baseline())).collect();
+    let has_recovered = !baselines.is_empty();
+    rollout.before.extend(baselines);
+    for server in targets {
         // After a node reboot the counters start at zero, and this restart must not count towards the next.
         if let Some(before) = rollout.before.get_mut(&server.pod)
             && server.restarts > before.restarts
-            && server.restarts - server.resets <= before.restarts
+            && server.restarts - server.node_reboots <= before.restarts
         {
             (before.restarts, before.requests, before.errors) = (server.restarts, 0, 0);
         }
     }
     // A spec change may have ended a pause.
-    if (is_back || has_recovered || facts.spec_changed) && rollout.phase != Phase::Waiting {
-        rollout.since = facts.now.to_string();
+    if (is_back || has_recovered || inputs.spec_changed) && rollout.phase != Phase::Waiting {
+        rollout.since = inputs.now.to_string();
     }
 }
 
 /// Returns the time since which each server with the version has been unready, ignoring servers without a valid
 /// baseline.
-fn unready(facts: &Facts<'_>, rollout: &RolloutStatus) -> BTreeMap<String, String> {
-    let is_unready =
-        |server: &&Server| server.serves(&rollout.version) && !server.ready && proof(rollout, server).is_some();
+fn unready(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus) -> BTreeMap<String, String> {
+    let is_unready = |server: &&Server| {
+        server.serves(&rollout.version) && !server.ready && valid_baseline(rollout, server).is_some()
+    };
     let since = |server: &Server| {
         let before = rollout.unready.get(&server.pod);
         // Another operator's clock may have recorded a time in the future.
-        let before = before.filter(|since| since.parse().is_ok_and(|since: Timestamp| since <= facts.now));
-        (server.pod.clone(), before.cloned().unwrap_or_else(|| facts.now.to_string()))
+        let before = before.filter(|since| since.parse().is_ok_and(|since: Timestamp| since <= inputs.now));
+        (server.pod.clone(), before.cloned().unwrap_or_else(|| inputs.now.to_string()))
     };
-    facts.servers.iter().filter(is_unready).map(since).collect()
+    inputs.servers.iter().filter(is_unready).map(since).collect()
 }
 
 /// Returns the reason why the rollout has failed, if it has.
-fn failure(facts: &Facts<'_>, rollout: &RolloutStatus) -> Option<BadVersion> {
+fn failure(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus) -> Option<BadVersion> {
     let version = rollout.version.as_str();
     let bad = |reason: &str, message: String| {
         Some(BadVersion { version: version.to_owned(), reason: reason.to_owned(), message })
     };
-    for server in facts.servers {
-        let error = server.seen.as_ref().and_then(|seen| seen.last_error.as_ref());
-        if let Some(error) = error.filter(|error| error.is_final && error.version.as_deref() == Some(version)) {
+    for server in inputs.servers {
+        let error = server.report.as_ref().and_then(|report| report.last_error.as_ref());
+        if let Some(error) = error.filter(|error| error.is_permanent && error.version.as_deref() == Some(version)) {
             let reason = if error.is_missing { reason::VERSION_NOT_FOUND } else { "VerificationFailed" };
             return bad(reason, format!("{} rejected it: {}", server.pod, error.text));
         }
     }
     if rollout.phase == Phase::Preparing {
-        return late(facts, rollout).and_then(|message| bad("DeadlineExceeded", message));
+        return missed_deadline(inputs, rollout).and_then(|message| bad("DeadlineExceeded", message));
     }
-    for server in told(facts, rollout) {
-        let Some(before) = proof(rollout, server) else { continue };
-        if server.restarts - server.resets > before.restarts
-            && server.seen.as_ref().is_none_or(|seen| seen.serving.as_deref() != Some(&rollout.from))
+    for server in switch_targets(inputs, rollout) {
+        let Some(before) = valid_baseline(rollout, server) else { continue };
+        if server.restarts - server.node_reboots > before.restarts
+            && server.report.as_ref().is_none_or(|report| report.serving.as_deref() != Some(&rollout.from))
         {
             return bad("ServerRestarted", format!("{} restarted while serving it", server.pod));
         }
     }
-    if let Some((pod, _)) = rollout.unready.iter().find(|(_, since)| passed(facts, since) >= UNREADY_FOR) {
-        let seconds = UNREADY_FOR.as_secs();
+    if let Some((pod, _)) = rollout.unready.iter().find(|(_, since)| elapsed_since(inputs, since) >= UNREADY_TIMEOUT) {
+        let seconds = UNREADY_TIMEOUT.as_secs();
         return bad("ServerNotReady", format!("{pod} serves it and has not been ready for {seconds} s"));
     }
-    let with_it: Vec<&Server> = facts.servers.iter().filter(|server| server.serves(version)).collect();
+    let on_new_version: Vec<&Server> = inputs.servers.iter().filter(|server| server.serves(version)).collect();
     let known: Vec<(&&Server, &Baseline)> =
-        with_it.iter().filter_map(|server| Some((server, rollout.before.get(&server.pod)?))).collect();
+        on_new_version.iter().filter_map(|server| Some((server, rollout.before.get(&server.pod)?))).collect();
     let (keys, keys_before) =
         known.iter().fold((0, 0), |(now, was), (server, before)| (now + server.baseline().keys, was + before.keys));
-    let allowed = i64::from(facts.rules.max_key_loss_percent);
+    let allowed = i64::from(inputs.rules.max_key_loss_percent);
     if keys_before > 0 && (keys_before - keys) * 100 > allowed * keys_before {
         let message =
             format!("{keys} keys, but the previous version had {keys_before}; rollout.maxKeyLossPercent is {allowed}");
         return bad("TooFewKeys", message);
     }
-    let proven = known.iter().filter(|(server, _)| proof(rollout, server).is_some());
-    let (requests, errors) = proven.fold((0, 0), |(requests, errors), (server, before)| {
+    let with_baseline = known.iter().filter(|(server, _)| valid_baseline(rollout, server).is_some());
+    let (requests, errors) = with_baseline.fold((0, 0), |(requests, errors), (server, before)| {
         let now = server.baseline();
         (requests + (now.requests - before.requests).max(0), errors + (now.errors - before.errors).max(0))
     });
-    let budget = i64::from(facts.rules.max_errors_per_mille);
+    let budget = i64::from(inputs.rules.max_errors_per_mille);
     if errors > 0 && errors * 1000 > budget * requests {
         let message = format!("{errors} of {requests} requests failed; rollout.maxErrorsPerMille is {budget}");
         return bad("TooManyErrors", message);
     }
     match rollout.phase {
-        Phase::Canary | Phase::Everywhere => late(facts, rollout).and_then(|message| bad("DeadlineExceeded", message)),
+        Phase::Canary | Phase::Everywhere => {
+            missed_deadline(inputs, rollout).and_then(|message| bad("DeadlineExceeded", message))
+        }
         Phase::Preparing | Phase::Waiting | Phase::RollingBack | Phase::Stopped => None,
     }
 }
 
 /// Returns an error if a responsive server has missed the deadline.
-fn late(facts: &Facts<'_>, rollout: &RolloutStatus) -> Option<String> {
+fn missed_deadline(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus) -> Option<String> {
     let version = &rollout.version;
-    let has_it = |server: &&Server| {
+    let has_version = |server: &&Server| {
         if rollout.phase == Phase::Preparing { server.is_prepared(version) } else { server.serves(version) }
     };
-    let mut late = awaited(facts, rollout).into_iter().filter(|server| !has_it(server));
-    let waiting = late.find(|server| server.seen.is_some() && proof(rollout, server).is_some())?;
-    let why = waiting.seen.as_ref().and_then(|seen| seen.last_error.as_ref());
-    let why = why.map_or(String::new(), |error| format!(": {}", error.text));
-    let is_late = in_phase(facts, rollout) > facts.deadline;
-    is_late.then(|| format!("{} did not serve it within rollout.deadline, {}{why}", waiting.pod, facts.rules.deadline))
+    let mut late = awaited(inputs, rollout).into_iter().filter(|server| !has_version(server));
+    let waiting = late.find(|server| server.report.is_some() && valid_baseline(rollout, server).is_some())?;
+    let cause = waiting.report.as_ref().and_then(|report| report.last_error.as_ref());
+    let cause = cause.map_or(String::new(), |error| format!(": {}", error.text));
+    let is_late = time_in_phase(inputs, rollout) > inputs.deadline;
+    is_late
+        .then(|| format!("{} did not serve it within rollout.deadline, {}{cause}", waiting.pod, inputs.rules.deadline))
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ pub(crate) struct Node {
 /// A shard's primary stays while it is ready. Otherwise the first ready server replaces it, because clients read from
 /// primaries. The epoch increases if the nodes differ from those in `before`.
 pub(crate) fn topology(
-    place: (&str, &str),
+    key: (&str, &str),
     shards: u16,
     replicas: u16,
     is_ready: impl Fn(&str) -> bool,
@@ -40,7 +40,7 @@ pub(crate) fn topology(
     if shards < 2 {
         return None;
     }
-    let (namespace, dataset) = place;
+    let (namespace, dataset) = key;
     let mut nodes = Vec::new();
     for shard in 0..shards {
         let pods: Vec<String> = (0..replicas).map(|replica| names::pod(dataset, shard + replica * shards)).collect();
@@ -73,18 +73,18 @@ pub(crate) fn topology(
 
 /// Returns a shard's inclusive slot range, which starts at `shard * 16384 / shards` as in the dataset format.
 fn slots(shard: u16, shards: u16) -> (u16, u16) {
-    let begin = |shard: u16| {
+    let start = |shard: u16| {
         let slot = u32::from(shard) * HASH_SLOTS / u32::from(shards);
         u16::try_from(slot).unwrap_or(u16::MAX)
     };
-    (begin(shard), begin(shard + 1) - 1)
+    (start(shard), start(shard + 1) - 1)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn of(shards: u16, replicas: u16, down: &[&str], before: Option<&Topology>) -> Option<Topology> {
+    fn topology_for(shards: u16, replicas: u16, down: &[&str], before: Option<&Topology>) -> Option<Topology> {
         topology(("team", "facts"), shards, replicas, |pod| !down.contains(&pod), before, 0)
     }
 
@@ -94,13 +94,13 @@ mod tests {
     }
 
     #[test]
-    fn one_part_needs_no_topology() {
-        assert_eq!(of(1, 3, &[], None), None);
+    fn single_shard_needs_no_topology() {
+        assert_eq!(topology_for(1, 3, &[], None), None);
     }
 
     #[test]
-    fn parts_cover_all_slots_and_replicas_stand_in() {
-        let topology = of(3, 2, &[], None).unwrap();
+    fn shards_cover_all_slots_and_have_replicas() {
+        let topology = topology_for(3, 2, &[], None).unwrap();
         assert_eq!(topology.epoch, 1);
         let slots: Vec<_> = topology.nodes.iter().flat_map(|node| node.slots.clone()).collect();
         assert_eq!(slots, [(0, 5460), (5461, 10_921), (10_922, 16_383)]);
@@ -109,23 +109,23 @@ mod tests {
     }
 
     #[test]
-    fn the_epoch_moves_with_the_nodes_and_only_then() {
-        let first = of(2, 2, &[], None).unwrap();
-        assert_eq!(of(2, 2, &[], Some(&first)).unwrap(), first);
-        let larger = of(2, 3, &[], Some(&first)).unwrap();
+    fn epoch_increases_only_when_nodes_change() {
+        let first = topology_for(2, 2, &[], None).unwrap();
+        assert_eq!(topology_for(2, 2, &[], Some(&first)).unwrap(), first);
+        let larger = topology_for(2, 3, &[], Some(&first)).unwrap();
         assert_eq!((larger.epoch, larger.nodes.len()), (2, 6));
-        let forgotten = topology(("team", "facts"), 2, 2, |_| true, None, 7).unwrap();
-        assert_eq!(forgotten.epoch, 8, "the status remembers when the ConfigMap is gone");
+        let rebuilt = topology(("team", "facts"), 2, 2, |_| true, None, 7).unwrap();
+        assert_eq!(rebuilt.epoch, 8, "the status remembers when the ConfigMap is gone");
     }
 
     #[test]
-    fn who_is_ready_takes_the_place_of_who_is_not_and_keeps_it() {
-        let first = of(2, 2, &[], None).unwrap();
-        let moved = of(2, 2, &["facts-kv-0"], Some(&first)).unwrap();
+    fn ready_replica_replaces_an_unready_primary_permanently() {
+        let first = topology_for(2, 2, &[], None).unwrap();
+        let moved = topology_for(2, 2, &["facts-kv-0"], Some(&first)).unwrap();
         assert_eq!((moved.epoch, primaries(&moved)), (2, vec!["facts-kv-2", "facts-kv-1"]));
-        let back = of(2, 2, &[], Some(&moved)).unwrap();
+        let back = topology_for(2, 2, &[], Some(&moved)).unwrap();
         assert_eq!(back, moved, "coming back changes nothing");
-        let all_down = of(2, 2, &["facts-kv-0", "facts-kv-2"], Some(&moved)).unwrap();
+        let all_down = topology_for(2, 2, &["facts-kv-0", "facts-kv-2"], Some(&moved)).unwrap();
         assert_eq!(all_down, moved, "with nobody ready nothing moves");
     }
 }

@@ -19,17 +19,17 @@ use protocol::dialer::Dialer;
 use tokio::task::JoinSet;
 
 use super::{
-    cluster::{Peer, Stored},
+    member_client::{MemberClient, StoredBackup},
     observe::host,
-    observed::{Answer, Observed},
+    observed::{MemberReport, Observed},
 };
 use crate::{
     fail_point,
-    frame::{Context, Error, pods::OLD_KEYS},
+    runtime::{Context, Error, pods::KEY_REFRESH_HINT},
 };
 
 /// Retry delay after a failed backup.
-const RETRY: SignedDuration = SignedDuration::from_secs(60);
+const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(60);
 /// Annotation that triggers a backup whenever its value changes.
 pub(crate) const BACKUP: &str = "dragnet.dev/backup";
 /// Suffix of a backup's URL. A URL without it is a directory of backups.
@@ -37,125 +37,126 @@ const SUFFIX: &str = ".backup";
 
 /// Backups in progress, at most one per Orchestrator, by namespace and name.
 #[derive(Default)]
-pub(crate) struct Desk(Mutex<BTreeMap<(String, String), Work>>);
+pub(crate) struct RunningBackups(Mutex<BTreeMap<(String, String), BackupState>>);
 
 #[derive(Default)]
-struct Work {
+struct BackupState {
     /// Distinguishes this resource from an earlier one with the same name.
     uid: Option<String>,
     /// Dropping the task stops waiting, but the leader still completes the backup.
     writing: JoinSet<Result<BackupStatus, Error>>,
     failed_at: Option<Timestamp>,
-    mark: Option<Mark>,
+    baseline: Option<LogPosition>,
     /// Log position at the start of the running backup.
-    begun: Option<Mark>,
+    started_at: Option<LogPosition>,
 }
 
 /// A leader's log position at the start of the last backup, or when it was first observed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Mark {
+struct LogPosition {
     node_id: u64,
     log_bytes: u64,
 }
 
-impl Work {
+impl BackupState {
     /// Records the end of a backup. A failure keeps the old mark, so that the log growth still makes a backup due.
-    fn end(&mut self, is_written: bool, now: Timestamp) {
+    fn finish(&mut self, is_written: bool, now: Timestamp) {
         self.failed_at = (!is_written).then_some(now);
-        let begun = self.begun.take();
+        let started = self.started_at.take();
         if is_written {
-            self.mark = begun;
+            self.baseline = started;
         }
     }
 }
 
-impl Desk {
-    pub(crate) fn forget(&self, key: &(String, String)) {
+impl RunningBackups {
+    pub(crate) fn remove(&self, key: &(String, String)) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
     }
 
     /// Starts a backup if one is due. Returns the backup status and whether a backup is running.
-    pub(crate) fn look(
+    pub(crate) fn poll(
         &self,
         ctx: &Context,
         dialer: &Dialer,
         key: &(String, String),
         observed: &Observed,
     ) -> (Option<BackupStatus>, bool) {
-        let mut desk = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let orchestrator = &observed.resource;
         let Some(spec) = &orchestrator.spec.backup else {
-            desk.remove(key);
+            running.remove(key);
             return (None, false);
         };
-        let work = desk.entry(key.clone()).or_default();
-        if work.uid != orchestrator.uid() {
-            *work = Work { uid: orchestrator.uid(), ..Work::default() };
+        let state = running.entry(key.clone()).or_default();
+        if state.uid != orchestrator.uid() {
+            *state = BackupState { uid: orchestrator.uid(), ..BackupState::default() };
         }
         let before = orchestrator.status.as_ref().and_then(|status| status.backup.clone());
-        let before = before.filter(|before| lies_at(before, &spec.url));
-        if let Some(ended) = work.writing.try_join_next() {
+        let before = before.filter(|before| is_for_url(before, &spec.url));
+        if let Some(ended) = state.writing.try_join_next() {
             let ended = ended.unwrap_or_else(|error| Err(Error::Other(format!("the backup was not written: {error}"))));
-            work.end(ended.is_ok(), observed.now);
+            state.finish(ended.is_ok(), observed.now);
             return (Some(ended.unwrap_or_else(|error| failed(spec, before, &error))), false);
         }
-        if !work.writing.is_empty() {
+        if !state.writing.is_empty() {
             return (before, true);
         }
         let cluster_id = orchestrator.status.as_ref().and_then(|status| status.cluster_id.clone());
-        let (Some((leading, leader)), Some(cluster_id), Ok(interval)) =
+        let (Some((leader_ordinal, leader)), Some(cluster_id), Ok(interval)) =
             (observed.leader(), cluster_id, spec.interval.duration())
         else {
             return (before, false);
         };
         let interval = SignedDuration::try_from(interval).unwrap_or(SignedDuration::MAX);
-        let mark = seen(work.mark, leader);
-        work.mark = Some(mark);
-        let grown = leader.log_bytes - mark.log_bytes >= spec.log_mib.unsigned_abs() << 20;
+        let baseline = growth_baseline(state.baseline, leader);
+        state.baseline = Some(baseline);
+        let grown = leader.log_bytes - baseline.log_bytes >= spec.log_mib.unsigned_abs() << 20;
         // Both triggers require a new backup, even if a recent one exists.
-        let asked = orchestrator.annotations().get(BACKUP).cloned();
+        let trigger = orchestrator.annotations().get(BACKUP).cloned();
         let done = before.as_ref().and_then(|before| before.asked.clone());
-        let grown = grown || (asked.is_some() && asked != done);
-        if !due(before.as_ref(), interval, grown, work.failed_at, observed.now) {
+        let grown = grown || (trigger.is_some() && trigger != done);
+        if !is_due(before.as_ref(), interval, grown, state.failed_at, observed.now) {
             return (before, false);
         }
-        let Some(host) = host(ctx, orchestrator, leading) else { return (before, false) };
-        work.begun = Some(Mark { log_bytes: leader.log_bytes, ..mark });
-        let asked = asked.or(done);
-        let wanted = Wanted { spec: spec.clone(), cluster_id, interval, grown, asked, begun_at: observed.now };
-        let (told, dialer) = (before.clone(), dialer.clone());
-        work.writing.spawn(async move { write(Peer::new(&host, &dialer)?, wanted, told).await });
+        let Some(host) = host(ctx, orchestrator, leader_ordinal) else { return (before, false) };
+        state.started_at = Some(LogPosition { log_bytes: leader.log_bytes, ..baseline });
+        let trigger = trigger.or(done);
+        let request =
+            BackupRequest { spec: spec.clone(), cluster_id, interval, grown, trigger, started_at: observed.now };
+        let (reported, dialer) = (before.clone(), dialer.clone());
+        state.writing.spawn(async move { write(MemberClient::new(&host, &dialer)?, request, reported).await });
         (before, true)
     }
 }
 
 /// Returns whether the status describes backups at `url`. Backups at a previous URL do not count.
-fn lies_at(told: &BackupStatus, url: &str) -> bool {
-    told.last_url.as_deref().is_none_or(|last| folder(last) == url.trim_end_matches('/'))
+fn is_for_url(reported: &BackupStatus, url: &str) -> bool {
+    reported.last_url.as_deref().is_none_or(|last| directory(last) == url.trim_end_matches('/'))
 }
 
 fn failed(spec: &Backup, before: Option<BackupStatus>, error: &Error) -> BackupStatus {
     let credentials =
         if spec.credentials.is_some() { "spec.backup.credentials" } else { "the credentials of spec.storage" };
-    let message = format!("{}; check spec.backup.url and {credentials}; {OLD_KEYS}", error.words());
+    let message = format!("{}; check spec.backup.url and {credentials}; {KEY_REFRESH_HINT}", error.message());
     BackupStatus { error: Some(message), ..before.unwrap_or_default() }
 }
 
 /// Returns the mark from which to measure log growth. It resets when the leader changes or restarts.
-fn seen(mark: Option<Mark>, leader: &Answer) -> Mark {
-    let now = Mark { node_id: leader.node_id, log_bytes: leader.log_bytes };
-    mark.filter(|mark| mark.node_id == now.node_id && mark.log_bytes <= now.log_bytes).unwrap_or(now)
+fn growth_baseline(baseline: Option<LogPosition>, leader: &MemberReport) -> LogPosition {
+    let now = LogPosition { node_id: leader.node_id, log_bytes: leader.log_bytes };
+    baseline.filter(|baseline| baseline.node_id == now.node_id && baseline.log_bytes <= now.log_bytes).unwrap_or(now)
 }
 
 /// Returns whether a backup is due. `grown` forces one regardless of the age of the last.
-fn due(
+fn is_due(
     before: Option<&BackupStatus>,
     interval: SignedDuration,
     grown: bool,
     failed_at: Option<Timestamp>,
     now: Timestamp,
 ) -> bool {
-    if failed_at.is_some_and(|at| now.duration_since(at) < RETRY.min(interval)) {
+    if failed_at.is_some_and(|at| now.duration_since(at) < RETRY_DELAY.min(interval)) {
         return false;
     }
     let last = before.and_then(|backup| backup.last_time.as_ref());
@@ -163,49 +164,53 @@ fn due(
     grown || last.is_none_or(|last| last.0 > now || now.duration_since(last.0) >= interval)
 }
 
-struct Wanted {
+struct BackupRequest {
     spec: Backup,
     cluster_id: String,
     interval: SignedDuration,
     grown: bool,
     /// Annotation value that this or the previous backup was written for.
-    asked: Option<String>,
-    begun_at: Timestamp,
+    trigger: Option<String>,
+    started_at: Timestamp,
 }
 
-async fn write(mut leader: Peer, wanted: Wanted, before: Option<BackupStatus>) -> Result<BackupStatus, Error> {
-    let Wanted { spec, cluster_id, interval, grown, asked, begun_at } = wanted;
+async fn write(
+    mut leader: MemberClient,
+    request: BackupRequest,
+    before: Option<BackupStatus>,
+) -> Result<BackupStatus, Error> {
+    let BackupRequest { spec, cluster_id, interval, grown, trigger, started_at } = request;
     // If listing fails, writing fails too, and the member then counts the failure and reports the reason.
-    let stored = leader.backups(&spec.url).await.unwrap_or_default();
-    let written = written(before.as_ref(), &stored, &cluster_id, interval, begun_at).filter(|_| !grown);
-    if let Some(taken_at) = written {
-        return Ok(BackupStatus { asked, ..summary(&stored, &cluster_id, taken_at) });
+    let stored = leader.list_backups(&spec.url).await.unwrap_or_default();
+    let unrecorded = unrecorded_backup(before.as_ref(), &stored, &cluster_id, interval, started_at).filter(|_| !grown);
+    if let Some(taken_at) = unrecorded {
+        return Ok(BackupStatus { asked: trigger, ..summary(&stored, &cluster_id, taken_at) });
     }
     leader.backup(&spec.url, spec.keep.unsigned_abs()).await?;
-    fail_point::reach(fail_point::AFTER_BACKUP);
-    Ok(BackupStatus { asked, ..summary(&leader.backups(&spec.url).await?, &cluster_id, begun_at) })
+    fail_point::hit(fail_point::AFTER_BACKUP);
+    Ok(BackupStatus { asked: trigger, ..summary(&leader.list_backups(&spec.url).await?, &cluster_id, started_at) })
 }
 
 /// Returns the time of the newest backup if it covers this interval but is not in the status, because the operator
 /// stopped before recording it. The time is on the leader's clock.
-fn written(
+fn unrecorded_backup(
     before: Option<&BackupStatus>,
-    stored: &[Stored],
+    stored: &[StoredBackup],
     cluster_id: &str,
     interval: SignedDuration,
     now: Timestamp,
 ) -> Option<Timestamp> {
-    let told = before.and_then(|before| before.last_url.as_deref());
+    let reported = before.and_then(|before| before.last_url.as_deref());
     let newest = stored.iter().find(|backup| backup.cluster_id == cluster_id)?;
     let taken_at = Timestamp::from_millisecond(i64::try_from(newest.taken_at_ms).ok()?).ok()?;
-    let is_new = told != Some(newest.url.as_str()) && now.duration_since(taken_at).abs() < interval;
+    let is_new = reported != Some(newest.url.as_str()) && now.duration_since(taken_at).abs() < interval;
     is_new.then_some(taken_at.min(now))
 }
 
 /// Builds the backup status. The newest backup is current as of `until`, but may itself be older, because an unchanged
 /// state is not written again.
-fn summary(stored: &[Stored], cluster_id: &str, until: Timestamp) -> BackupStatus {
-    let own: Vec<&Stored> = stored.iter().filter(|backup| backup.cluster_id == cluster_id).collect();
+fn summary(stored: &[StoredBackup], cluster_id: &str, until: Timestamp) -> BackupStatus {
+    let own: Vec<&StoredBackup> = stored.iter().filter(|backup| backup.cluster_id == cluster_id).collect();
     let newest = own.first();
     BackupStatus {
         last_url: newest.map(|backup| backup.url.clone()),
@@ -218,20 +223,24 @@ fn summary(stored: &[Stored], cluster_id: &str, until: Timestamp) -> BackupStatu
 }
 
 /// Returns `url` if it is a directory, or else the directory of the backup.
-pub(crate) fn folder(url: &str) -> &str {
+pub(crate) fn directory(url: &str) -> &str {
     match url.rsplit_once('/') {
-        Some((folder, name)) if name.ends_with(SUFFIX) => folder,
-        _folder => url,
+        Some((dir, name)) if name.ends_with(SUFFIX) => dir,
+        _directory => url,
     }
 }
 
 /// Selects the backup that `url` refers to from `stored`, which is sorted newest first.
 ///
-/// For a directory, this is the newest backup of the cluster `of`, which may be omitted if there is only one cluster.
+/// For a directory, this is the newest backup of the cluster `cluster`, which may be omitted if there is only one cluster.
 /// Returns a message if there is no match or the choice is ambiguous.
-pub(crate) fn meant<'a>(stored: &'a [Stored], url: &str, of: Option<&str>) -> Result<&'a Stored, String> {
+pub(crate) fn select<'a>(
+    stored: &'a [StoredBackup],
+    url: &str,
+    cluster: Option<&str>,
+) -> Result<&'a StoredBackup, String> {
     /// Maximum number of clusters to list in a message.
-    const NAMED: usize = 8;
+    const MAX_LISTED_CLUSTERS: usize = 8;
     fn name(url: &str) -> &str {
         url.rsplit('/').next().unwrap_or_default()
     }
@@ -240,10 +249,10 @@ pub(crate) fn meant<'a>(stored: &'a [Stored], url: &str, of: Option<&str>) -> Re
         return found.ok_or_else(|| format!("there is no backup {url}"));
     }
     let clusters: BTreeSet<&str> = stored.iter().map(|backup| backup.cluster_id.as_str()).collect();
-    let named = clusters.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");
-    let of = match (of, clusters.first().copied()) {
+    let named = clusters.iter().take(MAX_LISTED_CLUSTERS).copied().collect::<Vec<_>>().join(", ");
+    let cluster = match (cluster, clusters.first().copied()) {
         (_, None) => return Err(format!("there is no backup at {url}")),
-        (Some(of), _) => of,
+        (Some(cluster), _) => cluster,
         (None, Some(only)) if clusters.len() == 1 => only,
         (None, Some(_)) => {
             return Err(format!(
@@ -251,8 +260,8 @@ pub(crate) fn meant<'a>(stored: &'a [Stored], url: &str, of: Option<&str>) -> Re
             ));
         }
     };
-    let newest = stored.iter().find(|backup| backup.cluster_id == of);
-    newest.ok_or_else(|| format!("there is no backup of cluster {of} at {url}, only of {named}"))
+    let newest = stored.iter().find(|backup| backup.cluster_id == cluster);
+    newest.ok_or_else(|| format!("there is no backup of cluster {cluster} at {url}, only of {named}"))
 }
 
 #[cfg(test)]
@@ -270,30 +279,30 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_leader_that_cannot_list_is_told_to_write_and_counts_that_as_failed() {
+    async fn backup_is_attempted_even_if_listing_fails() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let leader = Peer::at(&listener.local_addr().unwrap().to_string(), &Dialer::default()).unwrap();
-        let asked = Arc::<Mutex<Vec<String>>>::default();
-        let heard = Arc::clone(&asked);
-        let refuse = move |call: Uri| {
-            heard.lock().unwrap().push(call.path().rsplit('/').next().unwrap().to_owned());
+        let leader = MemberClient::at(&listener.local_addr().unwrap().to_string(), &Dialer::default()).unwrap();
+        let trigger = Arc::<Mutex<Vec<String>>>::default();
+        let calls = Arc::clone(&trigger);
+        let reject = move |call: Uri| {
+            calls.lock().unwrap().push(call.path().rsplit('/').next().unwrap().to_owned());
             std::future::ready(Status::permission_denied("no such keys").into_http::<Body>())
         };
-        let served = Server::builder().add_routes(Routes::from(Router::new().fallback(refuse)));
+        let served = Server::builder().add_routes(Routes::from(Router::new().fallback(reject)));
         let mut serving = JoinSet::new();
         serving.spawn(served.serve_with_incoming(TcpIncoming::from(listener)));
 
-        let wanted = Wanted {
+        let request = BackupRequest {
             spec: serde_json::from_value(serde_json::json!({ "url": "s3://b/x" })).unwrap(),
             cluster_id: "x".to_owned(),
             interval: SignedDuration::from_hours(1),
             grown: false,
-            asked: None,
-            begun_at: at(0),
+            trigger: None,
+            started_at: at(0),
         };
-        let failed = write(leader, wanted, None).await.unwrap_err();
-        assert!(failed.words().contains("no such keys"), "{failed}");
-        assert_eq!(*asked.lock().unwrap(), ["ListBackups", "Backup"]);
+        let failed = write(leader, request, None).await.unwrap_err();
+        assert!(failed.message().contains("no such keys"), "{failed}");
+        assert_eq!(*trigger.lock().unwrap(), ["ListBackups", "Backup"]);
     }
 
     fn at(second: i64) -> Timestamp {
@@ -304,110 +313,118 @@ mod tests {
         BackupStatus { last_time: Some(Time(at(second))), ..BackupStatus::default() }
     }
 
-    fn told(backup: &Stored) -> BackupStatus {
+    fn status_for(backup: &StoredBackup) -> BackupStatus {
         BackupStatus { last_url: Some(backup.url.clone()), ..BackupStatus::default() }
     }
 
-    fn stored(cluster_id: &str, second: u64) -> Stored {
+    fn stored(cluster_id: &str, second: u64) -> StoredBackup {
         let url = format!("s3://b/x/{second}-{cluster_id}-7.backup");
-        Stored { url, cluster_id: cluster_id.to_owned(), index: second, taken_at_ms: second * 1000 }
+        StoredBackup { url, cluster_id: cluster_id.to_owned(), index: second, taken_at_ms: second * 1000 }
     }
 
     #[test]
-    fn a_backup_is_due_once_in_an_interval_and_when_the_log_has_grown() {
+    fn backup_is_due_by_interval_or_log_growth() {
         let hour = SignedDuration::from_hours(1);
-        assert!(due(None, hour, false, None, at(0)));
-        assert!(!due(Some(&last(0)), hour, false, None, at(3599)));
-        assert!(due(Some(&last(0)), hour, false, None, at(3600)));
-        assert!(due(Some(&last(0)), hour, true, None, at(1)));
+        assert!(is_due(None, hour, false, None, at(0)));
+        assert!(!is_due(Some(&last(0)), hour, false, None, at(3599)));
+        assert!(is_due(Some(&last(0)), hour, false, None, at(3600)));
+        assert!(is_due(Some(&last(0)), hour, true, None, at(1)));
     }
 
     #[test]
-    fn growth_counts_from_the_last_backup_and_of_one_leader() {
-        let leader = |node_id, log_bytes| Answer { node_id, log_bytes, ..Answer::default() };
-        let mark = seen(None, &leader(1, 500));
+    fn log_growth_resets_with_the_leader() {
+        let leader = |node_id, log_bytes| MemberReport { node_id, log_bytes, ..MemberReport::default() };
+        let baseline = growth_baseline(None, &leader(1, 500));
         assert_eq!(
-            mark,
-            Mark { node_id: 1, log_bytes: 500 },
+            baseline,
+            LogPosition { node_id: 1, log_bytes: 500 },
             "what was appended before the first look may be in a backup"
         );
-        assert_eq!(seen(Some(mark), &leader(1, 900)), mark);
-        assert_eq!(seen(Some(mark), &leader(2, 9000)), Mark { node_id: 2, log_bytes: 9000 });
-        assert_eq!(seen(Some(mark), &leader(1, 10)), Mark { node_id: 1, log_bytes: 10 }, "its process is another one");
-    }
-
-    #[test]
-    fn growth_is_not_forgotten_when_the_backup_for_it_failed() {
-        let [small, large] = [10, 900].map(|log_bytes| Some(Mark { node_id: 1, log_bytes }));
-        let mut work = Work { mark: small, begun: large, ..Work::default() };
-        work.end(false, at(7));
-        assert_eq!((work.mark, work.failed_at), (small, Some(at(7))));
-        work.begun = large;
-        work.end(true, at(70));
-        assert_eq!((work.mark, work.failed_at), (large, None));
-    }
-
-    #[test]
-    fn clocks_that_were_wrong_do_not_keep_a_backup_from_being_due() {
-        let hour = SignedDuration::from_hours(1);
-        assert!(due(Some(&last(1_000_000)), hour, false, None, at(0)));
-        let written = |before: Option<BackupStatus>, newest: u64, now| {
-            written(before.as_ref(), &[stored("x", newest), stored("x", 1)], "x", hour, at(now))
-        };
-        assert_eq!(written(Some(told(&stored("x", 1))), 10, 20), Some(at(10)), "written, and not told of");
-        assert_eq!(written(None, 30, 20), Some(at(20)), "by a clock that is ahead");
+        assert_eq!(growth_baseline(Some(baseline), &leader(1, 900)), baseline);
+        assert_eq!(growth_baseline(Some(baseline), &leader(2, 9000)), LogPosition { node_id: 2, log_bytes: 9000 });
         assert_eq!(
-            written(Some(told(&stored("x", 9000))), 9000, 3600),
+            growth_baseline(Some(baseline), &leader(1, 10)),
+            LogPosition { node_id: 1, log_bytes: 10 },
+            "its process is another one"
+        );
+    }
+
+    #[test]
+    fn failed_backup_keeps_the_growth_baseline() {
+        let [small, large] = [10, 900].map(|log_bytes| Some(LogPosition { node_id: 1, log_bytes }));
+        let mut state = BackupState { baseline: small, started_at: large, ..BackupState::default() };
+        state.finish(false, at(7));
+        assert_eq!((state.baseline, state.failed_at), (small, Some(at(7))));
+        state.started_at = large;
+        state.finish(true, at(70));
+        assert_eq!((state.baseline, state.failed_at), (large, None));
+    }
+
+    #[test]
+    fn clock_skew_does_not_suppress_backups() {
+        let hour = SignedDuration::from_hours(1);
+        assert!(is_due(Some(&last(1_000_000)), hour, false, None, at(0)));
+        let unrecorded = |before: Option<BackupStatus>, newest: u64, now| {
+            unrecorded_backup(before.as_ref(), &[stored("x", newest), stored("x", 1)], "x", hour, at(now))
+        };
+        assert_eq!(unrecorded(Some(status_for(&stored("x", 1))), 10, 20), Some(at(10)), "written, and not told of");
+        assert_eq!(unrecorded(None, 30, 20), Some(at(20)), "by a clock that is ahead");
+        assert_eq!(
+            unrecorded(Some(status_for(&stored("x", 9000))), 9000, 3600),
             None,
             "told of, whatever the leader's clock says"
         );
-        assert_eq!(written(None, 2, 3700), None, "of a life before");
+        assert_eq!(unrecorded(None, 2, 3700), None, "of a life before");
     }
 
     #[test]
-    fn one_that_failed_is_tried_again_after_a_minute() {
+    fn failed_backup_is_retried_after_a_minute() {
         let hour = SignedDuration::from_hours(1);
         for grown in [false, true] {
-            assert!(!due(Some(&last(0)), hour, grown, Some(at(4000)), at(4059)));
-            assert!(due(Some(&last(0)), hour, grown, Some(at(4000)), at(4060)));
+            assert!(!is_due(Some(&last(0)), hour, grown, Some(at(4000)), at(4059)));
+            assert!(is_due(Some(&last(0)), hour, grown, Some(at(4000)), at(4060)));
         }
     }
 
     #[test]
-    fn backups_of_another_cluster_in_the_same_folder_are_nobodys_here() {
+    fn backups_of_other_clusters_are_ignored() {
         let hour = SignedDuration::from_hours(1);
         let both = [stored("theirs", 5000), stored("ours", 1000), stored("theirs", 900), stored("ours", 800)];
-        assert_eq!(written(None, &both, "ours", hour, at(5001)), None, "theirs is new and ours is not");
-        let told = summary(&both, "ours", at(5001));
-        assert_eq!((told.last_url, told.last_index, told.kept), (Some(both[1].url.clone()), Some(1000), 2));
+        assert_eq!(unrecorded_backup(None, &both, "ours", hour, at(5001)), None, "theirs is new and ours is not");
+        let reported = summary(&both, "ours", at(5001));
+        assert_eq!((reported.last_url, reported.last_index, reported.kept), (Some(both[1].url.clone()), Some(1000), 2));
         assert_eq!(summary(&both[..1], "ours", at(5001)).last_url, None);
     }
 
     #[test]
-    fn backups_at_the_place_before_are_none_at_the_new_one() {
-        let before = told(&stored("x", 1));
-        for (url, lies_there) in [("s3://b/x", true), ("s3://b/x/", true), ("s3://b/y", false), ("s3://b", false)] {
-            assert_eq!(lies_at(&before, url), lies_there, "{url}");
+    fn backups_at_a_previous_url_are_ignored() {
+        let before = status_for(&stored("x", 1));
+        for (url, matches) in [("s3://b/x", true), ("s3://b/x/", true), ("s3://b/y", false), ("s3://b", false)] {
+            assert_eq!(is_for_url(&before, url), matches, "{url}");
         }
         let failed = BackupStatus { error: Some("denied".to_owned()), ..BackupStatus::default() };
-        assert!(lies_at(&failed, "s3://b/y"), "what went wrong is told until another try");
+        assert!(is_for_url(&failed, "s3://b/y"), "what went wrong is told until another try");
     }
 
     #[test]
-    fn an_instruction_means_one_backup_or_is_refused_with_what_there_is() {
+    fn recovery_request_selects_one_backup_or_lists_the_choices() {
         let both = [stored("green", 30), stored("blue", 20), stored("blue", 10)];
-        let meant =
-            |stored: &[Stored], url: &str, of: Option<&str>| meant(stored, url, of).map(|it| it.taken_at_ms / 1000);
-        let refused = |stored: &[Stored], url: &str, of: Option<&str>| meant(stored, url, of).unwrap_err();
-        assert_eq!(meant(&both, "s3://b/x", Some("blue")), Ok(20), "the newest of the lost one");
-        assert_eq!(meant(&both, &both[2].url, None), Ok(10));
-        assert_eq!(meant(&both, &both[0].url, Some("blue")), Ok(30), "whoever names it whole means it");
-        assert_eq!(meant(&both[1..], "s3://b/x/", None), Ok(20), "the only cluster there is");
-        assert!(refused(&both, "s3://b/x", None).contains("(blue, green)"));
-        assert!(refused(&both, "s3://b/x", Some("red")).contains("of cluster red at s3://b/x, only of blue, green"));
-        assert!(refused(&[], "s3://b/typo", Some("blue")).contains("no backup at s3://b/typo"));
-        assert!(refused(&both, "s3://b/x/5-blue-7.backup", None).contains("no backup s3://b/x/5-blue-7.backup"));
-        assert_eq!(folder("s3://b/x/5-blue-7.backup"), "s3://b/x");
-        assert_eq!((folder("s3://b/x"), folder("yes")), ("s3://b/x", "yes"));
+        let selected = |stored: &[StoredBackup], url: &str, cluster: Option<&str>| {
+            select(stored, url, cluster).map(|it| it.taken_at_ms / 1000)
+        };
+        let select_error =
+            |stored: &[StoredBackup], url: &str, cluster: Option<&str>| selected(stored, url, cluster).unwrap_err();
+        assert_eq!(selected(&both, "s3://b/x", Some("blue")), Ok(20), "the newest of the lost one");
+        assert_eq!(selected(&both, &both[2].url, None), Ok(10));
+        assert_eq!(selected(&both, &both[0].url, Some("blue")), Ok(30), "whoever names it whole means it");
+        assert_eq!(selected(&both[1..], "s3://b/x/", None), Ok(20), "the only cluster there is");
+        assert!(select_error(&both, "s3://b/x", None).contains("(blue, green)"));
+        assert!(
+            select_error(&both, "s3://b/x", Some("red")).contains("of cluster red at s3://b/x, only of blue, green")
+        );
+        assert!(select_error(&[], "s3://b/typo", Some("blue")).contains("no backup at s3://b/typo"));
+        assert!(select_error(&both, "s3://b/x/5-blue-7.backup", None).contains("no backup s3://b/x/5-blue-7.backup"));
+        assert_eq!(directory("s3://b/x/5-blue-7.backup"), "s3://b/x");
+        assert_eq!((directory("s3://b/x"), directory("yes")), ("s3://b/x", "yes"));
     }
 }

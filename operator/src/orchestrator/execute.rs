@@ -11,7 +11,7 @@ use tracing::info;
 
 use super::{
     backups,
-    cluster::Peer,
+    member_client::MemberClient,
     objects,
     observe::host,
     observed::{Observed, RECOVER_FROM},
@@ -19,11 +19,12 @@ use super::{
 };
 use crate::{
     fail_point,
-    frame::{
+    runtime::{
         Context, Error, apply,
         labels::{self, Component},
+        network_policies,
         orchestrators::member_address,
-        policies, staging, volumes,
+        upgrade_limit, volumes,
     },
 };
 
@@ -32,9 +33,9 @@ pub(crate) async fn objects(ctx: &Context, observed: &Observed, plan: &Plan) -> 
     let orchestrator = &observed.resource;
     let selector = labels::selector(Component::Orchestrator, &orchestrator.name_any());
     volumes::protect(ctx, &orchestrator.namespace().unwrap_or_default(), &selector).await?;
-    let is_new = observed.set.is_none() && !observed.founded();
-    policies::protect(ctx, orchestrator, Component::Orchestrator, is_new).await?;
-    let objects::Around { account, peers, clients, budget } = objects::around(orchestrator);
+    let is_new = observed.set.is_none() && !observed.is_bootstrapped();
+    network_policies::ensure(ctx, orchestrator, Component::Orchestrator, is_new).await?;
+    let objects::SupportingObjects { account, peers, clients, budget } = objects::supporting_objects(orchestrator);
     apply::apply(ctx, &account).await?;
     apply::apply(ctx, &peers).await?;
     apply::apply(ctx, &clients).await?;
@@ -50,44 +51,44 @@ pub(crate) async fn objects(ctx: &Context, observed: &Observed, plan: &Plan) -> 
             }
             apply::apply(ctx, &set).await?;
             let before = observed.set.as_ref().map(|set| set.replicas);
-            tell_of_size(ctx, orchestrator, before, *replicas).await;
+            report_scaling(ctx, orchestrator, before, *replicas).await;
         }
         SetPlan::Scale { replicas } => {
-            if let Some(existing) = set(ctx, orchestrator) {
+            if let Some(existing) = stateful_set(ctx, orchestrator) {
                 let mut set = objects::stateful_set(&ctx.settings, orchestrator, *replicas, None);
                 volumes::keep_template(&existing, &mut set);
-                staging::keep_pods(&existing, &mut set);
+                upgrade_limit::keep_pods(&existing, &mut set);
                 apply::apply(ctx, &set).await?;
-                tell_of_size(ctx, orchestrator, observed.set.as_ref().map(|set| set.replicas), *replicas).await;
+                report_scaling(ctx, orchestrator, observed.set.as_ref().map(|set| set.replicas), *replicas).await;
             }
         }
         SetPlan::Orphan => {
-            if let Some(set) = set(ctx, orchestrator) {
-                volumes::remake(ctx, orchestrator, set.as_ref()).await?;
-                fail_point::reach(fail_point::AFTER_SET_ORPHANED);
+            if let Some(set) = stateful_set(ctx, orchestrator) {
+                volumes::recreate(ctx, orchestrator, set.as_ref()).await?;
+                fail_point::hit(fail_point::AFTER_SET_ORPHANED);
             }
         }
     }
     // Expand volumes last, because a storage class may reject that indefinitely and must not block the rest.
     let mut first = Ok(());
-    for ordinal in &plan.grow {
+    for ordinal in &plan.resize {
         let claim = format!("data-{}", objects::pod_name(orchestrator, *ordinal));
-        first = first.and(volumes::enlarge(ctx, orchestrator, &claim, &orchestrator.spec.volume.size).await);
-        fail_point::reach(fail_point::AFTER_CLAIM_RESIZE);
+        first = first.and(volumes::resize(ctx, orchestrator, &claim, &orchestrator.spec.volume.size).await);
+        fail_point::hit(fail_point::AFTER_CLAIM_RESIZE);
     }
     first
 }
 
-async fn tell_of_size(ctx: &Context, orchestrator: &Orchestrator, before: Option<i32>, replicas: i32) {
+async fn report_scaling(ctx: &Context, orchestrator: &Orchestrator, before: Option<i32>, replicas: i32) {
     match before {
-        None => ctx.tell(orchestrator, "Created", format!("StatefulSet with {replicas} pods")).await,
+        None => ctx.event(orchestrator, "Created", format!("StatefulSet with {replicas} pods")).await,
         Some(before) if before < replicas => {
-            fail_point::reach(fail_point::AFTER_SCALE_OUT);
-            ctx.tell(orchestrator, "ScaledOut", format!("from {before} to {replicas} pods")).await;
+            fail_point::hit(fail_point::AFTER_SCALE_OUT);
+            ctx.event(orchestrator, "ScaledOut", format!("from {before} to {replicas} pods")).await;
         }
         Some(before) if before > replicas => {
-            fail_point::reach(fail_point::AFTER_SCALE_IN);
-            ctx.tell(orchestrator, "ScaledIn", format!("from {before} to {replicas} pods")).await;
+            fail_point::hit(fail_point::AFTER_SCALE_IN);
+            ctx.event(orchestrator, "ScaledIn", format!("from {before} to {replicas} pods")).await;
         }
         Some(_same) => {}
     }
@@ -102,58 +103,58 @@ pub(crate) async fn step(
 ) -> Result<(Option<OrchestratorStatus>, bool), Error> {
     let orchestrator = &observed.resource;
     let status = orchestrator.status.clone().unwrap_or_default();
-    let peer = |ordinal: i32| {
+    let member_client = |ordinal: i32| {
         let host = host(ctx, orchestrator, ordinal)
             .ok_or_else(|| Error::Other(format!("{} has no address", objects::pod_name(orchestrator, ordinal))))?;
-        Peer::new(&host, dialer)
+        MemberClient::new(&host, dialer)
     };
     let leader = || {
         let (ordinal, _) = observed.leader().ok_or_else(|| Error::Other("the leader is gone".to_owned()))?;
-        peer(ordinal)
+        member_client(ordinal)
     };
     let pod_name = |ordinal: &i32| objects::pod_name(orchestrator, *ordinal);
     let namespace = orchestrator.namespace().unwrap_or_default();
     match step {
         Step::Nothing | Step::Wait { .. } | Step::Stuck { .. } => return Ok((None, false)),
-        Step::Choose { cluster_id } => {
+        Step::ChooseClusterId { cluster_id } => {
             let next = OrchestratorStatus { cluster_id: Some(cluster_id.clone()), founded: false, ..status };
             return Ok((Some(next), true));
         }
-        Step::Seek { ask, from, lost_cluster_id, cluster_id } => {
-            let backup = seek(ask, peer, from, lost_cluster_id, orchestrator).await?;
+        Step::FindBackup { ordinals, from, lost_cluster_id, cluster_id } => {
+            let backup = find_backup(ordinals, member_client, from, lost_cluster_id, orchestrator).await?;
             // The first pod may have started restoring a previously requested backup.
-            let begun = ctx.children.claims.get(&namespace, &format!("data-{}", pod_name(&0)));
-            let begun = begun.filter(|claim| claim.labels().get(objects::RECOVERY) == Some(cluster_id));
-            if let Some(claim) = begun {
+            let started = ctx.children.claims.get(&namespace, &format!("data-{}", pod_name(&0)));
+            let started = started.filter(|claim| claim.labels().get(objects::RECOVERY) == Some(cluster_id));
+            if let Some(claim) = started {
                 apply::delete::<PersistentVolumeClaim>(ctx, claim.as_ref(), false).await?;
                 if let Some(pod) = ctx.children.pods.get(&namespace, &pod_name(&0)) {
                     apply::delete::<KubePod>(ctx, pod.as_ref(), false).await?;
                 }
             }
-            let note = format!(
+            let message = format!(
                 "abandoning cluster {lost_cluster_id} as requested; {cluster_id} will be restored from {backup}"
             );
             let recovery = RecoveryStatus { from: from.clone(), backup, lost_cluster_id: lost_cluster_id.clone() };
-            ctx.warn(orchestrator, "Recovering", note).await;
+            ctx.warning(orchestrator, "Recovering", message).await;
             let cluster_id = Some(cluster_id.clone());
             let next =
                 OrchestratorStatus { cluster_id, founded: false, adopted: false, recovery: Some(recovery), ..status };
             return Ok((Some(next), true));
         }
-        Step::Abandon { lost_cluster_id, why } => {
-            let note = format!("recovery of cluster {lost_cluster_id} was cancelled: {why}");
-            ctx.warn(orchestrator, crd::reason::RECOVERY_FAILED, note).await;
+        Step::CancelRecovery { lost_cluster_id, cause } => {
+            let message = format!("recovery of cluster {lost_cluster_id} was cancelled: {cause}");
+            ctx.warning(orchestrator, crd::reason::RECOVERY_FAILED, message).await;
             let cluster_id = Some(lost_cluster_id.clone());
             return Ok((Some(OrchestratorStatus { cluster_id, founded: true, recovery: None, ..status }), true));
         }
-        Step::Record { cluster_id, adopted } => {
-            let note = format!("cluster {cluster_id} exists");
+        Step::RecordCluster { cluster_id, adopted } => {
+            let message = format!("cluster {cluster_id} exists");
             if *adopted && orchestrator.spec.bootstrap.is_some() {
-                let note =
-                    format!("{note}: it was adopted from retained volumes, so spec.bootstrap.recovery was ignored");
-                ctx.warn(orchestrator, "BootstrapIgnored", note).await;
+                let message =
+                    format!("{message}: it was adopted from retained volumes, so spec.bootstrap.recovery was ignored");
+                ctx.warning(orchestrator, "BootstrapIgnored", message).await;
             } else {
-                ctx.tell(orchestrator, "Founded", note).await;
+                ctx.event(orchestrator, "Founded", message).await;
             }
             let recovered_from = status.recovery.map(|recovery| recovery.from).or(status.recovered_from);
             let next = OrchestratorStatus {
@@ -166,82 +167,91 @@ pub(crate) async fn step(
             };
             return Ok((Some(next), true));
         }
-        Step::Found { ordinal, cluster_id } => {
-            not_founded_meanwhile(ctx, orchestrator, cluster_id).await?;
-            peer(*ordinal)?.found(cluster_id).await?;
-            fail_point::reach(fail_point::AFTER_FOUND);
-            ctx.tell(orchestrator, "Founding", format!("{} bootstrapped cluster {cluster_id}", pod_name(ordinal)))
+        Step::Bootstrap { ordinal, cluster_id } => {
+            ensure_not_bootstrapped(ctx, orchestrator, cluster_id).await?;
+            member_client(*ordinal)?.bootstrap(cluster_id).await?;
+            fail_point::hit(fail_point::AFTER_BOOTSTRAP);
+            ctx.event(orchestrator, "Founding", format!("{} bootstrapped cluster {cluster_id}", pod_name(ordinal)))
                 .await;
         }
-        Step::Restore { ordinal, url, of, cluster_id } => {
-            not_founded_meanwhile(ctx, orchestrator, cluster_id).await?;
-            let mut first = peer(*ordinal)?;
-            let url = restore(&mut first, orchestrator, url, of.as_deref(), cluster_id).await?;
-            fail_point::reach(fail_point::AFTER_RESTORE);
-            ctx.tell(orchestrator, "Restored", format!("restored cluster {cluster_id} from the backup at {url}")).await;
+        Step::Restore { ordinal, url, source_cluster, cluster_id } => {
+            ensure_not_bootstrapped(ctx, orchestrator, cluster_id).await?;
+            let mut first = member_client(*ordinal)?;
+            let url = restore(&mut first, orchestrator, url, source_cluster.as_deref(), cluster_id).await?;
+            fail_point::hit(fail_point::AFTER_RESTORE);
+            ctx.event(orchestrator, "Restored", format!("restored cluster {cluster_id} from the backup at {url}"))
+                .await;
         }
         Step::DeleteSet { cluster_id } => {
-            not_founded_meanwhile(ctx, orchestrator, cluster_id).await?;
-            if let Some(set) = set(ctx, orchestrator) {
+            ensure_not_bootstrapped(ctx, orchestrator, cluster_id).await?;
+            if let Some(set) = stateful_set(ctx, orchestrator) {
                 apply::delete(ctx, set.as_ref(), false).await?;
-                fail_point::reach(fail_point::AFTER_SET_DELETED);
-                ctx.warn(orchestrator, "Recovering", "deleted the pods of the lost cluster as requested").await;
+                fail_point::hit(fail_point::AFTER_SET_DELETED);
+                ctx.warning(orchestrator, "Recovering", "deleted the pods of the lost cluster as requested").await;
             }
         }
         Step::DeleteClaim { ordinal, cluster_id } => {
-            not_founded_meanwhile(ctx, orchestrator, cluster_id).await?;
+            ensure_not_bootstrapped(ctx, orchestrator, cluster_id).await?;
             let name = format!("data-{}", pod_name(ordinal));
             if let Some(claim) = ctx.children.claims.get(&namespace, &name) {
                 apply::delete::<PersistentVolumeClaim>(ctx, claim.as_ref(), false).await?;
-                fail_point::reach(fail_point::AFTER_CLAIM_DELETED);
-                ctx.warn(orchestrator, "Recovering", format!("deleted volume {name} of the lost cluster as requested"))
-                    .await;
+                fail_point::hit(fail_point::AFTER_CLAIM_DELETED);
+                ctx.warning(
+                    orchestrator,
+                    "Recovering",
+                    format!("deleted volume {name} of the lost cluster as requested"),
+                )
+                .await;
             }
         }
         Step::Join { ordinal, cluster_id } => {
             // Exclude the joining pod, which has no state.
             let members = observed.pods.iter().filter(|(other, pod)| {
-                *other != ordinal && pod.answer.as_ref().is_some_and(|answer| answer.node_id != 0)
+                *other != ordinal && pod.report.as_ref().is_some_and(|response| response.node_id != 0)
             });
             let addresses =
                 members.map(|(member, _)| member_address(&namespace, &orchestrator.name_any(), *member)).collect();
-            peer(*ordinal)?.join(addresses, cluster_id).await?;
-            fail_point::reach(fail_point::AFTER_JOIN);
+            member_client(*ordinal)?.join(addresses, cluster_id).await?;
+            fail_point::hit(fail_point::AFTER_JOIN);
         }
         Step::AddLearner { ordinal, node_id, cluster_id } => {
             let address = member_address(&namespace, &orchestrator.name_any(), *ordinal);
             leader()?.add_learner(*node_id, address, cluster_id).await?;
-            fail_point::reach(fail_point::AFTER_LEARNER);
-            ctx.tell(orchestrator, "LearnerAdded", format!("{} joined as a learner", pod_name(ordinal))).await;
+            fail_point::hit(fail_point::AFTER_LEARNER);
+            ctx.event(orchestrator, "LearnerAdded", format!("{} joined as a learner", pod_name(ordinal))).await;
         }
         Step::Promote { ordinal, node_id } => {
             leader()?.promote(*node_id).await?;
-            fail_point::reach(fail_point::AFTER_PROMOTE);
-            ctx.tell(orchestrator, "MemberAdded", format!("{} is now a voter", pod_name(ordinal))).await;
+            fail_point::hit(fail_point::AFTER_PROMOTE);
+            ctx.event(orchestrator, "MemberAdded", format!("{} is now a voter", pod_name(ordinal))).await;
         }
-        Step::Remove { node_id, name, replaced } => {
+        Step::RemoveMember { node_id, name, replaced } => {
             leader()?.remove(*node_id).await?;
             if *replaced {
-                fail_point::reach(fail_point::AFTER_REPLACED_REMOVED);
-                let note = format!("{name} returned without its volume; its old member ID was removed");
-                ctx.warn(orchestrator, crd::reason::MEMBER_REPLACED, note).await;
+                fail_point::hit(fail_point::AFTER_REPLACED_REMOVED);
+                let message = format!("{name} returned without its volume; its old member ID was removed");
+                ctx.warning(orchestrator, crd::reason::MEMBER_REPLACED, message).await;
             } else {
-                fail_point::reach(fail_point::AFTER_REMOVE_MEMBER);
-                ctx.tell(orchestrator, "MemberRemoved", format!("{name} was removed from the cluster")).await;
+                fail_point::hit(fail_point::AFTER_REMOVE_MEMBER);
+                ctx.event(orchestrator, "MemberRemoved", format!("{name} was removed from the cluster")).await;
             }
         }
-        Step::Transfer { to, name } => {
+        Step::TransferLeader { to, name } => {
             leader()?.transfer(*to).await?;
-            fail_point::reach(fail_point::AFTER_TRANSFER);
-            ctx.tell(orchestrator, "LeaderMoved", format!("{name} is now the leader")).await;
+            fail_point::hit(fail_point::AFTER_TRANSFER);
+            ctx.event(orchestrator, "LeaderMoved", format!("{name} is now the leader")).await;
         }
         Step::DeletePod { ordinal, uid } => {
             let pod: Option<std::sync::Arc<KubePod>> = ctx.children.pods.get(&namespace, &pod_name(ordinal));
             if let Some(pod) = pod.filter(|pod| pod.uid().as_ref() == Some(uid)) {
                 apply::delete(ctx, pod.as_ref(), false).await?;
-                fail_point::reach(fail_point::AFTER_POD_DELETE);
-                ctx.tell(orchestrator, "PodReplaced", format!("deleted {} so that it is recreated", pod_name(ordinal)))
-                    .await;
+                fail_point::hit(fail_point::AFTER_POD_DELETE);
+                ctx.event(
+                    orchestrator,
+                    "PodReplaced",
+                    format!("deleted {} so that it is recreated", pod_name(ordinal)),
+                )
+                .await;
             }
         }
     }
@@ -249,12 +259,12 @@ pub(crate) async fn step(
     Ok((None, true))
 }
 
-/// Resolves the recovery request `from` to the URL of a backup, through any of the pods in `ask`.
+/// Resolves the recovery request `from` to the URL of a backup, through any of the pods in `ordinals`.
 ///
 /// The error includes a remedy if no pod can list backups or none matches.
-async fn seek(
-    ask: &[i32],
-    peer: impl Fn(i32) -> Result<Peer, Error>,
+async fn find_backup(
+    ordinals: &[i32],
+    member_client: impl Fn(i32) -> Result<MemberClient, Error>,
     from: &str,
     lost_cluster_id: &str,
     orchestrator: &Orchestrator,
@@ -263,54 +273,54 @@ async fn seek(
         Error::Other(format!(
             "{what}; nothing was deleted. Correct the annotation {RECOVER_FROM}, or {}; a backup of another cluster \
              must be specified by its full URL",
-            keys(orchestrator)
+            credentials_hint(orchestrator)
         ))
     };
     let mut last = Error::Other("no pod responds".to_owned());
-    for ordinal in ask {
-        let listed = match peer(*ordinal) {
-            Ok(mut peer) => peer.backups(backups::folder(from)).await,
+    for ordinal in ordinals {
+        let listed = match member_client(*ordinal) {
+            Ok(mut member_client) => member_client.list_backups(backups::directory(from)).await,
             Err(error) => Err(error),
         };
         match listed {
             Ok(stored) => {
-                let meant = backups::meant(&stored, from, Some(lost_cluster_id));
-                return meant.map(|backup| backup.url.clone()).map_err(remedy);
+                let selected = backups::select(&stored, from, Some(lost_cluster_id));
+                return selected.map(|backup| backup.url.clone()).map_err(remedy);
             }
             Err(error) => last = error,
         }
     }
-    Err(remedy(last.words()))
+    Err(remedy(last.message()))
 }
 
 /// Restores the backup that `url` refers to on the pod `first`, and returns its full URL.
 async fn restore(
-    first: &mut Peer,
+    first: &mut MemberClient,
     orchestrator: &Orchestrator,
     url: &str,
-    of: Option<&str>,
+    source_cluster: Option<&str>,
     cluster_id: &str,
 ) -> Result<String, Error> {
-    let told = orchestrator.status.as_ref().is_some_and(|status| status.recovery.is_some());
+    let is_recovery = orchestrator.status.as_ref().is_some_and(|status| status.recovery.is_some());
     let remedy = |what: String| {
-        let other = if told {
+        let other = if is_recovery {
             format!("Specify another backup in the annotation {RECOVER_FROM}")
         } else {
             "spec.bootstrap is only for a new resource: delete this one, and recreate it with the correct settings"
                 .to_owned()
         };
-        Error::Other(format!("{what}. {other}, or {}", keys(orchestrator)))
+        Error::Other(format!("{what}. {other}, or {}", credentials_hint(orchestrator)))
     };
     // Transient errors are retried unchanged.
-    let lasting = |error: Error| if error.is_passing() { error } else { remedy(error.words()) };
-    let stored = first.backups(backups::folder(url)).await.map_err(lasting)?;
-    let backup = backups::meant(&stored, url, of).map_err(remedy)?;
-    first.restore(&backup.url, cluster_id).await.map_err(lasting)?;
+    let permanent = |error: Error| if error.is_transient() { error } else { remedy(error.message()) };
+    let stored = first.list_backups(backups::directory(url)).await.map_err(permanent)?;
+    let backup = backups::select(&stored, url, source_cluster).map_err(remedy)?;
+    first.restore(&backup.url, cluster_id).await.map_err(permanent)?;
     Ok(backup.url.clone())
 }
 
-fn keys(orchestrator: &Orchestrator) -> &'static str {
-    match objects::own_credentials(orchestrator) {
+fn credentials_hint(orchestrator: &Orchestrator) -> &'static str {
+    match objects::backup_credentials(orchestrator) {
         Some(_) => "spec.backup.credentials, which are used to read it",
         None => "the credentials of spec.storage, which are used to read it",
     }
@@ -318,7 +328,7 @@ fn keys(orchestrator: &Orchestrator) -> &'static str {
 
 /// Confirms with the API server that the cluster is not bootstrapped yet. The cache may be stale, and bootstrap and
 /// deletion are irreversible.
-async fn not_founded_meanwhile(ctx: &Context, orchestrator: &Orchestrator, cluster_id: &str) -> Result<(), Error> {
+async fn ensure_not_bootstrapped(ctx: &Context, orchestrator: &Orchestrator, cluster_id: &str) -> Result<(), Error> {
     let (name, namespace) = (orchestrator.name_any(), orchestrator.namespace().unwrap_or_default());
     let api: Api<Orchestrator> = Api::namespaced(ctx.client.clone(), &namespace);
     ctx.metrics.request("get");
@@ -328,7 +338,7 @@ async fn not_founded_meanwhile(ctx: &Context, orchestrator: &Orchestrator, clust
     if same { Ok(()) } else { Err(Error::Other("the status changed concurrently; retrying".to_owned())) }
 }
 
-fn set(ctx: &Context, orchestrator: &Orchestrator) -> Option<std::sync::Arc<StatefulSet>> {
+fn stateful_set(ctx: &Context, orchestrator: &Orchestrator) -> Option<std::sync::Arc<StatefulSet>> {
     let namespace = orchestrator.namespace().unwrap_or_default();
     let selector = labels::selector(Component::Orchestrator, &orchestrator.name_any());
     ctx.children.stateful_sets.with_labels(&namespace, &selector).into_iter().next()

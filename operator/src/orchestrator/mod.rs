@@ -7,8 +7,8 @@
 
 pub(crate) mod access;
 mod backups;
-mod cluster;
 mod execute;
+mod member_client;
 mod objects;
 mod observe;
 mod observed;
@@ -17,7 +17,7 @@ mod quorum;
 mod status;
 #[cfg(test)]
 mod tests;
-mod turns;
+mod upgrade_limit;
 
 use std::{
     collections::BTreeMap,
@@ -34,209 +34,215 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     fail_point,
-    frame::{
-        self, Context, Error, Outcome, orchestrators::member_address, placing, pods, status as frame_status, volumes,
+    pki::EntryGroup,
+    runtime::{
+        self, Context, Error, Outcome, affinity, orchestrators::member_address, pods, status as frame_status, volumes,
     },
-    identities::Part,
-    people,
+    user_certs,
 };
 use plan::{SetPlan, Step};
-use turns::Turns;
+use upgrade_limit::UpgradeLimiter;
 
-pub(crate) use cluster::Peer;
+pub(crate) use member_client::MemberClient;
 pub(crate) use observe::host as member_host;
-pub(crate) use status::rough;
+pub(crate) use status::round_down;
 
 /// Poll interval of an idle cluster. Polling members makes no requests to the API server.
-const QUIET: Duration = Duration::from_secs(10);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Poll interval while a change is in progress.
-const BUSY: Duration = Duration::from_secs(2);
+const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Requeue delay after a step, since another is likely to follow.
-const NEXT: Duration = Duration::from_millis(500);
+const NEXT_STEP_DELAY: Duration = Duration::from_millis(500);
 
 /// Minimum interval between backlog requests.
-const BACKLOG_AGE: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
+const BACKLOG_CACHE_TTL: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
 
 /// The backlog per class, and when the leader reported it.
-type Asked = (Timestamp, Vec<(String, u64)>);
+type CachedBacklog = (Timestamp, Vec<(String, u64)>);
 
 /// State cached between reconciles.
 #[derive(Default)]
-struct Memory {
-    turns: Turns,
+struct ControllerState {
+    upgrade_limiter: UpgradeLimiter,
     /// Cached backlogs, which are expensive for the leader to compute.
-    backlogs: Mutex<BTreeMap<(String, String), Asked>>,
-    backups: backups::Desk,
+    backlogs: Mutex<BTreeMap<(String, String), CachedBacklog>>,
+    backups: backups::RunningBackups,
     /// Time since which each bootstrapped cluster has shown no sign of a quorum.
-    lifeless: Mutex<BTreeMap<(String, String), Timestamp>>,
-    missing: Mutex<BTreeMap<(String, String), pods::Missing>>,
+    no_quorum_since: Mutex<BTreeMap<(String, String), Timestamp>>,
+    missing: Mutex<BTreeMap<(String, String), pods::MissingPod>>,
 }
 
-impl Memory {
-    fn forget(&self, key: &frame::Key) {
+impl ControllerState {
+    fn remove(&self, key: &runtime::Key) {
         self.backlogs.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
-        self.backups.forget(key);
-        self.lifeless.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.backups.remove(key);
+        self.no_quorum_since.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
         self.missing.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
     }
 }
 
 /// Runs the controller until `stop`.
 pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
-    let memory = Arc::new(Memory::default());
-    let forget = {
-        let memory = Arc::clone(&memory);
-        Arc::new(move |gone: &frame::Key| memory.forget(gone))
+    let state = Arc::new(ControllerState::default());
+    let on_delete = {
+        let state = Arc::clone(&state);
+        Arc::new(move |deleted: &runtime::Key| state.remove(deleted))
     };
     let reconcile = move |orchestrator: Arc<Orchestrator>, ctx: Arc<Context>| {
-        let memory = Arc::clone(&memory);
+        let state = Arc::clone(&state);
         // Boxed, because this future is too large for the stack.
-        async move { Box::pin(reconcile(&orchestrator, &ctx, &memory)).await }
+        async move { Box::pin(reconcile(&orchestrator, &ctx, &state)).await }
     };
-    frame::run(ctx, Kind::Orchestrator, stop, futures::stream::pending().boxed(), reconcile, forget).await;
+    runtime::run(ctx, Kind::Orchestrator, stop, futures::stream::pending().boxed(), reconcile, on_delete).await;
 }
 
-async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, memory: &Memory) -> Result<Outcome, Error> {
+async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, state: &ControllerState) -> Result<Outcome, Error> {
     if orchestrator.metadata.deletion_timestamp.is_some() {
         // Kubernetes deletes the owned objects, and volumes follow their retention policy.
-        return Ok(Outcome::Later);
+        return Ok(Outcome::Resync);
     }
     let key = (orchestrator.namespace().unwrap_or_default(), orchestrator.name_any());
-    let mut asked = orchestrator.clone();
+    let mut resource = orchestrator.clone();
     if orchestrator.status.is_none() {
-        asked.status.get_or_insert_default().architecture = Some(placing::own_architecture());
+        resource.status.get_or_insert_default().architecture = Some(affinity::own_architecture());
     }
-    let restarted = asked.status.as_ref().and_then(|status| status.restarted.as_ref());
-    if let Some(word) = pods::restart(orchestrator, restarted) {
-        asked.status.get_or_insert_default().restarted = Some(word);
+    let restarted = resource.status.as_ref().and_then(|status| status.restarted.as_ref());
+    if let Some(value) = pods::restart_value(orchestrator, restarted) {
+        resource.status.get_or_insert_default().restarted = Some(value);
     }
     let stage = access::stage(ctx, orchestrator);
-    asked.status.get_or_insert_default().access = Some(stage.access.clone());
-    let (dialer, refused) = match identify(ctx, &asked).await {
+    resource.status.get_or_insert_default().access = Some(stage.access.clone());
+    let (dialer, certificate_error) = match issue_certificates(ctx, &resource).await {
         Ok(dialer) => (dialer, None),
         Err(error) => (Dialer::default(), Some(error)),
     };
-    let mut observed = observe::observe(ctx, &asked, stage, &dialer, false).await;
-    note_missing(memory, &key, &mut observed);
-    note_life(memory, &key, &mut observed);
-    add_backlog(ctx, memory, &dialer, &key, &mut observed).await;
-    memory.turns.keep(|(namespace, name)| ctx.orchestrators.has(namespace, name));
-    let mut planned = memory.turns.plan(&key, &mut observed, ctx.settings.upgrades_at_a_time);
+    let mut observed = observe::observe(ctx, &resource, stage, &dialer, false).await;
+    track_missing_pods(state, &key, &mut observed);
+    track_quorum(state, &key, &mut observed);
+    add_backlog(ctx, state, &dialer, &key, &mut observed).await;
+    state.upgrade_limiter.retain(|(namespace, name)| ctx.orchestrators.exists(namespace, name));
+    let mut planned = state.upgrade_limiter.plan(&key, &mut observed, ctx.settings.max_concurrent_upgrades);
     if orchestrator.spec.paused {
-        planned = plan::Plan { set: SetPlan::Leave, grow: Vec::new(), step: paused(planned.step), roll: planned.roll };
+        planned =
+            plan::Plan { set: SetPlan::Leave, resize: Vec::new(), step: paused(planned.step), roll: planned.roll };
     }
 
-    let (done, failed) = match refused {
+    let (done, failed) = match certificate_error {
         // Pods would wait indefinitely for their certificates.
         Some(error) => ((None, false), Some(error)),
-        None => carry_out(ctx, &dialer, &observed, &planned).await,
+        None => execute_plan(ctx, &dialer, &observed, &planned).await,
     };
     // Backups continue while paused, because a pause may last for weeks and they change no Kubernetes object.
-    let (backup, is_written) = memory.backups.look(ctx, &dialer, &key, &observed);
+    let (backup, backup_running) = state.backups.poll(ctx, &dialer, &key, &observed);
 
-    let (next, moved) = done;
-    let chosen = next.is_some() && matches!(planned.step, Step::Choose { .. } | Step::Seek { .. });
+    let (next, progressed) = done;
+    let chosen = next.is_some() && matches!(planned.step, Step::ChooseClusterId { .. } | Step::FindBackup { .. });
     if let Some(next) = next {
         observed.resource.status = Some(next);
     }
     let status = status::status(&observed, &planned, backup, failed.as_ref());
     frame_status::write(ctx, Kind::Orchestrator, orchestrator, orchestrator.status.as_ref(), &status).await?;
     if chosen {
-        fail_point::reach(fail_point::AFTER_CLUSTER_ID);
+        fail_point::hit(fail_point::AFTER_CLUSTER_ID);
     }
     // A rejected volume expansion is reported in the status and does not trigger backoff.
-    let is_refused = failed.as_ref().is_some_and(volumes::is_refusal);
-    let grows = !planned.grow.is_empty() && !is_refused;
-    match failed.filter(|_| !is_refused) {
+    let is_rejected = failed.as_ref().is_some_and(volumes::is_resize_rejection);
+    let grows = !planned.resize.is_empty() && !is_rejected;
+    match failed.filter(|_| !is_rejected) {
         Some(error) => Err(error),
-        None if moved => Ok(Outcome::After(NEXT)),
-        None if is_written => Ok(Outcome::After(BUSY)),
-        None if planned.step == Step::Nothing && planned.roll.is_none() && !grows => Ok(Outcome::After(QUIET)),
-        None => Ok(Outcome::After(BUSY)),
+        None if progressed => Ok(Outcome::After(NEXT_STEP_DELAY)),
+        None if backup_running => Ok(Outcome::After(ACTIVE_POLL_INTERVAL)),
+        None if planned.step == Step::Nothing && planned.roll.is_none() && !grows => {
+            Ok(Outcome::After(IDLE_POLL_INTERVAL))
+        }
+        None => Ok(Outcome::After(ACTIVE_POLL_INTERVAL)),
     }
 }
 
 /// Issues the certificates that the pods need, and returns a dialer for the members.
-async fn identify(ctx: &Context, orchestrator: &Orchestrator) -> Result<Dialer, Error> {
+async fn issue_certificates(ctx: &Context, orchestrator: &Orchestrator) -> Result<Dialer, Error> {
     let (name, namespace) = (orchestrator.name_any(), orchestrator.namespace().unwrap_or_default());
-    ctx.identities.give_metrics(&ctx.settings, orchestrator).await?;
-    let reached = access::of_members(ctx, orchestrator);
+    ctx.pki.ensure_metrics(&ctx.settings, orchestrator).await?;
+    let reached = access::member_mode(ctx, orchestrator);
     let wanted = orchestrator.status.as_ref().and_then(|status| status.access.as_ref()).map(|access| access.members);
     if reached.max(wanted.unwrap_or_default()) != crd::Access::Open {
-        ctx.identities.give(orchestrator, &objects::certificates(orchestrator)?).await?;
-        if !ctx.settings.signs_people() {
-            for (secret, given) in people::secrets(orchestrator)? {
-                ctx.identities.give_in(secret, Part::Own, orchestrator, &[given]).await?;
+        ctx.pki.ensure(orchestrator, &objects::certificates(orchestrator)?).await?;
+        if !ctx.settings.signs_user_certs() {
+            for (secret, entries) in user_certs::secrets(orchestrator)? {
+                ctx.pki.ensure_in(secret, EntryGroup::Own, orchestrator, &[entries]).await?;
             }
         }
     }
-    ctx.identities.dialer(&namespace, &name, reached).await
+    ctx.pki.dialer(&namespace, &name, reached).await
 }
 
 /// Reports a pod that is never created, unless there is another problem.
-fn note_missing(memory: &Memory, key: &(String, String), observed: &mut observed::Observed) {
-    let wanted = observed.set.as_ref().filter(|set| !set.going).map_or(0, |set| set.replicas);
+fn track_missing_pods(state: &ControllerState, key: &(String, String), observed: &mut observed::Observed) {
+    let wanted = observed.set.as_ref().filter(|set| !set.terminating).map_or(0, |set| set.replicas);
     let missing = (0..wanted).find(|ordinal| !observed.pods.contains_key(ordinal));
     let missing = missing.map(|ordinal| objects::pod_name(&observed.resource, ordinal));
-    let mut memory = memory.missing.lock().unwrap_or_else(PoisonError::into_inner);
-    let trouble = memory.entry(key.clone()).or_default().trouble(missing, observed.now);
-    let trouble = trouble.map(|trouble| format!("{trouble}{}", pods::remedy(&trouble, None, &[])));
-    observed.trouble = observed.trouble.take().or(trouble);
+    let mut state = state.missing.lock().unwrap_or_else(PoisonError::into_inner);
+    let problem = state.entry(key.clone()).or_default().startup_problem(missing, observed.now);
+    let problem = problem.map(|problem| format!("{problem}{}", pods::remedy(&problem, None, &[])));
+    observed.problem = observed.problem.take().or(problem);
 }
 
 /// Records since when the cluster has shown no sign of a quorum.
-fn note_life(memory: &Memory, key: &(String, String), observed: &mut observed::Observed) {
-    let mut lifeless = memory.lifeless.lock().unwrap_or_else(PoisonError::into_inner);
-    if observed.lives() || !observed.founded() {
-        lifeless.remove(key);
+fn track_quorum(state: &ControllerState, key: &(String, String), observed: &mut observed::Observed) {
+    let mut no_quorum = state.no_quorum_since.lock().unwrap_or_else(PoisonError::into_inner);
+    if observed.shows_quorum() || !observed.is_bootstrapped() {
+        no_quorum.remove(key);
     } else {
-        observed.lifeless_since = Some(*lifeless.entry(key.clone()).or_insert(observed.now));
+        observed.no_quorum_since = Some(*no_quorum.entry(key.clone()).or_insert(observed.now));
     }
 }
 
 /// Adds the leader's backlog, refreshing it if the cached one is stale.
 async fn add_backlog(
     ctx: &Context,
-    memory: &Memory,
+    state: &ControllerState,
     dialer: &Dialer,
     key: &(String, String),
     observed: &mut observed::Observed,
 ) {
-    let Some((leading, _)) = observed.leader() else { return };
-    let known = memory.backlogs.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned();
-    let fresh = known.filter(|(at, _)| observed.now.duration_since(*at) < BACKLOG_AGE).map(|(_, backlog)| backlog);
+    let Some((leader_ordinal, _)) = observed.leader() else { return };
+    let cached = state.backlogs.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned();
+    let fresh =
+        cached.filter(|(at, _)| observed.now.duration_since(*at) < BACKLOG_CACHE_TTL).map(|(_, backlog)| backlog);
     let backlog = match fresh {
         Some(backlog) => backlog,
         None => {
-            let Some(host) = member_host(ctx, &observed.resource, leading) else { return };
-            let Ok(mut peer) = Peer::new(&host, dialer) else { return };
-            let Ok(answer) = peer.status(&member_address(&key.0, &key.1, leading), false).await else { return };
-            let mut backlogs = memory.backlogs.lock().unwrap_or_else(PoisonError::into_inner);
-            backlogs.insert(key.clone(), (observed.now, answer.backlog.clone()));
-            answer.backlog
+            let Some(host) = member_host(ctx, &observed.resource, leader_ordinal) else { return };
+            let Ok(mut peer) = MemberClient::new(&host, dialer) else { return };
+            let Ok(response) = peer.status(&member_address(&key.0, &key.1, leader_ordinal), false).await else {
+                return;
+            };
+            let mut backlogs = state.backlogs.lock().unwrap_or_else(PoisonError::into_inner);
+            backlogs.insert(key.clone(), (observed.now, response.backlog.clone()));
+            response.backlog
         }
     };
-    if let Some(answer) = observed.pods.get_mut(&leading).and_then(|pod| pod.answer.as_mut()) {
-        answer.backlog = backlog;
+    if let Some(response) = observed.pods.get_mut(&leader_ordinal).and_then(|pod| pod.report.as_mut()) {
+        response.backlog = backlog;
     }
 }
 
-type Done = (Option<crd::OrchestratorStatus>, bool);
+type StepResult = (Option<crd::OrchestratorStatus>, bool);
 
 /// Applies the objects and then executes the step, which may need their pods.
-async fn carry_out(
+async fn execute_plan(
     ctx: &Context,
     dialer: &Dialer,
     observed: &observed::Observed,
     planned: &plan::Plan,
-) -> (Done, Option<Error>) {
+) -> (StepResult, Option<Error>) {
     let nothing = (None, false);
     if observed.resource.spec.paused {
         return (nothing, None);
     }
     // Members can be managed even if a volume cannot be expanded.
     let objects = execute::objects(ctx, observed, planned).await.err();
-    if objects.as_ref().is_some_and(|error| has_to_wait(&planned.step, error)) {
+    if objects.as_ref().is_some_and(|error| must_wait(&planned.step, error)) {
         return (nothing, objects);
     }
     match execute::step(ctx, dialer, observed, &planned.step).await {
@@ -247,9 +253,9 @@ async fn carry_out(
 
 /// Returns whether the step must wait after applying the objects failed with `error`: they belong to another owner, or
 /// a deleted pod would return unchanged.
-fn has_to_wait(step: &Step, error: &Error) -> bool {
-    let is_useless = matches!(step, Step::DeletePod { .. }) && !volumes::is_refusal(error);
-    is_useless || matches!(error, Error::NameTaken { .. })
+fn must_wait(step: &Step, error: &Error) -> bool {
+    let is_pointless = matches!(step, Step::DeletePod { .. }) && !volumes::is_resize_rejection(error);
+    is_pointless || matches!(error, Error::NameTaken { .. })
 }
 
 /// Replaces a change with a wait while paused. Problems are still reported.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ::access::identity::Role;
+use ::auth::identity::Role;
 use crd::{Access, ObjectCredentials, Orchestrator};
 use k8s_openapi::{
     api::{
@@ -25,15 +25,15 @@ use kube::ResourceExt as _;
 use super::access::ACCESS;
 use crate::{
     config::Settings,
-    frame::{
-        Error, apply,
+    pki::{self, SecretEntry, Subject},
+    runtime::{
+        Error, affinity, apply,
         labels::{self, Component},
         orchestrators::GRPC_PORT,
-        placing, pods,
-        staging::{self, GENERATION, REQUESTED, TEMPLATE},
-        storage, volumes,
+        pods, storage,
+        upgrade_limit::{self, GENERATION, REQUESTED, TEMPLATE},
+        volumes,
     },
-    identities::{self, Given, Named},
 };
 
 /// Port for metrics and health checks.
@@ -44,11 +44,11 @@ pub(crate) const RECOVERY: &str = "dragnet.dev/recovery";
 /// Long enough for a member to transfer leadership and exit.
 const GRACE_SECONDS: i64 = 45;
 /// Prefix of the environment variables for separate backup credentials.
-const OF_BACKUPS: &str = "DRAGNET_BACKUP_STORAGE_";
+const BACKUP_ENV_PREFIX: &str = "DRAGNET_BACKUP_STORAGE_";
 
 /// All objects except the StatefulSet. They can be applied at any time.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Around {
+pub(crate) struct SupportingObjects {
     pub(crate) account: ServiceAccount,
     pub(crate) peers: Service,
     pub(crate) clients: Service,
@@ -69,7 +69,7 @@ pub(crate) fn ordinal(set: &str, pod: &str) -> Option<i32> {
     pod.strip_prefix(set)?.strip_prefix('-')?.parse().ok()
 }
 
-pub(crate) fn around(orchestrator: &Orchestrator) -> Around {
+pub(crate) fn supporting_objects(orchestrator: &Orchestrator) -> SupportingObjects {
     let instance = orchestrator.name_any();
     let labels = labels::labels(Component::Orchestrator, &instance);
     let selector = labels::selector(Component::Orchestrator, &instance);
@@ -92,7 +92,7 @@ pub(crate) fn around(orchestrator: &Orchestrator) -> Around {
         }),
         ..Service::default()
     };
-    Around {
+    SupportingObjects {
         account: ServiceAccount {
             metadata: meta(set_name(orchestrator)),
             automount_service_account_token: Some(false),
@@ -107,7 +107,7 @@ pub(crate) fn around(orchestrator: &Orchestrator) -> Around {
                 selector: Some(LabelSelector { match_labels: Some(selector.clone()), ..LabelSelector::default() }),
                 // Before bootstrap no pod is ready, which would block draining a node with two of them. Afterwards, an
                 // unready pod may be needed for a quorum.
-                unhealthy_pod_eviction_policy: (!is_founded(orchestrator)).then(|| "AlwaysAllow".to_owned()),
+                unhealthy_pod_eviction_policy: (!is_bootstrapped(orchestrator)).then(|| "AlwaysAllow".to_owned()),
                 ..PodDisruptionBudgetSpec::default()
             }),
             ..PodDisruptionBudget::default()
@@ -115,7 +115,7 @@ pub(crate) fn around(orchestrator: &Orchestrator) -> Around {
     }
 }
 
-fn is_founded(orchestrator: &Orchestrator) -> bool {
+fn is_bootstrapped(orchestrator: &Orchestrator) -> bool {
     orchestrator.status.as_ref().is_some_and(|status| status.founded)
 }
 
@@ -126,42 +126,42 @@ fn access(orchestrator: &Orchestrator) -> Access {
 }
 
 /// Returns the members' certificate, and an admin certificate for commands run in their pods.
-pub(crate) fn certificates(orchestrator: &Orchestrator) -> Result<[Given; 2], Error> {
+pub(crate) fn certificates(orchestrator: &Orchestrator) -> Result<[SecretEntry; 2], Error> {
     let (name, namespace) = (orchestrator.name_any(), orchestrator.namespace().unwrap_or_default());
-    let member = identities::program(&namespace, &name, Role::Member, &name)?;
-    let admin = identities::Identity { tenant: None, role: Role::Admin, ..member.clone() };
-    let given = |identity: identities::Identity| Given {
+    let member = pki::program_identity(&namespace, &name, Role::Member, &name)?;
+    let admin = pki::Identity { tenant: None, role: Role::Admin, ..member.clone() };
+    let entry = |identity: pki::Identity| SecretEntry {
         key: format!("{name}.{}", identity.role),
-        names: Named::Identity(identity),
+        subject: Subject::Identity(identity),
     };
-    Ok([given(member), given(admin)])
+    Ok([entry(member), entry(admin)])
 }
 
 /// Configures the member's certificate, and the admin certificate for `dragnet` in its pod.
 ///
 /// The member gets flags and not variables, so that an image without authentication fails instead of accepting every
 /// client.
-fn identify(container: &mut Container, orchestrator: &Orchestrator, access: Access) -> Volume {
-    const FOLDER: &str = "/etc/dragnet/identity";
-    let arguments = [format!("--access={access}"), format!("--identity={FOLDER}/{}", Role::Member)];
+fn mount_identity(container: &mut Container, orchestrator: &Orchestrator, access: Access) -> Volume {
+    const DIR: &str = "/etc/dragnet/identity";
+    let arguments = [format!("--access={access}"), format!("--identity={DIR}/{}", Role::Member)];
     container.args.get_or_insert_default().extend(arguments);
-    let folder = format!("{FOLDER}/{}", Role::Admin);
-    container.env.get_or_insert_default().push(pods::variable("DRAGNET_IDENTITY", &folder));
-    container.volume_mounts.get_or_insert_default().push(pods::mount("identity", FOLDER));
+    let dir = format!("{DIR}/{}", Role::Admin);
+    container.env.get_or_insert_default().push(pods::variable("DRAGNET_IDENTITY", &dir));
+    container.volume_mounts.get_or_insert_default().push(pods::mount("identity", DIR));
     let name = orchestrator.name_any();
     let [member, admin] = [Role::Member, Role::Admin].map(|role| (format!("{name}.{role}"), role.as_str()));
-    identities::volume("identity", &[(&member.0, member.1), (&admin.0, admin.1)])
+    pki::volume("identity", &[(&member.0, member.1), (&admin.0, admin.1)])
 }
 
 /// Returns the members' pod template.
 pub(crate) fn template(settings: &Settings, orchestrator: &Orchestrator) -> PodTemplateSpec {
     let spec = &orchestrator.spec;
-    let seconds = |span: &crd::Span, otherwise: u64| span.duration().map_or(otherwise, |span| span.as_secs());
+    let seconds = |span: &crd::Span, default: u64| span.duration().map_or(default, |span| span.as_secs());
     let mut arguments = vec![
         "--dir=/data".to_owned(),
-        format!("--listen={}:{GRPC_PORT}", settings.everywhere()),
+        format!("--listen={}:{GRPC_PORT}", settings.wildcard_address()),
         format!("--advertise=$(POD_NAME).{}-peers.$(POD_NAMESPACE).svc:{GRPC_PORT}", set_name(orchestrator)),
-        format!("--http-listen={}:{HTTP_PORT}", settings.everywhere()),
+        format!("--http-listen={}:{HTTP_PORT}", settings.wildcard_address()),
         "--await-role".to_owned(),
         format!("--storage={}", spec.storage.url),
         format!("--snapshot-log-mib={}", spec.snapshots.log_mib),
@@ -187,46 +187,46 @@ pub(crate) fn template(settings: &Settings, orchestrator: &Orchestrator) -> PodT
     env.extend(forget_after.map(|after| pods::variable("DRAGNET_FORGET_AFTER_S", &after)));
     env.extend(pods::tracing_env(settings));
     container.env = Some(env);
-    let to_storage = storage::let_in(&mut container, &spec.storage.credentials(), "storage", "");
-    let to_backups = own_credentials(orchestrator).and_then(|own| let_in_to_backups(&mut container, own));
+    let storage_volume = storage::configure(&mut container, &spec.storage.credentials(), "storage", "");
+    let backup_volume = backup_credentials(orchestrator).and_then(|own| configure_backup_storage(&mut container, own));
     container.ports = Some(vec![pods::port("grpc", GRPC_PORT), pods::port("http", HTTP_PORT)]);
-    let least = [("cpu", "100m".to_owned()), ("memory", "512Mi".to_owned())];
-    container.resources = Some(spec.resources.or(&least).requirements());
+    let defaults = [("cpu", "100m".to_owned()), ("memory", "512Mi".to_owned())];
+    container.resources = Some(spec.resources.with_defaults(&defaults).requirements());
     // Reading a large log delays the first health response.
     container.startup_probe = Some(pods::probe("/healthz", 2, 150));
     container.liveness_probe = Some(pods::probe("/healthz", 10, 6));
     container.readiness_probe = Some(pods::probe("/readyz", 3, 2));
     container.volume_mounts.get_or_insert_default().push(pods::mount("data", "/data"));
-    let metrics = identities::guard_metrics(settings, &mut container, orchestrator);
+    let metrics = pki::secure_metrics(settings, &mut container, orchestrator);
     let access = access(orchestrator);
-    let identity = (access != Access::Open).then(|| identify(&mut container, orchestrator, access));
+    let identity = (access != Access::Open).then(|| mount_identity(&mut container, orchestrator, access));
     let pod = PodSpec {
         containers: vec![container],
         service_account_name: Some(set_name(orchestrator)),
         termination_grace_period_seconds: Some(GRACE_SECONDS),
-        volumes: Some(to_storage.into_iter().chain(to_backups).chain(metrics).chain(identity).collect()),
+        volumes: Some(storage_volume.into_iter().chain(backup_volume).chain(metrics).chain(identity).collect()),
         ..PodSpec::default()
     };
     let restarted = orchestrator.status.as_ref().and_then(|status| status.restarted.as_ref());
-    let overrides = pods::restarted(&spec.pods, restarted);
+    let overrides = pods::with_restart(&spec.pods, restarted);
     let architecture = orchestrator.status.as_ref().and_then(|status| status.architecture.as_ref());
-    let settings = &placing::settings_for(settings, &spec.pods, architecture);
+    let settings = &affinity::settings_for(settings, &spec.pods, architecture);
     let template = pods::template(settings, &overrides, Component::Orchestrator, &orchestrator.name_any(), pod);
     if access == Access::Open { template } else { pods::with_annotation(template, ACCESS, access.as_str()) }
 }
 
 /// Returns the backup credentials, if they are separate from those of the storage.
-pub(super) fn own_credentials(orchestrator: &Orchestrator) -> Option<&ObjectCredentials> {
+pub(super) fn backup_credentials(orchestrator: &Orchestrator) -> Option<&ObjectCredentials> {
     orchestrator.spec.backup.as_ref()?.credentials.as_ref()
 }
 
 /// Configures separate backup credentials. At least one variable is always set, because members fall back to the
 /// storage credentials if there is none.
-fn let_in_to_backups(container: &mut Container, credentials: &ObjectCredentials) -> Option<Volume> {
-    let volume = storage::let_in(container, credentials, "backup-storage", OF_BACKUPS);
+fn configure_backup_storage(container: &mut Container, credentials: &ObjectCredentials) -> Option<Volume> {
+    let volume = storage::configure(container, credentials, "backup-storage", BACKUP_ENV_PREFIX);
     if credentials.allow_http != Some(true) {
-        let told = pods::variable(&format!("{OF_BACKUPS}AWS_ALLOW_HTTP"), "false");
-        container.env.get_or_insert_default().push(told);
+        let allow_http = pods::variable(&format!("{BACKUP_ENV_PREFIX}AWS_ALLOW_HTTP"), "false");
+        container.env.get_or_insert_default().push(allow_http);
     }
     volume
 }
@@ -234,12 +234,12 @@ fn let_in_to_backups(container: &mut Container, credentials: &ObjectCredentials)
 /// Returns a digest of the template inputs that a user can change. It is the same for every operator version.
 pub(crate) fn requested(orchestrator: &Orchestrator) -> String {
     let spec = &orchestrator.spec;
-    let asked =
+    let inputs =
         serde_json::json!([spec.image, spec.storage, spec.resources, spec.snapshots, spec.session_ttl, spec.pods]);
     // Leaving out unset fields keeps the digest that older operators computed, so that no pods are replaced.
     let backup = spec.backup.as_ref().map(|backup| serde_json::json!([backup.url, backup.credentials]).to_string());
     let forget_after = spec.forget_after.as_ref().map(|after| serde_json::json!({ "forgetAfter": after }).to_string());
-    pods::digest_of(&format!("{asked}{}{}", backup.unwrap_or_default(), forget_after.unwrap_or_default()))
+    pods::digest_of(&format!("{inputs}{}{}", backup.unwrap_or_default(), forget_after.unwrap_or_default()))
 }
 
 /// Returns the StatefulSet. New PVCs are labelled with `recovery`, if set.
@@ -259,7 +259,7 @@ pub(crate) fn stateful_set(
         (REQUESTED.to_owned(), requested(orchestrator)),
         (GENERATION.to_owned(), orchestrator.metadata.generation.unwrap_or(0).to_string()),
     ]);
-    annotations.extend(staging::restart_of(&template));
+    annotations.extend(upgrade_limit::restart_annotation(&template));
     metadata.annotations = Some(annotations);
     let mut claim_labels = labels;
     if let Some(recovery) = recovery {

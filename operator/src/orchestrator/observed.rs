@@ -26,16 +26,16 @@ pub(crate) struct Observed {
     /// Current stage of the authentication mode.
     pub(crate) stage: Stage,
     /// Whether a rolling update caused by an operator upgrade may start or continue.
-    pub(crate) turn: bool,
+    pub(crate) may_upgrade: bool,
     /// Capacity of the largest volume.
     pub(crate) capacity: Option<Quantity>,
     /// Reason why a volume cannot be expanded.
-    pub(crate) too_small: Option<String>,
+    pub(crate) resize_error: Option<String>,
     /// Kubernetes' reason why pods do not start.
-    pub(crate) trouble: Option<String>,
+    pub(crate) problem: Option<String>,
     /// Time since which this process has seen no sign of a quorum. `None` if it sees one now, or on the first
     /// reconcile.
-    pub(crate) lifeless_since: Option<Timestamp>,
+    pub(crate) no_quorum_since: Option<Timestamp>,
     pub(crate) now: Timestamp,
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct Set {
     pub(crate) claim_bytes: u128,
     /// Recovery label of its PVCs.
     pub(crate) recovery: Option<String>,
-    pub(crate) going: bool,
+    pub(crate) terminating: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,10 +65,10 @@ pub(crate) struct Pod {
     /// Readiness as the kubelet reports it.
     pub(crate) ready: bool,
     /// Whether it is being deleted.
-    pub(crate) going: bool,
+    pub(crate) terminating: bool,
     pub(crate) created: Option<Timestamp>,
     /// Status that the member reports, or `None` if it does not respond.
-    pub(crate) answer: Option<Answer>,
+    pub(crate) report: Option<MemberReport>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,13 +80,13 @@ pub(crate) struct Claim {
     /// Whether it is bound to a volume.
     pub(crate) bound: bool,
     /// Whether it has never been bound.
-    pub(crate) waits: bool,
-    pub(crate) going: bool,
+    pub(crate) unbound: bool,
+    pub(crate) terminating: bool,
 }
 
 /// Status that a member reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub(crate) struct MemberReport {
     pub(crate) node_id: u64,
     pub(crate) cluster_id: String,
     /// Whether it is in contact with a leader and has caught up.
@@ -98,7 +98,7 @@ pub(crate) struct Answer {
     /// Bytes appended to its log since the process started.
     pub(crate) log_bytes: u64,
     /// Its object storage error: empty if storage is healthy, and `None` if it does not report.
-    pub(crate) storage_trouble: Option<String>,
+    pub(crate) storage_error: Option<String>,
     /// Pending segments per class. Only the leader's value is used.
     pub(crate) backlog: Vec<(String, u64)>,
 }
@@ -114,40 +114,40 @@ pub(crate) struct Member {
 
 impl Observed {
     /// Returns the ordinal and status of the leader. If two members claim to lead, the higher term wins.
-    pub(crate) fn leader(&self) -> Option<(i32, &Answer)> {
+    pub(crate) fn leader(&self) -> Option<(i32, &MemberReport)> {
         let cluster = self.resource.status.as_ref()?.cluster_id.as_deref()?;
-        let answers = self.pods.iter().filter_map(|(ordinal, pod)| Some((*ordinal, pod.answer.as_ref()?)));
-        answers
-            .filter(|(_, answer)| {
-                answer.cluster_id == cluster
-                    && answer.node_id != 0
-                    && answer.leader_id == answer.node_id
-                    && answer.ready
+        let reports = self.pods.iter().filter_map(|(ordinal, pod)| Some((*ordinal, pod.report.as_ref()?)));
+        reports
+            .filter(|(_, report)| {
+                report.cluster_id == cluster
+                    && report.node_id != 0
+                    && report.leader_id == report.node_id
+                    && report.ready
             })
-            .max_by_key(|(_, answer)| answer.term)
+            .max_by_key(|(_, report)| report.term)
     }
 
     /// Returns whether there is any sign of a working cluster: a member in contact with a leader, or a ready pod that
     /// the operator cannot reach.
-    pub(crate) fn lives(&self) -> bool {
-        let lives = |pod: &Pod| match &pod.answer {
-            Some(answer) => answer.node_id != 0 && answer.ready,
+    pub(crate) fn shows_quorum(&self) -> bool {
+        let is_alive = |pod: &Pod| match &pod.report {
+            Some(report) => report.node_id != 0 && report.ready,
             None => pod.ready,
         };
-        self.leader().is_some() || self.pods.values().any(lives)
+        self.leader().is_some() || self.pods.values().any(is_alive)
     }
 
     /// Returns how long this process has seen no sign of a working cluster.
-    pub(crate) fn lifeless(&self) -> SignedDuration {
-        self.lifeless_since.map_or(SignedDuration::ZERO, |since| self.now.duration_since(since))
+    pub(crate) fn time_without_quorum(&self) -> SignedDuration {
+        self.no_quorum_since.map_or(SignedDuration::ZERO, |since| self.now.duration_since(since))
     }
 
     /// Returns the ordinals of the pods that respond, whether or not they are members.
-    pub(crate) fn answering(&self) -> Vec<i32> {
-        self.pods.iter().filter(|(_, pod)| pod.answer.is_some()).map(|(ordinal, _)| *ordinal).collect()
+    pub(crate) fn responding(&self) -> Vec<i32> {
+        self.pods.iter().filter(|(_, pod)| pod.report.is_some()).map(|(ordinal, _)| *ordinal).collect()
     }
 
-    pub(crate) fn founded(&self) -> bool {
+    pub(crate) fn is_bootstrapped(&self) -> bool {
         self.resource.status.as_ref().is_some_and(|status| status.founded)
     }
 
@@ -156,7 +156,7 @@ impl Observed {
         if let Some((_, leader)) = self.leader() {
             return leader.members.clone();
         }
-        let answers = self.pods.values().filter_map(|pod| pod.answer.as_ref());
-        answers.max_by_key(|answer| answer.term).map(|answer| answer.members.clone()).unwrap_or_default()
+        let reports = self.pods.values().filter_map(|pod| pod.report.as_ref());
+        reports.max_by_key(|report| report.term).map(|report| report.members.clone()).unwrap_or_default()
     }
 }

@@ -18,17 +18,17 @@ use crd::{RecoveryStatus, reason};
 use kube::ResourceExt as _;
 
 use super::{
-    observed::{Answer, Claim, Member, Observed, Pod, RECOVER_FROM},
-    quorum::{Quorum, is_mourned, quorum, waiting},
+    observed::{Claim, Member, MemberReport, Observed, Pod, RECOVER_FROM},
+    quorum::{Quorum, may_recover, quorum, waiting},
 };
-use crate::frame::{
+use crate::runtime::{
     orchestrators::member_address,
-    pods::{digest_of, reason_of},
+    pods::{digest_of, problem_reason},
     volumes,
 };
 
 /// Maximum lag, in log entries, at which a learner is promoted. It catches up on the rest as a voter.
-const CAUGHT_UP: u64 = 1000;
+const MAX_PROMOTION_LAG: u64 = 1000;
 
 /// One change that is safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,28 +46,28 @@ pub(crate) enum Step {
         message: String,
     },
     /// Record the ID of the cluster to bootstrap in the status.
-    Choose {
+    ChooseClusterId {
         cluster_id: String,
     },
     /// Have one of these pods find the backup for the request `from`, and record the recovery in the status. Nothing is
     /// deleted before that.
-    Seek {
-        ask: Vec<i32>,
+    FindBackup {
+        ordinals: Vec<i32>,
         from: String,
         lost_cluster_id: String,
         cluster_id: String,
     },
     /// Cancel the recovery and return to the cluster that was considered lost.
-    Abandon {
+    CancelRecovery {
         lost_cluster_id: String,
-        why: &'static str,
+        cause: &'static str,
     },
     /// Record in the status that the cluster exists. `adopted` means that it came from retained volumes.
-    Record {
+    RecordCluster {
         cluster_id: String,
         adopted: bool,
     },
-    Found {
+    Bootstrap {
         ordinal: i32,
         cluster_id: String,
     },
@@ -75,7 +75,7 @@ pub(crate) enum Step {
     Restore {
         ordinal: i32,
         url: String,
-        of: Option<String>,
+        source_cluster: Option<String>,
         cluster_id: String,
     },
     /// Delete the lost cluster's StatefulSet and pods. `cluster_id` is the ID of the new cluster.
@@ -101,12 +101,12 @@ pub(crate) enum Step {
         node_id: u64,
     },
     /// Remove a member. `replaced` means that its volume was lost.
-    Remove {
+    RemoveMember {
         node_id: u64,
         name: String,
         replaced: bool,
     },
-    Transfer {
+    TransferLeader {
         to: u64,
         name: String,
     },
@@ -138,32 +138,32 @@ pub(crate) enum SetPlan {
 pub(crate) struct Plan {
     pub(crate) set: SetPlan,
     /// Ordinals of the PVCs to resize to `spec.volume.size`.
-    pub(crate) grow: Vec<i32>,
+    pub(crate) resize: Vec<i32>,
     pub(crate) step: Step,
     /// Progress of the rolling update, if any pod is outdated.
-    pub(crate) roll: Option<Roll>,
+    pub(crate) roll: Option<RollProgress>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Roll {
+pub(crate) struct RollProgress {
     pub(crate) updated: i32,
     pub(crate) staged: bool,
     /// Whether the update is exempt from the upgrade limit.
-    pub(crate) aside: bool,
+    pub(crate) exempt: bool,
     /// Clusters that are updated first, if this update is queued.
-    pub(crate) behind: Vec<String>,
+    pub(crate) waiting_for: Vec<String>,
 }
 
 /// Computes the plan. The result depends only on the argument.
 pub(crate) fn plan(observed: &Observed) -> Plan {
     let staged = is_staged(observed);
-    let grow = to_grow(observed);
+    let resize = claims_to_resize(observed);
     let set = set_plan(observed, staged);
     let updated = observed.pods.values().filter(|pod| pod.template == observed.template).count();
     let outdated = observed.pods.len() > updated;
     let updated = i32::try_from(updated).unwrap_or(i32::MAX);
-    let roll = outdated.then(|| Roll { updated, staged, ..Roll::default() });
-    Plan { set, grow, step: step(observed, staged), roll }
+    let roll = outdated.then(|| RollProgress { updated, staged, ..RollProgress::default() });
+    Plan { set, resize, step: step(observed, staged), roll }
 }
 
 /// Returns whether the template changed only because of an operator upgrade, and the update must wait.
@@ -172,14 +172,14 @@ fn is_staged(observed: &Observed) -> bool {
     // A newer operator may compute a different digest for the same spec, so the generation shows whether a user changed
     // it.
     let restarted = observed.resource.status.as_ref().and_then(|status| status.restarted.clone()).unwrap_or_default();
-    let asked_for = set.access != observed.stage.access.members
+    let user_requested = set.access != observed.stage.access.members
         || (set.requested != observed.requested && set.generation != observed.resource.metadata.generation)
         || set.restarted != restarted;
-    set.template != observed.template && !asked_for && !observed.turn
+    set.template != observed.template && !user_requested && !observed.may_upgrade
 }
 
 /// Returns the recovery request, unless it was already carried out.
-fn instruction(observed: &Observed) -> Option<&String> {
+fn recovery_request(observed: &Observed) -> Option<&String> {
     let wanted = observed.resource.annotations().get(RECOVER_FROM)?;
     let done = observed.resource.status.as_ref().and_then(|status| status.recovered_from.as_ref());
     (done != Some(wanted)).then_some(wanted)
@@ -212,7 +212,7 @@ fn set_plan(observed: &Observed, staged: bool) -> SetPlan {
         let members = members_by_leader(observed).or_else(claimed).unwrap_or(0);
         return SetPlan::Apply { replicas: wanted.max(members), recovery: recovery.map(str::to_owned) };
     };
-    if set.going {
+    if set.terminating {
         return SetPlan::Leave;
     }
     if recovery.is_some() && set.recovery.as_deref() != recovery {
@@ -221,8 +221,8 @@ fn set_plan(observed: &Observed, staged: bool) -> SetPlan {
     let wanted_bytes = crd::bytes_of(&observed.resource.spec.volume.size).unwrap_or(0);
     // Update the template before existing PVCs, so that new ones are large enough even if the storage class cannot
     // expand old ones. To revert a size, update the PVCs first, because the template's size identifies them.
-    let was_mistake = 0 < wanted_bytes && wanted_bytes < set.claim_bytes && set.claim_bytes < u128::MAX;
-    if !staged && (set.claim_bytes < wanted_bytes || (was_mistake && to_grow(observed).is_empty())) {
+    let is_reverted = 0 < wanted_bytes && wanted_bytes < set.claim_bytes && set.claim_bytes < u128::MAX;
+    if !staged && (set.claim_bytes < wanted_bytes || (is_reverted && claims_to_resize(observed).is_empty())) {
         return SetPlan::Orphan;
     }
     // Keep a pod until its member is removed. Without a leader no removal can be confirmed, and every known member
@@ -230,7 +230,7 @@ fn set_plan(observed: &Observed, staged: bool) -> SetPlan {
     let highest = highest_member(observed);
     let keep = match (observed.leader(), highest) {
         (Some(_), Some(highest)) => set.replicas.min(highest + 1),
-        (None, Some(highest)) if observed.founded() => set.replicas.max(highest + 1),
+        (None, Some(highest)) if observed.is_bootstrapped() => set.replicas.max(highest + 1),
         _unknown => set.replicas,
     };
     let replicas = wanted.max(keep);
@@ -251,16 +251,16 @@ fn highest_member(observed: &Observed) -> Option<i32> {
 }
 
 /// Returns the PVCs to resize, ignoring those retained from removed members.
-fn to_grow(observed: &Observed) -> Vec<i32> {
+fn claims_to_resize(observed: &Observed) -> Vec<i32> {
     let Some(wanted) = crd::bytes_of(&observed.resource.spec.volume.size) else { return Vec::new() };
     let pods = observed.set.as_ref().map(|set| set.replicas).or_else(|| members_by_leader(observed));
     let may_have_pod = |ordinal: i32| pods.is_none_or(|pods| ordinal < pods);
-    let told = observed.set.as_ref().map(|set| set.claim_bytes);
+    let requested = observed.set.as_ref().map(|set| set.claim_bytes);
     let differs = |claim: &Claim| {
-        (claim.bound && volumes::is_to_change(wanted, claim.requested, claim.capacity, told))
-            || (claim.waits && volumes::is_to_begin_again(wanted, claim.requested, told))
+        (claim.bound && volumes::needs_resize(wanted, claim.requested, claim.capacity, requested))
+            || (claim.unbound && volumes::needs_recreation(wanted, claim.requested, requested))
     };
-    let others = observed.claims.iter().filter(|(_, claim)| !claim.going && differs(claim));
+    let others = observed.claims.iter().filter(|(_, claim)| !claim.terminating && differs(claim));
     others.map(|(ordinal, _)| *ordinal).filter(|ordinal| may_have_pod(*ordinal)).collect()
 }
 
@@ -269,17 +269,17 @@ fn step(observed: &Observed, staged: bool) -> Step {
     if !status.founded {
         return match (&status.recovery, &status.cluster_id) {
             (Some(recovery), Some(cluster_id)) => recover(observed, recovery, cluster_id, staged),
-            (_none, chosen) => found(observed, chosen.as_deref(), staged),
+            (_none, chosen) => bootstrap(observed, chosen.as_deref(), staged),
         };
     }
-    let Some((leading, leader)) = observed.leader() else {
+    let Some((leader_ordinal, leader)) = observed.leader() else {
         return without_leader(observed, staged);
     };
     let step = member_step(observed, leader)
-        .or_else(|| scale_in(observed, leading, leader))
-        .unwrap_or_else(|| if staged { Step::Nothing } else { roll(observed, leading, leader) });
+        .or_else(|| scale_in(observed, leader_ordinal, leader))
+        .unwrap_or_else(|| if staged { Step::Nothing } else { rolling_update(observed, leader_ordinal, leader) });
     // Report an ignored recovery request once all other work is done.
-    match instruction(observed) {
+    match recovery_request(observed) {
         Some(_) if step == Step::Nothing => Step::Stuck {
             reason: reason::RECOVERY_FAILED,
             message: format!(
@@ -292,23 +292,23 @@ fn step(observed: &Observed, staged: bool) -> Step {
     }
 }
 
-fn found(observed: &Observed, chosen: Option<&str>, staged: bool) -> Step {
+fn bootstrap(observed: &Observed, chosen: Option<&str>, staged: bool) -> Step {
     // Retained volumes may already hold a cluster, which is then adopted. Ignore terminating pods: they belong to a
     // just-deleted Orchestrator, whose volumes may be deleted too.
-    let staying = observed.pods.values().filter(|pod| !pod.going);
-    let known = staying.filter_map(|pod| pod.answer.as_ref()).find(|answer| answer.node_id != 0);
-    if let Some(answer) = known {
-        let adopted = chosen != Some(answer.cluster_id.as_str());
-        return Step::Record { cluster_id: answer.cluster_id.clone(), adopted };
+    let staying = observed.pods.values().filter(|pod| !pod.terminating);
+    let confirmed = staying.filter_map(|pod| pod.report.as_ref()).find(|report| report.node_id != 0);
+    if let Some(report) = confirmed {
+        let adopted = chosen != Some(report.cluster_id.as_str());
+        return Step::RecordCluster { cluster_id: report.cluster_id.clone(), adopted };
     }
     // A pod that has not responded may have a volume with a cluster on it.
     let pods = observed.set.as_ref().map_or(0, |set| set.replicas).max(observed.resource.spec.replicas);
-    let is_silent = |pod: &Pod| pod.going || pod.answer.is_none();
-    let silent = (0..pods).find(|ordinal| observed.pods.get(ordinal).is_none_or(is_silent));
-    if let Some(ordinal) = silent {
+    let is_unresponsive = |pod: &Pod| pod.terminating || pod.report.is_none();
+    let unresponsive = (0..pods).find(|ordinal| observed.pods.get(ordinal).is_none_or(is_unresponsive));
+    if let Some(ordinal) = unresponsive {
         return replace_or_wait_for(observed, ordinal, staged);
     }
-    if instruction(observed).is_some() {
+    if recovery_request(observed).is_some() {
         return Step::Stuck {
             reason: reason::RECOVERY_FAILED,
             message: format!(
@@ -318,20 +318,20 @@ fn found(observed: &Observed, chosen: Option<&str>, staged: bool) -> Step {
             ),
         };
     }
-    let Some(cluster_id) = chosen else { return Step::Choose { cluster_id: new_cluster_id(observed, None) } };
+    let Some(cluster_id) = chosen else { return Step::ChooseClusterId { cluster_id: new_cluster_id(observed, None) } };
     let cluster_id = cluster_id.to_owned();
     match observed.resource.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.recovery.as_ref()) {
-        Some(crd::Recovery { url, cluster_id: of }) => {
-            Step::Restore { ordinal: 0, url: url.clone(), of: of.clone(), cluster_id }
+        Some(crd::Recovery { url, cluster_id: source_cluster }) => {
+            Step::Restore { ordinal: 0, url: url.clone(), source_cluster: source_cluster.clone(), cluster_id }
         }
-        None => Step::Found { ordinal: 0, cluster_id },
+        None => Step::Bootstrap { ordinal: 0, cluster_id },
     }
 }
 
 /// Handles an unresponsive pod before bootstrap. If its image or Secret has been corrected, only the operator can
 /// replace it. Its volume is kept.
 fn replace_or_wait_for(observed: &Observed, ordinal: i32, staged: bool) -> Step {
-    if !staged && let Some(step) = replace_useless(observed) {
+    if !staged && let Some(step) = replace_broken(observed) {
         return step;
     }
     let (reason, message) = waiting(observed, ordinal);
@@ -341,27 +341,27 @@ fn replace_or_wait_for(observed: &Observed, ordinal: i32, staged: bool) -> Step 
 /// Returns the step for a cluster without a leader: replace broken outdated pods, wait, report the lost quorum, or
 /// start a requested recovery.
 fn without_leader(observed: &Observed, staged: bool) -> Step {
-    if !staged && let Some(step) = replace_useless(observed) {
+    if !staged && let Some(step) = replace_broken(observed) {
         return step;
     }
-    match (quorum(observed), instruction(observed)) {
-        (Quorum::Open { reason, message }, _) => Step::Wait { reason, message },
+    match (quorum(observed), recovery_request(observed)) {
+        (Quorum::Undecided { reason, message }, _) => Step::Wait { reason, message },
         (Quorum::Leaderless { message }, _) => Step::Wait { reason: reason::NO_LEADER, message },
         (Quorum::Lost { message, .. }, None) => Step::Stuck { reason: reason::QUORUM_LOST, message },
-        (Quorum::Lost { known, message }, Some(from)) => begin_recovery(observed, from, known, message),
+        (Quorum::Lost { confirmed, message }, Some(from)) => start_recovery(observed, from, confirmed, message),
     }
 }
 
 /// Starts the irreversible recovery, only if the lost quorum has been reported for long enough and the backup exists.
-fn begin_recovery(observed: &Observed, from: &str, known: bool, lost: String) -> Step {
-    if !is_mourned(observed, known) {
+fn start_recovery(observed: &Observed, from: &str, confirmed: bool, lost: String) -> Step {
+    if !may_recover(observed, confirmed) {
         let message =
             format!("{lost}. The annotation is set, and recovery starts if the quorum is still lost in a minute");
         return Step::Stuck { reason: reason::QUORUM_LOST, message };
     }
     let status = observed.resource.status.clone().unwrap_or_default();
     let lost_cluster_id = status.cluster_id.unwrap_or_default();
-    seek(observed, from, &lost_cluster_id).unwrap_or_else(|| Step::Stuck {
+    find_backup(observed, from, &lost_cluster_id).unwrap_or_else(|| Step::Stuck {
         reason: reason::RECOVERY_FAILED,
         message: format!(
             "no pod responds that could verify the backup in {RECOVER_FROM}, and nothing is deleted until then. \
@@ -370,45 +370,45 @@ fn begin_recovery(observed: &Observed, from: &str, known: bool, lost: String) ->
     })
 }
 
-fn seek(observed: &Observed, from: &str, lost_cluster_id: &str) -> Option<Step> {
-    let ask = Some(observed.answering()).filter(|pods| !pods.is_empty())?;
+fn find_backup(observed: &Observed, from: &str, lost_cluster_id: &str) -> Option<Step> {
+    let ordinals = Some(observed.responding()).filter(|pods| !pods.is_empty())?;
     let cluster_id = new_cluster_id(observed, Some(lost_cluster_id));
-    Some(Step::Seek { ask, from: from.to_owned(), lost_cluster_id: lost_cluster_id.to_owned(), cluster_id })
+    Some(Step::FindBackup { ordinals, from: from.to_owned(), lost_cluster_id: lost_cluster_id.to_owned(), cluster_id })
 }
 
 /// Continues a recovery until the new cluster exists or the lost one turns out to be alive.
 fn recover(observed: &Observed, recovery: &RecoveryStatus, cluster_id: &str, staged: bool) -> Step {
     let RecoveryStatus { from, backup, lost_cluster_id } = recovery;
-    let told = observed.resource.annotations().get(RECOVER_FROM);
+    let requested = observed.resource.annotations().get(RECOVER_FROM);
     let old_set = observed.set.as_ref().filter(|set| set.recovery.as_deref() != Some(cluster_id));
     // A terminating pod may have restored a different backup.
-    let first = observed.pods.get(&0).filter(|pod| !pod.going).and_then(|pod| pod.answer.as_ref());
-    if let Some(answer) = first.filter(|answer| answer.node_id != 0)
-        && answer.cluster_id == cluster_id
+    let first = observed.pods.get(&0).filter(|pod| !pod.terminating).and_then(|pod| pod.report.as_ref());
+    if let Some(report) = first.filter(|report| report.node_id != 0)
+        && report.cluster_id == cluster_id
     {
-        return Step::Record { cluster_id: answer.cluster_id.clone(), adopted: false };
+        return Step::RecordCluster { cluster_id: report.cluster_id.clone(), adopted: false };
     }
     // The new cluster has its own StatefulSet and PVCs. Until they exist, any sign of life comes from the old cluster.
     let is_new = |label: Option<&str>| label == Some(cluster_id);
-    let begun = observed.set.as_ref().is_some_and(|set| is_new(set.recovery.as_deref()))
+    let started = observed.set.as_ref().is_some_and(|set| is_new(set.recovery.as_deref()))
         || observed.claims.values().any(|claim| is_new(claim.recovery.as_deref()));
-    if !begun && observed.lives() {
-        let why = "one of its members is in contact with a leader";
-        return Step::Abandon { lost_cluster_id: lost_cluster_id.clone(), why };
+    if !started && observed.shows_quorum() {
+        let cause = "one of its members is in contact with a leader";
+        return Step::CancelRecovery { lost_cluster_id: lost_cluster_id.clone(), cause };
     }
-    if old_set.is_some_and(|set| !set.going) && told.is_none() {
-        let why = "the annotation was removed before anything was deleted";
-        return Step::Abandon { lost_cluster_id: lost_cluster_id.clone(), why };
+    if old_set.is_some_and(|set| !set.terminating) && requested.is_none() {
+        let cause = "the annotation was removed before anything was deleted";
+        return Step::CancelRecovery { lost_cluster_id: lost_cluster_id.clone(), cause };
     }
-    if let Some(told) = told.filter(|told| *told != from)
-        && let Some(step) = seek(observed, told, lost_cluster_id)
+    if let Some(requested) = requested.filter(|requested| *requested != from)
+        && let Some(step) = find_backup(observed, requested, lost_cluster_id)
     {
         return step;
     }
     if let Some(set) = old_set {
         let message = "waiting for the lost members' pods to terminate".to_owned();
         let cluster_id = cluster_id.to_owned();
-        return if set.going {
+        return if set.terminating {
             Step::Wait { reason: reason::RECOVERING, message }
         } else {
             Step::DeleteSet { cluster_id }
@@ -416,7 +416,7 @@ fn recover(observed: &Observed, recovery: &RecoveryStatus, cluster_id: &str, sta
     }
     let old_claim = observed.claims.iter().find(|(_, claim)| claim.recovery.as_deref() != Some(cluster_id));
     if let Some((ordinal, claim)) = old_claim {
-        return if claim.going {
+        return if claim.terminating {
             let message = format!(
                 "waiting for the lost members' volumes to be deleted, starting with data-{}-orchestrator-{ordinal}; \
                  a pod on a permanently lost node holds its volume until the Node has the taint \
@@ -428,63 +428,64 @@ fn recover(observed: &Observed, recovery: &RecoveryStatus, cluster_id: &str, sta
             Step::DeleteClaim { ordinal: *ordinal, cluster_id: cluster_id.to_owned() }
         };
     }
-    match observed.pods.get(&0).and_then(|pod| pod.answer.as_ref()) {
+    match observed.pods.get(&0).and_then(|pod| pod.report.as_ref()) {
         None => replace_or_wait_for(observed, 0, staged),
-        Some(answer) if answer.node_id != 0 => Step::Wait {
+        Some(report) if report.node_id != 0 => Step::Wait {
             reason: reason::RECOVERING,
-            message: format!("a member still belongs to the lost cluster {}", answer.cluster_id),
+            message: format!("a member still belongs to the lost cluster {}", report.cluster_id),
         },
         Some(_awaiting) => {
-            Step::Restore { ordinal: 0, url: backup.clone(), of: None, cluster_id: cluster_id.to_owned() }
+            Step::Restore { ordinal: 0, url: backup.clone(), source_cluster: None, cluster_id: cluster_id.to_owned() }
         }
     }
 }
 
 /// Replaces an outdated pod that does not respond. It contributes nothing to the quorum, and the new template may fix
 /// it.
-fn replace_useless(observed: &Observed) -> Option<Step> {
-    let useless = |pod: &Pod| pod.template != observed.template && !pod.going && !pod.ready && pod.answer.is_none();
-    let (ordinal, pod) = observed.pods.iter().find(|(_, pod)| useless(pod))?;
+fn replace_broken(observed: &Observed) -> Option<Step> {
+    let is_broken =
+        |pod: &Pod| pod.template != observed.template && !pod.terminating && !pod.ready && pod.report.is_none();
+    let (ordinal, pod) = observed.pods.iter().find(|(_, pod)| is_broken(pod))?;
     Some(Step::DeletePod { ordinal: *ordinal, uid: pod.uid.clone() })
 }
 
 /// Adds pods to the cluster one at a time: remove the member of a lost volume, join, add as a learner, promote.
-fn member_step(observed: &Observed, leader: &Answer) -> Option<Step> {
+fn member_step(observed: &Observed, leader: &MemberReport) -> Option<Step> {
     let (name, namespace) = (observed.resource.name_any(), observed.resource.namespace().unwrap_or_default());
     let wanted = observed.resource.spec.replicas;
     let learner = leader.members.iter().find(|member| !member.voter);
     for (ordinal, pod) in observed.pods.range(..wanted) {
-        let Some(answer) = pod.answer.as_ref().filter(|_| !pod.going) else { continue };
+        let Some(report) = pod.report.as_ref().filter(|_| !pod.terminating) else { continue };
         let address = member_address(&namespace, &name, *ordinal);
         // An earlier member at this address lost its volume. A node ID is never reused without its log.
-        let before = leader.members.iter().find(|member| member.address == address && member.node_id != answer.node_id);
+        let before = leader.members.iter().find(|member| member.address == address && member.node_id != report.node_id);
         if let Some(before) = before {
             let name = format!("{name}-orchestrator-{ordinal}");
-            return Some(Step::Remove { node_id: before.node_id, name, replaced: true });
+            return Some(Step::RemoveMember { node_id: before.node_id, name, replaced: true });
         }
         let cluster_id = leader.cluster_id.clone();
-        if answer.node_id == 0 {
+        if report.node_id == 0 {
             if learner.is_some() {
                 continue; // Add one member at a time.
             }
             return Some(Step::Join { ordinal: *ordinal, cluster_id });
         }
-        if answer.cluster_id != leader.cluster_id {
+        if report.cluster_id != leader.cluster_id {
             return Some(Step::Stuck {
                 reason: reason::MEMBER_UNHEALTHY,
                 message: format!(
                     "the volume of {name}-orchestrator-{ordinal} belongs to another cluster ({}); if its data is not \
                      needed, delete the PVC data-{name}-orchestrator-{ordinal} and the pod",
-                    answer.cluster_id
+                    report.cluster_id
                 ),
             });
         }
-        match leader.members.iter().find(|member| member.node_id == answer.node_id) {
+        match leader.members.iter().find(|member| member.node_id == report.node_id) {
             None if learner.is_none() => {
-                return Some(Step::AddLearner { ordinal: *ordinal, node_id: answer.node_id, cluster_id });
+                return Some(Step::AddLearner { ordinal: *ordinal, node_id: report.node_id, cluster_id });
             }
             Some(member) if !member.voter => {
-                if member.lag.is_some_and(|lag| lag <= CAUGHT_UP) {
+                if member.lag.is_some_and(|lag| lag <= MAX_PROMOTION_LAG) {
                     return Some(Step::Promote { ordinal: *ordinal, node_id: member.node_id });
                 }
             }
@@ -495,7 +496,7 @@ fn member_step(observed: &Observed, leader: &Answer) -> Option<Step> {
 }
 
 /// Removes members beyond the desired number, highest ordinal first.
-fn scale_in(observed: &Observed, leading: i32, leader: &Answer) -> Option<Step> {
+fn scale_in(observed: &Observed, leader_ordinal: i32, leader: &MemberReport) -> Option<Step> {
     let wanted = observed.resource.spec.replicas;
     let name = observed.resource.name_any();
     let ordinal = |member: &Member| ordinal_of(observed, member);
@@ -505,30 +506,30 @@ fn scale_in(observed: &Observed, leading: i32, leader: &Answer) -> Option<Step> 
         .filter_map(|member| Some((ordinal(member)?, member)))
         .filter(|(ordinal, _)| *ordinal >= wanted)
         .max_by_key(|(ordinal, _)| *ordinal)?;
-    if out == leading {
-        return Some(transfer(observed, leader, leading, |ordinal| ordinal < wanted));
+    if out == leader_ordinal {
+        return Some(transfer(observed, leader, leader_ordinal, |ordinal| ordinal < wanted));
     }
-    Some(Step::Remove { node_id: member.node_id, name: format!("{name}-orchestrator-{out}"), replaced: false })
+    Some(Step::RemoveMember { node_id: member.node_id, name: format!("{name}-orchestrator-{out}"), replaced: false })
 }
 
 /// Replaces outdated pods: unresponsive ones first, then followers, then the leader.
-fn roll(observed: &Observed, leading: i32, leader: &Answer) -> Step {
-    if let Some(step) = replace_useless(observed) {
+fn rolling_update(observed: &Observed, leader_ordinal: i32, leader: &MemberReport) -> Step {
+    if let Some(step) = replace_broken(observed) {
         return step;
     }
     let outdated: Vec<i32> = observed
         .pods
         .iter()
-        .filter(|(_, pod)| pod.template != observed.template && !pod.going)
+        .filter(|(_, pod)| pod.template != observed.template && !pod.terminating)
         .map(|(ordinal, _)| *ordinal)
         .collect();
     let healthy: BTreeSet<i32> = healthy(observed, leader);
     let voters = leader.members.iter().filter(|member| member.voter).count();
-    let followers = || outdated.iter().rev().filter(|ordinal| **ordinal != leading);
+    let followers = || outdated.iter().rev().filter(|ordinal| **ordinal != leader_ordinal);
     // Start with a follower that responds but never catches up. It may need the new template, and would otherwise block
     // the update.
-    let sick = followers().find(|ordinal| !healthy.contains(ordinal)).copied();
-    let Some(candidate) = sick.or(followers().next().copied()).or(outdated.first().copied()) else {
+    let lagging = followers().find(|ordinal| !healthy.contains(ordinal)).copied();
+    let Some(candidate) = lagging.or(followers().next().copied()).or(outdated.first().copied()) else {
         return settled(observed, leader, &healthy);
     };
     if leader.members.iter().any(|member| !member.voter) {
@@ -538,8 +539,8 @@ fn roll(observed: &Observed, leading: i32, leader: &Answer) -> Step {
         };
     }
     let others = healthy.iter().filter(|ordinal| **ordinal != candidate).count();
-    let alone = voters == 1;
-    if !alone && others < voters / 2 + 1 {
+    let is_single = voters == 1;
+    if !is_single && others < voters / 2 + 1 {
         return Step::Wait {
             reason: reason::ROLLING,
             message: format!(
@@ -550,19 +551,19 @@ fn roll(observed: &Observed, leading: i32, leader: &Answer) -> Step {
     }
     // Do not take down a second member, which would leave no fault tolerance. Other unhealthy outdated members do not
     // block replacing an unhealthy one, but a pod that was not recreated does.
-    let is_away = |ordinal: &i32| match observed.pods.get(ordinal) {
-        Some(pod) => !healthy.contains(ordinal) && (sick.is_none() || pod.template == observed.template),
+    let is_down = |ordinal: &i32| match observed.pods.get(ordinal) {
+        Some(pod) => !healthy.contains(ordinal) && (lagging.is_none() || pod.template == observed.template),
         None => true,
     };
     let ordinals = (0..observed.resource.spec.replicas).chain(observed.pods.keys().copied());
-    if let Some(away) = ordinals.filter(|ordinal| *ordinal != candidate).find(is_away) {
+    if let Some(down) = ordinals.filter(|ordinal| *ordinal != candidate).find(is_down) {
         return Step::Wait {
             reason: reason::ROLLING,
-            message: format!("waiting for {}-orchestrator-{away} to catch up", observed.resource.name_any()),
+            message: format!("waiting for {}-orchestrator-{down} to catch up", observed.resource.name_any()),
         };
     }
-    if candidate == leading && !alone {
-        return transfer(observed, leader, leading, |_| true);
+    if candidate == leader_ordinal && !is_single {
+        return transfer(observed, leader, leader_ordinal, |_| true);
     }
     match observed.pods.get(&candidate) {
         Some(pod) => Step::DeletePod { ordinal: candidate, uid: pod.uid.clone() },
@@ -571,7 +572,7 @@ fn roll(observed: &Observed, leading: i32, leader: &Answer) -> Step {
 }
 
 /// Returns the step when all pods are up to date: wait until each is a member that has caught up.
-fn settled(observed: &Observed, leader: &Answer, healthy: &BTreeSet<i32>) -> Step {
+fn settled(observed: &Observed, leader: &MemberReport, healthy: &BTreeSet<i32>) -> Step {
     let missing = (0..observed.resource.spec.replicas).find(|ordinal| !healthy.contains(ordinal));
     let Some(ordinal) = missing else { return Step::Nothing };
     let name = format!("{}-orchestrator-{ordinal}", observed.resource.name_any());
@@ -579,8 +580,8 @@ fn settled(observed: &Observed, leader: &Answer, healthy: &BTreeSet<i32>) -> Ste
     if learner {
         return Step::Wait { reason: reason::SCALING, message: format!("{name} is catching up") };
     }
-    match &observed.trouble {
-        Some(trouble) => Step::Wait { reason: reason_of(trouble), message: trouble.clone() },
+    match &observed.problem {
+        Some(problem) => Step::Wait { reason: problem_reason(problem), message: problem.clone() },
         None => {
             let was_voter =
                 leader.members.iter().any(|member| member.voter && ordinal_of(observed, member) == Some(ordinal));
@@ -591,13 +592,18 @@ fn settled(observed: &Observed, leader: &Answer, healthy: &BTreeSet<i32>) -> Ste
 }
 
 /// Transfers leadership to the eligible healthy voter with the lowest ordinal.
-fn transfer(observed: &Observed, leader: &Answer, leading: i32, may: impl Fn(i32) -> bool) -> Step {
+fn transfer(
+    observed: &Observed,
+    leader: &MemberReport,
+    leader_ordinal: i32,
+    is_eligible: impl Fn(i32) -> bool,
+) -> Step {
     let healthy = healthy(observed, leader);
-    let target = healthy.into_iter().find(|ordinal| *ordinal != leading && may(*ordinal));
-    let node_id = |ordinal: i32| Some(observed.pods.get(&ordinal)?.answer.as_ref()?.node_id);
+    let target = healthy.into_iter().find(|ordinal| *ordinal != leader_ordinal && is_eligible(*ordinal));
+    let node_id = |ordinal: i32| Some(observed.pods.get(&ordinal)?.report.as_ref()?.node_id);
     match target.and_then(|ordinal| Some((ordinal, node_id(ordinal)?))) {
         Some((ordinal, to)) => {
-            Step::Transfer { to, name: format!("{}-orchestrator-{ordinal}", observed.resource.name_any()) }
+            Step::TransferLeader { to, name: format!("{}-orchestrator-{ordinal}", observed.resource.name_any()) }
         }
         None => Step::Wait {
             reason: reason::MEMBER_UNHEALTHY,
@@ -607,21 +613,21 @@ fn transfer(observed: &Observed, leader: &Answer, leading: i32, may: impl Fn(i32
 }
 
 /// Returns whether all desired members have caught up.
-pub(crate) fn is_whole(observed: &Observed) -> bool {
+pub(crate) fn is_fully_healthy(observed: &Observed) -> bool {
     let healthy = observed.leader().map_or(0, |(_, leader)| healthy(observed, leader).len());
     i32::try_from(healthy).is_ok_and(|healthy| healthy >= observed.resource.spec.replicas)
 }
 
 /// Returns the ordinals of the voters that respond, have caught up and are not terminating.
-pub(crate) fn healthy(observed: &Observed, leader: &Answer) -> BTreeSet<i32> {
+pub(crate) fn healthy(observed: &Observed, leader: &MemberReport) -> BTreeSet<i32> {
     let is_voter = |id: u64| leader.members.iter().any(|member| member.voter && member.node_id == id);
-    let well = |pod: &Pod| {
-        !pod.going
-            && pod.answer.as_ref().is_some_and(|answer| {
-                answer.ready && answer.cluster_id == leader.cluster_id && is_voter(answer.node_id)
+    let is_healthy = |pod: &Pod| {
+        !pod.terminating
+            && pod.report.as_ref().is_some_and(|report| {
+                report.ready && report.cluster_id == leader.cluster_id && is_voter(report.node_id)
             })
     };
-    observed.pods.iter().filter(|(_, pod)| well(pod)).map(|(ordinal, _)| *ordinal).collect()
+    observed.pods.iter().filter(|(_, pod)| is_healthy(pod)).map(|(ordinal, _)| *ordinal).collect()
 }
 
 /// Returns the pod ordinal in a member's address.

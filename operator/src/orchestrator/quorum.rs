@@ -9,49 +9,49 @@ use jiff::SignedDuration;
 use kube::ResourceExt as _;
 
 use super::{
-    observed::{Answer, Member, Observed, RECOVER_FROM},
+    observed::{Member, MemberReport, Observed, RECOVER_FROM},
     plan::ordinal_of,
 };
-use crate::frame::{conditions, pods::reason_of};
+use crate::runtime::{conditions, pods::problem_reason};
 
 /// Grace period without a leader. An election or a pod restart takes seconds.
-const PATIENCE: SignedDuration = SignedDuration::from_secs(60);
+const ELECTION_GRACE: SignedDuration = SignedDuration::from_secs(60);
 /// Grace period for a starting pod, which may read a large log. It matches the startup probe.
-const STARTING: SignedDuration = SignedDuration::from_secs(300);
+const STARTUP_GRACE: SignedDuration = SignedDuration::from_secs(300);
 /// Time for which a loss must be reported before a recovery request is followed. It exceeds the 40 s that Kubernetes
 /// takes to mark the pods of a lost node unready.
-const MOURNING: SignedDuration = SignedDuration::from_secs(60);
+const RECOVERY_DELAY: SignedDuration = SignedDuration::from_secs(60);
 
 /// State of a cluster without a visible leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Quorum {
     /// Undecided: an election, a restart, or a leader that the operator cannot reach.
-    Open { reason: &'static str, message: String },
+    Undecided { reason: &'static str, message: String },
     /// A majority responds but elects no leader.
     Leaderless { message: String },
     /// Too few voters remain. `known` means that a majority of the volumes is gone, so waiting cannot help.
-    Lost { known: bool, message: String },
+    Lost { confirmed: bool, message: String },
 }
 
 /// Classifies the cluster. The result depends only on the argument.
 pub(crate) fn quorum(observed: &Observed) -> Quorum {
-    let Voters { count, alive, gone, silent } = voters(observed);
+    let Voters { count, alive, lost: gone, unresponsive } = voters(observed);
     let majority = count / 2 + 1;
-    if observed.lives() {
+    if observed.shows_quorum() {
         let message =
             "members are in contact with a leader that does not respond to the operator; if this persists, check the \
              NetworkPolicies"
                 .to_owned();
-        return Quorum::Open { reason: reason::NO_LEADER, message };
+        return Quorum::Undecided { reason: reason::NO_LEADER, message };
     }
-    let lost = |known| Quorum::Lost { known, message: lost_words(observed, alive, count) };
+    let lost = |confirmed| Quorum::Lost { confirmed, message: lost_message(observed, alive, count) };
     if count - gone < majority {
         return lost(true);
     }
-    let lifeless = observed.lifeless();
+    let no_quorum = observed.time_without_quorum();
     if alive >= majority {
-        return if lifeless < PATIENCE {
-            Quorum::Open { reason: reason::NO_LEADER, message: "the members are electing a leader".to_owned() }
+        return if no_quorum < ELECTION_GRACE {
+            Quorum::Undecided { reason: reason::NO_LEADER, message: "the members are electing a leader".to_owned() }
         } else {
             let message = format!(
                 "{alive} of {count} voters respond but elect no leader; check that they can reach each other on port \
@@ -60,29 +60,29 @@ pub(crate) fn quorum(observed: &Observed) -> Quorum {
             Quorum::Leaderless { message }
         };
     }
-    if is_told(observed) || lifeless >= patience(observed, &silent) {
+    if is_loss_reported(observed) || no_quorum >= grace_period(observed, &unresponsive) {
         return lost(false);
     }
-    let (reason, message) = waiting(observed, silent.first().copied().unwrap_or(0));
-    Quorum::Open { reason, message }
+    let (reason, message) = waiting(observed, unresponsive.first().copied().unwrap_or(0));
+    Quorum::Undecided { reason, message }
 }
 
 /// Returns whether the loss has been reported for long enough to follow a recovery request. See [`Quorum::Lost`] for
-/// `known`.
-pub(crate) fn is_mourned(observed: &Observed, known: bool) -> bool {
+/// `confirmed`.
+pub(crate) fn may_recover(observed: &Observed, confirmed: bool) -> bool {
     let conditions = observed.resource.status.iter().flat_map(|status| &status.conditions);
-    let mut told = conditions.filter(|condition| condition.type_ == ConditionType::QuorumHealthy.as_str());
-    let told_long = is_told(observed)
-        && told.any(|condition| observed.now.duration_since(condition.last_transition_time.0) >= MOURNING);
+    let mut reported = conditions.filter(|condition| condition.type_ == ConditionType::QuorumHealthy.as_str());
+    let reported_long_enough = is_loss_reported(observed)
+        && reported.any(|condition| observed.now.duration_since(condition.last_transition_time.0) >= RECOVERY_DELAY);
     // Another process may have reported a loss that has healed since, so this process must have observed it for as
     // long.
-    told_long && (known || observed.lifeless() >= MOURNING)
+    reported_long_enough && (confirmed || observed.time_without_quorum() >= RECOVERY_DELAY)
 }
 
 /// Returns the reason and message for a pod that does not respond.
 pub(crate) fn waiting(observed: &Observed, ordinal: i32) -> (&'static str, String) {
-    match &observed.trouble {
-        Some(trouble) => (reason_of(trouble), trouble.clone()),
+    match &observed.problem {
+        Some(problem) => (problem_reason(problem), problem.clone()),
         None => (
             reason::WAITING_FOR_PODS,
             format!("waiting for pod {}-orchestrator-{ordinal} to respond", observed.resource.name_any()),
@@ -95,55 +95,55 @@ struct Voters {
     /// Number of voters that respond.
     alive: usize,
     /// Number of voters whose pod responds with an empty volume or as a new member.
-    gone: usize,
+    lost: usize,
     /// Ordinals of the remaining voters.
-    silent: Vec<i32>,
+    unresponsive: Vec<i32>,
 }
 
 fn voters(observed: &Observed) -> Voters {
-    let answer_at = |ordinal: i32| observed.pods.get(&ordinal).and_then(|pod| pod.answer.as_ref());
-    let known: Vec<Member> = observed.members().into_iter().filter(|member| member.voter).collect();
+    let report_at = |ordinal: i32| observed.pods.get(&ordinal).and_then(|pod| pod.report.as_ref());
+    let confirmed: Vec<Member> = observed.members().into_iter().filter(|member| member.voter).collect();
     // If no responding pod knows the membership, use the last recorded number of voters.
     let before = observed.resource.status.as_ref().map_or(0, |status| status.voters);
     let count = if before > 0 { before } else { observed.resource.spec.replicas };
-    let places: Vec<(Option<i32>, Option<u64>)> = if known.is_empty() {
+    let slots: Vec<(Option<i32>, Option<u64>)> = if confirmed.is_empty() {
         (0..count).map(|ordinal| (Some(ordinal), None)).collect()
     } else {
-        known.iter().map(|voter| (ordinal_of(observed, voter), Some(voter.node_id))).collect()
+        confirmed.iter().map(|voter| (ordinal_of(observed, voter), Some(voter.node_id))).collect()
     };
-    let mut voters = Voters { count: places.len(), alive: 0, gone: 0, silent: Vec::new() };
-    for (ordinal, node_id) in places {
-        match (ordinal.and_then(answer_at), node_id) {
-            (Some(Answer { node_id, .. }), Some(voter)) if *node_id == voter => voters.alive += 1,
-            (Some(_other), Some(_voter)) => voters.gone += 1,
-            (Some(Answer { node_id: 0, .. }), None) => voters.gone += 1,
+    let mut voters = Voters { count: slots.len(), alive: 0, lost: 0, unresponsive: Vec::new() };
+    for (ordinal, node_id) in slots {
+        match (ordinal.and_then(report_at), node_id) {
+            (Some(MemberReport { node_id, .. }), Some(voter)) if *node_id == voter => voters.alive += 1,
+            (Some(_other), Some(_voter)) => voters.lost += 1,
+            (Some(MemberReport { node_id: 0, .. }), None) => voters.lost += 1,
             // It has a node ID but no membership yet, because it has just started.
-            (Some(_) | None, _) => voters.silent.extend(ordinal),
+            (Some(_) | None, _) => voters.unresponsive.extend(ordinal),
         }
     }
     voters
 }
 
 /// Returns whether the status already reports a lost quorum.
-fn is_told(observed: &Observed) -> bool {
+fn is_loss_reported(observed: &Observed) -> bool {
     let status = observed.resource.status.as_ref();
     let condition = status.and_then(|status| conditions::find(&status.conditions, ConditionType::QuorumHealthy));
     condition.is_some_and(|condition| condition.status == "False" && condition.reason == reason::QUORUM_LOST)
 }
 
 /// Returns the grace period for unresponsive voters. It is longer while one is starting without errors.
-fn patience(observed: &Observed, silent: &[i32]) -> SignedDuration {
-    let starts = |ordinal: &i32| {
+fn grace_period(observed: &Observed, unresponsive: &[i32]) -> SignedDuration {
+    let is_starting = |ordinal: &i32| {
         let created = observed.pods.get(ordinal).and_then(|pod| pod.created);
-        created.is_some_and(|created| observed.now.duration_since(created) < STARTING)
+        created.is_some_and(|created| observed.now.duration_since(created) < STARTUP_GRACE)
     };
-    if observed.trouble.is_none() && silent.iter().any(starts) { STARTING } else { PATIENCE }
+    if observed.problem.is_none() && unresponsive.iter().any(is_starting) { STARTUP_GRACE } else { ELECTION_GRACE }
 }
 
-fn lost_words(observed: &Observed, alive: usize, count: usize) -> String {
-    let trouble = observed.trouble.as_ref().map(|trouble| format!("; {trouble}")).unwrap_or_default();
+fn lost_message(observed: &Observed, alive: usize, count: usize) -> String {
+    let problem = observed.problem.as_ref().map(|problem| format!("; {problem}")).unwrap_or_default();
     let done = observed.resource.status.as_ref().and_then(|status| status.recovered_from.as_ref());
-    let what_to_do = if observed.resource.annotations().get(RECOVER_FROM).is_some_and(|wanted| done == Some(wanted)) {
+    let remedy = if observed.resource.annotations().get(RECOVER_FROM).is_some_and(|wanted| done == Some(wanted)) {
         format!(
             "specify another backup in the annotation {RECOVER_FROM}, or remove it and set it again, because its \
              current value was already carried out"
@@ -153,7 +153,7 @@ fn lost_words(observed: &Observed, alive: usize, count: usize) -> String {
     };
     format!(
         "{alive} of {count} voters respond, too few for a quorum. If the others return with their volumes, the \
-         cluster recovers automatically. If they are lost, {what_to_do}: a new cluster is restored from it, and \
-         changes after the backup are lost{trouble}"
+         cluster recovers automatically. If they are lost, {remedy}: a new cluster is restored from it, and \
+         changes after the backup are lost{problem}"
     )
 }

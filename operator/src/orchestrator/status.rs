@@ -10,17 +10,17 @@ use super::{
     access::Stage,
     backups::BACKUP,
     objects,
-    observed::{Answer, Observed, Pod, RECOVER_FROM},
-    plan::{Plan, Step, healthy, is_whole},
+    observed::{MemberReport, Observed, Pod, RECOVER_FROM},
+    plan::{Plan, Step, healthy, is_fully_healthy},
     quorum::{self, Quorum},
 };
 use crate::{
-    frame::{
+    judgement::ConditionUpdate,
+    runtime::{
         Error, conditions,
-        pods::{OLD_KEYS, reason_of},
+        pods::{KEY_REFRESH_HINT, problem_reason},
         volumes,
     },
-    judgement::Judgement,
 };
 
 /// Returns the status. `failed` is the error from executing the plan, if any.
@@ -42,9 +42,9 @@ pub(crate) fn status(
         template: observed.template.clone(),
         updated: roll.updated,
         staged: roll.staged,
-        aside: roll.aside,
+        aside: roll.exempt,
     });
-    let judgements = judge(observed, plan, backup.as_ref(), failed);
+    let updates = condition_updates(observed, plan, backup.as_ref(), failed);
     // Removing the annotation and setting it again is a new request.
     let recovered_from = before.recovered_from.filter(|_| observed.resource.annotations().contains_key(RECOVER_FROM));
     OrchestratorStatus {
@@ -54,23 +54,25 @@ pub(crate) fn status(
         voters,
         ready_replicas: i32::try_from(observed.pods.values().filter(|pod| pod.ready).count()).unwrap_or(i32::MAX),
         members: members(observed, leader.map(|(_, leader)| leader)),
-        backlog_segments: backlog.as_ref().map(|backlog| rough(backlog.iter().map(|(_, segments)| segments).sum())),
+        backlog_segments: backlog
+            .as_ref()
+            .map(|backlog| round_down(backlog.iter().map(|(_, segments)| segments).sum())),
         backlog: backlog
             .unwrap_or_default()
             .into_iter()
-            .map(|(class, segments)| ClassBacklog { class, segments: rough(segments) })
+            .map(|(class, segments)| ClassBacklog { class, segments: round_down(segments) })
             .collect(),
         roll,
         backup,
         recovered_from,
         volume_capacity: observed.capacity.clone(),
-        conditions: conditions::merge(Kind::Orchestrator, &before.conditions, &judgements, generation, observed.now),
+        conditions: conditions::merge(Kind::Orchestrator, &before.conditions, &updates, generation, observed.now),
         ..before
     }
 }
 
 /// Rounds down to two significant digits, so that the status is not rewritten for every segment.
-pub(crate) fn rough(number: u64) -> i64 {
+pub(crate) fn round_down(number: u64) -> i64 {
     let mut scale = 1;
     while number / scale >= 100 {
         scale *= 10;
@@ -78,11 +80,11 @@ pub(crate) fn rough(number: u64) -> i64 {
     i64::try_from(number / scale * scale).unwrap_or(i64::MAX)
 }
 
-fn members(observed: &Observed, leader: Option<&Answer>) -> Vec<MemberStatus> {
+fn members(observed: &Observed, leader: Option<&MemberReport>) -> Vec<MemberStatus> {
     let member = |(ordinal, pod): (&i32, &Pod)| {
-        let answer = pod.answer.as_ref().filter(|answer| answer.node_id != 0);
-        let known = leader.zip(answer).and_then(|(leader, answer)| {
-            let member = leader.members.iter().find(|member| member.node_id == answer.node_id)?;
+        let report = pod.report.as_ref().filter(|report| report.node_id != 0);
+        let known = leader.zip(report).and_then(|(leader, report)| {
+            let member = leader.members.iter().find(|member| member.node_id == report.node_id)?;
             Some((leader, member))
         });
         let role = match known {
@@ -93,100 +95,107 @@ fn members(observed: &Observed, leader: Option<&Answer>) -> Vec<MemberStatus> {
         };
         MemberStatus {
             name: objects::pod_name(&observed.resource, *ordinal),
-            node_id: answer.and_then(|answer| i64::try_from(answer.node_id).ok()),
+            node_id: report.and_then(|report| i64::try_from(report.node_id).ok()),
             role,
             // A lag below 100 entries is momentary and would change with every reconcile.
-            lag: known.and_then(|(_, member)| member.lag).map(|lag| if lag < 100 { 0 } else { rough(lag) }),
-            ready: answer.is_some_and(|answer| answer.ready),
-            version: answer.map(|answer| answer.version.clone()),
+            lag: known.and_then(|(_, member)| member.lag).map(|lag| if lag < 100 { 0 } else { round_down(lag) }),
+            ready: report.is_some_and(|report| report.ready),
+            version: report.map(|report| report.version.clone()),
         }
     };
     observed.pods.iter().map(member).collect()
 }
 
-fn judge(observed: &Observed, plan: &Plan, backup: Option<&BackupStatus>, failed: Option<&Error>) -> Vec<Judgement> {
+fn condition_updates(
+    observed: &Observed,
+    plan: &Plan,
+    backup: Option<&BackupStatus>,
+    failed: Option<&Error>,
+) -> Vec<ConditionUpdate> {
     let replicas = observed.resource.spec.replicas;
     let leader = observed.leader();
     let healthy = leader.map(|(_, leader)| healthy(observed, leader).len()).unwrap_or(0);
-    let mut judgements = vec![quorum(observed, healthy)];
+    let mut updates = vec![quorum(observed, healthy)];
 
-    let (progressing, because, mut message) = progress(observed, plan);
-    if let Some(error) = failed.filter(|error| error.is_passing()) {
-        message = format!("{message}; last attempt: {}", error.words());
+    let (progressing, progress_reason, mut message) = progress(observed, plan);
+    if let Some(error) = failed.filter(|error| error.is_transient()) {
+        message = format!("{message}; last attempt: {}", error.message());
     }
-    judgements.push(match progressing {
-        true => Judgement::yes(ConditionType::Progressing, because, message.clone()),
-        false => Judgement::no(ConditionType::Progressing, because, message.clone()),
+    updates.push(match progressing {
+        true => ConditionUpdate::yes(ConditionType::Progressing, progress_reason, message.clone()),
+        false => ConditionUpdate::no(ConditionType::Progressing, progress_reason, message.clone()),
     });
-    judgements.push(match (&plan.step, leader) {
-        (_, Some(_)) if is_whole(observed) => Judgement::yes(
+    updates.push(match (&plan.step, leader) {
+        (_, Some(_)) if is_fully_healthy(observed) => ConditionUpdate::yes(
             ConditionType::Ready,
             reason::AS_EXPECTED,
-            format!("{replicas} of {replicas} members are healthy and have caught up{}", brought_along(observed)),
+            format!("{replicas} of {replicas} members are healthy and have caught up{}", adoption_note(observed)),
         ),
         // A majority is serving. Progressing or Degraded reports the missing members.
         (step, Some((_, leader)))
-            if observed.founded()
+            if observed.is_bootstrapped()
                 && healthy > leader.members.iter().filter(|member| member.voter).count() / 2
-                && serves_meanwhile(step, plan) =>
+                && is_established(step, plan) =>
         {
             let message = format!("{healthy} of {replicas} members have caught up");
             match plan.roll {
-                Some(_) => {
-                    Judgement::yes(ConditionType::Ready, reason::ROLLING, format!("{message}; pods are being replaced"))
-                }
-                None => Judgement::yes(ConditionType::Ready, reason::MEMBER_UNHEALTHY, message),
+                Some(_) => ConditionUpdate::yes(
+                    ConditionType::Ready,
+                    reason::ROLLING,
+                    format!("{message}; pods are being replaced"),
+                ),
+                None => ConditionUpdate::yes(ConditionType::Ready, reason::MEMBER_UNHEALTHY, message),
             }
         }
         (Step::Stuck { reason, message } | Step::Wait { reason, message }, _) => {
-            Judgement::no(ConditionType::Ready, reason, message.clone())
+            ConditionUpdate::no(ConditionType::Ready, reason, message.clone())
         }
-        (_other, _) => Judgement::no(ConditionType::Ready, because, message),
+        (_other, _) => ConditionUpdate::no(ConditionType::Ready, progress_reason, message),
     });
-    judgements.push(degraded(observed, plan, failed));
-    judgements.push(if observed.resource.spec.paused {
-        Judgement::yes(
+    updates.push(degraded(observed, plan, failed));
+    updates.push(if observed.resource.spec.paused {
+        ConditionUpdate::yes(
             ConditionType::Paused,
             reason::PAUSED_BY_SPEC,
             "spec.paused is true; reconciliation is suspended",
         )
     } else {
-        Judgement::no(ConditionType::Paused, reason::AS_EXPECTED, "")
+        ConditionUpdate::no(ConditionType::Paused, reason::AS_EXPECTED, "")
     });
-    judgements.push(backups(observed, backup));
-    judgements.extend(leader.and_then(|(_, leader)| storage(leader)));
-    judgements.push(secured(observed));
-    judgements
+    updates.push(backups(observed, backup));
+    updates.extend(leader.and_then(|(_, leader)| storage(leader)));
+    updates.push(secured(observed));
+    updates
 }
 
 /// Returns the Secured condition: whether members require a client certificate.
-fn secured(observed: &Observed) -> Judgement {
+fn secured(observed: &Observed) -> ConditionUpdate {
     let condition = ConditionType::Secured;
     let Stage { access: AccessStatus { wanted, members, .. }, awaited, reached, .. } = &observed.stage;
     let is_chosen = observed.resource.spec.access.is_some();
     match (wanted, awaited) {
-        (_, Some(pool)) => Judgement::no(
+        (_, Some(pool)) => ConditionUpdate::no(
             condition,
             reason::ACCESS_CHANGING,
             format!("members switch to {wanted} once all pods of ScanWorker {pool} are replaced; see its conditions"),
         ),
-        (_, None) if !reached => Judgement::no(
+        (_, None) if !reached => ConditionUpdate::no(
             condition,
             reason::ACCESS_CHANGING,
             format!("members are being restarted in mode {members}, on the way to {wanted}"),
         ),
-        (Access::Strict, None) => Judgement::yes(condition, reason::AS_EXPECTED, "clients need a certificate"),
-        (Access::Both, None) => Judgement::no(
+        (Access::Strict, None) => ConditionUpdate::yes(condition, reason::AS_EXPECTED, "clients need a certificate"),
+        (Access::Both, None) => ConditionUpdate::no(
             condition,
             reason::ACCESS_OPEN,
             "spec.access is both: clients without a certificate have full access",
         ),
-        (Access::Open, None) if is_chosen => Judgement::no(
+        (Access::Open, None) if is_chosen => ConditionUpdate::no(
             condition,
             reason::ACCESS_OPEN,
             "spec.access is open: any client that reaches port 7601 of a member has full access",
         ),
-        (Access::Open, None) => Judgement::no(
+        (Access::Open, None) => ConditionUpdate::no(
             condition,
             reason::ACCESS_NOT_CHOSEN,
             "any client that reaches port 7601 of a member has full access, and spec.access is not set; set \
@@ -196,24 +205,24 @@ fn secured(observed: &Observed) -> Judgement {
 }
 
 /// Returns the StorageHealthy condition, or `None` if the leader runs a release that does not report it.
-fn storage(leader: &Answer) -> Option<Judgement> {
+fn storage(leader: &MemberReport) -> Option<ConditionUpdate> {
     let condition = ConditionType::StorageHealthy;
-    let trouble = leader.storage_trouble.as_ref()?;
-    if trouble.is_empty() {
-        return Some(Judgement::yes(condition, reason::AS_EXPECTED, "the leader can read spec.storage"));
+    let problem = leader.storage_error.as_ref()?;
+    if problem.is_empty() {
+        return Some(ConditionUpdate::yes(condition, reason::AS_EXPECTED, "the leader can read spec.storage"));
     }
-    let is_refusal = ["401", "403", "AccessDenied", "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken"];
-    let reason = match is_refusal.iter().any(|word| trouble.contains(word)) {
+    let denial_markers = ["401", "403", "AccessDenied", "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken"];
+    let reason = match denial_markers.iter().any(|word| problem.contains(word)) {
         true => reason::STORAGE_REFUSED,
         false => reason::STORAGE_UNREACHABLE,
     };
     let remedy =
         "check spec.storage, the Secret in its credentialsSecret, and that these keys have s3:ListBucket permission";
-    Some(Judgement::no(condition, reason, format!("{trouble}; {remedy}; {OLD_KEYS}")))
+    Some(ConditionUpdate::no(condition, reason, format!("{problem}; {remedy}; {KEY_REFRESH_HINT}")))
 }
 
 /// Returns a note if `spec.bootstrap.recovery` was ignored because a cluster already existed.
-fn brought_along(observed: &Observed) -> &'static str {
+fn adoption_note(observed: &Observed) -> &'static str {
     let adopted = observed.resource.status.as_ref().is_some_and(|status| status.adopted);
     if adopted && observed.resource.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.recovery.is_some()) {
         "; this cluster was adopted from retained volumes, so spec.bootstrap.recovery was ignored"
@@ -223,15 +232,15 @@ fn brought_along(observed: &Observed) -> &'static str {
 }
 
 /// Returns whether an established cluster is only replacing or missing a pod, as opposed to still being created.
-fn serves_meanwhile(step: &Step, plan: &Plan) -> bool {
+fn is_established(step: &Step, plan: &Plan) -> bool {
     plan.roll.is_some() || matches!(step, Step::Wait { reason: reason::MEMBER_UNHEALTHY, .. })
 }
 
-fn quorum(observed: &Observed, healthy: usize) -> Judgement {
+fn quorum(observed: &Observed, healthy: usize) -> ConditionUpdate {
     let condition = ConditionType::QuorumHealthy;
-    if !observed.founded() {
+    if !observed.is_bootstrapped() {
         return match observed.resource.status.as_ref().and_then(|status| status.recovery.as_ref()) {
-            Some(recovery) => Judgement::no(
+            Some(recovery) => ConditionUpdate::no(
                 condition,
                 reason::RECOVERING,
                 format!(
@@ -241,7 +250,7 @@ fn quorum(observed: &Observed, healthy: usize) -> Judgement {
             ),
             None => {
                 let message = "the cluster is not bootstrapped yet".to_owned();
-                Judgement { condition, holds: None, reason: reason::BOOTSTRAPPING, message }
+                ConditionUpdate { condition, status: None, reason: reason::BOOTSTRAPPING, message }
             }
         };
     }
@@ -249,15 +258,15 @@ fn quorum(observed: &Observed, healthy: usize) -> Judgement {
         let voters = leader.members.iter().filter(|member| member.voter).count();
         let message = format!("{healthy} of {voters} voters have caught up");
         return if healthy > voters / 2 {
-            Judgement::yes(condition, reason::AS_EXPECTED, message)
+            ConditionUpdate::yes(condition, reason::AS_EXPECTED, message)
         } else {
-            Judgement::no(condition, reason::MEMBER_UNHEALTHY, message)
+            ConditionUpdate::no(condition, reason::MEMBER_UNHEALTHY, message)
         };
     }
     match quorum::quorum(observed) {
-        Quorum::Open { reason, message } => Judgement { condition, holds: None, reason, message },
-        Quorum::Leaderless { message } => Judgement::no(condition, reason::NO_LEADER, message),
-        Quorum::Lost { message, .. } => Judgement::no(condition, reason::QUORUM_LOST, message),
+        Quorum::Undecided { reason, message } => ConditionUpdate { condition, status: None, reason, message },
+        Quorum::Leaderless { message } => ConditionUpdate::no(condition, reason::NO_LEADER, message),
+        Quorum::Lost { message, .. } => ConditionUpdate::no(condition, reason::QUORUM_LOST, message),
     }
 }
 
@@ -265,34 +274,34 @@ fn quorum(observed: &Observed, healthy: usize) -> Judgement {
 fn progress(observed: &Observed, plan: &Plan) -> (bool, &'static str, String) {
     let name = observed.resource.name_any();
     if let Some(roll) = plan.roll.as_ref().filter(|roll| roll.staged) {
-        let (because, why) = if observed.resource.spec.paused {
+        let (progress_reason, cause) = if observed.resource.spec.paused {
             (reason::PAUSED_BY_SPEC, "spec.paused is true".to_owned())
-        } else if roll.behind.is_empty() {
+        } else if roll.waiting_for.is_empty() {
             (reason::UPGRADE_STAGED, "the update starts when all members are healthy, or in a minute".to_owned())
         } else {
-            (reason::UPGRADE_STAGED, format!("it waits for Orchestrator {}", roll.behind.join(", ")))
+            (reason::UPGRADE_STAGED, format!("it waits for Orchestrator {}", roll.waiting_for.join(", ")))
         };
         let message = format!(
-            "an operator upgrade changed the pod template; {} of {} pods are up to date; {why}",
+            "an operator upgrade changed the pod template; {} of {} pods are up to date; {cause}",
             roll.updated,
             observed.pods.len()
         );
-        return (true, because, message);
+        return (true, progress_reason, message);
     }
     let rolled =
         plan.roll.as_ref().map(|roll| format!("{} of {} pods are up to date", roll.updated, observed.pods.len()));
     match &plan.step {
-        Step::Nothing if !plan.grow.is_empty() => (true, reason::RESIZING, "volumes are being expanded".to_owned()),
+        Step::Nothing if !plan.resize.is_empty() => (true, reason::RESIZING, "volumes are being expanded".to_owned()),
         Step::Nothing => (false, reason::AS_EXPECTED, String::new()),
         Step::Wait { reason, message } => (true, reason, message.clone()),
         Step::Stuck { reason, message } => (false, reason, message.clone()),
-        Step::Choose { .. } | Step::Record { .. } | Step::Found { .. } => {
+        Step::ChooseClusterId { .. } | Step::RecordCluster { .. } | Step::Bootstrap { .. } => {
             (true, reason::BOOTSTRAPPING, format!("cluster {name} is being bootstrapped"))
         }
         Step::Restore { url, .. } => (true, reason::RECOVERING, format!("restoring the backup at {url}")),
-        Step::Seek { from, .. } => (true, reason::RECOVERING, format!("looking for the backup at {from}")),
-        Step::Abandon { lost_cluster_id, why } => {
-            (true, reason::RECOVERING, format!("recovery of cluster {lost_cluster_id} was cancelled: {why}"))
+        Step::FindBackup { from, .. } => (true, reason::RECOVERING, format!("looking for the backup at {from}")),
+        Step::CancelRecovery { lost_cluster_id, cause } => {
+            (true, reason::RECOVERING, format!("recovery of cluster {lost_cluster_id} was cancelled: {cause}"))
         }
         Step::DeleteSet { .. } | Step::DeleteClaim { .. } => {
             (true, reason::RECOVERING, "deleting the remains of the lost cluster".to_owned())
@@ -300,77 +309,80 @@ fn progress(observed: &Observed, plan: &Plan) -> (bool, &'static str, String) {
         Step::Join { ordinal, .. } | Step::AddLearner { ordinal, .. } | Step::Promote { ordinal, .. } => {
             (true, reason::SCALING, format!("{name}-orchestrator-{ordinal} is joining the cluster"))
         }
-        Step::Remove { name, .. } => (true, reason::SCALING, format!("{name} is being removed")),
-        Step::Transfer { name, .. } => (true, reason::ROLLING, format!("transferring leadership to {name}")),
+        Step::RemoveMember { name, .. } => (true, reason::SCALING, format!("{name} is being removed")),
+        Step::TransferLeader { name, .. } => (true, reason::ROLLING, format!("transferring leadership to {name}")),
         Step::DeletePod { ordinal, .. } => {
             (true, reason::ROLLING, format!("replacing {name}-orchestrator-{ordinal}; {}", rolled.unwrap_or_default()))
         }
     }
 }
 
-fn degraded(observed: &Observed, plan: &Plan, failed: Option<&Error>) -> Judgement {
+fn degraded(observed: &Observed, plan: &Plan, failed: Option<&Error>) -> ConditionUpdate {
     let condition = ConditionType::Degraded;
-    if let Some(error) = failed.filter(|error| !error.is_passing() && !error.is_conflict()) {
-        let recovers = matches!(plan.step, Step::Seek { .. } | Step::Restore { .. });
+    if let Some(error) = failed.filter(|error| !error.is_transient() && !error.is_conflict()) {
+        let recovers = matches!(plan.step, Step::FindBackup { .. } | Step::Restore { .. });
         let reason = match error {
             Error::NameTaken { .. } => reason::NAME_TAKEN,
-            error if volumes::is_refusal(error) => reason::RESIZE_REFUSED,
+            error if volumes::is_resize_rejection(error) => reason::RESIZE_REFUSED,
             Error::Api { .. } => reason::API_REFUSED,
             Error::Cluster { .. } | Error::Other(_) if recovers => reason::RECOVERY_FAILED,
             Error::Cluster { .. } | Error::Other(_) => reason::ORCHESTRATOR_UNREACHABLE,
         };
-        return Judgement::yes(condition, reason, error.words());
+        return ConditionUpdate::yes(condition, reason, error.message());
     }
     match &plan.step {
-        Step::Stuck { reason, message } => Judgement::yes(condition, reason, message.clone()),
+        Step::Stuck { reason, message } => ConditionUpdate::yes(condition, reason, message.clone()),
         Step::Wait { reason: reason::PODS_NOT_STARTING | reason::SECRET_MISSING, message } => {
-            let reason = reason_of(message);
-            Judgement::yes(condition, reason, message.clone())
+            let reason = problem_reason(message);
+            ConditionUpdate::yes(condition, reason, message.clone())
         }
         // A pod that is being replaced is expected to be down.
         Step::Wait { reason, message } if *reason == reason::MEMBER_UNHEALTHY && plan.roll.is_none() => {
-            Judgement::yes(condition, reason, message.clone())
+            ConditionUpdate::yes(condition, reason, message.clone())
         }
-        _fine => match (&observed.trouble, observed.pods.is_empty()) {
-            (Some(trouble), false) => Judgement::yes(condition, reason_of(trouble), trouble.clone()),
-            _ => match &observed.too_small {
-                Some(why) => Judgement::yes(condition, reason::RESIZE_REFUSED, why.clone()),
-                None => Judgement::no(condition, reason::AS_EXPECTED, ""),
+        _fine => match (&observed.problem, observed.pods.is_empty()) {
+            (Some(problem), false) => ConditionUpdate::yes(condition, problem_reason(problem), problem.clone()),
+            _ => match &observed.resize_error {
+                Some(cause) => ConditionUpdate::yes(condition, reason::RESIZE_REFUSED, cause.clone()),
+                None => ConditionUpdate::no(condition, reason::AS_EXPECTED, ""),
             },
         },
     }
 }
 
-fn backups(observed: &Observed, backup: Option<&BackupStatus>) -> Judgement {
+fn backups(observed: &Observed, backup: Option<&BackupStatus>) -> ConditionUpdate {
     let condition = ConditionType::BackupHealthy;
     let Some(spec) = &observed.resource.spec.backup else {
-        let asked = match observed.resource.annotations().contains_key(BACKUP) {
+        let annotation_note = match observed.resource.annotations().contains_key(BACKUP) {
             true => format!(", and the annotation {BACKUP} has no effect"),
             false => String::new(),
         };
-        let message = format!("spec.backup is not set; there are no backups{asked}");
-        return Judgement::yes(condition, reason::NOT_CONFIGURED, message);
+        let message = format!("spec.backup is not set; there are no backups{annotation_note}");
+        return ConditionUpdate::yes(condition, reason::NOT_CONFIGURED, message);
     };
     let Some(backup) = backup else {
         let message = "no backup was due yet".to_owned();
-        return Judgement { condition, holds: None, reason: reason::UNKNOWN, message };
+        return ConditionUpdate { condition, status: None, reason: reason::UNKNOWN, message };
     };
     if let Some(error) = &backup.error {
-        return Judgement::no(condition, reason::BACKUP_FAILED, error.clone());
+        return ConditionUpdate::no(condition, reason::BACKUP_FAILED, error.clone());
     }
     let interval = spec.interval.duration().unwrap_or_default();
     let since = backup.last_time.as_ref().map(|time| observed.now.duration_since(time.0));
     let limit = jiff::SignedDuration::try_from(interval.saturating_mul(2)).unwrap_or(jiff::SignedDuration::MAX);
     match since {
-        Some(since) if since > limit => Judgement::no(
+        Some(since) if since > limit => ConditionUpdate::no(
             condition,
             reason::BACKUP_OVERDUE,
             format!("the newest backup is older than twice {}", spec.interval),
         ),
-        Some(_) => Judgement::yes(condition, reason::AS_EXPECTED, format!("there are {} backups", backup.kept)),
-        None => {
-            Judgement { condition, holds: None, reason: reason::UNKNOWN, message: "there is no backup yet".to_owned() }
-        }
+        Some(_) => ConditionUpdate::yes(condition, reason::AS_EXPECTED, format!("there are {} backups", backup.kept)),
+        None => ConditionUpdate {
+            condition,
+            status: None,
+            reason: reason::UNKNOWN,
+            message: "there is no backup yet".to_owned(),
+        },
     }
 }
 

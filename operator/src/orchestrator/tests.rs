@@ -7,7 +7,7 @@
 mod members;
 mod objects;
 mod recovery;
-mod rolls;
+mod rolling_updates;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +16,14 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{
     access::Stage,
-    observed::{Answer, Claim, Member, Observed, Pod, RECOVER_FROM, Set},
+    observed::{Claim, Member, MemberReport, Observed, Pod, RECOVER_FROM, Set},
     plan::{Plan, SetPlan, Step, plan},
     status,
 };
-use crate::frame::{orchestrators::member_address, volumes};
+use crate::runtime::{orchestrators::member_address, volumes};
 
 /// Simulated time between reconciles.
-const LOOK: SignedDuration = SignedDuration::from_secs(10);
+const RECONCILE_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 /// Location of the backups.
 const BACKUPS: &str = "s3://bucket/backups";
 
@@ -39,41 +39,41 @@ struct Disk {
 }
 
 #[derive(Clone, Debug)]
-struct Running {
+struct SimulatedPod {
     uid: String,
     template: String,
     /// Number of reconciles until the pod responds.
     starting: u32,
     /// Whether it is partitioned or crashing.
-    silent: bool,
+    unresponsive: bool,
     created: Timestamp,
 }
 
 /// A simulated Kubernetes cluster with one Orchestrator.
-struct World {
+struct Simulation {
     resource: Orchestrator,
     set: Option<Set>,
     disks: BTreeMap<i32, Disk>,
-    pods: BTreeMap<i32, Running>,
+    pods: BTreeMap<i32, SimulatedPod>,
     /// Raft membership: ID, address, voter flag and lag.
     members: Vec<Member>,
     leader: u64,
     next_id: u64,
     next_uid: u32,
-    founded: u32,
+    bootstraps: u32,
     /// Maximum volume size. A larger new volume is never provisioned.
-    largest: u128,
+    max_volume_bytes: u128,
     template: String,
     requested: String,
-    turn: bool,
+    may_upgrade: bool,
     /// Template whose pods are rejected, as with a priority class that does not exist.
-    refused: Option<&'static str>,
+    rejected_template: Option<&'static str>,
     now: Timestamp,
-    lifeless_since: Option<Timestamp>,
+    no_quorum_since: Option<Timestamp>,
     history: Vec<String>,
 }
 
-impl World {
+impl Simulation {
     fn new(replicas: i32) -> Self {
         let spec: OrchestratorSpec =
             serde_json::from_value(serde_json::json!({ "replicas": replicas, "storage": { "url": "s3://bucket/x" } }))
@@ -90,34 +90,34 @@ impl World {
             leader: 0,
             next_id: 1,
             next_uid: 1,
-            founded: 0,
-            largest: 1 << 40,
+            bootstraps: 0,
+            max_volume_bytes: 1 << 40,
             template: "t1".to_owned(),
             requested: "r1".to_owned(),
-            turn: false,
-            refused: None,
+            may_upgrade: false,
+            rejected_template: None,
             now: Timestamp::UNIX_EPOCH,
-            lifeless_since: None,
+            no_quorum_since: None,
             history: Vec::new(),
         }
     }
 
     /// Returns a cluster that started an hour ago.
     fn settled(replicas: i32) -> Self {
-        let mut world = Self::new(replicas);
-        world.run();
-        world.now += SignedDuration::from_hours(1);
-        world.history.clear();
-        world
+        let mut sim = Self::new(replicas);
+        sim.run();
+        sim.now += SignedDuration::from_hours(1);
+        sim.history.clear();
+        sim
     }
 
     /// Returns a cluster that lost a majority of its volumes and has reported that for a while.
     fn lost() -> Self {
-        let mut world = Self::settled(3);
-        world.lose_volume(0);
-        world.lose_volume(1);
-        world.run();
-        world
+        let mut sim = Self::settled(3);
+        sim.lose_volume(0);
+        sim.lose_volume(1);
+        sim.run();
+        sim
     }
 
     /// Sets or removes the recovery annotation.
@@ -127,7 +127,7 @@ impl World {
     }
 
     /// Changes the pod template through the spec.
-    fn ask_for(&mut self, template: &str) {
+    fn change_template(&mut self, template: &str) {
         (self.template, self.requested) = (template.to_owned(), format!("asked for {template}"));
         let generation = self.resource.metadata.generation.get_or_insert(1);
         *generation += 1;
@@ -138,10 +138,20 @@ impl World {
     }
 
     fn observe(&self) -> Observed {
-        let pods = self.pods.iter().map(|(ordinal, pod)| (*ordinal, self.seen(*ordinal, pod)));
+        let pods = self.pods.iter().map(|(ordinal, pod)| (*ordinal, self.observe_pod(*ordinal, pod)));
         let claims = self.disks.iter().map(|(ordinal, disk)| {
             let Disk { bytes: requested, capacity, recovery, .. } = disk.clone();
-            (*ordinal, Claim { requested, capacity, recovery, bound: capacity > 0, waits: capacity == 0, going: false })
+            (
+                *ordinal,
+                Claim {
+                    requested,
+                    capacity,
+                    recovery,
+                    bound: capacity > 0,
+                    unbound: capacity == 0,
+                    terminating: false,
+                },
+            )
         });
         Observed {
             resource: self.resource.clone(),
@@ -151,11 +161,11 @@ impl World {
             template: self.template.clone(),
             requested: self.requested.clone(),
             stage: Stage::default(),
-            turn: self.turn,
+            may_upgrade: self.may_upgrade,
             capacity: None,
-            too_small: None,
-            trouble: None,
-            lifeless_since: self.lifeless_since,
+            resize_error: None,
+            problem: None,
+            no_quorum_since: self.no_quorum_since,
             now: self.now,
         }
     }
@@ -168,7 +178,7 @@ impl World {
     }
 
     fn up(&self, ordinal: i32) -> bool {
-        self.pods.get(&ordinal).is_some_and(|pod| pod.starting == 0 && !pod.silent)
+        self.pods.get(&ordinal).is_some_and(|pod| pod.starting == 0 && !pod.unresponsive)
     }
 
     /// Counts the voters whose pod runs with that member's volume.
@@ -187,11 +197,11 @@ impl World {
         self.voters() > 0 && self.voters_up() > self.voters() / 2
     }
 
-    fn seen(&self, ordinal: i32, pod: &Running) -> Pod {
+    fn observe_pod(&self, ordinal: i32, pod: &SimulatedPod) -> Pod {
         let disk = self.disks.get(&ordinal).cloned().unwrap_or_default();
         let member = self.members.iter().find(|member| member.node_id == disk.node_id && disk.node_id != 0);
         let (leads, quorum) = (self.leader == disk.node_id && disk.node_id != 0, self.quorum());
-        let answer = (pod.starting == 0 && !pod.silent).then(|| Answer {
+        let report = (pod.starting == 0 && !pod.unresponsive).then(|| MemberReport {
             node_id: disk.node_id,
             cluster_id: disk.cluster_id.clone(),
             ready: quorum && member.is_some_and(|member| member.lag.unwrap_or(0) == 0),
@@ -205,36 +215,36 @@ impl World {
             },
             version: "1".to_owned(),
             log_bytes: 0,
-            storage_trouble: None,
+            storage_error: None,
             backlog: Vec::new(),
         });
         Pod {
             uid: pod.uid.clone(),
             template: pod.template.clone(),
-            ready: answer.as_ref().is_some_and(|it| it.ready),
-            going: false,
+            ready: report.as_ref().is_some_and(|it| it.ready),
+            terminating: false,
             created: Some(pod.created),
-            answer,
+            report,
         }
     }
 
     /// Advances time: pods start, learners catch up, and a leader is elected.
     fn tick(&mut self) {
-        self.now += LOOK;
+        self.now += RECONCILE_INTERVAL;
         if let Some(set) = self.set.clone() {
             for ordinal in 0..set.replicas {
-                let capacity = if set.claim_bytes <= self.largest { set.claim_bytes } else { 0 };
+                let capacity = if set.claim_bytes <= self.max_volume_bytes { set.claim_bytes } else { 0 };
                 self.disks.entry(ordinal).or_insert_with(|| Disk {
                     bytes: set.claim_bytes,
                     capacity,
                     recovery: set.recovery.clone(),
                     ..Disk::default()
                 });
-                if !self.pods.contains_key(&ordinal) && self.refused != Some(set.template.as_str()) {
+                if !self.pods.contains_key(&ordinal) && self.rejected_template != Some(set.template.as_str()) {
                     let uid = self.next_uid.to_string();
                     self.next_uid += 1;
                     let template = set.template.clone();
-                    let pod = Running { uid, template, starting: 2, silent: false, created: self.now };
+                    let pod = SimulatedPod { uid, template, starting: 2, unresponsive: false, created: self.now };
                     self.pods.insert(ordinal, pod);
                 }
             }
@@ -263,10 +273,10 @@ impl World {
         }
     }
 
-    fn carry_out(&mut self, plan: &Plan) {
+    fn execute_plan(&mut self, plan: &Plan) {
         let mut observed = self.observe();
-        self.lifeless_since =
-            (observed.founded() && !observed.lives()).then(|| self.lifeless_since.unwrap_or(self.now));
+        self.no_quorum_since =
+            (observed.is_bootstrapped() && !observed.shows_quorum()).then(|| self.no_quorum_since.unwrap_or(self.now));
         match &plan.set {
             SetPlan::Leave => {}
             SetPlan::Orphan => {
@@ -291,12 +301,12 @@ impl World {
                     restarted: self.status().restarted.clone().unwrap_or_default(),
                     claim_bytes: self.set.as_ref().map_or(self.wanted_bytes(), |set| set.claim_bytes),
                     recovery: self.set.as_ref().map_or(recovery.clone(), |set| set.recovery.clone()),
-                    going: false,
+                    terminating: false,
                 });
             }
         }
-        for ordinal in &plan.grow {
-            let (wanted, largest) = (self.wanted_bytes(), self.largest);
+        for ordinal in &plan.resize {
+            let (wanted, largest) = (self.wanted_bytes(), self.max_volume_bytes);
             let disk = self.disks.get_mut(ordinal).unwrap();
             if disk.capacity == 0 {
                 self.history.push(format!("anew {ordinal}"));
@@ -304,9 +314,9 @@ impl World {
                 self.pods.remove(ordinal);
                 continue;
             }
-            let asked = volumes::to_ask(wanted, disk.bytes, disk.capacity);
-            assert!(asked >= disk.bytes || asked > disk.capacity, "Kubernetes refuses it");
-            (disk.bytes, disk.capacity) = (asked, if asked <= largest { asked } else { disk.capacity });
+            let requested = volumes::size_to_request(wanted, disk.bytes, disk.capacity);
+            assert!(requested >= disk.bytes || requested > disk.capacity, "Kubernetes refuses it");
+            (disk.bytes, disk.capacity) = (requested, if requested <= largest { requested } else { disk.capacity });
             self.history.push(format!("grow {ordinal}"));
         }
         self.step(&plan.step);
@@ -322,13 +332,13 @@ impl World {
         let before = self.quorum();
         match step {
             Step::Nothing | Step::Wait { .. } | Step::Stuck { .. } => return,
-            Step::Choose { cluster_id } => {
+            Step::ChooseClusterId { cluster_id } => {
                 self.status().cluster_id = Some(cluster_id.clone());
                 self.status().founded = false;
                 self.history.push("choose".to_owned());
             }
-            Step::Seek { ask, from, lost_cluster_id, cluster_id } => {
-                assert!(ask.iter().all(|ordinal| self.up(*ordinal)), "only who answers can look");
+            Step::FindBackup { ordinals, from, lost_cluster_id, cluster_id } => {
+                assert!(ordinals.iter().all(|ordinal| self.up(*ordinal)), "only who answers can look");
                 if !from.starts_with(BACKUPS) {
                     self.history.push(format!("no backup at {from}"));
                     return;
@@ -339,12 +349,12 @@ impl World {
                 (self.status().founded, self.status().recovery) = (false, Some(recovery));
                 self.history.push("give up".to_owned());
             }
-            Step::Abandon { lost_cluster_id, .. } => {
+            Step::CancelRecovery { lost_cluster_id, .. } => {
                 self.status().cluster_id = Some(lost_cluster_id.clone());
                 (self.status().founded, self.status().recovery) = (true, None);
                 self.history.push("abandon".to_owned());
             }
-            Step::Record { cluster_id, adopted } => {
+            Step::RecordCluster { cluster_id, adopted } => {
                 self.status().cluster_id = Some(cluster_id.clone());
                 (self.status().founded, self.status().adopted) = (true, *adopted);
                 if let Some(recovery) = self.status().recovery.take() {
@@ -352,11 +362,11 @@ impl World {
                 }
                 self.history.push("record".to_owned());
             }
-            Step::Found { ordinal, cluster_id } | Step::Restore { ordinal, cluster_id, .. } => {
-                let word = if matches!(step, Step::Found { .. }) { "found" } else { "restore" };
-                self.history.push(format!("{word} {ordinal}"));
-                self.founded += 1;
-                let id = self.identity(*ordinal, cluster_id.clone());
+            Step::Bootstrap { ordinal, cluster_id } | Step::Restore { ordinal, cluster_id, .. } => {
+                let value = if matches!(step, Step::Bootstrap { .. }) { "found" } else { "restore" };
+                self.history.push(format!("{value} {ordinal}"));
+                self.bootstraps += 1;
+                let id = self.assign_node_id(*ordinal, cluster_id.clone());
                 self.members = vec![self.member(*ordinal, id, true)];
                 self.leader = id;
             }
@@ -370,7 +380,7 @@ impl World {
             }
             Step::Join { ordinal, cluster_id } => {
                 self.history.push(format!("join {ordinal}"));
-                self.identity(*ordinal, cluster_id.clone());
+                self.assign_node_id(*ordinal, cluster_id.clone());
             }
             Step::AddLearner { ordinal, node_id, .. } => {
                 self.history.push(format!("learner {ordinal}"));
@@ -385,12 +395,12 @@ impl World {
                 assert!(member.lag.unwrap_or(0) <= 1000, "a voter that is far behind");
                 (member.voter, member.lag) = (true, Some(0));
             }
-            Step::Remove { node_id, name, .. } => {
+            Step::RemoveMember { node_id, name, .. } => {
                 self.history.push(format!("remove {name}"));
                 assert_ne!(*node_id, self.leader, "the leader is not removed");
                 self.members.retain(|member| member.node_id != *node_id);
             }
-            Step::Transfer { to, name } => {
+            Step::TransferLeader { to, name } => {
                 self.history.push(format!("transfer {name}"));
                 self.leader = *to;
             }
@@ -403,7 +413,7 @@ impl World {
         assert!(!before || self.voters() <= 1 || self.quorum(), "no majority after {:?}", self.history);
     }
 
-    fn identity(&mut self, ordinal: i32, cluster_id: String) -> u64 {
+    fn assign_node_id(&mut self, ordinal: i32, cluster_id: String) -> u64 {
         let disk = self.disks.get_mut(&ordinal).unwrap();
         assert_eq!(disk.node_id, 0, "an identity is never replaced");
         (disk.node_id, disk.cluster_id) = (self.next_id, cluster_id);
@@ -416,9 +426,9 @@ impl World {
     }
 
     /// Runs one reconcile.
-    fn look(&mut self) -> Plan {
+    fn reconcile(&mut self) -> Plan {
         let planned = plan(&self.observe());
-        self.carry_out(&planned);
+        self.execute_plan(&planned);
         self.tick();
         planned
     }
@@ -426,7 +436,7 @@ impl World {
     /// Reconciles until `what` appears in the history.
     fn run_until(&mut self, what: &str) {
         for _ in 0..100 {
-            self.look();
+            self.reconcile();
             if self.history.iter().any(|done| done == what) {
                 return;
             }
@@ -439,7 +449,7 @@ impl World {
         let mut quiet = 0;
         for _ in 0..300 {
             let before = self.history.len();
-            let planned = self.look();
+            let planned = self.reconcile();
             quiet = if self.history.len() == before { quiet + 1 } else { 0 };
             if quiet > 8 {
                 return planned;

@@ -7,20 +7,20 @@
 //! cached hunts ──────────────────► status ──► counts, conditions
 //! ```
 
-mod again;
-pub(crate) mod asked;
-mod check;
+mod compile_cache;
+mod compile_queue;
+mod compiler;
 mod controller;
-mod known;
+mod options;
 mod plan;
+mod rescan;
 mod sources;
 pub(crate) mod status;
-mod turns;
-mod wishes;
+pub(crate) mod webhook_probe;
 
-pub(crate) use asked::Asked;
-pub use check::{CHILD_ARGUMENT, Checker, Task, child};
+pub(crate) use compile_cache::CompileCache;
+pub use compiler::{CHILD_ARGUMENT, Compiler, Task, child};
 pub(crate) use controller::{Shared, run};
-pub(crate) use known::Memory;
-pub(crate) use sources::{Gathered, Refusal, gather_inline};
-pub(crate) use wishes::Wishes;
+pub(crate) use options::CompileOptions;
+pub(crate) use sources::{Gathered, Rejection, gather_inline};
+pub(crate) use webhook_probe::WebhookProbe;

@@ -8,7 +8,7 @@ use protocol::v1;
 use types::Digest;
 
 /// Maximum requeue delay before an expiry, because the clock may be adjusted.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_REQUEUE_DELAY: Duration = Duration::from_secs(3600);
 
 /// The state that the spec asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,13 +42,13 @@ pub(crate) enum Step {
 pub(crate) struct Plan {
     pub(crate) step: Option<Step>,
     /// Requeue delay.
-    pub(crate) look_again: Option<Duration>,
+    pub(crate) requeue_after: Option<Duration>,
 }
 
 impl Desired {
-    pub(crate) fn of(spec: &YaraRulesetSpec, digest: Option<Digest>, now: Timestamp) -> Self {
-        let left = spec.expires.as_ref().map(|at| at.0.as_second().saturating_sub(now.as_second()));
-        let expires_in = left.map(|left| Duration::from_secs(u64::try_from(left).unwrap_or(0)));
+    pub(crate) fn new(spec: &YaraRulesetSpec, digest: Option<Digest>, now: Timestamp) -> Self {
+        let remaining = spec.expires.as_ref().map(|at| at.0.as_second().saturating_sub(now.as_second()));
+        let expires_in = remaining.map(|remaining| Duration::from_secs(u64::try_from(remaining).unwrap_or(0)));
         let intent = match (expires_in, spec.paused) {
             (Some(Duration::ZERO), _) => Intent::Expire,
             (_, true) => Intent::Pause,
@@ -59,13 +59,13 @@ impl Desired {
     }
 }
 
-/// Returns the next step towards `desired`. `has` is the cluster's copy.
+/// Returns the next step towards `desired`. `existing` is the cluster's copy.
 ///
 /// A paused ruleset is not pushed, because a push activates it; changes are pushed when it resumes. Rules that do not
 /// compile are never pushed. The previous version stays active and can still be paused.
-pub(crate) fn plan(desired: &Desired, has: Option<&v1::Ruleset>) -> Plan {
+pub(crate) fn plan(desired: &Desired, existing: Option<&v1::Ruleset>) -> Plan {
     let Desired { digest, intent, expires_in, .. } = desired;
-    let state = has.map(v1::Ruleset::state);
+    let state = existing.map(v1::Ruleset::state);
     let step = match (intent, state) {
         (Intent::Expire | Intent::Pause, None) => None,
         (Intent::Expire, Some(v1::RulesetState::Retired)) | (Intent::Pause, Some(v1::RulesetState::Paused)) => None,
@@ -73,7 +73,7 @@ pub(crate) fn plan(desired: &Desired, has: Option<&v1::Ruleset>) -> Plan {
         (Intent::Pause, Some(v1::RulesetState::Retired)) => None,
         (Intent::Pause, Some(_)) => Some(Step::SetState(v1::RulesetState::Paused)),
         (Intent::Hunt, None) => digest.map(|_| Step::Push),
-        (Intent::Hunt, Some(state)) => match (digest, has.is_some_and(|has| is_same(has, desired))) {
+        (Intent::Hunt, Some(state)) => match (digest, existing.is_some_and(|existing| is_same(existing, desired))) {
             (Some(_), false) => Some(Step::Push),
             (_, true) | (None, false) => match state {
                 v1::RulesetState::Active | v1::RulesetState::Unspecified => None,
@@ -83,28 +83,30 @@ pub(crate) fn plan(desired: &Desired, has: Option<&v1::Ruleset>) -> Plan {
             },
         },
     };
-    let look_again = expires_in.filter(|left| !left.is_zero()).map(|left| (left + Duration::from_secs(1)).min(LONGEST));
-    Plan { step, look_again }
+    let requeue_after = expires_in
+        .filter(|remaining| !remaining.is_zero())
+        .map(|remaining| (remaining + Duration::from_secs(1)).min(MAX_REQUEUE_DELAY));
+    Plan { step, requeue_after }
 }
 
 /// Returns whether the cluster has these sources, corpora and priority.
-fn is_same(has: &v1::Ruleset, desired: &Desired) -> bool {
+fn is_same(existing: &v1::Ruleset, desired: &Desired) -> bool {
     let Desired { digest, corpora, priority, intent: _, expires_in: _ } = desired;
-    let current = current(has).and_then(|version| version.version.as_ref()?.digest().ok());
-    let has_priority = match has.priority() {
+    let current = current(existing).and_then(|version| version.version.as_ref()?.digest().ok());
+    let existing_priority = match existing.priority() {
         v1::RulesetPriority::Unspecified | v1::RulesetPriority::Sweep => PriorityClass::Sweep,
         v1::RulesetPriority::Background => PriorityClass::Background,
         v1::RulesetPriority::Urgent => PriorityClass::Urgent,
     };
     digest.is_some()
         && current == *digest
-        && has.corpora.iter().cloned().collect::<BTreeSet<_>>() == *corpora
-        && has_priority == *priority
+        && existing.corpora.iter().cloned().collect::<BTreeSet<_>>() == *corpora
+        && existing_priority == *priority
 }
 
 /// Returns the active version.
-pub(crate) fn current(has: &v1::Ruleset) -> Option<&v1::RulesetVersion> {
-    has.versions.last()
+pub(crate) fn current(existing: &v1::Ruleset) -> Option<&v1::RulesetVersion> {
+    existing.versions.last()
 }
 
 #[cfg(test)]
@@ -119,15 +121,15 @@ mod tests {
         Desired { digest, corpora: BTreeSet::new(), priority: PriorityClass::Sweep, intent, expires_in: None }
     }
 
-    fn has(digest: &[u8], state: v1::RulesetState) -> v1::Ruleset {
+    fn cluster_ruleset(digest: &[u8], state: v1::RulesetState) -> v1::Ruleset {
         let digest = Digest::of_parts([digest]).as_bytes().to_vec();
         let version = v1::VersionRef { number: 1, digest };
         let version = v1::RulesetVersion { version: Some(version), ..v1::RulesetVersion::default() };
         v1::Ruleset { state: state.into(), versions: vec![version], ..v1::Ruleset::default() }
     }
 
-    fn step(desired: &Desired, has: Option<&v1::Ruleset>) -> Option<Step> {
-        plan(desired, has).step
+    fn step(desired: &Desired, existing: Option<&v1::Ruleset>) -> Option<Step> {
+        plan(desired, existing).step
     }
 
     #[test]
@@ -135,56 +137,65 @@ mod tests {
         let active = v1::RulesetState::Active;
         let wanted = desired(Some(A), Intent::Hunt);
         assert_eq!(step(&wanted, None), Some(Step::Push));
-        assert_eq!(step(&wanted, Some(&has(B, active))), Some(Step::Push));
-        assert_eq!(step(&wanted, Some(&has(A, active))), None);
+        assert_eq!(step(&wanted, Some(&cluster_ruleset(B, active))), Some(Step::Push));
+        assert_eq!(step(&wanted, Some(&cluster_ruleset(A, active))), None);
         let mut elsewhere = wanted.clone();
         elsewhere.corpora.insert("incoming".to_owned());
-        assert_eq!(step(&elsewhere, Some(&has(A, active))), Some(Step::Push), "other corpora");
+        assert_eq!(step(&elsewhere, Some(&cluster_ruleset(A, active))), Some(Step::Push), "other corpora");
         let urgent = Desired { priority: PriorityClass::Urgent, ..wanted };
-        assert_eq!(step(&urgent, Some(&has(A, active))), Some(Step::Push), "another priority");
+        assert_eq!(step(&urgent, Some(&cluster_ruleset(A, active))), Some(Step::Push), "another priority");
     }
 
     #[test]
-    fn broken_rules_leave_the_version_before_alone() {
+    fn broken_rules_keep_the_previous_version() {
         let broken = desired(None, Intent::Hunt);
         assert_eq!(step(&broken, None), None);
-        assert_eq!(step(&broken, Some(&has(A, v1::RulesetState::Active))), None);
+        assert_eq!(step(&broken, Some(&cluster_ruleset(A, v1::RulesetState::Active))), None);
         let resumed = Some(Step::SetState(v1::RulesetState::Active));
-        assert_eq!(step(&broken, Some(&has(A, v1::RulesetState::Paused))), resumed);
-        assert_eq!(step(&broken, Some(&has(A, v1::RulesetState::Retired))), None);
+        assert_eq!(step(&broken, Some(&cluster_ruleset(A, v1::RulesetState::Paused))), resumed);
+        assert_eq!(step(&broken, Some(&cluster_ruleset(A, v1::RulesetState::Retired))), None);
     }
 
     #[test]
-    fn a_pause_pushes_nothing_and_what_changed_meanwhile_is_pushed_after_it() {
+    fn changes_during_a_pause_are_pushed_on_resume() {
         let paused = Some(Step::SetState(v1::RulesetState::Paused));
-        assert_eq!(step(&desired(Some(B), Intent::Pause), Some(&has(A, v1::RulesetState::Active))), paused);
-        assert_eq!(step(&desired(Some(B), Intent::Pause), Some(&has(A, v1::RulesetState::Paused))), None);
+        assert_eq!(step(&desired(Some(B), Intent::Pause), Some(&cluster_ruleset(A, v1::RulesetState::Active))), paused);
+        assert_eq!(step(&desired(Some(B), Intent::Pause), Some(&cluster_ruleset(A, v1::RulesetState::Paused))), None);
         assert_eq!(step(&desired(Some(B), Intent::Pause), None), None);
-        assert_eq!(step(&desired(Some(B), Intent::Hunt), Some(&has(A, v1::RulesetState::Paused))), Some(Step::Push));
+        assert_eq!(
+            step(&desired(Some(B), Intent::Hunt), Some(&cluster_ruleset(A, v1::RulesetState::Paused))),
+            Some(Step::Push)
+        );
         let resumed = Some(Step::SetState(v1::RulesetState::Active));
-        assert_eq!(step(&desired(Some(A), Intent::Hunt), Some(&has(A, v1::RulesetState::Paused))), resumed);
+        assert_eq!(step(&desired(Some(A), Intent::Hunt), Some(&cluster_ruleset(A, v1::RulesetState::Paused))), resumed);
     }
 
     #[test]
-    fn what_expired_is_retired_and_a_later_time_brings_it_back() {
+    fn expired_ruleset_is_retired_until_its_expiry_is_extended() {
         let retired = Some(Step::SetState(v1::RulesetState::Retired));
-        assert_eq!(step(&desired(Some(A), Intent::Expire), Some(&has(A, v1::RulesetState::Active))), retired);
-        assert_eq!(step(&desired(Some(A), Intent::Expire), Some(&has(A, v1::RulesetState::Retired))), None);
+        assert_eq!(
+            step(&desired(Some(A), Intent::Expire), Some(&cluster_ruleset(A, v1::RulesetState::Active))),
+            retired
+        );
+        assert_eq!(step(&desired(Some(A), Intent::Expire), Some(&cluster_ruleset(A, v1::RulesetState::Retired))), None);
         assert_eq!(step(&desired(Some(A), Intent::Expire), None), None, "nothing is pushed only to be retired");
-        assert_eq!(step(&desired(Some(A), Intent::Hunt), Some(&has(A, v1::RulesetState::Retired))), Some(Step::Push));
+        assert_eq!(
+            step(&desired(Some(A), Intent::Hunt), Some(&cluster_ruleset(A, v1::RulesetState::Retired))),
+            Some(Step::Push)
+        );
     }
 
     #[test]
-    fn an_expiry_is_looked_at_when_it_comes() {
+    fn expiry_schedules_a_reconcile() {
         let now: Timestamp = "2027-01-01T00:00:00Z".parse().unwrap();
-        let of = |expires: &str, paused| {
+        let desired_at = |expires: &str, paused| {
             let spec = serde_json::json!({"sources": [], "expires": expires, "paused": paused});
-            Desired::of(&serde_json::from_value(spec).unwrap(), None, now)
+            Desired::new(&serde_json::from_value(spec).unwrap(), None, now)
         };
-        let soon = of("2027-01-01T00:00:30Z", false);
-        assert_eq!((soon.intent, plan(&soon, None).look_again), (Intent::Hunt, Some(Duration::from_secs(31))));
-        let over = of("2026-12-31T23:59:59+00:00", true);
-        assert_eq!((over.intent, plan(&over, None).look_again), (Intent::Expire, None));
-        assert_eq!(plan(&of("2028-01-01T00:00:00Z", true), None).look_again, Some(LONGEST));
+        let soon = desired_at("2027-01-01T00:00:30Z", false);
+        assert_eq!((soon.intent, plan(&soon, None).requeue_after), (Intent::Hunt, Some(Duration::from_secs(31))));
+        let over = desired_at("2026-12-31T23:59:59+00:00", true);
+        assert_eq!((over.intent, plan(&over, None).requeue_after), (Intent::Expire, None));
+        assert_eq!(plan(&desired_at("2028-01-01T00:00:00Z", true), None).requeue_after, Some(MAX_REQUEUE_DELAY));
     }
 }

@@ -11,12 +11,12 @@ use types::{MAX_RULESET_BYTES, RulesetSource};
 pub(crate) struct Gathered {
     pub(crate) sources: Vec<RulesetSource>,
     /// Descriptions by YARA namespace.
-    pub(crate) places: BTreeMap<String, String>,
+    pub(crate) locations: BTreeMap<String, String>,
 }
 
 /// The reason why the rules cannot be used. The message names the field and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct Rejection {
     pub(crate) reason: &'static str,
     pub(crate) message: String,
 }
@@ -27,12 +27,12 @@ pub(crate) fn config_maps(sources: &[RuleSource]) -> BTreeSet<&str> {
 }
 
 /// Collects all sources. `maps` holds those ConfigMaps from [`config_maps`] that exist.
-pub(crate) fn gather(sources: &[RuleSource], maps: &BTreeMap<String, ConfigMap>) -> Result<Gathered, Refusal> {
+pub(crate) fn gather(sources: &[RuleSource], maps: &BTreeMap<String, ConfigMap>) -> Result<Gathered, Rejection> {
     gather_some(sources.iter().enumerate(), maps)
 }
 
 /// Collects only the inline sources. Each compiles independently, because sources cannot refer to each other's rules.
-pub(crate) fn gather_inline(sources: &[RuleSource]) -> Result<Gathered, Refusal> {
+pub(crate) fn gather_inline(sources: &[RuleSource]) -> Result<Gathered, Rejection> {
     let inline = sources.iter().enumerate().filter(|(_, source)| source.config_map.is_none());
     gather_some(inline, &BTreeMap::new())
 }
@@ -40,14 +40,14 @@ pub(crate) fn gather_inline(sources: &[RuleSource]) -> Result<Gathered, Refusal>
 fn gather_some<'a>(
     sources: impl Iterator<Item = (usize, &'a RuleSource)>,
     maps: &BTreeMap<String, ConfigMap>,
-) -> Result<Gathered, Refusal> {
+) -> Result<Gathered, Rejection> {
     let mut gathered = Gathered::default();
     for (index, source) in sources {
         let field = format!("spec.sources[{index}]");
         match (&source.inline, &source.config_map) {
             (Some(text), None) => {
                 gathered.add(
-                    without_ending(&source.name).to_owned(),
+                    strip_extension(&source.name).to_owned(),
                     text,
                     format!("{field} ({})", source.name),
                     &field,
@@ -56,7 +56,7 @@ fn gather_some<'a>(
             (None, Some(wanted)) => gathered.add_map(&source.name, wanted, maps, &field)?,
             (Some(_), Some(_)) | (None, None) => {
                 let message = format!("{field} must have either inline or configMap");
-                return Err(Refusal { reason: reason::INVALID_SPEC, message });
+                return Err(Rejection { reason: reason::INVALID_SPEC, message });
             }
         }
     }
@@ -67,7 +67,7 @@ fn gather_some<'a>(
              YaraRulesets",
             MAX_RULESET_BYTES >> 20
         );
-        return Err(Refusal { reason: reason::RULES_TOO_LARGE, message });
+        return Err(Rejection { reason: reason::RULES_TOO_LARGE, message });
     }
     Ok(gathered)
 }
@@ -79,8 +79,8 @@ impl Gathered {
         wanted: &ConfigMapKey,
         maps: &BTreeMap<String, ConfigMap>,
         field: &str,
-    ) -> Result<(), Refusal> {
-        let not_found = |message| Refusal { reason: reason::REFERENCE_NOT_FOUND, message };
+    ) -> Result<(), Rejection> {
+        let not_found = |message| Rejection { reason: reason::REFERENCE_NOT_FOUND, message };
         let ConfigMapKey { name: map_name, key } = wanted;
         let Some(map) = maps.get(map_name) else {
             return Err(not_found(format!(
@@ -96,21 +96,23 @@ impl Gathered {
                         "{field}.configMap.key: {key:?} of ConfigMap {map_name:?} is binary; save the rules as UTF-8, and write \
                          other bytes as \\x escapes"
                     );
-                    return Err(Refusal { reason: reason::RULES_BROKEN, message });
+                    return Err(Rejection { reason: reason::RULES_BROKEN, message });
                 }
                 let text = texts.and_then(|texts| texts.get(key)).ok_or_else(|| {
                     let keys: Vec<_> = texts.into_iter().flat_map(BTreeMap::keys).map(String::as_str).collect();
-                    let has = if keys.is_empty() { "no keys at all".to_owned() } else { keys.join(", ") };
-                    not_found(format!("{field}.configMap.key: ConfigMap {map_name:?} has no key {key:?}; it has {has}"))
+                    let available = if keys.is_empty() { "no keys at all".to_owned() } else { keys.join(", ") };
+                    not_found(format!(
+                        "{field}.configMap.key: ConfigMap {map_name:?} has no key {key:?}; it has {available}"
+                    ))
                 })?;
-                self.add(without_ending(name).to_owned(), text, format!("ConfigMap {map_name}, key {key}"), field)
+                self.add(strip_extension(name).to_owned(), text, format!("ConfigMap {map_name}, key {key}"), field)
             }
             None => {
-                let rules = texts.into_iter().flatten().filter(|(key, _)| without_ending(key) != key.as_str());
+                let rules = texts.into_iter().flatten().filter(|(key, _)| strip_extension(key) != key.as_str());
                 let mut found = false;
                 for (key, text) in rules {
                     found = true;
-                    let namespace = format!("{}/{}", without_ending(name), without_ending(key));
+                    let namespace = format!("{}/{}", strip_extension(name), strip_extension(key));
                     self.add(namespace, text, format!("ConfigMap {map_name}, key {key}"), field)?;
                 }
                 match found {
@@ -123,22 +125,22 @@ impl Gathered {
         }
     }
 
-    fn add(&mut self, namespace: String, text: &str, place: String, field: &str) -> Result<(), Refusal> {
-        if let Some(other) = self.places.get(&namespace) {
+    fn add(&mut self, namespace: String, text: &str, location: String, field: &str) -> Result<(), Rejection> {
+        if let Some(other) = self.locations.get(&namespace) {
             let message = format!(
-                "{field}: {place} and {other} are both called {namespace:?}; rename one of them in {field}.name"
+                "{field}: {location} and {other} are both called {namespace:?}; rename one of them in {field}.name"
             );
-            return Err(Refusal { reason: reason::INVALID_SPEC, message });
+            return Err(Rejection { reason: reason::INVALID_SPEC, message });
         }
         // Windows editors add a byte order mark, which libyara rejects.
-        let text = rules::readable_metadata(text.strip_prefix('\u{feff}').unwrap_or(text)).into_owned();
-        self.places.insert(namespace.clone(), place);
+        let text = rules::sanitize_metadata(text.strip_prefix('\u{feff}').unwrap_or(text)).into_owned();
+        self.locations.insert(namespace.clone(), location);
         self.sources.push(RulesetSource { namespace, text });
         Ok(())
     }
 }
 
-fn without_ending(key: &str) -> &str {
+fn strip_extension(key: &str) -> &str {
     key.strip_suffix(".yar").or_else(|| key.strip_suffix(".yara")).filter(|rest| !rest.is_empty()).unwrap_or(key)
 }
 
@@ -160,52 +162,52 @@ mod tests {
         BTreeMap::from([("rules".to_owned(), ConfigMap { data: Some(data), ..ConfigMap::default() })])
     }
 
-    fn refused(sources: &[RuleSource], maps: &BTreeMap<String, ConfigMap>) -> (&'static str, String) {
-        let Refusal { reason, message } = gather(sources, maps).unwrap_err();
+    fn rejection(sources: &[RuleSource], maps: &BTreeMap<String, ConfigMap>) -> (&'static str, String) {
+        let Rejection { reason, message } = gather(sources, maps).unwrap_err();
         (reason, message)
     }
 
     #[test]
-    fn keys_that_hold_rules_are_taken_and_others_left() {
+    fn only_keys_with_a_rule_extension_are_read() {
         let maps = maps(&[("a.yar", "\u{feff}rule a"), ("b.yara", "rule b"), ("README", "no rules"), (".yar", "none")]);
         let gathered = gather(&[from_map("all", "rules", None), inline("c.yar", "rule c")], &maps).unwrap();
         let texts: Vec<_> = gathered.sources.iter().map(|it| (it.namespace.as_str(), it.text.as_str())).collect();
         assert_eq!(texts, [("all/a", "rule a"), ("all/b", "rule b"), ("c", "rule c")]);
-        assert_eq!(gathered.places["all/b"], "ConfigMap rules, key b.yara");
-        assert_eq!(gathered.places["c"], "spec.sources[1] (c.yar)");
+        assert_eq!(gathered.locations["all/b"], "ConfigMap rules, key b.yara");
+        assert_eq!(gathered.locations["c"], "spec.sources[1] (c.yar)");
     }
 
     #[test]
-    fn a_named_key_needs_no_ending() {
+    fn named_key_needs_no_extension() {
         let source = from_map("web.yar", "rules", Some("README"));
         let gathered = gather(&[source], &maps(&[("README", "rule a")])).unwrap();
         assert_eq!(gathered.sources[0].namespace, "web");
     }
 
     #[test]
-    fn what_is_missing_is_named_with_its_field() {
+    fn missing_source_names_its_field() {
         let maps = maps(&[("x.txt", "")]);
-        let (reason, message) = refused(&[inline("a", ""), from_map("b", "ruels", None)], &maps);
+        let (reason, message) = rejection(&[inline("a", ""), from_map("b", "ruels", None)], &maps);
         assert_eq!(reason, reason::REFERENCE_NOT_FOUND);
         assert!(message.contains("spec.sources[1].configMap.name") && message.contains("\"ruels\""), "{message}");
-        let (_, message) = refused(&[from_map("b", "rules", Some("y.txt"))], &maps);
+        let (_, message) = rejection(&[from_map("b", "rules", Some("y.txt"))], &maps);
         assert!(message.contains("it has x.txt"), "{message}");
-        let (_, message) = refused(&[from_map("b", "rules", None)], &maps);
+        let (_, message) = rejection(&[from_map("b", "rules", None)], &maps);
         assert!(message.contains(".yar or .yara"), "{message}");
     }
 
     #[test]
-    fn two_sources_of_one_name_are_refused() {
+    fn duplicate_source_names_are_rejected() {
         let sources = [inline("a.yar", ""), from_map("a.yara", "rules", Some("x.yar"))];
-        let (reason, message) = refused(&sources, &maps(&[("x.yar", "")]));
+        let (reason, message) = rejection(&sources, &maps(&[("x.yar", "")]));
         assert_eq!(reason, reason::INVALID_SPEC);
         assert!(message.contains("ConfigMap rules, key x.yar and spec.sources[0] (a.yar)"), "{message}");
     }
 
     #[test]
-    fn rules_that_are_too_large_are_refused_with_the_way_to_do_it() {
+    fn oversized_rules_are_rejected_with_a_remedy() {
         let half = "x".repeat(MAX_RULESET_BYTES / 2 + 1);
-        let (reason, message) = refused(&[inline("a", &half), inline("b", &half)], &BTreeMap::new());
+        let (reason, message) = rejection(&[inline("a", &half), inline("b", &half)], &BTreeMap::new());
         assert_eq!(reason, reason::RULES_TOO_LARGE);
         assert!(message.contains("several YaraRulesets"), "{message}");
     }

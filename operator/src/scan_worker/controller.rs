@@ -23,30 +23,30 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::{
-    objects::{self, Surroundings},
+    objects::{self, Dependencies},
     scaling::{DELETION_COST, History, capacity, deletion_costs, recommend, share},
-    status::{self, Look},
+    status::{self, StatusInputs},
 };
 use crate::{
-    frame::{
-        self, Context, Error, Outcome, apply,
-        labels::{self, Component},
-        orchestrators::{Unresolved, lasting_addresses},
-        placing, pods, policies,
-        staging::{self, Staging},
-        status as frame_status,
-    },
     orchestrator::{
-        Peer,
-        access::{self, Pool, of_pod, of_template},
-        member_host, rough,
+        MemberClient,
+        access::{self, Pool, pod_mode, template_mode},
+        member_host, round_down,
+    },
+    runtime::{
+        self, Context, Error, Outcome, affinity, apply,
+        labels::{self, Component},
+        network_policies,
+        orchestrators::{Unresolved, stable_addresses},
+        pods, status as frame_status,
+        upgrade_limit::{self, UpgradeLimiter},
     },
 };
 
 /// Poll interval for the leader's sessions and backlog. Polling makes no requests to the API server.
-const QUIET: Duration = Duration::from_secs(15);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Poll interval while pods are starting or stopping.
-const BUSY: Duration = Duration::from_secs(3);
+const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The field manager that set `spec.replicas` in a generation.
 #[derive(Clone)]
@@ -56,35 +56,35 @@ struct Scaler {
 }
 
 /// State cached between reconciles.
-struct Memory {
-    born: Instant,
+struct ControllerState {
+    started_at: Instant,
     histories: Mutex<BTreeMap<Key, (Option<String>, History)>>,
     scalers: Mutex<BTreeMap<Key, Scaler>>,
-    staging: Staging,
+    upgrade_limiter: UpgradeLimiter,
 }
 
 type Key = (String, String);
 
 /// Runs the controller until `stop`.
 pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
-    let memory = Arc::new(Memory {
-        born: Instant::now(),
+    let state = Arc::new(ControllerState {
+        started_at: Instant::now(),
         histories: Mutex::default(),
         scalers: Mutex::default(),
-        staging: Staging::default(),
+        upgrade_limiter: UpgradeLimiter::default(),
     });
-    let forget = {
-        let memory = Arc::clone(&memory);
-        Arc::new(move |gone: &Key| {
-            memory.histories.lock().unwrap_or_else(PoisonError::into_inner).remove(gone);
-            memory.scalers.lock().unwrap_or_else(PoisonError::into_inner).remove(gone);
+    let on_delete = {
+        let state = Arc::clone(&state);
+        Arc::new(move |deleted: &Key| {
+            state.histories.lock().unwrap_or_else(PoisonError::into_inner).remove(deleted);
+            state.scalers.lock().unwrap_or_else(PoisonError::into_inner).remove(deleted);
         })
     };
     let reconcile = move |worker: Arc<ScanWorker>, ctx: Arc<Context>| {
-        let memory = Arc::clone(&memory);
-        async move { reconcile(&worker, &ctx, &memory).await }
+        let state = Arc::clone(&state);
+        async move { reconcile(&worker, &ctx, &state).await }
     };
-    frame::run(ctx, Kind::ScanWorker, stop, futures::stream::pending().boxed(), reconcile, forget).await;
+    runtime::run(ctx, Kind::ScanWorker, stop, futures::stream::pending().boxed(), reconcile, on_delete).await;
 }
 
 /// Returns the scaling history of the resource with this UID, discarding that of an earlier resource with the same
@@ -94,15 +94,15 @@ pub(super) fn history_of<'a>(
     key: &Key,
     uid: Option<String>,
 ) -> &'a mut History {
-    let (of, history) = histories.entry(key.clone()).or_default();
-    if *of != uid {
-        (*of, *history) = (uid, History::default());
+    let (stored_uid, history) = histories.entry(key.clone()).or_default();
+    if *stored_uid != uid {
+        (*stored_uid, *history) = (uid, History::default());
     }
     history
 }
 
 /// The pool's load, as the leader reports it.
-struct Heard {
+struct PoolLoad {
     sessions: i32,
     /// Number of running jobs, by pod name.
     leases: BTreeMap<String, u32>,
@@ -113,57 +113,60 @@ struct Heard {
     working: u64,
 }
 
-async fn reconcile(worker: &ScanWorker, ctx: &Context, memory: &Memory) -> Result<Outcome, Error> {
+async fn reconcile(worker: &ScanWorker, ctx: &Context, state: &ControllerState) -> Result<Outcome, Error> {
     let (name, namespace) = (worker.name_any(), worker.namespace().unwrap_or_default());
     let key = (namespace.clone(), name.clone());
     if worker.metadata.deletion_timestamp.is_some() {
-        return Ok(Outcome::Later);
+        return Ok(Outcome::Resync);
     }
     let mut unresolved = Vec::new();
     let orchestrator = orchestrator(ctx, worker, &mut unresolved);
-    let heard = match &orchestrator {
-        Some(orchestrator) => hear(ctx, orchestrator, worker).await,
+    let pool_load = match &orchestrator {
+        Some(orchestrator) => fetch_load(ctx, orchestrator, worker).await,
         None => None,
     };
 
-    let others = orchestrator.as_ref().map_or(0, |orchestrator| others(ctx, worker, &orchestrator.name_any()));
+    let others =
+        orchestrator.as_ref().map_or(0, |orchestrator| other_pools_capacity(ctx, worker, &orchestrator.name_any()));
     let (mut worker, stored) = (worker.clone(), worker.status.clone());
     if stored.is_none() {
-        worker.status.get_or_insert_default().architecture = Some(placing::own_architecture());
+        worker.status.get_or_insert_default().architecture = Some(affinity::own_architecture());
     }
-    if let Some(word) = pods::restart(&worker, worker.status.as_ref().and_then(|status| status.restarted.as_ref())) {
-        worker.status.get_or_insert_default().restarted = Some(word);
-    }
-    let now = memory.born.elapsed();
+    if let Some(value) =
+        pods::restart_value(&worker, worker.status.as_ref().and_then(|status| status.restarted.as_ref()))
     {
-        let mut histories = memory.histories.lock().unwrap_or_else(PoisonError::into_inner);
-        // Do this even without a response from the leader, because this reconcile overwrites the condition.
-        history_of(&mut histories, &key, worker.uid()).take_over(is_by_hand(&worker), now);
+        worker.status.get_or_insert_default().restarted = Some(value);
     }
-    let recommendation = match (&worker.spec.autoscaling, &heard) {
-        (Some(autoscaling), Some(heard)) if !worker.spec.paused => {
-            let mut histories = memory.histories.lock().unwrap_or_else(PoisonError::into_inner);
+    let now = state.started_at.elapsed();
+    {
+        let mut histories = state.histories.lock().unwrap_or_else(PoisonError::into_inner);
+        // Do this even without a response from the leader, because this reconcile overwrites the condition.
+        history_of(&mut histories, &key, worker.uid()).restore_manual(is_manually_scaled(&worker), now);
+    }
+    let recommendation = match (&worker.spec.autoscaling, &pool_load) {
+        (Some(autoscaling), Some(pool_load)) if !worker.spec.paused => {
+            let mut histories = state.histories.lock().unwrap_or_else(PoisonError::into_inner);
             let history = history_of(&mut histories, &key, worker.uid());
-            let all = heard.waiting.saturating_add(heard.listings).saturating_add(heard.working);
+            let all = pool_load.waiting.saturating_add(pool_load.listings).saturating_add(pool_load.working);
             let load = share(all, capacity(&worker.spec), others);
             Some(recommend(autoscaling, worker.spec.cores, load, worker.spec.replicas, now, history))
         }
         _fixed => None,
     };
     let scaled_by = match recommendation {
-        Some(it) if it.by_hand => scaler(ctx, memory, &key, &worker).await,
+        Some(it) if it.manual => scaler(ctx, state, &key, &worker).await,
         _follows => None,
     };
     let mut failed = None;
     if let Some(replicas) = recommendation.map(|it| it.replicas).filter(|replicas| *replicas != worker.spec.replicas) {
-        if let Some(heard) = heard.as_ref().filter(|_| replicas < worker.spec.replicas) {
-            spare_the_busy(ctx, &key, &heard.leases).await;
+        if let Some(pool_load) = pool_load.as_ref().filter(|_| replicas < worker.spec.replicas) {
+            set_deletion_costs(ctx, &key, &pool_load.leases).await;
         }
         match scale(ctx, &worker, replicas).await {
             Ok(()) => worker.spec.replicas = replicas,
             Err(error) => {
-                let mut histories = memory.histories.lock().unwrap_or_else(PoisonError::into_inner);
-                history_of(&mut histories, &key, worker.uid()).not_written(worker.spec.replicas);
+                let mut histories = state.histories.lock().unwrap_or_else(PoisonError::into_inner);
+                history_of(&mut histories, &key, worker.uid()).record_failed_write(worker.spec.replicas);
                 failed = Some(error);
             }
         }
@@ -173,55 +176,55 @@ async fn reconcile(worker: &ScanWorker, ctx: &Context, memory: &Memory) -> Resul
         && let Some(orchestrator) = &orchestrator
     {
         // Also while paused, because a pause can outlast a certificate.
-        failed = identify(ctx, &worker, orchestrator).await.err();
+        failed = issue_credentials(ctx, &worker, orchestrator).await.err();
     }
     let (mut staged, mut outdated) = (false, false);
     if !worker.spec.paused
         && failed.is_none()
         && let Some(orchestrator) = &orchestrator
     {
-        let surroundings = surroundings(ctx, orchestrator, &worker, &mut unresolved);
-        staged = is_staged(ctx, memory, &key, &worker, &surroundings);
-        failed = execute(ctx, &worker, &surroundings, staged).await.err();
-        outdated = is_outdated(ctx, &worker, &surroundings);
+        let dependencies = dependencies(ctx, orchestrator, &worker, &mut unresolved);
+        staged = is_staged(ctx, state, &key, &worker, &dependencies);
+        failed = execute(ctx, &worker, &dependencies, staged).await.err();
+        outdated = is_outdated(ctx, &worker, &dependencies);
     }
 
     let selector = labels::selector(Component::ScanWorker, &name);
     let kube_pods = ctx.children.pods.with_labels(&namespace, &selector);
     let deployment = ctx.children.deployments.get(&namespace, &objects::name(&worker));
-    let look = Look {
+    let inputs = StatusInputs {
         worker: &worker,
         deployment: deployment.as_deref(),
         orchestrator: orchestrator.as_ref().and_then(|it| it.metadata.name.as_deref()),
-        sessions: heard.as_ref().map(|heard| (heard.sessions, heard.files_per_second)),
-        backlog: heard.as_ref().map(|heard| rough(heard.waiting)),
+        sessions: pool_load.as_ref().map(|pool_load| (pool_load.sessions, pool_load.files_per_second)),
+        backlog: pool_load.as_ref().map(|pool_load| round_down(pool_load.waiting)),
         recommendation,
         scaled_by: scaled_by.as_deref(),
         unresolved,
-        trouble: pods::trouble(kube_pods.iter().map(Arc::as_ref))
-            .or_else(|| pods::refused(deployment.as_deref()?))
-            .map(|trouble| format!("{trouble}{}", pods::remedy(&trouble, None, &[]))),
+        problem: pods::startup_problem(kube_pods.iter().map(Arc::as_ref))
+            .or_else(|| pods::creation_error(deployment.as_deref()?))
+            .map(|problem| format!("{problem}{}", pods::remedy(&problem, None, &[]))),
         staged,
         outdated,
         failed: failed.as_ref(),
         now: Timestamp::now(),
     };
-    let status = status::status(&look);
-    let settled = frame::conditions::find(&status.conditions, crd::ConditionType::Progressing)
+    let status = status::status(&inputs);
+    let settled = runtime::conditions::find(&status.conditions, crd::ConditionType::Progressing)
         .is_some_and(|condition| condition.status == "False")
         && status.sessions >= worker.spec.replicas;
     frame_status::write(ctx, Kind::ScanWorker, &worker, stored.as_ref(), &status).await?;
     match failed {
         Some(error) => Err(error),
-        None if settled => Ok(Outcome::After(QUIET)),
-        None => Ok(Outcome::After(BUSY)),
+        None if settled => Ok(Outcome::After(IDLE_POLL_INTERVAL)),
+        None => Ok(Outcome::After(ACTIVE_POLL_INTERVAL)),
     }
 }
 
 fn orchestrator(ctx: &Context, worker: &ScanWorker, unresolved: &mut Vec<Unresolved>) -> Option<Orchestrator> {
     let namespace = worker.namespace().unwrap_or_default();
     let before = worker.status.as_ref().and_then(|status| status.orchestrator.as_deref());
-    match ctx.orchestrators.resolve_as_before(&namespace, worker.spec.orchestrator_ref.as_ref(), before) {
+    match ctx.orchestrators.resolve_or_previous(&namespace, worker.spec.orchestrator_ref.as_ref(), before) {
         Ok(found) => match &found.0 {
             Ok(orchestrator) => Some(orchestrator.clone()),
             Err(invalid) => {
@@ -232,8 +235,8 @@ fn orchestrator(ctx: &Context, worker: &ScanWorker, unresolved: &mut Vec<Unresol
                 None
             }
         },
-        Err(nowhere) => {
-            unresolved.push(nowhere);
+        Err(error) => {
+            unresolved.push(error);
             None
         }
     }
@@ -243,15 +246,15 @@ fn orchestrator(ctx: &Context, worker: &ScanWorker, unresolved: &mut Vec<Unresol
 fn works_for(ctx: &Context, worker: &ScanWorker, orchestrator: &str) -> bool {
     let namespace = worker.namespace().unwrap_or_default();
     let before = worker.status.as_ref().and_then(|status| status.orchestrator.as_deref());
-    let found = ctx.orchestrators.resolve_as_before(&namespace, worker.spec.orchestrator_ref.as_ref(), before);
+    let found = ctx.orchestrators.resolve_or_previous(&namespace, worker.spec.orchestrator_ref.as_ref(), before);
     found.is_ok_and(|found| found.name_any() == orchestrator)
 }
 
 /// Returns the certificate state of all ScanWorkers of an Orchestrator.
 pub(crate) fn pools(ctx: &Context, namespace: &str, orchestrator: &str) -> Vec<Pool> {
-    let pools = ctx.workers.of(namespace);
+    let pools = ctx.workers.in_namespace(namespace);
     let pools = pools.iter().filter_map(|pool| pool.0.as_ref().ok()).filter(|pool| works_for(ctx, pool, orchestrator));
-    let of_pool = |worker: &ScanWorker| {
+    let certificate_state = |worker: &ScanWorker| {
         let selector = labels::selector(Component::ScanWorker, &worker.name_any());
         let pods = ctx.children.pods.with_labels(namespace, &selector);
         // Kubernetes keeps some terminated pods for inspection.
@@ -259,23 +262,23 @@ pub(crate) fn pools(ctx: &Context, namespace: &str, orchestrator: &str) -> Vec<P
             let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
             matches!(phase, Some("Failed" | "Succeeded"))
         };
-        let mut made: Vec<_> = pods.iter().filter(|pod| !has_ended(pod)).map(|pod| of_pod(&pod.metadata)).collect();
+        let mut modes: Vec<_> = pods.iter().filter(|pod| !has_ended(pod)).map(|pod| pod_mode(&pod.metadata)).collect();
         let deployment = ctx.children.deployments.get(namespace, &objects::name(worker));
-        made.extend(deployment.and_then(|deployment| Some(of_template(&deployment.spec.as_ref()?.template))));
-        let is_without = |access: &crd::Access| *access == crd::Access::Open;
+        modes.extend(deployment.and_then(|deployment| Some(template_mode(&deployment.spec.as_ref()?.template))));
+        let is_uncertified = |access: &crd::Access| *access == crd::Access::Open;
         Pool {
             name: worker.name_any(),
-            with: made.iter().any(|access| !is_without(access)),
-            without: made.iter().any(is_without),
+            has_certified: modes.iter().any(|access| !is_uncertified(access)),
+            has_uncertified: modes.iter().any(is_uncertified),
         }
     };
-    pools.map(of_pool).collect()
+    pools.map(certificate_state).collect()
 }
 
 /// Returns the maximum number of cores of the Orchestrator's other pools.
-fn others(ctx: &Context, worker: &ScanWorker, orchestrator: &str) -> u64 {
+fn other_pools_capacity(ctx: &Context, worker: &ScanWorker, orchestrator: &str) -> u64 {
     let namespace = worker.namespace().unwrap_or_default();
-    let pools = ctx.workers.of(&namespace);
+    let pools = ctx.workers.in_namespace(&namespace);
     let pools = pools.iter().filter_map(|pool| pool.0.as_ref().ok());
     let others =
         pools.filter(|pool| pool.metadata.deletion_timestamp.is_none() && pool.name_any() != worker.name_any());
@@ -286,12 +289,12 @@ fn others(ctx: &Context, worker: &ScanWorker, orchestrator: &str) -> u64 {
 }
 
 /// Fetches the pool's load from the leader. Returns `None` if there is no leader or it does not respond.
-async fn hear(ctx: &Context, orchestrator: &Orchestrator, worker: &ScanWorker) -> Option<Heard> {
+async fn fetch_load(ctx: &Context, orchestrator: &Orchestrator, worker: &ScanWorker) -> Option<PoolLoad> {
     let leader = orchestrator.status.as_ref()?.leader.clone()?;
     let ordinal = leader.rsplit('-').next()?.parse().ok()?;
     let (name, namespace) = (orchestrator.name_any(), orchestrator.namespace().unwrap_or_default());
-    let dialer = ctx.identities.dialer(&namespace, &name, access::of_members(ctx, orchestrator)).await.ok()?;
-    let mut peer = Peer::new(&member_host(ctx, orchestrator, ordinal)?, &dialer).ok()?;
+    let dialer = ctx.pki.dialer(&namespace, &name, access::member_mode(ctx, orchestrator)).await.ok()?;
+    let mut peer = MemberClient::new(&member_host(ctx, orchestrator, ordinal)?, &dialer).ok()?;
     let load = peer.load().await.ok()?;
     let set = objects::name(worker);
     let ours: Vec<_> = load.sessions.iter().filter(|session| objects::is_pod_of(&set, &session.worker)).collect();
@@ -301,8 +304,8 @@ async fn hear(ctx: &Context, orchestrator: &Orchestrator, worker: &ScanWorker) -
         clippy::cast_sign_loss,
         reason = "a rate is small, and never below zero"
     )]
-    let files_per_second = rough(rate.min(1e12) as u64);
-    Some(Heard {
+    let files_per_second = round_down(rate.min(1e12) as u64);
+    Some(PoolLoad {
         sessions: i32::try_from(ours.len()).unwrap_or(i32::MAX),
         leases: ours.iter().map(|session| (session.worker.clone(), session.leases)).collect(),
         files_per_second,
@@ -313,24 +316,25 @@ async fn hear(ctx: &Context, orchestrator: &Orchestrator, worker: &ScanWorker) -
 }
 
 /// Issues the credentials that the pods need for the members and for metrics.
-async fn identify(ctx: &Context, worker: &ScanWorker, orchestrator: &Orchestrator) -> Result<(), Error> {
-    ctx.identities.give_metrics(&ctx.settings, worker).await?;
-    if access::stage(ctx, orchestrator).workers {
+async fn issue_credentials(ctx: &Context, worker: &ScanWorker, orchestrator: &Orchestrator) -> Result<(), Error> {
+    ctx.pki.ensure_metrics(&ctx.settings, worker).await?;
+    if access::stage(ctx, orchestrator).certified_workers {
         let certificate = objects::certificate(worker, &orchestrator.name_any())?;
-        ctx.identities.give(worker, &[certificate]).await?;
+        ctx.pki.ensure(worker, &[certificate]).await?;
     }
     Ok(())
 }
 
-fn surroundings(
+fn dependencies(
     ctx: &Context,
     orchestrator: &Orchestrator,
     worker: &ScanWorker,
     unresolved: &mut Vec<Unresolved>,
-) -> Surroundings {
+) -> Dependencies {
     let namespace = worker.namespace().unwrap_or_default();
-    let (mut datasets, mut guarded, mut by) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
-    by.insert(format!("Orchestrator {}", orchestrator.name_any()), orchestrator.metadata.generation.unwrap_or(0));
+    let (mut datasets, mut dataset_access, mut generations) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+    generations
+        .insert(format!("Orchestrator {}", orchestrator.name_any()), orchestrator.metadata.generation.unwrap_or(0));
     for name in &worker.spec.datasets {
         let Some(found) = ctx.datasets.get(&namespace, name) else {
             unresolved.push(Unresolved {
@@ -341,22 +345,22 @@ fn surroundings(
         };
         if let Ok(dataset) = &found.0 {
             datasets.push(source(&namespace, dataset));
-            guarded.extend(dataset.spec.access.clone().map(|access| (name.clone(), access)));
-            by.insert(format!("BatchDataset {name}"), dataset.metadata.generation.unwrap_or(0));
+            dataset_access.extend(dataset.spec.access.clone().map(|access| (name.clone(), access)));
+            generations.insert(format!("BatchDataset {name}"), dataset.metadata.generation.unwrap_or(0));
         }
     }
-    let certified = access::stage(ctx, orchestrator).workers;
+    let certified = access::stage(ctx, orchestrator).certified_workers;
     if certified {
         // This can change long after the Orchestrator's spec did.
-        by.insert(format!("certificates of {}", orchestrator.name_any()), 1);
+        generations.insert(format!("certificates of {}", orchestrator.name_any()), 1);
     }
-    Surroundings {
+    Dependencies {
         certified,
-        orchestrators: lasting_addresses(&namespace, &orchestrator.name_any()),
+        orchestrators: stable_addresses(&namespace, &orchestrator.name_any()),
         storage: orchestrator.spec.storage.credentials(),
         datasets,
-        access: guarded,
-        by,
+        access: dataset_access,
+        generations,
     }
 }
 
@@ -375,29 +379,29 @@ fn source(namespace: &str, dataset: &crd::BatchDataset) -> String {
 }
 
 /// Returns whether the status shows that a manually set size is being kept.
-fn is_by_hand(worker: &ScanWorker) -> bool {
+fn is_manually_scaled(worker: &ScanWorker) -> bool {
     let conditions = worker.status.as_ref().map_or(&[][..], |status| &status.conditions);
-    frame::conditions::find(conditions, crd::ConditionType::ScalingActive)
+    runtime::conditions::find(conditions, crd::ConditionType::ScalingActive)
         .is_some_and(|condition| condition.reason == reason::SCALED_BY_HAND)
 }
 
 /// Returns the field manager that set `spec.replicas`, if known. It is fetched once per generation.
-async fn scaler(ctx: &Context, memory: &Memory, key: &Key, worker: &ScanWorker) -> Option<String> {
+async fn scaler(ctx: &Context, state: &ControllerState, key: &Key, worker: &ScanWorker) -> Option<String> {
     let generation = worker.metadata.generation;
-    let known = memory.scalers.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned();
-    if let Some(known) = known.filter(|known| known.generation == generation) {
-        return known.name;
+    let cached = state.scalers.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned();
+    if let Some(cached) = cached.filter(|cached| cached.generation == generation) {
+        return cached.name;
     }
     let api: Api<ScanWorker> = Api::namespaced(ctx.client.clone(), &key.0);
     ctx.metrics.request("get");
     let metadata = api.get_metadata(&key.1).await.ok()?;
-    let name = writer_of_replicas(metadata.managed_fields());
+    let name = replicas_manager(metadata.managed_fields());
     let found = Scaler { generation, name: name.clone() };
-    memory.scalers.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), found);
+    state.scalers.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), found);
     name
 }
 
-pub(super) fn writer_of_replicas(managed: &[ManagedFieldsEntry]) -> Option<String> {
+pub(super) fn replicas_manager(managed: &[ManagedFieldsEntry]) -> Option<String> {
     let writes = |entry: &&ManagedFieldsEntry| {
         entry.fields_v1.as_ref().is_some_and(|fields| fields.0.pointer("/f:spec/f:replicas").is_some())
     };
@@ -405,7 +409,7 @@ pub(super) fn writer_of_replicas(managed: &[ManagedFieldsEntry]) -> Option<Strin
 }
 
 /// Sets pod deletion costs, so that a scale-in removes idle pods first.
-async fn spare_the_busy(ctx: &Context, (namespace, name): &Key, leases: &BTreeMap<String, u32>) {
+async fn set_deletion_costs(ctx: &Context, (namespace, name): &Key, leases: &BTreeMap<String, u32>) {
     let pods = ctx.children.pods.with_labels(namespace, &labels::selector(Component::ScanWorker, name));
     let api: Api<Pod> = Api::namespaced(ctx.client.clone(), namespace);
     for (pod, cost) in deletion_costs(pods.iter().map(Arc::as_ref), leases) {
@@ -427,26 +431,32 @@ async fn scale(ctx: &Context, worker: &ScanWorker, replicas: i32) -> Result<(), 
         json!({ "metadata": { "resourceVersion": worker.resource_version() }, "spec": { "replicas": replicas } });
     ctx.metrics.request("patch");
     let now = api.patch(&name, &PatchParams::default(), &Patch::Merge(&body)).await;
-    ctx.written.note(now.map_err(Error::api(format!("scale ScanWorker {name}")))?.meta());
+    ctx.last_writes.record(now.map_err(Error::api(format!("scale ScanWorker {name}")))?.meta());
     let note = format!("from {} to {replicas} pods, to match the backlog", worker.spec.replicas);
-    ctx.tell(worker, "Scaled", note).await;
+    ctx.event(worker, "Scaled", note).await;
     Ok(())
 }
 
 /// Returns whether an update caused by an operator upgrade must wait for others.
-fn is_staged(ctx: &Context, memory: &Memory, key: &Key, worker: &ScanWorker, surroundings: &Surroundings) -> bool {
+fn is_staged(
+    ctx: &Context,
+    state: &ControllerState,
+    key: &Key,
+    worker: &ScanWorker,
+    dependencies: &Dependencies,
+) -> bool {
     let (namespace, _) = key;
     let Some(existing) = ctx.children.deployments.get(namespace, &objects::name(worker)) else { return false };
-    let wanted = objects::deployment(&ctx.settings, worker, surroundings);
-    let made = (existing.annotations(), wanted.annotations());
-    memory.staging.has_to_wait(key, made, is_settled(&existing), ctx.settings.upgrades_at_a_time)
+    let wanted = objects::deployment(&ctx.settings, worker, dependencies);
+    let modes = (existing.annotations(), wanted.annotations());
+    state.upgrade_limiter.must_wait(key, modes, is_settled(&existing), ctx.settings.max_concurrent_upgrades)
 }
 
 /// Returns whether the cached Deployment does not match the spec yet.
-fn is_outdated(ctx: &Context, worker: &ScanWorker, surroundings: &Surroundings) -> bool {
+fn is_outdated(ctx: &Context, worker: &ScanWorker, dependencies: &Dependencies) -> bool {
     let existing = ctx.children.deployments.get(&worker.namespace().unwrap_or_default(), &objects::name(worker));
-    let wanted = objects::deployment(&ctx.settings, worker, surroundings);
-    existing.is_none_or(|existing| !staging::is_same_template(existing.annotations(), wanted.annotations()))
+    let wanted = objects::deployment(&ctx.settings, worker, dependencies);
+    existing.is_none_or(|existing| !upgrade_limit::is_same_template(existing.annotations(), wanted.annotations()))
 }
 
 fn is_settled(deployment: &Deployment) -> bool {
@@ -458,12 +468,12 @@ fn is_settled(deployment: &Deployment) -> bool {
     })
 }
 
-async fn execute(ctx: &Context, worker: &ScanWorker, surroundings: &Surroundings, staged: bool) -> Result<(), Error> {
+async fn execute(ctx: &Context, worker: &ScanWorker, dependencies: &Dependencies, staged: bool) -> Result<(), Error> {
     apply::apply(ctx, &objects::account(worker)).await?;
-    let mut deployment = objects::deployment(&ctx.settings, worker, surroundings);
+    let mut deployment = objects::deployment(&ctx.settings, worker, dependencies);
     let namespace = worker.namespace().unwrap_or_default();
     let existing = ctx.children.deployments.get(&namespace, &objects::name(worker));
-    policies::protect(ctx, worker, Component::ScanWorker, existing.is_none()).await?;
+    network_policies::ensure(ctx, worker, Component::ScanWorker, existing.is_none()).await?;
     if staged && let Some(existing) = &existing {
         // The number of replicas may still change.
         let replicas = existing.spec.as_ref().and_then(|spec| spec.replicas);
@@ -474,7 +484,7 @@ async fn execute(ctx: &Context, worker: &ScanWorker, surroundings: &Surroundings
     }
     apply::apply(ctx, &deployment).await?;
     if existing.is_none() {
-        ctx.tell(worker, "Created", format!("Deployment with {} pods", worker.spec.replicas)).await;
+        ctx.event(worker, "Created", format!("Deployment with {} pods", worker.spec.replicas)).await;
     }
     Ok(())
 }
@@ -483,6 +493,6 @@ fn keep_template(deployment: &mut Deployment, existing: &Deployment) {
     if let (Some(spec), Some(annotations), Some(old)) =
         (deployment.spec.as_mut(), deployment.metadata.annotations.as_mut(), existing.spec.as_ref())
     {
-        staging::keep_template((&mut spec.template, annotations), (&old.template, existing.annotations()));
+        upgrade_limit::keep_template((&mut spec.template, annotations), (&old.template, existing.annotations()));
     }
 }

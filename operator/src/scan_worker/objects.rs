@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ::access::identity::Role;
+use ::auth::identity::Role;
 use crd::{Access, DatasetAccess, ObjectCredentials, ScanWorker};
 use k8s_openapi::{
     api::{
@@ -16,24 +16,24 @@ use kube::ResourceExt as _;
 use crate::{
     config::Settings,
     dataset,
-    frame::{
-        Error, apply,
-        labels::{self, Component},
-        placing, pods, staging, storage,
-    },
-    identities::{self, Given, Named},
     orchestrator::access::ACCESS,
+    pki::{self, SecretEntry, Subject},
+    runtime::{
+        Error, affinity, apply,
+        labels::{self, Component},
+        pods, storage, upgrade_limit,
+    },
 };
 
 const HTTP_PORT: i32 = 7691;
 /// Time added to the drain timeout for the rest of the shutdown.
 const GRACE_SECONDS: u64 = 15;
 /// Directory of the worker's certificate.
-const IDENTITY: &str = "/etc/dragnet/identity";
+const IDENTITY_DIR: &str = "/etc/dragnet/identity";
 
 /// Pod template inputs that come from other resources.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Surroundings {
+pub(crate) struct Dependencies {
     /// Addresses of the Orchestrator. They do not depend on its size, so that scaling it replaces no worker.
     pub(crate) orchestrators: Vec<String>,
     /// The Orchestrator's storage credentials, used unless the ScanWorker has its own.
@@ -45,7 +45,7 @@ pub(crate) struct Surroundings {
     /// Authentication settings of the datasets that have them.
     pub(crate) access: BTreeMap<String, DatasetAccess>,
     /// The resources that these inputs come from, with their generations.
-    pub(crate) by: BTreeMap<String, i64>,
+    pub(crate) generations: BTreeMap<String, i64>,
 }
 
 pub(crate) fn name(worker: &ScanWorker) -> String {
@@ -62,10 +62,10 @@ pub(crate) fn is_pod_of(deployment: &str, pod: &str) -> bool {
 }
 
 /// Returns the certificate that the pods present to the members of `orchestrator`.
-pub(crate) fn certificate(worker: &ScanWorker, orchestrator: &str) -> Result<Given, Error> {
+pub(crate) fn certificate(worker: &ScanWorker, orchestrator: &str) -> Result<SecretEntry, Error> {
     let (name, namespace) = (worker.name_any(), worker.namespace().unwrap_or_default());
-    let identity = identities::program(&namespace, orchestrator, Role::Worker, &name)?;
-    Ok(Given { key: format!("{name}.{}", Role::Worker), names: Named::Identity(identity) })
+    let identity = pki::program_identity(&namespace, orchestrator, Role::Worker, &name)?;
+    Ok(SecretEntry { key: format!("{name}.{}", Role::Worker), subject: Subject::Identity(identity) })
 }
 
 pub(crate) fn account(worker: &ScanWorker) -> ServiceAccount {
@@ -93,16 +93,16 @@ fn requested(worker: &ScanWorker) -> serde_json::Value {
     ])
 }
 
-pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, surroundings: &Surroundings) -> Deployment {
+pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, dependencies: &Dependencies) -> Deployment {
     let (instance, spec) = (worker.name_any(), &worker.spec);
     let drain = spec.drain_timeout.duration().map_or(60, |drain| drain.as_secs());
     let seconds = |span: &crd::Span| span.duration().map_or(60, |span| span.as_secs());
     let mut arguments = vec![
-        format!("--orchestrators={}", surroundings.orchestrators.join(",")),
+        format!("--orchestrators={}", dependencies.orchestrators.join(",")),
         "--name=$(POD_NAME)".to_owned(),
         format!("--scanners={}", spec.cores),
         format!("--drain-s={drain}"),
-        format!("--metrics-listen={}:{HTTP_PORT}", settings.everywhere()),
+        format!("--metrics-listen={}:{HTTP_PORT}", settings.wildcard_address()),
     ];
     if let Some(timeout) = &spec.file_timeout {
         arguments.push(format!("--file-timeout-s={}", seconds(timeout).max(1)));
@@ -112,18 +112,18 @@ pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, surroundings:
     }
     let mut container = pods::container(settings, spec.image.as_ref(), "scan-worker", &["/scan-worker"]);
     let mut volumes = Vec::new();
-    for source in &surroundings.datasets {
+    for source in &dependencies.datasets {
         let name = source.split('=').next().unwrap_or_default();
-        let entered = surroundings
+        let configured = dependencies
             .access
             .get(name)
-            .map(|access| dataset::access::enter(&mut container, &mut volumes, name, source, access));
-        arguments.push(format!("--kv={}", entered.as_ref().unwrap_or(source)));
+            .map(|access| dataset::access::configure_worker(&mut container, &mut volumes, name, source, access));
+        arguments.push(format!("--kv={}", configured.as_ref().unwrap_or(source)));
     }
-    if surroundings.certified {
-        arguments.push(format!("--identity={IDENTITY}"));
-        container.volume_mounts.get_or_insert_default().push(pods::mount("identity", IDENTITY));
-        volumes.push(identities::volume("identity", &[(&format!("{instance}.{}", Role::Worker), "")]));
+    if dependencies.certified {
+        arguments.push(format!("--identity={IDENTITY_DIR}"));
+        container.volume_mounts.get_or_insert_default().push(pods::mount("identity", IDENTITY_DIR));
+        volumes.push(pki::volume("identity", &[(&format!("{instance}.{}", Role::Worker), "")]));
     }
     container.args = Some(arguments);
     let mut env = vec![
@@ -135,9 +135,9 @@ pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, surroundings:
     ];
     env.extend(pods::tracing_env(settings));
     container.env = Some(env);
-    let to_storage =
-        storage::let_in(&mut container, spec.storage.as_ref().unwrap_or(&surroundings.storage), "storage", "");
-    volumes.extend(identities::guard_metrics(settings, &mut container, worker));
+    let storage_volume =
+        storage::configure(&mut container, spec.storage.as_ref().unwrap_or(&dependencies.storage), "storage", "");
+    volumes.extend(pki::secure_metrics(settings, &mut container, worker));
     container.ports = Some(vec![pods::port("http", HTTP_PORT)]);
     container.resources = Some(spec.requirements());
     container.liveness_probe = Some(pods::probe("/healthz", 10, 6));
@@ -146,26 +146,26 @@ pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, surroundings:
         containers: vec![container],
         service_account_name: Some(name(worker)),
         termination_grace_period_seconds: i64::try_from(drain.saturating_add(GRACE_SECONDS)).ok(),
-        volumes: Some(to_storage.into_iter().chain(volumes).collect()),
+        volumes: Some(storage_volume.into_iter().chain(volumes).collect()),
         ..PodSpec::default()
     };
     let restarted = worker.status.as_ref().and_then(|status| status.restarted.as_ref());
-    let overrides = pods::restarted(&spec.pods, restarted);
+    let overrides = pods::with_restart(&spec.pods, restarted);
     let architecture = worker.status.as_ref().and_then(|status| status.architecture.as_ref());
-    let settings = &placing::settings_for(settings, &spec.pods, architecture);
+    let settings = &affinity::settings_for(settings, &spec.pods, architecture);
     let mut template = pods::template(settings, &overrides, Component::ScanWorker, &instance, pod);
-    if surroundings.certified {
+    if dependencies.certified {
         template = pods::with_annotation(template, ACCESS, Access::Strict.as_str());
     }
     let mut metadata = apply::meta(worker, name(worker), labels::labels(Component::ScanWorker, &instance));
-    let mut annotations = staging::annotations(&template, &requested(worker), worker.metadata.generation);
-    let Surroundings { orchestrators, storage, certified, datasets, access, by } = surroundings;
-    let mut said = serde_json::json!([orchestrators, storage, datasets]);
+    let mut annotations = upgrade_limit::annotations(&template, &requested(worker), worker.metadata.generation);
+    let Dependencies { orchestrators, storage, certified, datasets, access, generations } = dependencies;
+    let mut inputs = serde_json::json!([orchestrators, storage, datasets]);
     // Leaving out unset inputs keeps the digest that older operators computed.
-    if let (true, Some(said)) = (*certified || !access.is_empty(), said.as_array_mut()) {
-        said.push(serde_json::json!([certified, access]));
+    if let (true, Some(inputs)) = (*certified || !access.is_empty(), inputs.as_array_mut()) {
+        inputs.push(serde_json::json!([certified, access]));
     }
-    staging::surrounded(&mut annotations, &said, by);
+    upgrade_limit::add_dependencies(&mut annotations, &inputs, generations);
     metadata.annotations = Some(annotations);
     Deployment {
         metadata,

@@ -19,9 +19,9 @@ pub(crate) struct History {
     /// Size that the operator last wrote. A different size was set by a user.
     written: Option<i32>,
     /// Size of the last failed write, which may have been applied anyway.
-    tried: Option<i32>,
-    by_hand: Option<Duration>,
-    began: Option<Duration>,
+    attempted: Option<i32>,
+    manual: Option<Duration>,
+    started_at: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,21 +33,21 @@ pub(crate) struct Recommendation {
     /// Whether the backlog calls for more than `maxReplicas` or fewer than `minReplicas`.
     pub(crate) limited: bool,
     /// Whether a manually set size is being kept.
-    pub(crate) by_hand: bool,
+    pub(crate) manual: bool,
 }
 
 impl History {
     /// Restores, before the first recommendation, that an earlier operator was keeping a manually set size. It is then
     /// kept for another full window.
-    pub(crate) fn take_over(&mut self, by_hand: bool, now: Duration) {
-        if by_hand && self.began.is_none() {
-            self.by_hand = Some(now);
+    pub(crate) fn restore_manual(&mut self, manual: bool, now: Duration) {
+        if manual && self.started_at.is_none() {
+            self.manual = Some(now);
         }
     }
 
     /// Records that writing the last recommendation failed, and that the size was `before`.
-    pub(crate) fn not_written(&mut self, before: i32) {
-        self.tried = self.written.replace(before);
+    pub(crate) fn record_failed_write(&mut self, before: i32) {
+        self.attempted = self.written.replace(before);
     }
 }
 
@@ -62,16 +62,16 @@ pub(crate) fn deletion_costs<'p>(
 ) -> Vec<(String, u32)> {
     let costs = pods.filter_map(|pod| {
         let cost = leases.get(&pod.name_any()).copied().unwrap_or(0);
-        let known = pod.annotations().get(DELETION_COST).and_then(|cost| cost.parse().ok()).unwrap_or(0);
-        (cost != known).then(|| (pod.name_any(), cost))
+        let current = pod.annotations().get(DELETION_COST).and_then(|cost| cost.parse().ok()).unwrap_or(0);
+        (cost != current).then(|| (pod.name_any(), cost))
     });
     costs.collect()
 }
 
 /// Returns the maximum number of cores of a pool. A fixed-size pool takes its share of the work too.
 pub(crate) fn capacity(spec: &ScanWorkerSpec) -> u64 {
-    let follows = spec.autoscaling.as_ref().filter(|_| !spec.paused);
-    let pods = follows.map_or(spec.replicas, |autoscaling| autoscaling.max_replicas);
+    let autoscaled = spec.autoscaling.as_ref().filter(|_| !spec.paused);
+    let pods = autoscaled.map_or(spec.replicas, |autoscaling| autoscaling.max_replicas);
     u64::try_from(i64::from(pods) * i64::from(spec.cores)).unwrap_or(0)
 }
 
@@ -99,14 +99,14 @@ pub(crate) fn recommend(
     let window = autoscaling.stabilization.duration().unwrap_or(Duration::from_secs(300));
     let per_pod = i64::from(autoscaling.target_backlog.max(1)) * i64::from(cores.max(1));
     let waiting = i64::try_from(waiting).unwrap_or(i64::MAX);
-    let asked = waiting / per_pod + i64::from(waiting % per_pod > 0);
-    let within = asked.clamp(i64::from(autoscaling.min_replicas), i64::from(autoscaling.max_replicas));
-    let wanted = i32::try_from(within).unwrap_or(i32::MAX);
+    let requested = waiting / per_pod + i64::from(waiting % per_pod > 0);
+    let clamped = requested.clamp(i64::from(autoscaling.min_replicas), i64::from(autoscaling.max_replicas));
+    let wanted = i32::try_from(clamped).unwrap_or(i32::MAX);
 
-    history.began.get_or_insert(now);
-    let tried = history.tried.take();
-    if history.written.is_some_and(|written| written != current) && tried != Some(current) {
-        history.by_hand = Some(now);
+    history.started_at.get_or_insert(now);
+    let attempted = history.attempted.take();
+    if history.written.is_some_and(|written| written != current) && attempted != Some(current) {
+        history.manual = Some(now);
     }
     history.written = Some(current);
     history.recommended.push_back((now, wanted));
@@ -114,23 +114,23 @@ pub(crate) fn recommend(
         history.recommended.pop_front();
     }
 
-    let by_hand = history.by_hand.is_some_and(|at| now.saturating_sub(at) < window);
+    let manual = history.manual.is_some_and(|at| now.saturating_sub(at) < window);
     // After a restart, do not scale down until a whole window has been observed.
-    let seen_all = history.began.is_some_and(|began| now.saturating_sub(began) >= window);
+    let window_observed = history.started_at.is_some_and(|started_at| now.saturating_sub(started_at) >= window);
     let highest = history.recommended.iter().map(|(_, wanted)| *wanted).max().unwrap_or(wanted);
     let up = autoscaling.max_step_up.unwrap_or_else(|| current.max(4));
     let down = autoscaling.max_step_down.unwrap_or_else(|| (current / 2).max(1));
-    let replicas = if by_hand {
+    let replicas = if manual {
         current
     } else if wanted > current {
         wanted.min(current.saturating_add(up))
-    } else if highest < current && seen_all {
+    } else if highest < current && window_observed {
         highest.max(current.saturating_sub(down))
     } else {
         current
     };
     history.written = Some(replicas);
-    Recommendation { wanted, replicas, limited: i64::from(wanted) != asked, by_hand }
+    Recommendation { wanted, replicas, limited: i64::from(wanted) != requested, manual }
 }
 
 #[cfg(test)]
@@ -155,14 +155,14 @@ mod tests {
     }
 
     #[test]
-    fn work_that_waits_is_met_at_once_in_steps() {
+    fn pool_scales_up_in_limited_steps() {
         let mut history = History::default();
         let mut at = |now, current| recommend(&autoscaling(), 2, 1000, current, secs(now), &mut history).replicas;
         assert_eq!([at(0, 0), at(15, 4), at(30, 8), at(45, 10)], [4, 8, 10, 10]);
     }
 
     #[test]
-    fn the_number_follows_the_backlog_by_cores() {
+    fn size_follows_the_backlog_per_core() {
         let wanted = |waiting| recommend(&autoscaling(), 2, waiting, 1, secs(0), &mut History::default()).wanted;
         assert_eq!([wanted(0), wanted(1), wanted(8), wanted(9), wanted(79), wanted(81)], [0, 1, 1, 2, 10, 10]);
         assert!(recommend(&autoscaling(), 2, 81, 1, secs(0), &mut History::default()).limited);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn pools_of_one_orchestrator_share_its_work_by_what_they_may_have() {
+    fn pools_share_the_backlog_by_capacity() {
         let wanted = |work| recommend(&autoscaling(), 2, work, 1, secs(0), &mut History::default()).wanted;
         let alone = wanted(share(64, 20, 0));
         assert_eq!(alone, 8);
@@ -183,23 +183,23 @@ mod tests {
     }
 
     #[test]
-    fn a_share_is_never_nothing_while_there_is_work() {
+    fn share_is_never_zero_while_there_is_work() {
         assert_eq!([share(1, 1, 999), share(1, 999, 1), share(0, 1, 1)], [1, 1, 0]);
         assert_eq!([share(7, 0, 0), share(u64::MAX, u64::MAX, 0)], [7, u64::MAX]);
     }
 
     #[test]
-    fn a_pool_counts_with_the_cores_it_may_come_to_have() {
-        let follows = serde_json::json!({ "cores": 4, "replicas": 1, "autoscaling": { "maxReplicas": 5 } });
-        assert_eq!(pool(follows.clone()), 20);
+    fn capacity_uses_the_maximum_size() {
+        let autoscaled = serde_json::json!({ "cores": 4, "replicas": 1, "autoscaling": { "maxReplicas": 5 } });
+        assert_eq!(pool(autoscaled.clone()), 20);
         assert_eq!(pool(serde_json::json!({ "cores": 4, "replicas": 3 })), 12);
-        let mut paused = follows;
+        let mut paused = autoscaled;
         paused["paused"] = true.into();
         assert_eq!(pool(paused), 4, "its number stays");
     }
 
     #[test]
-    fn nobody_is_sent_home_for_a_short_gap() {
+    fn short_gap_does_not_scale_down() {
         let mut history = History::default();
         let mut at = |now, waiting| recommend(&autoscaling(), 1, waiting, 4, secs(now), &mut history).replicas;
         assert_eq!(at(0, 16), 4);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn all_may_go_when_nothing_is_owed() {
+    fn idle_pool_scales_to_zero() {
         let (mut history, mut current) = (History::default(), 3);
         for now in (0..=600).step_by(15) {
             current = recommend(&autoscaling(), 1, 0, current, secs(now), &mut history).replicas;
@@ -218,30 +218,30 @@ mod tests {
     }
 
     #[test]
-    fn a_number_set_by_hand_stays_for_the_stabilisation_time() {
+    fn manual_size_is_kept_for_the_stabilization_window() {
         let mut history = History::default();
         let mut at = |now, current| recommend(&autoscaling(), 1, 8, current, secs(now), &mut history);
         assert_eq!(at(0, 2).replicas, 2);
-        let by_hand = at(400, 7);
-        assert_eq!((by_hand.replicas, by_hand.by_hand), (7, true));
+        let manual = at(400, 7);
+        assert_eq!((manual.replicas, manual.manual), (7, true));
         assert_eq!(at(690, 7).replicas, 7);
         assert!(at(701, 7).replicas < 7);
     }
 
     #[test]
-    fn a_number_set_by_hand_outlives_the_operator() {
+    fn manual_size_survives_an_operator_restart() {
         let mut history = History::default();
         let mut at = |now| {
-            history.take_over(true, secs(now));
+            history.restore_manual(true, secs(now));
             recommend(&autoscaling(), 1, 8, 0, secs(now), &mut history)
         };
-        assert_eq!((at(3).replicas, at(3).by_hand), (0, true));
+        assert_eq!((at(3).replicas, at(3).manual), (0, true));
         assert_eq!(at(302).replicas, 0);
         assert_eq!(at(303).replicas, 2, "the condition is as it was until this look has written it");
     }
 
     #[test]
-    fn pods_that_work_are_to_be_spared_and_others_no_more() {
+    fn deletion_cost_follows_running_jobs() {
         let pod = |name: &str, cost: Option<&str>| {
             let mut pod = Pod::default();
             pod.metadata.name = Some(name.to_owned());
@@ -254,18 +254,18 @@ mod tests {
     }
 
     #[test]
-    fn a_number_that_could_not_be_written_is_nobodys() {
+    fn failed_write_is_not_a_manual_change() {
         let mut failed = History::default();
         assert_eq!(recommend(&autoscaling(), 1, 8, 1, secs(0), &mut failed).replicas, 2);
-        failed.not_written(1);
+        failed.record_failed_write(1);
         let next = |current| recommend(&autoscaling(), 1, 8, current, secs(15), &mut failed.clone());
-        assert_eq!((next(1).replicas, next(1).by_hand), (2, false), "it is tried again");
-        assert!(!next(2).by_hand, "it was written, and only the answer was lost");
-        assert_eq!((next(7).replicas, next(7).by_hand), (7, true), "a person was in between");
+        assert_eq!((next(1).replicas, next(1).manual), (2, false), "it is tried again");
+        assert!(!next(2).manual, "it was written, and only the answer was lost");
+        assert_eq!((next(7).replicas, next(7).manual), (7, true), "a person was in between");
     }
 
     #[test]
-    fn limits_of_steps_are_kept() {
+    fn step_limits_are_respected() {
         let limits = Autoscaling { max_step_up: Some(1), max_step_down: Some(1), ..autoscaling() };
         let mut history = History::default();
         assert_eq!(recommend(&limits, 1, 1000, 3, secs(0), &mut history).replicas, 4);

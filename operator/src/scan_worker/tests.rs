@@ -6,14 +6,14 @@ use crd::{ScanWorker, ScanWorkerSpec};
 use serde_json::json;
 
 use super::{
-    controller::{history_of, writer_of_replicas},
-    objects::{Surroundings, account, deployment, is_pod_of},
+    controller::{history_of, replicas_manager},
+    objects::{Dependencies, account, deployment, is_pod_of},
     scaling::recommend,
 };
 use crate::{config::Settings, golden};
 
 fn settings() -> Settings {
-    Settings { image: "dragnet:1".to_owned(), upgrades_at_a_time: 1, ..Settings::default() }
+    Settings { image: "dragnet:1".to_owned(), max_concurrent_upgrades: 1, ..Settings::default() }
 }
 
 fn worker(spec: serde_json::Value) -> ScanWorker {
@@ -24,33 +24,33 @@ fn worker(spec: serde_json::Value) -> ScanWorker {
     worker
 }
 
-fn surroundings() -> Surroundings {
-    Surroundings {
+fn dependencies() -> Dependencies {
+    Dependencies {
         orchestrators: vec!["x-orchestrator.n.svc:7601".to_owned()],
         storage: serde_json::from_value(json!({ "endpoint": "https://s3", "credentialsSecret": { "name": "keys" } }))
             .unwrap(),
         certified: false,
         datasets: vec!["known=redis://known-kv.n.svc:6379".to_owned()],
         access: BTreeMap::new(),
-        by: [("Orchestrator x".to_owned(), 3), ("BatchDataset known".to_owned(), 1)].into(),
+        generations: [("Orchestrator x".to_owned(), 3), ("BatchDataset known".to_owned(), 1)].into(),
     }
 }
 
 #[test]
-fn a_pool_that_is_made_again_was_scaled_by_nobody_yet() {
+fn recreated_pool_has_no_scaling_history() {
     let (mut histories, key) = (BTreeMap::new(), ("n".to_owned(), "y".to_owned()));
     let autoscaling = serde_json::from_value(json!({ "maxReplicas": 10 })).unwrap();
-    let mut by_hand = |uid: &str, replicas| {
+    let mut manual = |uid: &str, replicas| {
         let history = history_of(&mut histories, &key, Some(uid.to_owned()));
-        recommend(&autoscaling, 1, 8, replicas, Duration::ZERO, history).by_hand
+        recommend(&autoscaling, 1, 8, replicas, Duration::ZERO, history).manual
     };
-    assert!(!by_hand("first", 8));
-    assert!(by_hand("first", 1), "somebody wrote another number");
-    assert!(!by_hand("second", 3));
+    assert!(!manual("first", 8));
+    assert!(manual("first", 1), "somebody wrote another number");
+    assert!(!manual("second", 3));
 }
 
 #[test]
-fn who_wrote_the_number_last_is_known_by_name() {
+fn last_writer_of_replicas_is_found() {
     let entry = |manager: &str, minute: u32, fields: serde_json::Value| {
         let time = format!("2027-01-01T00:{minute:02}:00Z");
         json!({ "manager": manager, "operation": "Update", "time": time, "fieldsType": "FieldsV1", "fieldsV1": fields })
@@ -62,16 +62,16 @@ fn who_wrote_the_number_last_is_known_by_name() {
         entry("kubectl", 3, json!({ "f:spec": { "f:cores": {} } })),
     ]);
     let managed: Vec<_> = serde_json::from_value(managed).unwrap();
-    assert_eq!(writer_of_replicas(&managed).as_deref(), Some("argocd-controller"));
-    assert_eq!(writer_of_replicas(&managed[2..]), None);
+    assert_eq!(replicas_manager(&managed).as_deref(), Some("argocd-controller"));
+    assert_eq!(replicas_manager(&managed[2..]), None);
 }
 
 #[test]
-fn a_worker_is_told_all_it_needs() {
+fn worker_gets_its_flags_and_environment() {
     let worker = worker(json!({
         "replicas": 2, "cores": 3, "scannerMemory": "1Gi", "fileTimeout": "90s", "drainTimeout": "2m", "datasets": ["known"]
     }));
-    let deployment = deployment(&settings(), &worker, &surroundings());
+    let deployment = deployment(&settings(), &worker, &dependencies());
     let pod = deployment.spec.unwrap().template.spec.unwrap();
     let container = &pod.containers[0];
     assert_eq!(
@@ -98,7 +98,7 @@ fn a_worker_is_told_all_it_needs() {
 
 #[test]
 fn a_worker_has_the_cores_it_uses_and_no_privileges() {
-    let deployment = deployment(&settings(), &worker(json!({ "cores": 2 })), &surroundings());
+    let deployment = deployment(&settings(), &worker(json!({ "cores": 2 })), &dependencies());
     let pod = deployment.spec.unwrap().template.spec.unwrap();
     let container = &pod.containers[0];
     let resources = container.resources.clone().unwrap();
@@ -114,11 +114,11 @@ fn a_worker_has_the_cores_it_uses_and_no_privileges() {
 }
 
 #[test]
-fn what_the_resource_says_of_its_pods_is_there_beside_what_dragnet_says() {
+fn pod_overrides_are_merged_with_operator_labels() {
     let worker = worker(
         json!({ "pods": { "labels": { "team": "a", "app.kubernetes.io/name": "mine" }, "annotations": { "x": "y" } } }),
     );
-    let metadata = deployment(&settings(), &worker, &surroundings()).spec.unwrap().template.metadata.unwrap();
+    let metadata = deployment(&settings(), &worker, &dependencies()).spec.unwrap().template.metadata.unwrap();
     let labels = metadata.labels.unwrap();
     assert_eq!((labels["team"].as_str(), labels["app.kubernetes.io/name"].as_str()), ("a", "dragnet"));
     assert_eq!(metadata.annotations.unwrap()["x"], "y");
@@ -128,8 +128,8 @@ fn what_the_resource_says_of_its_pods_is_there_beside_what_dragnet_says() {
 fn pods_send_traces_where_the_operator_does() {
     let env = |endpoint: Option<&str>| {
         let settings = Settings { tracing_endpoint: endpoint.map(str::to_owned), ..settings() };
-        let made = serde_json::to_value(deployment(&settings, &worker(json!({})), &surroundings())).unwrap();
-        let env = made["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap().clone();
+        let built = serde_json::to_value(deployment(&settings, &worker(json!({})), &dependencies())).unwrap();
+        let env = built["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap().clone();
         env.into_iter().find(|variable| variable["name"] == "OTEL_EXPORTER_OTLP_ENDPOINT")
     };
     assert_eq!(env(Some("http://collector:4317")).unwrap()["value"], "http://collector:4317");
@@ -137,32 +137,32 @@ fn pods_send_traces_where_the_operator_does() {
 }
 
 #[test]
-fn the_objects_of_a_scan_worker_are_as_written_down() {
+fn objects_match_the_golden_file() {
     let mut worker = worker(json!({
         "replicas": 2, "cores": 3, "scannerMemory": "1Gi", "fileTimeout": "90s", "drainTimeout": "2m", "datasets": ["known"],
         "resources": { "requests": { "memory": "2Gi" } },
         "pods": { "annotations": { "team": "a" }, "tolerations": [{ "operator": "Exists" }] }
     }));
     worker.metadata.generation = Some(4);
-    let made = json!([account(&worker), deployment(&settings(), &worker, &surroundings())]);
-    golden::check("scan-worker", &made);
+    let built = json!([account(&worker), deployment(&settings(), &worker, &dependencies())]);
+    golden::check("scan-worker", &built);
 }
 
 #[test]
-fn pods_stay_when_an_orchestrator_is_scaled_and_go_when_its_storage_is_another() {
-    let made = |surroundings: &Surroundings| {
-        let made = deployment(&settings(), &worker(json!({})), surroundings);
-        (made.spec.unwrap().template, made.metadata.annotations.unwrap())
+fn template_depends_on_orchestrator_storage_but_not_its_size() {
+    let built = |dependencies: &Dependencies| {
+        let built = deployment(&settings(), &worker(json!({})), dependencies);
+        (built.spec.unwrap().template, built.metadata.annotations.unwrap())
     };
-    let (template, annotations) = made(&surroundings());
-    let mut scaled = surroundings();
-    scaled.by.insert("Orchestrator x".to_owned(), 4);
-    let (same, others) = made(&scaled);
+    let (template, annotations) = built(&dependencies());
+    let mut scaled = dependencies();
+    scaled.generations.insert("Orchestrator x".to_owned(), 4);
+    let (same, others) = built(&scaled);
     assert_eq!(same, template);
     assert_eq!(others["dragnet.dev/surroundings"], annotations["dragnet.dev/surroundings"]);
     let mut elsewhere = scaled;
     elsewhere.storage.endpoint = Some("https://elsewhere".to_owned());
-    let (other, others) = made(&elsewhere);
+    let (other, others) = built(&elsewhere);
     assert_ne!(other, template);
     let differ = |key: &str| others[key] != annotations[key];
     assert!(differ("dragnet.dev/surroundings") && differ("dragnet.dev/surrounded-by"), "a person did that");
@@ -170,7 +170,7 @@ fn pods_stay_when_an_orchestrator_is_scaled_and_go_when_its_storage_is_another()
 }
 
 #[test]
-fn pods_belong_to_one_pool_whatever_it_is_called() {
+fn pods_belong_to_one_pool_despite_similar_names() {
     let of = |pod: &str| ["a", "a-scan-worker-b"].map(|name| is_pod_of(&format!("{name}-scan-worker"), pod));
     assert_eq!(of("a-scan-worker-5d9c7b8f6-x2x4z"), [true, false]);
     assert_eq!(of("a-scan-worker-b-scan-worker-5d9c7b8f6-x2x4z"), [false, true]);

@@ -10,8 +10,8 @@
 //! Every replica serves it, not only the leader. Correctness does not depend on it: the controller checks all rules
 //! again and reports errors in the status.
 
+mod cert_rotation;
 mod certificate;
-mod keep;
 mod review;
 mod serve;
 
@@ -21,11 +21,11 @@ use kube::Client;
 use tokio::sync::watch;
 use tokio_rustls::rustls::ServerConfig;
 
-use crate::ruleset::Checker;
+use crate::ruleset::Compiler;
 
+pub use cert_rotation::maintain_certificate;
 pub use certificate::{Issued, issue};
-pub use keep::keep;
-pub use review::Review;
+pub use review::Reviewer;
 pub use serve::{Server, serve};
 
 /// Source of the webhook's certificate.
@@ -42,7 +42,7 @@ pub enum Mode {
         service: String,
     },
     /// `tls.crt` and `tls.key` in a directory. Another tool renews them and updates the CA bundle.
-    Mounted { folder: PathBuf },
+    Mounted { dir: PathBuf },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,20 +52,20 @@ pub struct Config {
 }
 
 /// The current TLS configuration, or `None` until there is a certificate.
-pub type Serving = watch::Sender<Option<Arc<ServerConfig>>>;
+pub type TlsConfigSender = watch::Sender<Option<Arc<ServerConfig>>>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("failed to listen on {address} for the webhook")]
     Listen { address: SocketAddr, source: std::io::Error },
     #[error("failed to issue a certificate")]
-    Make(#[source] rcgen::Error),
+    Issue(#[source] rcgen::Error),
     #[error("failed to read {}", path.display())]
     Read { path: PathBuf, source: std::io::Error },
-    #[error("{place} has no matching certificate and key")]
-    Unusable { place: String, source: tokio_rustls::rustls::Error },
-    #[error("{place} has no {what} in PEM format")]
-    Pem { place: String, what: &'static str },
+    #[error("{location} has no matching certificate and key")]
+    Unusable { location: String, source: tokio_rustls::rustls::Error },
+    #[error("{location} has no {what} in PEM format")]
+    Pem { location: String, what: &'static str },
     #[error("failed to {what}")]
     Api { what: String, source: Box<kube::Error> },
 }
@@ -74,17 +74,17 @@ pub enum Error {
 pub async fn run(
     client: Client,
     config: Config,
-    checker: Arc<Checker>,
+    compiler: Arc<Compiler>,
 ) -> Result<impl Future<Output = ()> + Send + 'static, Error> {
     let Config { mode, listen } = config;
     let server = Server::bind(listen).await?;
     tracing::info!(address = %server.address(), "serving the admission webhook");
-    let serving = Serving::new(None);
-    let review = Arc::new(Review::new(checker));
-    let served = serve(server, serving.subscribe(), review);
+    let tls_config = TlsConfigSender::new(None);
+    let review = Arc::new(Reviewer::new(compiler));
+    let served = serve(server, tls_config.subscribe(), review);
     Ok(async move {
         tokio::select! {
-            () = keep(client, mode, serving) => {}
+            () = maintain_certificate(client, mode, tls_config) => {}
             () = served => {}
         }
     })

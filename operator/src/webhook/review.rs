@@ -14,94 +14,95 @@ use kube::core::{
 use tokio::sync::Semaphore;
 use tracing::warn;
 
-use crate::ruleset::{Checker, Gathered, Refusal, Wishes, gather_inline, status::sentence};
+use crate::ruleset::{CompileOptions, Compiler, Gathered, Rejection, gather_inline, status::format_problem};
 
 /// Maximum number of running or queued checks. More would time out anyway, and each holds memory.
-const AT_A_TIME: usize = 8;
+const MAX_CONCURRENT_CHECKS: usize = 8;
 /// Maximum number of errors in a rejection, all of which `kubectl` prints.
-const MOST_MISTAKES: usize = 10;
+const MAX_ERRORS: usize = 10;
 /// Limits on warnings, as the API recommends.
-const MOST_WARNINGS: usize = 5;
-const LONGEST_WARNING: usize = 250;
+const MAX_WARNINGS: usize = 5;
+const MAX_WARNING_CHARS: usize = 250;
 
 /// Handles admission reviews.
-pub struct Review {
-    checker: Arc<Checker>,
-    places: Semaphore,
+pub struct Reviewer {
+    compiler: Arc<Compiler>,
+    permits: Semaphore,
 }
 
 /// The result of checking a ruleset.
 enum Outcome {
-    Good { warnings: Vec<String> },
-    Bad { mistakes: Vec<String> },
-    Unknown { why: String },
+    Valid { warnings: Vec<String> },
+    Invalid { errors: Vec<String> },
+    Unknown { cause: String },
 }
 
-impl Review {
-    pub fn new(checker: Arc<Checker>) -> Self {
-        Self { checker, places: Semaphore::new(AT_A_TIME) }
+impl Reviewer {
+    pub fn new(compiler: Arc<Compiler>) -> Self {
+        Self { compiler, permits: Semaphore::new(MAX_CONCURRENT_CHECKS) }
     }
 
-    /// Reviews a request within the timeout `patience`.
-    pub(super) async fn answer(
+    /// Reviews a request within the timeout `time_limit`.
+    pub(super) async fn review(
         &self,
         request: AdmissionRequest<DynamicObject>,
-        patience: Duration,
+        time_limit: Duration,
     ) -> AdmissionResponse {
         let mut response = AdmissionResponse::from(&request);
         let Some(spec) = changed_spec(request) else { return response };
-        match self.check(spec, patience).await {
-            Outcome::Good { warnings } => {
+        match self.check(spec, time_limit).await {
+            Outcome::Valid { warnings } => {
                 response.warnings = (!warnings.is_empty()).then_some(warnings);
                 response
             }
-            Outcome::Bad { mistakes } => response.deny(refusal(&mistakes)),
-            Outcome::Unknown { why } => {
-                response.warnings = Some(vec![shortened(&format!("not checked now: {why}; see the status later"))]);
+            Outcome::Invalid { errors } => response.deny(rejection_message(&errors)),
+            Outcome::Unknown { cause } => {
+                response.warnings =
+                    Some(vec![truncate_warning(&format!("not checked now: {cause}; see the status later"))]);
                 response
             }
         }
     }
 
-    async fn check(&self, spec: YaraRulesetSpec, patience: Duration) -> Outcome {
-        let wishes = match Wishes::of(&spec) {
-            Ok(wishes) => wishes,
-            Err(Refusal { message, .. }) => return Outcome::Bad { mistakes: vec![message] },
+    async fn check(&self, spec: YaraRulesetSpec, time_limit: Duration) -> Outcome {
+        let options = match CompileOptions::from_spec(&spec) {
+            Ok(options) => options,
+            Err(Rejection { message, .. }) => return Outcome::Invalid { errors: vec![message] },
         };
         let gathered = gather_inline(&spec.sources);
         // Invalid inline rules are skipped if sources in ConfigMaps may compile.
-        let others = wishes.skip_invalid && spec.sources.iter().any(|source| source.config_map.is_some());
+        let has_other_sources = options.skip_invalid && spec.sources.iter().any(|source| source.config_map.is_some());
         drop(spec);
-        let Gathered { sources, places } = match gathered {
+        let Gathered { sources, locations } = match gathered {
             Ok(gathered) => gathered,
-            Err(Refusal { message, .. }) => return Outcome::Bad { mistakes: vec![message] },
+            Err(Rejection { message, .. }) => return Outcome::Invalid { errors: vec![message] },
         };
         if sources.is_empty() {
-            return Outcome::Good { warnings: Vec::new() };
+            return Outcome::Valid { warnings: Vec::new() };
         }
-        let Ok(_place) = self.places.try_acquire() else {
-            return Outcome::Unknown { why: "too many rulesets are being checked".to_owned() };
+        let Ok(_permit) = self.permits.try_acquire() else {
+            return Outcome::Unknown { cause: "too many rulesets are being checked".to_owned() };
         };
-        match self.checker.check_within(patience, &sources, &wishes).await {
-            Ok(verdict) => {
-                let said = |problems: &[rules::Problem]| -> Vec<_> {
-                    problems.iter().map(|problem| sentence(problem, &places)).collect()
+        match self.compiler.check_with_timeout(time_limit, &sources, &options).await {
+            Ok(report) => {
+                let format_all = |problems: &[rules::Problem]| -> Vec<_> {
+                    problems.iter().map(|problem| format_problem(problem, &locations)).collect()
                 };
-                match verdict.problems.is_empty() || others {
+                match report.problems.is_empty() || has_other_sources {
                     true => {
-                        let left_out = said(&verdict.left_out).into_iter().chain(said(&verdict.problems));
-                        let left_out = left_out.map(|it| format!("left out: {it}"));
+                        let skipped = format_all(&report.skipped).into_iter().chain(format_all(&report.problems));
+                        let skipped = skipped.map(|it| format!("left out: {it}"));
                         // Unused variables are not reported, because rules in ConfigMaps may use them.
-                        let warnings = left_out.chain(said(&verdict.warnings)).take(MOST_WARNINGS);
-                        Outcome::Good { warnings: warnings.map(|it| shortened(&it)).collect() }
+                        let warnings = skipped.chain(format_all(&report.warnings)).take(MAX_WARNINGS);
+                        Outcome::Valid { warnings: warnings.map(|it| truncate_warning(&it)).collect() }
                     }
-                    false => Outcome::Bad { mistakes: said(&verdict.problems) },
+                    false => Outcome::Invalid { errors: format_all(&report.problems) },
                 }
             }
-            Err(error) if error.is_death() => Outcome::Bad { mistakes: vec![error.to_string()] },
+            Err(error) if error.is_crash() => Outcome::Invalid { errors: vec![error.to_string()] },
             Err(error) => {
                 warn!(%error, "the webhook failed to check rules");
-                Outcome::Unknown { why: error.to_string() }
+                Outcome::Unknown { cause: error.to_string() }
             }
         }
     }
@@ -127,16 +128,16 @@ fn changed_spec(request: AdmissionRequest<DynamicObject>) -> Option<YaraRulesetS
     serde_json::from_value(spec).ok()
 }
 
-fn refusal(mistakes: &[String]) -> String {
-    let shown = mistakes.iter().take(MOST_MISTAKES).map(String::as_str).collect::<Vec<_>>().join("\n");
-    match mistakes.len().checked_sub(MOST_MISTAKES) {
+fn rejection_message(errors: &[String]) -> String {
+    let shown = errors.iter().take(MAX_ERRORS).map(String::as_str).collect::<Vec<_>>().join("\n");
+    match errors.len().checked_sub(MAX_ERRORS) {
         Some(more @ 1..) => format!("the rules do not compile:\n{shown}\nand {more} more"),
         _ => format!("the rules do not compile:\n{shown}"),
     }
 }
 
-fn shortened(text: &str) -> String {
-    match text.char_indices().nth(LONGEST_WARNING) {
+fn truncate_warning(text: &str) -> String {
+    match text.char_indices().nth(MAX_WARNING_CHARS) {
         Some((at, _)) => format!("{}…", &text[..at]),
         None => text.to_owned(),
     }
@@ -148,7 +149,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::ruleset::asked::refused_at_once;
+    use crate::ruleset::webhook_probe::invalid_spec;
 
     fn request() -> AdmissionRequest<DynamicObject> {
         let named =
@@ -166,23 +167,24 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_tries_whether_it_is_asked_is_refused_without_a_compiler() {
-        let review = Review::new(Arc::new(Checker::new("/no/such/program".into(), None)));
-        let mut tried = request();
-        tried.object.as_mut().unwrap().data["spec"] = refused_at_once();
-        assert!(!review.answer(tried, Duration::ZERO).await.allowed);
-        assert!(review.answer(request(), Duration::ZERO).await.allowed, "nobody can check these");
+    async fn probe_spec_is_rejected_without_a_compiler() {
+        let reviewer = Reviewer::new(Arc::new(Compiler::new("/no/such/program".into(), None)));
+        let mut probe = request();
+        probe.object.as_mut().unwrap().data["spec"] = invalid_spec();
+        assert!(!reviewer.review(probe, Duration::ZERO).await.allowed);
+        assert!(reviewer.review(request(), Duration::ZERO).await.allowed, "nobody can check these");
     }
 
     #[tokio::test]
-    async fn who_would_wait_in_vain_is_answered_at_once() {
-        let review = Review::new(Arc::new(Checker::new("/bin/false".into(), None)));
-        let patience = Duration::from_secs(3600);
-        let mut checks: Vec<_> = (0..AT_A_TIME).map(|_| Box::pin(review.answer(request(), patience))).collect();
+    async fn request_over_the_concurrency_limit_is_admitted_at_once() {
+        let reviewer = Reviewer::new(Arc::new(Compiler::new("/bin/false".into(), None)));
+        let time_limit = Duration::from_secs(3600);
+        let mut checks: Vec<_> =
+            (0..MAX_CONCURRENT_CHECKS).map(|_| Box::pin(reviewer.review(request(), time_limit))).collect();
         for check in &mut checks {
             assert!(poll!(check).is_pending(), "nobody listens to a compiler yet");
         }
-        let answer = review.answer(request(), patience).await;
-        assert!(answer.allowed && answer.warnings.unwrap()[0].contains("too many rulesets"));
+        let response = reviewer.review(request(), time_limit).await;
+        assert!(response.allowed && response.warnings.unwrap()[0].contains("too many rulesets"));
     }
 }

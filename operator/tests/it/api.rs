@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use testcluster::{ApiServer, Deadline, Kubectl, eventually};
 
-use crate::process::{OWN, Operator, SOON, define};
+use crate::process::{OPERATOR_NAMESPACE, Operator, TIMEOUT, install_crds};
 
 const ORCHESTRATOR: &str = "
 apiVersion: dragnet.dev/v1alpha1
@@ -27,28 +27,28 @@ pub(crate) fn condition(object: &Value, name: &str) -> Option<(String, String)> 
 }
 
 #[test]
-fn it_waits_for_its_definitions_and_says_so() {
+fn waits_for_missing_crds() {
     let Some(server) = ApiServer::start_or_skip("it_waits_for_its_definitions_and_says_so") else { return };
     let operator = Operator::start(&server, "one", &[]);
     let (status, reason) = operator.eventually("it says what is missing", || {
-        operator.ask("/readyz").filter(|(_, body)| body.contains("custom resource definitions are missing"))
+        operator.get("/readyz").filter(|(_, body)| body.contains("custom resource definitions are missing"))
     });
     assert_eq!(status, 503);
     assert!(reason.contains("Orchestrator, ScanWorker, BatchDataset, Corpus, YaraRuleset"), "{reason}");
-    assert_eq!(operator.ask("/healthz").unwrap().0, 200, "waiting is no reason to be restarted");
+    assert_eq!(operator.get("/healthz").unwrap().0, 200, "waiting is no reason to be restarted");
     let other = Operator::start(&server, "two", &[]);
-    other.eventually("it waits as well", || other.ask("/readyz").filter(|(_, body)| body.contains("are missing")));
+    other.eventually("it waits as well", || other.get("/readyz").filter(|(_, body)| body.contains("are missing")));
     assert_eq!(other.stop().code(), Some(0), "waiting is no reason not to stop");
-    define(&server.kubectl());
+    install_crds(&server.kubectl());
     operator.wait_until_leading();
-    assert_eq!(operator.ask("/readyz").unwrap().0, 200);
+    assert_eq!(operator.get("/readyz").unwrap().0, 200);
 }
 
 #[test]
-fn it_waits_for_definitions_that_are_older_than_itself() {
+fn waits_for_outdated_crds() {
     let Some(server) = ApiServer::start_or_skip("it_waits_for_definitions_that_are_older_than_itself") else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let mut older = kubectl.get("crd", "orchestrators.dragnet.dev").unwrap()["spec"]["versions"].take();
     let status = older.pointer_mut("/0/schema/openAPIV3Schema/properties/status/properties").unwrap();
     status.as_object_mut().unwrap().remove("recovery").unwrap();
@@ -60,14 +60,14 @@ fn it_waits_for_definitions_that_are_older_than_itself() {
         let status = schema["properties"]["status"]["properties"].as_object()?;
         (!status.contains_key("recovery")).then_some(())
     };
-    eventually("the older schema is published", Deadline::after(SOON), || Ok(is_published())).unwrap();
+    eventually("the older schema is published", Deadline::after(TIMEOUT), || Ok(is_published())).unwrap();
     let operator = Operator::start(&server, "one", &[]);
     let (status, reason) = operator.eventually("it says what is too old", || {
-        operator.ask("/readyz").filter(|(_, body)| body.contains("older than this operator"))
+        operator.get("/readyz").filter(|(_, body)| body.contains("older than this operator"))
     });
     assert_eq!(status, 503);
     assert!(reason.contains("status.recovery of Orchestrator; upgrade the chart dragnet-crds"), "{reason}");
-    define(&kubectl);
+    install_crds(&kubectl);
     operator.wait_until_leading();
 }
 
@@ -75,7 +75,7 @@ fn it_waits_for_definitions_that_are_older_than_itself() {
 fn an_orchestrator_gets_its_objects_and_a_status() {
     let Some(server) = ApiServer::start_or_skip("an_orchestrator_gets_its_objects_and_a_status") else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
 
@@ -100,19 +100,19 @@ fn an_orchestrator_gets_its_objects_and_a_status() {
     assert_eq!(condition(&orchestrator, "Ready").unwrap(), ("False".to_owned(), "WaitingForPods".to_owned()));
     assert_eq!(condition(&orchestrator, "QuorumHealthy").unwrap().0, "Unknown");
     assert_eq!(orchestrator["status"]["observedGeneration"], 1);
-    let told = operator.eventually("an Event tells of it", || {
+    let found = operator.eventually("an Event tells of it", || {
         let events = kubectl.list("events.events.k8s.io", None).ok()?;
         events.into_iter().find(|event| event["reason"] == "Created" && event["regarding"]["name"] == "main")
     });
-    assert!(told["note"].as_str().unwrap().contains("3 pods"), "{told}");
+    assert!(found["note"].as_str().unwrap().contains("3 pods"), "{found}");
 }
 
 #[test]
-fn what_somebody_changes_is_mended_and_what_is_not_ours_is_left() {
+fn drift_is_corrected_and_foreign_fields_are_kept() {
     let test = "what_somebody_changes_is_mended_and_what_is_not_ours_is_left";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
     operator.eventually("there is a Service", || kubectl.try_get("service", "main-orchestrator").ok()?);
@@ -133,10 +133,10 @@ fn what_somebody_changes_is_mended_and_what_is_not_ours_is_left() {
 }
 
 #[test]
-fn a_name_that_is_taken_is_told_and_nothing_is_stolen() {
+fn name_conflict_is_reported_and_the_object_is_untouched() {
     let Some(server) = ApiServer::start_or_skip("a_name_that_is_taken_is_told_and_nothing_is_stolen") else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let theirs = "
 apiVersion: v1
 kind: Service
@@ -156,30 +156,30 @@ spec: {ports: [{port: 80}], selector: {app: theirs}}
 }
 
 /// Returns the `--access` and `--identity` flags of a template's containers.
-fn identities(object: &Value) -> Vec<String> {
+fn identity_flags(object: &Value) -> Vec<String> {
     let container = &object["spec"]["template"]["spec"]["containers"][0];
     let arguments = container["args"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let said = arguments.filter(|word| word.starts_with("--access=") || word.starts_with("--identity="));
-    said.map(str::to_owned).collect()
+    let expected = arguments.filter(|word| word.starts_with("--access=") || word.starts_with("--identity="));
+    expected.map(str::to_owned).collect()
 }
 
 #[test]
-fn a_new_cluster_is_strict_and_one_that_was_there_stays_open() {
+fn new_cluster_is_strict_and_existing_cluster_stays_open() {
     let test = "a_new_cluster_is_strict_and_one_that_was_there_stays_open";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let set = |name: &str| kubectl.try_get("statefulset", &format!("{name}-orchestrator")).ok()?;
     let before = Operator::start(&server, "one", &[("DRAGNET_DEFAULT_ACCESS", "open")]);
     kubectl.apply(ORCHESTRATOR).unwrap();
-    assert_eq!(identities(&before.eventually("there is a StatefulSet", || set("main"))), [""; 0]);
+    assert_eq!(identity_flags(&before.eventually("there is a StatefulSet", || set("main"))), [""; 0]);
     before.eventually("it is written down", || {
         kubectl.get("orchestrator", "main").ok()?["status"]["access"]["wanted"].as_str().map(str::to_owned)
     });
     before.stop();
     // Simulate the status of an operator that predates `spec.access`.
-    let forget = json!([{ "op": "remove", "path": "/status/access" }]).to_string();
-    let patch = ["patch", "orchestrator", "main", "--subresource=status", "--type=json", "--patch", &forget];
+    let remove_access = json!([{ "op": "remove", "path": "/status/access" }]).to_string();
+    let patch = ["patch", "orchestrator", "main", "--subresource=status", "--type=json", "--patch", &remove_access];
     kubectl.run(&patch).unwrap();
 
     let operator = Operator::start(&server, "two", &[]);
@@ -187,10 +187,10 @@ fn a_new_cluster_is_strict_and_one_that_was_there_stays_open() {
     let worker = WORKER.replace("cores: 2", "cores: 2, orchestratorRef: {name: new}");
     kubectl.apply(&worker).unwrap();
     let new = operator.eventually("the new one has a StatefulSet", || set("new"));
-    assert_eq!(identities(&new), ["--access=strict", "--identity=/etc/dragnet/identity/member"]);
+    assert_eq!(identity_flags(&new), ["--access=strict", "--identity=/etc/dragnet/identity/member"]);
     let pool = operator
         .eventually("its workers have a Deployment", || kubectl.try_get("deployment", "pool-scan-worker").ok()?);
-    assert_eq!(identities(&pool), ["--identity=/etc/dragnet/identity"]);
+    assert_eq!(identity_flags(&pool), ["--identity=/etc/dragnet/identity"]);
     let secret = kubectl.get("secret", "dragnet-identities").unwrap();
     for key in ["ca.crt", "new.member.crt", "new.member.key", "new.admin.crt", "pool.worker.crt", "pool.worker.key"] {
         assert!(secret["data"][key].is_string(), "{key} is missing");
@@ -200,17 +200,17 @@ fn a_new_cluster_is_strict_and_one_that_was_there_stays_open() {
         secret["metadata"]["ownerReferences"].as_array().unwrap().iter().map(|it| &it["name"]).collect();
     assert!(owners.len() == 2 && owners.contains(&&json!("new")) && owners.contains(&&json!("pool")), "{owners:?}");
     let secured = |name: &str| condition(&kubectl.get("orchestrator", name).ok()?, "Secured");
-    let said = |status: &str, reason: &str| Some((status.to_owned(), reason.to_owned()));
+    let expected = |status: &str, reason: &str| Some((status.to_owned(), reason.to_owned()));
     operator.eventually("it is said of the old one", || {
-        (secured("main") == said("False", "AccessNotChosen")).then_some(())
+        (secured("main") == expected("False", "AccessNotChosen")).then_some(())
     });
-    operator.eventually("and not of the new one", || (secured("new") == said("True", "AsExpected")).then_some(()));
-    assert_eq!(identities(&set("main").unwrap()), [""; 0]);
+    operator.eventually("and not of the new one", || (secured("new") == expected("True", "AsExpected")).then_some(()));
+    assert_eq!(identity_flags(&set("main").unwrap()), [""; 0]);
 
     // There are no pods to wait for.
     kubectl.patch("orchestrator", "main", &json!({ "spec": { "access": "strict" } })).unwrap();
     operator.eventually("it becomes strict by way of both", || {
-        let is_strict = identities(&set("main")?).first().is_some_and(|word| word == "--access=strict");
+        let is_strict = identity_flags(&set("main")?).first().is_some_and(|word| word == "--access=strict");
         is_strict.then_some(())
     });
     // Removing the field does not open the cluster.
@@ -222,15 +222,15 @@ fn a_new_cluster_is_strict_and_one_that_was_there_stays_open() {
             .contains(&json!(ttl))
             .then_some(())
     });
-    assert_eq!(identities(&set("main").unwrap())[0], "--access=strict");
+    assert_eq!(identity_flags(&set("main").unwrap())[0], "--access=strict");
 }
 
 #[test]
-fn a_cluster_that_is_made_anew_has_its_certificates_at_once() {
+fn recreated_cluster_gets_certificates_at_once() {
     let test = "a_cluster_that_is_made_anew_has_its_certificates_at_once";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     for _ in 0..2 {
         kubectl.apply(ORCHESTRATOR).unwrap();
@@ -247,10 +247,10 @@ fn a_cluster_that_is_made_anew_has_its_certificates_at_once() {
 /// Restoring a backup removes all owner references, as does `kubectl delete --cascade=orphan` followed by a new
 /// resource.
 #[test]
-fn what_lost_its_owner_is_looked_after_again() {
+fn orphaned_objects_are_adopted() {
     let Some(server) = ApiServer::start_or_skip("what_lost_its_owner_is_looked_after_again") else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let objects = [
         ("serviceaccount", "main-orchestrator"),
         ("service", "main-orchestrator-peers"),
@@ -277,7 +277,7 @@ fn what_lost_its_owner_is_looked_after_again() {
             (object["metadata"]["ownerReferences"][0]["uid"] == owner).then_some(())
         });
     }
-    assert!(until_told(&operator, &kubectl, "main", "Adopted").contains("was adopted"));
+    assert!(wait_for_event(&operator, &kubectl, "main", "Adopted").contains("was adopted"));
 }
 
 /// Creates the first PVC, as the StatefulSet controller would.
@@ -293,36 +293,36 @@ fn claim_first_volume(operator: &Operator, kubectl: &Kubectl) {
 }
 
 #[test]
-fn a_claim_that_never_got_a_volume_is_made_anew_with_the_right_size() {
+fn unbound_claim_is_recreated_with_the_corrected_size() {
     let test = "a_claim_that_never_got_a_volume_is_made_anew_with_the_right_size";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(&ORCHESTRATOR.replace("replicas: 3", "replicas: 3, volume: {size: 100Ti}")).unwrap();
     claim_first_volume(&operator, &kubectl);
     let size = json!({ "spec": { "resources": { "requests": { "storage": "10Gi" } } } });
-    let refusal = kubectl.patch("pvc", "data-main-orchestrator-0", &size).unwrap_err().to_string();
-    assert!(refusal.contains("immutable"), "then it could be changed in place: {refusal}");
+    let rejection = kubectl.patch("pvc", "data-main-orchestrator-0", &size).unwrap_err().to_string();
+    assert!(rejection.contains("immutable"), "then it could be changed in place: {rejection}");
 
     kubectl.patch("orchestrator", "main", &json!({ "spec": { "volume": { "size": "10Gi" } } })).unwrap();
-    let goes = |kind: &str, name: &str| {
+    let is_deleted = |kind: &str, name: &str| {
         let object = kubectl.try_get(kind, name).ok()?;
         object.is_none_or(|object| object["metadata"]["deletionTimestamp"].is_string()).then_some(())
     };
-    operator.eventually("the set goes without its pods", || goes("statefulset", "main-orchestrator"));
+    operator.eventually("the set goes without its pods", || is_deleted("statefulset", "main-orchestrator"));
     // Simulate the garbage collector.
     kubectl.patch("statefulset", "main-orchestrator", &json!({ "metadata": { "finalizers": null } })).unwrap();
-    operator.eventually("the claim goes", || goes("pvc", "data-main-orchestrator-0"));
+    operator.eventually("the claim goes", || is_deleted("pvc", "data-main-orchestrator-0"));
 }
 
 /// Reverts a mistyped size under the API server's real validation rules.
 #[test]
-fn a_volume_that_was_to_be_too_large_goes_back_to_the_size_that_it_has() {
+fn failed_expansion_can_be_reverted() {
     let test = "a_volume_that_was_to_be_too_large_goes_back_to_the_size_that_it_has";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(&ORCHESTRATOR.replace("replicas: 3", "replicas: 3, volume: {size: 100Ti}")).unwrap();
     claim_first_volume(&operator, &kubectl);
@@ -350,11 +350,11 @@ fn a_volume_that_was_to_be_too_large_goes_back_to_the_size_that_it_has() {
 }
 
 #[test]
-fn one_object_that_cannot_be_read_does_not_stop_the_others() {
+fn unparsable_object_does_not_block_others() {
     let test = "one_object_that_cannot_be_read_does_not_stop_the_others";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     // Simulate an object stored under an older, less strict CRD.
     let lax = json!({ "spec": { "versions": [{
         "name": "v1alpha1", "served": true, "storage": true, "subresources": { "status": {} },
@@ -377,7 +377,7 @@ fn one_object_that_cannot_be_read_does_not_stop_the_others() {
 fn a_scan_worker_gets_pods_and_follows_kubectl_scale() {
     let Some(server) = ApiServer::start_or_skip("a_scan_worker_gets_pods_and_follows_kubectl_scale") else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(WORKER).unwrap();
     let worker = operator.eventually("it is told what is missing", || {
@@ -413,7 +413,7 @@ spec:
 ";
 
 /// Waits until the status shows that this generation is paused.
-fn until_paused(operator: &Operator, kubectl: &Kubectl, kind: &str, name: &str, generation: i64) {
+fn wait_until_paused(operator: &Operator, kubectl: &Kubectl, kind: &str, name: &str, generation: i64) {
     operator.eventually(&format!("{kind} {name} is paused"), || {
         let object = kubectl.get(kind, name).ok()?;
         let is_paused = condition(&object, "Paused")? == ("True".to_owned(), "PausedBySpec".to_owned());
@@ -422,33 +422,33 @@ fn until_paused(operator: &Operator, kubectl: &Kubectl, kind: &str, name: &str, 
 }
 
 /// Waits for an Event about the object, and returns its note.
-fn until_told(operator: &Operator, kubectl: &Kubectl, name: &str, reason: &str) -> String {
+fn wait_for_event(operator: &Operator, kubectl: &Kubectl, name: &str, reason: &str) -> String {
     operator.eventually(&format!("an Event tells that {name} is {reason}"), || {
         let events = kubectl.list("events.events.k8s.io", None).ok()?;
-        let told = events.into_iter().find(|event| event["reason"] == reason && event["regarding"]["name"] == name)?;
-        told["note"].as_str().map(str::to_owned)
+        let found = events.into_iter().find(|event| event["reason"] == reason && event["regarding"]["name"] == name)?;
+        found["note"].as_str().map(str::to_owned)
     })
 }
 
 #[test]
-fn a_scan_worker_that_is_paused_is_left_alone() {
+fn paused_scan_worker_is_not_reconciled() {
     let Some(server) = ApiServer::start_or_skip("a_scan_worker_that_is_paused_is_left_alone") else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(&[ORCHESTRATOR, WORKER].join("---\n")).unwrap();
     let deployment = || kubectl.try_get("deployment", "pool-scan-worker").ok()?;
     let before = operator.eventually("there is a Deployment", deployment);
-    assert!(until_told(&operator, &kubectl, "pool", "Created").contains("2 pods"));
+    assert!(wait_for_event(&operator, &kubectl, "pool", "Created").contains("2 pods"));
 
     let generation = kubectl.get("scanworker", "pool").unwrap()["metadata"]["generation"].as_i64().unwrap();
     kubectl.patch("scanworker", "pool", &json!({ "spec": { "paused": true, "replicas": 5, "cores": 4 } })).unwrap();
-    until_paused(&operator, &kubectl, "scanworker", "pool", generation + 1);
-    until_told(&operator, &kubectl, "pool", "PausedBySpec");
+    wait_until_paused(&operator, &kubectl, "scanworker", "pool", generation + 1);
+    wait_for_event(&operator, &kubectl, "pool", "PausedBySpec");
     assert_eq!(deployment().unwrap()["spec"], before["spec"]);
     kubectl.run(&["delete", "deployment", "pool-scan-worker"]).unwrap();
     kubectl.patch("scanworker", "pool", &json!({ "spec": { "replicas": 6 } })).unwrap();
-    until_paused(&operator, &kubectl, "scanworker", "pool", generation + 2);
+    wait_until_paused(&operator, &kubectl, "scanworker", "pool", generation + 2);
     assert_eq!(deployment(), None, "not even what is gone is made anew");
 
     kubectl.patch("scanworker", "pool", &json!({ "spec": { "paused": false } })).unwrap();
@@ -457,10 +457,10 @@ fn a_scan_worker_that_is_paused_is_left_alone() {
 }
 
 #[test]
-fn a_dataset_that_is_paused_is_left_alone() {
+fn paused_dataset_is_not_reconciled() {
     let Some(server) = ApiServer::start_or_skip("a_dataset_that_is_paused_is_left_alone") else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(DATASET).unwrap();
     let set = || kubectl.try_get("statefulset", "known-kv").ok()?;
@@ -469,14 +469,14 @@ fn a_dataset_that_is_paused_is_left_alone() {
         jobs.iter().map(|job| job["metadata"]["name"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
     };
     let before = operator.eventually("there is a StatefulSet", set);
-    assert!(until_told(&operator, &kubectl, "known", "BuildStarted").contains("spec.source"));
+    assert!(wait_for_event(&operator, &kubectl, "known", "BuildStarted").contains("spec.source"));
     let built = jobs();
     assert_eq!(built.len(), 1);
 
     let generation = kubectl.get("batchdataset", "known").unwrap()["metadata"]["generation"].as_i64().unwrap();
     let change = json!({ "spec": { "paused": true, "replicas": 1, "source": { "revision": "again" } } });
     kubectl.patch("batchdataset", "known", &change).unwrap();
-    until_paused(&operator, &kubectl, "batchdataset", "known", generation + 1);
+    wait_until_paused(&operator, &kubectl, "batchdataset", "known", generation + 1);
     assert_eq!((&set().unwrap()["spec"], jobs()), (&before["spec"], built.clone()), "and nothing is built");
 
     kubectl.patch("batchdataset", "known", &json!({ "spec": { "paused": false } })).unwrap();
@@ -485,11 +485,11 @@ fn a_dataset_that_is_paused_is_left_alone() {
 }
 
 #[test]
-fn an_api_server_that_fails_is_told_in_the_status_of_a_dataset() {
+fn api_server_error_appears_in_the_dataset_status() {
     let test = "an_api_server_that_fails_is_told_in_the_status_of_a_dataset";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     // Nothing listens there, which is a server error and not a rejection.
     let broken = json!({
         "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
@@ -516,41 +516,41 @@ fn an_api_server_that_fails_is_told_in_the_status_of_a_dataset() {
 }
 
 #[test]
-fn of_two_replicas_one_acts_and_the_other_takes_over() {
+fn standby_replica_takes_over() {
     let Some(server) = ApiServer::start_or_skip("of_two_replicas_one_acts_and_the_other_takes_over") else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let first = Operator::start(&server, "one", &[]);
     first.wait_until_leading();
     let second = Operator::start(&server, "two", &[]);
-    second.eventually("the other is ready", || second.ask("/readyz").filter(|(status, _)| *status == 200));
-    assert!(!second.leads());
+    second.eventually("the other is ready", || second.get("/readyz").filter(|(status, _)| *status == 200));
+    assert!(!second.is_leader());
     assert_eq!(first.stop().code(), Some(0));
     second.wait_until_leading();
-    let holder = kubectl.in_namespace(OWN).get("lease", "dragnet-operator").unwrap();
+    let holder = kubectl.in_namespace(OPERATOR_NAMESPACE).get("lease", "dragnet-operator").unwrap();
     assert!(holder["spec"]["holderIdentity"].as_str().unwrap().starts_with("two_"), "{holder}");
 }
 
 #[test]
-fn who_loses_the_lease_ends_at_once() {
+fn replica_exits_when_it_loses_the_lease() {
     let Some(server) = ApiServer::start_or_skip("who_loses_the_lease_ends_at_once") else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let mut operator = Operator::start(&server, "one", &[]);
     operator.wait_until_leading();
     kubectl
-        .in_namespace(OWN)
+        .in_namespace(OPERATOR_NAMESPACE)
         .patch("lease", "dragnet-operator", &json!({ "spec": { "holderIdentity": "somebody-else" } }))
         .unwrap();
-    assert_eq!(operator.ended().code(), Some(1));
+    assert_eq!(operator.wait_for_exit().code(), Some(1));
     assert!(operator.log().contains("leadership was lost"), "{}", operator.log());
 }
 
 #[test]
-fn what_nobody_changes_costs_no_requests() {
+fn idle_reconciles_make_no_api_requests() {
     let Some(server) = ApiServer::start_or_skip("what_nobody_changes_costs_no_requests") else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(&[ORCHESTRATOR, DATASET].join("---\n")).unwrap();
     operator.eventually("there is a budget", || kubectl.try_get("poddisruptionbudget", "main-orchestrator").ok()?);
@@ -568,10 +568,10 @@ fn what_nobody_changes_costs_no_requests() {
             .sum()
     };
     let counts = || {
-        let (_, text) = operator.ask("/metrics")?;
-        let looks = |kind: &str| sum(&text, &format!("dragnet_operator_reconciles_total{{kind=\"{kind}\"}}"));
+        let (_, text) = operator.get("/metrics")?;
+        let reconciles = |kind: &str| sum(&text, &format!("dragnet_operator_reconciles_total{{kind=\"{kind}\"}}"));
         let requests = sum(&text, "dragnet_operator_api_requests_total");
-        Some((looks("Orchestrator").min(looks("BatchDataset")), requests))
+        Some((reconciles("Orchestrator").min(reconciles("BatchDataset")), requests))
     };
     // It keeps reconciling while it waits for pods that never become ready.
     let mut settled = counts().unwrap();

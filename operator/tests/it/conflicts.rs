@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use testcluster::{ApiServer, Kubectl};
 
-use crate::process::{Operator, define};
+use crate::process::{Operator, install_crds};
 
 const ORCHESTRATOR: &str = "
 apiVersion: dragnet.dev/v1alpha1
@@ -21,20 +21,20 @@ spec: {selector: {app.kubernetes.io/instance: other}}
 ";
 
 #[test]
-fn whoever_claims_a_field_of_the_operators_is_told_and_does_not_keep_it_by_force() {
+fn operator_reclaims_its_fields_from_another_manager() {
     let test = "whoever_claims_a_field_of_the_operators_is_told_and_does_not_keep_it_by_force";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
     operator.eventually("there is a Service", || kubectl.try_get("service", "main-orchestrator").ok()?);
 
-    let refusal = claimed(&kubectl, &[]).unwrap_err();
-    assert!(refusal.contains("conflict with \"dragnet-operator\""), "{refusal}");
-    assert!(refusal.contains(".spec.selector"), "{refusal}");
+    let rejection = apply_as_other(&kubectl, &[]).unwrap_err();
+    assert!(rejection.contains("conflict with \"dragnet-operator\""), "{rejection}");
+    assert!(rejection.contains(".spec.selector"), "{rejection}");
 
-    claimed(&kubectl, &["--force-conflicts"]).unwrap();
+    apply_as_other(&kubectl, &["--force-conflicts"]).unwrap();
     let service = operator.eventually("the selector is the operator's again", || {
         let service = kubectl.get("service", "main-orchestrator").ok()?;
         (service["spec"]["selector"]["app.kubernetes.io/instance"] == "main").then_some(service)
@@ -45,8 +45,8 @@ fn whoever_claims_a_field_of_the_operators_is_told_and_does_not_keep_it_by_force
 }
 
 /// Applies [`THEIRS`] as another manager. The error is kubectl's message.
-fn claimed(kubectl: &Kubectl, how: &[&str]) -> Result<(), String> {
-    let apply = [&["apply", "--server-side", "--field-manager=somebody", "--filename=-"], how].concat();
+fn apply_as_other(kubectl: &Kubectl, flags: &[&str]) -> Result<(), String> {
+    let apply = [&["apply", "--server-side", "--field-manager=somebody", "--filename=-"], flags].concat();
     let output = testcluster::output(kubectl.command(&apply), Some(THEIRS)).unwrap();
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
 }

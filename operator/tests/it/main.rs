@@ -1,13 +1,13 @@
 //! Integration tests of the operator, with real processes and sockets.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on ends here")]
 
+mod affinity;
 mod api;
+mod clock_skew;
 mod conflicts;
-mod hunting;
 mod member;
-mod people;
-mod placing;
 mod ports;
 mod process;
-mod skew;
+mod resources;
+mod user_certs;
 mod webhook;

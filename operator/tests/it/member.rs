@@ -6,12 +6,12 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use testcluster::{ApiServer, Kubectl, Place};
+use testcluster::{ApiServer, Checkout, Kubectl};
 
 use crate::{
     api::condition,
-    people::path_with_kubectl,
-    process::{Operator, define, free_port},
+    process::{Operator, free_port, install_crds},
+    user_certs::path_with_kubectl,
 };
 
 /// Loopback addresses reserved for these tests, because members always use the same port.
@@ -29,23 +29,23 @@ impl Program {
     }
 
     /// Starts an S3 server on a directory, with the bucket `dragnet`.
-    fn storage(folder: &Path, address: &str) -> Self {
-        let program = Place::find().unwrap().s3_server().unwrap();
-        std::fs::create_dir_all(folder.join("dragnet")).unwrap();
+    fn storage(dir: &Path, address: &str) -> Self {
+        let program = Checkout::find().unwrap().s3_server().unwrap();
+        std::fs::create_dir_all(dir.join("dragnet")).unwrap();
         let options = ["--port", address, "--access", "keeper", "--secret", "kept-secret", "posix"];
-        Self::start(Command::new(program).args(options).arg(folder))
+        Self::start(Command::new(program).args(options).arg(dir))
     }
 
     /// Starts a member that listens on `address` and advertises `advertise`.
-    fn member(folder: &Path, storage: &str, address: &str, advertise: &str, more: &[String]) -> Self {
+    fn member(dir: &Path, storage: &str, address: &str, advertise: &str, more: &[String]) -> Self {
         let program = Path::new(env!("CARGO_BIN_EXE_operator")).with_file_name("orchestrator");
         assert!(program.is_file(), "orchestrator is not built: cargo build --release");
         Self::start(
             Command::new(program)
-                .arg(format!("--dir={}", folder.join("data").display()))
+                .arg(format!("--dir={}", dir.join("data").display()))
                 .arg(format!("--listen={address}:7601"))
                 .arg(format!("--advertise={advertise}"))
-                .arg(format!("--storage=file://{}", folder.join("objects").display()))
+                .arg(format!("--storage=file://{}", dir.join("objects").display()))
                 .arg("--await-role")
                 .args(more)
                 .env("AWS_ENDPOINT", format!("http://{storage}"))
@@ -82,16 +82,16 @@ fn make_pod(operator: &Operator, kubectl: &Kubectl, address: &str) {
 }
 
 #[test]
-fn an_orchestrator_that_is_paused_is_backed_up_all_the_same() {
+fn paused_orchestrator_is_still_backed_up() {
     let test = "an_orchestrator_that_is_paused_is_backed_up_all_the_same";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[("DRAGNET_DEFAULT_ACCESS", "open")]);
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let address = format!("127.0.0.1:{}", free_port());
-    let _storage = Program::storage(&folder.path().join("s3"), &address);
-    let _member = Program::member(folder.path(), &address, ADDRESSES[0], FIRST, &[]);
+    let _storage = Program::storage(&dir.path().join("s3"), &address);
+    let _member = Program::member(dir.path(), &address, ADDRESSES[0], FIRST, &[]);
     make_pod(&operator, &kubectl, ADDRESSES[0]);
     operator.eventually("it is founded", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
@@ -108,8 +108,8 @@ fn an_orchestrator_that_is_paused_is_backed_up_all_the_same() {
     assert_eq!(condition(&orchestrator, "BackupHealthy").unwrap().0, "True");
     assert!(kubectl.try_get("pod", "main-orchestrator-0").unwrap().is_some(), "and nothing else was done");
 
-    let ask = json!({ "metadata": { "annotations": { "dragnet.dev/backup": "before the upgrade" } } });
-    kubectl.patch("orchestrator", "main", &ask).unwrap();
+    let annotation = json!({ "metadata": { "annotations": { "dragnet.dev/backup": "before the upgrade" } } });
+    kubectl.patch("orchestrator", "main", &annotation).unwrap();
     let backup = operator.eventually("there is the one that was asked for", || {
         let backup = kubectl.get("orchestrator", "main").ok()?["status"]["backup"].take();
         (backup["asked"] == "before the upgrade").then_some(backup)
@@ -117,8 +117,8 @@ fn an_orchestrator_that_is_paused_is_backed_up_all_the_same() {
     assert!(backup["error"].is_null(), "{backup}");
 }
 
-/// Writes the files that the kubelet would mount for the pods of the StatefulSet, below `folder`.
-fn mount_identity(kubectl: &Kubectl, folder: &Path) {
+/// Writes the files that the kubelet would mount for the pods of the StatefulSet, below `dir`.
+fn mount_identity(kubectl: &Kubectl, dir: &Path) {
     let set = kubectl.get("statefulset", "main-orchestrator").unwrap();
     let volumes = set["spec"]["template"]["spec"]["volumes"].as_array().unwrap();
     let identity = volumes.iter().find(|volume| volume["name"] == "identity").unwrap();
@@ -128,25 +128,25 @@ fn mount_identity(kubectl: &Kubectl, folder: &Path) {
         let decode = Command::new("base64").arg("--decode").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut decode = decode.unwrap();
         std::io::Write::write_all(&mut decode.stdin.take().unwrap(), encoded.as_bytes()).unwrap();
-        let path = folder.join(item["path"].as_str().unwrap());
+        let path = dir.join(item["path"].as_str().unwrap());
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, decode.wait_with_output().unwrap().stdout).unwrap();
     }
 }
 
 #[test]
-fn a_strict_cluster_is_founded_and_answers_who_shows_a_certificate() {
+fn strict_cluster_bootstraps_and_requires_a_certificate() {
     let test = "a_strict_cluster_is_founded_and_answers_who_shows_a_certificate";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     make_pod(&operator, &kubectl, ADDRESSES[2]);
-    let identity = folder.path().join("identity");
+    let identity = dir.path().join("identity");
     mount_identity(&kubectl, &identity);
     let more = ["--access=strict".to_owned(), format!("--identity={}", identity.join("member").display())];
-    let _member = Program::member(folder.path(), "127.0.0.1:1", ADDRESSES[2], FIRST, &more);
+    let _member = Program::member(dir.path(), "127.0.0.1:1", ADDRESSES[2], FIRST, &more);
     operator.eventually("it is founded", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         (condition(&orchestrator, "QuorumHealthy")?.0 == "True").then_some(())
@@ -156,44 +156,44 @@ fn a_strict_cluster_is_founded_and_answers_who_shows_a_certificate() {
         let program = Path::new(env!("CARGO_BIN_EXE_operator")).with_file_name("dragnet");
         let mut command = Command::new(program);
         command.args(["status", "--json", "--cluster", &format!("{}:7601", ADDRESSES[2])]);
-        command.env("PATH", path_with_kubectl()).env("XDG_CACHE_HOME", folder.path()).env("KUBECONFIG", "/nonexistent");
+        command.env("PATH", path_with_kubectl()).env("XDG_CACHE_HOME", dir.path()).env("KUBECONFIG", "/nonexistent");
         command.envs(variables.iter().copied()).output().unwrap()
     };
     let in_pod = dragnet(&[("DRAGNET_IDENTITY", &identity.join("admin"))]);
     let elsewhere = dragnet(&[("KUBECONFIG", server.kubeconfig())]);
-    for answered in [in_pod, elsewhere] {
-        let first = answered.stdout.split(|byte| *byte == b'\n').next().unwrap();
-        let summary: Value = serde_json::from_slice(first).unwrap_or_else(|_| panic!("{answered:?}"));
-        assert_eq!(summary["cluster"]["access"], "strict", "{answered:?}");
+    for output in [in_pod, elsewhere] {
+        let first = output.stdout.split(|byte| *byte == b'\n').next().unwrap();
+        let summary: Value = serde_json::from_slice(first).unwrap_or_else(|_| panic!("{output:?}"));
+        assert_eq!(summary["cluster"]["access"], "strict", "{output:?}");
     }
-    let refused = dragnet(&[]);
-    assert!(!refused.status.success(), "{refused:?}");
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("certificate"), "{refused:?}");
+    let rejected = dragnet(&[]);
+    assert!(!rejected.status.success(), "{rejected:?}");
+    assert!(String::from_utf8_lossy(&rejected.stderr).contains("certificate"), "{rejected:?}");
 }
 
 #[test]
-fn whoever_has_the_address_of_a_pod_by_now_is_not_taken_for_it() {
+fn other_member_at_a_reused_pod_ip_is_ignored() {
     let test = "whoever_has_the_address_of_a_pod_by_now_is_not_taken_for_it";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
-    define(&kubectl);
+    install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[("DRAGNET_DEFAULT_ACCESS", "open")]);
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let other = FIRST.replace("main", "other");
-    let _member = Program::member(folder.path(), "127.0.0.1:1", ADDRESSES[1], &other, &[]);
+    let _member = Program::member(dir.path(), "127.0.0.1:1", ADDRESSES[1], &other, &[]);
     let listens = || std::net::TcpStream::connect((ADDRESSES[1], 7601)).ok();
     operator.eventually("the member of another Orchestrator listens", listens);
     make_pod(&operator, &kubectl, ADDRESSES[1]);
 
-    let looks = || {
-        let (_, text) = operator.ask("/metrics")?;
+    let reconciles = || {
+        let (_, text) = operator.get("/metrics")?;
         let line = text.lines().find(|line| line.contains("reconciles_total{kind=\"Orchestrator\"}"));
         line?.rsplit(' ').next()?.parse::<u64>().ok()
     };
-    let before = operator.eventually("it is looked at", looks);
+    let before = operator.eventually("it is looked at", reconciles);
     // One reconcile chooses the ID, and one bootstraps the cluster.
-    operator.eventually("it was looked at again and again", || (looks()? > before + 3).then_some(()));
+    operator.eventually("it was looked at again and again", || (reconciles()? > before + 3).then_some(()));
     let orchestrator = kubectl.get("orchestrator", "main").unwrap();
     assert!(orchestrator["status"].get("clusterId").is_none(), "it is silent, so nothing is founded: {orchestrator}");
-    assert!(!folder.path().join("data/identity.json").exists(), "the other is told nothing");
+    assert!(!dir.path().join("data/identity.json").exists(), "the other is told nothing");
 }

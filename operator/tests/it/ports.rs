@@ -8,12 +8,12 @@ use std::{
     sync::Arc,
 };
 
-use access::{authority::Authority, credentials::Credentials, identity::Role, tls};
+use auth::{authority::Authority, credentials::Credentials, identity::Role, tls};
 use jiff::{SignedDuration, Timestamp};
 use testcluster::{ApiServer, Deadline, eventually};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned, pki_types::ServerName};
 
-use crate::process::{Operator, SOON, define, free_port};
+use crate::process::{Operator, TIMEOUT, free_port, install_crds};
 
 const METRICS: &str = "a-token-for-metrics";
 const ADMIN: &str = "a-token-of-the-operator";
@@ -22,8 +22,8 @@ const PASSWORD: &str = "a-password-for-lookups";
 
 /// The clients that a port serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Who {
-    Everybody,
+enum Audience {
+    Anyone,
     /// Scrapers with the token if the chart's `metrics` is set, otherwise anyone.
     Scrapers,
     /// Only the operator has the token.
@@ -34,10 +34,10 @@ enum Who {
     OverTls,
 }
 
-impl Who {
-    fn words(self) -> &'static str {
+impl Audience {
+    fn description(self) -> &'static str {
         match self {
-            Self::Everybody => "whoever reaches it",
+            Self::Anyone => "whoever reaches it",
             Self::Scrapers => {
                 "whoever reaches it; with `metrics.tokenSecret` of the chart who shows that token, with `metrics.tls` over TLS"
             }
@@ -51,15 +51,15 @@ impl Who {
 }
 
 /// Port, program, requests and allowed clients.
-const TABLE: &[(u16, &str, &[&str], Who)] = &[
-    (8080, "operator", &["GET /healthz", "GET /readyz"], Who::Everybody),
-    (8080, "operator", &["GET /metrics"], Who::Scrapers),
-    (7690, "member", &["GET /healthz", "GET /readyz"], Who::Everybody),
-    (7690, "member", &["GET /metrics"], Who::Scrapers),
-    (7691, "scan worker", &["GET /healthz", "GET /readyz"], Who::Everybody),
-    (7691, "scan worker", &["GET /metrics"], Who::Scrapers),
-    (9121, "key-value server", &["GET /healthz", "GET /readyz"], Who::Everybody),
-    (9121, "key-value server", &["GET /metrics"], Who::Scrapers),
+const TABLE: &[(u16, &str, &[&str], Audience)] = &[
+    (8080, "operator", &["GET /healthz", "GET /readyz"], Audience::Anyone),
+    (8080, "operator", &["GET /metrics"], Audience::Scrapers),
+    (7690, "member", &["GET /healthz", "GET /readyz"], Audience::Anyone),
+    (7690, "member", &["GET /metrics"], Audience::Scrapers),
+    (7691, "scan worker", &["GET /healthz", "GET /readyz"], Audience::Anyone),
+    (7691, "scan worker", &["GET /metrics"], Audience::Scrapers),
+    (9121, "key-value server", &["GET /healthz", "GET /readyz"], Audience::Anyone),
+    (9121, "key-value server", &["GET /metrics"], Audience::Scrapers),
     (
         9121,
         "key-value server",
@@ -71,17 +71,17 @@ const TABLE: &[(u16, &str, &[&str], Who)] = &[
             "POST /datasets/known/manage",
             "PUT /topology",
         ],
-        Who::Operator,
+        Audience::Operator,
     ),
-    (6379, "key-value server", &["GET key", "SCAN 0"], Who::Users),
-    (9443, "operator", &["POST /validate-yararuleset"], Who::OverTls),
+    (6379, "key-value server", &["GET key", "SCAN 0"], Audience::Users),
+    (9443, "operator", &["POST /validate-yararuleset"], Audience::OverTls),
 ];
 
 #[test]
-fn the_documentation_shows_the_table_of_ports() {
-    let rows = TABLE.iter().map(|(port, of, requests, who)| {
+fn documentation_has_the_port_table() {
+    let rows = TABLE.iter().map(|(port, documented_port, requests, audience)| {
         let requests: Vec<_> = requests.iter().map(|request| format!("`{request}`")).collect();
-        format!("| {port} | {of} | {} | {} |\n", requests.join(", "), who.words())
+        format!("| {port} | {documented_port} | {} | {} |\n", requests.join(", "), audience.description())
     });
     let table: String = rows.collect();
     assert!(include_str!("../../../docs/security.md").contains(&table), "docs/security.md lacks this table:\n{table}");
@@ -117,14 +117,14 @@ struct Caller {
 
 /// Returns the test clients: anonymous, with a valid or a wrong token, each role, another tenant, and invalid
 /// certificates.
-fn callers(folder: &Path) -> Vec<Caller> {
+fn callers(dir: &Path) -> Vec<Caller> {
     let now = Timestamp::now();
     let day = SignedDuration::from_hours(24);
     let [ours, others] =
         ["main.red", "main.blue"].map(|domain| Authority::new(domain.parse().unwrap(), now - 9 * day).unwrap());
-    let issue = |name: &str, authority: &Authority, who: &str, begun: Timestamp| {
-        let certificate = folder.join(name);
-        authority.issue(&who.parse().unwrap(), begun, day).unwrap().write(&certificate).unwrap();
+    let issue = |name: &str, authority: &Authority, audience: &str, started: Timestamp| {
+        let certificate = dir.join(name);
+        authority.issue(&audience.parse().unwrap(), started, day).unwrap().write(&certificate).unwrap();
         Caller { name: name.to_owned(), certificate: Some(certificate), token: None }
     };
     let roles = Role::ALL.map(|role| issue(role.as_str(), &ours, &format!("spiffe://main.red/ns/red/{role}/x"), now));
@@ -144,54 +144,54 @@ fn callers(folder: &Path) -> Vec<Caller> {
 }
 
 /// Returns the status of a request, over TLS if `authorities` is set, or `None` without a response.
-fn ask(port: u16, request: &str, caller: &Caller, authorities: Option<&Path>) -> Option<u16> {
+fn http_status(port: u16, request: &str, caller: &Caller, authorities: Option<&Path>) -> Option<u16> {
     let token = caller.token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
     let text = format!("{request} HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nConnection: close\r\n{token}\r\n");
     exchange(port, &text, caller, authorities)?.split(' ').nth(1)?.parse().ok()
 }
 
 /// Returns whether a key-value server accepts a command from a client that sends its token as ada's password.
-fn takes(port: u16, command: &str, caller: &Caller, authorities: Option<&Path>) -> bool {
+fn accepts_command(port: u16, command: &str, caller: &Caller, authorities: Option<&Path>) -> bool {
     let login = caller.token.map(|token| format!("AUTH ada {token}\r\n")).unwrap_or_default();
-    let answer = exchange(port, &format!("{login}{command}\r\nQUIT\r\n"), caller, authorities);
-    answer.is_some_and(|answer| answer.ends_with("+OK\r\n") && !answer.contains("-NOAUTH"))
+    let response = exchange(port, &format!("{login}{command}\r\nQUIT\r\n"), caller, authorities);
+    response.is_some_and(|response| response.ends_with("+OK\r\n") && !response.contains("-NOAUTH"))
 }
 
 /// Sends `text` and returns everything received until the connection closes.
 fn exchange(port: u16, text: &str, caller: &Caller, authorities: Option<&Path>) -> Option<String> {
     let stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.set_read_timeout(Some(SOON)).unwrap();
-    let mut answer = Vec::new();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let mut response = Vec::new();
     match authorities {
         None => {
             let mut stream = stream;
             stream.write_all(text.as_bytes()).ok()?;
-            stream.read_to_end(&mut answer).ok()?;
+            stream.read_to_end(&mut response).ok()?;
         }
         Some(authorities) => {
             let mut config: ClientConfig = Arc::unwrap_or_clone(match &caller.certificate {
                 Some(own) => {
                     std::fs::copy(authorities, own.join("ca.crt")).unwrap();
-                    Credentials::read(own).unwrap().client()
+                    Credentials::read(own).unwrap().client_config()
                 }
-                None => tls::caller(authorities).unwrap(),
+                None => tls::client_config(authorities).unwrap(),
             });
             config.alpn_protocols.clear();
             let name = ServerName::try_from("metrics.dragnet").unwrap();
             let mut stream = StreamOwned::new(ClientConnection::new(Arc::new(config), name).unwrap(), stream);
             stream.write_all(text.as_bytes()).ok()?;
-            drop(stream.read_to_end(&mut answer)); // Some servers close without a TLS close_notify.
+            drop(stream.read_to_end(&mut response)); // Some servers close without a TLS close_notify.
         }
     }
-    Some(String::from_utf8_lossy(&answer).into_owned())
+    Some(String::from_utf8_lossy(&response).into_owned())
 }
 
 #[test]
-fn each_port_answers_whom_the_documentation_names() {
+fn each_port_serves_the_documented_clients() {
     let Some(server) = ApiServer::start_or_skip("each_port_answers_whom_the_documentation_names") else { return };
-    define(&server.kubectl());
-    let folder = tempfile::tempdir().unwrap();
-    let at = |name: &str| folder.path().join(name);
+    install_crds(&server.kubectl());
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name: &str| dir.path().join(name);
     let path = |name: &str| at(name).to_str().unwrap().to_owned();
     std::fs::write(at("metrics"), METRICS).unwrap();
     std::fs::write(at("admin"), ADMIN).unwrap();
@@ -200,30 +200,30 @@ fn each_port_answers_whom_the_documentation_names() {
     let authority = Authority::new("dragnet".parse().unwrap(), Timestamp::now()).unwrap();
     let host = authority.issue_host(&["metrics.dragnet".to_owned()], Timestamp::now(), SignedDuration::from_hours(1));
     // As in pods, no client certificate is requested.
-    host.unwrap().write_own(&at("tls")).unwrap();
+    host.unwrap().write_without_ca(&at("tls")).unwrap();
     std::fs::write(at("ca.crt"), authority.certificates()).unwrap();
 
     // First with the defaults, then with the chart's `metrics` and a dataset's `access`.
-    for is_guarded in [false, true] {
+    for is_secured in [false, true] {
         let (token, tls, own) = (path("metrics"), path("tls"), path("own"));
         let guard = |tls| [("DRAGNET_METRICS_TOKEN_FILE", token.as_str()), ("DRAGNET_METRICS_TLS", tls)];
-        let (of_pods, of_operator) = (guard(tls.as_str()), guard(own.as_str()));
-        let (of_pods, of_operator) = if is_guarded { (&of_pods[..], &of_operator[..]) } else { (&[][..], &[][..]) };
+        let (pod_env, operator_env) = (guard(tls.as_str()), guard(own.as_str()));
+        let (pod_env, operator_env) = if is_secured { (&pod_env[..], &operator_env[..]) } else { (&[][..], &[][..]) };
         let users = path("users");
         let access = [("DRAGNET_KV_USERS", users.as_str()), ("DRAGNET_KV_TLS", tls.as_str())];
-        let of_servers = [of_pods, if is_guarded { &access[..] } else { &[][..] }].concat();
+        let server_env = [pod_env, if is_secured { &access[..] } else { &[][..] }].concat();
         let ports: [u16; 6] = std::array::from_fn(|_| free_port());
         let [grpc, member, worker, redis, admin, webhook] = ports;
         let local = |port: u16| format!("127.0.0.1:{port}");
-        let state = format!("state-{is_guarded}");
+        let state = format!("state-{is_secured}");
         let listen = local(webhook);
-        let of_webhook = [
+        let webhook_env = [
             ("DRAGNET_WEBHOOK", "mounted"),
             ("DRAGNET_WEBHOOK_LISTEN", listen.as_str()),
             ("DRAGNET_WEBHOOK_CERTIFICATES", tls.as_str()),
         ];
-        let of_operator = [of_operator, &of_webhook[..]].concat();
-        let operator = Operator::start(&server, &format!("guarded-{is_guarded}"), &of_operator);
+        let operator_env = [operator_env, &webhook_env[..]].concat();
+        let operator = Operator::start(&server, &format!("guarded-{is_secured}"), &operator_env);
         let _programs = [
             Program::start(
                 "orchestrator",
@@ -234,7 +234,7 @@ fn each_port_answers_whom_the_documentation_names() {
                     format!("--http-listen={}", local(member)),
                     "--bootstrap".to_owned(),
                 ],
-                of_pods,
+                pod_env,
             ),
             Program::start(
                 "scan-worker",
@@ -243,7 +243,7 @@ fn each_port_answers_whom_the_documentation_names() {
                     format!("--metrics-listen={}", local(worker)),
                     "--scanners=1".to_owned(),
                 ],
-                of_pods,
+                pod_env,
             ),
             Program::start(
                 "kv-server",
@@ -254,10 +254,10 @@ fn each_port_answers_whom_the_documentation_names() {
                     format!("--admin-listen={}", local(admin)),
                     format!("--admin-token-file={}", path("admin")),
                 ],
-                &of_servers,
+                &server_env,
             ),
         ];
-        let port = |of: u16| match of {
+        let port = |documented_port: u16| match documented_port {
             8080 => operator.port(),
             7690 => member,
             7691 => worker,
@@ -266,51 +266,57 @@ fn each_port_answers_whom_the_documentation_names() {
             9443 => webhook,
             other => panic!("nobody listens on {other}"),
         };
-        let callers = callers(&at(&format!("callers-{is_guarded}")));
-        let (nobody, trusted) = (&callers[0], at("ca.crt"));
+        let callers = callers(&at(&format!("callers-{is_secured}")));
+        let (anonymous, trusted) = (&callers[0], at("ca.crt"));
         // The key-value server binds both ports before it responds on either.
-        for (of, _, _, who) in TABLE.iter().filter(|row| row.3 != Who::Users) {
-            let authorities = (*who == Who::OverTls).then_some(trusted.as_path());
-            let answers = || Ok(ask(port(*of), "GET /healthz", nobody, authorities));
-            eventually("the port answers", Deadline::after(SOON), answers).unwrap();
+        for (documented_port, _, _, audience) in TABLE.iter().filter(|row| row.3 != Audience::Users) {
+            let authorities = (*audience == Audience::OverTls).then_some(trusted.as_path());
+            let responses = || Ok(http_status(port(*documented_port), "GET /healthz", anonymous, authorities));
+            eventually("the port answers", Deadline::after(TIMEOUT), responses).unwrap();
         }
-        for (of, whose, requests, who) in TABLE {
-            let is_sealed = match who {
-                Who::Everybody | Who::Operator => false,
+        for (documented_port, program, requests, audience) in TABLE {
+            let uses_tls = match audience {
+                Audience::Anyone | Audience::Operator => false,
                 // The operator uses its own CA here, which is only in its Secret.
-                Who::Scrapers => is_guarded && *of != 8080,
-                Who::Users => is_guarded,
-                Who::OverTls => true,
+                Audience::Scrapers => is_secured && *documented_port != 8080,
+                Audience::Users => is_secured,
+                Audience::OverTls => true,
             };
             for (request, caller) in
                 requests.iter().flat_map(|request| callers.iter().map(move |caller| (request, caller)))
             {
-                let is_let_in = |authorities: Option<&Path>| {
-                    if *who == Who::Users {
-                        takes(port(*of), request, caller, authorities)
+                let is_allowed = |authorities: Option<&Path>| {
+                    if *audience == Audience::Users {
+                        accepts_command(port(*documented_port), request, caller, authorities)
                     } else {
-                        ask(port(*of), request, caller, authorities).is_some_and(|status| !matches!(status, 401 | 403))
+                        http_status(port(*documented_port), request, caller, authorities)
+                            .is_some_and(|status| !matches!(status, 401 | 403))
                     }
                 };
-                let may = match who {
-                    Who::Everybody | Who::OverTls => true,
-                    Who::Users => !is_guarded || caller.token == Some(PASSWORD),
-                    Who::Scrapers if !is_guarded => true,
+                let expected = match audience {
+                    Audience::Anyone | Audience::OverTls => true,
+                    Audience::Users => !is_secured || caller.token == Some(PASSWORD),
+                    Audience::Scrapers if !is_secured => true,
                     // No port serves metrics without TLS, except the one from which the operator reads error counts.
-                    Who::Scrapers if *of == 8080 => false,
-                    Who::Scrapers => caller.token == Some(METRICS) || (*of == 9121 && caller.token == Some(ADMIN)),
-                    Who::Operator => caller.token == Some(ADMIN),
+                    Audience::Scrapers if *documented_port == 8080 => false,
+                    Audience::Scrapers => {
+                        caller.token == Some(METRICS) || (*documented_port == 9121 && caller.token == Some(ADMIN))
+                    }
+                    Audience::Operator => caller.token == Some(ADMIN),
                 };
-                let asked = format!("{} asks the {whose} at {of}, guarded: {is_guarded}: {request}", caller.name);
-                assert_eq!(is_let_in(is_sealed.then_some(trusted.as_path())), may, "{asked}");
-                if is_sealed && matches!(who, Who::Users | Who::OverTls) {
-                    assert!(!is_let_in(None), "in clear text: {asked}");
+                let case = format!(
+                    "{} asks the {program} at {documented_port}, guarded: {is_secured}: {request}",
+                    caller.name
+                );
+                assert_eq!(is_allowed(uses_tls.then_some(trusted.as_path())), expected, "{case}");
+                if uses_tls && matches!(audience, Audience::Users | Audience::OverTls) {
+                    assert!(!is_allowed(None), "in clear text: {case}");
                 }
             }
         }
         // An empty body is an invalid review, and the webhook has no other route.
         for (request, status) in [("POST /validate-yararuleset", 400), ("GET /metrics", 404)] {
-            assert_eq!(ask(webhook, request, nobody, Some(trusted.as_path())), Some(status), "{request}");
+            assert_eq!(http_status(webhook, request, anonymous, Some(trusted.as_path())), Some(status), "{request}");
         }
     }
 }

@@ -11,20 +11,20 @@ use std::{
 
 use serde_json::Value;
 use tempfile::TempDir;
-use testcluster::{ApiServer, Deadline, Kubectl, Place, eventually};
+use testcluster::{ApiServer, Checkout, Deadline, Kubectl, eventually};
 
 /// A generous timeout, because test machines are busy.
-pub(crate) const SOON: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Namespace in which the chart installs the operator.
-pub(crate) const OWN: &str = "dragnet-system";
+pub(crate) const OPERATOR_NAMESPACE: &str = "dragnet-system";
 
 /// One operator replica with the chart's ServiceAccount, RBAC and environment. It is killed when dropped.
 pub(crate) struct Operator {
     process: Child,
     http: u16,
     log: PathBuf,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Operator {
@@ -43,17 +43,17 @@ impl Operator {
     }
 
     fn install(server: &ApiServer, name: &str, values: &[&str], variables: &[(&str, &str)]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let log = folder.path().join("log");
+        let dir = tempfile::tempdir().unwrap();
+        let log = dir.path().join("log");
         let http = free_port();
-        let (kubeconfig, chart) = install(server, folder.path(), values);
+        let (kubeconfig, chart) = install(server, dir.path(), values);
         let process = Command::new(env!("CARGO_BIN_EXE_operator"))
             .envs(chart)
             .env("KUBECONFIG", kubeconfig)
             .env("DRAGNET_IMAGE", "dragnet:test")
             .env("DRAGNET_WEBHOOK", "off")
             .env("POD_NAME", name)
-            .env("POD_NAMESPACE", OWN)
+            .env("POD_NAMESPACE", OPERATOR_NAMESPACE)
             .env("DRAGNET_HTTP_LISTEN", format!("127.0.0.1:{http}"))
             .envs(variables.iter().copied())
             .stdin(Stdio::null())
@@ -61,18 +61,18 @@ impl Operator {
             .stderr(File::create(&log).unwrap())
             .spawn()
             .unwrap();
-        Self { process, http, log, _folder: folder }
+        Self { process, http, log, _dir: dir }
     }
 
     /// Returns the status and body of `GET path`, or `None` without a response.
-    pub(crate) fn ask(&self, path: &str) -> Option<(u16, String)> {
+    pub(crate) fn get(&self, path: &str) -> Option<(u16, String)> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.http)).ok()?;
         stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
         let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        let (head, body) = answer.split_once("\r\n\r\n")?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).ok()?;
+        let (head, body) = response.split_once("\r\n\r\n")?;
         Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
     }
 
@@ -81,32 +81,32 @@ impl Operator {
         self.http
     }
 
-    pub(crate) fn leads(&self) -> bool {
-        self.ask("/metrics").is_some_and(|(_, text)| text.contains("dragnet_operator_is_leader 1"))
+    pub(crate) fn is_leader(&self) -> bool {
+        self.get("/metrics").is_some_and(|(_, text)| text.contains("dragnet_operator_is_leader 1"))
     }
 
     pub(crate) fn wait_until_leading(&self) {
-        self.eventually("the operator leads", || self.leads().then_some(()));
+        self.eventually("the operator leads", || self.is_leader().then_some(()));
     }
 
-    /// Polls `look` until it returns a value. On timeout, prints the operator's log.
-    pub(crate) fn eventually<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-        let found = eventually(what, Deadline::after(SOON), || Ok(look()));
+    /// Polls `check` until it returns a value. On timeout, prints the operator's log.
+    pub(crate) fn eventually<T>(&self, what: &str, mut check: impl FnMut() -> Option<T>) -> T {
+        let found = eventually(what, Deadline::after(TIMEOUT), || Ok(check()));
         found.unwrap_or_else(|error| panic!("{error:#}; its log:\n{}", self.log()))
     }
 
     /// Stops the operator and waits for it to exit.
     pub(crate) fn stop(mut self) -> ExitStatus {
         let id = self.process.id().to_string();
-        let told = Command::new("kill").args(["-TERM", &id]).status().unwrap();
-        assert!(told.success());
-        self.ended()
+        let status = Command::new("kill").args(["-TERM", &id]).status().unwrap();
+        assert!(status.success());
+        self.wait_for_exit()
     }
 
     /// Waits for the operator to exit by itself.
-    pub(crate) fn ended(&mut self) -> ExitStatus {
+    pub(crate) fn wait_for_exit(&mut self) -> ExitStatus {
         let process = &mut self.process;
-        eventually("the operator ends", Deadline::after(SOON), || Ok(process.try_wait()?)).unwrap()
+        eventually("the operator ends", Deadline::after(TIMEOUT), || Ok(process.try_wait()?)).unwrap()
     }
 
     pub(crate) fn log(&self) -> String {
@@ -123,9 +123,9 @@ impl Drop for Operator {
 
 /// Applies the chart's RBAC objects but not its pods. Returns a kubeconfig with those permissions, and the container's
 /// environment.
-fn install(server: &ApiServer, folder: &Path, values: &[&str]) -> (PathBuf, Vec<(String, String)>) {
+fn install(server: &ApiServer, dir: &Path, values: &[&str]) -> (PathBuf, Vec<(String, String)>) {
     let kubectl = server.kubectl();
-    let namespace = format!("apiVersion: v1\nkind: Namespace\nmetadata: {{name: {OWN}}}\n");
+    let namespace = format!("apiVersion: v1\nkind: Namespace\nmetadata: {{name: {OPERATOR_NAMESPACE}}}\n");
     let rendered = |template: &str| rendered_with(template, values);
     kubectl.apply(&[namespace, rendered("serviceaccount"), rendered("rbac")].join("\n---\n")).unwrap();
 
@@ -134,11 +134,12 @@ fn install(server: &ApiServer, folder: &Path, values: &[&str]) -> (PathBuf, Vec<
     let deployment: Value = serde_json::from_str(&deployment).unwrap();
     let pod = &deployment["spec"]["template"]["spec"];
     let account = pod["serviceAccountName"].as_str().unwrap();
-    let user = format!("system:serviceaccount:{OWN}:{account}");
-    let may = || kubectl.in_namespace(OWN).as_user(&user).run(&["auth", "can-i", "create", "leases"]);
-    eventually("the API server knows its rights", Deadline::after(SOON), || Ok(may().ok())).unwrap();
-    let token = kubectl.in_namespace(OWN).run(&["create", "token", account]).unwrap();
-    let kubeconfig = folder.join("kubeconfig");
+    let user = format!("system:serviceaccount:{OPERATOR_NAMESPACE}:{account}");
+    let is_allowed =
+        || kubectl.in_namespace(OPERATOR_NAMESPACE).as_user(&user).run(&["auth", "can-i", "create", "leases"]);
+    eventually("the API server knows its rights", Deadline::after(TIMEOUT), || Ok(is_allowed().ok())).unwrap();
+    let token = kubectl.in_namespace(OPERATOR_NAMESPACE).run(&["create", "token", account]).unwrap();
+    let kubeconfig = dir.join("kubeconfig");
     std::fs::copy(server.kubeconfig(), &kubeconfig).unwrap();
     let ours = format!("--kubeconfig={}", kubeconfig.display());
     let credentials = format!("--token={}", token.trim_end());
@@ -159,27 +160,36 @@ pub(crate) fn rendered(template: &str) -> String {
 }
 
 pub(crate) fn rendered_with(template: &str, values: &[&str]) -> String {
-    let place = Place::find().unwrap();
+    let place = Checkout::find().unwrap();
     let mut helm = Command::new(place.program("helm").expect("helm is built with the API server"));
-    helm.args(["template", "dragnet", "--namespace", OWN, "--kube-version", "1.36.0", "--set", "logging.format=text"])
-        .args(["--show-only", &format!("templates/{template}.yaml")])
-        .args(values)
-        .arg(place.repository().join("charts/dragnet"))
-        .env("KUBECONFIG", "/nonexistent");
+    helm.args([
+        "template",
+        "dragnet",
+        "--namespace",
+        OPERATOR_NAMESPACE,
+        "--kube-version",
+        "1.36.0",
+        "--set",
+        "logging.format=text",
+    ])
+    .args(["--show-only", &format!("templates/{template}.yaml")])
+    .args(values)
+    .arg(place.repository().join("charts/dragnet"))
+    .env("KUBECONFIG", "/nonexistent");
     testcluster::run(helm, None).unwrap()
 }
 
 /// Installs the CRDs.
-pub(crate) fn define(kubectl: &Kubectl) {
-    for file in definitions() {
+pub(crate) fn install_crds(kubectl: &Kubectl) {
+    for file in crd_files() {
         kubectl.apply(&std::fs::read_to_string(file).unwrap()).unwrap();
     }
     kubectl.run(&["wait", "--for=condition=Established", "--timeout=60s", "crd", "--all"]).unwrap();
 }
 
-pub(crate) fn definitions() -> Vec<PathBuf> {
-    let folder = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("../crds");
-    let mut files: Vec<PathBuf> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+pub(crate) fn crd_files() -> Vec<PathBuf> {
+    let dir = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("../crds");
+    let mut files: Vec<PathBuf> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files
 }

@@ -10,8 +10,8 @@ use std::{
 use futures::future::join_all;
 use jiff::Timestamp;
 use operator::{
-    ruleset::{CHILD_ARGUMENT, Checker},
-    webhook::{Review, Server, Serving, issue, serve},
+    ruleset::{CHILD_ARGUMENT, Compiler},
+    webhook::{Reviewer, Server, TlsConfigSender, issue, serve},
 };
 use serde_json::{Value, json};
 use tokio::{
@@ -40,14 +40,14 @@ struct Webhook {
 impl Webhook {
     async fn start() -> Self {
         let issued = issue(&[NAME.to_owned()], Timestamp::now()).unwrap();
-        let serving = Serving::new(None);
-        serving.send_replace(Some(issued.serving().unwrap()));
+        let tls_config = TlsConfigSender::new(None);
+        tls_config.send_replace(Some(issued.server_config().unwrap()));
         let server = Server::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = server.address();
-        let checker = Arc::new(Checker::new(env!("CARGO_BIN_EXE_operator").into(), Some(1024)));
-        let review = Arc::new(Review::new(checker));
+        let compiler = Arc::new(Compiler::new(env!("CARGO_BIN_EXE_operator").into(), Some(1024)));
+        let review = Arc::new(Reviewer::new(compiler));
         let mut tasks = JoinSet::new();
-        tasks.spawn(serve(server, serving.subscribe(), review));
+        tasks.spawn(serve(server, tls_config.subscribe(), review));
         Self { address, authority: issued.authority, _tasks: tasks }
     }
 
@@ -64,20 +64,20 @@ impl Webhook {
     }
 
     /// Sends a review and returns its response.
-    async fn ask(&self, review: &Value) -> Value {
-        self.ask_within("10s", review).await
+    async fn send(&self, review: &Value) -> Value {
+        self.send_with_timeout("10s", review).await
     }
 
-    async fn ask_within(&self, timeout: &str, review: &Value) -> Value {
+    async fn send_with_timeout(&self, timeout: &str, review: &Value) -> Value {
         let (status, body) = self.post(timeout, review.to_string()).await;
         assert_eq!(status, 200, "{body}");
-        let answer: Value = serde_json::from_str(&body).unwrap();
+        let response: Value = serde_json::from_str(&body).unwrap();
         assert_eq!(
-            (&answer["kind"], &answer["apiVersion"]),
+            (&response["kind"], &response["apiVersion"]),
             (&json!("AdmissionReview"), &json!("admission.k8s.io/v1"))
         );
-        assert_eq!(answer["response"]["uid"], review["request"]["uid"]);
-        answer["response"].clone()
+        assert_eq!(response["response"]["uid"], review["request"]["uid"]);
+        response["response"].clone()
     }
 
     async fn post(&self, timeout: &str, body: String) -> (u16, String) {
@@ -90,10 +90,10 @@ impl Webhook {
         stream.write_all(head(timeout, bytes).as_bytes()).await.unwrap();
         stream.write_all(body.as_bytes()).await.unwrap();
         stream.flush().await.unwrap(); // The TLS library would otherwise buffer the end.
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await.unwrap();
-        let answer = String::from_utf8(answer).unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await.unwrap();
+        let response = String::from_utf8(response).unwrap();
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
         (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
     }
 }
@@ -139,51 +139,51 @@ fn message(response: &Value) -> &str {
 }
 
 #[tokio::test]
-async fn a_mistake_is_refused_with_its_line_and_column() {
+async fn compile_error_is_rejected_with_line_and_column() {
     let webhook = Webhook::start().await;
     let broken = json!([{ "name": "web.yar", "inline": "rule a {\n  condition: nonsense\n}" }]);
-    let response = webhook.ask(&create(broken)).await;
+    let response = webhook.send(&create(broken)).await;
     assert_eq!(response["allowed"], false);
-    let told = message(&response);
+    let text = message(&response);
     assert!(
-        told.contains("spec.sources[0] (web.yar), line 2, column 14: nothing is called \"nonsense\" here"),
-        "{told}"
+        text.contains("spec.sources[0] (web.yar), line 2, column 14: nothing is called \"nonsense\" here"),
+        "{text}"
     );
 }
 
 #[tokio::test]
-async fn good_rules_are_let_through_and_warned_about() {
+async fn valid_rules_are_admitted_with_warnings() {
     let webhook = Webhook::start().await;
     let good = json!([{ "name": "web.yar", "inline": "rule a { strings: $a = \"abcdef\" condition: $a }" }]);
-    let response = webhook.ask(&create(good)).await;
+    let response = webhook.send(&create(good)).await;
     assert_eq!((&response["allowed"], &response["warnings"]), (&json!(true), &Value::Null));
     let slow = json!([{ "name": "web.yar", "inline": "rule a { strings: $a = { 00 00 } condition: $a }" }]);
-    let response = webhook.ask(&create(slow)).await;
+    let response = webhook.send(&create(slow)).await;
     assert_eq!(response["allowed"], true);
     assert!(response["warnings"][0].as_str().unwrap().contains("line 1"), "{response}");
 }
 
 #[tokio::test]
-async fn a_mistake_is_let_through_where_the_spec_leaves_such_sources_out() {
+async fn invalid_rules_are_admitted_with_skip_invalid() {
     let webhook = Webhook::start().await;
     let bad = json!({ "name": "bad.yar", "inline": "rule a { condition: x }" });
     let good = json!({ "name": "good.yar", "inline": "rule a { condition: level > 3 }" });
     let mut object = ruleset(json!([bad, good]));
     object["spec"]["variables"] = json!([{ "name": "level", "value": "5" }]);
-    let response = webhook.ask(&review("CREATE", &object, &Value::Null)).await;
+    let response = webhook.send(&review("CREATE", &object, &Value::Null)).await;
     assert!(message(&response).contains("spec.sources[0] (bad.yar), line 1"), "{response}");
     object["spec"]["skipInvalid"] = json!(true);
-    let response = webhook.ask(&review("CREATE", &object, &Value::Null)).await;
+    let response = webhook.send(&review("CREATE", &object, &Value::Null)).await;
     assert_eq!(response["allowed"], true, "{response}");
     assert!(response["warnings"][0].as_str().unwrap().starts_with("left out: spec.sources[0] (bad.yar)"), "{response}");
     let mut none = object.clone();
     none["spec"]["variables"] = json!([]);
-    let response = webhook.ask(&review("UPDATE", &none, &object)).await;
+    let response = webhook.send(&review("UPDATE", &none, &object)).await;
     assert_eq!(response["allowed"], false, "nothing compiles without the variable: {response}");
 }
 
 #[test]
-fn a_compiler_takes_no_more_memory_than_it_was_given() {
+fn compiler_respects_its_memory_limit() {
     let rule =
         |number: u32| format!("rule r{number} {{ strings: $a = \"text {number:06}\" xor wide ascii condition: $a }}\n");
     let rules: String = (0..1500).map(rule).collect();
@@ -191,11 +191,11 @@ fn a_compiler_takes_no_more_memory_than_it_was_given() {
         let mut compiler = Command::new(env!("CARGO_BIN_EXE_operator"));
         compiler.args([CHILD_ARGUMENT, "compile", mebibytes]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut compiler = compiler.stderr(Stdio::null()).spawn().unwrap();
-        let question = json!({
+        let request = json!({
             "sources": [{ "namespace": "web", "text": rules }], "wishes": { "variables": [], "skip_invalid": false },
         });
-        let question = question.to_string();
-        compiler.stdin.take().unwrap().write_all(question.as_bytes()).unwrap();
+        let request = request.to_string();
+        compiler.stdin.take().unwrap().write_all(request.as_bytes()).unwrap();
         let output = compiler.wait_with_output().unwrap();
         output.status.success().then(|| serde_json::from_slice::<Value>(&output.stdout).unwrap())
     };
@@ -207,71 +207,71 @@ fn a_compiler_takes_no_more_memory_than_it_was_given() {
 async fn rules_in_config_maps_are_left_to_the_controller() {
     let webhook = Webhook::start().await;
     let map = json!({ "name": "all", "configMap": { "name": "rules" } });
-    let response = webhook.ask(&create(json!([map]))).await;
+    let response = webhook.send(&create(json!([map]))).await;
     assert_eq!((&response["allowed"], &response["warnings"]), (&json!(true), &Value::Null));
-    let beside = json!([map, { "name": "web.yar", "inline": "rule a { condition: x }" }]);
-    let response = webhook.ask(&create(beside)).await;
+    let mixed = json!([map, { "name": "web.yar", "inline": "rule a { condition: x }" }]);
+    let response = webhook.send(&create(mixed)).await;
     assert!(message(&response).contains("spec.sources[1] (web.yar), line 1, column 21"), "{response}");
 }
 
 #[tokio::test]
-async fn who_does_not_wait_is_told_that_nobody_looked() {
+async fn timed_out_check_admits_with_a_warning() {
     let webhook = Webhook::start().await;
     let broken = json!([{ "name": "web.yar", "inline": "rule a { condition: x }" }]);
-    let response = webhook.ask_within("0s", &create(broken)).await;
+    let response = webhook.send_with_timeout("0s", &create(broken)).await;
     assert_eq!(response["allowed"], true);
     assert!(response["warnings"][0].as_str().unwrap().contains("not checked now"), "{response}");
 }
 
 #[tokio::test]
-async fn what_does_not_change_rules_is_not_checked() {
+async fn unchanged_rules_are_not_checked() {
     let webhook = Webhook::start().await;
     let broken = json!([{ "name": "web.yar", "inline": "rule" }]);
     let mut paused = ruleset(broken.clone());
     paused["spec"]["paused"] = json!(true);
-    let response = webhook.ask(&review("UPDATE", &paused, &ruleset(broken.clone()))).await;
+    let response = webhook.send(&review("UPDATE", &paused, &ruleset(broken.clone()))).await;
     assert_eq!(response["allowed"], true, "what is stored already must stay changeable");
-    let mut going = ruleset(broken.clone());
-    going["metadata"]["deletionTimestamp"] = json!("2027-01-01T00:00:00Z");
-    let response = webhook.ask(&review("UPDATE", &going, &ruleset(json!([])))).await;
+    let mut terminating = ruleset(broken.clone());
+    terminating["metadata"]["deletionTimestamp"] = json!("2027-01-01T00:00:00Z");
+    let response = webhook.send(&review("UPDATE", &terminating, &ruleset(json!([])))).await;
     assert_eq!(response["allowed"], true, "its finalizer must come off");
-    let response = webhook.ask(&review("DELETE", &Value::Null, &ruleset(broken))).await;
+    let response = webhook.send(&review("DELETE", &Value::Null, &ruleset(broken))).await;
     assert_eq!(response["allowed"], true);
 }
 
 #[tokio::test]
-async fn what_is_no_review_is_refused_and_the_next_one_is_answered() {
+async fn invalid_review_is_rejected_and_the_server_continues() {
     let webhook = Webhook::start().await;
     assert_eq!(webhook.post("10s", "{}".to_owned()).await.0, 400);
     assert_eq!(webhook.post("10s", "not json".to_owned()).await.0, 400);
     let good = json!([{ "name": "web.yar", "inline": "rule a { condition: true }" }]);
-    assert_eq!(webhook.ask(&create(good)).await["allowed"], true);
+    assert_eq!(webhook.send(&create(good)).await["allowed"], true);
 }
 
 #[tokio::test]
-async fn bodies_that_never_end_or_are_too_large_keep_nobody_waiting() {
+async fn slow_or_oversized_bodies_do_not_block_others() {
     let webhook = Webhook::start().await;
-    let asked = async {
+    let requested = async {
         let mut endless = Vec::new();
         for size in [1000, 1 << 20].into_iter().cycle().take(400) {
             let mut stream = webhook.connect(&webhook.authority).await.unwrap();
             stream.write_all(format!("{}{{", head("10s", size)).as_bytes()).await.unwrap();
             endless.push(stream);
         }
-        webhook.ask(&create(json!([{ "name": "web.yar", "inline": large_rule() }]))).await
+        webhook.send(&create(json!([{ "name": "web.yar", "inline": large_rule() }]))).await
     };
-    let response = timeout(Duration::from_secs(60), asked).await.expect("the API server has its turn");
+    let response = timeout(Duration::from_secs(60), requested).await.expect("the API server has its turn");
     assert_eq!((&response["allowed"], &response["warnings"]), (&json!(true), &Value::Null));
     assert_eq!(webhook.post_part("10s", 5 << 20, "").await.0, 413);
 }
 
 #[tokio::test]
-async fn of_many_questions_at_a_time_each_is_answered() {
+async fn concurrent_reviews_all_get_a_response() {
     let webhook = Webhook::start().await;
     for rule in ["rule a { condition: true }".to_owned(), large_rule()] {
-        let question = create(json!([{ "name": "web.yar", "inline": rule }]));
-        let answers = join_all((0..64).map(|_| webhook.ask_within("30s", &question))).await;
-        assert!(answers.iter().all(|answer| answer["allowed"] == json!(true)), "{answers:?}");
+        let request = create(json!([{ "name": "web.yar", "inline": rule }]));
+        let responses = join_all((0..64).map(|_| webhook.send_with_timeout("30s", &request))).await;
+        assert!(responses.iter().all(|response| response["allowed"] == json!(true)), "{responses:?}");
     }
 }
 
@@ -281,7 +281,7 @@ fn large_rule() -> String {
 }
 
 #[tokio::test]
-async fn who_trusts_another_authority_does_not_talk_to_it() {
+async fn client_with_another_ca_cannot_connect() {
     let webhook = Webhook::start().await;
     let other = issue(&[NAME.to_owned()], Timestamp::now()).unwrap();
     assert!(webhook.connect(&other.authority).await.is_err());

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use access::identity::{Identity, Role};
+use auth::identity::{Identity, Role};
 use scheduling::{ApprovalCommand, Author, Command, State, location};
 use types::{CorpusId, Tenant};
 
@@ -30,8 +30,8 @@ pub(super) fn plan(state: &State) -> Option<Command> {
     let mut corpora = Vec::new();
     for (id, corpus) in curated.into_iter().chain(others) {
         let (tenant, url) = (&corpus.key.tenant, location::normalize(&corpus.spec.url));
-        let around = location::enclosing(&url).into_iter();
-        let oldest = around.filter_map(|url| approved.get(&(tenant, url.to_owned())).copied()).min();
+        let enclosing = location::enclosing(&url).into_iter();
+        let oldest = enclosing.filter_map(|url| approved.get(&(tenant, url.to_owned())).copied()).min();
         let author = match (audited.get(&id), oldest) {
             (Some(curator @ Author::Curator { .. }), _) => curator.clone(),
             (Some(Author::Analyst), Some(_)) => Author::Analyst,
@@ -49,14 +49,14 @@ pub(super) fn plan(state: &State) -> Option<Command> {
 /// Returns the authors of the corpora whose creation is in the audit log.
 fn audited_authors(state: &State) -> BTreeMap<CorpusId, Author> {
     let mut authors = BTreeMap::new();
-    for record in state.audit_after(0).filter(|it| it.deed.call == "Scan/PutCorpus" && it.refused.is_none()) {
-        let deed = &record.deed;
-        let (Some(tenant), Ok(name)) = (deed.tenant.clone(), deed.about.parse()) else { continue };
+    for record in state.audit_after(0).filter(|it| it.action.call == "Scan/PutCorpus" && it.refused.is_none()) {
+        let action = &record.action;
+        let (Some(tenant), Ok(name)) = (action.tenant.clone(), action.about.parse()) else { continue };
         let id = state.corpus_id(&types::CorpusKey { tenant, name });
         let Some(id) = id.filter(|id| state.corpus(*id).is_some_and(|it| it.created_at == record.at)) else { continue };
-        authors.entry(id).or_insert_with(|| match deed.caller.parse::<Identity>() {
+        authors.entry(id).or_insert_with(|| match action.caller.parse::<Identity>() {
             Ok(Identity { role: Role::Analyst, .. }) => Author::Analyst,
-            Ok(_) | Err(_) => Author::Curator { name: deed.caller.clone() },
+            Ok(_) | Err(_) => Author::Curator { name: action.caller.clone() },
         });
     }
     authors
@@ -64,7 +64,7 @@ fn audited_authors(state: &State) -> BTreeMap<CorpusId, Author> {
 
 #[cfg(test)]
 mod tests {
-    use scheduling::{Clearance, Deed, Stamp};
+    use scheduling::{AuditAction, Clearance, Stamp};
     use types::{CorpusKey, CorpusSpec, Timestamp};
 
     use super::*;
@@ -88,10 +88,11 @@ mod tests {
                 include: Vec::new(),
                 exclude: Vec::new(),
             };
-            let deed = caller.map(|it| Deed::new(it.to_owned(), "Scan/PutCorpus").about(&key.tenant, &key.name));
+            let action =
+                caller.map(|it| AuditAction::new(it.to_owned(), "Scan/PutCorpus").about(&key.tenant, &key.name));
             let events = state.apply(stamp(index), Command::PutCorpus { key, spec });
-            if let Some(deed) = deed {
-                state.record(stamp(index), deed, &events);
+            if let Some(action) = action {
+                state.record(stamp(index), action, &events);
             }
         }
         let command = plan(&state).unwrap();
@@ -105,14 +106,14 @@ mod tests {
     }
 
     #[test]
-    fn audit_log_tells_analysts_from_curators() {
+    fn audit_log_distinguishes_analysts_from_curators() {
         let adopted = adopt(&[("/a/early", ANALYST), ("/a", CURATOR), ("/a", ANALYST), ("/a/nested", CURATOR)]);
-        let within = || Some("file:///a".to_owned());
-        assert_eq!(adopted, [within(), None, within(), None]);
+        let time_limit = || Some("file:///a".to_owned());
+        assert_eq!(adopted, [time_limit(), None, time_limit(), None]);
     }
 
     #[test]
-    fn without_audit_records_a_corpus_inside_an_older_one_is_an_analysts() {
+    fn unaudited_corpus_inside_an_older_one_belongs_to_an_analyst() {
         let adopted = adopt(&[("/a/early", None), ("/a", None), ("/a/late", None), ("/b", None)]);
         assert_eq!(adopted, [None, None, Some("file:///a".to_owned()), None]);
     }

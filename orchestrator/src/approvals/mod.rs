@@ -7,8 +7,8 @@ mod adoption;
 
 use std::time::Duration;
 
-use access::identity::Role;
-use scheduling::{APPROVALS_FORMAT, ApprovalCommand, Author, Command, Deed, Event, Stamp, State};
+use auth::identity::Role;
+use scheduling::{APPROVALS_FORMAT, ApprovalCommand, AuditAction, Author, Command, Event, Stamp, State};
 use tokio::time::timeout;
 use tonic::Status;
 use types::{CorpusKey, CorpusSpec};
@@ -23,13 +23,13 @@ impl Node {
     pub(crate) async fn put_corpus_command(
         &self,
         caller: &Caller,
-        deed: &Deed,
+        action: &AuditAction,
         key: CorpusKey,
         spec: CorpusSpec,
     ) -> Result<Command, Status> {
         let by = match caller.role() {
             Some(Role::Analyst) => Author::Analyst,
-            Some(_) | None => Author::Curator { name: deed.caller.clone() },
+            Some(_) | None => Author::Curator { name: action.caller.clone() },
         };
         let command = ApprovalCommand::PutCorpus { key: key.clone(), spec: spec.clone(), by };
         self.choose_command(caller, command, Command::PutCorpus { key, spec }).await
@@ -53,14 +53,14 @@ impl Node {
     ) -> Result<Command, Status> {
         // Checking before the proposal keeps denied requests out of the log, which would record them a second time.
         if caller.role() == Some(Role::Analyst) {
-            self.check_leads().await?;
+            self.ensure_leader().await?;
             let events = simulate(&mut self.state_with_authors(), Command::Approvals(command.clone()));
-            if let [Event::Refused { refusal }] = &events[..] {
-                return Err(crate::grpc::refused(refusal));
+            if let [Event::Rejected { rejection }] = &events[..] {
+                return Err(crate::grpc::refusal_status(rejection));
             }
         }
         let is_readable =
-            async || matches!(timeout(FORMAT_TIMEOUT, self.check_format(APPROVALS_FORMAT)).await, Ok(Ok(())));
+            async || matches!(timeout(FORMAT_TIMEOUT, self.require_format(APPROVALS_FORMAT)).await, Ok(Ok(())));
         let is_written = self.uses_approvals() && is_readable().await;
         if is_written {
             self.adopt_corpora().await?;
@@ -71,12 +71,12 @@ impl Node {
 
     /// Returns whether authors are recorded. A cluster without certificates has no analysts and does not need them.
     pub(crate) fn uses_approvals(&self) -> bool {
-        matches!(self.access, "both" | "strict") || self.view.read(State::has_approvals)
+        matches!(self.auth_mode, "both" | "strict") || self.view.read(State::has_approvals)
     }
 
     /// Records the authors of all corpora that have none.
     pub(crate) async fn adopt_corpora(&self) -> Result<(), Status> {
-        self.check_leads().await?;
+        self.ensure_leader().await?;
         if let Some(command) = adoption::plan(&self.view.freeze().1) {
             self.propose(command, None).await?;
             tracing::info!("recorded approvals for existing corpora");

@@ -22,16 +22,17 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const CONCURRENT_WRITES: usize = 8;
 
 /// Archives new records whenever this node leads. Never returns.
-pub(super) async fn keep_archiving(node: &Node) {
+pub(super) async fn archive_loop(node: &Node) {
     let mut waiting_since = None;
     let mut is_failing = false;
     loop {
-        let own = node.audit.archived_through.load(Ordering::Relaxed);
-        let pending = node.view.read(|state| cursor(state, own).map_or(0, |index| state.audit_after(index).len()));
+        let local_cursor = node.audit.archived_through.load(Ordering::Relaxed);
+        let pending =
+            node.view.read(|state| cursor(state, local_cursor).map_or(0, |index| state.audit_after(index).len()));
         if pending == 0 || !node.raft.is_leader() {
             waiting_since = None;
         } else if waiting_since.get_or_insert_with(Instant::now).elapsed() >= MAX_DELAY || pending >= BATCH_RECORDS {
-            let Some(batch) = node.view.read(|state| Batch::next(state, own)) else { continue };
+            let Some(batch) = node.view.read(|state| Batch::next(state, local_cursor)) else { continue };
             match batch.write(&node.store).await {
                 Ok(through) => {
                     node.audit.archived_through.store(through, Ordering::Relaxed);
@@ -42,7 +43,7 @@ pub(super) async fn keep_archiving(node: &Node) {
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut is_failing, true) {
-                        tracing::warn!(error = error.in_brief(), pending, "failed to archive audit records; retrying");
+                        tracing::warn!(error = error.summary(), pending, "failed to archive audit records; retrying");
                     }
                     sleep(RETRY_INTERVAL).await;
                 }
@@ -54,8 +55,8 @@ pub(super) async fn keep_archiving(node: &Node) {
 }
 
 /// Returns the log index up to which records are archived, or `None` while the cluster has no archive.
-fn cursor(state: &State, own: u64) -> Option<u64> {
-    Some(state.audit_archive()?.archived_through.max(own))
+fn cursor(state: &State, local_cursor: u64) -> Option<u64> {
+    Some(state.audit_archive()?.archived_through.max(local_cursor))
 }
 
 /// The oldest records that are not archived yet.
@@ -66,14 +67,14 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    /// Returns the next batch, or `None` if there is nothing to archive. `own` is this process's archive cursor.
-    pub(super) fn next(state: &State, own: u64) -> Option<Self> {
-        let after = cursor(state, own)?;
+    /// Returns the next batch, or `None` if there is nothing to archive. `local_cursor` is this process's archive cursor.
+    pub(super) fn next(state: &State, local_cursor: u64) -> Option<Self> {
+        let after = cursor(state, local_cursor)?;
         // The records of one log entry stay together, because the cursor is a log index.
         let through = state.audit_after(after).take(BATCH_RECORDS).last()?.index;
         let mut by_tenant: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for entry in state.audit_entries_after(after).take_while(|entry| entry.record.index <= through) {
-            by_tenant.entry(entry.record.deed.tenant.clone()).or_default().push(entry);
+            by_tenant.entry(entry.record.action.tenant.clone()).or_default().push(entry);
         }
         Some(Self { archive: state.audit_archive()?.name.clone(), through, by_tenant })
     }
@@ -105,7 +106,7 @@ fn encode(entries: &[AuditEntry]) -> Vec<u8> {
 pub(super) fn decode(object: &AuditObject, bytes: &[u8]) -> Vec<AuditEntry> {
     let entries = bytes.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
     let belongs = |AuditEntry { record, .. }: &AuditEntry| {
-        record.deed.tenant == object.tenant && (object.first..=object.last).contains(&record.index)
+        record.action.tenant == object.tenant && (object.first..=object.last).contains(&record.index)
     };
     entries.filter(belongs).collect()
 }

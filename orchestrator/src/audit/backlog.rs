@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use scheduling::Deed;
+use scheduling::AuditAction;
 use tokio::time::Instant;
 
 const MIN_WINDOW: Duration = Duration::from_secs(10);
@@ -24,7 +24,7 @@ const OTHER_CALLERS: &str = "other callers";
 
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    waiting: VecDeque<Deed>,
+    waiting: VecDeque<AuditAction>,
     windows: BTreeMap<String, Window>,
 }
 
@@ -35,7 +35,7 @@ struct Window {
     /// The calls and reasons that got a record of their own.
     recorded: BTreeSet<(String, Option<String>)>,
     /// The remaining denials by call, each with the reason of the first.
-    folded: BTreeMap<String, Deed>,
+    folded: BTreeMap<String, AuditAction>,
 }
 
 impl Window {
@@ -43,33 +43,33 @@ impl Window {
         Self { length, ends: now + length, recorded: BTreeSet::new(), folded: BTreeMap::new() }
     }
 
-    fn drain_into(&mut self, waiting: &mut VecDeque<Deed>) {
+    fn drain_into(&mut self, waiting: &mut VecDeque<AuditAction>) {
         waiting.extend(std::mem::take(&mut self.folded).into_values().inspect(log));
     }
 }
 
 impl Backlog {
     /// Queues a record, unless the backlog is full.
-    pub(super) fn push(&mut self, deed: Deed) {
+    pub(super) fn push(&mut self, action: AuditAction) {
         if self.waiting.len() < MAX_WAITING {
-            self.waiting.push_back(deed);
+            self.waiting.push_back(action);
         }
     }
 
     /// Queues or counts a denied call. Returns whether it was queued.
-    pub(super) fn add_denial(&mut self, mut deed: Deed, now: Instant) -> bool {
-        if self.windows.len() >= MAX_CALLERS && !self.windows.contains_key(&deed.caller) {
-            deed = Deed { caller: OTHER_CALLERS.to_owned(), tenant: None, ..deed };
+    pub(super) fn add_denial(&mut self, mut action: AuditAction, now: Instant) -> bool {
+        if self.windows.len() >= MAX_CALLERS && !self.windows.contains_key(&action.caller) {
+            action = AuditAction { caller: OTHER_CALLERS.to_owned(), tenant: None, ..action };
         }
-        let window = self.windows.entry(deed.caller.clone()).or_insert_with(|| Window::new(now, MIN_WINDOW));
+        let window = self.windows.entry(action.caller.clone()).or_insert_with(|| Window::new(now, MIN_WINDOW));
         let is_queued = window.recorded.len() < MAX_IMMEDIATE
             && self.waiting.len() < MAX_WAITING
-            && window.recorded.insert((deed.call.clone(), deed.denied.clone()));
+            && window.recorded.insert((action.call.clone(), action.denied.clone()));
         if is_queued {
-            log(&deed);
-            self.waiting.push_back(deed);
+            log(&action);
+            self.waiting.push_back(action);
         } else {
-            window.folded.entry(deed.call.clone()).or_insert(deed).folded += 1;
+            window.folded.entry(action.call.clone()).or_insert(action).coalesced += 1;
         }
         is_queued
     }
@@ -92,31 +92,31 @@ impl Backlog {
     }
 
     /// Removes and returns the oldest records, at most `limit`.
-    pub(super) fn take(&mut self, limit: usize) -> Vec<Deed> {
+    pub(super) fn take(&mut self, limit: usize) -> Vec<AuditAction> {
         self.waiting.drain(..limit.min(self.waiting.len())).collect()
     }
 
     /// Returns undelivered records to the front of the queue.
-    pub(super) fn put_back(&mut self, deeds: Vec<Deed>) {
-        deeds.into_iter().rev().for_each(|deed| self.waiting.push_front(deed));
+    pub(super) fn put_back(&mut self, actions: Vec<AuditAction>) {
+        actions.into_iter().rev().for_each(|action| self.waiting.push_front(action));
     }
 }
 
-fn log(deed: &Deed) {
-    let Deed { caller, call, denied, folded, .. } = deed;
-    tracing::warn!(caller, call, reason = denied.as_deref(), calls = folded.max(&1), "call denied");
+fn log(action: &AuditAction) {
+    let AuditAction { caller, call, denied, coalesced, .. } = action;
+    tracing::warn!(caller, call, reason = denied.as_deref(), calls = coalesced.max(&1), "call denied");
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn denial(caller: &str, reason: impl ToString) -> Deed {
-        Deed::new(caller.to_owned(), "Scan/PutCorpus").denied_because(reason.to_string())
+    fn denial(caller: &str, reason: impl ToString) -> AuditAction {
+        AuditAction::new(caller.to_owned(), "Scan/PutCorpus").with_denial(reason.to_string())
     }
 
-    fn calls(deeds: &[Deed]) -> u64 {
-        deeds.iter().map(|deed| deed.folded.max(1)).sum()
+    fn calls(actions: &[AuditAction]) -> u64 {
+        actions.iter().map(|action| action.coalesced.max(1)).sum()
     }
 
     #[test]
@@ -129,13 +129,13 @@ mod tests {
         backlog.close_windows(now + MIN_WINDOW / 2);
         assert_eq!(backlog.take(usize::MAX), [denial("ada", "no"), denial("bob", "no")]);
         backlog.close_windows(now + MIN_WINDOW);
-        assert_eq!(backlog.take(usize::MAX), [Deed { folded: 499, ..denial("ada", "no") }]);
+        assert_eq!(backlog.take(usize::MAX), [AuditAction { coalesced: 499, ..denial("ada", "no") }]);
         backlog.close_windows(now + MIN_WINDOW * 3);
         assert!(backlog.windows.is_empty() && backlog.waiting.is_empty());
     }
 
     #[test]
-    fn an_hour_of_distinct_denials_gives_few_records_that_count_them_all() {
+    fn an_hour_of_denials_is_counted_in_few_records() {
         let (mut backlog, start) = (Backlog::default(), Instant::now());
         let mut records = Vec::new();
         for number in 0..36_000 {
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_no_denial_is_lost_while_there_is_no_leader() {
+    fn backlog_is_bounded_and_lossless_without_a_leader() {
         let (mut backlog, start) = (Backlog::default(), Instant::now());
         for number in 0..20_000 {
             let now = start + Duration::from_secs(number / 1_000);

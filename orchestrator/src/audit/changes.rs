@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use scheduling::{Again, ApprovalCommand, Command, Priority, Ruleset, Share, State};
+use scheduling::{ApprovalCommand, Command, Priority, RescanScope, Ruleset, Share, State};
 use types::{CorpusId, CorpusSelection, CorpusSpec, Digest, RulesetId, RulesetVersion};
 
 /// A name and a value.
@@ -27,22 +27,26 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         }
         Command::Approvals(ApprovalCommand::Approve { url, .. }) => format!("approved {url}"),
         Command::Approvals(ApprovalCommand::Revoke { url, .. }) => format!("revoked the approval of {url}"),
-        Command::PutRuleset { key, digest, corpora, priority, .. } => push(ruleset(key), *digest, corpora, *priority),
+        Command::PutRuleset { key, digest, corpora, priority, .. } => {
+            describe_push(ruleset(key), *digest, corpora, *priority)
+        }
         Command::SetRulesetState { key, state } => match ruleset(key) {
             Some(before) if before.state != *state => format!("state {} -> {state}", before.state),
             Some(_) => format!("no change: already {state}"),
             None => format!("state {state}"),
         },
         Command::SetShare { tenant, share } => differences(share_settings(state.share(tenant)), share_settings(*share)),
-        Command::AskAgain { hunts, what } => {
-            let files = match what {
-                Again::Everything { .. } => "all files",
-                Again::Exceptions { .. } | Again::Unanswered | Again::Missing => "files without a result",
+        Command::Rescan { hunts, scope } => {
+            let files = match scope {
+                RescanScope::Everything { .. } => "all files",
+                RescanScope::Exceptions { .. } | RescanScope::Incomplete | RescanScope::Missing => {
+                    "files without a result"
+                }
             };
             format!("rescan {files}: {}", hunt_names(state, hunts))
         }
-        Command::NoteEnded { hunts } => format!("retention period started for {}", hunt_names(state, hunts)),
-        Command::Forget { hunts, versions } => format!(
+        Command::RecordEnded { hunts } => format!("retention period started for {}", hunt_names(state, hunts)),
+        Command::DeleteExpired { hunts, versions } => format!(
             "deleted hunts ({}) {}; ruleset versions ({}) {}",
             hunts.len(),
             hunt_names(state, hunts),
@@ -55,7 +59,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::GrantLeases { .. }
         | Command::GrantSegments { .. }
         | Command::SettleAttempt { .. }
-        | Command::SettleAlike { .. }
+        | Command::SettleCompact { .. }
         | Command::AppendSegments { .. }
         | Command::SettleListing { .. }
         | Command::Repair { .. }
@@ -63,7 +67,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
     }
 }
 
-fn push(before: Option<&Ruleset>, digest: Digest, corpora: &CorpusSelection, priority: Priority) -> String {
+fn describe_push(before: Option<&Ruleset>, digest: Digest, corpora: &CorpusSelection, priority: Priority) -> String {
     let settings = |version: u32, state: &dyn Display, corpora: &CorpusSelection, priority: Priority| {
         let corpora = match corpora {
             CorpusSelection::All => "all".to_owned(),
@@ -98,7 +102,7 @@ fn corpus_settings(spec: &CorpusSpec) -> Vec<Setting> {
 }
 
 fn share_settings(share: Share) -> Vec<Setting> {
-    let max_jobs = share.most_jobs.map_or_else(|| "unlimited".to_owned(), |jobs| jobs.to_string());
+    let max_jobs = share.max_jobs.map_or_else(|| "unlimited".to_owned(), |jobs| jobs.to_string());
     vec![("weight", share.weight.to_string()), ("max_jobs", max_jobs)]
 }
 
@@ -143,11 +147,11 @@ mod tests {
     use types::{CorpusKey, RulesetKey};
 
     use super::*;
-    use crate::scene::state_of;
+    use crate::fixtures::state_with;
 
     #[test]
     fn a_corpus_record_names_the_location_and_the_changed_settings() {
-        let state = state_of(&[("red", 2)]);
+        let state = state_with(&[("red", 2)]);
         let (_, corpus) = state.corpora().next().unwrap();
         let put = |key: &CorpusKey, spec: &CorpusSpec| {
             describe(&state, &Command::PutCorpus { key: key.clone(), spec: spec.clone() })
@@ -161,21 +165,21 @@ mod tests {
             "created; url file:///red; max_file_bytes 9; listing_interval_ms 5; exclude [*.exe]"
         );
         let by = scheduling::Author::Analyst;
-        let of_analyst = ApprovalCommand::PutCorpus { key: new.clone(), spec: corpus.spec.clone(), by };
-        assert_eq!(describe(&state, &Command::Approvals(of_analyst)), put(&new, &corpus.spec));
+        let by_analyst = ApprovalCommand::PutCorpus { key: new.clone(), spec: corpus.spec.clone(), by };
+        assert_eq!(describe(&state, &Command::Approvals(by_analyst)), put(&new, &corpus.spec));
         let removal = describe(&state, &Command::DeleteCorpus { key: corpus.key.clone() });
         assert_eq!(removal, "removed with its hunts; files 2; url file:///red");
     }
 
     #[test]
     fn a_ruleset_record_names_the_version_and_the_state() {
-        let state = state_of(&[("red", 1)]);
+        let state = state_with(&[("red", 1)]);
         let (_, ruleset) = state.rulesets().next().unwrap();
         let key: &RulesetKey = &ruleset.key;
         let set = |to| describe(&state, &Command::SetRulesetState { key: key.clone(), state: to });
         assert_eq!(set(RulesetState::Paused), "state active -> paused");
         assert_eq!(set(RulesetState::Active), "no change: already active");
-        let pushed = |digest, priority| push(Some(ruleset), digest, &CorpusSelection::All, priority);
+        let pushed = |digest, priority| describe_push(Some(ruleset), digest, &CorpusSelection::All, priority);
         assert_eq!(pushed(Digest::of(b"new"), Priority::Sweep), "version 1 -> 2");
         assert_eq!(pushed(ruleset.current().digest, Priority::Urgent), "priority sweep -> urgent");
     }

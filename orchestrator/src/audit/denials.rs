@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use access::calls::CALLS;
+use auth::rbac::RPC_RULES;
 use axum::{
     extract::{Request, State},
     middleware::{self, Next},
     response::Response,
 };
-use scheduling::Deed;
+use scheduling::AuditAction;
 use tokio::time::Instant;
 use tonic::{Code, Status, service::Routes};
 
 use crate::{
-    door::{Caller, Visit},
+    door::{Caller, RequestContext},
     node::Node,
 };
 
@@ -23,20 +23,20 @@ pub(crate) fn record_denials(node: Arc<Node>, routes: Routes) -> Routes {
 }
 
 async fn observe(State(node): State<Arc<Node>>, request: Request, next: Next) -> Response {
-    let caller = request.extensions().get::<Visit>().map(|visit| visit.caller.clone());
+    let caller = request.extensions().get::<RequestContext>().map(|context| context.caller.clone());
     let uri = request.uri().clone();
     let response = next.run(request).await;
     // A call that fails before its first response message has its status in the headers.
     if let Some((caller, status)) = caller.zip(Status::from_header_map(response.headers()))
-        && let Some(deed) = denial(&caller, uri.path(), &status)
-        && node.audit.backlog().add_denial(deed, Instant::now())
+        && let Some(action) = denial(&caller, uri.path(), &status)
+        && node.audit.backlog().add_denial(action, Instant::now())
     {
         node.audit.has_backlog.notify_one();
     }
     response
 }
 
-fn denial(caller: &Caller, path: &str, status: &Status) -> Option<Deed> {
+fn denial(caller: &Caller, path: &str, status: &Status) -> Option<AuditAction> {
     let reason = match status.code() {
         Code::PermissionDenied => status.message(),
         Code::Unauthenticated => "the caller presented no client certificate",
@@ -44,7 +44,7 @@ fn denial(caller: &Caller, path: &str, status: &Status) -> Option<Deed> {
     };
     // The caller chooses the path, so only known names are recorded.
     let name = path.strip_prefix("/dragnet.v1.").unwrap_or(path);
-    let call = CALLS.iter().find(|call| call.name == name).map_or("unknown", |call| call.name);
+    let call = RPC_RULES.iter().find(|call| call.name == name).map_or("unknown", |call| call.name);
     // The record counts against the caller's own tenant, not against the one that it asked for.
-    Some(Deed { tenant: caller.tenant().cloned(), ..caller.deed(call).denied_because(reason) })
+    Some(AuditAction { tenant: caller.tenant().cloned(), ..caller.audit_action(call).with_denial(reason) })
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use protocol::v1;
-use scheduling::{AuditPosition, Deed};
+use scheduling::{AuditAction, AuditPosition};
 use types::{Tenant, Timestamp};
 
 /// Follows the chain of each tenant's records during one read.
-pub(super) struct Gaps {
+pub(super) struct GapDetector {
     /// The reader asked for records after this log index.
     after: u64,
     now: Timestamp,
@@ -16,7 +16,7 @@ pub(super) struct Gaps {
     last_seen: BTreeMap<Option<Tenant>, AuditPosition>,
 }
 
-impl Gaps {
+impl GapDetector {
     pub(super) fn new(after: u64, now: Timestamp) -> Self {
         Self { after, now, reported_through: 0, last_seen: BTreeMap::new() }
     }
@@ -25,7 +25,7 @@ impl Gaps {
         self.reported_through = index;
     }
 
-    pub(super) fn see(&mut self, tenant: Option<Tenant>, position: AuditPosition) {
+    pub(super) fn observe(&mut self, tenant: Option<Tenant>, position: AuditPosition) {
         self.last_seen.insert(tenant, position);
     }
 
@@ -47,12 +47,13 @@ impl Gaps {
         }
         let seen = seen.or((self.after == 0).then(AuditPosition::default));
         let records = seen.map_or(0, |seen| expected.number.saturating_sub(seen.number));
-        let what = match records {
+        let subject = match records {
             0 => "records are".to_owned(),
             1 => "1 record is".to_owned(),
             _ => format!("{records} records are"),
         };
-        let text = format!("{what} missing from the archive between log indexes {after_index} and {}", expected.index);
+        let text =
+            format!("{subject} missing from the archive between log indexes {after_index} and {}", expected.index);
         let gap = v1::AuditGap { after_index, through_index: expected.index, records, retryable: false };
         let tenant = tenant.as_ref().map(ToString::to_string).unwrap_or_default();
         Some(v1::AuditRecord { tenant, ..self.record(index, text, gap) })
@@ -70,14 +71,14 @@ impl Gaps {
         let text = format!(
             "records between log indexes {after_index} and {through_index} may be missing because the archive cannot \
              be read: {}",
-            error.in_brief()
+            error.summary()
         );
         self.record(after_index, text, v1::AuditGap { after_index, through_index, records: 0, retryable: true })
     }
 
     /// A gap has the fields of a record, so that clients which do not know gaps show it too.
     fn record(&self, index: u64, text: String, gap: v1::AuditGap) -> v1::AuditRecord {
-        let Deed { caller, call, about, .. } = Deed::automatic("Audit/Gap").about_cluster(text);
+        let AuditAction { caller, call, about, .. } = AuditAction::automatic("Audit/Gap").about_cluster(text);
         v1::AuditRecord { index, at_ms: self.now.0, caller, call, about, gap: Some(gap), ..v1::AuditRecord::default() }
     }
 }

@@ -24,7 +24,7 @@ use std::{
 
 use futures::future::join_all;
 use protocol::v1::{RaftRequest, raft_client::RaftClient};
-use scheduling::{AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, Command, Deed, State};
+use scheduling::{AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, AuditAction, Command, State};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout},
@@ -59,63 +59,67 @@ impl AuditLog {
 
 impl Node {
     /// Records an action that has no command, in a separate log entry. Leader only.
-    pub(crate) async fn note(&self, deed: Deed) -> Result<(), Status> {
-        let nothing = Command::EndSessions { sessions: Vec::new() };
-        self.propose(nothing, Some(deed)).await.map(drop)
+    pub(crate) async fn record_audit(&self, action: AuditAction) -> Result<(), Status> {
+        let no_op = Command::EndSessions { sessions: Vec::new() };
+        self.propose(no_op, Some(action)).await.map(drop)
     }
 
     /// Records an action from any member, even while there is no leader. If the record cannot be written now, it is
     /// logged locally and retried in the background.
-    pub(crate) async fn note_eventually(&self, deed: Deed) {
-        if self.deliver(deed.clone()).await.is_err() {
-            log(&deed, "audit record is delayed");
-            self.audit.backlog().push(deed);
+    pub(crate) async fn record_audit_eventually(&self, action: AuditAction) {
+        if self.deliver(action.clone()).await.is_err() {
+            log(&action, "audit record is delayed");
+            self.audit.backlog().push(action);
         }
     }
 
-    /// Completes `deed` for the log entry of `command`, and removes any fields that an older member cannot store.
-    pub(crate) async fn prepare_deed(&self, mut deed: Deed, command: &Command) -> Result<Option<Deed>, Status> {
+    /// Completes `action` for the log entry of `command`, and removes any fields that an older member cannot store.
+    pub(crate) async fn prepare_action(
+        &self,
+        mut action: AuditAction,
+        command: &Command,
+    ) -> Result<Option<AuditAction>, Status> {
         if !self.raft.is_leader() {
             return Err(self.redirect());
         }
-        if deed.change.is_empty() {
-            deed = deed.with_change(self.view.read(|state| changes::describe(state, command)));
+        if action.change.is_empty() {
+            action = action.with_change(self.view.read(|state| changes::describe(state, command)));
         }
-        deed.archived_through = self.audit.archived_through.load(Ordering::Relaxed);
-        if deed.format() >= AUDIT_ARCHIVE_FORMAT && self.all_members_read(deed.format()).await {
-            return Ok(Some(deed));
+        action.archived_through = self.audit.archived_through.load(Ordering::Relaxed);
+        if action.format() >= AUDIT_ARCHIVE_FORMAT && self.all_members_support(action.format()).await {
+            return Ok(Some(action));
         }
-        if !self.view.read(State::has_audit) && !self.all_members_read(AUDIT_FORMAT).await {
-            log(&deed, "audit record omitted: a member may run an older release");
+        if !self.view.read(State::has_audit) && !self.all_members_support(AUDIT_FORMAT).await {
+            log(&action, "audit record omitted: a member may run an older release");
             return Ok(None);
         }
-        if deed.format() >= AUDIT_ARCHIVE_FORMAT {
-            log(&deed, "audit record shortened: a member may run an older release");
+        if action.format() >= AUDIT_ARCHIVE_FORMAT {
+            log(&action, "audit record shortened: a member may run an older release");
         }
-        Ok(deed.into_plain())
+        Ok(action.into_plain())
     }
 
     /// Writes a record from the backlog of this or another member. Leader only.
-    pub(crate) async fn accept_deed(&self, deed: Deed) -> Result<(), Status> {
-        if deed.denied.is_some() {
-            self.check_format(deed.format()).await?; // denials have no older format, so the record must wait
+    pub(crate) async fn accept_action(&self, action: AuditAction) -> Result<(), Status> {
+        if action.denied.is_some() {
+            self.require_format(action.format()).await?; // denials have no older format, so the record must wait
         }
-        self.note(deed).await
+        self.record_audit(action).await
     }
 
-    async fn all_members_read(&self, format: u32) -> bool {
-        matches!(timeout(FORMAT_TIMEOUT, self.check_format(format)).await, Ok(Ok(())))
+    async fn all_members_support(&self, format: u32) -> bool {
+        matches!(timeout(FORMAT_TIMEOUT, self.require_format(format)).await, Ok(Ok(())))
     }
 
     /// Sends a record to the leader, which may be this node.
-    async fn deliver(&self, deed: Deed) -> Result<(), Status> {
+    async fn deliver(&self, action: AuditAction) -> Result<(), Status> {
         let delivery = async {
             let (target, address) = self.leader().ok_or_else(|| self.redirect())?;
             if target == self.identity.node_id {
-                return self.accept_deed(deed).await;
+                return self.accept_action(action).await;
             }
             let channel = self.dialer.channel(&address).map_err(|error| Status::unavailable(error.to_string()))?;
-            let payload = codec::encode(&deed).map_err(|error| Status::internal(error.to_string()))?;
+            let payload = codec::encode(&action).map_err(|error| Status::internal(error.to_string()))?;
             let request = RaftRequest { cluster_id: self.identity.cluster_id.clone(), target, payload: payload.into() };
             RaftClient::new(channel).record_audit(request).await.map(drop)
         };
@@ -126,10 +130,13 @@ impl Node {
     async fn deliver_backlog(&self) -> bool {
         // One record first: while delivery fails, each attempt should cost one call.
         for limit in [1, usize::MAX] {
-            let deeds = self.audit.backlog().take(limit);
-            let results = join_all(deeds.iter().map(|deed| self.deliver(deed.clone()))).await;
-            let failed: Vec<_> =
-                deeds.into_iter().zip(results).filter_map(|(deed, result)| result.is_err().then_some(deed)).collect();
+            let actions = self.audit.backlog().take(limit);
+            let results = join_all(actions.iter().map(|action| self.deliver(action.clone()))).await;
+            let failed: Vec<_> = actions
+                .into_iter()
+                .zip(results)
+                .filter_map(|(action, result)| result.is_err().then_some(action))
+                .collect();
             if !failed.is_empty() {
                 self.audit.backlog().put_back(failed);
                 return false;
@@ -150,12 +157,12 @@ impl Node {
 pub(crate) async fn run(node: Arc<Node>) {
     tokio::select! {
         () = node.stop.cancelled() => {}
-        () = keep_delivering(&node) => {}
-        () = archive::keep_archiving(&node) => {}
+        () = delivery_loop(&node) => {}
+        () = archive::archive_loop(&node) => {}
     }
 }
 
-async fn keep_delivering(node: &Node) {
+async fn delivery_loop(node: &Node) {
     loop {
         node.audit.backlog().close_windows(Instant::now());
         if node.deliver_backlog().await {
@@ -166,7 +173,7 @@ async fn keep_delivering(node: &Node) {
     }
 }
 
-fn log(deed: &Deed, event: &str) {
-    let Deed { caller, call, about, change, .. } = deed;
+fn log(action: &AuditAction, event: &str) {
+    let AuditAction { caller, call, about, change, .. } = action;
     tracing::info!(caller, call, about, change, "{event}");
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use futures::{Stream, StreamExt as _, future::ready, stream};
 use protocol::v1;
-use scheduling::{AuditEntry, AuditPosition, AuditRecord, Deed, State};
+use scheduling::{AuditAction, AuditEntry, AuditPosition, AuditRecord, State};
 use store::{
     Store,
     keys::{self, AuditObject},
@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use types::Tenant;
 
-use super::{archive, gaps::Gaps};
+use super::{archive, gaps::GapDetector};
 use crate::backup::first_index_since_restore;
 
 const STOPPING: &str = "the orchestrator is stopping";
@@ -34,9 +34,9 @@ pub(crate) fn read(
         evicted.filter(|(tenant, _)| is_selected(tenant)).map(|(tenant, last)| (tenant.clone(), *last)).collect();
     // After a restore, the archive also has records that the lost cluster wrote after its backup.
     let archive_through = evicted.iter().map(|(_, last)| last.index).fold(first_index_since_restore(applied), u64::max);
-    let recent = state.audit_entries_after(after).filter(|entry| is_selected(&entry.record.deed.tenant));
+    let recent = state.audit_entries_after(after).filter(|entry| is_selected(&entry.record.action.tenant));
     let merging = recent.map(keyed).collect();
-    let gaps = Gaps::new(after, state.now());
+    let gaps = GapDetector::new(after, state.now());
     let ready: VecDeque<_> = gaps.dropped(state.audit_dropped_through()).into_iter().collect();
     let reader = Reader {
         store,
@@ -80,7 +80,7 @@ struct Reader {
     merging: BTreeMap<Key, AuditEntry>,
     /// The last evicted record of each tenant. It is checked at the end, because no later record may link to it.
     evicted: Vec<(Option<Tenant>, AuditPosition)>,
-    gaps: Gaps,
+    gaps: GapDetector,
     /// The log index of the last record returned.
     index: u64,
     ready: VecDeque<v1::AuditRecord>,
@@ -100,10 +100,10 @@ impl Reader {
         }
         match self.merging.pop_first() {
             Some((_, entry)) => {
-                let (tenant, position) = (entry.record.deed.tenant.clone(), entry.position());
+                let (tenant, position) = (entry.record.action.tenant.clone(), entry.position());
                 self.index = position.index;
                 self.ready.extend(self.gaps.check(&tenant, entry.previous, self.index));
-                self.gaps.see(tenant, position);
+                self.gaps.observe(tenant, position);
                 self.ready.push_back(to_wire(entry.record));
             }
             None => {
@@ -140,7 +140,7 @@ impl Reader {
     }
 
     async fn list(&self, archive: &str) -> Result<VecDeque<AuditObject>, store::Error> {
-        let listed = self.store.list(&keys::audit_folder(archive, self.tenant.as_ref())).await?;
+        let listed = self.store.list(&keys::audit_prefix(archive, self.tenant.as_ref())).await?;
         self.store.check_marker().await?; // an unmounted volume lists as empty
         let objects = listed.iter().filter_map(|object| AuditObject::parse(&object.key));
         let mut objects: Vec<_> =
@@ -151,12 +151,12 @@ impl Reader {
 }
 
 fn keyed(entry: AuditEntry) -> (Key, AuditEntry) {
-    ((entry.record.index, entry.record.deed.tenant.clone(), entry.position().number), entry)
+    ((entry.record.index, entry.record.action.tenant.clone(), entry.position().number), entry)
 }
 
 fn to_wire(record: AuditRecord) -> v1::AuditRecord {
-    let AuditRecord { index, at, deed, refused } = record;
-    let Deed { caller, tenant, call, about, digest, change, folded, denied: _, archived_through: _ } = deed;
+    let AuditRecord { index, at, action, refused } = record;
+    let AuditAction { caller, tenant, call, about, digest, change, coalesced, denied: _, archived_through: _ } = action;
     v1::AuditRecord {
         index,
         at_ms: at.0,
@@ -167,7 +167,7 @@ fn to_wire(record: AuditRecord) -> v1::AuditRecord {
         digest: digest.map(|digest| digest.as_bytes().to_vec()).unwrap_or_default(),
         refused: refused.unwrap_or_default(),
         change,
-        folded,
+        folded: coalesced,
         gap: None,
     }
 }

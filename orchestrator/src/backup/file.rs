@@ -89,24 +89,24 @@ mod tests {
     }
 
     #[test]
-    fn what_is_packed_is_unpacked() {
+    fn pack_and_unpack_round_trip() {
         let bytes = pack(&header(), &State::default()).unwrap();
         assert_eq!(unpack(&bytes).unwrap(), (header(), State::default()));
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_noticed() {
+    fn detects_every_bit_flip_and_truncation() {
         let bytes = pack(&header(), &State::default()).unwrap().to_vec();
-        for place in 0..bytes.len() {
+        for offset in 0..bytes.len() {
             let mut damaged = bytes.clone();
-            damaged[place] ^= 1;
-            assert!(unpack(&damaged).is_err(), "bit {place}");
-            assert!(unpack(&bytes[..place]).is_err(), "cut at {place}");
+            damaged[offset] ^= 1;
+            assert!(unpack(&damaged).is_err(), "bit {offset}");
+            assert!(unpack(&bytes[..offset]).is_err(), "cut at {offset}");
         }
     }
 
     #[test]
-    fn a_newer_format_is_named() {
+    fn error_names_an_unsupported_format() {
         let bytes = pack(&Header { format: 2, ..header() }, &State::default()).unwrap();
         assert!(unpack(&bytes).unwrap_err().contains("format 2"));
     }

@@ -8,29 +8,29 @@
 //! cluster's own object storage are not copied: they are immutable, and the state references them.
 
 mod file;
-mod place;
+mod location;
 mod restore;
 mod schedule;
 
-pub(crate) use place::{Backup, Place};
-pub(crate) use restore::{Wish, first_index_since_restore, restore};
+pub(crate) use location::{Backup, BackupLocation};
+pub(crate) use restore::{RestoreOptions, first_index_since_restore, restore};
 pub use schedule::Schedule;
-pub(crate) use schedule::{AUDIT_CALL, Desk, keep};
+pub(crate) use schedule::{AUDIT_CALL, BackupRunner, backup_loop};
 
 use std::io;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("no place for backups was named, neither in the call nor by --backup-url")]
-    NoPlace,
+    NoLocation,
     #[error("failed to open {url} for backups")]
     Open { url: String, source: store::Error },
     #[error("failed to use {url} for backups")]
     Storage { url: String, source: store::Error },
     #[error("there is no backup at {url}")]
     Missing { url: String },
-    #[error("{url} is no backup that this program can read: {what}")]
-    Damaged { url: String, what: String },
+    #[error("{url} is no backup that this program can read: {reason}")]
+    Damaged { url: String, reason: String },
     #[error(
         "{url} holds more of the log of cluster {cluster_id:?} than this member has: it is behind, or another cluster had that name before, \
          whose backups need a place of their own"
@@ -52,7 +52,7 @@ impl Error {
         match self {
             Self::Open { source, .. } | Self::Storage { source, .. } => source.is_retryable(),
             Self::Disk { .. } => true,
-            Self::NoPlace
+            Self::NoLocation
             | Self::Missing { .. }
             | Self::Damaged { .. }
             | Self::Behind { .. }

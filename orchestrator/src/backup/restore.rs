@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, fs, io, path::Path};
 
 use openraft::{BasicNode, Membership, storage::RaftLogStorage, vote::RaftLeaderId};
-use scheduling::{Command, Deed, Event, Stamp, State};
+use scheduling::{AuditAction, Command, Event, Stamp, State};
 use types::Digest;
 
-use super::{Backup, Error, Place, file};
+use super::{Backup, BackupLocation, Error, file};
 use crate::{
     identity::{self, Identity, Origin},
     raft::{LogId, SnapshotMeta, StoredMembership, Vote, log_store::LogStore, snapshot},
@@ -29,7 +29,7 @@ pub(crate) fn first_index_since_restore(index: u64) -> u64 {
 }
 
 /// Options for a restore.
-pub(crate) struct Wish<'a> {
+pub(crate) struct RestoreOptions<'a> {
     /// URL of a backup location or of a single backup.
     pub(crate) url: &'a str,
     /// The cluster whose backups to consider. Empty: any.
@@ -40,18 +40,22 @@ pub(crate) struct Wish<'a> {
 
 /// Writes the first member's log, snapshot and identity to `dir`. The identity is written last, so an interrupted
 /// restore starts over on the next attempt.
-pub(crate) async fn restore(dir: &Path, advertise: &str, wish: Wish<'_>) -> Result<(Identity, Backup), Error> {
-    let cluster_id = identity::cluster_id_or_random(wish.cluster_id)?;
-    let (backup, bytes) = fetch(&wish).await?;
+pub(crate) async fn restore(
+    dir: &Path,
+    advertise: &str,
+    options: RestoreOptions<'_>,
+) -> Result<(Identity, Backup), Error> {
+    let cluster_id = identity::cluster_id_or_random(options.cluster_id)?;
+    let (backup, bytes) = fetch(&options).await?;
     let url = backup.url.clone();
     let read = tokio::task::spawn_blocking(move || file::unpack(&bytes)).await;
     let read = read.unwrap_or_else(|panicked| Err(panicked.to_string()));
-    let (header, state) = read.map_err(|what| Error::Damaged { url, what })?;
+    let (header, state) = read.map_err(|reason| Error::Damaged { url, reason })?;
     if header.cluster_id == cluster_id {
         return Err(Error::SameCluster { cluster_id });
     }
     let index = first_index(header.index, &cluster_id);
-    let (mut state, node_id) = begin_anew(state, index);
+    let (mut state, node_id) = reset_for_new_cluster(state, index);
     // A backup of an older release keeps its log format.
     if state.audit_archive().is_some() {
         let change = format!(
@@ -59,8 +63,8 @@ pub(crate) async fn restore(dir: &Path, advertise: &str, wish: Wish<'_>) -> Resu
              archived them; backup {}",
             header.index, backup.url
         );
-        let deed = Deed::automatic("Cluster/Restore").about_cluster(&*header.cluster_id).with_change(change);
-        state.record(Stamp { index, at: state.now(), first_slot: 0 }, deed, &[]);
+        let action = AuditAction::automatic("Cluster/Restore").about_cluster(&*header.cluster_id).with_change(change);
+        state.record(Stamp { index, at: state.now(), first_slot: 0 }, action, &[]);
     }
     let identity = Identity::new(cluster_id, node_id, Origin::Restored);
     let disk = |source| Error::Disk { dir: dir.to_owned(), source };
@@ -77,26 +81,26 @@ pub(crate) async fn restore(dir: &Path, advertise: &str, wish: Wish<'_>) -> Resu
     Ok((identity, backup))
 }
 
-async fn fetch(wish: &Wish<'_>) -> Result<(Backup, bytes::Bytes), Error> {
-    let missing = || Error::Missing { url: wish.url.to_owned() };
-    let (place, wanted) = if Place::is_backup(wish.url) {
-        let (place, name) = Place::of_backup(wish.url)?;
-        (place, Some(name))
+async fn fetch(options: &RestoreOptions<'_>) -> Result<(Backup, bytes::Bytes), Error> {
+    let missing = || Error::Missing { url: options.url.to_owned() };
+    let (location, wanted) = if BackupLocation::is_backup_url(options.url) {
+        let (location, name) = BackupLocation::split_backup_url(options.url)?;
+        (location, Some(name))
     } else {
-        (Place::open(wish.url)?, None)
+        (BackupLocation::open(options.url)?, None)
     };
-    let mut backups = place.list().await?.into_iter();
-    let fits = |backup: &Backup| match &wanted {
+    let mut backups = location.list().await?.into_iter();
+    let is_match = |backup: &Backup| match &wanted {
         Some(name) => backup.name() == name,
-        None => wish.from_cluster_id.is_empty() || backup.cluster_id == wish.from_cluster_id,
+        None => options.from_cluster_id.is_empty() || backup.cluster_id == options.from_cluster_id,
     };
-    let backup = backups.find(fits).ok_or_else(missing)?;
-    let bytes = place.get(backup.name()).await?;
+    let backup = backups.find(is_match).ok_or_else(missing)?;
+    let bytes = location.get(backup.name()).await?;
     Ok((backup, bytes))
 }
 
 /// Ends all sessions and their leases, and allocates a node ID that the lost cluster did not use.
-fn begin_anew(mut state: State, index: u64) -> (State, u64) {
+fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
     let stamp = Stamp { index, at: state.now(), first_slot: 0 };
     let sessions = state.sessions().map(|(id, _)| id).collect();
     state.apply(stamp, Command::EndSessions { sessions });
@@ -128,8 +132,8 @@ async fn write(
     let membership = Membership::new(vec![[node_id].into()], nodes).map_err(io::Error::other)?;
     let last_membership = StoredMembership::new(Some(last), membership);
     let meta = SnapshotMeta { last_log_id: Some(last), last_membership };
-    let folder = snapshot::SnapshotFolder::open(identity::snapshot_dir(dir))?;
-    folder.save(&meta, &snapshot::pack(state)?)?;
+    let snapshots = snapshot::SnapshotDir::open(identity::snapshot_dir(dir))?;
+    snapshots.save(&meta, &snapshot::pack(state)?)?;
     // The first election must have a later term than the snapshot's last entry.
     let mut log = LogStore::open(&identity::log_dir(dir))?;
     log.save_vote(&Vote::new(term, node_id)).await?;
@@ -141,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clusters_that_begin_with_the_same_backup_give_no_id_twice() {
+    fn clusters_restored_from_one_backup_use_distinct_ids() {
         let (green, red) = (first_index(7, "green"), first_index(7, "red"));
         assert!(green > INDEX_STEP && red > INDEX_STEP && green.abs_diff(red) >= INDEX_STEP, "{green} {red}");
         assert!(first_index(green + 9, "blue") > green + INDEX_STEP - 1, "nor when they are restored in turn");

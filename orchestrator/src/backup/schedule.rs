@@ -7,21 +7,21 @@ use std::{
 
 use jiff::Timestamp;
 use protocol::v1;
-use scheduling::{Deed, State};
+use scheduling::{AuditAction, State};
 use telemetry::chain;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::{
-    Backup, Error, Place,
+    Backup, BackupLocation, Error,
     file::{self, Header},
 };
-use crate::{node::Node, quiet::quietly};
+use crate::{low_priority::spawn_low_priority, node::Node};
 
 /// The call under which the audit log records deleted backups.
 pub(crate) const AUDIT_CALL: &str = "Cluster/Backup";
-const TICK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Retry delay after a failed backup. Recovers quickly without overloading storage that is down.
-const AFTER_FAILURE: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Location and frequency of the leader's scheduled backups.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,20 +35,20 @@ pub struct Schedule {
 
 /// Serializes backups and stores the last result.
 #[derive(Debug, Default)]
-pub(crate) struct Desk {
+pub(crate) struct BackupRunner {
     /// Location for requests that specify no URL.
     pub(crate) default_url: Option<String>,
-    one_at_a_time: tokio::sync::Mutex<()>,
-    last: Mutex<Option<Last>>,
+    running: tokio::sync::Mutex<()>,
+    last: Mutex<Option<LastBackup>>,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Last {
+pub(crate) struct LastBackup {
     pub(crate) outcome: Result<Backup, String>,
     pub(crate) ended_at_ms: u64,
 }
 
-impl Last {
+impl LastBackup {
     pub(crate) fn to_wire(&self) -> v1::BackupState {
         let (backup, error) = match &self.outcome {
             Ok(backup) => (Some(backup.to_wire()), String::new()),
@@ -58,39 +58,44 @@ impl Last {
     }
 }
 
-impl Desk {
+impl BackupRunner {
     pub(crate) fn new(default_url: Option<String>) -> Self {
         Self { default_url, ..Self::default() }
     }
 
-    pub(crate) fn last(&self) -> Option<Last> {
+    pub(crate) fn last(&self) -> Option<LastBackup> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn note(&self, outcome: Result<Backup, String>) {
+    fn record(&self, outcome: Result<Backup, String>) {
         let ended_at_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(Last { outcome, ended_at_ms });
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(LastBackup { outcome, ended_at_ms });
     }
 }
 
 impl Node {
     /// Backs up the current state and deletes this cluster's oldest backups beyond `keep` (0 keeps all). Returns the
-    /// backup and the URLs of the deleted ones. Deletions are audited as `deed`.
-    pub(crate) async fn back_up(&self, url: &str, keep: u32, deed: Deed) -> Result<(Backup, Vec<String>), Error> {
-        let _one_at_a_time = self.backups.one_at_a_time.lock().await;
-        let taken = self.write_backup(url, keep, deed).await;
-        self.metrics.backed_up(taken.as_ref().map(|(backup, _)| backup).ok());
-        self.backups.note(taken.as_ref().map(|(backup, _)| backup.clone()).map_err(|error| chain(error)));
-        taken
+    /// backup and the URLs of the deleted ones. Deletions are audited as `action`.
+    pub(crate) async fn back_up(
+        &self,
+        url: &str,
+        keep: u32,
+        action: AuditAction,
+    ) -> Result<(Backup, Vec<String>), Error> {
+        let _running = self.backups.running.lock().await;
+        let result = self.write_backup(url, keep, action).await;
+        self.metrics.record_backup(result.as_ref().map(|(backup, _)| backup).ok());
+        self.backups.record(result.as_ref().map(|(backup, _)| backup.clone()).map_err(|error| chain(error)));
+        result
     }
 
-    async fn write_backup(&self, url: &str, keep: u32, deed: Deed) -> Result<(Backup, Vec<String>), Error> {
+    async fn write_backup(&self, url: &str, keep: u32, action: AuditAction) -> Result<(Backup, Vec<String>), Error> {
         if self.store.prefix_of(url).is_some() {
             self.check_storage().await.map_err(|source| Error::Storage { url: url.to_owned(), source })?;
         }
-        let place = Place::open(url)?;
-        let own = |backup: &Backup| backup.cluster_id == self.identity.cluster_id;
-        let mut backups: Vec<_> = place.list().await?.into_iter().filter(own).collect();
+        let location = BackupLocation::open(url)?;
+        let is_own = |backup: &Backup| backup.cluster_id == self.identity.cluster_id;
+        let mut backups: Vec<_> = location.list().await?.into_iter().filter(is_own).collect();
         let (last_applied, state) = self.view.freeze_with_id();
         let (index, term) = last_applied.map_or((0, 0), |id| (id.index, id.leader_id.term));
         let newest = match backups.first() {
@@ -111,9 +116,9 @@ impl Node {
                     program_version: telemetry::build_info().to_owned(),
                     storage_url: self.store.url().to_owned(),
                 };
-                let packed = quietly(move || file::pack(&header, &state)).await;
+                let packed = spawn_low_priority(move || file::pack(&header, &state)).await;
                 let packed = packed.map_err(|source| Error::Pack { source })?;
-                let backup = place.put(&self.identity.cluster_id, index, taken_at, packed).await?;
+                let backup = location.put(&self.identity.cluster_id, index, taken_at, packed).await?;
                 tracing::info!(url = backup.url, index, bytes = backup.bytes, "backed up");
                 backups.insert(0, backup.clone());
                 backup
@@ -122,7 +127,7 @@ impl Node {
         let surplus = if keep == 0 { Vec::new() } else { backups.split_off(backups.len().min(keep as usize)) };
         let (mut removed, mut result) = (Vec::new(), Ok(()));
         for backup in surplus.iter().rev() {
-            result = place.remove(backup).await;
+            result = location.remove(backup).await;
             if result.is_err() {
                 break;
             }
@@ -131,7 +136,7 @@ impl Node {
         if !removed.is_empty() {
             let names: Vec<_> = removed.iter().map(|backup| backup.name()).collect();
             let change = format!("deleted backups ({}) to keep {keep}: {}", names.len(), names.join(", "));
-            self.note_eventually(deed.about_cluster(url).with_change(change)).await;
+            self.record_audit_eventually(action.about_cluster(url).with_change(change)).await;
         }
         result?;
         let removed = removed.into_iter().map(|backup| backup.url.clone()).collect();
@@ -142,15 +147,15 @@ impl Node {
 /// Returns whether a backup at `backed_up` holds the state at `index`. The audit record of its own pruning does not
 /// count as a change. Otherwise an idle cluster would replace its older backups with copies of one state.
 fn is_up_to_date(backed_up: u64, index: u64, state: &State) -> bool {
-    let is_pruning = || state.audit_after(backed_up).map(|record| record.deed.call.as_str()).eq([AUDIT_CALL]);
+    let is_pruning = || state.audit_after(backed_up).map(|record| record.action.call.as_str()).eq([AUDIT_CALL]);
     index == backed_up || (index.checked_sub(backed_up) == Some(1) && is_pruning())
 }
 
 /// Takes backups by time and log growth while this node is the leader. The schedule continues from the newest backup,
 /// even if a previous leader wrote it.
-pub(crate) async fn keep(node: Arc<Node>, schedule: Schedule) {
-    let Schedule { url, interval: every, log_bytes, keep } = schedule;
-    let mut tick = interval(TICK);
+pub(crate) async fn backup_loop(node: Arc<Node>, schedule: Schedule) {
+    let Schedule { url, interval: period, log_bytes, keep } = schedule;
+    let mut tick = interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut due: Option<Instant> = None;
     let mut bytes_at_last = 0;
@@ -168,7 +173,7 @@ pub(crate) async fn keep(node: Arc<Node>, schedule: Schedule) {
             Some(due) => due,
             None => {
                 bytes_at_last = bytes;
-                Instant::now() + until_due(&node, &url, every).await
+                Instant::now() + until_due(&node, &url, period).await
             }
         };
         let grown = bytes.saturating_sub(bytes_at_last) >= log_bytes;
@@ -177,11 +182,11 @@ pub(crate) async fn keep(node: Arc<Node>, schedule: Schedule) {
             continue;
         }
         bytes_at_last = bytes;
-        due = Some(match node.back_up(&url, keep, Deed::automatic(AUDIT_CALL)).await {
-            Ok(_) => Instant::now() + every,
+        due = Some(match node.back_up(&url, keep, AuditAction::automatic(AUDIT_CALL)).await {
+            Ok(_) => Instant::now() + period,
             Err(error) => {
                 tracing::error!(error = chain(&error), "the backup failed");
-                Instant::now() + after_failure(every, until_due(&node, &url, every).await)
+                Instant::now() + retry_delay(period, until_due(&node, &url, period).await)
             }
         });
     }
@@ -189,20 +194,20 @@ pub(crate) async fn keep(node: Arc<Node>, schedule: Schedule) {
 
 /// Returns the retry delay after a failure. If the backup was written and only pruning failed, waits until the next one
 /// is due, because pruning would probably fail again.
-fn after_failure(every: Duration, newest_is_good_for: Duration) -> Duration {
-    newest_is_good_for.max(every.min(AFTER_FAILURE))
+fn retry_delay(period: Duration, until_next: Duration) -> Duration {
+    until_next.max(period.min(RETRY_DELAY))
 }
 
 /// Returns the time until the next backup is due, based on the age of this cluster's newest backup.
-async fn until_due(node: &Node, url: &str, every: Duration) -> Duration {
-    let listed = match Place::open(url) {
-        Ok(place) => place.list().await,
+async fn until_due(node: &Node, url: &str, period: Duration) -> Duration {
+    let listed = match BackupLocation::open(url) {
+        Ok(location) => location.list().await,
         Err(error) => Err(error),
     };
     let backups = listed.unwrap_or_default(); // the following backup attempt reports the error
     let newest = backups.iter().find(|backup| backup.cluster_id == node.identity.cluster_id);
     let age = newest.and_then(|backup| Duration::try_from(Timestamp::now().duration_since(backup.taken_at)).ok());
-    age.map_or(Duration::ZERO, |age| every.saturating_sub(age))
+    age.map_or(Duration::ZERO, |age| period.saturating_sub(age))
 }
 
 #[cfg(test)]
@@ -210,10 +215,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_backup_that_was_written_is_not_written_again_because_old_ones_stay() {
+    fn pruning_failure_does_not_repeat_the_backup() {
         let hour = Duration::from_secs(3600);
-        assert_eq!(after_failure(hour, hour), hour);
-        assert_eq!(after_failure(hour, Duration::ZERO), AFTER_FAILURE, "there is none, or the storage is down");
-        assert_eq!(after_failure(Duration::from_secs(1), Duration::ZERO), Duration::from_secs(1));
+        assert_eq!(retry_delay(hour, hour), hour);
+        assert_eq!(retry_delay(hour, Duration::ZERO), RETRY_DELAY, "there is none, or the storage is down");
+        assert_eq!(retry_delay(Duration::from_secs(1), Duration::ZERO), Duration::from_secs(1));
     }
 }

@@ -7,13 +7,13 @@ use std::{
     task::{Context, Poll},
 };
 
-use access::{certificate::Certified, credentials::Stream};
+use auth::{certificate::CertificateInfo, credentials::Stream};
 use futures::{
     FutureExt as _,
     future::{BoxFuture, Fuse},
 };
 use jiff::Timestamp;
-use listen::Guest;
+use service::ConnectionPermit;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::sleep,
@@ -25,63 +25,63 @@ use types::Name;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Caller {
     /// Anonymous, with full access, because authentication is not required.
-    Anyone,
+    Anonymous,
     /// An allowed local user, by name.
-    Account(Arc<str>),
+    LocalUser(Arc<str>),
     /// The identity in a valid client certificate.
-    Certified(Arc<Certified>),
+    Certified(Arc<CertificateInfo>),
     /// Presented no certificate although one is required. Holds the cluster's trust domain.
-    Nobody(Name),
+    MissingCertificate(Name),
     /// Identified but rejected. Holds the error message.
-    Stranger(Arc<str>),
+    Rejected(Arc<str>),
 }
 
 /// An open connection and its caller.
 pub(crate) struct Connection {
     stream: Stream,
     caller: Caller,
-    guest: Guest,
+    permit: ConnectionPermit,
     /// Resolves to a reason when the server must close the connection.
-    end: Fuse<BoxFuture<'static, &'static str>>,
+    closed: Fuse<BoxFuture<'static, &'static str>>,
 }
 
 /// Connection context attached to each request.
 #[derive(Clone, Debug)]
-pub(crate) struct Visit {
+pub(crate) struct RequestContext {
     pub(crate) caller: Caller,
-    pub(crate) guest: Guest,
+    pub(crate) permit: ConnectionPermit,
 }
 
 impl Connection {
-    pub(super) fn new(stream: Stream, caller: Caller, guest: Guest) -> Self {
-        let end = end(caller.until(), guest.told_to_leave()).boxed().fuse();
-        Self { stream, caller, guest, end }
+    pub(super) fn new(stream: Stream, caller: Caller, permit: ConnectionPermit) -> Self {
+        let closed = close_reason(caller.expires_at(), permit.evicted()).boxed().fuse();
+        Self { stream, caller, permit, closed }
     }
 }
 
 impl Caller {
     /// Returns the expiry time of the caller's certificate, if any.
-    fn until(&self) -> Option<Timestamp> {
+    fn expires_at(&self) -> Option<Timestamp> {
         match self {
-            Self::Certified(caller) => Some(caller.until),
-            Self::Anyone | Self::Account(_) | Self::Nobody(_) | Self::Stranger(_) => None,
+            Self::Certified(caller) => Some(caller.expires_at),
+            Self::Anonymous | Self::LocalUser(_) | Self::MissingCertificate(_) | Self::Rejected(_) => None,
         }
     }
 }
 
 /// Completes when the connection is evicted or its certificate expires. The client can then reconnect with a renewed
 /// certificate.
-async fn end(until: Option<Timestamp>, leave: impl Future<Output = ()>) -> &'static str {
-    let certificate_ends = async {
-        match until {
+async fn close_reason(expires_at: Option<Timestamp>, evicted: impl Future<Output = ()>) -> &'static str {
+    let certificate_expired = async {
+        match expires_at {
             // A certificate that has already expired gives a delay of 0.
-            Some(until) => sleep(until.duration_since(Timestamp::now()).try_into().unwrap_or_default()).await,
+            Some(expires_at) => sleep(expires_at.duration_since(Timestamp::now()).try_into().unwrap_or_default()).await,
             None => std::future::pending().await,
         }
     };
     tokio::select! {
-        () = leave => "the connection made room for another one",
-        () = certificate_ends => "the certificate that the connection was opened with has ended",
+        () = evicted => "the connection made room for another one",
+        () = certificate_expired => "the certificate that the connection was opened with has ended",
     }
 }
 
@@ -92,10 +92,10 @@ impl fmt::Debug for Connection {
 }
 
 impl Connected for Connection {
-    type ConnectInfo = Visit;
+    type ConnectInfo = RequestContext;
 
-    fn connect_info(&self) -> Visit {
-        Visit { caller: self.caller.clone(), guest: self.guest.clone() }
+    fn connect_info(&self) -> RequestContext {
+        RequestContext { caller: self.caller.clone(), permit: self.permit.clone() }
     }
 }
 
@@ -108,9 +108,9 @@ impl AsyncRead for Connection {
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
         // Checked only when a read would block, which happens soon on any connection.
         if read.is_pending()
-            && let Poll::Ready(why) = self.end.poll_unpin(context)
+            && let Poll::Ready(reason) = self.closed.poll_unpin(context)
         {
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, why)));
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason)));
         }
         read
     }

@@ -1,24 +1,24 @@
 //! Tenant isolation: restricts each request to the tenant in the caller's certificate.
 
-use access::identity::Role;
+use auth::identity::Role;
 use protocol::v1;
-use scheduling::Deed;
+use scheduling::AuditAction;
 use tonic::{Request, Status};
 use types::Tenant;
 
-use super::{Caller, Visit};
+use super::{Caller, RequestContext};
 
 /// A request that names a tenant.
-pub(crate) trait OfTenant {
+pub(crate) trait TenantScoped {
     /// Returns the tenant field, or `None` if there is none. Services reject requests that lack a required key.
     fn tenant(&mut self) -> Option<&mut String>;
 }
 
 /// Returns the caller and the message after checking its tenant. An empty tenant defaults to the caller's. Services
 /// must unwrap tenant-scoped requests only through this function.
-pub(crate) fn admit<T: OfTenant>(request: Request<T>) -> Result<(Caller, T), Status> {
+pub(crate) fn admit<T: TenantScoped>(request: Request<T>) -> Result<(Caller, T), Status> {
     let (_, extensions, mut message) = request.into_parts();
-    let Some(Visit { caller, .. }) = extensions.get().cloned() else {
+    let Some(RequestContext { caller, .. }) = extensions.get().cloned() else {
         return Err(Status::internal("it is not known whose call this is"));
     };
     if let Some(own) = caller.tenant()
@@ -37,7 +37,11 @@ impl Caller {
     pub(crate) fn tenant(&self) -> Option<&Tenant> {
         match self {
             Self::Certified(caller) if caller.identity.role != Role::Member => caller.identity.tenant.as_ref(),
-            Self::Certified(_) | Self::Anyone | Self::Account(_) | Self::Nobody(_) | Self::Stranger(_) => None,
+            Self::Certified(_)
+            | Self::Anonymous
+            | Self::LocalUser(_)
+            | Self::MissingCertificate(_)
+            | Self::Rejected(_) => None,
         }
     }
 
@@ -45,18 +49,18 @@ impl Caller {
     pub(crate) fn role(&self) -> Option<Role> {
         match self {
             Self::Certified(caller) => Some(caller.identity.role),
-            Self::Anyone | Self::Account(_) | Self::Nobody(_) | Self::Stranger(_) => None,
+            Self::Anonymous | Self::LocalUser(_) | Self::MissingCertificate(_) | Self::Rejected(_) => None,
         }
     }
 
     /// Creates an audit record of `call` by this caller.
-    pub(crate) fn deed(&self, call: &str) -> Deed {
-        let who = match self {
+    pub(crate) fn audit_action(&self, call: &str) -> AuditAction {
+        let identity = match self {
             Self::Certified(caller) => caller.identity.to_string(),
-            Self::Account(name) => format!("account {name}"),
-            Self::Anyone | Self::Nobody(_) | Self::Stranger(_) => "anyone".to_owned(),
+            Self::LocalUser(name) => format!("account {name}"),
+            Self::Anonymous | Self::MissingCertificate(_) | Self::Rejected(_) => "anyone".to_owned(),
         };
-        Deed::new(who, call)
+        AuditAction::new(identity, call)
     }
 
     pub(crate) fn check_tenant(&self, tenant: &str) -> Result<(), Status> {
@@ -71,7 +75,7 @@ impl Caller {
 
 macro_rules! by_key {
     ($($request:ident . $key:ident),+) => {$(
-        impl OfTenant for v1::$request {
+        impl TenantScoped for v1::$request {
             fn tenant(&mut self) -> Option<&mut String> {
                 self.$key.as_mut().map(|key| &mut key.tenant)
             }
@@ -81,7 +85,7 @@ macro_rules! by_key {
 
 macro_rules! by_tenant {
     ($($request:ident),+) => {$(
-        impl OfTenant for v1::$request {
+        impl TenantScoped for v1::$request {
             fn tenant(&mut self) -> Option<&mut String> {
                 Some(&mut self.tenant)
             }
@@ -116,10 +120,10 @@ by_tenant!(
     ScanFileWish
 );
 
-/// Implements `OfTenant` for cluster-wide requests.
-macro_rules! by_nobody {
+/// Implements `TenantScoped` for cluster-wide requests.
+macro_rules! cluster_wide {
     ($($request:ident),+) => {$(
-        impl OfTenant for v1::$request {
+        impl TenantScoped for v1::$request {
             fn tenant(&mut self) -> Option<&mut String> {
                 None
             }
@@ -127,7 +131,7 @@ macro_rules! by_nobody {
     )+};
 }
 
-by_nobody!(
+cluster_wide!(
     StatusRequest,
     AllocateNodeRequest,
     AddMemberRequest,
@@ -141,7 +145,7 @@ by_nobody!(
 );
 
 /// This request names a corpus by ID, so the service checks the tenant after the lookup.
-impl OfTenant for v1::ListSegmentsRequest {
+impl TenantScoped for v1::ListSegmentsRequest {
     fn tenant(&mut self) -> Option<&mut String> {
         None
     }

@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use protocol::v1::{self, approvals_server};
-use scheduling::{ApprovalCommand, Clearance, Command, Deed, State};
+use scheduling::{ApprovalCommand, AuditAction, Clearance, Command, State};
 use tonic::{Request, Response, Status};
 use types::Tenant;
 
-use super::scan::{check_url, of_tenant};
+use super::scan::{check_url, matches_tenant};
 use crate::{door::admit, node::Node};
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
@@ -19,9 +19,9 @@ impl approvals_server::Approvals for Service {
         let tenant = parse_tenant(&tenant)?;
         check_url(&self.0, &url)?;
         self.0.adopt_corpora().await?;
-        let deed = about_location(caller.deed("Approvals/Approve"), &tenant, &url);
-        let command = ApprovalCommand::Approve { tenant, url, by: deed.caller.clone() };
-        let events = self.0.propose(Command::Approvals(command), Some(deed)).await?;
+        let action = about_location(caller.audit_action("Approvals/Approve"), &tenant, &url);
+        let command = ApprovalCommand::Approve { tenant, url, by: action.caller.clone() };
+        let events = self.0.propose(Command::Approvals(command), Some(action)).await?;
         Ok(Response::new(v1::ApproveResponse { resumed: self.0.affected_corpora(&events) }))
     }
 
@@ -29,9 +29,9 @@ impl approvals_server::Approvals for Service {
         let (caller, v1::RevokeRequest { tenant, url }) = admit(request)?;
         let tenant = parse_tenant(&tenant)?;
         self.0.adopt_corpora().await?;
-        let deed = about_location(caller.deed("Approvals/Revoke"), &tenant, &url);
+        let action = about_location(caller.audit_action("Approvals/Revoke"), &tenant, &url);
         let command = ApprovalCommand::Revoke { tenant: tenant.clone(), url: url.clone() };
-        let events = self.0.propose(Command::Approvals(command), Some(deed)).await?;
+        let events = self.0.propose(Command::Approvals(command), Some(action)).await?;
         let still_within = self.0.view.read(|state| state.approved_location(&tenant, &url)).unwrap_or_default();
         Ok(Response::new(v1::RevokeResponse { suspended: self.0.affected_corpora(&events), still_within }))
     }
@@ -41,13 +41,13 @@ impl approvals_server::Approvals for Service {
         request: Request<v1::ListApprovalsRequest>,
     ) -> Result<Response<v1::ListApprovalsResponse>, Status> {
         let (_, v1::ListApprovalsRequest { tenant }) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         Ok(Response::new(v1::ListApprovalsResponse { approvals: approvals(&self.0.state_with_authors(), &tenant) }))
     }
 }
 
-fn about_location(deed: Deed, tenant: &Tenant, url: &str) -> Deed {
-    Deed { tenant: Some(tenant.clone()), ..deed.about_cluster(url) }
+fn about_location(action: AuditAction, tenant: &Tenant, url: &str) -> AuditAction {
+    AuditAction { tenant: Some(tenant.clone()), ..action.about_cluster(url) }
 }
 
 fn parse_tenant(tenant: &str) -> Result<Tenant, Status> {
@@ -61,7 +61,7 @@ fn approvals(state: &State, tenant: &str) -> Vec<v1::Approval> {
             used_by.entry((&corpus.key.tenant, url)).or_default().push(corpus.key.name.to_string());
         }
     }
-    let wanted = state.approvals().filter(|(key, _)| of_tenant(tenant, &key.tenant.0));
+    let wanted = state.approvals().filter(|(key, _)| matches_tenant(tenant, &key.tenant.0));
     let messages = wanted.map(|(key, approval)| v1::Approval {
         tenant: key.tenant.to_string(),
         url: key.url.clone(),

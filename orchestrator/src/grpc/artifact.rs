@@ -6,10 +6,10 @@
 
 use bytes::Bytes;
 use protocol::{client, v1};
-use scheduling::{Again, State};
+use scheduling::{RescanScope, State};
 use store::{Store, keys};
 use tonic::Status;
-use types::{CorpusId, Digest, Gate, LeftOut, RulesetArtifact, RulesetId, Timestamp, UnitSource};
+use types::{CorpusId, Digest, FileTypeConstraint, RulesetArtifact, RulesetId, SkippedSource, Timestamp, UnitSource};
 
 use crate::node::Node;
 
@@ -19,31 +19,31 @@ impl Node {
     /// If the stored units do not match the stored sources, replaces the object and rescans the hunts that used it.
     /// Otherwise keeps the stored units: a push may omit one of two duplicate rules, and a unit that reappeared later
     /// would be treated as already scanned.
-    pub(super) async fn keep_artifact(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
+    pub(super) async fn store_artifact(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
         let digest = sent.digest();
-        let _alone = self.storing[usize::from(digest.as_bytes()[0]) % self.storing.len()].lock().await;
+        let _guard = self.artifact_locks[usize::from(digest.as_bytes()[0]) % self.artifact_locks.len()].lock().await;
         let object = keys::ruleset(&digest);
         let failed = |error: store::Error| {
-            let why = format!("the object storage does not take the ruleset: {}", error.in_brief());
-            tracing::error!(%error, object, "{why}");
+            let reason = format!("the object storage does not take the ruleset: {}", error.summary());
+            tracing::error!(%error, object, "{reason}");
             if error.is_full() {
-                return client::failing_until_mended(why);
+                return client::failing_persistently(reason);
             }
             // Invalid credentials are a permanent error, so the client must not retry.
-            if error.is_retryable() { client::failing(why) } else { Status::permission_denied(why) }
+            if error.is_retryable() { client::failing(reason) } else { Status::permission_denied(reason) }
         };
         self.await_adoption().await.map_err(failed)?;
         if let Some(stored) = self.store.get_optional(&object).await.map_err(failed)? {
-            match Stored::read(stored).await {
-                Ok(Stored { said, split }) if split.digest() == digest => {
+            match ParsedArtifact::read(stored).await {
+                Ok(ParsedArtifact { received, recomputed }) if recomputed.digest() == digest => {
                     // An unreferenced object is rewritten, because garbage collection may be about to delete it.
-                    if said == split && self.view.read(|state| is_named(state, digest)) {
-                        return Ok(split);
+                    if received == recomputed && self.view.read(|state| is_referenced(state, digest)) {
+                        return Ok(recomputed);
                     }
-                    if says_the_same(&said.units, &split.units) {
-                        sent = split;
-                    } else if !self.ask_again_with(digest).await {
-                        return Ok(split);
+                    if are_equivalent(&received.units, &recomputed.units) {
+                        sent = recomputed;
+                    } else if !self.rescan_hunts_using(digest).await {
+                        return Ok(recomputed);
                     }
                 }
                 Ok(_) => tracing::warn!(object, "another ruleset is stored under this name; it is replaced"),
@@ -60,20 +60,20 @@ impl Node {
     }
 
     /// Rescans every hunt that has used these sources. Returns false on failure, in which case the next push retries.
-    async fn ask_again_with(&self, digest: Digest) -> bool {
+    async fn rescan_hunts_using(&self, digest: Digest) -> bool {
         let hunts = self.view.read(|state| hunts_with(state, digest));
         tracing::warn!(%digest, hunts = hunts.len(), "a ruleset is stored with units that are not its own; its files are scanned again");
         if hunts.is_empty() {
             return true;
         }
-        let asked = self.ask_again(hunts, Again::Everything { before: Timestamp(u64::MAX) }, None).await;
-        asked
+        let requested = self.request_rescan(hunts, RescanScope::Everything { before: Timestamp(u64::MAX) }, None).await;
+        requested
             .inspect_err(|status| tracing::warn!(error = status.message(), "its files are not scanned again yet"))
             .is_ok()
     }
 }
 
-fn is_named(state: &State, digest: Digest) -> bool {
+fn is_referenced(state: &State, digest: Digest) -> bool {
     state.rulesets().any(|(_, ruleset)| ruleset.versions.iter().any(|version| version.digest == digest))
 }
 
@@ -86,48 +86,49 @@ fn hunts_with(state: &State, digest: Digest) -> Vec<(CorpusId, RulesetId)> {
 
 /// Returns whether stored units are equivalent to the recomputed ones. Earlier releases ran some units on all file
 /// types, which is harmless.
-fn says_the_same(said: &[UnitSource], split: &[UnitSource]) -> bool {
-    let is_same = |(said, split): (&UnitSource, &UnitSource)| {
-        let gate = if said.gate == Gate::Any { split.gate } else { said.gate };
-        UnitSource { gate, ..said.clone() } == *split
+fn are_equivalent(received: &[UnitSource], recomputed: &[UnitSource]) -> bool {
+    let is_same = |(received, recomputed): (&UnitSource, &UnitSource)| {
+        let file_types =
+            if received.file_types == FileTypeConstraint::Any { recomputed.file_types } else { received.file_types };
+        UnitSource { file_types, ..received.clone() } == *recomputed
     };
-    said.len() == split.len() && said.iter().zip(split).all(is_same)
+    received.len() == recomputed.len() && received.iter().zip(recomputed).all(is_same)
 }
 
 /// Returns the sources that were skipped in the ruleset's latest version, as recorded in its artifact.
-pub(super) async fn left_out(store: &Store, ruleset: &v1::Ruleset) -> Result<Vec<v1::LeftOutFile>, Status> {
+pub(super) async fn skipped_sources(store: &Store, ruleset: &v1::Ruleset) -> Result<Vec<v1::LeftOutFile>, Status> {
     let Some(version) = ruleset.versions.last().and_then(|version| version.version.as_ref()) else {
         return Ok(Vec::new());
     };
     let stored = store.get(&keys::ruleset(&version.digest()?)).await.map_err(|error| {
         tracing::warn!(%error, "the files that a ruleset lacks cannot be told");
-        Status::unavailable(format!("the object storage does not give the ruleset: {}", error.in_brief()))
+        Status::unavailable(format!("the object storage does not give the ruleset: {}", error.summary()))
     })?;
     let artifact = blocking(move || read(&stored)).await?;
-    Ok(LeftOut::of(&artifact.sources).into_iter().map(v1::LeftOutFile::from).collect())
+    Ok(SkippedSource::from_sources(&artifact.sources).into_iter().map(v1::LeftOutFile::from).collect())
 }
 
 /// An artifact as received (`said`) and with its units recomputed from the sources (`split`).
-struct Stored {
-    said: RulesetArtifact,
-    split: RulesetArtifact,
+struct ParsedArtifact {
+    received: RulesetArtifact,
+    recomputed: RulesetArtifact,
 }
 
-impl Stored {
+impl ParsedArtifact {
     async fn read(bytes: Bytes) -> Result<Self, Status> {
         blocking(move || {
-            let said = read(&bytes)?;
-            let split = rules::split_again(said.clone());
-            split.validate().map_err(|error| Status::invalid_argument(error.to_string()))?;
-            Ok(Self { said, split })
+            let received = read(&bytes)?;
+            let recomputed = rules::recompute_units(received.clone());
+            recomputed.validate().map_err(|error| Status::invalid_argument(error.to_string()))?;
+            Ok(Self { received, recomputed })
         })
         .await
     }
 }
 
 /// Parses a pushed artifact and recomputes its units from the sources.
-pub(super) async fn read_again(bytes: Bytes) -> Result<RulesetArtifact, Status> {
-    Ok(Stored::read(bytes).await?.split)
+pub(super) async fn parse_and_recompute(bytes: Bytes) -> Result<RulesetArtifact, Status> {
+    Ok(ParsedArtifact::read(bytes).await?.recomputed)
 }
 
 fn read(bytes: &[u8]) -> Result<RulesetArtifact, Status> {

@@ -13,13 +13,13 @@ use types::Tenant;
 use super::views;
 use crate::{
     backup,
+    bootstrap::{self, BootstrapCommand, waiting},
     door::admit,
     node::Node,
-    role::{self, Order, waiting},
 };
 
-const TRANSFER_DEADLINE: Duration = Duration::from_secs(10);
-const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(120);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum time that `PromoteMember` waits. A client can retry to wait longer.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
@@ -33,15 +33,16 @@ impl cluster_server::Cluster for Service {
     }
 
     async fn found(&self, request: Request<v1::FoundRequest>) -> Result<Response<v1::RoleResponse>, Status> {
-        role::already(&self.0.identity, &Order::Found(request.into_inner())).map(Response::new)
+        bootstrap::handle_on_member(&self.0.identity, &BootstrapCommand::Init(request.into_inner())).map(Response::new)
     }
 
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::RoleResponse>, Status> {
-        role::already(&self.0.identity, &Order::Join(request.into_inner())).map(Response::new)
+        bootstrap::handle_on_member(&self.0.identity, &BootstrapCommand::Join(request.into_inner())).map(Response::new)
     }
 
     async fn restore(&self, request: Request<v1::RestoreRequest>) -> Result<Response<v1::RoleResponse>, Status> {
-        role::already(&self.0.identity, &Order::Restore(request.into_inner())).map(Response::new)
+        bootstrap::handle_on_member(&self.0.identity, &BootstrapCommand::Restore(request.into_inner()))
+            .map(Response::new)
     }
 
     async fn allocate_node(
@@ -53,8 +54,8 @@ impl cluster_server::Cluster for Service {
         if !cluster_id.is_empty() && cluster_id != own {
             return Err(Status::failed_precondition(format!("this is cluster {own}, not {cluster_id}")));
         }
-        let deed = caller.deed("Cluster/AllocateNode").about_cluster(&*address);
-        let events = self.0.propose(Command::AllocateNode, Some(deed)).await?;
+        let action = caller.audit_action("Cluster/AllocateNode").about_cluster(&*address);
+        let events = self.0.propose(Command::AllocateNode, Some(action)).await?;
         let node = events.iter().find_map(|event| match event {
             Event::NodeAllocated { node } => Some(node.0),
             _ => None,
@@ -75,14 +76,14 @@ impl cluster_server::Cluster for Service {
         if node_id == 0 || !address.contains(':') {
             return Err(Status::invalid_argument("a member has an id above 0 and an address HOST:PORT"));
         }
-        self.0.check_leads().await?;
-        let deed = caller.deed("Cluster/AddMember").about_cluster(format!("node {node_id} at {address}"));
+        self.0.ensure_leader().await?;
+        let action = caller.audit_action("Cluster/AddMember").about_cluster(format!("node {node_id} at {address}"));
         if learner_only {
             self.0.add_learner(node_id, address).await?;
         } else {
             self.0.add_voter(node_id, address).await?;
         }
-        self.0.note_eventually(deed).await;
+        self.0.record_audit_eventually(action).await;
         Ok(Response::new(v1::AddMemberResponse {}))
     }
 
@@ -91,9 +92,13 @@ impl cluster_server::Cluster for Service {
         request: Request<v1::PromoteMemberRequest>,
     ) -> Result<Response<v1::PromoteMemberResponse>, Status> {
         let (caller, v1::PromoteMemberRequest { node_id, wait_ms }) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         self.0.promote(node_id, Duration::from_millis(wait_ms).min(MAX_WAIT)).await?;
-        self.0.note_eventually(caller.deed("Cluster/PromoteMember").about_cluster(format!("node {node_id}"))).await;
+        self.0
+            .record_audit_eventually(
+                caller.audit_action("Cluster/PromoteMember").about_cluster(format!("node {node_id}")),
+            )
+            .await;
         Ok(Response::new(v1::PromoteMemberResponse {}))
     }
 
@@ -102,9 +107,13 @@ impl cluster_server::Cluster for Service {
         request: Request<v1::RemoveMemberRequest>,
     ) -> Result<Response<v1::RemoveMemberResponse>, Status> {
         let (caller, v1::RemoveMemberRequest { node_id, force }) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         self.0.remove(node_id, force).await?;
-        self.0.note_eventually(caller.deed("Cluster/RemoveMember").about_cluster(format!("node {node_id}"))).await;
+        self.0
+            .record_audit_eventually(
+                caller.audit_action("Cluster/RemoveMember").about_cluster(format!("node {node_id}")),
+            )
+            .await;
         Ok(Response::new(v1::RemoveMemberResponse {}))
     }
 
@@ -112,12 +121,12 @@ impl cluster_server::Cluster for Service {
         &self,
         request: Request<v1::TransferLeaderRequest>,
     ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
-        let (caller, v1::TransferLeaderRequest { to: wish }) = admit(request)?;
-        let to = (wish != 0).then_some(wish);
+        let (caller, v1::TransferLeaderRequest { to: requested }) = admit(request)?;
+        let to = (requested != 0).then_some(requested);
         if to.is_some() && self.0.leader().map(|(id, _)| id) == to && !self.0.raft.is_leader() {
-            return Ok(Response::new(v1::TransferLeaderResponse { to: wish })); // a retry of a successful transfer
+            return Ok(Response::new(v1::TransferLeaderResponse { to: requested })); // a retry of a successful transfer
         }
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         if let Some(to) = to
             && !self.0.member(to).is_some_and(|member| member.voter)
         {
@@ -125,8 +134,8 @@ impl cluster_server::Cluster for Service {
         }
         // Write the audit record first, because this node cannot write to the log after the transfer.
         let about = to.map_or_else(|| "to any voter".to_owned(), |to| format!("to node {to}"));
-        self.0.note_eventually(caller.deed("Cluster/TransferLeader").about_cluster(about)).await;
-        let to = self.0.hand_over(to, TRANSFER_DEADLINE).await.map_err(Status::unavailable)?;
+        self.0.record_audit_eventually(caller.audit_action("Cluster/TransferLeader").about_cluster(about)).await;
+        let to = self.0.transfer_leadership(to, TRANSFER_TIMEOUT).await.map_err(Status::unavailable)?;
         Ok(Response::new(v1::TransferLeaderResponse { to }))
     }
 
@@ -137,7 +146,7 @@ impl cluster_server::Cluster for Service {
         let unavailable = |error: &dyn std::fmt::Display| Status::unavailable(error.to_string());
         let (wanted, _) = self.0.view.freeze();
         self.0.raft.trigger().snapshot().await.map_err(|error| unavailable(&error))?;
-        let wait = self.0.raft.wait(Some(SNAPSHOT_DEADLINE));
+        let wait = self.0.raft.wait(Some(SNAPSHOT_TIMEOUT));
         let built = wait.metrics(|metrics| metrics.snapshot.is_some_and(|id| id.index >= wanted), "the snapshot");
         let metrics = built.await.map_err(|error| unavailable(&error))?;
         let index = metrics.snapshot.map_or(0, |id| id.index);
@@ -146,19 +155,19 @@ impl cluster_server::Cluster for Service {
 
     async fn check(&self, request: Request<v1::CheckRequest>) -> Result<Response<v1::CheckResponse>, Status> {
         let v1::CheckRequest { within_ms } = request.into_inner();
-        self.0.second_opinion(Duration::from_millis(within_ms)).await.map(Response::new)
+        self.0.check_consistency(Duration::from_millis(within_ms)).await.map(Response::new)
     }
 
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<v1::BackupResponse>, Status> {
         let (caller, v1::BackupRequest { url, keep }) = admit(request)?;
-        let failed = |error: backup::Error| role::backup_status(&error);
+        let failed = |error: backup::Error| bootstrap::backup_status(&error);
         let url = Some(url).filter(|url| !url.is_empty()).or_else(|| self.0.backups.default_url.clone());
-        let url = url.ok_or_else(|| failed(backup::Error::NoPlace))?;
+        let url = url.ok_or_else(|| failed(backup::Error::NoLocation))?;
         // Run in a separate task so that the backup completes even if the caller disconnects. A retry then finds it.
-        let (node, deed) = (Arc::clone(&self.0), caller.deed(backup::AUDIT_CALL));
-        let taken = self.0.tasks.spawn(async move { node.back_up(&url, keep, deed).await });
-        let taken = taken.await.map_err(|error| Status::internal(error.to_string()))?;
-        let (backup, removed) = taken.map_err(failed)?;
+        let (node, action) = (Arc::clone(&self.0), caller.audit_action(backup::AUDIT_CALL));
+        let result = self.0.tasks.spawn(async move { node.back_up(&url, keep, action).await });
+        let result = result.await.map_err(|error| Status::internal(error.to_string()))?;
+        let (backup, removed) = result.map_err(failed)?;
         Ok(Response::new(v1::BackupResponse { backup: Some(backup.to_wire()), removed }))
     }
 
@@ -172,11 +181,11 @@ impl cluster_server::Cluster for Service {
     async fn set_share(&self, request: Request<v1::SetShareRequest>) -> Result<Response<v1::SetShareResponse>, Status> {
         let (caller, v1::SetShareRequest { share }) = admit(request)?;
         let share = share.ok_or_else(ConvertError::missing("share"))?;
-        let v1::Share { tenant, weight, most_jobs, jobs: _ } = share;
+        let v1::Share { tenant, weight, most_jobs: max_jobs, jobs: _ } = share;
         let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let share = Share { weight, most_jobs: Some(most_jobs).filter(|most| *most > 0) };
-        let deed = caller.deed("Cluster/SetShare").about_cluster(format!("tenant {tenant}"));
-        self.0.propose(Command::SetShare { tenant: tenant.clone(), share }, Some(deed)).await?;
+        let share = Share { weight, max_jobs: Some(max_jobs).filter(|max| *max > 0) };
+        let action = caller.audit_action("Cluster/SetShare").about_cluster(format!("tenant {tenant}"));
+        self.0.propose(Command::SetShare { tenant: tenant.clone(), share }, Some(action)).await?;
         let tenant_is_empty = self.0.view.read(|state| {
             state.corpora().all(|(_, corpus)| corpus.key.tenant != tenant)
                 && state.rulesets().all(|(_, ruleset)| ruleset.key.tenant != tenant)
@@ -185,7 +194,7 @@ impl cluster_server::Cluster for Service {
     }
 
     async fn list_shares(&self, _: Request<v1::ListSharesRequest>) -> Result<Response<v1::ListSharesResponse>, Status> {
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         Ok(Response::new(v1::ListSharesResponse { shares: self.0.view.read(views::shares) }))
     }
 }

@@ -18,10 +18,10 @@ use types::{CorpusId, LeaseId, RulesetId, RulesetVersion, SegmentOrdinal};
 /// Chunk size. Far below the message limit, but large enough to amortize the round trip to storage.
 const CHUNK_BYTES: u64 = 256 << 10;
 /// Maximum number of concurrent chunk reads for all clients. Bounds memory at 8 x 256 KiB and limits the leader's load.
-const READS: usize = 8;
-static READING: Semaphore = Semaphore::const_new(READS);
+const MAX_CONCURRENT_READS: usize = 8;
+static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
 /// Timeout for one storage request. Healthy storage needs a fraction of it.
-const READ_DEADLINE: Duration = Duration::from_secs(20);
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns the storage key of a findings object, if the object is current.
 pub(super) fn key(state: &State, request: v1::ReadFindingsRequest) -> Result<String, Status> {
@@ -30,14 +30,14 @@ pub(super) fn key(state: &State, request: v1::ReadFindingsRequest) -> Result<Str
     let lease: LeaseId = object.lease.ok_or_else(ConvertError::missing("lease"))?.into();
     let (version, segment) = (RulesetVersion(object.version), SegmentOrdinal(segment));
     let (corpus_id, ruleset_id) = (CorpusId(corpus_id), RulesetId(ruleset_id));
-    let named = || {
+    let lookup = || {
         let (corpus, ruleset) = (&state.corpus(corpus_id)?.key, &state.ruleset(ruleset_id)?.key);
         let found = state.coverage(corpus_id, ruleset_id)?.findings_of(segment)?;
-        let is_meant = (found.version, found.lease) == (version, lease);
-        let is_theirs = corpus.tenant == ruleset.tenant && (tenant.is_empty() || tenant == corpus.tenant.0.as_str());
-        (is_meant && is_theirs).then(|| store::keys::findings(ruleset, version, corpus, segment, lease))
+        let is_current = (found.version, found.lease) == (version, lease);
+        let is_visible = corpus.tenant == ruleset.tenant && (tenant.is_empty() || tenant == corpus.tenant.0.as_str());
+        (is_current && is_visible).then(|| store::keys::findings(ruleset, version, corpus, segment, lease))
     };
-    named().ok_or_else(|| Status::not_found("no findings count there, or others do by now; list them again"))
+    lookup().ok_or_else(|| Status::not_found("no findings count there, or others do by now; list them again"))
 }
 
 /// Streams an object in chunks.
@@ -47,7 +47,7 @@ pub(super) async fn read(
     store: Store,
     key: String,
 ) -> Result<impl Stream<Item = Result<v1::ReadFindingsResponse, Status>> + Send, Status> {
-    let object_bytes = in_time(&key, store.size(&key)).await?;
+    let object_bytes = with_timeout(&key, store.size(&key)).await?;
     let object_bytes = object_bytes.ok_or_else(|| Status::not_found(format!("the object {key} is gone")))?;
     Ok(stream::try_unfold(0, move |from| {
         let (store, key) = (store.clone(), key.clone());
@@ -57,8 +57,8 @@ pub(super) async fn read(
             }
             let to = object_bytes.min(from + CHUNK_BYTES);
             // The semaphore is never closed.
-            let _reading = READING.acquire().await.map_err(|error| Status::internal(error.to_string()))?;
-            let chunk = in_time(&key, store.get_range(&key, from..to)).await?;
+            let _permit = READ_PERMITS.acquire().await.map_err(|error| Status::internal(error.to_string()))?;
+            let chunk = with_timeout(&key, store.get_range(&key, from..to)).await?;
             if chunk.len() as u64 != to - from {
                 return Err(Status::data_loss(format!("the object {key} ends before its end")));
             }
@@ -67,13 +67,16 @@ pub(super) async fn read(
     }))
 }
 
-pub(super) async fn in_time<T>(key: &str, reading: impl Future<Output = Result<T, store::Error>>) -> Result<T, Status> {
-    let Ok(read) = timeout(READ_DEADLINE, reading).await else {
+pub(super) async fn with_timeout<T>(
+    key: &str,
+    reading: impl Future<Output = Result<T, store::Error>>,
+) -> Result<T, Status> {
+    let Ok(read) = timeout(READ_TIMEOUT, reading).await else {
         return Err(client::failing(format!("the object storage does not answer for {key}")));
     };
     read.map_err(|error| {
-        let why = format!("the object storage does not give {key}: {}", error.in_brief());
+        let reason = format!("the object storage does not give {key}: {}", error.summary());
         tracing::warn!(%error, key, "an object cannot be read for somebody");
-        if error.is_retryable() { client::failing(why) } else { Status::permission_denied(why) }
+        if error.is_retryable() { client::failing(reason) } else { Status::permission_denied(reason) }
     })
 }

@@ -15,25 +15,25 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use types::{Digest, Name, Tenant};
 
-use super::{first, worker::identify};
+use super::{first_message, worker::identify};
 use crate::{
     door::admit,
-    drive::job,
+    leader::job,
     node::Node,
-    on_demand::{NoWorker, Taken},
+    on_demand::{Assignment, NoWorker},
 };
 
 /// Maximum size of an upload. Same as the default limit of a corpus.
 const MAX_FILE_BYTES: u64 = 512 << 20;
 const MAX_CHUNK_BYTES: usize = 1 << 20;
 /// Maximum number of messages buffered for one worker.
-const ORDERS_AHEAD: usize = 8;
+const ORDER_QUEUE_CAPACITY: usize = 8;
 /// Timeout between two chunks of a file.
-const CHUNK_WITHIN: Duration = Duration::from_secs(30);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum upload rate (0.5 Mbit/s), so that a slow client cannot monopolize a worker.
-const SLOWEST_BYTES_PER_SECOND: u64 = 64 << 10;
+const MIN_BYTES_PER_SECOND: u64 = 64 << 10;
 /// Timeout for the worker's result. Covers its per-file limit, usually 60 s, plus compiling thousands of rules.
-const ANSWER_WITHIN: Duration = Duration::from_secs(300);
+const RESULT_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
@@ -45,51 +45,51 @@ impl on_demand_server::OnDemand for Service {
         &self,
         request: Request<Streaming<v1::ScanFileRequest>>,
     ) -> Result<Response<v1::ScanFileResponse>, Status> {
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let (metadata, extensions, mut parts) = request.into_parts();
-        let wish = first(&mut parts).await?.and_then(|first| first.part);
-        let Some(scan_file_request::Part::Wish(wish)) = wish else {
+        let header = first_message(&mut parts).await?.and_then(|first| first.part);
+        let Some(scan_file_request::Part::Wish(header)) = header else {
             return Err(Status::invalid_argument("the first message is the wish"));
         };
-        let (caller, mut wish) = admit(Request::from_parts(metadata, extensions, wish))?;
-        if wish.tenant.is_empty() {
-            wish.tenant = Tenant::default().to_string();
+        let (caller, mut header) = admit(Request::from_parts(metadata, extensions, header))?;
+        if header.tenant.is_empty() {
+            header.tenant = Tenant::default().to_string();
         }
-        if !matches!(wish.file, Some(scan_file_wish::File::Sent(_))) {
-            self.0.note_reading(caller.deed("OnDemand/ScanFile"), &wish.tenant, "", "").await?;
+        if !matches!(header.file, Some(scan_file_wish::File::Sent(_))) {
+            self.0.record_read(caller.audit_action("OnDemand/ScanFile"), &header.tenant, "", "").await?;
         }
-        let tenant = wish.tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let order = self.0.view.read(|state| order(state, &tenant, wish, &self.0.store))?;
+        let tenant = header.tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let order = self.0.view.read(|state| build_order(state, &tenant, header, &self.0.store))?;
         let sent_bytes = match &order.file {
             Some(scan_file_order::File::Sent(sent)) => sent.bytes,
             Some(_) | None => 0,
         };
         let digest = |target: &v1::ScanTarget| target.to.as_ref().map_or(Ok(Digest::of(b"")), v1::VersionRef::digest);
         let rules = order.targets.iter().map(digest).collect::<Result<Vec<_>, _>>()?;
-        let (taken, mut answer) = self.0.on_demand.take(&tenant, &rules).await.map_err(|none| match none {
+        let (assignment, mut response) = self.0.on_demand.assign(&tenant, &rules).await.map_err(|none| match none {
             NoWorker::Missing => Status::failed_precondition(
                 "no worker is connected that scans single files for this tenant; `dragnet status` lists workers",
             ),
             NoWorker::Busy => Status::resource_exhausted("every worker scans a file for somebody already"),
         })?;
-        let gone = || client::failing("the worker went away with the file; send it again");
-        taken.send(scan_order::Part::Begin(order)).await.map_err(|()| gone())?;
+        let disconnected = || client::failing("the worker went away with the file; send it again");
+        assignment.send(scan_order::Part::Begin(order)).await.map_err(|()| disconnected())?;
         // The result may arrive before the upload ends, for example if the rules are rejected.
         let result = tokio::select! {
-            result = &mut answer => result.ok(),
-            passed = pass_on(&mut parts, &taken, sent_bytes, time_for(sent_bytes)) => {
-                passed?;
-                let late = |_| client::failing(format!("worker {} gave no answer within {ANSWER_WITHIN:?}", taken.worker));
-                timeout(ANSWER_WITHIN, answer).await.map_err(late)?.ok()
+            result = &mut response => result.ok(),
+            forwarded = forward_upload(&mut parts, &assignment, sent_bytes, upload_timeout(sent_bytes)) => {
+                forwarded?;
+                let timed_out = |_| client::failing(format!("worker {} gave no answer within {RESULT_TIMEOUT:?}", assignment.worker));
+                timeout(RESULT_TIMEOUT, response).await.map_err(timed_out)?.ok()
             }
         };
         match result {
-            Some(scan_done_report::Result::Answer(answer)) => {
-                Ok(Response::new(v1::ScanFileResponse { worker: taken.worker.clone(), ..answer }))
+            Some(scan_done_report::Result::Answer(response)) => {
+                Ok(Response::new(v1::ScanFileResponse { worker: assignment.worker.clone(), ..response }))
             }
             Some(scan_done_report::Result::Missing(what)) => Err(Status::not_found(what)),
             Some(scan_done_report::Result::Hindered(why)) => Err(client::failing(why)),
-            None => Err(gone()),
+            None => Err(disconnected()),
         }
     }
 
@@ -97,88 +97,89 @@ impl on_demand_server::OnDemand for Service {
         &self,
         request: Request<Streaming<v1::ScanReport>>,
     ) -> Result<Response<Self::ServeScansStream>, Status> {
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let (_, extensions, mut reports) = request.into_parts();
-        let ready = first(&mut reports).await?.and_then(|first| first.report);
+        let ready = first_message(&mut reports).await?.and_then(|first| first.report);
         let Some(v1::scan_report::Report::Ready(v1::ScanReady { worker })) = ready else {
             return Err(Status::invalid_argument("the first message is that the worker is ready"));
         };
         let (_, tenant) = identify(&extensions, &worker)?;
-        let (orders, inbox) = mpsc::channel(ORDERS_AHEAD);
+        let (orders, inbox) = mpsc::channel(ORDER_QUEUE_CAPACITY);
         let node = Arc::clone(&self.0);
         self.0.tasks.spawn(async move {
-            let stream = node.on_demand.attach(worker, tenant, orders);
-            let hear = async {
+            let stream = node.on_demand.register(worker, tenant, orders);
+            let receive = async {
                 while let Ok(Some(v1::ScanReport { report })) = reports.message().await {
                     if let Some(v1::scan_report::Report::Done(done)) = report {
-                        stream.done(done);
+                        stream.complete(done);
                     }
                 }
             };
             // When this task ends, the request stream closes and the worker reconnects to the leader.
             tokio::select! {
-                () = hear => {}
+                () = receive => {}
                 () = node.stop.cancelled() => {}
-                () = leads_no_more(&node) => {}
+                () = leadership_lost(&node) => {}
             }
         });
         Ok(Response::new(ReceiverStream::new(inbox).map(Ok).boxed()))
     }
 }
 
-async fn leads_no_more(node: &Node) {
+async fn leadership_lost(node: &Node) {
     let mut metrics = node.raft.server_metrics();
     while node.raft.is_leader() && metrics.changed().await.is_ok() {}
 }
 
 /// Returns the upload timeout for a file of this size.
-fn time_for(bytes: u64) -> Duration {
-    CHUNK_WITHIN + Duration::from_secs(bytes / SLOWEST_BYTES_PER_SECOND)
+fn upload_timeout(bytes: u64) -> Duration {
+    CHUNK_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND)
 }
 
 /// Forwards the file's chunks to the worker as they arrive. Fails if the size differs from the declared one, the upload
 /// breaks or times out, or the worker disconnects.
-async fn pass_on(
+async fn forward_upload(
     parts: &mut (impl Stream<Item = Result<v1::ScanFileRequest, Status>> + Unpin),
-    taken: &Taken<'_>,
+    assignment: &Assignment<'_>,
     bytes: u64,
-    within: Duration,
+    time_limit: Duration,
 ) -> Result<(), Status> {
-    let passed = timeout(within, pass_pieces_on(parts, taken, bytes)).await;
-    passed.unwrap_or_else(|_| Err(Status::deadline_exceeded(format!("the file did not come within {within:?}"))))
+    let forwarded = timeout(time_limit, forward_chunks(parts, assignment, bytes)).await;
+    forwarded.unwrap_or_else(|_| Err(Status::deadline_exceeded(format!("the file did not come within {time_limit:?}"))))
 }
 
-async fn pass_pieces_on(
+async fn forward_chunks(
     parts: &mut (impl Stream<Item = Result<v1::ScanFileRequest, Status>> + Unpin),
-    taken: &Taken<'_>,
+    assignment: &Assignment<'_>,
     bytes: u64,
 ) -> Result<(), Status> {
-    let mut left = bytes;
-    while left > 0 {
-        let part = timeout(CHUNK_WITHIN, parts.next()).await;
+    let mut remaining = bytes;
+    while remaining > 0 {
+        let part = timeout(CHUNK_TIMEOUT, parts.next()).await;
         let part = part.map_err(|_| Status::deadline_exceeded("the file does not go on"))?;
         let part = part.transpose()?.and_then(|part| part.part);
         let Some(scan_file_request::Part::Chunk(chunk)) = part else {
-            return Err(Status::invalid_argument(format!("{left} of {bytes} bytes of the file are missing")));
+            return Err(Status::invalid_argument(format!("{remaining} of {bytes} bytes of the file are missing")));
         };
         if chunk.len() > MAX_CHUNK_BYTES {
             return Err(Status::invalid_argument(format!("a piece of a file has at most {MAX_CHUNK_BYTES} bytes")));
         }
-        let rest = left.checked_sub(chunk.len() as u64);
-        left = rest.ok_or_else(|| Status::invalid_argument(format!("the file has more than its {bytes} bytes")))?;
-        let sent = taken.send(scan_order::Part::Chunk(chunk)).await;
+        let rest = remaining.checked_sub(chunk.len() as u64);
+        remaining =
+            rest.ok_or_else(|| Status::invalid_argument(format!("the file has more than its {bytes} bytes")))?;
+        let sent = assignment.send(scan_order::Part::Chunk(chunk)).await;
         sent.map_err(|()| client::failing("the worker went away with the file; send it again"))?;
     }
     Ok(())
 }
 
-fn order(
+fn build_order(
     state: &State,
     tenant: &Tenant,
-    wish: v1::ScanFileWish,
+    header: v1::ScanFileWish,
     store: &store::Store,
 ) -> Result<v1::ScanFileOrder, Status> {
-    let v1::ScanFileWish { tenant: _, rulesets, file } = wish;
+    let v1::ScanFileWish { tenant: _, rulesets, file } = header;
     let file = match file.ok_or_else(ConvertError::missing("file"))? {
         scan_file_wish::File::Sent(sent) if sent.bytes > MAX_FILE_BYTES => {
             return Err(Status::invalid_argument(format!("a single file has at most {MAX_FILE_BYTES} bytes")));
@@ -202,10 +203,10 @@ fn order(
     Ok(v1::ScanFileOrder { storage_url, storage_marker, targets, corpora, file: Some(file) })
 }
 
-fn targets(state: &State, tenant: &Tenant, wanted: Vec<String>) -> Result<Vec<v1::ScanTarget>, Status> {
-    let wanted = protocol::names("rulesets", wanted)?;
+fn targets(state: &State, tenant: &Tenant, requested: Vec<String>) -> Result<Vec<v1::ScanTarget>, Status> {
+    let requested = protocol::names("rulesets", requested)?;
     let own = || state.rulesets().filter(|(_, ruleset)| ruleset.key.tenant == *tenant);
-    for name in &wanted {
+    for name in &requested {
         match own().find(|(_, ruleset)| ruleset.key.name == *name).map(|(_, ruleset)| ruleset.state) {
             None => return Err(Status::not_found(format!("there is no ruleset {name}"))),
             Some(RulesetState::Retired) => {
@@ -214,12 +215,12 @@ fn targets(state: &State, tenant: &Tenant, wanted: Vec<String>) -> Result<Vec<v1
             Some(RulesetState::Active | RulesetState::Paused) => {}
         }
     }
-    let is_meant = |state: RulesetState, name: &Name| match wanted.is_empty() {
+    let is_selected = |state: RulesetState, name: &Name| match requested.is_empty() {
         true => state == RulesetState::Active,
-        false => wanted.contains(name),
+        false => requested.contains(name),
     };
-    let meant = own().filter(|(_, ruleset)| is_meant(ruleset.state, &ruleset.key.name));
-    let targets: Vec<_> = meant
+    let selected = own().filter(|(_, ruleset)| is_selected(ruleset.state, &ruleset.key.name));
+    let targets: Vec<_> = selected
         .map(|(id, ruleset)| v1::ScanTarget {
             ruleset_id: id.0,
             ruleset: Some((&ruleset.key).into()),
@@ -238,20 +239,20 @@ mod tests {
     use futures::stream;
 
     use super::*;
-    use crate::on_demand::Desk;
+    use crate::on_demand::Dispatcher;
 
     #[tokio::test]
-    async fn who_never_comes_to_an_end_does_not_keep_a_worker() {
-        let (desk, (orders, mut inbox)) = (Desk::default(), mpsc::channel(ORDERS_AHEAD));
-        let _stream = desk.attach("w".to_owned(), None, orders);
-        let (taken, _answer) = desk.take(&Tenant::default(), &[]).await.unwrap();
-        let nothing = || Ok(v1::ScanFileRequest { part: Some(scan_file_request::Part::Chunk(Vec::new())) });
-        let mut parts = stream::repeat_with(nothing);
+    async fn endless_upload_times_out() {
+        let (dispatcher, (orders, mut inbox)) = (Dispatcher::default(), mpsc::channel(ORDER_QUEUE_CAPACITY));
+        let _stream = dispatcher.register("w".to_owned(), None, orders);
+        let (assignment, _result) = dispatcher.assign(&Tenant::default(), &[]).await.unwrap();
+        let empty_chunk = || Ok(v1::ScanFileRequest { part: Some(scan_file_request::Part::Chunk(Vec::new())) });
+        let mut parts = stream::repeat_with(empty_chunk);
         let reading = async { while inbox.recv().await.is_some() {} };
-        let passed = tokio::select! {
-            passed = pass_on(&mut parts, &taken, 1, Duration::from_millis(50)) => passed,
+        let forwarded = tokio::select! {
+            forwarded = forward_upload(&mut parts, &assignment, 1, Duration::from_millis(50)) => forwarded,
             () = reading => unreachable!("the worker is there"),
         };
-        assert_eq!(passed.unwrap_err().code(), tonic::Code::DeadlineExceeded);
+        assert_eq!(forwarded.unwrap_err().code(), tonic::Code::DeadlineExceeded);
     }
 }

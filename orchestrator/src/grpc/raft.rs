@@ -20,9 +20,9 @@ const MAX_SNAPSHOT_BYTES: usize = 8 << 30;
 
 /// Limits concurrent incoming snapshots. The second permit serves a new leader while the previous leader's broken
 /// stream is still open.
-static INSTALLING: Semaphore = Semaphore::const_new(2);
+static SNAPSHOT_PERMITS: Semaphore = Semaphore::const_new(2);
 /// Timeout for one snapshot chunk of 1 MiB.
-const CHUNK_WITHIN: Duration = Duration::from_secs(30);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
@@ -35,7 +35,7 @@ impl raft_server::Raft for Service {
     async fn append(&self, request: Request<RaftRequest>) -> Result<Response<RaftResponse>, Status> {
         let request: AppendEntriesRequest<TypeConfig> = self.unpack(request.into_inner())?;
         let response = self.0.raft.append_entries(request).await.map_err(fatal)?;
-        self.0.pulse.beat();
+        self.0.leader_contact.record();
         pack(&response)
     }
 
@@ -43,14 +43,14 @@ impl raft_server::Raft for Service {
         &self,
         request: Request<Streaming<RaftRequest>>,
     ) -> Result<Response<Self::StreamAppendStream>, Status> {
-        let (node, heard) = (Arc::clone(&self.0), Arc::clone(&self.0));
-        let requests = request.into_inner().map(move |request| check(&node, request?));
+        let (node, contact) = (Arc::clone(&self.0), Arc::clone(&self.0));
+        let requests = request.into_inner().map(move |request| check_target(&node, request?));
         // End the stream at the first invalid request. The leader then opens a new one.
         let requests = requests.scan((), |(), request| std::future::ready(request.and_then(|r| decode(&r)).ok()));
         let responses = self.0.raft.stream_append(requests);
         let responses = responses.map(move |result| {
             let result = result.map_err(fatal)?;
-            heard.pulse.beat();
+            contact.leader_contact.record();
             Ok(RaftResponse { payload: encode(&result)? })
         });
         Ok(Response::new(Box::pin(responses)))
@@ -72,7 +72,7 @@ impl raft_server::Raft for Service {
     }
 
     async fn record_audit(&self, request: Request<RaftRequest>) -> Result<Response<RaftResponse>, Status> {
-        self.0.accept_deed(self.unpack(request.into_inner())?).await?;
+        self.0.accept_action(self.unpack(request.into_inner())?).await?;
         pack(&())
     }
 
@@ -81,13 +81,14 @@ impl raft_server::Raft for Service {
         request: Request<Streaming<RaftRequest>>,
     ) -> Result<Response<RaftResponse>, Status> {
         let busy = || Status::resource_exhausted("snapshots are installed here already");
-        let _place = INSTALLING.try_acquire().map_err(|_| busy())?;
+        let _permit = SNAPSHOT_PERMITS.try_acquire().map_err(|_| busy())?;
         let mut chunks = request.into_inner();
-        let head = next(&mut chunks).await?.ok_or_else(|| Status::invalid_argument("an empty snapshot stream"))?;
+        let head =
+            next_chunk(&mut chunks).await?.ok_or_else(|| Status::invalid_argument("an empty snapshot stream"))?;
         let (vote, meta): (Vote, SnapshotMeta) = self.unpack(head)?;
         let mut body = BytesMut::new();
-        while let Some(chunk) = next(&mut chunks).await? {
-            let chunk = check(&self.0, chunk)?;
+        while let Some(chunk) = next_chunk(&mut chunks).await? {
+            let chunk = check_target(&self.0, chunk)?;
             if body.len() + chunk.payload.len() > MAX_SNAPSHOT_BYTES {
                 return Err(Status::resource_exhausted(format!("a snapshot has at most {MAX_SNAPSHOT_BYTES} bytes")));
             }
@@ -100,17 +101,17 @@ impl raft_server::Raft for Service {
 
 impl Service {
     fn unpack<T: DeserializeOwned>(&self, request: RaftRequest) -> Result<T, Status> {
-        decode(&check(&self.0, request)?)
+        decode(&check_target(&self.0, request)?)
     }
 }
 
-async fn next(chunks: &mut Streaming<RaftRequest>) -> Result<Option<RaftRequest>, Status> {
-    let chunk = timeout(CHUNK_WITHIN, chunks.message()).await;
+async fn next_chunk(chunks: &mut Streaming<RaftRequest>) -> Result<Option<RaftRequest>, Status> {
+    let chunk = timeout(CHUNK_TIMEOUT, chunks.message()).await;
     chunk.unwrap_or_else(|_| Err(Status::deadline_exceeded("the snapshot does not go on")))
 }
 
 /// Rejects a request addressed to another cluster, or to a previous node at this address.
-fn check(node: &Node, request: RaftRequest) -> Result<RaftRequest, Status> {
+fn check_target(node: &Node, request: RaftRequest) -> Result<RaftRequest, Status> {
     let identity = &node.identity;
     if request.cluster_id == identity.cluster_id && request.target == identity.node_id {
         Ok(request)

@@ -10,9 +10,9 @@ use std::{
     time::Duration,
 };
 
-use access::identity::Role;
+use auth::identity::Role;
 use corpus::Manifest;
-use findings::Gap;
+use findings::RuleFailureRecord;
 use futures::{Stream, StreamExt as _, stream};
 use protocol::v1::{self, receipts_server};
 use scheduling::State;
@@ -21,14 +21,14 @@ use tokio::{sync::Semaphore, time::timeout};
 use tonic::{Request, Response, Status};
 use types::LeaseId;
 
-use super::views::{self, Place, Wanted};
+use super::views::{self, HuntFilter, ResultId};
 use crate::{door::admit, node::Node};
 
 /// Maximum size of one segment's list of gaps, about 150,000 entries. A longer list is truncated and reported as
 /// incomplete.
 const MAX_GAP_BYTES: u64 = 32 << 20;
 /// Limits concurrent segment reads for all callers, which bounds the gaps being decoded at 2 x 32 MiB.
-static READING: Semaphore = Semaphore::const_new(2);
+static READ_PERMITS: Semaphore = Semaphore::const_new(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for listing a hunt's objects. There is one per segment, and storage lists 1,000 per request.
 const LIST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -44,27 +44,27 @@ impl receipts_server::Receipts for Service {
         request: Request<v1::ReadExceptionsRequest>,
     ) -> Result<Response<Self::ReadExceptionsStream>, Status> {
         let (caller, v1::ReadExceptionsRequest { tenant, ruleset, corpus, with_gaps }) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let gaps_withheld = with_gaps && caller.role() == Some(Role::Viewer);
         let with_gaps = with_gaps && !gaps_withheld;
         if with_gaps {
-            self.0.note_reading(caller.deed("Receipts/ReadExceptions"), &tenant, &ruleset, &corpus).await?;
+            self.0.record_read(caller.audit_action("Receipts/ReadExceptions"), &tenant, &ruleset, &corpus).await?;
         }
         let (_, state) = self.0.view.freeze();
-        let wanted = Wanted { tenant: &tenant, ruleset: &ruleset, corpus: &corpus };
-        let mut places = wanted.with_exceptions(&state);
+        let filter = HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus };
+        let mut results = filter.with_exceptions(&state);
         if with_gaps {
-            places.extend(wanted.with_findings(&state));
+            results.extend(filter.with_findings(&state));
         }
-        places.sort_unstable_by_key(|&(corpus, segment, ruleset)| (corpus, ruleset, segment));
-        places.dedup();
+        results.sort_unstable_by_key(|&(corpus, segment, ruleset)| (corpus, ruleset, segment));
+        results.dedup();
         let reader = Reader { store: self.0.store.clone(), with_gaps, listings: BTreeMap::new(), outage: None };
         let segments =
-            stream::unfold((reader, state, places.into_iter()), |(mut reader, state, mut places)| async move {
+            stream::unfold((reader, state, results.into_iter()), |(mut reader, state, mut results)| async move {
                 loop {
-                    let place = places.next()?;
-                    if let Some(message) = reader.segment(&state, place).await {
-                        return Some((message, (reader, state, places)));
+                    let result_id = results.next()?;
+                    if let Some(message) = reader.segment(&state, result_id).await {
+                        return Some((message, (reader, state, results)));
                     }
                 }
             });
@@ -98,28 +98,28 @@ struct Reader {
 
 impl Reader {
     /// Returns `None` if every file of the segment has a result from every rule.
-    async fn segment(&mut self, state: &State, place: Place) -> Option<v1::ReadExceptionsResponse> {
-        let segment = views::exceptions(state, self.store.url(), place)?;
+    async fn segment(&mut self, state: &State, result_id: ResultId) -> Option<v1::ReadExceptionsResponse> {
+        let segment = views::exceptions(state, self.store.url(), result_id)?;
         let mut message = v1::ReadExceptionsResponse::default();
         let mut errors = BTreeSet::new();
         if self.with_gaps {
-            errors.extend(self.add_gaps(state, place, &mut message.gaps).await.err());
+            errors.extend(self.add_gaps(state, result_id, &mut message.gaps).await.err());
         }
         let excepted: BTreeSet<u32> = segment.files.iter().map(|excepted| excepted.file).collect();
-        let corpus = state.corpus(place.0)?;
+        let corpus = state.corpus(result_id.0)?;
         if !message.gaps.is_empty() {
-            let gone: BTreeSet<u32> = corpus.gone_of(place.1).map(|file| file.0).collect();
+            let gone: BTreeSet<u32> = corpus.gone_of(result_id.1).map(|file| file.0).collect();
             message.gaps.retain(|gap| excepted.contains(&gap.file) || !gone.contains(&gap.file));
         }
         let files: BTreeSet<u32> = message.gaps.iter().map(|gap| gap.file).chain(excepted).collect();
         if !files.is_empty() {
-            match self.manifest(&corpus.segment(place.1)?.manifest).await {
+            match self.manifest(&corpus.segment(result_id.1)?.manifest).await {
                 Ok(manifest) => {
                     let name = |file: &u32| Some((*file, manifest.files.get(*file as usize)?.key.clone()));
                     message.names = files.iter().filter_map(name).collect();
                 }
                 // A listing has replaced a segment whose manifest was lost, so its names are unrecoverable.
-                Err(_) if corpus.is_all_gone(place.1) && self.outage.is_none() => {}
+                Err(_) if corpus.is_all_gone(result_id.1) && self.outage.is_none() => {}
                 Err(error) => errors.extend([error]),
             }
         }
@@ -129,8 +129,13 @@ impl Reader {
     }
 
     /// Appends the segment's gaps to `gaps`. May append some even if it returns an error.
-    async fn add_gaps(&mut self, state: &State, place: Place, gaps: &mut Vec<v1::RuleGap>) -> Result<(), String> {
-        let (corpus_id, segment, ruleset_id) = place;
+    async fn add_gaps(
+        &mut self,
+        state: &State,
+        result_id: ResultId,
+        gaps: &mut Vec<v1::RuleGap>,
+    ) -> Result<(), String> {
+        let (corpus_id, segment, ruleset_id) = result_id;
         let hunt = || {
             let coverage = state.coverage(corpus_id, ruleset_id)?;
             let (corpus, ruleset) = (state.corpus(corpus_id)?, state.ruleset(ruleset_id)?);
@@ -139,10 +144,10 @@ impl Reader {
         let Some((corpus, ruleset, coverage, version)) = hunt() else { return Ok(()) };
         let findings = coverage.findings_of(segment);
         let version = findings.as_ref().map_or(version, |findings| findings.version);
-        let folder = keys::attempts(ruleset, version, corpus);
-        let listing = self.listing(&folder).await?;
+        let prefix = keys::attempts(ruleset, version, corpus);
+        let listing = self.listing(&prefix).await?;
         if listing.is_empty && findings.is_some() {
-            return Err(format!("the objects in {folder} are missing from the object storage"));
+            return Err(format!("the objects in {prefix} are missing from the object storage"));
         }
         let written = listing.gaps.get(&segment.0);
         // The state records the lease only if it had findings. Otherwise use the latest lease.
@@ -151,41 +156,46 @@ impl Reader {
             None => written.last_key_value(),
         });
         let Some((&lease, &bytes)) = written else {
-            return match coverage.gaps_of(segment) {
+            return match coverage.rule_failures_of(segment) {
                 0 => Ok(()),
-                _ => Err(format!("a list of rules without a result is missing from {folder} in the object storage")),
+                _ => Err(format!("a list of rules without a result is missing from {prefix} in the object storage")),
             };
         };
-        let key = keys::unanswered(ruleset, version, corpus, segment, lease);
+        let key = keys::rule_failures(ruleset, version, corpus, segment, lease);
         // The semaphore is never closed.
-        let _reading = READING.acquire().await.map_err(|error| error.to_string())?;
+        let _permit = READ_PERMITS.acquire().await.map_err(|error| error.to_string())?;
         let store = self.store.clone();
         let object = self.request(&key, READ_TIMEOUT, store.get_range(&key, 0..bytes.min(MAX_GAP_BYTES))).await?;
-        let is_cut = bytes > MAX_GAP_BYTES;
-        let lines = if is_cut { object.iter().rposition(|byte| *byte == b'\n').unwrap_or(0) } else { object.len() };
-        let decoded = tokio::task::spawn_blocking(move || Gap::decode(&object[..lines])).await;
+        let is_truncated = bytes > MAX_GAP_BYTES;
+        let lines =
+            if is_truncated { object.iter().rposition(|byte| *byte == b'\n').unwrap_or(0) } else { object.len() };
+        let decoded = tokio::task::spawn_blocking(move || RuleFailureRecord::decode(&object[..lines])).await;
         let decoded = decoded.map_err(|error| error.to_string())?;
         let decoded = decoded.map_err(|error| format!("the object {key} is damaged: {error}"))?;
-        gaps.extend(decoded.into_iter().map(|Gap { file, rule, why, .. }| v1::RuleGap { file, rule, why }));
-        if is_cut {
+        gaps.extend(decoded.into_iter().map(|RuleFailureRecord { file, rule, reason, .. }| v1::RuleGap {
+            file,
+            rule,
+            why: reason,
+        }));
+        if is_truncated {
             return Err(format!("only the first {} MiB of the object {key} are shown", MAX_GAP_BYTES >> 20));
         }
         Ok(())
     }
 
-    async fn listing(&mut self, folder: &str) -> Result<&Listing, String> {
-        if !self.listings.contains_key(folder) {
+    async fn listing(&mut self, prefix: &str) -> Result<&Listing, String> {
+        if !self.listings.contains_key(prefix) {
             let store = self.store.clone();
-            let objects = self.request(folder, LIST_TIMEOUT, store.list(folder)).await?;
+            let objects = self.request(prefix, LIST_TIMEOUT, store.list(prefix)).await?;
             let mut listing = Listing { is_empty: objects.is_empty(), ..Listing::default() };
             for object in objects {
-                if let Some(attempt) = keys::Attempt::parse(&object.key).filter(|attempt| !attempt.holds_findings) {
+                if let Some(attempt) = keys::Attempt::parse(&object.key).filter(|attempt| !attempt.is_findings) {
                     listing.gaps.entry(attempt.segment.0).or_default().insert(attempt.lease, object.bytes);
                 }
             }
-            self.listings.insert(folder.to_owned(), listing);
+            self.listings.insert(prefix.to_owned(), listing);
         }
-        Ok(&self.listings[folder])
+        Ok(&self.listings[prefix])
     }
 
     async fn manifest(&mut self, digest: &types::Digest) -> Result<Manifest, String> {
@@ -199,16 +209,16 @@ impl Reader {
     async fn request<T>(
         &mut self,
         key: &str,
-        within: Duration,
+        time_limit: Duration,
         request: impl Future<Output = Result<T, store::Error>>,
     ) -> Result<T, String> {
         if let Some(outage) = &self.outage {
             return Err(outage.clone());
         }
-        let reason = match timeout(within, request).await {
+        let reason = match timeout(time_limit, request).await {
             Ok(Ok(value)) => return Ok(value),
-            Ok(Err(error)) => error.in_brief(),
-            Err(_) => format!("no response within {} s", within.as_secs()),
+            Ok(Err(error)) => error.summary(),
+            Err(_) => format!("no response within {} s", time_limit.as_secs()),
         };
         tracing::warn!(key, reason, "failed to read the details of exceptions");
         Err(self.outage.insert(format!("the leader cannot read {key} in the object storage: {reason}")).clone())

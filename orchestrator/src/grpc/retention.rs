@@ -13,15 +13,15 @@ pub(crate) struct Service(pub(crate) Arc<Node>);
 impl retention_server::Retention for Service {
     async fn forget(&self, request: Request<v1::ForgetRequest>) -> Result<Response<v1::ForgetResponse>, Status> {
         let (caller, v1::ForgetRequest { after_ms, dry_run }) = admit(request)?;
-        let deed = caller.deed("Retention/Forget");
+        let action = caller.audit_action("Retention/Forget");
         // Run in a separate task so that the collection continues if the caller disconnects.
         let node = Arc::clone(&self.0);
-        let forgotten = self.0.tasks.spawn(async move {
+        let collected = self.0.tasks.spawn(async move {
             tokio::select! {
                 () = node.stop.cancelled() => Err(Status::unavailable("the orchestrator is stopping")),
-                forgotten = node.forget(Duration::from_millis(after_ms), dry_run, deed) => forgotten,
+                collected = node.collect_garbage(Duration::from_millis(after_ms), dry_run, action) => collected,
             }
         });
-        forgotten.await.map_err(|error| Status::internal(error.to_string()))?.map(Response::new)
+        collected.await.map_err(|error| Status::internal(error.to_string()))?.map(Response::new)
     }
 }

@@ -11,19 +11,19 @@ use protocol::v1;
 use scheduling::{State, Version};
 use store::{Store, keys};
 use tonic::Status;
-use types::{Digest, KeptCost, RulesetKey, RulesetVersion, UnitCost, UnitCosts};
+use types::{Digest, RulesetKey, RulesetVersion, StoredCost, UnitCost, UnitCosts};
 
 use super::findings;
 
 /// The current version of a ruleset.
-pub(super) struct Current {
+pub(super) struct CurrentVersion {
     number: RulesetVersion,
     digest: Digest,
     units: Vec<Digest>,
 }
 
-impl Current {
-    pub(super) fn of(state: &State, key: &RulesetKey) -> Option<Self> {
+impl CurrentVersion {
+    pub(super) fn find(state: &State, key: &RulesetKey) -> Option<Self> {
         let (_, ruleset) = state.rulesets().find(|(_, ruleset)| ruleset.key == *key)?;
         let Version { number, digest, .. } = *ruleset.current();
         Some(Self { number, digest, units: ruleset.units().to_vec() })
@@ -33,10 +33,10 @@ impl Current {
 /// Streams the version and its costs, followed by the artifact in chunks.
 pub(super) async fn read(
     store: &Store,
-    current: Current,
+    current: CurrentVersion,
 ) -> Result<BoxStream<'static, Result<v1::ReadRulesetResponse, Status>>, Status> {
-    let Current { number, digest, units } = current;
-    let costs = findings::in_time(keys::UNIT_COSTS, store.get_optional(keys::UNIT_COSTS)).await?;
+    let CurrentVersion { number, digest, units } = current;
+    let costs = findings::with_timeout(keys::UNIT_COSTS, store.get_optional(keys::UNIT_COSTS)).await?;
     let first = v1::ReadRulesetResponse {
         version: Some(v1::VersionRef { number: number.0, digest: digest.as_bytes().to_vec() }),
         costs: costs.map(|costs| costs_of(&units, &costs)).unwrap_or_default(),
@@ -54,7 +54,7 @@ pub(super) async fn read(
 /// Returns the costs of `units`. Returns none if the object is corrupt or has a newer format, in which case workers
 /// rebuild it.
 fn costs_of(units: &[Digest], costs: &Bytes) -> Vec<v1::UnitCost> {
-    let known: BTreeMap<Digest, KeptCost> = match serde_json::from_slice::<UnitCosts>(costs) {
+    let known: BTreeMap<Digest, StoredCost> = match serde_json::from_slice::<UnitCosts>(costs) {
         Ok(costs) if costs.format == UnitCosts::FORMAT => costs.units,
         Ok(_) | Err(_) => {
             tracing::warn!(object = keys::UNIT_COSTS, "what rules cost is not readable");

@@ -2,25 +2,25 @@
 
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
-use access::identity::Role;
+use auth::identity::Role;
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use protocol::{
     ConvertError,
     v1::{self, scan_server},
 };
-use scheduling::{Again, Command, Event, Priority, RulesetState, State, location};
+use scheduling::{Command, Event, Priority, RescanScope, RulesetState, State, location};
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 use types::{CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetId, RulesetKey, SegmentOrdinal, Timestamp};
 
 use super::{artifact, findings, ruleset, views};
-use crate::{again, audit, door::admit, node::Node};
+use crate::{audit, door::admit, node::Node, rescan};
 
 /// Default size limit of a corpus. Larger files get the outcome `too_large`.
 const DEFAULT_MAX_FILE_BYTES: u64 = 512 << 20;
 /// Highest allowed size limit. libyara uses 31-bit offsets in places, so it would scan larger files only partly.
-const MAX_MAX_FILE_BYTES: u64 = 2_000_000_000;
+const MAX_FILE_BYTES_LIMIT: u64 = 2_000_000_000;
 const MAX_PATTERNS: usize = 64;
 const MAX_PATTERN_BYTES: usize = 256;
 const DEFAULT_LISTING_INTERVAL_MS: u64 = 5_000;
@@ -55,9 +55,9 @@ impl scan_server::Scan for Service {
         check_patterns("exclude", &exclude)?;
         let key = CorpusKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
         check_url(&self.0, &url)?;
-        if max_file_bytes > MAX_MAX_FILE_BYTES {
+        if max_file_bytes > MAX_FILE_BYTES_LIMIT {
             return Err(Status::invalid_argument(format!(
-                "files of more than {MAX_MAX_FILE_BYTES} bytes cannot be scanned; choose a smaller limit"
+                "files of more than {MAX_FILE_BYTES_LIMIT} bytes cannot be scanned; choose a smaller limit"
             )));
         }
         let or = |value: u64, default: u64| if value == 0 { default } else { value };
@@ -69,20 +69,20 @@ impl scan_server::Scan for Service {
             include,
             exclude,
         };
-        let deed = caller.deed("Scan/PutCorpus").about(&key.tenant, &key.name);
-        let dataset_notes = self.0.notes.on(&key.tenant, &spec.datasets);
+        let action = caller.audit_action("Scan/PutCorpus").about(&key.tenant, &key.name);
+        let dataset_notes = self.0.dataset_warnings.for_datasets(&key.tenant, &spec.datasets);
         let limit = spec.max_file_bytes;
         let limit_before = |state: &State| Some(state.corpus(state.corpus_id(&key)?)?.spec.max_file_bytes);
         let is_raised = self.0.view.read(limit_before).is_some_and(|before| before < limit);
-        let command = self.0.put_corpus_command(&caller, &deed, key, spec).await?;
-        let events = self.0.propose(command, Some(deed)).await?;
+        let command = self.0.put_corpus_command(&caller, &action, key, spec).await?;
+        let events = self.0.propose(command, Some(action)).await?;
         let put = events.iter().find_map(|event| match event {
             Event::CorpusPut { corpus, created } => Some((corpus.0, *created)),
             _ => None,
         });
         let (id, created) = put.ok_or_else(|| Status::internal("the corpus was not put"))?;
         if is_raised {
-            self.0.ask_for_larger(CorpusId(id)).await;
+            self.0.rescan_too_large(CorpusId(id)).await;
         }
         Ok(Response::new(v1::PutCorpusResponse { id, created, dataset_notes }))
     }
@@ -93,9 +93,9 @@ impl scan_server::Scan for Service {
     ) -> Result<Response<v1::DeleteCorpusResponse>, Status> {
         let (caller, request) = admit(request)?;
         let key = CorpusKey::try_from(request.key.ok_or_else(ConvertError::missing("key"))?)?;
-        let deed = caller.deed("Scan/DeleteCorpus").about(&key.tenant, &key.name);
+        let action = caller.audit_action("Scan/DeleteCorpus").about(&key.tenant, &key.name);
         let command = self.0.delete_corpus_command(&caller, key).await?;
-        let events = self.0.propose(command, Some(deed)).await?;
+        let events = self.0.propose(command, Some(action)).await?;
         let deleted = events.iter().any(|event| matches!(event, Event::CorpusDeleted { .. }));
         Ok(Response::new(v1::DeleteCorpusResponse { deleted, suspended: self.0.affected_corpora(&events) }))
     }
@@ -105,10 +105,10 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListCorporaRequest>,
     ) -> Result<Response<v1::ListCorporaResponse>, Status> {
         let (_, v1::ListCorporaRequest { tenant }) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let corpora = self.0.view.read(|state| {
-            let corpora = state.corpora().filter(|(_, corpus)| of_tenant(&tenant, &corpus.key.tenant.0));
-            corpora.map(|(id, corpus)| views::corpus(id, corpus, &self.0.notes)).collect()
+            let corpora = state.corpora().filter(|(_, corpus)| matches_tenant(&tenant, &corpus.key.tenant.0));
+            corpora.map(|(id, corpus)| views::corpus(id, corpus, &self.0.dataset_warnings)).collect()
         });
         Ok(Response::new(v1::ListCorporaResponse { corpora }))
     }
@@ -118,7 +118,7 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListSegmentsRequest>,
     ) -> Result<Response<Self::ListSegmentsStream>, Status> {
         let (caller, v1::ListSegmentsRequest { corpus_id, from_ordinal, omit_gone, mut scanned_of }) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let (_, state) = self.0.view.freeze();
         let corpus = state.corpus(CorpusId(corpus_id));
         // Report another tenant's corpus as not found, so that its existence does not leak.
@@ -173,16 +173,16 @@ impl scan_server::Scan for Service {
         let v1::PutRulesetRequest { key, artifact, corpora, priority: _ } = request;
         let key = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
         let corpora = selection(corpora)?;
-        self.0.check_leads().await?;
-        let sent = artifact::read_again(Bytes::from(artifact)).await?;
+        self.0.ensure_leader().await?;
+        let sent = artifact::parse_and_recompute(Bytes::from(artifact)).await?;
         let digest = sent.digest();
         // Store the sources before the log references them.
-        let artifact = self.0.keep_artifact(sent).await?;
+        let artifact = self.0.store_artifact(sent).await?;
         let source_bytes = artifact.source_bytes() as u64;
         let units = artifact.unit_digests();
-        let deed = caller.deed("Scan/PutRuleset").about(&key.tenant, &key.name).with_digest(digest);
+        let action = caller.audit_action("Scan/PutRuleset").about(&key.tenant, &key.name).with_digest(digest);
         let command = Command::PutRuleset { key, digest, units, corpora, source_bytes, priority };
-        let events = self.0.propose(command, Some(deed)).await?;
+        let events = self.0.propose(command, Some(action)).await?;
         let put = events.iter().find_map(|event| match event {
             Event::RulesetPut { ruleset, version, created } => Some((*ruleset, *version, *created)),
             _ => None,
@@ -206,14 +206,14 @@ impl scan_server::Scan for Service {
         let (caller, v1::ListRulesetsRequest { tenant, with_left_out }) = admit(request)?;
         // Compile errors reveal rule contents, which viewers may not read.
         let with_left_out = if caller.role() == Some(Role::Viewer) { String::new() } else { with_left_out };
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let mut rulesets: Vec<_> = self.0.view.read(|state| {
-            let rulesets = state.rulesets().filter(|(_, ruleset)| of_tenant(&tenant, &ruleset.key.tenant.0));
+            let rulesets = state.rulesets().filter(|(_, ruleset)| matches_tenant(&tenant, &ruleset.key.tenant.0));
             rulesets.map(|(id, ruleset)| views::ruleset(id, ruleset)).collect()
         });
         for ruleset in &mut rulesets {
             if ruleset.key.as_ref().is_some_and(|key| key.name == with_left_out) {
-                ruleset.left_out = artifact::left_out(&self.0.store, ruleset).await?;
+                ruleset.left_out = artifact::skipped_sources(&self.0.store, ruleset).await?;
             }
         }
         Ok(Response::new(v1::ListRulesetsResponse { rulesets }))
@@ -233,8 +233,8 @@ impl scan_server::Scan for Service {
             }
         };
         let key = RulesetKey::try_from(request.key.ok_or_else(ConvertError::missing("key"))?)?;
-        let deed = caller.deed("Scan/SetRulesetState").about(&key.tenant, &key.name);
-        self.0.propose(Command::SetRulesetState { key, state }, Some(deed)).await?;
+        let action = caller.audit_action("Scan/SetRulesetState").about(&key.tenant, &key.name);
+        self.0.propose(Command::SetRulesetState { key, state }, Some(action)).await?;
         Ok(Response::new(v1::SetRulesetStateResponse {}))
     }
 
@@ -248,16 +248,18 @@ impl scan_server::Scan for Service {
         let corpus = Some(corpus).filter(|name| !name.is_empty()).map(Name::new).transpose();
         let corpus = corpus.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let corpus = corpus.map(|name| CorpusKey { tenant: ruleset.tenant.clone(), name });
-        self.0.check_leads().await?;
-        let deed = caller.deed("Scan/HuntAgain").about(&ruleset.tenant, &ruleset.name);
-        let hunts = self.0.view.read(|state| again::hunts(state, &ruleset, corpus))?;
-        let what = match (exceptions_only, answered_before_ms) {
-            (true, _) => self.0.all_exceptions().await,
-            (false, 0) => Again::Everything { before: Timestamp(u64::MAX) },
+        self.0.ensure_leader().await?;
+        let action = caller.audit_action("Scan/HuntAgain").about(&ruleset.tenant, &ruleset.name);
+        let hunts = self.0.view.read(|state| rescan::select_hunts(state, &ruleset, corpus))?;
+        let scope = match (exceptions_only, answered_before_ms) {
+            (true, _) => self.0.widest_exception_scope().await,
+            (false, 0) => RescanScope::Everything { before: Timestamp(u64::MAX) },
             // Allow a day of clock skew. A timestamp far in the future must not block other rescans until then.
-            (false, before) => Again::Everything { before: Timestamp(before).min(self.0.view.time().plus_ms(DAY_MS)) },
+            (false, before) => {
+                RescanScope::Everything { before: Timestamp(before).min(self.0.view.time().plus_ms(DAY_MS)) }
+            }
         };
-        let segments = self.0.ask_again(hunts, what, Some(deed)).await?;
+        let segments = self.0.request_rescan(hunts, scope, Some(action)).await?;
         Ok(Response::new(v1::HuntAgainResponse { segments }))
     }
 
@@ -266,9 +268,9 @@ impl scan_server::Scan for Service {
         request: Request<v1::ReadRulesetRequest>,
     ) -> Result<Response<Self::ReadRulesetStream>, Status> {
         let (_, v1::ReadRulesetRequest { key }) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let key = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
-        let current = self.0.view.read(|state| ruleset::Current::of(state, &key));
+        let current = self.0.view.read(|state| ruleset::CurrentVersion::find(state, &key));
         let current = current.ok_or_else(|| Status::not_found(format!("there is no ruleset {key}")))?;
         let messages = ruleset::read(&self.0.store, current).await?;
         Ok(Response::new(messages.take_until(self.0.stop.clone().cancelled_owned()).boxed()))
@@ -279,7 +281,7 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListHuntsRequest>,
     ) -> Result<Response<v1::ListHuntsResponse>, Status> {
         let (_, v1::ListHuntsRequest { tenant, include_superseded }) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let (index, state) = self.0.view.freeze();
         let mut response = views::hunts(index, &state, &tenant, include_superseded);
         views::explain_waits(&state, self.0.view.time(), &mut response.hunts);
@@ -291,7 +293,7 @@ impl scan_server::Scan for Service {
         request: Request<v1::WatchHuntsRequest>,
     ) -> Result<Response<Self::WatchHuntsStream>, Status> {
         let (_, v1::WatchHuntsRequest { tenant, interval_ms, include_superseded }) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let interval = match interval_ms {
             0 => DEFAULT_WATCH_INTERVAL,
             ms => Duration::from_millis(ms.clamp(20, 3_600_000)),
@@ -307,7 +309,7 @@ impl scan_server::Scan for Service {
                     applied.changed().await.ok()?;
                 }
                 applied.borrow_and_update();
-                if let Err(status) = node.check_leads().await {
+                if let Err(status) = node.ensure_leader().await {
                     return Some((Err(status), (node, applied, false)));
                 }
                 let (index, state) = node.view.freeze();
@@ -323,11 +325,11 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListFindingsRequest>,
     ) -> Result<Response<Self::ListFindingsStream>, Status> {
         let (caller, v1::ListFindingsRequest { tenant, ruleset, corpus }) = admit(request)?;
-        self.0.check_leads().await?;
-        self.0.note_reading(caller.deed("Scan/ListFindings"), &tenant, &ruleset, &corpus).await?;
+        self.0.ensure_leader().await?;
+        self.0.record_read(caller.audit_action("Scan/ListFindings"), &tenant, &ruleset, &corpus).await?;
         let ((_, state), store) = (self.0.view.freeze(), self.0.store.clone());
-        let places = views::Wanted { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_findings(&state);
-        let objects = places.into_iter().filter_map(move |place| views::findings(&state, store.url(), place));
+        let ids = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_findings(&state);
+        let objects = ids.into_iter().filter_map(move |id| views::findings(&state, store.url(), id));
         Ok(Response::new(stream::iter(objects.map(Ok)).boxed()))
     }
 
@@ -336,7 +338,7 @@ impl scan_server::Scan for Service {
         request: Request<v1::ReadFindingsRequest>,
     ) -> Result<Response<Self::ReadFindingsStream>, Status> {
         let (caller, request) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let (corpus, ruleset) = (CorpusId(request.corpus_id), RulesetId(request.ruleset_id));
         let (key, names) = self.0.view.read(|state| {
             let names = state.corpus(corpus).zip(state.ruleset(ruleset));
@@ -344,8 +346,8 @@ impl scan_server::Scan for Service {
             findings::key(state, request).map(|key| (key, names))
         })?;
         if let Some((RulesetKey { tenant, name }, corpus)) = names {
-            let deed = caller.deed("Scan/ReadFindings");
-            self.0.note_object(deed, tenant.0.as_str(), name.as_str(), corpus.as_str()).await?;
+            let action = caller.audit_action("Scan/ReadFindings");
+            self.0.record_object_read(action, tenant.0.as_str(), name.as_str(), corpus.as_str()).await?;
         }
         let chunks = findings::read(self.0.store.clone(), key).await?;
         Ok(Response::new(chunks.take_until(self.0.stop.clone().cancelled_owned()).boxed()))
@@ -356,10 +358,10 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListExceptionsRequest>,
     ) -> Result<Response<Self::ListExceptionsStream>, Status> {
         let (_, v1::ListExceptionsRequest { tenant, ruleset, corpus }) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let ((_, state), store) = (self.0.view.freeze(), self.0.store.clone());
-        let places = views::Wanted { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_exceptions(&state);
-        let segments = places.into_iter().filter_map(move |place| views::exceptions(&state, store.url(), place));
+        let ids = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_exceptions(&state);
+        let segments = ids.into_iter().filter_map(move |id| views::exceptions(&state, store.url(), id));
         Ok(Response::new(stream::iter(segments.map(Ok)).boxed()))
     }
 
@@ -368,7 +370,7 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListAuditRequest>,
     ) -> Result<Response<Self::ListAuditStream>, Status> {
         let (_, v1::ListAuditRequest { tenant, after_index }) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let tenant = Some(tenant).filter(|name| !name.is_empty()).map(|name| name.parse::<types::Tenant>()).transpose();
         let tenant = tenant.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (index, state) = self.0.view.freeze();
@@ -386,8 +388,8 @@ fn priority(priority: v1::RulesetPriority) -> Priority {
 }
 
 fn check_patterns(field: &str, patterns: &[String]) -> Result<(), Status> {
-    let fits = |pattern: &String| (1..=MAX_PATTERN_BYTES).contains(&pattern.len());
-    if patterns.len() <= MAX_PATTERNS && patterns.iter().all(fits) {
+    let is_match = |pattern: &String| (1..=MAX_PATTERN_BYTES).contains(&pattern.len());
+    if patterns.len() <= MAX_PATTERNS && patterns.iter().all(is_match) {
         return Ok(());
     }
     let text = format!("{field} has at most {MAX_PATTERNS} patterns of 1 to {MAX_PATTERN_BYTES} bytes");
@@ -396,7 +398,7 @@ fn check_patterns(field: &str, patterns: &[String]) -> Result<(), Status> {
 
 /// Checks that `url` names a directory or bucket that can be scanned.
 pub(super) fn check_url(node: &Node, url: &str) -> Result<(), Status> {
-    if !is_folder(url) && !is_bucket(url) {
+    if !is_directory(url) && !is_bucket(url) {
         return Err(Status::invalid_argument(format!(
             "{url:?} is no corpus url this version reads; use file:///ABSOLUTE/PATH, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or \
              az://CONTAINER@ACCOUNT.blob.core.windows.net/PREFIX"
@@ -412,7 +414,7 @@ pub(super) fn check_url(node: &Node, url: &str) -> Result<(), Status> {
 
 /// Returns whether `url` is `file:///` with a plain path. URL parsers treat a backslash as a slash and drop control
 /// characters, so both are rejected.
-fn is_folder(url: &str) -> bool {
+fn is_directory(url: &str) -> bool {
     url.starts_with("file:///") && !url.contains(|letter: char| letter == '\\' || letter.is_control())
 }
 
@@ -420,20 +422,20 @@ fn is_folder(url: &str) -> bool {
 /// only the syntax, because only workers can access the bucket.
 fn is_bucket(url: &str) -> bool {
     let Some((scheme, rest)) = url.split_once("://") else { return false };
-    let place = rest.split('/').next().unwrap_or_default();
+    let id = rest.split('/').next().unwrap_or_default();
     let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-' || byte == b'.';
     let is_name = |name: &str| (3..=63).contains(&name.len()) && name.bytes().all(allowed);
-    let is_place = match scheme {
-        "s3" => is_name(place),
-        "gs" => is_name(&place.replace('_', "-")),
-        "az" => place.split_once('@').is_some_and(|(container, host)| is_name(container) && is_name(host)),
+    let is_valid = match scheme {
+        "s3" => is_name(id),
+        "gs" => is_name(&id.replace('_', "-")),
+        "az" => id.split_once('@').is_some_and(|(container, host)| is_name(container) && is_name(host)),
         _ => false,
     };
-    is_place && !rest.contains(['?', '#'])
+    is_valid && !rest.contains(['?', '#'])
 }
 
-pub(super) fn of_tenant(wanted: &str, tenant: &Name) -> bool {
-    wanted.is_empty() || wanted == tenant.as_str()
+pub(super) fn matches_tenant(filter: &str, tenant: &Name) -> bool {
+    filter.is_empty() || filter == tenant.as_str()
 }
 
 fn selection(corpora: Vec<String>) -> Result<CorpusSelection, Status> {
@@ -449,7 +451,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bucket_is_known_by_its_cloud() {
+    fn validates_bucket_urls_by_scheme() {
         for url in ["s3://samples/2026", "gs://acme_samples", "az://samples@acme.blob.core.windows.net/2026?"] {
             assert_eq!(is_bucket(url), !url.ends_with('?'), "{url}");
         }

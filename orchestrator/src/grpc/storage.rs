@@ -7,7 +7,7 @@ use scheduling::State;
 use tonic::{Request, Response, Status};
 use types::{CorpusId, SegmentOrdinal, Tenant};
 
-use super::scan::of_tenant;
+use super::scan::matches_tenant;
 use crate::{door::admit, node::Node};
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
@@ -19,7 +19,7 @@ impl storage_server::Storage for Service {
         request: Request<v1::ListDamageRequest>,
     ) -> Result<Response<v1::ListDamageResponse>, Status> {
         let (_, request) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let (_, state) = self.0.view.freeze();
         Ok(Response::new(self.0.damage.list(&state, &request)))
     }
@@ -29,10 +29,10 @@ impl storage_server::Storage for Service {
         request: Request<v1::VerifySegmentRequest>,
     ) -> Result<Response<v1::VerifySegmentResponse>, Status> {
         let (_, v1::VerifySegmentRequest { tenant, corpus_id, segment }) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let (id, segment) = (CorpusId(corpus_id), SegmentOrdinal(segment));
         let exists = self.0.view.read(|state| {
-            let corpus = state.corpus(id).filter(|corpus| of_tenant(&tenant, &corpus.key.tenant.0));
+            let corpus = state.corpus(id).filter(|corpus| matches_tenant(&tenant, &corpus.key.tenant.0));
             corpus.is_some_and(|corpus| corpus.segment(segment).is_some())
         });
         if !exists {
@@ -47,11 +47,11 @@ impl storage_server::Storage for Service {
         request: Request<v1::AdoptStorageRequest>,
     ) -> Result<Response<v1::AdoptStorageResponse>, Status> {
         let (caller, _) = admit(request)?;
-        self.0.check_leads().await?;
+        self.0.ensure_leader().await?;
         let storage_url = self.0.store.url().to_owned();
-        self.0.note(caller.deed("Storage/AdoptStorage").about_cluster(&*storage_url)).await?;
+        self.0.record_audit(caller.audit_action("Storage/AdoptStorage").about_cluster(&*storage_url)).await?;
         let adopted = self.0.force_adoption().await.map_err(|error| {
-            protocol::client::failing_until_mended(format!("failed to write the marker: {}", error.in_brief()))
+            protocol::client::failing_persistently(format!("failed to write the marker: {}", error.summary()))
         })?;
         Ok(Response::new(v1::AdoptStorageResponse { storage_url, adopted }))
     }
@@ -60,15 +60,15 @@ impl storage_server::Storage for Service {
 /// Adds the number of damaged objects and any worker's storage error to `status`, limited to `tenant`.
 pub(super) fn add_to_status(node: &Node, state: &State, tenant: Option<&Tenant>, status: &mut v1::StatusResponse) {
     let tenant = tenant.map(ToString::to_string).unwrap_or_default();
-    let corpora = state.corpora().filter(|(_, corpus)| of_tenant(&tenant, &corpus.key.tenant.0));
+    let corpora = state.corpora().filter(|(_, corpus)| matches_tenant(&tenant, &corpus.key.tenant.0));
     let mut errors = corpora.flat_map(|(id, corpus)| {
         let active = state.coverage_of(id).filter(move |(ruleset, _)| !state.has_ended((id, *ruleset)));
-        let of_scans = active.filter_map(move |(ruleset, _)| Some(state.retries(id, ruleset)?.last_error));
-        corpus.listing.last_error.clone().into_iter().chain(of_scans)
+        let scan_errors = active.filter_map(move |(ruleset, _)| Some(state.retries(id, ruleset)?.last_error));
+        corpus.listing.last_error.clone().into_iter().chain(scan_errors)
     });
     // Only `store::Error::Unmarked` and a failed read of the marker mention its key.
-    let names_marker = |error: &String| node.store.marker().is_some_and(|marker| error.contains(marker));
-    status.worker_storage_trouble = errors.find(names_marker).unwrap_or_default();
+    let mentions_marker = |error: &String| node.store.marker().is_some_and(|marker| error.contains(marker));
+    status.worker_storage_trouble = errors.find(mentions_marker).unwrap_or_default();
     let request = v1::ListDamageRequest { tenant: tenant.clone(), manifests_of_corpus: 0 };
     status.damaged_objects = node.damage.list(state, &request).total;
 }

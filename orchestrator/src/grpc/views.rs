@@ -8,12 +8,12 @@ use scheduling::{
     WorkClass, WorkerShare,
 };
 use tonic::Status;
-use types::{CorpusId, CorpusSelection, Gaps, RulesetId, SegmentOrdinal, SessionId, Tenant, Timestamp};
+use types::{CorpusId, CorpusSelection, RuleFailures, RulesetId, SegmentOrdinal, SessionId, Tenant, Timestamp};
 
 use crate::{
-    drive::job,
+    dataset_warnings::DatasetWarnings,
+    leader::job,
     node::{Member, Node},
-    notes::Notes,
 };
 
 /// Returns the status of this node and its cluster. `brief` omits the fields that are expensive on a large state.
@@ -22,8 +22,8 @@ pub(crate) async fn status(node: Arc<Node>, brief: bool, tenant: Option<Tenant>)
     let metrics = openraft::async_runtime::WatchReceiver::borrow_watched(&node.raft.metrics()).clone();
     let (applied_index, state) = node.view.freeze();
     let (leader_id, leader_address) = node.leader().unwrap_or_default();
-    let leads = metrics.state.is_leader();
-    let members = node.members().into_iter().map(|member| member_view(&node, member, leader_id, leads));
+    let is_leader = metrics.state.is_leader();
+    let members = node.members().into_iter().map(|member| member_view(&node, member, leader_id, is_leader));
     let backlog = state.backlog();
     let last_log_index = metrics.last_log_index.unwrap_or(0);
     let snapshot_index = metrics.snapshot.map_or(0, |id| id.index);
@@ -40,7 +40,7 @@ pub(crate) async fn status(node: Arc<Node>, brief: bool, tenant: Option<Tenant>)
         applied_index,
         snapshot_index,
         sessions: u32::try_from(state.sessions().count()).unwrap_or(u32::MAX),
-        owed_segments: backlog.owed_segments,
+        owed_segments: backlog.pending_segments,
         leased_segments: backlog.leased_segments,
         listings: backlog.listings,
         storage_url: node.store.url().to_owned(),
@@ -53,24 +53,24 @@ pub(crate) async fn status(node: Arc<Node>, brief: bool, tenant: Option<Tenant>)
         listings_due: state.listings_due(node.view.time()),
         log_entries_since_snapshot: last_log_index.saturating_sub(snapshot_index),
         log_appended_bytes: node.log.appended_bytes(),
-        voters_change: node.voters_change(),
+        voters_change: node.is_joint_consensus(),
         log_format: scheduling::NEWEST_FORMAT,
-        storage_trouble: node.reach.trouble(),
-        access: node.access.to_owned(),
+        storage_trouble: node.storage_health.last_error(),
+        access: node.auth_mode.to_owned(),
         ..v1::StatusResponse::default()
     };
     if !brief {
         super::storage::add_to_status(&node, &state, tenant.as_ref(), &mut status);
-        status.gaps = gaps(state.gaps(tenant.as_ref()));
+        status.gaps = rule_failures(state.rule_failures(tenant.as_ref()));
         let is_visible = |worker: &v1::SessionInfo| {
             worker.tenant.is_empty() || tenant.as_ref().is_none_or(|own| own.0.as_str() == worker.tenant)
         };
         let sessions = state.sessions().map(|(id, session)| session_view(&node, id, session));
         status.open_sessions = sessions.filter(is_visible).collect();
         let costly = move || {
-            let digest = node.digests.of(applied_index, &state)?;
+            let digest = node.digests.compute(applied_index, &state)?;
             let digest = digest.map(|digest| digest.as_bytes().to_vec()).unwrap_or_default();
-            Ok::<_, std::io::Error>((digest, owed_work(&state, tenant.as_ref())))
+            Ok::<_, std::io::Error>((digest, pending_work(&state, tenant.as_ref())))
         };
         let (digest, backlog) = tokio::task::spawn_blocking(costly)
             .await
@@ -82,38 +82,39 @@ pub(crate) async fn status(node: Arc<Node>, brief: bool, tenant: Option<Tenant>)
     Ok(status)
 }
 
-fn member_view(node: &Node, member: Member, leader_id: u64, leads: bool) -> v1::Member {
+fn member_view(node: &Node, member: Member, leader_id: u64, is_leader: bool) -> v1::Member {
     let Member { id, address, voter } = member;
     let role = if voter { v1::MemberRole::Voter } else { v1::MemberRole::Learner };
-    let silent = node.silent_for(id).filter(|_| leads);
+    let since_contact = node.time_since_contact(id).filter(|_| is_leader);
     v1::Member {
         node_id: id,
         address,
         voter,
-        lag: node.lag(id).filter(|_| leads),
+        lag: node.lag(id).filter(|_| is_leader),
         role: role.into(),
         leader: id == leader_id,
-        silent_ms: silent.map(|silent| u64::try_from(silent.as_millis()).unwrap_or(u64::MAX)),
+        silent_ms: since_contact.map(|since_contact| u64::try_from(since_contact.as_millis()).unwrap_or(u64::MAX)),
     }
 }
 
 fn session_view(node: &Node, id: SessionId, session: &Session) -> v1::SessionInfo {
-    let tally = node.metrics.sessions.tally(id);
+    let throughput = node.metrics.sessions.throughput(id);
     v1::SessionInfo {
         session: Some(id.into()),
         worker: session.worker.clone(),
         leases: u32::try_from(session.leases.len()).unwrap_or(u32::MAX),
         opened_at_ms: session.opened_at.0,
-        settled_files: tally.files,
-        settled_bytes: tally.bytes,
-        files_per_second: tally.files_per_second,
+        settled_files: throughput.files,
+        settled_bytes: throughput.bytes,
+        files_per_second: throughput.files_per_second,
         tenant: node.metrics.sessions.tenant(id).map(|tenant| tenant.to_string()).unwrap_or_default(),
     }
 }
 
-fn owed_work(state: &State, of: Option<&Tenant>) -> Vec<v1::Backlog> {
-    let owed = state.owed_work().into_iter().filter(|((tenant, _), _)| of.is_none_or(|own| tenant == own));
-    let owed = owed.map(|((tenant, class), work)| {
+fn pending_work(state: &State, only_tenant: Option<&Tenant>) -> Vec<v1::Backlog> {
+    let pending =
+        state.pending_work().into_iter().filter(|((tenant, _), _)| only_tenant.is_none_or(|own| tenant == own));
+    let pending = pending.map(|((tenant, class), work)| {
         let class = match class {
             WorkClass::Urgent => v1::WorkClass::Urgent,
             WorkClass::Fresh => v1::WorkClass::Fresh,
@@ -128,10 +129,10 @@ fn owed_work(state: &State, of: Option<&Tenant>) -> Vec<v1::Backlog> {
             bytes: work.bytes,
         }
     });
-    owed.collect()
+    pending.collect()
 }
 
-pub(crate) fn corpus(id: CorpusId, corpus: &Corpus, notes: &Notes) -> v1::Corpus {
+pub(crate) fn corpus(id: CorpusId, corpus: &Corpus, warnings: &DatasetWarnings) -> v1::Corpus {
     v1::Corpus {
         id: id.0,
         key: Some((&corpus.key).into()),
@@ -149,7 +150,7 @@ pub(crate) fn corpus(id: CorpusId, corpus: &Corpus, notes: &Notes) -> v1::Corpus
         datasets: corpus.spec.datasets.iter().map(ToString::to_string).collect(),
         include: corpus.spec.include.clone(),
         exclude: corpus.spec.exclude.clone(),
-        dataset_notes: notes.on(&corpus.key.tenant, &corpus.spec.datasets),
+        dataset_notes: warnings.for_datasets(&corpus.key.tenant, &corpus.spec.datasets),
     }
 }
 
@@ -241,61 +242,63 @@ fn hunt(hunt: HuntView) -> v1::Hunt {
         caught_up_at_ms: hunt.caught_up_at.map(|at| at.0),
         skipped: Some(hunt.skipped.into()),
         listing_error: hunt.listing_error.unwrap_or_default(),
-        answers_since_ms: hunt.answers_since.0,
-        gaps: gaps(hunt.gaps),
+        answers_since_ms: hunt.results_since.0,
+        gaps: rule_failures(hunt.rule_failures),
         retries: None,
         worker_share: None,
     }
 }
 
-fn gaps(gaps: Gaps) -> Option<v1::Gaps> {
-    (!gaps.is_empty()).then(|| gaps.into())
+fn rule_failures(failures: RuleFailures) -> Option<v1::Gaps> {
+    (!failures.is_empty()).then(|| failures.into())
 }
 
 /// A filter for hunts by tenant, ruleset and corpus. An empty name matches all.
-pub(crate) struct Wanted<'a> {
+pub(crate) struct HuntFilter<'a> {
     pub(crate) tenant: &'a str,
     pub(crate) ruleset: &'a str,
     pub(crate) corpus: &'a str,
 }
 
 /// Identifies the result of one ruleset for one segment.
-pub(crate) type Place = (CorpusId, SegmentOrdinal, RulesetId);
+pub(crate) type ResultId = (CorpusId, SegmentOrdinal, RulesetId);
 
 /// These methods return only IDs. Callers build the messages lazily, because millions would not fit in memory.
-impl Wanted<'_> {
+impl HuntFilter<'_> {
     fn coverage<'s>(&'s self, state: &'s State) -> impl Iterator<Item = (CorpusId, RulesetId, &'s Coverage)> {
-        let fits = |wanted: &str, name: &types::Name| wanted.is_empty() || wanted == name.as_str();
-        let corpora = state
-            .corpora()
-            .filter(move |(_, corpus)| fits(self.tenant, &corpus.key.tenant.0) && fits(self.corpus, &corpus.key.name));
+        let is_match = |wanted: &str, name: &types::Name| wanted.is_empty() || wanted == name.as_str();
+        let corpora = state.corpora().filter(move |(_, corpus)| {
+            is_match(self.tenant, &corpus.key.tenant.0) && is_match(self.corpus, &corpus.key.name)
+        });
         let all = corpora.flat_map(move |(corpus, _)| state.coverage_of(corpus).map(move |(id, it)| (corpus, id, it)));
-        all.filter(move |(_, id, _)| state.ruleset(*id).is_some_and(|ruleset| fits(self.ruleset, &ruleset.key.name)))
+        all.filter(move |(_, id, _)| {
+            state.ruleset(*id).is_some_and(|ruleset| is_match(self.ruleset, &ruleset.key.name))
+        })
     }
 
     /// Returns the places that have [`findings`], sorted by corpus, segment and ruleset, so that a client can merge
     /// rulesets segment by segment.
-    pub(crate) fn with_findings(&self, state: &State) -> Vec<Place> {
-        let places = self
+    pub(crate) fn with_findings(&self, state: &State) -> Vec<ResultId> {
+        let ids = self
             .coverage(state)
             .flat_map(|(corpus, ruleset, it)| it.findings().map(move |(segment, _)| (corpus, segment, ruleset)));
-        let mut places: Vec<_> = places.collect();
-        places.sort_unstable();
-        places
+        let mut ids: Vec<_> = ids.collect();
+        ids.sort_unstable();
+        ids
     }
 
     /// Returns the places that have [`exceptions`], sorted by corpus, ruleset and segment.
-    pub(crate) fn with_exceptions(&self, state: &State) -> Vec<Place> {
-        let places = self
+    pub(crate) fn with_exceptions(&self, state: &State) -> Vec<ResultId> {
+        let ids = self
             .coverage(state)
             .flat_map(|(corpus, ruleset, it)| it.excepted().map(move |(segment, _)| (corpus, segment, ruleset)));
-        places.collect()
+        ids.collect()
     }
 }
 
 /// Describes the findings object of a segment's latest completed version.
-pub(crate) fn findings(state: &State, storage_url: &str, place: Place) -> Option<v1::FindingsObject> {
-    let (corpus_id, segment, ruleset_id) = place;
+pub(crate) fn findings(state: &State, storage_url: &str, result_id: ResultId) -> Option<v1::FindingsObject> {
+    let (corpus_id, segment, ruleset_id) = result_id;
     let (corpus, ruleset) = (state.corpus(corpus_id)?, state.ruleset(ruleset_id)?);
     let object = state.coverage(corpus_id, ruleset_id)?.findings_of(segment)?;
     Some(v1::FindingsObject {
@@ -313,8 +316,8 @@ pub(crate) fn findings(state: &State, storage_url: &str, place: Place) -> Option
 }
 
 /// Returns the files without a result at a segment's latest completed version.
-pub(crate) fn exceptions(state: &State, storage_url: &str, place: Place) -> Option<v1::SegmentExceptions> {
-    let (corpus_id, segment, ruleset_id) = place;
+pub(crate) fn exceptions(state: &State, storage_url: &str, result_id: ResultId) -> Option<v1::SegmentExceptions> {
+    let (corpus_id, segment, ruleset_id) = result_id;
     let (corpus, ruleset) = (state.corpus(corpus_id)?, state.ruleset(ruleset_id)?);
     let coverage = state.coverage(corpus_id, ruleset_id)?;
     Some(v1::SegmentExceptions {
@@ -329,7 +332,7 @@ pub(crate) fn exceptions(state: &State, storage_url: &str, place: Place) -> Opti
                 files: files.iter().map(|file| file.0).collect(),
             })
             .collect(),
-        last_error: coverage.abandoned_because(segment).unwrap_or_default().to_owned(),
+        last_error: coverage.abandon_reason(segment).unwrap_or_default().to_owned(),
         storage_url: storage_url.to_owned(),
     })
 }
@@ -339,25 +342,25 @@ pub(super) fn shares(state: &State) -> Vec<v1::Share> {
     let with_corpora = state.corpora().map(|(_, corpus)| &corpus.key.tenant);
     let tenants: BTreeSet<_> = with_corpora.chain(state.shares().map(|(tenant, _)| tenant)).collect();
     let share = |tenant: &Tenant| {
-        let scheduling::Share { weight, most_jobs } = state.share(tenant);
+        let scheduling::Share { weight, max_jobs } = state.share(tenant);
         let jobs = state.jobs_of(tenant);
-        v1::Share { tenant: tenant.to_string(), weight, most_jobs: most_jobs.unwrap_or(0), jobs }
+        v1::Share { tenant: tenant.to_string(), weight, most_jobs: max_jobs.unwrap_or(0), jobs }
     };
     tenants.into_iter().map(share).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use scheduling::{Command, Event, Grant, RulesetResult, ScanDone, Stamp, Target, Verdict, Work};
+    use scheduling::{AttemptResult, Command, Event, Grant, RulesetResult, ScanDone, Stamp, Target, Work};
     use types::{LeaseId, RulesetVersion};
 
     use super::*;
-    use crate::scene::{SESSION, state_of};
+    use crate::fixtures::{SESSION, state_with};
 
     /// Applies a command. `index` must be above the indexes used by the fixture.
     fn commit(state: &mut State, index: u64, command: Command) -> Vec<Event> {
         let events = state.apply(Stamp { index, at: Timestamp(index * 60_000), first_slot: 0 }, command);
-        assert!(!events.iter().any(|event| matches!(event, Event::Refused { .. })), "{events:?}");
+        assert!(!events.iter().any(|event| matches!(event, Event::Rejected { .. })), "{events:?}");
         events
     }
 
@@ -377,62 +380,66 @@ mod tests {
     }
 
     #[test]
-    fn a_hunt_has_its_last_error_until_the_segment_is_done() {
-        let mut state = state_of(&[("blue", 2), ("red", 1)]);
+    fn hunt_reports_its_last_error_until_the_segment_is_done() {
+        let mut state = state_with(&[("blue", 2), ("red", 1)]);
         let ruleset = RulesetId(explained(&state, "blue").ruleset_id);
-        let settle = |lease: LeaseId, verdict: Verdict| Command::SettleAttempt {
+        let settle = |lease: LeaseId, outcome: AttemptResult| Command::SettleAttempt {
             lease,
-            results: vec![RulesetResult { ruleset, to: RulesetVersion(1), verdict }],
+            results: vec![RulesetResult { ruleset, to: RulesetVersion(1), outcome }],
         };
         let lease = grant(&mut state, 100, "blue", 0);
         assert_eq!(explained(&state, "blue").retries, None);
 
-        commit(&mut state, 101, settle(lease, Verdict::Hindered { reason: "storage is away".to_owned() }));
+        commit(
+            &mut state,
+            101,
+            settle(lease, AttemptResult::TransientFailure { reason: "storage is away".to_owned() }),
+        );
         let retries = Some(v1::Retries { segments: 1, last_error: "storage is away".to_owned() });
         assert_eq!(explained(&state, "blue").retries, retries);
         assert_eq!(explained(&state, "red").retries, None);
 
         let lease = grant(&mut state, 102, "blue", 0);
         assert_eq!(explained(&state, "blue").retries, retries, "the next attempt may fail too");
-        commit(&mut state, 103, settle(lease, Verdict::Done(ScanDone::default())));
+        commit(&mut state, 103, settle(lease, AttemptResult::Done(ScanDone::default())));
         assert_eq!(explained(&state, "blue").retries, None);
     }
 
     #[test]
-    fn a_tenant_hears_of_its_own_backlog_alone() {
-        let state = state_of(&[("blue", 3), ("red", 2)]);
-        let told = |tenant: Option<&str>| {
+    fn tenant_sees_only_its_own_backlog() {
+        let state = state_with(&[("blue", 3), ("red", 2)]);
+        let summary = |tenant: Option<&str>| {
             let tenant = tenant.map(|tenant| tenant.parse().unwrap());
-            let backlog = owed_work(&state, tenant.as_ref());
+            let backlog = pending_work(&state, tenant.as_ref());
             backlog.into_iter().map(|it| (it.tenant, it.segments)).collect::<Vec<_>>()
         };
         let (blue, red) = (("blue".to_owned(), 3), ("red".to_owned(), 2));
-        assert_eq!(told(None), [blue, red.clone()]);
-        assert_eq!(told(Some("red")), [red]);
+        assert_eq!(summary(None), [blue, red.clone()]);
+        assert_eq!(summary(Some("red")), [red]);
     }
 
     #[test]
-    fn a_hunt_has_its_tenants_part_of_the_workers() {
-        let mut state = state_of(&[("blue", 20), ("idle", 0), ("red", 20)]);
-        let told = |state: &State, tenant: &str| {
+    fn hunt_reports_its_tenants_worker_share() {
+        let mut state = state_with(&[("blue", 20), ("idle", 0), ("red", 20)]);
+        let summary = |state: &State, tenant: &str| {
             let share = explained(state, tenant).worker_share.unwrap();
             (share.permille, share.limited_to_jobs, share.contended)
         };
-        let give_blue = |weight: u32, most_jobs: Option<u32>| Command::SetShare {
+        let give_blue = |weight: u32, max_jobs: Option<u32>| Command::SetShare {
             tenant: "blue".parse().unwrap(),
-            share: scheduling::Share { weight, most_jobs },
+            share: scheduling::Share { weight, max_jobs },
         };
         grant(&mut state, 100, "blue", 0);
         for segment in 0..9 {
             grant(&mut state, 101 + u64::from(segment), "red", segment);
         }
-        assert_eq!((told(&state, "blue"), told(&state, "red")), ((500, 0, true), (500, 0, true)));
+        assert_eq!((summary(&state, "blue"), summary(&state, "red")), ((500, 0, true), (500, 0, true)));
 
         commit(&mut state, 200, give_blue(300, Some(15)));
-        assert_eq!((told(&state, "blue"), told(&state, "red")), ((750, 0, true), (250, 0, true)));
+        assert_eq!((summary(&state, "blue"), summary(&state, "red")), ((750, 0, true), (250, 0, true)));
 
         commit(&mut state, 201, give_blue(300, Some(1)));
-        assert_eq!((told(&state, "blue"), told(&state, "red")), ((100, 1, false), (900, 0, true)));
-        assert_eq!(told(&state_of(&[("blue", 20), ("idle", 0)]), "blue"), (1_000, 0, false));
+        assert_eq!((summary(&state, "blue"), summary(&state, "red")), ((100, 1, false), (900, 0, true)));
+        assert_eq!(summary(&state_with(&[("blue", 20), ("idle", 0)]), "blue"), (1_000, 0, false));
     }
 }

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use access::identity::Identity;
+use auth::identity::Identity;
 use futures::Stream;
 use protocol::v1::{self, worker_message, worker_server};
 use tokio::sync::mpsc;
@@ -13,15 +13,15 @@ use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tonic::{Extensions, Request, Response, Status, Streaming};
 use types::Tenant;
 
-use super::first;
+use super::first_message;
 use crate::{
-    door::{Caller, Visit},
-    drive::Registration,
+    door::{Caller, RequestContext},
+    leader::Registration,
     node::Node,
 };
 
 /// Capacity of a worker's outgoing queue: a grant for each credit, plus responses and headroom.
-const TO_WORKER: usize = 2048;
+const QUEUE_CAPACITY: usize = 2048;
 const MAX_NAME_BYTES: usize = 253;
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
@@ -33,7 +33,7 @@ impl worker_server::Worker for Service {
     async fn work(&self, request: Request<Streaming<v1::WorkerMessage>>) -> Result<Response<Self::WorkStream>, Status> {
         let node = Arc::clone(&self.0);
         let (_, extensions, mut messages) = request.into_parts();
-        let hello = first(&mut messages).await?.and_then(|first| first.message);
+        let hello = first_message(&mut messages).await?.and_then(|first| first.message);
         let Some(worker_message::Message::Hello(mut hello)) = hello else {
             return Err(Status::invalid_argument("the first message is Hello"));
         };
@@ -44,12 +44,12 @@ impl worker_server::Worker for Service {
         (hello.worker, tenant) = identify(&extensions, &hello.worker)?;
         let worker = Registration { hello, tenant: tenant.clone() };
         let _ = node.await_adoption().await; // without storage, the worker's jobs fail and are retried
-        let (to_worker, from_driver) = mpsc::channel(TO_WORKER);
-        let attached = node.drive.attach(worker, to_worker).await.map_err(|error| node.drive_status(&error))?;
+        let (to_worker, from_driver) = mpsc::channel(QUEUE_CAPACITY);
+        let attached = node.driver.attach(worker, to_worker).await.map_err(|error| node.driver_status(&error))?;
         let stop = node.stop.clone();
         let tasks = node.tasks.clone();
         tasks.spawn(async move {
-            let notes = node.notes.of_stream(tenant);
+            let warnings = node.dataset_warnings.register(tenant);
             let mut stopped = pin!(stop.cancelled()); // created once, because all streams contend on the same token
             loop {
                 let message = tokio::select! {
@@ -62,11 +62,11 @@ impl worker_server::Worker for Service {
                 };
                 let Some(mut message) = message else { continue };
                 match &mut message {
-                    worker_message::Message::SurveyedDatasets(surveyed) => notes.replace(surveyed),
-                    worker_message::Message::Settle(settle) => node.make_readable(settle),
+                    worker_message::Message::SurveyedDatasets(surveyed) => warnings.replace(surveyed),
+                    worker_message::Message::Settle(settle) => node.downgrade_result(settle),
                     _ => {}
                 }
-                if node.drive.worker(attached, message).await.is_err() {
+                if node.driver.send_worker_message(attached, message).await.is_err() {
                     return;
                 }
             }
@@ -79,8 +79,8 @@ impl worker_server::Worker for Service {
 /// Returns a worker's name in the cluster, and the tenant that its certificate restricts it to.
 pub(super) fn identify(extensions: &Extensions, worker: &str) -> Result<(String, Option<Tenant>), Status> {
     match extensions.get() {
-        Some(Visit { caller: Caller::Certified(caller), .. }) => {
-            Ok((name_of(&caller.identity, worker)?, caller.identity.tenant.clone()))
+        Some(RequestContext { caller: Caller::Certified(caller), .. }) => {
+            Ok((qualified_name(&caller.identity, worker)?, caller.identity.tenant.clone()))
         }
         Some(_) | None => Ok((worker.to_owned(), None)),
     }
@@ -88,7 +88,7 @@ pub(super) fn identify(extensions: &Extensions, worker: &str) -> Result<(String,
 
 /// Checks a worker's name against its certificate, and prefixes the tenant. A session can be resumed only under the
 /// same name, so this binds it to the certificate.
-fn name_of(identity: &Identity, worker: &str) -> Result<String, Status> {
+fn qualified_name(identity: &Identity, worker: &str) -> Result<String, Status> {
     let own = identity.name.as_str();
     let rest = worker.strip_prefix(own);
     if !rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-')) {
@@ -108,14 +108,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_worker_has_the_name_of_its_certificate() {
+    fn worker_name_must_match_its_certificate() {
         let red = "spiffe://d/ns/red/worker/main".parse().unwrap();
-        assert_eq!(name_of(&red, "main").unwrap(), "red/main");
-        assert_eq!(name_of(&red, "main-0").unwrap(), "red/main-0");
+        assert_eq!(qualified_name(&red, "main").unwrap(), "red/main");
+        assert_eq!(qualified_name(&red, "main-0").unwrap(), "red/main-0");
         for other in ["mainframe", "other", ""] {
-            assert!(name_of(&red, other).is_err(), "{other}");
+            assert!(qualified_name(&red, other).is_err(), "{other}");
         }
-        let every = "spiffe://d/worker/main".parse().unwrap();
-        assert_eq!(name_of(&every, "main").unwrap(), "main");
+        let shared = "spiffe://d/worker/main".parse().unwrap();
+        assert_eq!(qualified_name(&shared, "main").unwrap(), "main");
     }
 }

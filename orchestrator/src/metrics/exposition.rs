@@ -9,31 +9,31 @@ use prometheus_client::{
     metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
     registry::Registry,
 };
-use scheduling::{OwedWork, WorkClass};
+use scheduling::{PendingWork, WorkClass};
 
 use crate::node::Node;
 
 const PREFIX: &str = "dragnet_orchestrator_";
 /// Maximum number of tenants with their own series. Bounds label cardinality.
-const TENANTS: usize = 50;
-const SILENT: Duration = Duration::from_secs(5);
+const MAX_TENANTS: usize = 50;
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// Registers the node's collector with `registry`.
 pub(crate) fn register(node: Arc<Node>, registry: &mut Registry) {
-    registry.register_collector(Box::new(Exposition(node)));
+    registry.register_collector(Box::new(NodeCollector(node)));
 }
 
-struct Exposition(Arc<Node>);
+struct NodeCollector(Arc<Node>);
 
-impl fmt::Debug for Exposition {
+impl fmt::Debug for NodeCollector {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("Exposition")
     }
 }
 
-impl Collector for Exposition {
+impl Collector for NodeCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut out = Out(encoder);
+        let mut out = MetricWriter(encoder);
         raft(&self.0, &mut out)?;
         members(&self.0, &mut out)?;
         state(&self.0, &mut out)?;
@@ -42,7 +42,7 @@ impl Collector for Exposition {
     }
 }
 
-fn raft(node: &Node, out: &mut Out<'_>) -> fmt::Result {
+fn raft(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
     let metrics = node.raft.metrics().borrow_watched().clone(); // clone, because holding the borrow blocks Raft
     let index = |id: Option<crate::raft::LogId>| id.map_or(0, |id| id.index);
     let (last, snapshot) = (metrics.last_log_index.unwrap_or(0), index(metrics.snapshot));
@@ -58,22 +58,22 @@ fn raft(node: &Node, out: &mut Out<'_>) -> fmt::Result {
     out.gauge("ready", "1 while this node hears from a leader and has caught up", u64::from(node.readiness().is_ok()))
 }
 
-fn members(node: &Node, out: &mut Out<'_>) -> fmt::Result {
+fn members(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
     let members = node.members();
-    let of_role = |voter| members.iter().filter(|member| member.voter == voter).count() as u64;
-    let by_role = [([("role", "voter")], of_role(true)), ([("role", "learner")], of_role(false))];
+    let count_role = |voter| members.iter().filter(|member| member.voter == voter).count() as u64;
+    let by_role = [([("role", "voter")], count_role(true)), ([("role", "learner")], count_role(false))];
     out.family("members", "Members of the cluster as this node knows them", &by_role)?;
     if !node.raft.is_leader() {
         return Ok(());
     }
-    let silent = |id| node.silent_for(id).is_none_or(|silent| silent > SILENT);
+    let silent = |id| node.time_since_contact(id).is_none_or(|silent| silent > UNREACHABLE_AFTER);
     let silent = members.iter().filter(|member| silent(member.id)).count() as u64;
     out.gauge("silent_members", "Members of which the leader has not heard for 5 seconds", silent)?;
     let lag = members.iter().filter_map(|member| node.lag(member.id)).max().unwrap_or(0);
     out.gauge("replication_lag_entries", "Log entries that the furthest member is behind the leader", lag)
 }
 
-fn state(node: &Node, out: &mut Out<'_>) -> fmt::Result {
+fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
     let (_, state) = node.view.freeze();
     let backlog = state.backlog();
     out.gauge("sessions", "Open sessions of workers", state.sessions().count() as u64)?;
@@ -81,14 +81,14 @@ fn state(node: &Node, out: &mut Out<'_>) -> fmt::Result {
     out.gauge("listings", "Listings under way", backlog.listings)?;
     let due = state.listings_due(node.view.time());
     out.gauge("listings_due", "Listings that are due and not under way", due)?;
-    let is_unavailable = node.reach.trouble().is_some_and(|trouble| !trouble.is_empty());
+    let is_unavailable = node.storage_health.last_error().is_some_and(|error| !error.is_empty());
     out.gauge("storage_unavailable", "1 while this node cannot use the object storage", u64::from(is_unavailable))?;
     let damaged = node.damage.list(&state, &protocol::v1::ListDamageRequest::default()).total;
     out.gauge("damaged_objects", "Missing or corrupt objects that are not repaired yet", damaged)?;
-    out.counter("damaged_objects_found", "Objects that this node found missing or corrupt", node.damage.found_ever())?;
-    let owed = bounded(state.owed_work());
-    let mut family = |name: &str, help: &str, value: fn(&OwedWork) -> u64| {
-        let series: Vec<_> = owed
+    out.counter("damaged_objects_found", "Objects that this node found missing or corrupt", node.damage.found_total())?;
+    let pending = limit_tenants(state.pending_work());
+    let mut family = |name: &str, help: &str, value: fn(&PendingWork) -> u64| {
+        let series: Vec<_> = pending
             .iter()
             .map(|((tenant, class), work)| ([("tenant", tenant.as_str()), ("class", class.as_str())], value(work)))
             .collect();
@@ -100,12 +100,14 @@ fn state(node: &Node, out: &mut Out<'_>) -> fmt::Result {
 }
 
 /// Keeps the first `TENANTS` tenants by name, and sums the rest as `other`.
-fn bounded(owed: BTreeMap<(types::Tenant, WorkClass), OwedWork>) -> BTreeMap<(String, WorkClass), OwedWork> {
+fn limit_tenants(
+    pending: BTreeMap<(types::Tenant, WorkClass), PendingWork>,
+) -> BTreeMap<(String, WorkClass), PendingWork> {
     let mut tenants = std::collections::BTreeSet::new();
-    let mut sums: BTreeMap<(String, WorkClass), OwedWork> = BTreeMap::new();
-    for ((tenant, class), work) in owed {
+    let mut sums: BTreeMap<(String, WorkClass), PendingWork> = BTreeMap::new();
+    for ((tenant, class), work) in pending {
         let tenant = tenant.to_string();
-        let own = tenants.contains(&tenant) || tenants.len() < TENANTS && tenants.insert(tenant.clone());
+        let own = tenants.contains(&tenant) || tenants.len() < MAX_TENANTS && tenants.insert(tenant.clone());
         let sum = sums.entry((if own { tenant } else { "other".to_owned() }, class)).or_default();
         sum.segments += work.segments;
         sum.files += work.files;
@@ -114,9 +116,9 @@ fn bounded(owed: BTreeMap<(types::Tenant, WorkClass), OwedWork>) -> BTreeMap<(St
     sums
 }
 
-struct Out<'a>(DescriptorEncoder<'a>);
+struct MetricWriter<'a>(DescriptorEncoder<'a>);
 
-impl Out<'_> {
+impl MetricWriter<'_> {
     fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
         let name = format!("{PREFIX}{name}");
         ConstCounter::new(value).encode(self.0.encode_descriptor(&name, help, None, MetricType::Counter)?)
@@ -146,14 +148,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_tenants_share_one_series() {
+    fn excess_tenants_share_one_series() {
         let tenant = |number: usize| types::Tenant(types::Name::new(format!("t{number:03}")).unwrap());
-        let one = OwedWork { segments: 1, files: 2, bytes: 3 };
-        let owed = (0..80).map(|number| ((tenant(number), WorkClass::Sweep), one)).collect();
+        let one = PendingWork { segments: 1, files: 2, bytes: 3 };
+        let pending = (0..80).map(|number| ((tenant(number), WorkClass::Sweep), one)).collect();
 
-        let bounded = bounded(owed);
+        let bounded = limit_tenants(pending);
 
-        assert_eq!(bounded.len(), TENANTS + 1);
+        assert_eq!(bounded.len(), MAX_TENANTS + 1);
         let other = &bounded[&("other".to_owned(), WorkClass::Sweep)];
         assert_eq!((other.segments, other.files, other.bytes), (30, 60, 90));
     }

@@ -45,8 +45,9 @@ pub(crate) use exposition::register as register_node;
 pub(crate) use sessions::Sessions;
 
 /// Latency buckets, ranging from a commit on a fast disk to one delayed by an election.
-const SECONDS: [f64; 14] = [0.000_5, 0.001, 0.002, 0.004, 0.008, 0.015, 0.03, 0.06, 0.125, 0.25, 0.5, 1.0, 2.5, 10.0];
-const COMMANDS: [f64; 11] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0];
+const LATENCY_BUCKETS: [f64; 14] =
+    [0.000_5, 0.001, 0.002, 0.004, 0.008, 0.015, 0.03, 0.06, 0.125, 0.25, 0.5, 1.0, 2.5, 10.0];
+const COMMAND_BUCKETS: [f64; 11] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0];
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
 struct Outcome {
@@ -78,9 +79,9 @@ pub(crate) struct Metrics {
 impl Default for Metrics {
     fn default() -> Self {
         Self {
-            proposal_seconds: Histogram::new(SECONDS),
-            grant_seconds: Histogram::new(SECONDS),
-            entry_commands: Histogram::new(COMMANDS),
+            proposal_seconds: Histogram::new(LATENCY_BUCKETS),
+            grant_seconds: Histogram::new(LATENCY_BUCKETS),
+            entry_commands: Histogram::new(COMMAND_BUCKETS),
             grants: Counter::default(),
             settlements: Counter::default(),
             refused_commands: Counter::default(),
@@ -150,22 +151,22 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn proposed(&self, commands: usize) {
+    pub(crate) fn record_proposal(&self, commands: usize) {
         self.entry_commands.observe(commands as f64);
     }
 
-    pub(crate) fn applied(&self, after: Duration, grants: bool) {
+    pub(crate) fn record_applied(&self, after: Duration, grants: bool) {
         self.proposal_seconds.observe(after.as_secs_f64());
         if grants {
             self.grant_seconds.observe(after.as_secs_f64());
         }
     }
 
-    pub(crate) fn note(&self, event: &Event) {
+    pub(crate) fn record_event(&self, event: &Event) {
         match event {
             Event::LeaseGranted { .. } => self.grants.inc(),
             Event::SegmentDone { .. } => self.settlements.inc(),
-            Event::Refused { .. } => self.refused_commands.inc(),
+            Event::Rejected { .. } => self.refused_commands.inc(),
             Event::AttemptFailed { .. } => self.failed_attempts.inc(),
             Event::SegmentAbandoned { .. } => self.abandoned_segments.inc(),
             Event::SessionOpened { .. } => self.sessions_opened.inc(),
@@ -180,19 +181,19 @@ impl Metrics {
             | Event::CorpusSuspended { .. }
             | Event::CorpusResumed { .. }
             | Event::NodeAllocated { .. }
-            | Event::AskedAgain { .. }
+            | Event::RescanScheduled { .. }
             | Event::ShareSet { .. }
-            | Event::HuntForgotten { .. }
-            | Event::VersionForgotten { .. } => 0,
+            | Event::HuntDeleted { .. }
+            | Event::VersionDeleted { .. } => 0,
         };
     }
 
-    pub(crate) fn checked(&self, commands: u64, disagreements: u64) {
+    pub(crate) fn record_check(&self, commands: u64, disagreements: u64) {
         self.checked_commands.inc_by(commands);
         self.disagreements.inc_by(disagreements);
     }
 
-    pub(crate) fn backed_up(&self, backup: Option<&Backup>) {
+    pub(crate) fn record_backup(&self, backup: Option<&Backup>) {
         let outcome = if backup.is_some() { "succeeded" } else { "failed" };
         self.backups.get_or_create(&Outcome { outcome }).inc();
         if let Some(backup) = backup {

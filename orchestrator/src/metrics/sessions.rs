@@ -12,47 +12,51 @@ use types::{SessionId, Tenant};
 /// Averaging window for the rate. Much longer than a segment's scan, but short enough to show changes.
 const WINDOW: Duration = Duration::from_secs(60);
 /// Minimum window for new sessions, so that the first segment does not cause a spike.
-const SHORTEST: Duration = Duration::from_secs(5);
+const MIN_WINDOW: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
-    done: Mutex<BTreeMap<SessionId, Done>>,
+    totals: Mutex<BTreeMap<SessionId, Totals>>,
     /// The tenants of workers that serve only one.
     tenants: Mutex<BTreeMap<SessionId, Tenant>>,
 }
 
 #[derive(Debug)]
-struct Done {
+struct Totals {
     since: Instant,
     files: u64,
     bytes: u64,
-    lately: VecDeque<(Instant, u64)>,
+    recent: VecDeque<(Instant, u64)>,
 }
 
 /// Totals since this node became the leader, and the rate over the last minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Tally {
+pub(crate) struct Throughput {
     pub(crate) files: u64,
     pub(crate) bytes: u64,
     pub(crate) files_per_second: f64,
 }
 
 impl Sessions {
-    pub(crate) fn settled(&self, session: SessionId, files: u64, bytes: u64) {
-        self.settled_at(Instant::now(), session, files, bytes);
+    pub(crate) fn record(&self, session: SessionId, files: u64, bytes: u64) {
+        self.record_at(Instant::now(), session, files, bytes);
     }
 
-    fn settled_at(&self, now: Instant, session: SessionId, files: u64, bytes: u64) {
+    fn record_at(&self, now: Instant, session: SessionId, files: u64, bytes: u64) {
         let mut sessions = self.lock();
-        let done =
-            sessions.entry(session).or_insert_with(|| Done { since: now, files: 0, bytes: 0, lately: VecDeque::new() });
-        done.files += files;
-        done.bytes = done.bytes.saturating_add(bytes);
-        done.lately.push_back((now, files));
-        done.forget(now);
+        let totals = sessions.entry(session).or_insert_with(|| Totals {
+            since: now,
+            files: 0,
+            bytes: 0,
+            recent: VecDeque::new(),
+        });
+        totals.files += files;
+        totals.bytes = totals.bytes.saturating_add(bytes);
+        totals.recent.push_back((now, files));
+        totals.evict_old(now);
     }
 
-    pub(crate) fn ended(&self, session: SessionId) {
+    pub(crate) fn remove(&self, session: SessionId) {
         self.lock().remove(&session);
         self.set_tenant(session, None);
     }
@@ -78,29 +82,29 @@ impl Sessions {
         self.tenants().clear();
     }
 
-    pub(crate) fn tally(&self, session: SessionId) -> Tally {
-        self.tally_at(Instant::now(), session)
+    pub(crate) fn throughput(&self, session: SessionId) -> Throughput {
+        self.throughput_at(Instant::now(), session)
     }
 
-    fn tally_at(&self, now: Instant, session: SessionId) -> Tally {
+    fn throughput_at(&self, now: Instant, session: SessionId) -> Throughput {
         let mut sessions = self.lock();
-        let Some(done) = sessions.get_mut(&session) else {
-            return Tally::default();
+        let Some(totals) = sessions.get_mut(&session) else {
+            return Throughput::default();
         };
-        done.forget(now);
-        let files: u64 = done.lately.iter().map(|(_, files)| files).sum();
-        let window = now.duration_since(done.since).clamp(SHORTEST, WINDOW);
-        Tally { files: done.files, bytes: done.bytes, files_per_second: files as f64 / window.as_secs_f64() }
+        totals.evict_old(now);
+        let files: u64 = totals.recent.iter().map(|(_, files)| files).sum();
+        let window = now.duration_since(totals.since).clamp(MIN_WINDOW, WINDOW);
+        Throughput { files: totals.files, bytes: totals.bytes, files_per_second: files as f64 / window.as_secs_f64() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SessionId, Done>> {
-        self.done.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<SessionId, Totals>> {
+        self.totals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Done {
-    fn forget(&mut self, now: Instant) {
-        while self.lately.pop_front_if(|(at, _)| now.duration_since(*at) > WINDOW).is_some() {}
+impl Totals {
+    fn evict_old(&mut self, now: Instant) {
+        while self.recent.pop_front_if(|(at, _)| now.duration_since(*at) > WINDOW).is_some() {}
     }
 }
 
@@ -111,20 +115,20 @@ mod tests {
     const SESSION: SessionId = SessionId { index: 1, slot: 0 };
 
     #[test]
-    fn a_rate_is_that_of_the_last_minute() {
+    fn rate_covers_the_last_minute() {
         let sessions = Sessions::default();
         let mut now = Instant::now();
         for _ in 0..120 {
-            sessions.settled_at(now, SESSION, 50, 1_000);
+            sessions.record_at(now, SESSION, 50, 1_000);
             now += Duration::from_secs(1);
         }
 
-        let tally = sessions.tally_at(now, SESSION);
+        let throughput = sessions.throughput_at(now, SESSION);
 
-        assert_eq!((tally.files, tally.bytes), (6_000, 120_000));
-        assert!((45.0..=55.0).contains(&tally.files_per_second), "{tally:?}");
-        assert_eq!(sessions.tally_at(now + WINDOW * 2, SESSION).files_per_second, 0.0);
-        sessions.ended(SESSION);
-        assert_eq!(sessions.tally_at(now, SESSION), Tally::default());
+        assert_eq!((throughput.files, throughput.bytes), (6_000, 120_000));
+        assert!((45.0..=55.0).contains(&throughput.files_per_second), "{throughput:?}");
+        assert_eq!(sessions.throughput_at(now + WINDOW * 2, SESSION).files_per_second, 0.0);
+        sessions.remove(SESSION);
+        assert_eq!(sessions.throughput_at(now, SESSION), Throughput::default());
     }
 }

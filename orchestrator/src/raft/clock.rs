@@ -11,36 +11,36 @@ use types::Timestamp;
 use super::Instant;
 
 /// A node's wall clock, which may be wrong and may jump.
-pub(crate) type Wall = Box<dyn Fn() -> Timestamp + Send + Sync>;
+pub(crate) type WallClock = Box<dyn Fn() -> Timestamp + Send + Sync>;
 
 /// The clock for a leader's timestamps: its wall clock, but never behind a previous leader's timestamps.
 ///
 /// A leader with a fast clock may leave the time years ahead. Cluster time then advances from there at normal speed. If
 /// it paused until the wall clock caught up, no listing would become due and no backoff would expire.
 pub(super) struct Clock {
-    wall: Wall,
+    wall: WallClock,
     from: Timestamp,
     since: Instant,
 }
 
 impl Clock {
-    pub(super) fn new(wall: Wall) -> Self {
+    pub(super) fn new(wall: WallClock) -> Self {
         Self { wall, from: Timestamp(0), since: Instant::now() }
     }
 
-    /// Returns the current cluster time. `known` is the latest timestamp from any leader.
-    pub(super) fn now(&mut self, known: Timestamp) -> Timestamp {
-        self.read((self.wall)(), Instant::now(), known)
+    /// Returns the current cluster time. `latest` is the latest timestamp from any leader.
+    pub(super) fn now(&mut self, latest: Timestamp) -> Timestamp {
+        self.read((self.wall)(), Instant::now(), latest)
     }
 
     /// Returns the cluster time at the instant `at`, when the wall clock read `wall`.
-    fn read(&mut self, wall: Timestamp, at: Instant, known: Timestamp) -> Timestamp {
-        let passed = u64::try_from(at.saturating_duration_since(self.since).as_millis()).unwrap_or(u64::MAX);
-        let now = wall.max(self.from.plus_ms(passed));
-        if known > now {
-            (self.from, self.since) = (known, at);
+    fn read(&mut self, wall: Timestamp, at: Instant, latest: Timestamp) -> Timestamp {
+        let elapsed = u64::try_from(at.saturating_duration_since(self.since).as_millis()).unwrap_or(u64::MAX);
+        let now = wall.max(self.from.plus_ms(elapsed));
+        if latest > now {
+            (self.from, self.since) = (latest, at);
         }
-        now.max(known)
+        now.max(latest)
     }
 }
 
@@ -63,14 +63,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_goes_on_from_where_a_leader_with_a_clock_ahead_left_it() {
+    fn time_advances_from_a_previous_leaders_fast_clock() {
         const HOUR: u64 = 3_600_000;
         let (wall, mut clock) = (Timestamp(1_000 * HOUR), Clock::new(Box::new(super::wall)));
-        let begun = clock.since;
-        assert_eq!(clock.read(wall, begun, Timestamp(0)), wall);
+        let started = clock.since;
+        assert_eq!(clock.read(wall, started, Timestamp(0)), wall);
         let ahead = Timestamp(2_000 * HOUR);
-        assert_eq!(clock.read(wall, begun, ahead), ahead);
-        let minute = begun + Duration::from_secs(60);
+        assert_eq!(clock.read(wall, started, ahead), ahead);
+        let minute = started + Duration::from_secs(60);
         let later = clock.read(wall.plus_ms(60_000), minute, ahead);
         assert_eq!(later, ahead.plus_ms(60_000), "what falls due in a minute does");
         assert_eq!(clock.read(wall.plus_ms(60_000), minute, later), later, "what it stamped itself is no other's time");

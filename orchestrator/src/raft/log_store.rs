@@ -24,7 +24,7 @@ use openraft::{
 use raft_log::{RaftLog, api::raft_log_writer::RaftLogWriter};
 use tokio::sync::oneshot;
 
-use super::{Entry, LogEntry, LogId, Signed, Term, TypeConfig, Vote, codec::Packed};
+use super::{AuditedCommand, Entry, LogEntry, LogId, Term, TypeConfig, Vote, codec::Packed};
 
 /// Maximum size of one log file in bytes. A purge deletes whole files. Entries of the open file stay in memory.
 const FILE_BYTES: usize = 16 << 20;
@@ -104,12 +104,12 @@ impl LogStore {
     }
 
     /// Returns whether the start of the log has been purged after a snapshot.
-    pub(crate) fn is_cut_off(&self) -> io::Result<bool> {
+    pub(crate) fn is_purged(&self) -> io::Result<bool> {
         Ok(self.log()?.log_state().purged().is_some())
     }
 
     /// Reads entries from `start..end`, up to about [`READ_BYTES`]. Returns at least one entry if the range has any.
-    pub(crate) fn read_some(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+    pub(crate) fn read_batch(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let log = self.log()?;
         let mut entries = Vec::new();
         let mut bytes = 0;
@@ -154,7 +154,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        self.read_some(start, end)
+        self.read_batch(start, end)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -241,9 +241,10 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 /// Estimates a payload's size in memory and on disk, without encoding it.
 fn size_of_payload(payload: &Payload) -> usize {
     match payload {
-        EntryPayload::Normal(LogEntry { at: _, commands, deeds }) => {
-            let deeds = deeds.iter().map(|Signed { deed, .. }| 256 + deed.caller.len() + deed.about.len());
-            64 + commands.iter().map(scheduling::Command::weight).chain(deeds).sum::<usize>()
+        EntryPayload::Normal(LogEntry { at: _, commands, actions }) => {
+            let actions =
+                actions.iter().map(|AuditedCommand { action, .. }| 256 + action.caller.len() + action.about.len());
+            64 + commands.iter().map(scheduling::Command::estimated_size).chain(actions).sum::<usize>()
         }
         EntryPayload::Blank | EntryPayload::Membership(_) => 256,
     }
@@ -256,11 +257,11 @@ mod tests {
     use types::Timestamp;
 
     use super::*;
-    use crate::scene::log_of;
+    use crate::fixtures::log_with;
 
     fn entries(count: usize) -> Vec<Entry> {
         let commands = vec![Command::OpenSession { worker: "w".repeat(200) }];
-        log_of(&vec![LogEntry { at: Timestamp(1), commands, deeds: Vec::new() }; count])
+        log_with(&vec![LogEntry { at: Timestamp(1), commands, actions: Vec::new() }; count])
     }
 
     fn bytes_in(dir: &Path) -> u64 {
@@ -270,7 +271,7 @@ mod tests {
     /// An entry that is only in memory is lost in a crash. Appends many entries, because a premature acknowledgement is
     /// not always detected on the first.
     #[tokio::test]
-    async fn an_entry_is_in_the_file_when_it_is_acknowledged() {
+    async fn entry_is_on_disk_when_acknowledged() {
         let dir = tempfile::tempdir().unwrap();
         let mut log = LogStore::open(dir.path()).unwrap();
         for entry in entries(50) {
@@ -283,7 +284,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_torn_last_entry_is_cut_off_and_the_log_goes_on() {
+    async fn torn_last_entry_is_truncated() {
         let dir = tempfile::tempdir().unwrap();
         let all = entries(3);
         let append = async |entries: &[Entry]| {
@@ -292,7 +293,7 @@ mod tests {
             log.append(entries.to_vec(), IOFlushed::signal(flushed)).await.unwrap();
             acknowledged.await.unwrap().unwrap();
         };
-        let read = || LogStore::open(dir.path()).unwrap().read_some(0, 9).unwrap();
+        let read = || LogStore::open(dir.path()).unwrap().read_batch(0, 9).unwrap();
         append(&all[..]).await;
 
         let mut files = std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path());
@@ -306,7 +307,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn votes_and_entries_outlive_the_process() {
+    async fn votes_and_entries_survive_reopening() {
         let dir = tempfile::tempdir().unwrap();
         let mut log = LogStore::open(dir.path()).unwrap();
         let vote = Vote::new(7, 3);
@@ -318,6 +319,6 @@ mod tests {
 
         let mut log = LogStore::open(dir.path()).unwrap();
         assert_eq!(log.read_vote().await.unwrap(), Some(vote));
-        assert_eq!(log.read_some(0, 9).unwrap(), entries(3));
+        assert_eq!(log.read_batch(0, 9).unwrap(), entries(3));
     }
 }

@@ -14,10 +14,10 @@ use types::Timestamp;
 
 use super::{
     Applied, LogEntry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
-    clock::{self, Clock, Wall},
-    snapshot::{self, SnapshotFolder},
+    clock::{self, Clock, WallClock},
+    snapshot::{self, SnapshotDir},
 };
-use crate::quiet::quietly;
+use crate::low_priority::spawn_low_priority;
 
 /// A shared handle to the applied state.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ struct Inner {
 }
 
 impl StateView {
-    fn new(wall: Wall) -> Self {
+    fn new(wall: WallClock) -> Self {
         Self { inner: Arc::default(), applied: watch::Sender::new(0), clock: Arc::new(Mutex::new(Clock::new(wall))) }
     }
 
@@ -46,8 +46,8 @@ impl StateView {
 
     /// Returns the cluster time. Must not be called from within [`Self::read`].
     pub(crate) fn time(&self) -> Timestamp {
-        let known = self.read(State::now);
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner).now(known)
+        let latest = self.read(State::now);
+        self.clock.lock().unwrap_or_else(PoisonError::into_inner).now(latest)
     }
 
     /// Returns the last applied index and a copy of the state. The copy is cheap because it shares large parts.
@@ -108,21 +108,21 @@ impl StateView {
 #[derive(Clone, Debug)]
 pub struct Machine {
     view: StateView,
-    folder: SnapshotFolder,
+    snapshots: SnapshotDir,
 }
 
 impl Machine {
     /// Loads the newest intact snapshot. openraft replays the log from there.
-    pub fn open(folder: SnapshotFolder) -> io::Result<Self> {
-        Self::open_with(folder, Box::new(clock::wall))
+    pub fn open(snapshots: SnapshotDir) -> io::Result<Self> {
+        Self::open_with(snapshots, Box::new(clock::wall))
     }
 
-    pub(crate) fn open_with(folder: SnapshotFolder, wall: Wall) -> io::Result<Self> {
+    pub(crate) fn open_with(snapshots: SnapshotDir, wall: WallClock) -> io::Result<Self> {
         let view = StateView::new(wall);
-        if let Some(Snapshot { meta, snapshot }) = folder.newest()? {
+        if let Some(Snapshot { meta, snapshot }) = snapshots.newest()? {
             view.replace(&meta, snapshot::unpack(&snapshot)?);
         }
-        Ok(Self { view, folder })
+        Ok(Self { view, snapshots })
     }
 
     pub fn view(&self) -> StateView {
@@ -158,10 +158,10 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, body: Bytes) -> Result<(), io::Error> {
-        let (folder, meta) = (self.folder.clone(), meta.clone());
+        let (snapshots, meta) = (self.snapshots.clone(), meta.clone());
         let (meta, state) = blocking(move || {
             let state = snapshot::unpack(&body)?;
-            folder.save(&meta, &body)?;
+            snapshots.save(&meta, &body)?;
             Ok((meta, state))
         })
         .await?;
@@ -170,8 +170,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        let folder = self.folder.clone();
-        blocking(move || folder.newest()).await
+        let snapshots = self.snapshots.clone();
+        blocking(move || snapshots.newest()).await
     }
 }
 
@@ -184,10 +184,10 @@ impl RaftSnapshotBuilder<TypeConfig> for Machine {
             let meta = SnapshotMeta { last_log_id: inner.last_applied, last_membership: inner.membership.clone() };
             (meta, inner.state.clone())
         };
-        let folder = self.folder.clone();
-        quietly(move || {
+        let snapshots = self.snapshots.clone();
+        spawn_low_priority(move || {
             let body = snapshot::pack(&state)?;
-            folder.save(&meta, &body)?;
+            snapshots.save(&meta, &body)?;
             Ok(Snapshot { meta, snapshot: body })
         })
         .await

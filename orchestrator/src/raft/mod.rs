@@ -10,7 +10,7 @@ pub mod snapshot;
 use std::{fmt, sync::Arc, time::Duration};
 
 use openraft::{BasicNode, SnapshotPolicy, alias};
-use scheduling::{Command, Deed, Event, Stamp, State};
+use scheduling::{AuditAction, Command, Event, Stamp, State};
 use serde::{Deserialize, Serialize};
 use types::Timestamp;
 
@@ -50,38 +50,40 @@ pub struct LogEntry {
     pub commands: Vec<Command>,
     /// Audit records for those commands that have one. Older releases ignore this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub deeds: Vec<Signed>,
+    #[serde(rename = "deeds")]
+    pub actions: Vec<AuditedCommand>,
 }
 
 /// The audit record of one command in an entry. No signature is involved.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Signed {
+pub struct AuditedCommand {
     /// Index of the command in the entry.
     pub command: usize,
-    pub deed: Deed,
+    #[serde(rename = "deed")]
+    pub action: AuditAction,
 }
 
 impl LogEntry {
-    /// Applies the commands in order, stores their audit records, and returns each command's events. Calls `beside`
+    /// Applies the commands in order, stores their audit records, and returns each command's events. Calls `before_each`
     /// before each command.
     pub(crate) fn apply(
         self,
         index: u64,
         state: &mut State,
-        mut beside: impl FnMut(Stamp, &Command),
+        mut before_each: impl FnMut(Stamp, &Command),
     ) -> Vec<Vec<Event>> {
-        let Self { at, commands, deeds } = self;
+        let Self { at, commands, actions } = self;
         let mut first_slot = 0_u32;
         let mut events = Vec::with_capacity(commands.len());
         for command in commands {
             let (stamp, slots) = (Stamp { index, at, first_slot }, command.slots());
-            beside(stamp, &command);
+            before_each(stamp, &command);
             events.push(state.apply(stamp, command));
             first_slot = first_slot.saturating_add(slots);
         }
-        for Signed { command, deed } in deeds {
+        for AuditedCommand { command, action } in actions {
             let events: &[Event] = events.get(command).map_or(&[], Vec::as_slice);
-            state.record(Stamp { index, at, first_slot: 0 }, deed, events);
+            state.record(Stamp { index, at, first_slot: 0 }, action, events);
         }
         events
     }
@@ -118,7 +120,7 @@ pub fn config(cluster_id: &str, keep_log_entries: u64) -> Result<Arc<openraft::C
         heartbeat_min_interval: Some(ms(HEARTBEAT_AFTER_ENTRIES)),
         election_timeout_min: ms(ELECTION_TIMEOUT.0),
         election_timeout_max: ms(ELECTION_TIMEOUT.1),
-        // Snapshots are triggered by log bytes and time, see `crate::snapshots`.
+        // Snapshots are triggered by log bytes and time, see `crate::snapshot_policy`.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: keep_log_entries,
         // A follower that lags further gets a snapshot. The threshold is at least the number of retained entries, so
@@ -146,14 +148,14 @@ mod tests {
 
     /// A log entry as defined by releases without audit records (4b919ea and earlier).
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct Before {
+    struct LegacyEntry {
         at: Timestamp,
         commands: Vec<Command>,
     }
 
     /// Replication messages are split by estimated entry size, and an oversized message cannot be delivered.
     #[test]
-    fn a_large_command_weighs_about_what_it_takes_in_the_log() {
+    fn command_weight_approximates_encoded_size() {
         let (tenant, name) = (Tenant::default(), Name::new("things").unwrap());
         let patterns = vec!["*".repeat(256); 64];
         let spec = CorpusSpec {
@@ -174,23 +176,23 @@ mod tests {
             priority: scheduling::Priority::default(),
         };
         for command in [Command::PutCorpus { key: CorpusKey { tenant, name }, spec }, ruleset] {
-            let (bytes, weight) = (codec::encode(&command).unwrap().len(), command.weight());
+            let (bytes, weight) = (codec::encode(&command).unwrap().len(), command.estimated_size());
             assert!(bytes <= weight && weight <= bytes * 5 / 4, "{bytes} bytes weigh {weight}");
         }
     }
 
     #[test]
-    fn entries_with_and_without_deeds_are_read_by_either_release() {
+    fn audit_records_are_backward_and_forward_compatible() {
         let (at, commands) = (Timestamp(7), vec![Command::AllocateNode]);
         let name = Name::new("rules").unwrap();
-        let deed = Deed::new("ada".to_owned(), "Scan/PutRuleset").about(&Tenant::default(), &name);
-        let now = LogEntry { at, commands: commands.clone(), deeds: vec![Signed { command: 0, deed }] };
-        let before = Before { at, commands };
-        assert_eq!(codec::decode::<Before>(&codec::encode(&now).unwrap()).unwrap(), before);
+        let action = AuditAction::new("ada".to_owned(), "Scan/PutRuleset").about(&Tenant::default(), &name);
+        let now = LogEntry { at, commands: commands.clone(), actions: vec![AuditedCommand { command: 0, action }] };
+        let legacy = LegacyEntry { at, commands };
+        assert_eq!(codec::decode::<LegacyEntry>(&codec::encode(&now).unwrap()).unwrap(), legacy);
         assert_eq!(codec::decode::<LogEntry>(&codec::encode(&now).unwrap()).unwrap(), now);
 
-        let without = LogEntry { deeds: Vec::new(), ..now };
-        assert_eq!(codec::encode(&without).unwrap(), codec::encode(&before).unwrap());
-        assert_eq!(codec::decode::<LogEntry>(&codec::encode(&before).unwrap()).unwrap(), without);
+        let without = LogEntry { actions: Vec::new(), ..now };
+        assert_eq!(codec::encode(&without).unwrap(), codec::encode(&legacy).unwrap());
+        assert_eq!(codec::decode::<LogEntry>(&codec::encode(&legacy).unwrap()).unwrap(), without);
     }
 }

@@ -35,9 +35,9 @@ use super::{Snapshot, TypeConfig, Vote, codec};
 
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 /// Time without a response after which a connection is replaced.
-const SILENT_FOR: Duration = Duration::from_secs(1);
+const STALE_AFTER: Duration = Duration::from_secs(1);
 /// Maximum extra delay before a follower learns of a new commit index.
-const NEWS_WITHIN: Duration = Duration::from_millis(10);
+const MAX_COMMIT_DELAY: Duration = Duration::from_millis(10);
 
 type RpcError = RPCError<TypeConfig>;
 type StreamedAppends<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>;
@@ -66,7 +66,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             dialer: self.dialer.clone(),
             address,
             channel: channel.ok(),
-            line: Arc::default(),
+            health: Arc::default(),
         }
     }
 }
@@ -81,35 +81,35 @@ pub(crate) struct Peer {
     address: String,
     /// `None` if the address is invalid, which is treated as unreachable.
     channel: Option<Channel>,
-    line: Arc<Line>,
+    health: Arc<ConnectionHealth>,
 }
 
 /// The health of a connection.
 #[derive(Debug)]
-struct Line {
+struct ConnectionHealth {
     /// Set if the connection must be replaced, because requests went unanswered or were rejected as unauthenticated.
     /// Reconnecting resolves the member's name again, which finds a new IP address sooner than a keepalive failure
     /// would. It also retries TLS after a fallback to plaintext, which the member would reject indefinitely.
     stale: AtomicBool,
-    heard_at: Mutex<Instant>,
+    last_response: Mutex<Instant>,
 }
 
-impl Default for Line {
+impl Default for ConnectionHealth {
     fn default() -> Self {
-        Self { stale: AtomicBool::new(false), heard_at: Mutex::new(Instant::now()) }
+        Self { stale: AtomicBool::new(false), last_response: Mutex::new(Instant::now()) }
     }
 }
 
-impl Line {
-    fn heard(&self, now: Instant) {
-        *self.heard_at.lock().unwrap_or_else(PoisonError::into_inner) = now;
+impl ConnectionHealth {
+    fn record_response(&self, now: Instant) {
+        *self.last_response.lock().unwrap_or_else(PoisonError::into_inner) = now;
     }
 
-    /// Records a timeout, and marks the connection stale only if it has been silent for `SILENT_FOR`. After a brief
+    /// Records a timeout, and marks the connection stale only if it has been silent for `STALE_AFTER`. After a brief
     /// stall, reusing it is faster than reconnecting, especially with TLS.
-    fn late(&self, now: Instant) {
-        let heard_at = *self.heard_at.lock().unwrap_or_else(PoisonError::into_inner);
-        if now.saturating_duration_since(heard_at) >= SILENT_FOR {
+    fn record_timeout(&self, now: Instant) {
+        let last_response = *self.last_response.lock().unwrap_or_else(PoisonError::into_inner);
+        if now.saturating_duration_since(last_response) >= STALE_AFTER {
             self.stale.store(true, Ordering::Relaxed);
         }
     }
@@ -117,8 +117,8 @@ impl Line {
 
 impl Peer {
     fn client(&mut self) -> Result<RaftClient<Channel>, RpcError> {
-        if self.line.stale.swap(false, Ordering::Relaxed) {
-            self.line.heard(Instant::now()); // give the new connection a full timeout
+        if self.health.stale.swap(false, Ordering::Relaxed) {
+            self.health.record_response(Instant::now()); // give the new connection a full timeout
             self.channel = self.dialer.channel(&self.address).ok();
         }
         let channel = self.channel.clone().ok_or_else(|| Unreachable::from_string("its address is not valid"))?;
@@ -148,16 +148,16 @@ impl Peer {
         let deadline = option.soft_ttl();
         match timeout(deadline, send(client, self.request(payload.into()))).await {
             Ok(Ok(response)) => {
-                self.line.heard(Instant::now());
+                self.health.record_response(Instant::now());
                 codec::decode(&response.into_inner().payload).map_err(|error| network_error(&error))
             }
-            Ok(Err(status)) => Err(refused(&self.line, &status)),
+            Ok(Err(status)) => Err(on_error_status(&self.health, &status)),
             Err(_) => Err(self.timed_out(action, deadline)),
         }
     }
 
     fn timed_out(&self, action: RPCTypes, deadline: Duration) -> RpcError {
-        self.line.late(Instant::now());
+        self.health.record_timeout(Instant::now());
         self.timeout(action, deadline)
     }
 
@@ -195,12 +195,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let Some(first) = input.next().await else {
                 return Ok(stream::empty().boxed());
             };
-            let input = with_news(stream::once(std::future::ready(first)).chain(input));
+            let input = coalesce_commit_updates(stream::once(std::future::ready(first)).chain(input));
             let mut client = self.client()?;
             let idle_limit = option.soft_ttl();
-            let unanswered = Arc::new(Unanswered::default());
+            let in_flight = Arc::new(InFlight::default());
             let (cluster_id, target) = (self.cluster_id.clone(), self.target);
-            let sent = Arc::clone(&unanswered);
+            let sent = Arc::clone(&in_flight);
             let requests = input.filter_map(move |request| {
                 sent.sent(Instant::now());
                 let encoded = codec::encode(&request);
@@ -214,24 +214,24 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let opened = timeout(idle_limit, client.stream_append(requests)).await;
             let responses = match opened {
                 Ok(Ok(response)) => response.into_inner(),
-                Ok(Err(status)) => return Err(refused(&self.line, &status)),
+                Ok(Err(status)) => return Err(on_error_status(&self.health, &status)),
                 Err(_) => return Err(self.timed_out(RPCTypes::AppendEntries, idle_limit)),
             };
             let timed_out = self.timeout(RPCTypes::AppendEntries, idle_limit);
-            let line = Arc::clone(&self.line);
-            let answers = stream::unfold(Some(responses), move |responses| {
-                let (unanswered, timed_out, line) = (Arc::clone(&unanswered), timed_out.clone(), Arc::clone(&line));
+            let health = Arc::clone(&self.health);
+            let results = stream::unfold(Some(responses), move |responses| {
+                let (in_flight, timed_out, health) = (Arc::clone(&in_flight), timed_out.clone(), Arc::clone(&health));
                 async move {
                     let mut responses = responses?;
-                    match unanswered.next(&mut responses, idle_limit).await {
+                    match in_flight.next(&mut responses, idle_limit).await {
                         Err(_) => {
-                            line.late(Instant::now());
+                            health.record_timeout(Instant::now());
                             Some((Err(timed_out), None))
                         }
                         Ok(None) => None,
-                        Ok(Some(Err(status))) => Some((Err(refused(&line, &status)), None)),
+                        Ok(Some(Err(status))) => Some((Err(on_error_status(&health, &status)), None)),
                         Ok(Some(Ok(response))) => {
-                            line.heard(Instant::now());
+                            health.record_response(Instant::now());
                             match codec::decode::<StreamAppendResult<TypeConfig>>(&response.payload) {
                                 Ok(result) => {
                                     let more = result.is_ok().then_some(responses);
@@ -243,7 +243,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                     }
                 }
             });
-            Ok(answers.boxed())
+            Ok(results.boxed())
         })
     }
 
@@ -291,7 +291,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             sent = timeout(option.soft_ttl(), send) => match sent {
                 Ok(Ok(response)) => codec::decode(&response.into_inner().payload)
                     .map_err(|error| network_error(&error).into()),
-                Ok(Err(status)) => Err(refused(&self.line, &status).into()),
+                Ok(Err(status)) => Err(on_error_status(&self.health, &status).into()),
                 Err(_) => Err(self.timed_out(RPCTypes::InstallSnapshot, option.soft_ttl()).into()),
             },
             closed = cancel => Err(closed.into()),
@@ -310,16 +310,16 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     }
 }
 
-/// Drops requests that carry only a commit index if another request follows within `NEWS_WITHIN`. Under load, this
+/// Drops requests that carry only a commit index if another request follows within `MAX_COMMIT_DELAY`. Under load, this
 /// removes every second request.
-fn with_news<S>(requests: S) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send
+fn coalesce_commit_updates<S>(requests: S) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin,
 {
     stream::unfold(requests.fuse(), |mut requests| async move {
         let mut request = requests.next().await?;
         while request.entries.is_empty()
-            && let Ok(Some(next)) = timeout(NEWS_WITHIN, requests.next()).await
+            && let Ok(Some(next)) = timeout(MAX_COMMIT_DELAY, requests.next()).await
         {
             request = next;
         }
@@ -329,14 +329,14 @@ where
 
 /// Send times of a stream's outstanding requests, oldest first.
 #[derive(Debug, Default)]
-struct Unanswered(Mutex<VecDeque<Instant>>);
+struct InFlight(Mutex<VecDeque<Instant>>);
 
-impl Unanswered {
+impl InFlight {
     fn sent(&self, now: Instant) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push_back(now);
     }
 
-    fn answered(&self) {
+    fn acknowledge(&self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
     }
 
@@ -349,20 +349,20 @@ impl Unanswered {
         self.oldest().unwrap_or(now) + limit
     }
 
-    fn is_late(&self, now: Instant, limit: Duration) -> bool {
+    fn is_overdue(&self, now: Instant, limit: Duration) -> bool {
         self.oldest().is_some_and(|sent| now.saturating_duration_since(sent) >= limit)
     }
 
     /// Returns the next response, or an error if the oldest request has been outstanding for `limit`. Idle time before
     /// a request does not count.
-    async fn next<S: Stream + Unpin>(&self, answers: &mut S, limit: Duration) -> Result<Option<S::Item>, Elapsed> {
+    async fn next<S: Stream + Unpin>(&self, results: &mut S, limit: Duration) -> Result<Option<S::Item>, Elapsed> {
         loop {
-            match timeout_at(self.deadline(Instant::now(), limit), answers.next()).await {
-                Err(elapsed) if self.is_late(Instant::now(), limit) => return Err(elapsed),
+            match timeout_at(self.deadline(Instant::now(), limit), results.next()).await {
+                Err(elapsed) if self.is_overdue(Instant::now(), limit) => return Err(elapsed),
                 Err(_) => {}
-                Ok(answer) => {
-                    self.answered();
-                    return Ok(answer);
+                Ok(response) => {
+                    self.acknowledge();
+                    return Ok(response);
                 }
             }
         }
@@ -374,9 +374,9 @@ fn network_error(error: &(impl Error + 'static)) -> RpcError {
 }
 
 /// Converts an error status, and marks the connection stale if it was rejected as unauthenticated.
-fn refused(line: &Line, status: &Status) -> RpcError {
+fn on_error_status(health: &ConnectionHealth, status: &Status) -> RpcError {
     if status.code() == Code::Unauthenticated {
-        line.stale.store(true, Ordering::Relaxed);
+        health.stale.store(true, Ordering::Relaxed);
     }
     rpc_error(status)
 }
@@ -403,28 +403,28 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(1);
 
     #[test]
-    fn who_is_refused_without_a_certificate_tries_another_connection() {
-        let line = Line::default();
-        drop(refused(&line, &Status::unavailable("starting")));
-        assert!(!line.stale.load(Ordering::Relaxed));
-        drop(refused(&line, &Status::unauthenticated("callers with a certificate only")));
-        assert!(line.stale.load(Ordering::Relaxed));
+    fn unauthenticated_status_marks_the_connection_stale() {
+        let health = ConnectionHealth::default();
+        drop(on_error_status(&health, &Status::unavailable("starting")));
+        assert!(!health.stale.load(Ordering::Relaxed));
+        drop(on_error_status(&health, &Status::unauthenticated("callers with a certificate only")));
+        assert!(health.stale.load(Ordering::Relaxed));
     }
 
     #[test]
-    fn a_connection_is_given_up_after_a_long_silence_and_not_for_one_late_answer() {
-        let (line, begin) = (Line::default(), Instant::now());
-        line.heard(begin);
-        line.late(begin + SILENT_FOR / 2);
-        line.heard(begin + SILENT_FOR);
-        line.late(begin + SILENT_FOR * 3 / 2);
-        assert!(!line.stale.load(Ordering::Relaxed));
-        line.late(begin + SILENT_FOR * 2);
-        assert!(line.stale.load(Ordering::Relaxed));
+    fn connection_is_stale_after_a_long_silence_not_one_timeout() {
+        let (health, start) = (ConnectionHealth::default(), Instant::now());
+        health.record_response(start);
+        health.record_timeout(start + STALE_AFTER / 2);
+        health.record_response(start + STALE_AFTER);
+        health.record_timeout(start + STALE_AFTER * 3 / 2);
+        assert!(!health.stale.load(Ordering::Relaxed));
+        health.record_timeout(start + STALE_AFTER * 2);
+        assert!(health.stale.load(Ordering::Relaxed));
     }
 
     #[tokio::test]
-    async fn what_is_committed_is_said_with_the_next_entries_or_soon_without() {
+    async fn commit_updates_are_coalesced_with_later_entries() {
         let request = |committed, entries| AppendEntriesRequest::<TypeConfig> {
             vote: Vote::new(1, 1),
             prev_log_id: None,
@@ -433,7 +433,7 @@ mod tests {
         };
         let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();
         let requests = tokio_stream::wrappers::UnboundedReceiverStream::new(receiver);
-        let mut sent = std::pin::pin!(with_news(requests));
+        let mut sent = std::pin::pin!(coalesce_commit_updates(requests));
         for (committed, entries) in [(1, 1), (2, 0), (3, 0), (4, 1), (5, 0)] {
             sender.send(request(committed, entries)).unwrap();
         }
@@ -447,23 +447,23 @@ mod tests {
     }
 
     #[test]
-    fn a_request_after_a_long_silence_has_all_its_time() {
-        let (unanswered, begin) = (Unanswered::default(), Instant::now());
-        let waited_until = unanswered.deadline(begin, LIMIT);
-        unanswered.sent(begin + LIMIT * 9 / 10);
-        assert!(!unanswered.is_late(waited_until, LIMIT));
-        assert!(!unanswered.is_late(begin + LIMIT * 18 / 10, LIMIT));
-        assert!(unanswered.is_late(begin + LIMIT * 19 / 10, LIMIT));
+    fn idle_time_does_not_count_against_a_request() {
+        let (in_flight, start) = (InFlight::default(), Instant::now());
+        let waited_until = in_flight.deadline(start, LIMIT);
+        in_flight.sent(start + LIMIT * 9 / 10);
+        assert!(!in_flight.is_overdue(waited_until, LIMIT));
+        assert!(!in_flight.is_overdue(start + LIMIT * 18 / 10, LIMIT));
+        assert!(in_flight.is_overdue(start + LIMIT * 19 / 10, LIMIT));
     }
 
     #[test]
-    fn the_oldest_request_is_waited_for_no_longer_because_others_follow() {
-        let (unanswered, begin) = (Unanswered::default(), Instant::now());
-        unanswered.sent(begin);
-        unanswered.sent(begin + LIMIT / 2);
-        assert_eq!(unanswered.deadline(begin + LIMIT / 2, LIMIT), begin + LIMIT);
-        assert!(unanswered.is_late(begin + LIMIT, LIMIT));
-        unanswered.answered();
-        assert!(!unanswered.is_late(begin + LIMIT, LIMIT));
+    fn later_requests_do_not_extend_the_deadline() {
+        let (in_flight, start) = (InFlight::default(), Instant::now());
+        in_flight.sent(start);
+        in_flight.sent(start + LIMIT / 2);
+        assert_eq!(in_flight.deadline(start + LIMIT / 2, LIMIT), start + LIMIT);
+        assert!(in_flight.is_overdue(start + LIMIT, LIMIT));
+        in_flight.acknowledge();
+        assert!(!in_flight.is_overdue(start + LIMIT, LIMIT));
     }
 }

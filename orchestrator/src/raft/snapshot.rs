@@ -20,26 +20,26 @@ const EXTENSION: &str = "snapshot";
 /// Compression level. It is fast and compresses about 5:1. Higher levels gain little on bitmaps and digests.
 const ZSTD_LEVEL: i32 = 3;
 /// Bytes written between two syncs.
-const PIECE: usize = 2 << 20;
+const SYNC_BYTES: usize = 2 << 20;
 /// Maximum uncompressed size of a state in bytes. Larger ones are rejected as corrupt.
 const MAX_STATE_BYTES: usize = 16 << 30;
 
 /// The directory that holds this node's snapshots.
 #[derive(Clone, Debug)]
-pub struct SnapshotFolder {
+pub struct SnapshotDir {
     dir: PathBuf,
     #[cfg(test)]
     faults: Option<std::sync::Arc<dyn Faults>>,
 }
 
-/// Lets the simulator inject failures into [`SnapshotFolder::save`].
+/// Lets the simulator inject failures into [`SnapshotDir::save`].
 #[cfg(test)]
 pub(crate) trait Faults: std::fmt::Debug + Send + Sync {
     fn before_rename(&self, temporary: &Path) -> io::Result<()>;
     fn after_rename(&self) -> io::Result<()>;
 }
 
-impl SnapshotFolder {
+impl SnapshotDir {
     pub fn open(dir: PathBuf) -> io::Result<Self> {
         fs::create_dir_all(&dir)?;
         for entry in fs::read_dir(&dir)? {
@@ -67,8 +67,8 @@ impl SnapshotFolder {
         let written = (|| {
             let mut file = File::create(&temporary)?;
             // Sync in small pieces. One large sync would delay the log's syncs, and therefore grants.
-            for piece in frame(meta, body)?.chunks(PIECE) {
-                file.write_all(piece)?;
+            for chunk in frame(meta, body)?.chunks(SYNC_BYTES) {
+                file.write_all(chunk)?;
                 file.sync_data()?;
             }
             file.sync_all()?;
@@ -142,7 +142,7 @@ fn frame(meta: &SnapshotMeta, body: &[u8]) -> io::Result<Vec<u8>> {
 
 fn read(path: &Path) -> io::Result<Snapshot> {
     let bytes = Bytes::from(fs::read(path)?);
-    let corrupt = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
+    let corrupt = |reason: &str| io::Error::new(io::ErrorKind::InvalidData, reason.to_owned());
     let body_end = bytes.len().checked_sub(4).ok_or_else(|| corrupt("too short"))?;
     let checksum = u32::from_be_bytes(bytes[body_end..].try_into().map_err(io::Error::other)?);
     if crc32fast::hash(&bytes[..body_end]) != checksum {
@@ -177,47 +177,47 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_damaged_snapshot_is_passed_over_for_an_older_whole_one() {
+    fn skips_a_corrupt_snapshot_for_an_older_intact_one() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = SnapshotFolder::open(dir.path().to_owned()).unwrap();
+        let snapshots = SnapshotDir::open(dir.path().to_owned()).unwrap();
         let meta = SnapshotMeta::default();
-        folder.save(&meta, &pack(&State::default()).unwrap()).unwrap();
+        snapshots.save(&meta, &pack(&State::default()).unwrap()).unwrap();
         fs::write(dir.path().join("00000000000000000009-00000000000000000001.snapshot"), b"DRAGSNP1 torn").unwrap();
 
-        let newest = folder.newest().unwrap().expect("the whole one");
+        let newest = snapshots.newest().unwrap().expect("the whole one");
 
         assert_eq!(newest.meta, meta);
         assert_eq!(unpack(&newest.snapshot).unwrap(), State::default());
     }
 
     #[test]
-    fn what_could_not_be_written_takes_no_room() {
+    fn failed_write_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
-        let half = dir.path().join("00000000000000000009-00000000000000000001.snapshot.tmp");
-        fs::write(&half, b"of a process that was killed").unwrap();
-        let folder = SnapshotFolder::open(dir.path().to_owned()).unwrap();
-        assert!(!half.exists());
+        let partial = dir.path().join("00000000000000000009-00000000000000000001.snapshot.tmp");
+        fs::write(&partial, b"of a process that was killed").unwrap();
+        let snapshots = SnapshotDir::open(dir.path().to_owned()).unwrap();
+        assert!(!partial.exists());
         // A directory at the target path makes the rename fail.
-        let place = dir.path().join(file_name(&SnapshotMeta::default()));
-        fs::create_dir_all(place.join("x")).unwrap();
-        folder.save(&SnapshotMeta::default(), b"body").unwrap_err();
+        let position = dir.path().join(file_name(&SnapshotMeta::default()));
+        fs::create_dir_all(position.join("x")).unwrap();
+        snapshots.save(&SnapshotMeta::default(), b"body").unwrap_err();
         let left: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
-        assert_eq!(left, [place]);
+        assert_eq!(left, [position]);
     }
 
     #[test]
-    fn one_flipped_bit_is_noticed() {
+    fn detects_a_flipped_bit() {
         let mut bytes = frame(&SnapshotMeta::default(), b"body").unwrap();
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("x.snapshot");
         fs::write(&path, &bytes).unwrap();
         assert!(read(&path).is_ok());
         let last_of_body = bytes.len() - 5;
-        for place in [14, last_of_body] {
-            bytes[place] ^= 1;
+        for position in [14, last_of_body] {
+            bytes[position] ^= 1;
             fs::write(&path, &bytes).unwrap();
             assert!(read(&path).is_err());
-            bytes[place] ^= 1;
+            bytes[position] ^= 1;
         }
     }
 }

@@ -2,13 +2,13 @@
 //!
 //! A dry run works on a copy of the state and only counts objects.
 
-mod litter;
-mod signs;
+mod gc;
+mod storage_heartbeat;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use protocol::v1;
-use scheduling::{Command, Deed, Event, Stamp, State};
+use scheduling::{AuditAction, Command, Event, Stamp, State};
 use tokio::{
     sync::Semaphore,
     time::{MissedTickBehavior, interval},
@@ -17,82 +17,81 @@ use tonic::Status;
 use types::{CorpusId, RulesetId, Timestamp};
 
 use crate::node::Node;
-use litter::Cleared;
-pub(crate) use signs::keep_signing;
+use gc::GcStats;
+pub(crate) use storage_heartbeat::heartbeat_loop;
 
 /// Allows one collection at a time, because each lists the whole object storage.
-static FORGETTING: Semaphore = Semaphore::const_new(1);
+static GC_PERMIT: Semaphore = Semaphore::const_new(1);
 /// Minimum and maximum interval between automatic collections.
-const LOOK: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3600));
+const INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3600));
 /// Maximum number of hunts or versions per command, which is a few hundred kilobytes of log.
-const MOST_AT_ONCE: usize = 20_000;
+const MAX_ITEMS_PER_COMMAND: usize = 20_000;
 /// Maximum number of commands per collection. The next collection handles the rest.
-const MOST_COMMANDS: usize = 100;
+const MAX_COMMANDS: usize = 100;
 
 impl Node {
-    /// Deletes hunts and versions that ended at least `after` ago, and the objects that only they referenced. Leader
+    /// Deletes hunts and versions that ended at least `retention` ago, and the objects that only they referenced. Leader
     /// only.
-    pub(crate) async fn forget(
+    pub(crate) async fn collect_garbage(
         &self,
-        after: Duration,
+        retention: Duration,
         dry_run: bool,
-        deed: Deed,
+        action: AuditAction,
     ) -> Result<v1::ForgetResponse, Status> {
-        let under_way =
-            || Status::resource_exhausted("what ended long ago is being forgotten already; try again later");
-        let _forgetting = FORGETTING.try_acquire().map_err(|_| under_way())?;
-        self.check_leads().await?;
-        let after_ms = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
-        let deed = deed.about_cluster(format!("what ended {} s ago", after_ms / 1_000));
+        let busy = || Status::resource_exhausted("what ended long ago is being forgotten already; try again later");
+        let _permit = GC_PERMIT.try_acquire().map_err(|_| busy())?;
+        self.ensure_leader().await?;
+        let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
+        let action = action.about_cluster(format!("what ended {} s ago", retention_ms / 1_000));
         let failed = |error: store::Error| {
             tracing::warn!(%error, "object storage cannot be tidied");
-            let why = format!("the object storage cannot be tidied: {}", error.in_brief());
-            if matches!(error, store::Error::Unmarked { .. }) {
-                return protocol::client::failing_until_mended(why);
+            let reason = format!("the object storage cannot be tidied: {}", error.summary());
+            if matches!(error, store::Error::MarkerMissing { .. }) {
+                return protocol::client::failing_persistently(reason);
             }
-            protocol::client::failing(why)
+            protocol::client::failing(reason)
         };
         self.await_adoption().await.map_err(failed)?;
-        let signs = signs::sign(&self.store, &self.identity.cluster_id).await.map_err(failed)?;
-        let ahead_ms = signs.ahead_ms(self.view.time());
-        if ahead_ms > 0 {
+        let users = storage_heartbeat::write_heartbeat(&self.store, &self.identity.cluster_id).await.map_err(failed)?;
+        let skew_ms = users.skew_ms(self.view.time());
+        if skew_ms > 0 {
             tracing::warn!(
-                ahead_ms,
+                skew_ms,
                 "the cluster's time is ahead of the object storage's, which counts for what is forgotten"
             );
         }
-        let time = || Timestamp(self.view.time().0.saturating_sub(ahead_ms));
+        let time = || Timestamp(self.view.time().0.saturating_sub(skew_ms));
         let mut response = v1::ForgetResponse::default();
         let (mut index, mut copy) = self.view.freeze();
-        let noted: BTreeSet<_> = copy.ended().map(|(hunt, _)| hunt).collect();
+        let already_ended: BTreeSet<_> = copy.ended().map(|(hunt, _)| hunt).collect();
         let mut now = time();
-        for _ in 0..MOST_COMMANDS {
-            let Some(command) = copy.forgetting(now, after_ms).map(bounded) else { break };
+        for _ in 0..MAX_COMMANDS {
+            let Some(command) = copy.next_retention_command(now, retention_ms).map(truncate) else { break };
             let before = copy.clone();
             let events = if dry_run {
                 copy.apply(Stamp { index, at: now, first_slot: 0 }, command)
             } else {
-                let events = self.propose(command, Some(deed.clone())).await?;
+                let events = self.propose(command, Some(action.clone())).await?;
                 (index, copy) = self.view.freeze();
                 events
             };
-            events.iter().for_each(|event| note(&before, event, &mut response));
+            events.iter().for_each(|event| record_deletion(&before, event, &mut response));
             now = time();
         }
-        count_waiting(&copy, &noted, now, after_ms, &mut response);
-        response.shared_with = signs.others;
+        count_waiting(&copy, &already_ended, now, retention_ms, &mut response);
+        response.shared_with = users.others;
         if !response.shared_with.is_empty() {
             return Ok(response);
         }
-        let litter = litter::Litter { index, state: &copy, now: time(), ahead_ms, after_ms };
-        let plan = litter.plan(&self.store).await.map_err(failed)?;
-        let Cleared { removed, waiting } = plan.cleared;
+        let collector = gc::GarbageCollector { index, state: &copy, now: time(), skew_ms, retention_ms };
+        let plan = collector.plan(&self.store).await.map_err(failed)?;
+        let GcStats { removed, waiting } = plan.stats;
         if !dry_run {
             // Write the audit record first, so that no object is deleted without one.
             if removed.0 > 0 {
-                self.note(deed.with_change(plan.describe())).await?;
+                self.record_audit(action.with_change(plan.describe())).await?;
             }
-            litter.clear(&self.store, plan).await.map_err(failed)?;
+            collector.sweep(&self.store, plan).await.map_err(failed)?;
         }
         (response.objects, response.bytes) = removed;
         (response.waiting_objects, response.waiting_bytes) = waiting;
@@ -100,46 +99,46 @@ impl Node {
     }
 }
 
-fn bounded(command: Command) -> Command {
+fn truncate(command: Command) -> Command {
     match command {
-        Command::Forget { mut hunts, mut versions } => {
-            hunts.truncate(MOST_AT_ONCE);
-            versions.truncate(MOST_AT_ONCE);
-            Command::Forget { hunts, versions }
+        Command::DeleteExpired { mut hunts, mut versions } => {
+            hunts.truncate(MAX_ITEMS_PER_COMMAND);
+            versions.truncate(MAX_ITEMS_PER_COMMAND);
+            Command::DeleteExpired { hunts, versions }
         }
-        Command::NoteEnded { mut hunts } => {
-            hunts.truncate(MOST_AT_ONCE);
-            Command::NoteEnded { hunts }
+        Command::RecordEnded { mut hunts } => {
+            hunts.truncate(MAX_ITEMS_PER_COMMAND);
+            Command::RecordEnded { hunts }
         }
         other => other,
     }
 }
 
 /// Adds a deleted hunt or version to `response`, looking up its names in the state before the deletion.
-fn note(before: &State, event: &Event, response: &mut v1::ForgetResponse) {
+fn record_deletion(before: &State, event: &Event, response: &mut v1::ForgetResponse) {
     let ruleset_key = |ruleset| before.ruleset(ruleset).map(|ruleset| (&ruleset.key).into());
     match event {
-        Event::HuntForgotten { corpus, ruleset } => response.hunts.push(v1::ForgottenHunt {
+        Event::HuntDeleted { corpus, ruleset } => response.hunts.push(v1::ForgottenHunt {
             ruleset: ruleset_key(*ruleset),
             corpus: before.corpus(*corpus).map(|corpus| (&corpus.key).into()),
         }),
-        Event::VersionForgotten { ruleset, version } => {
+        Event::VersionDeleted { ruleset, version } => {
             response.versions.push(v1::ForgottenVersion { ruleset: ruleset_key(*ruleset), version: version.0 });
         }
         _ => {}
     }
 }
 
-/// Counts the ended hunts that remain in `state`, by reason. `noted` holds those whose end an earlier call recorded.
+/// Counts the ended hunts that remain in `state`, by reason. `already_ended` holds those whose end an earlier call recorded.
 fn count_waiting(
     state: &State,
-    noted: &BTreeSet<(CorpusId, RulesetId)>,
+    already_ended: &BTreeSet<(CorpusId, RulesetId)>,
     now: Timestamp,
     after_ms: u64,
     response: &mut v1::ForgetResponse,
 ) {
     for (hunt, ended_at) in state.ended() {
-        if !noted.contains(&hunt) {
+        if !already_ended.contains(&hunt) {
             response.unnoted_hunts += 1;
         } else if ended_at.plus_ms(after_ms) > now {
             response.young_hunts += 1;
@@ -149,9 +148,9 @@ fn count_waiting(
     }
 }
 
-/// Runs garbage collection with the retention period `after` while this node is the leader.
-pub(crate) async fn keep_forgetting(node: Arc<Node>, after: Duration) {
-    let mut tick = interval((after / 10).clamp(LOOK.0, LOOK.1));
+/// Runs garbage collection with the retention period `retention` while this node is the leader.
+pub(crate) async fn gc_loop(node: Arc<Node>, retention: Duration) {
+    let mut tick = interval((retention / 10).clamp(INTERVAL_RANGE.0, INTERVAL_RANGE.1));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_shared = false;
     loop {
@@ -162,11 +161,11 @@ pub(crate) async fn keep_forgetting(node: Arc<Node>, after: Duration) {
         if !node.raft.is_leader() {
             continue;
         }
-        let forgotten = tokio::select! {
+        let collected = tokio::select! {
             () = node.stop.cancelled() => return,
-            forgotten = node.forget(after, false, Deed::automatic("Retention/Forget")) => forgotten,
+            collected = node.collect_garbage(retention, false, AuditAction::automatic("Retention/Forget")) => collected,
         };
-        match forgotten {
+        match collected {
             Ok(v1::ForgetResponse { hunts, versions, objects, bytes, shared_with, .. }) => {
                 if !shared_with.is_empty() && !is_shared {
                     tracing::warn!(?shared_with, "no object is removed: other clusters use the same object storage");

@@ -22,7 +22,7 @@ use openraft::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-use super::{dice::Dice, runtime::Runtime};
+use super::{rng::Rng, runtime::Runtime};
 use crate::raft::{Entry, LogId, Term, TypeConfig, Vote};
 
 /// The contents of the log.
@@ -44,7 +44,7 @@ enum Write {
 }
 
 impl Image {
-    fn take(&mut self, write: Write) {
+    fn apply(&mut self, write: Write) {
         match write {
             Write::Vote(vote) => self.vote = Some(vote),
             Write::Entry(entry) => drop(self.entries.insert(entry.log_id.index, *entry)),
@@ -63,9 +63,9 @@ impl Image {
 pub(super) enum Flaw {
     None,
     /// Acknowledges writes before flushing them.
-    Hasty,
+    EarlyAck,
     /// Loses the member's vote in a crash.
-    ForgetsVotes,
+    LosesVotes,
 }
 
 /// The recipient of a flush notification.
@@ -75,7 +75,7 @@ enum Waiter {
 }
 
 impl Waiter {
-    fn tell(self) {
+    fn notify(self) {
         match self {
             Self::Append(callback) => callback.io_completed(Ok(())),
             Self::Other(waiter) => drop(waiter.send(())), // the receiver may have stopped waiting
@@ -84,13 +84,13 @@ impl Waiter {
 }
 
 struct Inner {
-    seen: Image,
+    visible: Image,
     flushed: Image,
     /// Written and not flushed.
     pending: Vec<Write>,
     is_full: bool,
     flaw: Flaw,
-    dice: Dice,
+    rng: Rng,
 }
 
 /// A disk that persists across restarts of its process.
@@ -98,9 +98,9 @@ struct Inner {
 pub(super) struct Disk(Arc<Mutex<Inner>>);
 
 impl Disk {
-    pub(super) fn new(dice: Dice, flaw: Flaw) -> Self {
-        let (seen, flushed) = (Image::default(), Image::default());
-        Self(Arc::new(Mutex::new(Inner { seen, flushed, pending: Vec::new(), is_full: false, flaw, dice })))
+    pub(super) fn new(rng: Rng, flaw: Flaw) -> Self {
+        let (visible, flushed) = (Image::default(), Image::default());
+        Self(Arc::new(Mutex::new(Inner { visible, flushed, pending: Vec::new(), is_full: false, flaw, rng })))
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -111,12 +111,12 @@ impl Disk {
     pub(super) fn crash(&self) {
         let mut inner = self.lock();
         let pending = mem::take(&mut inner.pending);
-        let kept = usize::try_from(inner.dice.below(pending.len() as u64 + 1)).unwrap_or(0);
-        pending.into_iter().take(kept).for_each(|write| inner.flushed.take(write));
-        if inner.flaw == Flaw::ForgetsVotes {
+        let kept = usize::try_from(inner.rng.below(pending.len() as u64 + 1)).unwrap_or(0);
+        pending.into_iter().take(kept).for_each(|write| inner.flushed.apply(write));
+        if inner.flaw == Flaw::LosesVotes {
             inner.flushed.vote = None;
         }
-        inner.seen = inner.flushed.clone();
+        inner.visible = inner.flushed.clone();
     }
 
     /// Returns the index of the first entry that a crash may lose.
@@ -128,7 +128,7 @@ impl Disk {
     }
 
     /// Sets whether the disk is full.
-    pub(super) fn fill(&self, is_full: bool) {
+    pub(super) fn set_full(&self, is_full: bool) {
         self.lock().is_full = is_full;
     }
 
@@ -144,18 +144,18 @@ impl Disk {
                 }
                 let (count, time, flaw) = {
                     let mut inner = disk.lock();
-                    (inner.pending.len(), flush_time(&mut inner.dice), inner.flaw)
+                    (inner.pending.len(), flush_time(&mut inner.rng), inner.flaw)
                 };
-                if flaw == Flaw::Hasty {
-                    group.drain(..).for_each(Waiter::tell);
+                if flaw == Flaw::EarlyAck {
+                    group.drain(..).for_each(Waiter::notify);
                 }
                 Runtime::sleep(time).await;
                 {
                     let mut inner = disk.lock();
                     let written: Vec<_> = inner.pending.drain(..count).collect();
-                    written.into_iter().for_each(|write| inner.flushed.take(write));
+                    written.into_iter().for_each(|write| inner.flushed.apply(write));
                 }
-                group.into_iter().for_each(Waiter::tell);
+                group.into_iter().for_each(Waiter::notify);
             }
         }));
         Log { disk: self.clone(), waiters }
@@ -163,17 +163,17 @@ impl Disk {
 
     /// Returns an entry as the process sees it, flushed or not.
     pub(super) fn entry(&self, index: u64) -> Option<Entry> {
-        self.lock().seen.entries.get(&index).cloned()
+        self.lock().visible.entries.get(&index).cloned()
     }
 
     pub(super) fn last_term(&self) -> Option<Term> {
-        self.lock().seen.vote.map(|vote| vote.leader_id.to_committed())
+        self.lock().visible.vote.map(|vote| vote.leader_id.to_committed())
     }
 }
 
 /// Returns a flush latency: usually short, with occasional spikes as on a shared disk.
-fn flush_time(dice: &mut Dice) -> Duration {
-    if dice.one_in(50) { dice.ms(50, 400) } else { dice.ms(1, 8) }
+fn flush_time(rng: &mut Rng) -> Duration {
+    if rng.one_in(50) { rng.duration_ms(50, 400) } else { rng.duration_ms(1, 8) }
 }
 
 #[derive(Clone)]
@@ -188,7 +188,7 @@ impl Log {
         if inner.is_full {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        inner.seen.take(write.clone());
+        inner.visible.apply(write.clone());
         inner.pending.push(write);
         Ok(())
     }
@@ -214,12 +214,12 @@ impl RaftLogReader<TypeConfig> for Log {
         Ok(if is_empty {
             Vec::new()
         } else {
-            inner.seen.entries.range(range).map(|(_, entry)| entry.clone()).collect()
+            inner.visible.entries.range(range).map(|(_, entry)| entry.clone()).collect()
         })
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.disk.lock().seen.vote)
+        Ok(self.disk.lock().visible.vote)
     }
 }
 
@@ -228,8 +228,8 @@ impl RaftLogStorage<TypeConfig> for Log {
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
         let inner = self.disk.lock();
-        let last = inner.seen.entries.values().next_back().map(|entry| entry.log_id());
-        Ok(LogState { last_purged_log_id: inner.seen.purged, last_log_id: last.or(inner.seen.purged) })
+        let last = inner.visible.entries.values().next_back().map(|entry| entry.log_id());
+        Ok(LogState { last_purged_log_id: inner.visible.purged, last_log_id: last.or(inner.visible.purged) })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -246,7 +246,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        Ok(self.disk.lock().seen.committed)
+        Ok(self.disk.lock().visible.committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>

@@ -11,18 +11,18 @@
 //! The driver, openraft, the state machine and its snapshots are the real code. gRPC, `raft-log` and scanners are not
 //! covered. The seed determines the whole run: reproduce one with `cargo xtask sim --seed N`.
 
-mod dice;
 mod disk;
-mod folder;
-mod lost;
+mod lost_objects;
+mod maintenance;
 mod mounts;
 mod network;
-mod pieces;
 mod reference;
+mod rng;
 mod runtime;
+mod snapshot_dir;
 mod stream;
 mod tally;
-mod upkeep;
+mod work_stealing;
 mod worker;
 mod world;
 
@@ -34,25 +34,25 @@ use world::World;
 
 /// Default number of seeds per test run.
 const SEEDS: u64 = 200;
-const LIFE: Duration = Duration::from_secs(40);
+const DURATION: Duration = Duration::from_secs(40);
 
 /// Runs one simulation and returns a hash of its trace.
-fn simulate(seed: u64, life: Duration, flaw: Flaw) -> u64 {
+fn simulate(seed: u64, duration: Duration, flaw: Flaw) -> u64 {
     let world = World::new(seed, flaw);
-    let (shared, seen) = (Arc::clone(&world.shared), Arc::clone(&world.shared));
-    runtime::run(seed, world.live(life), move || seen.inspect());
+    let (shared, inspected) = (Arc::clone(&world.shared), Arc::clone(&world.shared));
+    runtime::run(seed, world.run(duration), move || inspected.inspect());
     shared.trace()
 }
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     env::var(name).ok()?.parse().ok()
 }
 
 #[test]
-fn nothing_is_lost_or_settled_twice_whatever_goes_wrong() {
-    let first = number("DRAGNET_SIM_SEED").unwrap_or(1);
-    for seed in first..first + number("DRAGNET_SIM_SEEDS").unwrap_or(SEEDS) {
-        if let Err(panic) = panic::catch_unwind(|| simulate(seed, LIFE, Flaw::None)) {
+fn faults_never_lose_or_duplicate_results() {
+    let first = env_number("DRAGNET_SIM_SEED").unwrap_or(1);
+    for seed in first..first + env_number("DRAGNET_SIM_SEEDS").unwrap_or(SEEDS) {
+        if let Err(panic) = panic::catch_unwind(|| simulate(seed, DURATION, Flaw::None)) {
             eprintln!("to see it again: cargo xtask sim --seed {seed}");
             panic::resume_unwind(panic);
         }
@@ -60,17 +60,17 @@ fn nothing_is_lost_or_settled_twice_whatever_goes_wrong() {
 }
 
 #[test]
-fn a_seed_happens_again_exactly() {
-    let [first, again, other] = [7, 7, 8].map(|seed| simulate(seed, LIFE, Flaw::None));
-    assert_eq!(first, again);
+fn same_seed_gives_the_same_trace() {
+    let [first, repeated, other] = [7, 7, 8].map(|seed| simulate(seed, DURATION, Flaw::None));
+    assert_eq!(first, repeated);
     assert_ne!(first, other);
 }
 
 /// Checks that the simulation detects deliberate durability bugs.
 #[test]
-fn a_disk_that_does_not_keep_its_word_is_noticed() {
-    for flaw in [Flaw::Hasty, Flaw::ForgetsVotes] {
-        let is_noticed = |seed| panic::catch_unwind(|| simulate(seed, LIFE, flaw)).is_err();
-        assert!((1..=SEEDS).any(is_noticed), "{flaw:?} passes for a good disk");
+fn detects_deliberate_durability_bugs() {
+    for flaw in [Flaw::EarlyAck, Flaw::LosesVotes] {
+        let is_detected = |seed| panic::catch_unwind(|| simulate(seed, DURATION, flaw)).is_err();
+        assert!((1..=SEEDS).any(is_detected), "{flaw:?} passes for a good disk");
     }
 }

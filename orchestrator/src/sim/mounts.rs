@@ -7,7 +7,7 @@ use protocol::v1::{self, ruleset_result::Verdict};
 use scheduling::{HuntState, State};
 use types::{CorpusId, Exception, FileOrdinal, SegmentOrdinal};
 
-use super::{dice::Dice, tally};
+use super::{rng::Rng, tally};
 
 const MISSED: &str = "a scan missed a file that exists";
 const RECOVERED: &str = "a missed file was scanned later";
@@ -25,23 +25,23 @@ enum Outage {
 }
 
 pub(super) struct Mounts {
-    dice: Dice,
+    rng: Rng,
     outages: BTreeMap<u64, Outage>,
     deleted: BTreeSet<File>,
     missed: BTreeSet<File>,
     /// If true, files no longer vanish.
-    is_calm: bool,
+    is_stable: bool,
 }
 
 impl Mounts {
-    pub(super) fn new(dice: Dice) -> Self {
-        Self { dice, outages: BTreeMap::new(), deleted: BTreeSet::new(), missed: BTreeSet::new(), is_calm: false }
+    pub(super) fn new(rng: Rng) -> Self {
+        Self { rng, outages: BTreeMap::new(), deleted: BTreeSet::new(), missed: BTreeSet::new(), is_stable: false }
     }
 
     /// Randomly unmounts or remounts one worker's volumes.
-    pub(super) fn disturb(&mut self, workers: &[u64]) {
-        let worker = workers[usize::try_from(self.dice.below(workers.len() as u64)).unwrap()];
-        match self.dice.below(12) {
+    pub(super) fn inject_fault(&mut self, workers: &[u64]) {
+        let worker = workers[usize::try_from(self.rng.below(workers.len() as u64)).unwrap()];
+        match self.rng.below(12) {
             0 => self.outages.insert(worker, Outage::Root),
             1 => self.outages.insert(worker, Outage::Nested),
             2..6 => self.outages.remove(&worker),
@@ -50,8 +50,8 @@ impl Mounts {
     }
 
     /// Ends all outages except one, so that the other workers must take over that worker's jobs.
-    pub(super) fn calm(&mut self) {
-        self.is_calm = true;
+    pub(super) fn stabilize(&mut self) {
+        self.is_stable = true;
         self.outages = self.outages.pop_first().into_iter().collect();
         if !self.outages.is_empty() {
             tally::count(LEFT_UNMOUNTED);
@@ -76,13 +76,13 @@ impl Mounts {
     }
 
     fn is_absent(&mut self, file: File, is_unmounted: bool) -> bool {
-        if !self.is_calm && self.dice.one_in(60) {
+        if !self.is_stable && self.rng.one_in(60) {
             self.deleted.insert(file);
         }
         if self.deleted.contains(&file) {
             return true;
         }
-        let is_absent = is_unmounted || (!self.is_calm && self.dice.one_in(30));
+        let is_absent = is_unmounted || (!self.is_stable && self.rng.one_in(30));
         if is_absent {
             self.missed.insert(file);
             tally::count(MISSED);
@@ -97,15 +97,16 @@ impl Mounts {
         if self.outages.contains_key(&worker) {
             return None;
         }
-        let deleted = self.deleted.iter().filter(|(of, ..)| *of == corpus).inspect(|_| tally::count(DELETED));
+        let deleted = self.deleted.iter().filter(|(owner, ..)| *owner == corpus).inspect(|_| tally::count(DELETED));
         Some(deleted.map(|(_, segment, file)| v1::SegmentFiles { ordinal: segment.0, files: vec![file.0] }).collect())
     }
 
     /// # Panics
     /// If a hunt has caught up although it counts a file as gone that still exists.
     pub(super) fn check(&self, state: &State) {
-        for hunt in
-            state.hunts().filter(|hunt| hunt.state == HuntState::CaughtUp && hunt.corpus != super::lost::corpus_key())
+        for hunt in state
+            .hunts()
+            .filter(|hunt| hunt.state == HuntState::CaughtUp && hunt.corpus != super::lost_objects::corpus_key())
         {
             let coverage = state.coverage(hunt.corpus_id, hunt.ruleset_id).unwrap();
             for (segment, files) in coverage.excepted() {

@@ -19,7 +19,7 @@ use openraft::{
     },
 };
 
-use super::{dice::Dice, runtime::Runtime};
+use super::{rng::Rng, runtime::Runtime};
 use crate::raft::{Raft, Snapshot, TypeConfig, Vote};
 
 type RpcError = RPCError<TypeConfig>;
@@ -29,19 +29,19 @@ struct Inner {
     /// Blocked links, as (sender, receiver).
     cut: BTreeSet<(u64, u64)>,
     /// Messages lost per 1,000.
-    lost: u64,
+    loss_permille: u64,
     /// Maximum one-way latency, in milliseconds.
-    slowest_ms: u64,
-    dice: Dice,
+    max_latency_ms: u64,
+    rng: Rng,
 }
 
 #[derive(Clone)]
 pub(super) struct Network(Arc<Mutex<Inner>>);
 
 impl Network {
-    pub(super) fn new(dice: Dice) -> Self {
+    pub(super) fn new(rng: Rng) -> Self {
         let (running, cut) = (BTreeMap::new(), BTreeSet::new());
-        Self(Arc::new(Mutex::new(Inner { running, cut, lost: 0, slowest_ms: 2, dice })))
+        Self(Arc::new(Mutex::new(Inner { running, cut, loss_permille: 0, max_latency_ms: 2, rng })))
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -61,27 +61,27 @@ impl Network {
         self.lock().cut.insert((from, to));
     }
 
-    pub(super) fn worsen(&self, lost: u64, slowest_ms: u64) {
+    pub(super) fn degrade(&self, loss_permille: u64, max_latency_ms: u64) {
         let mut inner = self.lock();
-        (inner.lost, inner.slowest_ms) = (lost, slowest_ms);
+        (inner.loss_permille, inner.max_latency_ms) = (loss_permille, max_latency_ms);
     }
 
     pub(super) fn heal(&self) {
         let mut inner = self.lock();
         inner.cut.clear();
-        (inner.lost, inner.slowest_ms) = (0, 2);
+        (inner.loss_permille, inner.max_latency_ms) = (0, 2);
     }
 
     /// Returns the latency of one message, or `None` if it is lost.
     pub(super) fn delay(&self, from: u64, to: u64) -> Option<Duration> {
         let mut inner = self.lock();
-        let (lost, slowest) = (inner.lost, inner.slowest_ms);
-        let is_lost = inner.dice.below(1_000) < lost || inner.cut.contains(&(from, to));
-        (!is_lost).then(|| inner.dice.ms(0, slowest))
+        let (loss_permille, max_latency_ms) = (inner.loss_permille, inner.max_latency_ms);
+        let is_lost = inner.rng.below(1_000) < loss_permille || inner.cut.contains(&(from, to));
+        (!is_lost).then(|| inner.rng.duration_ms(0, max_latency_ms))
     }
 
     /// Waits for one message to arrive. Never completes if it is lost.
-    pub(super) async fn pass(&self, from: u64, to: u64) {
+    pub(super) async fn transmit(&self, from: u64, to: u64) {
         match self.delay(from, to) {
             Some(time) => Runtime::sleep(time).await,
             None => pending().await,
@@ -94,30 +94,30 @@ impl Network {
 }
 
 /// Creates one member's connections to the others.
-pub(super) struct Ways {
+pub(super) struct Connector {
     pub(super) network: Network,
     pub(super) from: u64,
 }
 
-impl RaftNetworkFactory<TypeConfig> for Ways {
-    type Network = Way;
+impl RaftNetworkFactory<TypeConfig> for Connector {
+    type Network = Connection;
 
-    async fn new_client(&mut self, to: u64, _: &BasicNode) -> Way {
-        Way { network: self.network.clone(), from: self.from, to }
+    async fn new_client(&mut self, to: u64, _: &BasicNode) -> Connection {
+        Connection { network: self.network.clone(), from: self.from, to }
     }
 }
 
-pub(super) struct Way {
+pub(super) struct Connection {
     network: Network,
     from: u64,
     to: u64,
 }
 
-impl Way {
+impl Connection {
     async fn call<A, Fut>(
         &self,
         action: RPCTypes,
-        within: Duration,
+        time_limit: Duration,
         call: impl FnOnce(Raft) -> Fut + Send,
     ) -> Result<A, RpcError>
     where
@@ -125,18 +125,18 @@ impl Way {
         Fut: Future<Output = Result<A, String>> + Send,
     {
         let (from, to) = (self.from, self.to);
-        let there_and_back = async {
-            self.network.pass(from, to).await;
+        let round_trip = async {
+            self.network.transmit(from, to).await;
             let Some(raft) = self.network.raft(to) else {
-                self.network.pass(to, from).await;
+                self.network.transmit(to, from).await;
                 return Err(Unreachable::from_string("nobody listens").into());
             };
-            let answer = call(raft).await;
-            self.network.pass(to, from).await;
-            answer.map_err(|what| NetworkError::<TypeConfig>::from_string(what).into())
+            let response = call(raft).await;
+            self.network.transmit(to, from).await;
+            response.map_err(|reason| NetworkError::<TypeConfig>::from_string(reason).into())
         };
-        let late = || Timeout { action, id: from, target: to, timeout: within }.into();
-        Runtime::timeout(within, there_and_back).await.unwrap_or_else(|_| Err(late()))
+        let timed_out = || Timeout { action, id: from, target: to, timeout: time_limit }.into();
+        Runtime::timeout(time_limit, round_trip).await.unwrap_or_else(|_| Err(timed_out()))
     }
 }
 
@@ -144,7 +144,7 @@ fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-impl RaftNetworkV2<TypeConfig> for Way {
+impl RaftNetworkV2<TypeConfig> for Connection {
     type SnapshotData = Bytes;
 
     async fn append_entries(

@@ -9,11 +9,11 @@ use scheduling::{
 };
 use types::LeaseId;
 
-use super::{disk::Disk, upkeep};
+use super::{disk::Disk, maintenance};
 use crate::raft::{LogEntry, LogId, machine::StateView};
 
 /// Number of past states kept for comparison with lagging members.
-const KEPT: usize = 2_000;
+const MAX_HISTORY: usize = 2_000;
 
 #[derive(Default)]
 pub(super) struct Reference {
@@ -23,7 +23,7 @@ pub(super) struct Reference {
     states: BTreeMap<u64, (LogId, State)>,
     invariants: Invariants,
     /// Each member's last applied entry at its previous check.
-    seen: BTreeMap<u64, Option<LogId>>,
+    last_checked: BTreeMap<u64, Option<LogId>>,
     /// Leases whose result has been committed.
     settled: BTreeSet<LeaseId>,
     /// A running hash of the trace.
@@ -35,12 +35,12 @@ impl Reference {
     ///
     /// # Panics
     /// If they differ, or an invariant does not hold.
-    pub(super) fn look(&mut self, member: u64, disk: &Disk, view: &StateView) {
+    pub(super) fn check(&mut self, member: u64, disk: &Disk, view: &StateView) {
         let last = view.last_applied();
-        if self.seen.get(&member) == Some(&last) {
+        if self.last_checked.get(&member) == Some(&last) {
             return;
         }
-        self.seen.insert(member, last);
+        self.last_checked.insert(member, last);
         let Some(last) = last else { return };
         while self.last.is_none_or(|own| own.index < last.index) {
             let next = self.last.map_or(0, |own| own.index + 1);
@@ -57,11 +57,11 @@ impl Reference {
 
     /// Resets a member's progress after its process restarts.
     pub(super) fn restarted(&mut self, member: u64) {
-        self.seen.remove(&member);
+        self.last_checked.remove(&member);
     }
 
     fn apply(&mut self, id: LogId, payload: EntryPayload<LogEntry, u64, openraft::BasicNode>) {
-        if let EntryPayload::Normal(LogEntry { at, commands, deeds: _ }) = payload {
+        if let EntryPayload::Normal(LogEntry { at, commands, actions: _ }) = payload {
             let mut first_slot = 0;
             for command in commands {
                 let stamp = Stamp { index: id.index, at, first_slot };
@@ -71,7 +71,7 @@ impl Reference {
         }
         self.last = Some(id);
         self.states.insert(id.index, (id, self.state.clone()));
-        if self.states.len() > KEPT {
+        if self.states.len() > MAX_HISTORY {
             self.states.pop_first();
         }
     }
@@ -81,15 +81,15 @@ impl Reference {
         let events = self.state.apply(stamp, command.clone());
         let (after, now) = (&self.state, self.state.now());
         self.invariants.check(&Step { before: &before, stamp, command, events: &events, after, grantable: None, now });
-        let is_refused = events.iter().any(|event| matches!(event, Event::Refused { .. }));
+        let is_refused = events.iter().any(|event| matches!(event, Event::Rejected { .. }));
         if let Command::SettleAttempt { lease, .. }
-        | Command::SettleAlike { lease, .. }
+        | Command::SettleCompact { lease, .. }
         | Command::SettleListing { lease, .. } = command
             && !is_refused
         {
             assert!(self.settled.insert(*lease), "{lease} was settled twice");
         }
-        events.iter().for_each(upkeep::count);
+        events.iter().for_each(maintenance::count);
         self.mix(events.len() as u64);
     }
 

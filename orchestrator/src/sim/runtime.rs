@@ -19,10 +19,10 @@ use std::{
 use openraft::{async_runtime::AsyncRuntime, impls::TokioRuntime, rt::deterministic_rng::DeterministicRng};
 use tokio::sync::oneshot;
 
-use super::dice::Dice;
+use super::rng::Rng;
 
 /// The simulated runtime. openraft's random numbers also come from the seed.
-pub type Runtime = DeterministicRng<Virtual>;
+pub type Runtime = DeterministicRng<VirtualRuntime>;
 
 /// IDs of the ready tasks. They are sorted because the wake order may depend on more than the seed.
 type Ready = Arc<Mutex<BTreeSet<u64>>>;
@@ -31,7 +31,7 @@ type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// Task ID of the main future.
 const MAIN: u64 = 0;
 /// The initial virtual time. It is late enough that durations can be subtracted from it.
-const BEGIN: Duration = Duration::from_secs(1_000_000);
+const START: Duration = Duration::from_secs(1_000_000);
 
 thread_local! {
     static EXECUTOR: RefCell<Executor> = RefCell::new(Executor::new(0));
@@ -50,13 +50,13 @@ struct Executor {
     owner: u64,
     /// Frozen owners, with those of their tasks that would be ready.
     frozen: BTreeMap<u64, Vec<u64>>,
-    dice: Dice,
+    rng: Rng,
 }
 
 impl Executor {
     fn new(seed: u64) -> Self {
         Self {
-            now: BEGIN,
+            now: START,
             tasks: BTreeMap::new(),
             last_task: MAIN,
             timers: BTreeMap::new(),
@@ -64,7 +64,7 @@ impl Executor {
             ready: Ready::default(),
             owner: 0,
             frozen: BTreeMap::new(),
-            dice: Dice::new(seed),
+            rng: Rng::new(seed),
         }
     }
 }
@@ -95,8 +95,9 @@ pub(super) fn spawn_for(owner: u64, task: impl Future<Output = ()> + Send + 'sta
 }
 
 /// Drops all tasks of `owner`.
-pub(super) fn end_all_of(owner: u64) {
-    let ended: Vec<_> = with(|executor| executor.tasks.extract_if(.., |_, (of, _)| *of == owner).collect());
+pub(super) fn abort_tasks(owner: u64) {
+    let ended: Vec<_> =
+        with(|executor| executor.tasks.extract_if(.., |_, (task_owner, _)| *task_owner == owner).collect());
     drop(ended);
 }
 
@@ -111,16 +112,16 @@ pub(super) fn freeze(owner: u64) {
 pub(super) fn thaw(owner: u64) {
     let (parked, ready) = with(|executor| (executor.frozen.remove(&owner), Arc::clone(&executor.ready)));
     for task in parked.unwrap_or_default() {
-        Arc::new(Wakening { task, ready: Arc::clone(&ready) }).wake();
+        Arc::new(TaskWaker { task, ready: Arc::clone(&ready) }).wake();
     }
 }
 
-struct Wakening {
+struct TaskWaker {
     task: u64,
     ready: Ready,
 }
 
-impl Wake for Wakening {
+impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
         self.ready.lock().unwrap_or_else(PoisonError::into_inner).insert(self.task);
     }
@@ -131,14 +132,14 @@ fn step<F: Future>(main: Pin<&mut F>, done: &mut Option<F::Output>) {
     let ready = with(|executor| Arc::clone(&executor.ready));
     let next = {
         let mut ready = ready.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = with(|executor| executor.dice.below(ready.len().max(1) as u64));
-        let next = usize::try_from(place).ok().and_then(|place| ready.iter().nth(place).copied());
+        let position = with(|executor| executor.rng.below(ready.len().max(1) as u64));
+        let next = usize::try_from(position).ok().and_then(|position| ready.iter().nth(position).copied());
         next.inspect(|task| {
             ready.remove(task);
         })
     };
-    let Some(number) = next else { return let_time_pass() };
-    let waker = Waker::from(Arc::new(Wakening { task: number, ready }));
+    let Some(number) = next else { return advance_time() };
+    let waker = Waker::from(Arc::new(TaskWaker { task: number, ready }));
     let mut context = Context::from_waker(&waker);
     if number == MAIN {
         if let Poll::Ready(value) = main.poll(&mut context) {
@@ -167,7 +168,7 @@ fn step<F: Future>(main: Pin<&mut F>, done: &mut Option<F::Output>) {
     });
 }
 
-fn let_time_pass() {
+fn advance_time() {
     let due = with(|executor| {
         let ((first, _), _) = executor.timers.first_key_value().expect("somebody sleeps, or all wait for ever");
         executor.now = executor.now.max(*first);
@@ -178,24 +179,24 @@ fn let_time_pass() {
 }
 
 #[derive(Debug)]
-pub struct Virtual;
+pub struct VirtualRuntime;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Moment(Duration);
+pub struct VirtualInstant(Duration);
 
-pub struct Sleep(Moment);
+pub struct Sleep(VirtualInstant);
 
-pub struct Timed<T> {
+pub struct Timeout<T> {
     future: Pin<Box<T>>,
     end: Sleep,
 }
 
-pub struct Joined<T>(oneshot::Receiver<T>);
+pub struct JoinHandle<T>(oneshot::Receiver<T>);
 
 #[derive(Debug)]
-pub struct Ended;
+pub struct Aborted;
 
-impl fmt::Display for Ended {
+impl fmt::Display for Aborted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("it has ended without an answer")
     }
@@ -216,32 +217,32 @@ impl Future for Sleep {
     }
 }
 
-impl<T: Future> Future for Timed<T> {
-    type Output = Result<T::Output, Ended>;
+impl<T: Future> Future for Timeout<T> {
+    type Output = Result<T::Output, Aborted>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         if let Poll::Ready(value) = self.future.as_mut().poll(context) {
             return Poll::Ready(Ok(value));
         }
-        Pin::new(&mut self.end).poll(context).map(|()| Err(Ended))
+        Pin::new(&mut self.end).poll(context).map(|()| Err(Aborted))
     }
 }
 
-impl<T> Future for Joined<T> {
-    type Output = Result<T, Ended>;
+impl<T> Future for JoinHandle<T> {
+    type Output = Result<T, Aborted>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.0).poll(context).map_err(|_| Ended)
+        Pin::new(&mut self.0).poll(context).map_err(|_| Aborted)
     }
 }
 
-impl AsyncRuntime for Virtual {
-    type JoinError = Ended;
-    type JoinHandle<T: Send + 'static> = Joined<T>;
+impl AsyncRuntime for VirtualRuntime {
+    type JoinError = Aborted;
+    type JoinHandle<T: Send + 'static> = JoinHandle<T>;
     type Sleep = Sleep;
-    type Instant = Moment;
-    type TimeoutError = Ended;
-    type Timeout<R, T: Future<Output = R> + Send> = Timed<T>;
+    type Instant = VirtualInstant;
+    type TimeoutError = Aborted;
+    type Timeout<R, T: Future<Output = R> + Send> = Timeout<T>;
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
     type Watch = <TokioRuntime as AsyncRuntime>::Watch;
@@ -260,27 +261,27 @@ impl AsyncRuntime for Virtual {
             executor.tasks.insert(executor.last_task, (executor.owner, task));
             (executor.last_task, Arc::clone(&executor.ready))
         });
-        Arc::new(Wakening { task: number, ready }).wake();
-        Joined(joined)
+        Arc::new(TaskWaker { task: number, ready }).wake();
+        JoinHandle(joined)
     }
 
     fn sleep(duration: Duration) -> Sleep {
-        Sleep(with(|executor| Moment(executor.now + duration)))
+        Sleep(with(|executor| VirtualInstant(executor.now + duration)))
     }
 
-    fn sleep_until(deadline: Moment) -> Sleep {
+    fn sleep_until(deadline: VirtualInstant) -> Sleep {
         Sleep(deadline)
     }
 
-    fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Timed<F> {
-        Timed { future: Box::pin(future), end: Self::sleep(duration) }
+    fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Timeout<F> {
+        Timeout { future: Box::pin(future), end: Self::sleep(duration) }
     }
 
-    fn timeout_at<R, F: Future<Output = R> + Send>(deadline: Moment, future: F) -> Timed<F> {
-        Timed { future: Box::pin(future), end: Sleep(deadline) }
+    fn timeout_at<R, F: Future<Output = R> + Send>(deadline: VirtualInstant, future: F) -> Timeout<F> {
+        Timeout { future: Box::pin(future), end: Sleep(deadline) }
     }
 
-    fn is_panic(_: &Ended) -> bool {
+    fn is_panic(_: &Aborted) -> bool {
         false // a panic ends the simulation
     }
 
@@ -298,7 +299,7 @@ impl AsyncRuntime for Virtual {
     {
         let mut main = pin!(future);
         let ready = with(|executor| Arc::clone(&executor.ready));
-        Arc::new(Wakening { task: MAIN, ready }).wake();
+        Arc::new(TaskWaker { task: MAIN, ready }).wake();
         let mut done = None;
         while done.is_none() {
             step(main.as_mut(), &mut done);
@@ -308,47 +309,47 @@ impl AsyncRuntime for Virtual {
     }
 }
 
-impl openraft::Instant for Moment {
+impl openraft::Instant for VirtualInstant {
     fn now() -> Self {
         Self(with(|executor| executor.now))
     }
 }
 
-impl Moment {
+impl VirtualInstant {
     /// Returns the time since the start of the simulation.
-    pub(super) fn since_begin(self) -> Duration {
-        self.0.saturating_sub(BEGIN)
+    pub(super) fn since_start(self) -> Duration {
+        self.0.saturating_sub(START)
     }
 }
 
-impl Add<Duration> for Moment {
+impl Add<Duration> for VirtualInstant {
     type Output = Self;
     fn add(self, time: Duration) -> Self {
         Self(self.0 + time)
     }
 }
 
-impl AddAssign<Duration> for Moment {
+impl AddAssign<Duration> for VirtualInstant {
     fn add_assign(&mut self, time: Duration) {
         self.0 += time;
     }
 }
 
-impl Sub<Duration> for Moment {
+impl Sub<Duration> for VirtualInstant {
     type Output = Self;
     fn sub(self, time: Duration) -> Self {
         Self(self.0 - time)
     }
 }
 
-impl Sub for Moment {
+impl Sub for VirtualInstant {
     type Output = Duration;
     fn sub(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
 }
 
-impl SubAssign<Duration> for Moment {
+impl SubAssign<Duration> for VirtualInstant {
     fn sub_assign(&mut self, time: Duration) {
         self.0 -= time;
     }

@@ -5,14 +5,14 @@ use openraft::async_runtime::AsyncRuntime as _;
 use protocol::v1::{self, leader_message::Message};
 use tokio::sync::mpsc;
 
-use super::{dice::Dice, network::Network, runtime::Runtime, tally};
+use super::{network::Network, rng::Rng, runtime::Runtime, tally};
 
 /// Buffer size at each end. A worker has 3 jobs, each with a grant and at most 2 responses.
-pub(super) const ROOM: usize = 64;
+pub(super) const BUFFER_SIZE: usize = 64;
 /// Time within which a real worker detects a dead connection: it pings after 10 s and waits 5 s.
 const KEEP_ALIVE_MS: u64 = 15_000;
 const GRANT_LOST: &str = "a stream broke with a grant unread";
-const ANSWER_LOST: &str = "a stream broke with an answer unread";
+const RESPONSE_LOST: &str = "a stream broke with an answer unread";
 
 pub(super) type Inbox = mpsc::Receiver<Box<v1::LeaderMessage>>;
 
@@ -20,18 +20,18 @@ pub(super) struct Stream {
     pub(super) network: Network,
     pub(super) member: u64,
     pub(super) worker: u64,
-    pub(super) dice: Dice,
+    pub(super) rng: Rng,
 }
 
 impl Stream {
     /// Connects the leader's outgoing queue to a new worker inbox. The stream's task belongs to the caller.
     pub(super) fn open(self, sent: Inbox) -> Inbox {
-        let (arrived, inbox) = mpsc::channel(ROOM);
-        drop(Runtime::spawn(self.carry(sent, arrived))); // it ends when either side closes
+        let (arrived, inbox) = mpsc::channel(BUFFER_SIZE);
+        drop(Runtime::spawn(self.relay(sent, arrived))); // it ends when either side closes
         inbox
     }
 
-    async fn carry(mut self, mut sent: Inbox, arrived: mpsc::Sender<Box<v1::LeaderMessage>>) {
+    async fn relay(mut self, mut sent: Inbox, arrived: mpsc::Sender<Box<v1::LeaderMessage>>) {
         loop {
             let first = tokio::select! {
                 biased;
@@ -47,15 +47,15 @@ impl Stream {
             let Some(delay) = self.network.delay(self.member, self.worker) else {
                 batch.iter().for_each(|message| count_lost(message));
                 // Both sides keep sending until a reset or the keepalive ends the stream.
-                let longest_ms = if self.dice.one_in(4) { KEEP_ALIVE_MS } else { 500 };
-                let silence = self.dice.ms(0, longest_ms);
+                let longest_ms = if self.rng.one_in(4) { KEEP_ALIVE_MS } else { 500 };
+                let silence = self.rng.duration_ms(0, longest_ms);
                 Runtime::sleep(silence).await;
                 return;
             };
             Runtime::sleep(delay).await;
             for message in batch {
                 // Even a healthy network occasionally resets a connection, possibly within a batch.
-                if self.dice.one_in(200) {
+                if self.rng.one_in(200) {
                     count_lost(&message);
                     return;
                 }
@@ -71,11 +71,11 @@ fn count_lost(message: &v1::LeaderMessage) {
     if matches!(message.message, Some(Message::Grant(_))) {
         tally::count(GRANT_LOST);
     } else if matches!(message.message, Some(Message::Answer(_))) {
-        tally::count(ANSWER_LOST);
+        tally::count(RESPONSE_LOST);
     }
 }
 
 #[test]
-fn streams_break_with_grants_and_answers_unread() {
-    tally::assert_all_occur(&[GRANT_LOST, ANSWER_LOST]);
+fn streams_break_with_unread_grants_and_responses() {
+    tally::assert_all_occur(&[GRANT_LOST, RESPONSE_LOST]);
 }

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap};
 
-use super::{LIFE, SEEDS, disk::Flaw, simulate};
+use super::{DURATION, SEEDS, disk::Flaw, simulate};
 
 thread_local! {
     /// A simulation runs in one thread, so each test has its own counts.
@@ -20,7 +20,7 @@ pub(super) fn count(event: &'static str) {
 pub(super) fn assert_all_occur(events: &[&'static str]) {
     COUNTS.with_borrow_mut(BTreeMap::clear);
     for seed in 1..=SEEDS {
-        simulate(seed, LIFE, Flaw::None);
+        simulate(seed, DURATION, Flaw::None);
         if COUNTS.with_borrow(|counts| events.iter().all(|event| counts.contains_key(event))) {
             return;
         }

@@ -12,48 +12,48 @@ use tokio::sync::mpsc;
 use types::{Digest, LeaseId, SessionId};
 
 use super::{
-    dice::Dice,
-    pieces::Pieces,
+    rng::Rng,
     runtime::Runtime,
     stream::{self, Inbox, Stream},
+    work_stealing::WorkStealing,
     world::Shared,
 };
-use crate::{drive::Attached, raft::Instant};
+use crate::{leader::Attached, raft::Instant};
 
 const CAPACITY: u32 = 3;
-const BETWEEN_ROUNDS: Duration = Duration::from_millis(200);
-const WELCOME_WITHIN: Duration = Duration::from_secs(5);
-const SEND_WITHIN: Duration = Duration::from_secs(10);
+const RECONNECT_DELAY: Duration = Duration::from_millis(200);
+const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Exclusive upper bound on the segments that one listing finds.
-const FOUND: u64 = 6;
+const MAX_LISTED_SEGMENTS: u64 = 6;
 
 pub(super) struct Worker {
     number: u64,
     shared: Arc<Shared>,
-    dice: Dice,
+    rng: Rng,
     session: Option<SessionId>,
     holding: BTreeSet<LeaseId>,
-    unanswered: BTreeMap<u64, Message>,
+    unacknowledged: BTreeMap<u64, Message>,
     last_request: u64,
     /// Running jobs by completion time, with the messages to send on completion.
     running: BTreeMap<(Instant, u64), (LeaseId, Vec<Message>)>,
     heartbeat: Duration,
-    pieces: Pieces,
+    work_stealing: WorkStealing,
 }
 
 impl Worker {
-    pub(super) fn new(number: u64, shared: Arc<Shared>, dice: Dice) -> Self {
+    pub(super) fn new(number: u64, shared: Arc<Shared>, rng: Rng) -> Self {
         Self {
             number,
             shared,
-            dice,
+            rng,
             session: None,
             holding: BTreeSet::new(),
-            unanswered: BTreeMap::new(),
+            unacknowledged: BTreeMap::new(),
             last_request: 0,
             running: BTreeMap::new(),
             heartbeat: Duration::from_secs(1),
-            pieces: Pieces::new(number),
+            work_stealing: WorkStealing::new(number),
         }
     }
 
@@ -64,39 +64,38 @@ impl Worker {
                     self.serve(member, attached, welcome, inbox).await;
                 }
             }
-            Runtime::sleep(BETWEEN_ROUNDS).await;
+            Runtime::sleep(RECONNECT_DELAY).await;
         }
     }
 
     /// Opens a stream and waits for `Welcome`, which tells the worker whether its session was resumed.
     async fn attach(&mut self, member: u64) -> Option<(Attached, v1::Welcome, Inbox)> {
         let handle = self.shared.handle(member)?;
-        let (to_worker, sent) = mpsc::channel(stream::ROOM);
-        let stream =
-            Stream { network: self.shared.network.clone(), member, worker: self.number, dice: self.dice.split() };
+        let (to_worker, sent) = mpsc::channel(stream::BUFFER_SIZE);
+        let stream = Stream { network: self.shared.network.clone(), member, worker: self.number, rng: self.rng.fork() };
         let hello = v1::Hello {
             worker: format!("w{}", self.number),
             resume: self.session.map(Into::into),
             holding: self.holding.iter().map(|lease| (*lease).into()).collect(),
-            piece_format: self.pieces.format(),
+            piece_format: self.work_stealing.format(),
             ..v1::Hello::default()
         };
         let hello = async {
-            self.shared.network.pass(self.number, member).await;
-            let attached = handle.attach(crate::drive::Registration { hello, tenant: None }, to_worker).await.ok()?;
+            self.shared.network.transmit(self.number, member).await;
+            let attached = handle.attach(crate::leader::Registration { hello, tenant: None }, to_worker).await.ok()?;
             let mut inbox = stream.open(sent);
             let first = inbox.recv().await?;
             let Some(Told::Welcome(welcome)) = first.message else { return None };
             Some((attached, welcome, inbox))
         };
-        Runtime::timeout(WELCOME_WITHIN, hello).await.ok()?
+        Runtime::timeout(WELCOME_TIMEOUT, hello).await.ok()?
     }
 
     /// Handles messages until the stream breaks or the session ends.
     async fn serve(&mut self, member: u64, attached: Attached, welcome: v1::Welcome, mut inbox: Inbox) {
-        let first_sayings = self.welcome(&welcome);
-        for saying in first_sayings {
-            if !self.say(member, attached, saying).await {
+        let initial_messages = self.welcome(&welcome);
+        for outgoing in initial_messages {
+            if !self.send(member, attached, outgoing).await {
                 return;
             }
         }
@@ -111,29 +110,29 @@ impl Worker {
                     None => return,
                 },
             };
-            let mut sayings = match message {
-                Some(Told::SessionEnded(_)) => return self.forget(),
-                Some(message) => self.hear(message),
+            let mut messages = match message {
+                Some(Told::SessionEnded(_)) => return self.reset(),
+                Some(message) => self.handle(message),
                 None => Vec::new(),
             };
             let now = Instant::now();
             if now >= beat {
                 beat = now + self.heartbeat;
-                sayings.push(Message::Heartbeat(v1::Heartbeat {}));
+                messages.push(Message::Heartbeat(v1::Heartbeat {}));
             }
             while let Some(first) = self.running.first_entry()
                 && first.key().0 <= now
             {
-                sayings.extend(first.remove().1);
+                messages.extend(first.remove().1);
             }
-            for saying in &sayings {
-                if let Some(request) = number_of(saying) {
+            for outgoing in &messages {
+                if let Some(request) = request_id(outgoing) {
                     // record all before sending, in case the stream breaks
-                    self.unanswered.insert(request, saying.clone());
+                    self.unacknowledged.insert(request, outgoing.clone());
                 }
             }
-            for saying in sayings {
-                if !self.say(member, attached, saying).await {
+            for outgoing in messages {
+                if !self.send(member, attached, outgoing).await {
                     return;
                 }
             }
@@ -141,13 +140,13 @@ impl Worker {
     }
 
     /// Sends a message. Returns false if the stream is broken.
-    async fn say(&mut self, member: u64, attached: Attached, message: Message) -> bool {
+    async fn send(&mut self, member: u64, attached: Attached, message: Message) -> bool {
         let Some(handle) = self.shared.handle(member) else { return false };
         let sent = async {
-            self.shared.network.pass(self.number, member).await;
-            handle.worker(attached, message).await.is_ok()
+            self.shared.network.transmit(self.number, member).await;
+            handle.send_worker_message(attached, message).await.is_ok()
         };
-        Runtime::timeout(SEND_WITHIN, sent).await.unwrap_or(false) && !self.dice.one_in(400)
+        Runtime::timeout(SEND_TIMEOUT, sent).await.unwrap_or(false) && !self.rng.one_in(400)
     }
 
     /// Resends unacknowledged requests and requests jobs for the free slots, as the real ledger does.
@@ -155,41 +154,41 @@ impl Worker {
         self.heartbeat = Duration::from_millis(welcome.heartbeat_ms);
         let session = welcome.session.map(SessionId::from);
         if session != self.session {
-            self.forget();
+            self.reset();
             self.session = session;
         }
-        let mut sayings: Vec<_> = self.unanswered.values().cloned().collect();
+        let mut messages: Vec<_> = self.unacknowledged.values().cloned().collect();
         let jobs = CAPACITY.saturating_sub(u32::try_from(self.holding.len()).unwrap());
         if jobs > 0 {
-            sayings.push(Message::Ask(v1::Ask { jobs }));
+            messages.push(Message::Ask(v1::Ask { jobs }));
         }
-        sayings
+        messages
     }
 
-    fn hear(&mut self, message: Told) -> Vec<Message> {
+    fn handle(&mut self, message: Told) -> Vec<Message> {
         match message {
             Told::Welcome(_) => panic!("worker {} is welcomed twice on one stream", self.number),
             Told::Grant(grant) => {
-                self.begin(grant);
+                self.start_job(grant);
                 Vec::new()
             }
-            Told::Answer(answer) => {
-                self.answered(&answer);
+            Told::Answer(response) => {
+                self.on_response(&response);
                 Vec::new()
             }
             Told::SessionEnded(_) => Vec::new(),
             message @ (Told::AskForPiece(_) | Told::Piece(_) | Told::PieceDone(_) | Told::DropPiece(_)) => {
-                self.hear_of_piece(message)
+                self.handle_piece(message)
             }
         }
     }
 
-    fn hear_of_piece(&mut self, message: Told) -> Vec<Message> {
-        match self.pieces.hear(message, &self.holding, &mut self.dice) {
+    fn handle_piece(&mut self, message: Told) -> Vec<Message> {
+        match self.work_stealing.handle(message, &self.holding, &mut self.rng) {
             // A borrowed piece takes time, as a job does.
             Some(Message::PieceDone(done)) => {
                 let lease = LeaseId::from(done.lease.unwrap());
-                let end = (Instant::now() + self.dice.ms(50, 600), self.next_request());
+                let end = (Instant::now() + self.rng.duration_ms(50, 600), self.next_request());
                 self.running.insert(end, (lease, vec![Message::PieceDone(done)]));
                 Vec::new()
             }
@@ -197,38 +196,40 @@ impl Worker {
         }
     }
 
-    fn answered(&mut self, answer: &v1::Answer) {
-        let Some(request) = self.unanswered.remove(&answer.request) else { return };
+    fn on_response(&mut self, response: &v1::Answer) {
+        let Some(request) = self.unacknowledged.remove(&response.request) else { return };
         if let Message::Settle(v1::Settle { lease, .. }) | Message::SettleListing(v1::SettleListing { lease, .. }) =
             request
         {
             let lease = LeaseId::from(lease.unwrap());
             self.holding.remove(&lease);
             assert!(
-                !answer.refusal.is_empty() || self.shared.is_settled(lease),
+                !response.refusal.is_empty() || self.shared.is_settled(lease),
                 "{lease} was acknowledged and is lost"
             );
         }
     }
 
-    fn forget(&mut self) {
+    fn reset(&mut self) {
         self.session = None;
         self.holding.clear();
-        self.unanswered.clear();
+        self.unacknowledged.clear();
         self.running.clear();
     }
 
-    fn begin(&mut self, grant: v1::Grant) {
+    fn start_job(&mut self, grant: v1::Grant) {
         let lease = LeaseId::from(grant.lease.unwrap());
         assert!(self.holding.insert(lease), "{lease} was granted twice");
         let job = grant.job.unwrap();
-        let said = self.shared.with_state(|state| self.shared.storage.work(state, lease, &job, &mut self.last_request));
-        let said = said.unwrap_or_else(|| match job {
-            v1::grant::Job::Scan(scan) => vec![self.scanned(lease, scan)],
-            v1::grant::Job::List(list) => self.listed(lease, list),
+        let messages =
+            self.shared.with_state(|state| self.shared.storage.work(state, lease, &job, &mut self.last_request));
+        let messages = messages.unwrap_or_else(|| match job {
+            v1::grant::Job::Scan(scan) => vec![self.scan_result(lease, scan)],
+            v1::grant::Job::List(list) => self.listing_result(lease, list),
         });
-        let takes = if self.dice.one_in(20) { self.dice.ms(2_000, 12_000) } else { self.dice.ms(5, 600) };
-        self.running.insert((Instant::now() + takes, self.last_request), (lease, said));
+        let duration =
+            if self.rng.one_in(20) { self.rng.duration_ms(2_000, 12_000) } else { self.rng.duration_ms(5, 600) };
+        self.running.insert((Instant::now() + duration, self.last_request), (lease, messages));
     }
 
     fn next_request(&mut self) -> u64 {
@@ -236,12 +237,12 @@ impl Worker {
         self.last_request
     }
 
-    fn scanned(&mut self, lease: LeaseId, scan: v1::ScanJob) -> Message {
+    fn scan_result(&mut self, lease: LeaseId, scan: v1::ScanJob) -> Message {
         let files = scan.segment.as_ref().unwrap().files;
         let results = scan.targets.iter().map(|target| {
-            let matched = u32::try_from(self.dice.below(u64::from(files) * 3 + 1)).unwrap();
+            let matched = u32::try_from(self.rng.below(u64::from(files) * 3 + 1)).unwrap();
             let matched = if matched > files { 0 } else { matched };
-            let verdict = match self.dice.below(30) {
+            let verdict = match self.rng.below(30) {
                 0 => v1::ruleset_result::Verdict::Failed("it does not compile".to_owned()),
                 1 => v1::ruleset_result::Verdict::Hindered("storage is away".to_owned()),
                 _ => {
@@ -262,11 +263,11 @@ impl Worker {
         })
     }
 
-    fn listed(&mut self, lease: LeaseId, list: v1::ListJob) -> Vec<Message> {
+    fn listing_result(&mut self, lease: LeaseId, list: v1::ListJob) -> Vec<Message> {
         let corpus = list.corpus.unwrap().id;
         // Draw from a small set of manifests, so that listings eventually find nothing new.
-        let segments = (0..self.dice.below(FOUND)).map(|_| {
-            let number = self.dice.below(40);
+        let segments = (0..self.rng.below(MAX_LISTED_SEGMENTS)).map(|_| {
+            let number = self.rng.below(40);
             let manifest = Digest::of(format!("{corpus} {number}").as_bytes()).as_bytes().to_vec();
             v1::Segment { ordinal: 0, manifest, files: 1 + u32::try_from(number).unwrap() % 5, bytes: number << 10 }
         });
@@ -275,7 +276,7 @@ impl Worker {
         let is_mounted = gone.is_some();
         let append =
             v1::AppendSegments { request: self.next_request(), lease, segments, gone: gone.unwrap_or_default() };
-        let result = match self.dice.below(15) {
+        let result = match self.rng.below(15) {
             _ if !is_mounted => v1::settle_listing::Result::Failed("the volume is not mounted".to_owned()),
             0 => v1::settle_listing::Result::Failed("no bucket".to_owned()),
             _ => v1::settle_listing::Result::Done(v1::Skipped::default()),
@@ -287,7 +288,7 @@ impl Worker {
 }
 
 /// Returns the request ID of a message that expects a response.
-fn number_of(message: &Message) -> Option<u64> {
+fn request_id(message: &Message) -> Option<u64> {
     match message {
         Message::Settle(settle) => Some(settle.request),
         Message::AppendSegments(append) => Some(append.request),

@@ -21,7 +21,7 @@ use crate::node::Node;
 /// File in the member's directory that records the storage in which it has seen the marker.
 const FILE: &str = "storage-marker";
 /// Maximum time that a call waits for the marker to be written.
-const ADOPTION_WAIT: Duration = Duration::from_secs(2);
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Remembers, across restarts, whether this member has seen the marker in its storage.
 pub(crate) struct Adoption {
@@ -41,7 +41,7 @@ impl Adoption {
         self.seen.load(Ordering::Relaxed)
     }
 
-    async fn note_marker(&self) {
+    async fn record_marker_seen(&self) {
         if self.seen.swap(true, Ordering::Relaxed) {
             return;
         }
@@ -58,9 +58,9 @@ impl Node {
     pub(crate) async fn check_storage(&self) -> Result<(), Error> {
         match self.store.check_marker().await {
             Ok(()) => {}
-            Err(error @ Error::Unmarked { .. }) => {
+            Err(error @ Error::MarkerMissing { .. }) => {
                 // Only the leader may adopt: a follower's stale state could make an empty directory look correct.
-                if !self.raft.is_leader() || self.check_leads().await.is_err() {
+                if !self.raft.is_leader() || self.ensure_leader().await.is_err() {
                     return Err(error);
                 }
                 let oldest = self.view.read(oldest_objects);
@@ -72,7 +72,7 @@ impl Node {
             }
             Err(error) => return Err(error),
         }
-        self.adoption.note_marker().await;
+        self.adoption.record_marker_seen().await;
         Ok(())
     }
 
@@ -82,18 +82,18 @@ impl Node {
         if self.adoption.has_seen_marker() {
             return Ok(());
         }
-        timeout(ADOPTION_WAIT, self.check_storage()).await.unwrap_or(Ok(()))
+        timeout(ADOPTION_TIMEOUT, self.check_storage()).await.unwrap_or(Ok(()))
     }
 
     /// Writes the marker at an administrator's request. Returns false if it already existed.
     pub(crate) async fn force_adoption(&self) -> Result<bool, Error> {
         match self.store.check_marker().await {
-            Err(Error::Unmarked { .. }) => self.store.write_marker().await?,
+            Err(Error::MarkerMissing { .. }) => self.store.write_marker().await?,
             checked => return checked.map(|()| false),
         }
         tracing::warn!(url = self.store.url(), "object storage adopted on request");
-        self.adoption.note_marker().await;
-        self.reach.note(String::new());
+        self.adoption.record_marker_seen().await;
+        self.storage_health.record(String::new());
         self.damage.restart_round();
         Ok(true)
     }
@@ -123,7 +123,7 @@ mod tests {
     use types::Digest;
 
     use super::*;
-    use crate::scene::{manifest, state_of};
+    use crate::fixtures::{manifest, state_with};
 
     fn store(dir: &Path, cluster: &str) -> Store {
         Store::open(&format!("file://{}", dir.display())).unwrap().requiring_marker(&keys::marker(cluster))
@@ -142,23 +142,23 @@ mod tests {
 
     #[tokio::test]
     async fn storage_is_adopted_only_if_it_holds_the_oldest_data() {
-        let state = state_of(&[("red", 3)]);
+        let state = state_with(&[("red", 3)]);
         let rules = keys::ruleset(&Digest::of(b"rules"));
         let [first, second, third] = [0, 1, 2].map(|segment| keys::manifest(&manifest("red", segment)));
         assert_eq!(adopts(&state, &[&rules, &first]).await, [true, true]);
         assert_eq!(adopts(&state, &[&rules]).await, [true, false], "one object was lost before the upgrade");
         assert_eq!(adopts(&state, &[]).await, [false, false], "an empty mount point");
         assert_eq!(adopts(&state, &[&second, &third]).await, [false, false], "an earlier release wrote to it");
-        assert_eq!(adopts(&state, &[&keys::cluster("blue"), &keys::marker("green")]).await, [false, false]);
+        assert_eq!(adopts(&state, &[&keys::heartbeat("blue"), &keys::marker("green")]).await, [false, false]);
         assert_eq!(adopts(&State::default(), &[]).await, [true, false], "a cluster without data");
     }
 
     #[tokio::test]
-    async fn a_member_remembers_the_marker_of_one_cluster_in_one_storage() {
+    async fn marker_is_remembered_per_cluster_and_storage() {
         let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let load = |storage: &Path, cluster| Adoption::load(dir.path(), &store(storage, cluster));
         assert!(!load(dir.path(), "blue").has_seen_marker());
-        load(dir.path(), "blue").note_marker().await;
+        load(dir.path(), "blue").record_marker_seen().await;
         assert!(load(dir.path(), "blue").has_seen_marker());
         assert!(!load(dir.path(), "green").has_seen_marker());
         assert!(!load(other.path(), "blue").has_seen_marker());

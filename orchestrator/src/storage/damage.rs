@@ -44,7 +44,7 @@ struct Inner {
     /// At most one entry for each object of the state.
     found: BTreeMap<Object, Found>,
     suspects: BTreeSet<(CorpusId, SegmentOrdinal)>,
-    found_ever: u64,
+    found_total: u64,
     restart_round: bool,
 }
 
@@ -87,7 +87,7 @@ impl Damage {
         if let Entry::Vacant(entry) = inner.found.entry(object) {
             tracing::error!(key, problem = problem.as_str(), "object in storage is damaged");
             entry.insert(Found { problem, repairs: 0, repair_at: Instant::now() });
-            inner.found_ever += 1;
+            inner.found_total += 1;
         }
     }
 
@@ -104,7 +104,7 @@ impl Damage {
     }
 
     /// Drops an object that the state no longer needs.
-    pub(super) fn forget(&self, object: Object) {
+    pub(super) fn remove(&self, object: Object) {
         if self.lock().found.remove(&object).is_some() {
             tracing::info!(?object, "damaged object replaced or no longer needed");
         }
@@ -117,8 +117,8 @@ impl Damage {
     }
 
     /// Returns the number of damaged objects that this process has found.
-    pub(crate) fn found_ever(&self) -> u64 {
-        self.lock().found_ever
+    pub(crate) fn found_total(&self) -> u64 {
+        self.lock().found_total
     }
 
     /// Lists the damaged objects that the state still needs.
@@ -131,12 +131,12 @@ impl Damage {
             let inner = self.lock();
             inner.found.iter().filter(|(object, _)| is_wanted(object)).map(|(it, found)| (*it, found.problem)).collect()
         };
-        let is_theirs = |object: &v1::DamagedObject| {
+        let is_visible = |object: &v1::DamagedObject| {
             let owner = object.corpus.as_ref().or(object.ruleset.as_ref());
             request.tenant.is_empty() || owner.is_some_and(|key| key.tenant == request.tenant)
         };
         let mut all =
-            found.into_iter().filter_map(|(object, problem)| describe(state, object, problem)).filter(is_theirs);
+            found.into_iter().filter_map(|(object, problem)| describe(state, object, problem)).filter(is_visible);
         let objects: Vec<_> = all.by_ref().take(MAX_LISTED).collect();
         v1::ListDamageResponse { total: (objects.len() + all.count()) as u64, objects }
     }
@@ -161,11 +161,11 @@ fn describe(state: &State, object: Object, problem: Problem) -> Option<v1::Damag
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scene::state_of;
+    use crate::fixtures::state_with;
 
     #[test]
     fn a_tenant_sees_only_its_own_damage() {
-        let (state, damage) = (state_of(&[("red", 1), ("blue", 2)]), Damage::default());
+        let (state, damage) = (state_with(&[("red", 1), ("blue", 2)]), Damage::default());
         for (corpus, segment) in [(1, 0), (2, 0), (2, 1), (3, 0)] {
             damage.record(Object::Manifest(CorpusId(corpus), SegmentOrdinal(segment)), "key", Some(Problem::Missing));
         }

@@ -15,4 +15,4 @@ mod scrub;
 
 pub(crate) use adoption::Adoption;
 pub(crate) use damage::Damage;
-pub(crate) use scrub::keep_verifying;
+pub(crate) use scrub::scrub_loop;

@@ -70,7 +70,8 @@ impl Object {
                 if matches!(self, Self::Findings(_)) {
                     return Some(keys::findings(ruleset, version, corpus, segment, lease));
                 }
-                (coverage.gaps_of(segment) > 0).then(|| keys::unanswered(ruleset, version, corpus, segment, lease))
+                (coverage.rule_failures_of(segment) > 0)
+                    .then(|| keys::rule_failures(ruleset, version, corpus, segment, lease))
             }
         }
     }

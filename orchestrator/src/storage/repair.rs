@@ -30,7 +30,7 @@ pub(crate) fn plan(state: &State, damaged: impl IntoIterator<Item = Object>) -> 
                     work.entry(corpus).or_default().list_now = true;
                 }
                 // Earlier releases abandon a segment whose manifest is lost.
-                let abandoned = state.coverage_of(corpus).filter(|(_, it)| it.abandoned_because(segment).is_some());
+                let abandoned = state.coverage_of(corpus).filter(|(_, it)| it.abandon_reason(segment).is_some());
                 rulesets.extend(abandoned.map(|(ruleset, _)| ruleset));
             }
             // Rescan for all rulesets: if a file has changed, its new hash must not be paired with an old result.
@@ -68,11 +68,11 @@ pub(crate) fn remedy(state: &State, object: Object) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use scheduling::{Event, RulesetState, ScanDone, SegmentGrant, Stamp, Verdict};
+    use scheduling::{AttemptResult, Event, RulesetState, ScanDone, SegmentGrant, Stamp};
     use types::Timestamp;
 
     use super::*;
-    use crate::scene::{SESSION, state_of};
+    use crate::fixtures::{SESSION, state_with};
 
     const CORPUS: CorpusId = CorpusId(1);
     const RULESET: RulesetId = RulesetId(1);
@@ -86,13 +86,13 @@ mod tests {
         let grants = vec![SegmentGrant { session: SESSION, corpus: CORPUS, segment: SEGMENT, rulesets: vec![RULESET] }];
         let events = commit(state, index, Command::GrantSegments { grants });
         let [Event::LeaseGranted { lease, .. }] = events[..] else { panic!("{events:?}") };
-        let verdict = Verdict::Done(ScanDone { matched: 1, findings: 1, ..ScanDone::default() });
-        commit(state, index + 1, Command::SettleAlike { lease, verdict, others: Vec::new() });
+        let outcome = AttemptResult::Done(ScanDone { matched: 1, findings: 1, ..ScanDone::default() });
+        commit(state, index + 1, Command::SettleCompact { lease, outcome, others: Vec::new() });
     }
 
     /// Returns a corpus of 3 segments of which one is scanned, and that segment's manifest, hashes and findings.
     fn scanned() -> (State, [Object; 3]) {
-        let mut state = state_of(&[("red", 3)]);
+        let mut state = state_with(&[("red", 3)]);
         assert_eq!(Object::of_segment(&state, CORPUS, SEGMENT), [Object::Manifest(CORPUS, SEGMENT)]);
         scan(&mut state, 100);
         let objects = Object::of_segment(&state, CORPUS, SEGMENT).try_into().unwrap();

@@ -26,7 +26,7 @@ const BYTES_PER_OBJECT: u64 = 1 << 20;
 
 /// Verifies and repairs objects while this node is the leader. `rate` is in objects per second, and 0 verifies only
 /// reported ones.
-pub(crate) async fn keep_verifying(node: Arc<Node>, rate: u32) {
+pub(crate) async fn scrub_loop(node: Arc<Node>, rate: u32) {
     let verifying = async {
         let mut scrub = Scrub { rate: rate.into(), debt: 0, round: None, suspects: VecDeque::new() };
         loop {
@@ -34,7 +34,7 @@ pub(crate) async fn keep_verifying(node: Arc<Node>, rate: u32) {
             if !node.raft.is_leader() {
                 node.damage.clear();
                 scrub.round = None;
-            } else if node.reach.trouble().is_some_and(|trouble| trouble.is_empty()) {
+            } else if node.storage_health.last_error().is_some_and(|error| error.is_empty()) {
                 scrub.tick(&node).await;
             }
         }
@@ -151,11 +151,11 @@ enum Verified {
 /// Reads one object and records the result.
 async fn verify(node: &Node, object: Object) -> Verified {
     let Some(key) = node.view.read(|state| object.key(state)) else {
-        node.damage.forget(object);
+        node.damage.remove(object);
         return Verified::Unknown;
     };
     let verified = confirm(&node.store, object, &key).await.unwrap_or_else(|error| {
-        tracing::debug!(key, error = error.in_brief(), "failed to verify an object");
+        tracing::debug!(key, error = error.summary(), "failed to verify an object");
         Verified::Unknown
     });
     match verified {
@@ -195,22 +195,22 @@ fn is_intact(object: Object, key: &str, content: &Bytes) -> bool {
         Object::Ruleset(_, digest) => serde_json::from_slice::<RulesetArtifact>(content)
             .is_ok_and(|artifact| artifact.validate().is_ok() && artifact.digest() == digest),
         Object::Manifest(..) => {
-            keys::manifest_in(key).is_some_and(|digest| is_sound(Manifest::decode(&digest, content).err()))
+            keys::parse_manifest(key).is_some_and(|digest| is_sound(Manifest::decode(&digest, content).err()))
         }
         Object::Hashes(..) => is_sound(Hashes::decode(content).err()),
         Object::Findings(_) => findings::is_intact(content),
-        Object::Unanswered(_) => findings::Gap::decode(content).is_ok_and(|gaps| !gaps.is_empty()),
+        Object::Unanswered(_) => findings::RuleFailureRecord::decode(content).is_ok_and(|gaps| !gaps.is_empty()),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scene::state_of;
+    use crate::fixtures::state_with;
 
     #[test]
     fn a_round_visits_every_ruleset_and_segment_once() {
-        let state = state_of(&[("red", 2), ("empty", 0), ("blue", 1)]);
+        let state = state_with(&[("red", 2), ("empty", 0), ("blue", 1)]);
         let mut round = Round::new(&state);
         while round.next.is_some() {
             round.queue_next_segment(&state);
@@ -225,7 +225,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&format!("file://{}", dir.path().display())).unwrap().requiring_marker("markers/a");
         let object = Object::Hashes(CorpusId(1), SegmentOrdinal(0));
-        assert!(matches!(confirm(&store, object, "hashes").await, Err(Error::Unmarked { .. })));
+        assert!(matches!(confirm(&store, object, "hashes").await, Err(Error::MarkerMissing { .. })));
 
         store.write_marker().await.unwrap();
         assert_eq!(confirm(&store, object, "hashes").await.unwrap(), Verified::Damaged(Problem::Missing));

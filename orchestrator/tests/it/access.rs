@@ -7,11 +7,11 @@ use std::{
     thread,
 };
 
-use access::{
-    authority::{Authority, Replaced},
-    calls::CALLS,
+use auth::{
+    authority::{Authority, RotationStep},
     credentials::Credentials,
     identity::{Identity, Role},
+    rbac::RPC_RULES,
 };
 use jiff::{SignedDuration, Timestamp};
 use protocol::{
@@ -33,34 +33,34 @@ use crate::cluster::{Cluster, artifact, eventually};
 const DAY: SignedDuration = SignedDuration::from_hours(24);
 
 /// A test CA and the certificates that it issues.
-pub(crate) struct Keys {
+pub(crate) struct TestCa {
     dir: TempDir,
 }
 
-impl Keys {
+impl TestCa {
     pub(crate) fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         Authority::create(&dir.path().join("ca"), "test.local".parse().unwrap(), Timestamp::now()).unwrap();
         Self { dir }
     }
 
-    fn issue(&self, who: &str, lifetime: SignedDuration) -> PathBuf {
-        let folder = self.dir.path().join(who.replace('/', "_"));
-        let identity: Identity = format!("spiffe://test.local/{who}").parse().unwrap();
+    fn issue(&self, path: &str, lifetime: SignedDuration) -> PathBuf {
+        let dir = self.dir.path().join(path.replace('/', "_"));
+        let identity: Identity = format!("spiffe://test.local/{path}").parse().unwrap();
         let authority = Authority::open(&self.dir.path().join("ca")).unwrap();
         // Backdate by 2 days, so that an expired certificate still has a valid start time.
-        authority.issue(&identity, Timestamp::now() - 2 * DAY, lifetime + 2 * DAY).unwrap().write(&folder).unwrap();
-        folder
+        authority.issue(&identity, Timestamp::now() - 2 * DAY, lifetime + 2 * DAY).unwrap().write(&dir).unwrap();
+        dir
     }
 
-    pub(crate) fn dialer(&self, who: &str) -> Dialer {
-        Dialer::with(Credentials::read(&self.issue(who, DAY)).unwrap())
+    pub(crate) fn dialer(&self, path: &str) -> Dialer {
+        Dialer::mtls(Credentials::read(&self.issue(path, DAY)).unwrap())
     }
 
     pub(crate) async fn start(&self, size: usize, access: &str) -> Cluster {
         let member = self.issue("member/one", DAY);
         let flags = ["--access", access, "--identity", member.to_str().unwrap()];
-        Cluster::start_through(self.dialer("admin/root"), size, &flags).await
+        Cluster::start_with_dialer(self.dialer("admin/root"), size, &flags).await
     }
 }
 
@@ -69,39 +69,39 @@ async fn call(channel: Channel, name: &str) -> Result<(), Status> {
     let mut client = Grpc::new(channel);
     client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let path = PathAndQuery::try_from(format!("/dragnet.v1.{name}")).unwrap();
-    let answer = client.server_streaming(Request::new(()), path, ProstCodec::<(), ()>::default()).await?;
-    answer.into_inner().message().await.map(|_| ())
+    let result = client.server_streaming(Request::new(()), path, ProstCodec::<(), ()>::default()).await?;
+    result.into_inner().message().await.map(|_| ())
 }
 
-fn is_let_in(answer: &Result<(), Status>) -> bool {
-    !matches!(answer, Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated))
+fn is_authorized(result: &Result<(), Status>) -> bool {
+    !matches!(result, Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated))
 }
 
 /// The user and group ID of `nobody` on Linux.
 const NOBODY: u32 = 65_534;
 
-/// Runs `ask` as the user `nobody`. On Linux each thread has its own user ID, and a socket belongs to its creator.
-fn as_nobody<T: Send>(ask: impl AsyncFnOnce() -> T + Send) -> T {
-    let ask = || {
+/// Runs `action` as the user `nobody`. On Linux each thread has its own user ID, and a socket belongs to its creator.
+fn as_nobody<T: Send>(action: impl AsyncFnOnce() -> T + Send) -> T {
+    let action = || {
         rustix::thread::set_thread_uid(Uid::from_raw(NOBODY)).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(ask())
+        runtime.block_on(action())
     };
-    thread::scope(|scope| scope.spawn(ask).join().unwrap())
+    thread::scope(|scope| scope.spawn(action).join().unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_accounts_of_the_machine_hear_how_to_be_let_in() {
+async fn other_local_users_are_rejected_with_a_hint() {
     if !geteuid().is_root() {
         return testcluster::skip("access::other_accounts_of_the_machine_hear_how_to_be_let_in", "needs root");
     }
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start_with(1, &["--accounts-of", folder.path().to_str().unwrap()]).await;
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start_with(1, &["--accounts-of", dir.path().to_str().unwrap()]).await;
     let address = cluster.address(0);
     cluster.put_corpus("mine").await;
     as_nobody(async || {
         let channel = Dialer::default().channel(address).unwrap();
-        for expected in CALLS {
+        for expected in RPC_RULES {
             let status = call(channel.clone(), expected.name).await.unwrap_err();
             assert_eq!(status.code(), Code::PermissionDenied, "{}: {status:?}", expected.name);
             assert!(status.message().contains("nobody may not use it"), "{status:?}");
@@ -110,8 +110,8 @@ async fn other_accounts_of_the_machine_hear_how_to_be_let_in() {
     });
     assert_eq!(cluster.corpora().await.len(), 1);
 
-    chown(folder.path(), None, Some(NOBODY)).unwrap();
-    fs::set_permissions(folder.path(), Permissions::from_mode(0o750)).unwrap();
+    chown(dir.path(), None, Some(NOBODY)).unwrap();
+    fs::set_permissions(dir.path(), Permissions::from_mode(0o750)).unwrap();
     as_nobody(async || {
         let channel = Dialer::default().channel(address).unwrap();
         call(channel, "Scan/ListCorpora").await.unwrap();
@@ -119,10 +119,10 @@ async fn other_accounts_of_the_machine_hear_how_to_be_let_in() {
 }
 
 #[tokio::test]
-async fn who_did_what_is_told_and_kept() {
-    let keys = Keys::new();
-    let mut cluster = keys.start(1, "strict").await;
-    let scan = |cluster: &Cluster, who: &str| ScanClient::new(keys.dialer(who).channel(cluster.address(0)).unwrap());
+async fn audit_log_records_callers_and_survives_a_restart() {
+    let ca = TestCa::new();
+    let mut cluster = ca.start(1, "strict").await;
+    let scan = |cluster: &Cluster, path: &str| ScanClient::new(ca.dialer(path).channel(cluster.address(0)).unwrap());
     let key = || Some(v1::Key { tenant: "red".to_owned(), name: "rules".to_owned() });
     let text = "rule very_secret { condition: true }";
     let request = v1::PutRulesetRequest { key: key(), artifact: artifact(text), ..v1::PutRulesetRequest::default() };
@@ -137,16 +137,16 @@ async fn who_did_what_is_told_and_kept() {
     cluster.restart(0);
     eventually("it leads again", async || cluster.status(0).await.filter(|status| status.ready)).await;
 
-    let audit = async |who: &str| {
-        let answer = scan(&cluster, who).list_audit(v1::ListAuditRequest::default()).await;
-        answer.unwrap().into_inner().map(Result::unwrap).collect::<Vec<_>>().await
+    let audit = async |path: &str| {
+        let result = scan(&cluster, path).list_audit(v1::ListAuditRequest::default()).await;
+        result.unwrap().into_inner().map(Result::unwrap).collect::<Vec<_>>().await
     };
     let records = audit("ns/red/admin/al").await;
-    let told: Vec<_> =
+    let actual: Vec<_> =
         records.iter().map(|record| (&*record.call, &*record.about, record.refused.is_empty())).collect();
     let read = "ruleset every, corpus every";
     assert_eq!(
-        told,
+        actual,
         [
             ("Scan/PutRuleset", "rules", true),
             ("Scan/SetRulesetState", "none", false),
@@ -160,40 +160,40 @@ async fn who_did_what_is_told_and_kept() {
 }
 
 #[tokio::test]
-async fn each_role_may_make_its_calls_and_no_other() {
-    let keys = Keys::new();
-    let cluster = keys.start(1, "strict").await;
+async fn each_role_can_call_only_its_rpcs() {
+    let ca = TestCa::new();
+    let cluster = ca.start(1, "strict").await;
     let address = cluster.address(0);
     for role in Role::ALL {
         for tenant in ["", "ns/red/"] {
-            let who = format!("{tenant}{role}/x");
-            let channel = keys.dialer(&who).channel(address).unwrap();
-            for expected in CALLS {
-                let answer = call(channel.clone(), expected.name).await;
-                let of_all = tenant.is_empty() || matches!(role, Role::Worker | Role::Member);
-                let may = expected.roles.contains(&role) && (of_all || !expected.of_cluster);
-                assert_eq!(is_let_in(&answer), may, "{who} calls {}: {answer:?}", expected.name);
+            let path = format!("{tenant}{role}/x");
+            let channel = ca.dialer(&path).channel(address).unwrap();
+            for expected in RPC_RULES {
+                let result = call(channel.clone(), expected.name).await;
+                let is_cluster_wide = tenant.is_empty() || matches!(role, Role::Worker | Role::Member);
+                let is_allowed = expected.roles.contains(&role) && (is_cluster_wide || !expected.cluster_scoped);
+                assert_eq!(is_authorized(&result), is_allowed, "{path} calls {}: {result:?}", expected.name);
             }
         }
     }
 }
 
 #[tokio::test]
-async fn who_shows_no_certificate_that_counts_makes_no_call() {
-    let keys = Keys::new();
-    let cluster = keys.start(1, "strict").await;
+async fn callers_without_a_valid_certificate_are_rejected() {
+    let ca = TestCa::new();
+    let cluster = ca.start(1, "strict").await;
     let address = cluster.address(0);
-    let in_clear = Dialer::default().channel(address).unwrap();
-    let expired = keys.issue("admin/late", -DAY);
+    let plaintext = Dialer::default().channel(address).unwrap();
+    let expired = ca.issue("admin/late", -DAY);
     let expired = Credentials::read(&expired).unwrap();
-    let foreign = Keys::new();
+    let foreign = TestCa::new();
     let foreign = foreign.issue("admin/root", DAY);
     // The client trusts the cluster's CA, but the cluster does not trust the client's.
-    fs::copy(keys.dir.path().join("ca/ca.crt"), foreign.join("ca.crt")).unwrap();
-    let foreign = Dialer::with(Credentials::read(&foreign).unwrap()).channel(address).unwrap();
-    let expired = Dialer::with(expired).channel(address).unwrap();
-    for expected in CALLS {
-        let status = call(in_clear.clone(), expected.name).await.unwrap_err();
+    fs::copy(ca.dir.path().join("ca/ca.crt"), foreign.join("ca.crt")).unwrap();
+    let foreign = Dialer::mtls(Credentials::read(&foreign).unwrap()).channel(address).unwrap();
+    let expired = Dialer::mtls(expired).channel(address).unwrap();
+    for expected in RPC_RULES {
+        let status = call(plaintext.clone(), expected.name).await.unwrap_err();
         assert_eq!(status.code(), Code::Unauthenticated, "{}: {status:?}", expected.name);
         assert!(status.message().contains("DRAGNET_IDENTITY"), "{status:?}");
         for channel in [&foreign, &expired] {
@@ -205,9 +205,9 @@ async fn who_shows_no_certificate_that_counts_makes_no_call() {
 }
 
 #[tokio::test]
-async fn a_tenant_has_its_own_things_and_does_not_hear_of_others() {
-    let keys = Keys::new();
-    let cluster = keys.start(1, "strict").await;
+async fn tenants_are_isolated() {
+    let ca = TestCa::new();
+    let cluster = ca.start(1, "strict").await;
     let key = |tenant: &str| Some(v1::Key { tenant: tenant.to_owned(), name: "things".to_owned() });
     let put = |tenant: &str| v1::PutCorpusRequest {
         key: key(tenant),
@@ -215,7 +215,7 @@ async fn a_tenant_has_its_own_things_and_does_not_hear_of_others() {
         listing_interval_ms: 3_600_000,
         ..v1::PutCorpusRequest::default()
     };
-    let scan = |who: &str| ScanClient::new(keys.dialer(who).channel(cluster.address(0)).unwrap());
+    let scan = |path: &str| ScanClient::new(ca.dialer(path).channel(cluster.address(0)).unwrap());
     let mut root = scan("admin/root");
     for tenant in ["red", "blue"] {
         root.put_corpus(put(tenant)).await.unwrap();
@@ -258,13 +258,13 @@ async fn a_tenant_has_its_own_things_and_does_not_hear_of_others() {
             .await
             .map(drop),
     ];
-    for answer in refused {
-        assert_eq!(answer.unwrap_err().code(), Code::PermissionDenied);
+    for result in refused {
+        assert_eq!(result.unwrap_err().code(), Code::PermissionDenied);
     }
     // Corpus IDs are easy to guess.
     let all = root.list_corpora(v1::ListCorporaRequest::default()).await.unwrap().into_inner().corpora;
-    let of_blue = all.iter().find(|corpus| corpus.url.ends_with("blue")).unwrap().id;
-    let guessed = red.list_segments(v1::ListSegmentsRequest { corpus_id: of_blue, ..Default::default() }).await;
+    let blue_id = all.iter().find(|corpus| corpus.url.ends_with("blue")).unwrap().id;
+    let guessed = red.list_segments(v1::ListSegmentsRequest { corpus_id: blue_id, ..Default::default() }).await;
     assert_eq!(guessed.unwrap_err().code(), Code::NotFound);
 
     // An analyst may add a corpus where a curator has one. Only an admin may use the urgent priority.
@@ -282,21 +282,22 @@ async fn a_tenant_has_its_own_things_and_does_not_hear_of_others() {
 }
 
 #[tokio::test]
-async fn worker_of_one_tenant_cannot_ask_about_another() {
-    let keys = Keys::new();
-    let cluster = keys.start(1, "strict").await;
-    let scan = |who: &str| ScanClient::new(keys.dialer(who).channel(cluster.address(0)).unwrap());
+async fn dedicated_worker_cannot_access_another_tenant() {
+    let ca = TestCa::new();
+    let cluster = ca.start(1, "strict").await;
+    let scan = |path: &str| ScanClient::new(ca.dialer(path).channel(cluster.address(0)).unwrap());
     let key = || Some(v1::Key { tenant: "blue".to_owned(), name: "things".to_owned() });
     let corpus = v1::PutCorpusRequest { key: key(), url: "file:///blue".to_owned(), ..Default::default() };
     let corpus_id = scan("admin/root").put_corpus(corpus).await.unwrap().into_inner().id;
     let artifact = artifact("rule r { condition: true }");
     scan("admin/root").put_ruleset(v1::PutRulesetRequest { key: key(), artifact, ..Default::default() }).await.unwrap();
 
-    let codes = async |who: &str| {
+    let codes = async |path: &str| {
         let segments =
-            scan(who).list_segments(v1::ListSegmentsRequest { corpus_id, ..Default::default() }).await.map(drop);
-        let again = scan(who).hunt_again(v1::HuntAgainRequest { ruleset: key(), ..Default::default() }).await.map(drop);
-        [segments, again].map(|answer| answer.map_or_else(|status| status.code(), |()| Code::Ok))
+            scan(path).list_segments(v1::ListSegmentsRequest { corpus_id, ..Default::default() }).await.map(drop);
+        let rescan =
+            scan(path).hunt_again(v1::HuntAgainRequest { ruleset: key(), ..Default::default() }).await.map(drop);
+        [segments, rescan].map(|result| result.map_or_else(|status| status.code(), |()| Code::Ok))
     };
     assert_eq!(codes("ns/red/worker/w").await, [Code::NotFound, Code::PermissionDenied]);
     assert_eq!(codes("ns/blue/worker/w").await, [Code::Ok; 2]);
@@ -304,23 +305,23 @@ async fn worker_of_one_tenant_cannot_ask_about_another() {
 }
 
 #[tokio::test]
-async fn members_exchange_certificates_and_their_authority_without_a_restart() {
-    let keys = Keys::new();
-    let mut cluster = keys.start(3, "strict").await;
+async fn certificates_and_ca_rotate_without_a_restart() {
+    let ca = TestCa::new();
+    let mut cluster = ca.start(3, "strict").await;
     cluster.put_corpus("before").await;
-    let authority = keys.dir.path().join("ca");
-    for step in [Replaced::Trusted, Replaced::Signs] {
-        assert_eq!(Authority::replace(&authority, Timestamp::now()).unwrap(), step);
-        keys.issue("member/one", DAY);
-        cluster.dialer = keys.dialer("admin/root");
+    let authority = ca.dir.path().join("ca");
+    for step in [RotationStep::NewCaTrusted, RotationStep::NewCaSigns] {
+        assert_eq!(Authority::rotate(&authority, Timestamp::now()).unwrap(), step);
+        ca.issue("member/one", DAY);
+        cluster.dialer = ca.dialer("admin/root");
         eventually("members have the new certificate", async || cluster.status(0).await).await;
     }
     // A client that trusts only the new CA can reach every member, and members can reach each other.
     let newest = fs::read_to_string(authority.join("ca.crt")).unwrap();
     let newest = newest.split_inclusive("-----END CERTIFICATE-----\n").next().unwrap();
-    let folder = keys.issue("admin/new", DAY);
-    fs::write(folder.join("ca.crt"), newest).unwrap();
-    cluster.dialer = Dialer::with(Credentials::read(&folder).unwrap());
+    let dir = ca.issue("admin/new", DAY);
+    fs::write(dir.join("ca.crt"), newest).unwrap();
+    cluster.dialer = Dialer::mtls(Credentials::read(&dir).unwrap());
     for index in 0..3 {
         eventually("it shows its new certificate", async || cluster.status(index).await).await;
     }
@@ -333,15 +334,15 @@ async fn members_exchange_certificates_and_their_authority_without_a_restart() {
 }
 
 #[tokio::test]
-async fn a_cluster_goes_from_open_to_strict_member_by_member() {
-    let keys = Keys::new();
+async fn cluster_migrates_from_open_to_strict_one_member_at_a_time() {
+    let ca = TestCa::new();
     let mut cluster = Cluster::start(3).await;
     cluster.put_corpus("first").await;
-    let identity = keys.issue("member/one", DAY);
+    let identity = ca.issue("member/one", DAY);
     for access in ["both", "strict"] {
         cluster.dialer = match access {
             "both" => Dialer::default(),
-            _ => keys.dialer("admin/root"),
+            _ => ca.dialer("admin/root"),
         };
         for index in 0..3 {
             cluster.stop(index).await;
@@ -351,26 +352,30 @@ async fn a_cluster_goes_from_open_to_strict_member_by_member() {
         cluster.put_corpus(access).await;
     }
     assert_eq!(cluster.corpora().await.len(), 3);
-    let mut in_clear = ClusterClient::new(Dialer::default().channel(cluster.address(0)).unwrap());
-    let status = in_clear.status(v1::StatusRequest { brief: true }).await.unwrap_err();
+    let mut plaintext = ClusterClient::new(Dialer::default().channel(cluster.address(0)).unwrap());
+    let status = plaintext.status(v1::StatusRequest { brief: true }).await.unwrap_err();
     assert_eq!(status.code(), Code::Unauthenticated);
 }
 
 #[tokio::test]
-async fn a_connection_has_room_for_some_hundred_calls_at_a_time() {
-    assert_eq!(most_calls(&Cluster::start(1).await).await, Some(256));
-    assert_eq!(most_calls(&Cluster::awaiting(1, &[]).await).await, Some(256), "also before it has a role");
+async fn connection_allows_256_concurrent_calls() {
+    assert_eq!(max_concurrent_streams(&Cluster::start(1).await).await, Some(256));
+    assert_eq!(
+        max_concurrent_streams(&Cluster::start_uninitialized(1, &[]).await).await,
+        Some(256),
+        "also before it has a role"
+    );
 }
 
 /// Returns the first node's limit of concurrent streams per connection.
-async fn most_calls(cluster: &Cluster) -> Option<u32> {
+async fn max_concurrent_streams(cluster: &Cluster) -> Option<u32> {
     let mut stream = TcpStream::connect(cluster.address(0)).await.unwrap();
     let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     stream.write_all(&[b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &settings[..]].concat()).await.unwrap();
     let mut head = [0; 9];
     stream.read_exact(&mut head).await.unwrap();
     assert_eq!(head[3], 4, "settings come first");
-    let mut told = vec![0; usize::from(head[2])];
-    stream.read_exact(&mut told).await.unwrap();
-    told.chunks(6).find(|setting| setting[..2] == [0, 3]).map(|it| u32::from_be_bytes([it[2], it[3], it[4], it[5]]))
+    let mut actual = vec![0; usize::from(head[2])];
+    stream.read_exact(&mut actual).await.unwrap();
+    actual.chunks(6).find(|setting| setting[..2] == [0, 3]).map(|it| u32::from_be_bytes([it[2], it[3], it[4], it[5]]))
 }

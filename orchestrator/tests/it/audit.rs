@@ -7,8 +7,8 @@ use protocol::v1::{self, retention_client::RetentionClient, scan_client::ScanCli
 use tonic::Code;
 
 use crate::{
-    access::Keys,
-    cluster::{Cluster, DEADLINE, artifact, eventually},
+    access::TestCa,
+    cluster::{Cluster, TIMEOUT, artifact, eventually},
 };
 
 async fn records(cluster: &Cluster, tenant: &str) -> Vec<v1::AuditRecord> {
@@ -17,7 +17,7 @@ async fn records(cluster: &Cluster, tenant: &str) -> Vec<v1::AuditRecord> {
         let request = request.clone();
         async move { ScanClient::new(channel).list_audit(request).await }
     };
-    cluster.client().call(DEADLINE, list).await.unwrap().into_inner().try_collect().await.unwrap()
+    cluster.client().call(TIMEOUT, list).await.unwrap().into_inner().try_collect().await.unwrap()
 }
 
 async fn records_of_call(cluster: &Cluster, call: &str) -> Vec<v1::AuditRecord> {
@@ -30,12 +30,12 @@ fn key(tenant: &str) -> Option<v1::Key> {
 
 #[tokio::test]
 async fn denials_on_a_follower_are_recorded_and_counted() {
-    let keys = Keys::new();
-    let mut cluster = keys.start(3, "strict").await;
+    let ca = TestCa::new();
+    let mut cluster = ca.start(3, "strict").await;
     let follower = (cluster.wait_for_leader().await + 1) % 3;
-    let mut ada = ScanClient::new(keys.dialer("ns/red/analyst/ada").channel(cluster.address(follower)).unwrap());
-    let of_blue = v1::ListFindingsRequest { tenant: "blue".to_owned(), ..v1::ListFindingsRequest::default() };
-    assert_eq!(ada.list_findings(of_blue).await.unwrap_err().code(), Code::PermissionDenied);
+    let mut ada = ScanClient::new(ca.dialer("ns/red/analyst/ada").channel(cluster.address(follower)).unwrap());
+    let other_tenant = v1::ListFindingsRequest { tenant: "blue".to_owned(), ..v1::ListFindingsRequest::default() };
+    assert_eq!(ada.list_findings(other_tenant).await.unwrap_err().code(), Code::PermissionDenied);
     for _ in 0..300 {
         assert_eq!(ada.list_audit(v1::ListAuditRequest::default()).await.unwrap_err().code(), Code::PermissionDenied);
     }
@@ -48,8 +48,8 @@ async fn denials_on_a_follower_are_recorded_and_counted() {
 
     assert!(denied.len() < 10, "{denied:?}");
     assert!(denied.iter().all(|record| record.caller == "spiffe://test.local/ns/red/analyst/ada"));
-    let of_call = |call: &str| &denied.iter().find(|record| record.call == call).unwrap().refused;
-    assert!(of_call("Scan/ListFindings").contains("blue") && of_call("Scan/ListAudit").contains("admin"));
+    let refusal_of = |call: &str| &denied.iter().find(|record| record.call == call).unwrap().refused;
+    assert!(refusal_of("Scan/ListFindings").contains("blue") && refusal_of("Scan/ListAudit").contains("admin"));
     assert_eq!(records(&cluster, "blue").await, []);
     cluster.check_replicas_agree().await;
 
@@ -63,9 +63,9 @@ async fn denials_on_a_follower_are_recorded_and_counted() {
 
 #[tokio::test]
 async fn corpora_outside_approved_locations_are_rate_limited_like_other_denials() {
-    let keys = Keys::new();
-    let cluster = keys.start(1, "strict").await;
-    let mut ada = ScanClient::new(keys.dialer("ns/red/analyst/ada").channel(cluster.address(0)).unwrap());
+    let ca = TestCa::new();
+    let cluster = ca.start(1, "strict").await;
+    let mut ada = ScanClient::new(ca.dialer("ns/red/analyst/ada").channel(cluster.address(0)).unwrap());
     let request = v1::PutCorpusRequest { key: key("red"), url: "file:///elsewhere".to_owned(), ..Default::default() };
     for _ in 0..50 {
         assert_eq!(ada.put_corpus(request.clone()).await.unwrap_err().code(), Code::PermissionDenied);
@@ -94,8 +94,8 @@ async fn secrets_in_urls_are_not_recorded() {
 
 #[tokio::test]
 async fn pruned_backups_are_recorded_without_causing_another_backup() {
-    let keys = Keys::new();
-    let cluster = keys.start(1, "strict").await;
+    let ca = TestCa::new();
+    let cluster = ca.start(1, "strict").await;
     let request = v1::BackupRequest { url: format!("file://{}/backups", cluster.dir.path().display()), keep: 1 };
     let back_up = async || cluster.node(0).backup(request.clone()).await.unwrap().into_inner();
     let first = back_up().await.backup.unwrap();
@@ -114,10 +114,10 @@ async fn automatic_retention_is_recorded() {
     let cluster = Cluster::start_with(1, &["--forget-after-s", "1"]).await;
     cluster.put_ruleset("rules", "rule a { condition: true }").await;
     let object = cluster.dir.path().join("objects/findings/red/gone/v1/gone/0-1-0.parquet");
-    let aside = cluster.dir.path().join("object");
+    let temporary = cluster.dir.path().join("object");
     fs::create_dir_all(object.parent().unwrap()).unwrap();
-    fs::write(&aside, "12345").unwrap();
-    fs::rename(aside, &object).unwrap();
+    fs::write(&temporary, "12345").unwrap();
+    fs::rename(temporary, &object).unwrap();
 
     eventually("the object is deleted", async || (!object.exists()).then_some(())).await;
 
@@ -127,7 +127,7 @@ async fn automatic_retention_is_recorded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_busy_tenant_pushes_out_no_record_and_a_lost_object_is_a_gap() {
+async fn busy_tenant_evicts_no_records_and_a_lost_object_is_a_gap() {
     const CALLS: usize = 12_000;
     let mut cluster = Cluster::start(1).await;
     let channel = protocol::client::channel(cluster.address(0)).unwrap();
@@ -154,7 +154,7 @@ async fn a_busy_tenant_pushes_out_no_record_and_a_lost_object_is_a_gap() {
     let all = records(&cluster, "").await;
     assert_eq!((all.len(), all.iter().find(|record| record.gap.is_some())), (CALLS + 2, None));
 
-    let only_entry = |folder: &Path| fs::read_dir(folder).unwrap().next().unwrap().unwrap().path();
+    let only_entry = |dir: &Path| fs::read_dir(dir).unwrap().next().unwrap().unwrap().path();
     fs::remove_file(only_entry(&only_entry(&cluster.dir.path().join("objects/audit")).join("blue"))).unwrap();
     let [gap] = &records(&cluster, "blue").await[..] else { panic!("one gap") };
     let expected = v1::AuditGap { after_index: 0, through_index: blue[0].index, records: 1, retryable: false };

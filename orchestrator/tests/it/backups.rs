@@ -8,27 +8,27 @@ use std::{
 
 use protocol::v1;
 use tempfile::TempDir;
-use testcluster::{Place, must_not_skip};
+use testcluster::{Checkout, must_not_skip};
 use tonic::Code;
 
 use crate::{
     cluster::{Cluster, eventually, free_addresses},
-    faults::{SEGMENTS, check_complete, script, settled},
-    worker::{Account, FakeWorker},
+    faults::{SEGMENTS, accepted_count, check_complete, script},
+    worker::{FakeWorker, Ledger},
 };
 
-fn place(cluster: &Cluster) -> String {
+fn backup_url(cluster: &Cluster) -> String {
     format!("file://{}/backups", cluster.dir.path().display())
 }
 
 async fn back_up(cluster: &Cluster, keep: u32) -> v1::BackupResponse {
     let leader = cluster.wait_for_leader().await;
-    let request = v1::BackupRequest { url: place(cluster), keep };
+    let request = v1::BackupRequest { url: backup_url(cluster), keep };
     cluster.node(leader).backup(request).await.unwrap().into_inner()
 }
 
 async fn list(cluster: &Cluster, index: usize) -> Vec<v1::BackupInfo> {
-    let request = v1::ListBackupsRequest { url: place(cluster) };
+    let request = v1::ListBackupsRequest { url: backup_url(cluster) };
     cluster.node(index).list_backups(request).await.unwrap().into_inner().backups
 }
 
@@ -37,15 +37,15 @@ fn restore(url: String, name: &str) -> v1::RestoreRequest {
 }
 
 #[tokio::test]
-async fn a_cluster_lost_in_the_middle_of_a_sweep_is_restored_as_a_new_one_and_its_receipts_add_up() {
-    let mut cluster = Cluster::awaiting(4, &["--session-ttl-ms", "2000"]).await;
-    cluster.found(0, "blue").await;
+async fn cluster_lost_during_a_sweep_is_restored_with_correct_receipts() {
+    let mut cluster = Cluster::start_uninitialized(4, &["--session-ttl-ms", "2000"]).await;
+    cluster.init(0, "blue").await;
     cluster.add(1).await;
     cluster.put_corpus("files").await;
     cluster.put_ruleset("one", "rule one {condition: true}").await;
-    let before: Arc<Mutex<Account>> = Arc::default();
+    let before: Arc<Mutex<Ledger>> = Arc::default();
     let worker = FakeWorker::start(script(&cluster, "w", &before));
-    eventually("the sweep is under way", async || (settled(&before) > 50).then_some(())).await;
+    eventually("the sweep is under way", async || (accepted_count(&before) > 50).then_some(())).await;
     drop(worker); // so that the sweep does not finish before the backup
 
     let taken = back_up(&cluster, 0).await.backup.unwrap();
@@ -53,7 +53,7 @@ async fn a_cluster_lost_in_the_middle_of_a_sweep_is_restored_as_a_new_one_and_it
     assert_eq!(taken.cluster_id, "blue");
     let worker = FakeWorker::start(script(&cluster, "w2", &before));
     eventually("more is settled, which the backup does not know", async || {
-        (settled(&before) > 200 || settled(&before) == SEGMENTS as usize).then_some(())
+        (accepted_count(&before) > 200 || accepted_count(&before) == SEGMENTS as usize).then_some(())
     })
     .await;
     drop(worker);
@@ -61,17 +61,17 @@ async fn a_cluster_lost_in_the_middle_of_a_sweep_is_restored_as_a_new_one_and_it
         cluster.kill(index);
     }
 
-    let refused = cluster.node(2).restore(restore(place(&cluster), "blue")).await.unwrap_err();
+    let refused = cluster.node(2).restore(restore(backup_url(&cluster), "blue")).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
-    let role = cluster.node(2).restore(restore(place(&cluster), "green")).await.unwrap().into_inner();
+    let role = cluster.node(2).restore(restore(backup_url(&cluster), "green")).await.unwrap().into_inner();
     assert_eq!((role.cluster_id.as_str(), role.restored.unwrap().url), ("green", taken.url));
     assert!(role.node_id > 2, "node {} may have been of the old cluster", role.node_id);
     let status = eventually("it leads", async || cluster.status(2).await.filter(|status| status.ready)).await;
     assert_eq!((status.leader_id, status.members.len()), (role.node_id, 1));
     assert_eq!((status.sessions, status.leased_segments), (0, 0), "nothing of the old cluster is under way");
     assert!(status.applied_index > 1 << 32, "leases and sessions have ids that the old cluster cannot have given");
-    let again = cluster.node(2).restore(restore(place(&cluster), "green")).await.unwrap().into_inner();
-    assert_eq!(again.node_id, role.node_id);
+    let repeated = cluster.node(2).restore(restore(backup_url(&cluster), "green")).await.unwrap().into_inner();
+    assert_eq!(repeated.node_id, role.node_id);
 
     let hunts = cluster.hunts().await;
     let (done, pending) = (hunts[0].outcomes.unwrap(), hunts[0].pending_files);
@@ -79,24 +79,24 @@ async fn a_cluster_lost_in_the_middle_of_a_sweep_is_restored_as_a_new_one_and_it
     assert!(pending > 0 && done.matched > 0);
     let third = cluster.add(3).await;
     assert!(third > role.node_id);
-    let after: Arc<Mutex<Account>> = Arc::default();
+    let after: Arc<Mutex<Ledger>> = Arc::default();
     let _worker = FakeWorker::start(script(&cluster, "w", &after));
     check_complete(&cluster, &after, 1).await;
-    assert!(settled(&after) < SEGMENTS as usize, "what was done before the backup is not done again");
+    assert!(accepted_count(&after) < SEGMENTS as usize, "what was done before the backup is not done again");
 
     // The restored cluster survives a restart like any other.
     for index in [2, 3] {
         cluster.kill(index);
     }
     for index in [2, 3] {
-        cluster.spawn_awaiting(index).await;
+        cluster.spawn_uninitialized(index).await;
     }
     eventually("somebody leads", async || cluster.leader().await).await;
     assert_eq!(cluster.hunts().await[0].pending_files, 0);
 
     // A member of the old cluster cannot interfere.
-    cluster.spawn_awaiting(0).await;
-    let old = cluster.told(0).await;
+    cluster.spawn_uninitialized(0).await;
+    let old = cluster.wait_for_status(0).await;
     assert_eq!((old.cluster_id.as_str(), old.ready), ("blue", false));
     let request = v1::JoinRequest { addresses: cluster.addresses(), cluster_id: "green".to_owned() };
     assert_eq!(cluster.node(0).join(request).await.unwrap_err().code(), Code::AlreadyExists);
@@ -104,15 +104,18 @@ async fn a_cluster_lost_in_the_middle_of_a_sweep_is_restored_as_a_new_one_and_it
 
 /// Uses the operator's configuration: no schedule, but a default location for on-demand backups.
 #[tokio::test]
-async fn a_backup_that_is_asked_for_goes_where_the_members_were_told_to() {
-    let place = tempfile::tempdir().unwrap();
-    let url = format!("file://{}", place.path().display());
-    let cluster = Cluster::awaiting(2, &["--backup-default-url", &url]).await;
-    cluster.found(0, "blue").await;
+async fn on_demand_backup_uses_the_default_url() {
+    let position = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", position.path().display());
+    let cluster = Cluster::start_uninitialized(2, &["--backup-default-url", &url]).await;
+    cluster.init(0, "blue").await;
     let leader = cluster.wait_for_leader().await;
-    let before = cluster.told(leader).await;
+    let before = cluster.wait_for_status(leader).await;
     cluster.put_corpus("a").await;
-    assert!(cluster.told(leader).await.log_appended_bytes > before.log_appended_bytes, "whoever asks can see it grow");
+    assert!(
+        cluster.wait_for_status(leader).await.log_appended_bytes > before.log_appended_bytes,
+        "whoever asks can see it grow"
+    );
     let by_default = v1::ListBackupsRequest { url: String::new() };
     for index in [0, 1] {
         let listed = cluster.node(index).list_backups(by_default.clone()).await.unwrap().into_inner().backups;
@@ -126,15 +129,15 @@ async fn a_backup_that_is_asked_for_goes_where_the_members_were_told_to() {
 }
 
 #[tokio::test]
-async fn backups_are_whole_listed_and_kept_by_number() {
-    let cluster = Cluster::awaiting(2, &[]).await;
-    cluster.found(0, "blue").await;
+async fn backups_are_verified_listed_and_pruned() {
+    let cluster = Cluster::start_uninitialized(2, &[]).await;
+    cluster.init(0, "blue").await;
     assert_eq!(list(&cluster, 1).await, [], "a node that awaits its role can look as well");
     cluster.put_corpus("a").await;
     let first = back_up(&cluster, 2).await;
-    let again = back_up(&cluster, 2).await;
-    assert_eq!(first, again, "nothing happened in between, so nothing is written");
-    let state = cluster.told(0).await.last_backup.unwrap();
+    let repeated = back_up(&cluster, 2).await;
+    assert_eq!(first, repeated, "nothing happened in between, so nothing is written");
+    let state = cluster.wait_for_status(0).await.last_backup.unwrap();
     assert_eq!((state.backup, state.error.as_str()), (first.backup.clone(), ""));
 
     let foreign = cluster.dir.path().join("backups/20200101T000000Z-green-7.backup");
@@ -156,29 +159,29 @@ async fn backups_are_whole_listed_and_kept_by_number() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(path, &bytes).unwrap();
-    let refused = cluster.node(1).restore(restore(place(&cluster), "new")).await.unwrap_err();
+    let refused = cluster.node(1).restore(restore(backup_url(&cluster), "new")).await.unwrap_err();
     assert_eq!(refused.code(), Code::DataLoss, "{refused:?}");
     assert!(refused.message().contains("checksum differs"), "{refused:?}");
-    assert_eq!(cluster.told(1).await.role(), v1::MemberRole::Awaiting, "it may be told another");
-    let missing = restore(format!("{}/20200101T000000Z-blue-1.backup", place(&cluster)), "new");
+    assert_eq!(cluster.wait_for_status(1).await.role(), v1::MemberRole::Awaiting, "it may be told another");
+    let missing = restore(format!("{}/20200101T000000Z-blue-1.backup", backup_url(&cluster)), "new");
     assert_eq!(cluster.node(1).restore(missing).await.unwrap_err().code(), Code::NotFound);
     fs::remove_file(path).unwrap();
-    let request = v1::RestoreRequest { from_cluster_id: "blue".to_owned(), ..restore(place(&cluster), "new") };
+    let request = v1::RestoreRequest { from_cluster_id: "blue".to_owned(), ..restore(backup_url(&cluster), "new") };
     let role = cluster.node(1).restore(request).await.unwrap().into_inner();
     assert_eq!(role.restored, second.backup);
     eventually("it leads", async || cluster.status(1).await.filter(|status| status.ready)).await;
 }
 
 #[tokio::test]
-async fn the_newest_backup_is_the_one_that_holds_most_and_not_the_one_of_the_latest_clock() {
-    let cluster = Cluster::awaiting(1, &[]).await;
-    cluster.found(0, "blue").await;
+async fn newest_backup_is_chosen_by_log_index_not_time() {
+    let cluster = Cluster::start_uninitialized(1, &[]).await;
+    cluster.init(0, "blue").await;
     cluster.put_corpus("a").await;
-    let folder = cluster.dir.path().join("backups");
-    fs::create_dir(&folder).unwrap();
+    let dir = cluster.dir.path().join("backups");
+    fs::create_dir(&dir).unwrap();
     let write = |name: &str| {
-        fs::write(folder.join(name), "of another leader").unwrap();
-        format!("{}/{name}", place(&cluster))
+        fs::write(dir.join(name), "of another leader").unwrap();
+        format!("{}/{name}", backup_url(&cluster))
     };
 
     let ahead = write("20990101T000000Z-blue-1.backup");
@@ -187,14 +190,14 @@ async fn the_newest_backup_is_the_one_that_holds_most_and_not_the_one_of_the_lat
     assert_eq!(list(&cluster, 0).await, [taken.backup.unwrap()]);
 
     let earlier = write("20200101T000000Z-blue-5000000.backup");
-    let request = v1::BackupRequest { url: place(&cluster), keep: 1 };
+    let request = v1::BackupRequest { url: backup_url(&cluster), keep: 1 };
     let refused = cluster.node(0).backup(request).await.unwrap_err();
     assert!(refused.message().contains("another cluster had that name"), "{refused:?}");
     assert_eq!(list(&cluster, 0).await[0].url, earlier, "nothing is removed");
 }
 
 #[tokio::test]
-async fn the_leader_backs_up_by_itself_and_says_when_it_cannot() {
+async fn leader_takes_scheduled_backups_and_reports_failures() {
     let dir = tempfile::tempdir().unwrap();
     let url = format!("file://{}/kept", dir.path().display());
     let flags = ["--backup-url", &url, "--backup-interval-s", "1", "--backup-keep", "2"];
@@ -203,7 +206,7 @@ async fn the_leader_backs_up_by_itself_and_says_when_it_cannot() {
     for number in 0..3 {
         cluster.put_corpus(&format!("corpus-{number}")).await;
         let leader = cluster.wait_for_leader().await;
-        let index = cluster.told(leader).await.applied_index;
+        let index = cluster.wait_for_status(leader).await.applied_index;
         eventually("a backup holds it", async || {
             let listed = cluster.node(leader).list_backups(v1::ListBackupsRequest::default()).await.ok()?;
             let backups = listed.into_inner().backups;
@@ -236,14 +239,14 @@ async fn the_leader_backs_up_by_itself_and_says_when_it_cannot() {
 
 #[tokio::test]
 async fn a_cluster_can_be_restored_by_a_flag() {
-    let mut cluster = Cluster::awaiting(1, &[]).await;
-    cluster.found(0, "blue").await;
+    let mut cluster = Cluster::start_uninitialized(1, &[]).await;
+    cluster.init(0, "blue").await;
     cluster.put_corpus("kept").await;
     back_up(&cluster, 0).await;
     cluster.kill(0);
     fs::remove_dir_all(cluster.member_dir(0)).unwrap();
 
-    cluster.spawn(0, &["--restore", &place(&cluster)]);
+    cluster.spawn(0, &["--restore", &backup_url(&cluster)]);
 
     let status = eventually("it leads", async || cluster.status(0).await.filter(|status| status.ready)).await;
     assert_ne!(status.cluster_id, "blue");
@@ -256,14 +259,14 @@ async fn a_cluster_can_be_restored_by_a_flag() {
 /// A real S3 server backed by a directory. Stops when dropped.
 struct S3 {
     process: Child,
-    folder: TempDir,
+    dir: TempDir,
     endpoint: String,
 }
 
 impl S3 {
     /// Starts a server with the bucket `backups`. Reports a skip and returns `None` if no server is installed.
     async fn start_or_skip(test: &str) -> Option<Self> {
-        let program = match Place::find().and_then(|place| place.s3_server()) {
+        let program = match Checkout::find().and_then(|position| position.s3_server()) {
             Ok(program) => program,
             Err(reason) => {
                 assert!(!must_not_skip(), "{test} cannot run: {reason:#}");
@@ -271,13 +274,13 @@ impl S3 {
                 return None;
             }
         };
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir(folder.path().join("backups")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("backups")).unwrap();
         let address = free_addresses(1).remove(0);
         let mut command = Command::new(program);
         command.args(["--port", &address, "--access", "keeper", "--secret", "kept-secret", "posix"]);
-        let process = command.arg(folder.path()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        let s3 = Self { process, folder, endpoint: format!("http://{address}") };
+        let process = command.arg(dir.path()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let s3 = Self { process, dir, endpoint: format!("http://{address}") };
         eventually("the S3 server listens", async || tokio::net::TcpStream::connect(&address).await.ok()).await;
         Some(s3)
     }
@@ -291,7 +294,7 @@ impl Drop for S3 {
 }
 
 #[tokio::test]
-async fn backups_are_reached_with_credentials_of_their_own() {
+async fn backups_use_separate_credentials() {
     let Some(s3) = S3::start_or_skip("backups_are_reached_with_credentials_of_their_own").await else { return };
     let flags = ["--backup-url", "s3://backups/of/all", "--backup-interval-s", "1"];
     let mut cluster = Cluster::not_started(1, &flags);
@@ -314,5 +317,5 @@ async fn backups_are_reached_with_credentials_of_their_own() {
     .await;
 
     let name = backup.url.strip_prefix("s3://backups/of/all/").unwrap();
-    assert!(s3.folder.path().join("backups/of/all").join(name).is_file(), "{backup:?}");
+    assert!(s3.dir.path().join("backups/of/all").join(name).is_file(), "{backup:?}");
 }

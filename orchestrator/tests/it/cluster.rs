@@ -24,16 +24,16 @@ use tokio::{
 use tonic::transport::Channel;
 
 /// Timeout for conditions in tests. Generous enough for a busy machine.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Polls `probe` until it returns a value.
-pub(crate) async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+pub(crate) async fn eventually<T>(condition: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
         if let Some(value) = probe().await {
             return value;
         }
-        assert!(started.elapsed() < DEADLINE, "not within {DEADLINE:?}: {what}");
+        assert!(started.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {condition}");
         sleep(Duration::from_millis(20)).await;
     }
 }
@@ -57,19 +57,19 @@ impl Cluster {
     }
 
     pub(crate) async fn start_with(size: usize, flags: &[&str]) -> Self {
-        Self::start_through(Dialer::default(), size, flags).await
+        Self::start_with_dialer(Dialer::default(), size, flags).await
     }
 
     /// Like `start_with`, but connects with `dialer`, for members that require authentication.
-    pub(crate) async fn start_through(dialer: Dialer, size: usize, flags: &[&str]) -> Self {
+    pub(crate) async fn start_with_dialer(dialer: Dialer, size: usize, flags: &[&str]) -> Self {
         let mut cluster = Self::not_started(size, flags);
         cluster.dialer = dialer;
-        cluster.begin().await;
+        cluster.start_all().await;
         cluster
     }
 
     /// Starts all members.
-    pub(crate) async fn begin(&mut self) {
+    pub(crate) async fn start_all(&mut self) {
         self.spawn(0, &["--bootstrap"]);
         eventually("the first member leads", async || self.status(0).await.filter(|status| status.ready)).await;
         let size = self.addresses.len();
@@ -97,7 +97,7 @@ impl Cluster {
     }
 
     /// Sets the binary for members started from now on.
-    pub(crate) fn run(&mut self, program: &OsStr) {
+    pub(crate) fn set_program(&mut self, program: &OsStr) {
         self.program = program.into();
     }
 
@@ -108,16 +108,16 @@ impl Cluster {
     }
 
     /// Starts `size` nodes with `--await-role`.
-    pub(crate) async fn awaiting(size: usize, flags: &[&str]) -> Self {
+    pub(crate) async fn start_uninitialized(size: usize, flags: &[&str]) -> Self {
         let mut cluster = Self::not_started(size, flags);
         for index in 0..size {
-            cluster.spawn_awaiting(index).await;
+            cluster.spawn_uninitialized(index).await;
         }
         cluster
     }
 
     /// Starts a node with `--await-role`, and waits until it responds.
-    pub(crate) async fn spawn_awaiting(&mut self, index: usize) {
+    pub(crate) async fn spawn_uninitialized(&mut self, index: usize) {
         self.spawn(index, &["--await-role"]);
         eventually("the node answers", async || self.status(index).await).await;
     }
@@ -127,18 +127,18 @@ impl Cluster {
     }
 
     /// Calls the leader, retrying as needed.
-    pub(crate) async fn ask<T, Fut>(&self, call: impl Fn(ClusterClient<Channel>) -> Fut) -> T
+    pub(crate) async fn call_leader<T, Fut>(&self, call: impl Fn(ClusterClient<Channel>) -> Fut) -> T
     where
         Fut: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        self.client().call(DEADLINE, |channel| call(ClusterClient::new(channel))).await.unwrap().into_inner()
+        self.client().call(TIMEOUT, |channel| call(ClusterClient::new(channel))).await.unwrap().into_inner()
     }
 
     /// Bootstraps a cluster called `name` on a waiting node, and waits until that node is the leader.
-    pub(crate) async fn found(&self, index: usize, name: &str) -> v1::RoleResponse {
-        let founded = self.node(index).found(v1::FoundRequest { cluster_id: name.to_owned() }).await.unwrap();
+    pub(crate) async fn init(&self, index: usize, name: &str) -> v1::RoleResponse {
+        let response = self.node(index).found(v1::FoundRequest { cluster_id: name.to_owned() }).await.unwrap();
         eventually("it leads", async || self.status(index).await.filter(|status| status.ready)).await;
-        founded.into_inner()
+        response.into_inner()
     }
 
     /// Calls `Join` on a waiting node, without adding it as a member.
@@ -157,7 +157,7 @@ impl Cluster {
             cluster_id: role.cluster_id.clone(),
             learner_only: true,
         };
-        self.ask(|mut client| {
+        self.call_leader(|mut client| {
             let request = request.clone();
             async move { client.add_member(request).await }
         })
@@ -166,7 +166,7 @@ impl Cluster {
 
     pub(crate) async fn promote(&self, node_id: u64) {
         let request = v1::PromoteMemberRequest { node_id, wait_ms: 30_000 };
-        self.ask(|mut client| async move { client.promote_member(request).await }).await;
+        self.call_leader(|mut client| async move { client.promote_member(request).await }).await;
     }
 
     /// Joins a node, adds it as a learner, and promotes it.
@@ -192,12 +192,12 @@ impl Cluster {
     }
 
     /// Returns a member's status, retrying until it responds.
-    pub(crate) async fn told(&self, index: usize) -> v1::StatusResponse {
+    pub(crate) async fn wait_for_status(&self, index: usize) -> v1::StatusResponse {
         eventually("the member answers", async || self.status(index).await).await
     }
 
     /// Returns the status and body of a GET request, retrying until the member responds.
-    pub(crate) async fn page(&self, index: usize, path: &str) -> (u16, String) {
+    pub(crate) async fn wait_for_page(&self, index: usize, path: &str) -> (u16, String) {
         eventually("the member answers", async || self.get(index, path).await).await
     }
 
@@ -282,7 +282,7 @@ impl Cluster {
     }
 
     pub(crate) fn client(&self) -> LeaderClient {
-        LeaderClient::new(self.addresses()).through(self.dialer.clone())
+        LeaderClient::new(self.addresses()).with_dialer(self.dialer.clone())
     }
 
     pub(crate) fn pid(&self, index: usize) -> rustix::process::Pid {
@@ -304,16 +304,16 @@ impl Cluster {
     /// Sends SIGTERM and returns the exit status.
     pub(crate) async fn stop(&mut self, index: usize) -> ExitStatus {
         self.signal(index, rustix::process::Signal::TERM);
-        self.exit_of(index).await
+        self.wait_for_exit(index).await
     }
 
-    pub(crate) async fn exit_of(&mut self, index: usize) -> ExitStatus {
+    pub(crate) async fn wait_for_exit(&mut self, index: usize) -> ExitStatus {
         let mut child = self.processes[index].take().expect("the member runs");
         eventually("the member exits", async || child.try_wait().unwrap()).await
     }
 
     pub(crate) async fn status(&self, index: usize) -> Option<v1::StatusResponse> {
-        status_through(&self.dialer, &self.addresses[index]).await
+        status_with_dialer(&self.dialer, &self.addresses[index]).await
     }
 
     /// Returns a reachable member that reports itself as the leader.
@@ -346,7 +346,7 @@ impl Cluster {
             let request = request.clone();
             async move { ScanClient::new(channel).put_corpus(request).await }
         };
-        self.client().call(DEADLINE, put).await.unwrap().into_inner()
+        self.client().call(TIMEOUT, put).await.unwrap().into_inner()
     }
 
     /// Pushes a ruleset of one rule whose text is `text`.
@@ -360,14 +360,14 @@ impl Cluster {
             let request = request.clone();
             async move { ScanClient::new(channel).put_ruleset(request).await }
         };
-        self.client().call(DEADLINE, put).await.unwrap().into_inner()
+        self.client().call(TIMEOUT, put).await.unwrap().into_inner()
     }
 
     pub(crate) async fn corpora(&self) -> Vec<v1::Corpus> {
         let list = |channel| async move {
             ScanClient::new(channel).list_corpora(v1::ListCorporaRequest { tenant: String::new() }).await
         };
-        self.client().call(DEADLINE, list).await.unwrap().into_inner().corpora
+        self.client().call(TIMEOUT, list).await.unwrap().into_inner().corpora
     }
 
     pub(crate) async fn hunts(&self) -> Vec<v1::Hunt> {
@@ -375,7 +375,7 @@ impl Cluster {
             let request = v1::ListHuntsRequest { tenant: String::new(), include_superseded: true };
             ScanClient::new(channel).list_hunts(request).await
         };
-        self.client().call(DEADLINE, list).await.unwrap().into_inner().hunts
+        self.client().call(TIMEOUT, list).await.unwrap().into_inner().hunts
     }
 
     /// Waits until all members have applied the same entries, and checks that they agree on the state.
@@ -420,27 +420,28 @@ fn in_namespace(hosts: &Path, program: impl AsRef<OsStr>) -> Command {
 
 /// Makes one plain HTTP request. Returns `None` if there is no response.
 pub(crate) async fn get(address: &str, path: &str) -> Option<(u16, String)> {
-    let asked = async {
+    let request = async {
         let mut stream = TcpStream::connect(address).await?;
         stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        Ok::<_, std::io::Error>(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        Ok::<_, std::io::Error>(response)
     };
-    let answer = tokio::time::timeout(Duration::from_secs(5), asked).await.ok()?.ok()?;
-    let (head, body) = answer.split_once("\r\n\r\n")?;
+    let response = tokio::time::timeout(Duration::from_secs(5), request).await.ok()?.ok()?;
+    let (head, body) = response.split_once("\r\n\r\n")?;
     let status = head.split(' ').nth(1)?.parse().ok()?;
     Some((status, body.to_owned()))
 }
 
 pub(crate) async fn status_of(address: &str) -> Option<v1::StatusResponse> {
-    status_through(&Dialer::default(), address).await
+    status_with_dialer(&Dialer::default(), address).await
 }
 
-async fn status_through(dialer: &Dialer, address: &str) -> Option<v1::StatusResponse> {
+async fn status_with_dialer(dialer: &Dialer, address: &str) -> Option<v1::StatusResponse> {
     let mut client = ClusterClient::new(dialer.channel(address).unwrap());
-    let answer = tokio::time::timeout(Duration::from_secs(2), client.status(v1::StatusRequest { brief: false })).await;
-    Some(answer.ok()?.ok()?.into_inner())
+    let response =
+        tokio::time::timeout(Duration::from_secs(2), client.status(v1::StatusRequest { brief: false })).await;
+    Some(response.ok()?.ok()?.into_inner())
 }
 
 pub(crate) fn key(name: &str) -> v1::Key {

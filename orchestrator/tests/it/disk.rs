@@ -16,7 +16,7 @@ use protocol::{
 use tokio::time::Duration;
 use tonic::transport::Channel;
 
-use crate::cluster::{Cluster, DEADLINE, artifact, eventually, free_addresses, key, status_of};
+use crate::cluster::{Cluster, TIMEOUT, artifact, eventually, free_addresses, key, status_of};
 
 /// Runs the orchestrator on a small tmpfs in its own mount namespace. After it fails, deletes a filler file and
 /// restarts it.
@@ -39,7 +39,7 @@ fn namespaces_work() -> bool {
 }
 
 #[tokio::test]
-async fn a_full_disk_ends_the_process_with_a_clear_error_and_loses_nothing_acknowledged() {
+async fn full_disk_exits_with_a_clear_error_and_keeps_acknowledged_writes() {
     if !namespaces_work() {
         println!("skipped: a_full_disk_…: this machine allows no user namespaces (unshare -Urm)");
         assert!(std::env::var_os("CI").is_none(), "under CI every part runs");
@@ -109,7 +109,7 @@ async fn a_full_disk_ends_the_process_with_a_clear_error_and_loses_nothing_ackno
 }
 
 #[tokio::test]
-async fn a_push_to_storage_that_is_full_names_the_cause_after_one_try() {
+async fn push_to_full_storage_reports_the_cause_without_retrying() {
     if !namespaces_work() {
         println!("skipped: a_push_to_storage_that_is_full_…: this machine allows no user namespaces (unshare -Urm)");
         assert!(std::env::var_os("CI").is_none(), "under CI every part runs");
@@ -135,14 +135,14 @@ async fn a_push_to_storage_that_is_full_names_the_cause_after_one_try() {
     let put = |channel: Channel| {
         let request = request.clone();
         async move {
-            let answer = ScanClient::new(channel).put_ruleset(request).await;
-            if answer.as_ref().is_err_and(|status| status.message().contains("No space left on device")) {
+            let response = ScanClient::new(channel).put_ruleset(request).await;
+            if response.as_ref().is_err_and(|status| status.message().contains("No space left on device")) {
                 failures.fetch_add(1, Ordering::Relaxed);
             }
-            answer
+            response
         }
     };
-    let error = cluster.client().call(DEADLINE, put).await.unwrap_err();
+    let error = cluster.client().call(TIMEOUT, put).await.unwrap_err();
     assert!(matches!(error, Error::Failing { .. }), "{error:?}");
     assert_eq!(failures.load(Ordering::Relaxed), 1, "{error:?}");
     assert!(cluster.put_ruleset("small", "rule small { condition: true }").await.created, "the room is free again");

@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 use types::{CorpusKey, LeaseId, Name, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant};
 
 use crate::{
-    cluster::{Cluster, DEADLINE, eventually},
+    cluster::{Cluster, TIMEOUT, eventually},
     worker::{FakeWorker, Script},
 };
 
@@ -23,7 +23,7 @@ async fn with_findings() -> (Cluster, FakeWorker, Vec<v1::FindingsObject>) {
         segments: 2,
         files: 3,
         exception: v1::FileException::TimedOut,
-        account: std::sync::Arc::default(),
+        ledger: std::sync::Arc::default(),
     };
     let worker = FakeWorker::start(script);
     let objects = eventually("both segments have findings", async || {
@@ -37,7 +37,7 @@ async fn with_findings() -> (Cluster, FakeWorker, Vec<v1::FindingsObject>) {
 async fn listed(cluster: &Cluster) -> Vec<v1::FindingsObject> {
     let list =
         |channel| async move { ScanClient::new(channel).list_findings(v1::ListFindingsRequest::default()).await };
-    let mut stream = cluster.client().call(DEADLINE, list).await.unwrap().into_inner();
+    let mut stream = cluster.client().call(TIMEOUT, list).await.unwrap().into_inner();
     let mut objects = Vec::new();
     while let Some(object) = stream.message().await.unwrap() {
         objects.push(object);
@@ -59,13 +59,13 @@ fn request_for(object: &v1::FindingsObject) -> v1::ReadFindingsRequest {
 async fn read(cluster: &Cluster, request: v1::ReadFindingsRequest) -> Result<(Vec<usize>, Vec<u8>), Status> {
     let mut client = ScanClient::new(protocol::client::channel(cluster.address(0)).unwrap());
     let mut stream = client.read_findings(request).await?.into_inner();
-    let (mut sizes, mut bytes, mut whole) = (Vec::new(), Vec::new(), 0);
+    let (mut sizes, mut bytes, mut total) = (Vec::new(), Vec::new(), 0);
     while let Some(message) = stream.message().await? {
         sizes.push(message.chunk.len());
         bytes.extend(message.chunk);
-        whole = message.object_bytes;
+        total = message.object_bytes;
     }
-    assert_eq!(whole, bytes.len() as u64);
+    assert_eq!(total, bytes.len() as u64);
     Ok((sizes, bytes))
 }
 
@@ -87,7 +87,7 @@ fn write(cluster: &Cluster, object: &v1::FindingsObject, bytes: &[u8]) {
 }
 
 #[tokio::test]
-async fn the_leader_hands_out_the_findings_that_count_in_small_pieces() {
+async fn leader_streams_current_findings_in_chunks() {
     let (cluster, _worker, objects) = with_findings().await;
     let bytes: Vec<u8> = (0..600_000_u32).map(|number| number.to_le_bytes()[1]).collect();
     write(&cluster, &objects[0], &bytes);
@@ -101,42 +101,42 @@ async fn the_leader_hands_out_the_findings_that_count_in_small_pieces() {
     let records = records.filter_map(|record| Some(record.unwrap().call).filter(|call| call.ends_with("Findings")));
     assert_eq!(records.collect::<Vec<_>>().await, ["Scan/ListFindings"], "one record for what belongs together");
 
-    let of_any_tenant = v1::ReadFindingsRequest { tenant: String::new(), ..request_for(&objects[1]) };
-    assert_eq!(read(&cluster, of_any_tenant).await.unwrap().1, b"short");
+    let any_tenant = v1::ReadFindingsRequest { tenant: String::new(), ..request_for(&objects[1]) };
+    assert_eq!(read(&cluster, any_tenant).await.unwrap().1, b"short");
 }
 
 #[tokio::test]
-async fn the_leader_reads_nothing_but_findings_that_count_and_are_the_tenants() {
+async fn leader_serves_only_current_findings_of_the_tenant() {
     let (cluster, _worker, objects) = with_findings().await;
-    let asked = request_for(&objects[0]);
-    let of = asked.object.unwrap();
-    let lease = of.lease.unwrap();
+    let valid = request_for(&objects[0]);
+    let reference = valid.object.unwrap();
+    let lease = reference.lease.unwrap();
     // The objects requested below exist, so any rejection comes from the leader's checks.
     write(&cluster, &objects[0], b"found");
     let mut other = objects[0].clone();
     other.lease = Some(v1::LeaseId { slot: lease.slot + 1, ..lease });
     write(&cluster, &other, b"by a worker that was lost");
 
-    let with = |object| v1::ReadFindingsRequest { object: Some(object), ..asked.clone() };
+    let with = |object| v1::ReadFindingsRequest { object: Some(object), ..valid.clone() };
     for (what, request) in [
-        ("another tenant's", v1::ReadFindingsRequest { tenant: "blue".to_owned(), ..asked.clone() }),
-        ("an attempt's that did not settle", with(v1::FindingsRef { lease: other.lease, ..of })),
-        ("another version's", with(v1::FindingsRef { version: 2, ..of })),
-        ("a segment's that is not there", v1::ReadFindingsRequest { segment: 7, ..asked.clone() }),
-        ("a corpus's that is not there", v1::ReadFindingsRequest { corpus_id: 99, ..asked.clone() }),
-        ("a ruleset's that is not there", v1::ReadFindingsRequest { ruleset_id: 99, ..asked.clone() }),
+        ("another tenant's", v1::ReadFindingsRequest { tenant: "blue".to_owned(), ..valid.clone() }),
+        ("an attempt's that did not settle", with(v1::FindingsRef { lease: other.lease, ..reference })),
+        ("another version's", with(v1::FindingsRef { version: 2, ..reference })),
+        ("a segment's that is not there", v1::ReadFindingsRequest { segment: 7, ..valid.clone() }),
+        ("a corpus's that is not there", v1::ReadFindingsRequest { corpus_id: 99, ..valid.clone() }),
+        ("a ruleset's that is not there", v1::ReadFindingsRequest { ruleset_id: 99, ..valid.clone() }),
     ] {
         assert_eq!(read(&cluster, request).await.unwrap_err().code(), Code::NotFound, "{what}");
     }
     for (what, request) in [
-        ("no object", v1::ReadFindingsRequest { object: None, ..asked.clone() }),
-        ("no lease", with(v1::FindingsRef { lease: None, ..of })),
+        ("no object", v1::ReadFindingsRequest { object: None, ..valid.clone() }),
+        ("no lease", with(v1::FindingsRef { lease: None, ..reference })),
     ] {
         assert_eq!(read(&cluster, request).await.unwrap_err().code(), Code::InvalidArgument, "{what}");
     }
-    assert_eq!(read(&cluster, asked.clone()).await.unwrap().1, b"found");
+    assert_eq!(read(&cluster, valid.clone()).await.unwrap().1, b"found");
 
     fs::remove_file(path(&cluster, &objects[0])).unwrap();
-    let gone = read(&cluster, asked).await.unwrap_err();
+    let gone = read(&cluster, valid).await.unwrap_err();
     assert!(gone.code() == Code::NotFound && gone.message().contains("is gone"), "{gone}");
 }

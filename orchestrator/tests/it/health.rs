@@ -10,15 +10,15 @@ use rustix::process::Signal;
 use crate::{
     cluster::{Cluster, eventually},
     faults::{check_complete, script},
-    worker::{Account, FakeWorker},
+    worker::{FakeWorker, Ledger},
 };
 
 /// Parses Prometheus text into samples by labelled name and types by name. Panics on an invalid line.
 fn parse(text: &str) -> (BTreeMap<String, f64>, BTreeMap<String, String>) {
     let (mut samples, mut types) = (BTreeMap::new(), BTreeMap::new());
     for line in text.lines() {
-        let words: Vec<_> = line.split(' ').collect();
-        match words.as_slice() {
+        let fields: Vec<_> = line.split(' ').collect();
+        match fields.as_slice() {
             ["#", "EOF"] => {}
             ["#", "TYPE", name, kind] => {
                 let before = types.insert((*name).to_owned(), (*kind).to_owned());
@@ -50,13 +50,13 @@ fn documented() -> Vec<String> {
 }
 
 #[tokio::test]
-async fn metrics_parse_and_are_those_that_are_documented() {
+async fn metrics_parse_and_match_the_documentation() {
     let cluster = Cluster::start(3).await;
     cluster.put_corpus("files").await;
     cluster.put_ruleset("one", "rule one {condition: true}").await;
-    let account: Arc<Mutex<Account>> = Arc::default();
-    let worker = FakeWorker::start(script(&cluster, "w", &account));
-    check_complete(&cluster, &account, 1).await;
+    let ledger: Arc<Mutex<Ledger>> = Arc::default();
+    let worker = FakeWorker::start(script(&cluster, "w", &ledger));
+    check_complete(&cluster, &ledger, 1).await;
     drop(worker);
     cluster.put_ruleset("two", "rule two {condition: true}").await;
 
@@ -89,9 +89,9 @@ async fn metrics_parse_and_are_those_that_are_documented() {
         let samples = samples_of(&cluster, leader).await;
         let value = |name: &str| samples[&format!("dragnet_orchestrator_{name}")];
         // The worker left without `Goodbye`, so its last grants stay leased until its session expires.
-        let owed = value("backlog_segments{tenant=\"default\",class=\"sweep\"}") + value("leased_segments");
+        let pending = value("backlog_segments{tenant=\"default\",class=\"sweep\"}") + value("leased_segments");
         let is_applied = value("applied_entries_total") >= value("log_entries_since_snapshot");
-        (owed == f64::from(crate::faults::SEGMENTS) && is_applied).then_some(())
+        (pending == f64::from(crate::faults::SEGMENTS) && is_applied).then_some(())
     })
     .await;
     eventually("a follower tells of the backlog", async || {
@@ -103,29 +103,29 @@ async fn metrics_parse_and_are_those_that_are_documented() {
 }
 
 async fn samples_of(cluster: &Cluster, index: usize) -> BTreeMap<String, f64> {
-    parse(&cluster.page(index, "/metrics").await.1).0
+    parse(&cluster.wait_for_page(index, "/metrics").await.1).0
 }
 
 #[tokio::test]
-async fn a_member_without_a_majority_lives_and_is_not_ready() {
+async fn member_without_a_majority_is_live_but_not_ready() {
     let mut cluster = Cluster::start(3).await;
     for index in 0..3 {
         eventually("it is ready", async || cluster.get(index, "/readyz").await.filter(|(code, _)| *code == 200)).await;
     }
-    let left = (cluster.wait_for_leader().await + 1) % 3;
-    for index in (0..3).filter(|index| *index != left) {
+    let survivor = (cluster.wait_for_leader().await + 1) % 3;
+    for index in (0..3).filter(|index| *index != survivor) {
         cluster.signal(index, Signal::STOP);
     }
 
-    let (_, why) =
-        eventually("it is not ready", async || cluster.get(left, "/readyz").await.filter(|(code, _)| *code == 503))
+    let (_, reason) =
+        eventually("it is not ready", async || cluster.get(survivor, "/readyz").await.filter(|(code, _)| *code == 503))
             .await;
 
-    assert!(why.contains("no leader has been heard of"), "{why}");
-    assert_eq!(cluster.page(left, "/healthz").await.0, 200);
-    let status = cluster.status(left).await.expect("status needs no majority");
+    assert!(reason.contains("no leader has been heard of"), "{reason}");
+    assert_eq!(cluster.wait_for_page(survivor, "/healthz").await.0, 200);
+    let status = cluster.status(survivor).await.expect("status needs no majority");
     assert_eq!((status.ready, status.not_ready_reason.is_empty()), (false, false));
-    for index in (0..3).filter(|index| *index != left) {
+    for index in (0..3).filter(|index| *index != survivor) {
         cluster.signal(index, Signal::CONT);
     }
     for index in 0..3 {
@@ -135,21 +135,21 @@ async fn a_member_without_a_majority_lives_and_is_not_ready() {
     for index in (0..3).filter(|index| *index != leader) {
         cluster.kill(index);
     }
-    let (_, why) = eventually("a leader without followers is not ready", async || {
+    let (_, reason) = eventually("a leader without followers is not ready", async || {
         cluster.get(leader, "/readyz").await.filter(|(code, _)| *code == 503)
     })
     .await;
-    assert!(why.contains("leads, but a majority does not answer") || why.contains("no leader"), "{why}");
+    assert!(reason.contains("leads, but a majority does not answer") || reason.contains("no leader"), "{reason}");
 }
 
 #[tokio::test]
-async fn a_member_that_was_away_is_ready_when_it_has_caught_up() {
+async fn restarted_member_is_ready_after_catching_up() {
     let mut cluster = Cluster::start(3).await;
     let away = (cluster.wait_for_leader().await + 1) % 3;
     cluster.kill(away);
     cluster.put_corpus("while-it-was-away").await;
     let leader = cluster.wait_for_leader().await;
-    let committed = cluster.told(leader).await.committed_index;
+    let committed = cluster.wait_for_status(leader).await.committed_index;
 
     cluster.restart(away);
 

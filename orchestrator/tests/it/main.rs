@@ -3,19 +3,19 @@
 #![expect(clippy::unwrap_used, reason = "the helpers of tests fail as tests do")]
 
 mod access;
-mod again;
 mod audit;
 mod backups;
-mod check;
+mod bootstrap;
 mod cluster;
+mod consistency_check;
 mod disk;
-mod explained;
 mod faults;
 mod findings;
 mod health;
 mod members;
 mod recovery;
-mod roles;
+mod rescans;
+mod ruleset_costs;
 mod rulesets;
 mod storage_suite;
 mod traces;

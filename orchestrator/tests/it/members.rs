@@ -9,15 +9,15 @@ use tonic::Code;
 use crate::cluster::{Cluster, eventually, free_addresses};
 
 #[tokio::test]
-async fn a_follower_names_the_leader_and_clients_follow() {
+async fn follower_redirects_clients_to_the_leader() {
     let cluster = Cluster::start(3).await;
     let (follower, refused) = eventually("a follower names the leader", async || {
         let leader = cluster.leader().await?;
         let follower = (leader + 1) % 3;
         let mut direct = ScanClient::new(channel(cluster.address(follower)).unwrap());
         let refused = direct.list_corpora(v1::ListCorporaRequest { tenant: String::new() }).await.err()?;
-        let names_it = leader_hint(&refused).as_deref() == Some(cluster.address(leader));
-        names_it.then_some((follower, refused))
+        let has_hint = leader_hint(&refused).as_deref() == Some(cluster.address(leader));
+        has_hint.then_some((follower, refused))
     })
     .await;
     assert_eq!(refused.code(), Code::FailedPrecondition);
@@ -26,21 +26,21 @@ async fn a_follower_names_the_leader_and_clients_follow() {
     let list = |channel| async move {
         ScanClient::new(channel).list_corpora(v1::ListCorporaRequest { tenant: String::new() }).await
     };
-    client.call(crate::cluster::DEADLINE, list).await.expect("it follows the hint to an address it was not given");
+    client.call(crate::cluster::TIMEOUT, list).await.expect("it follows the hint to an address it was not given");
 }
 
 #[tokio::test]
-async fn sigterm_hands_leadership_over_and_exits_cleanly() {
+async fn sigterm_transfers_leadership_and_exits_cleanly() {
     let mut cluster = Cluster::start(3).await;
     // Expect exactly one election. Retry, because a stalled machine can cause additional ones.
     for tries in 0.. {
         let leader = cluster.wait_for_leader().await;
-        let term = cluster.told(leader).await.term;
+        let term = cluster.wait_for_status(leader).await.term;
         assert!(cluster.stop(leader).await.success());
         let next = cluster.wait_for_leader().await;
         let log = cluster.log(leader);
         let is_handed_over = next != leader && log.contains("leadership handed over");
-        if is_handed_over && cluster.told(next).await.term == term + 1 {
+        if is_handed_over && cluster.wait_for_status(next).await.term == term + 1 {
             break;
         }
         assert!(tries < 3, "{log}");
@@ -50,12 +50,12 @@ async fn sigterm_hands_leadership_over_and_exits_cleanly() {
 }
 
 #[tokio::test]
-async fn a_lost_directory_comes_back_as_a_new_member() {
+async fn follower_with_a_lost_directory_rejoins_as_a_new_member() {
     let mut cluster = Cluster::start(3).await;
     cluster.put_corpus("before").await;
     let leader = cluster.wait_for_leader().await;
     let lost = (leader + 1) % 3;
-    let old_id = cluster.told(lost).await.node_id;
+    let old_id = cluster.wait_for_status(lost).await.node_id;
     cluster.kill(lost);
     std::fs::remove_dir_all(cluster.member_dir(lost)).unwrap();
 
@@ -75,7 +75,7 @@ async fn a_lost_directory_comes_back_as_a_new_member() {
 }
 
 #[tokio::test]
-async fn a_lost_leader_directory_comes_back_as_a_new_member_too() {
+async fn leader_with_a_lost_directory_rejoins_as_a_new_member() {
     let mut cluster = Cluster::start(3).await;
     cluster.put_corpus("before").await;
     let lost = cluster.wait_for_leader().await;
@@ -95,9 +95,9 @@ async fn a_lost_leader_directory_comes_back_as_a_new_member_too() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_killed_before_it_has_a_vote_gets_it_after_its_next_start() {
-    let mut cluster = Cluster::awaiting(2, &[]).await;
-    cluster.found(0, "blue").await;
+async fn learner_is_promoted_after_a_restart() {
+    let mut cluster = Cluster::start_uninitialized(2, &[]).await;
+    cluster.init(0, "blue").await;
     let role = cluster.join(1).await;
     cluster.add_learner(1, &role).await;
     eventually("it is a learner", async || {
@@ -116,11 +116,11 @@ async fn a_node_that_is_killed_before_it_has_a_vote_gets_it_after_its_next_start
 async fn leadership_is_transferred_on_request() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.wait_for_leader().await;
-    let to = cluster.told((leader + 1) % 3).await.node_id;
+    let to = cluster.wait_for_status((leader + 1) % 3).await.node_id;
 
     let transfer =
         |channel| async move { ClusterClient::new(channel).transfer_leader(v1::TransferLeaderRequest { to }).await };
-    cluster.client().call(crate::cluster::DEADLINE, transfer).await.unwrap();
+    cluster.client().call(crate::cluster::TIMEOUT, transfer).await.unwrap();
 
     eventually("the chosen one leads", async || {
         cluster.status(cluster.leader().await?).await.filter(|status| status.leader_id == to)
@@ -129,7 +129,7 @@ async fn leadership_is_transferred_on_request() {
 }
 
 #[tokio::test]
-async fn an_empty_directory_without_bootstrap_or_join_is_refused_with_the_way_out() {
+async fn empty_directory_without_bootstrap_or_join_fails_with_a_hint() {
     let cluster = Cluster::start(1).await;
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_orchestrator"))
         .arg("--dir")
@@ -159,7 +159,7 @@ async fn a_second_process_in_one_directory_is_refused() {
 }
 
 #[tokio::test]
-async fn a_taken_port_is_named() {
+async fn error_names_a_port_that_is_in_use() {
     let cluster = Cluster::start(1).await;
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_orchestrator"))
         .arg("--dir")
@@ -174,7 +174,7 @@ async fn a_taken_port_is_named() {
 }
 
 #[tokio::test]
-async fn the_object_storage_is_no_corpus() {
+async fn rejects_the_object_storage_as_a_corpus() {
     let cluster = Cluster::start(1).await;
     let storage = cluster.storage_url();
     let above = storage.strip_suffix("objects").unwrap();

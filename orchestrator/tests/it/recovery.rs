@@ -24,7 +24,7 @@ async fn restart(cluster: &mut Cluster) {
 }
 
 #[tokio::test]
-async fn a_restart_from_the_log_alone_finds_everything_acknowledged() {
+async fn restart_recovers_from_the_log() {
     let mut cluster = Cluster::start(1).await;
     for name in ["a", "b", "c"] {
         cluster.put_corpus(name).await;
@@ -36,7 +36,7 @@ async fn a_restart_from_the_log_alone_finds_everything_acknowledged() {
 }
 
 #[tokio::test]
-async fn a_restart_from_a_snapshot_and_the_log_finds_everything_acknowledged() {
+async fn restart_recovers_from_a_snapshot_and_the_log() {
     let mut cluster = Cluster::start(1).await;
     cluster.put_corpus("a").await;
     assert!(snapshot(&cluster, 0).await > 0);
@@ -45,17 +45,17 @@ async fn a_restart_from_a_snapshot_and_the_log_finds_everything_acknowledged() {
     restart(&mut cluster).await;
 
     assert_eq!(names(&cluster).await, ["a", "b"]);
-    assert!(cluster.told(0).await.snapshot_index > 0);
+    assert!(cluster.wait_for_status(0).await.snapshot_index > 0);
 }
 
 #[tokio::test]
-async fn a_restart_from_a_snapshot_alone_finds_everything_acknowledged() {
+async fn restart_recovers_from_a_snapshot() {
     let mut cluster = Cluster::start_with(1, &["--keep-log-entries", "0"]).await;
     for name in ["a", "b"] {
         cluster.put_corpus(name).await;
     }
     let index = snapshot(&cluster, 0).await;
-    assert!(cluster.told(0).await.last_log_index <= index, "the snapshot covers the whole log");
+    assert!(cluster.wait_for_status(0).await.last_log_index <= index, "the snapshot covers the whole log");
 
     restart(&mut cluster).await;
 
@@ -65,7 +65,7 @@ async fn a_restart_from_a_snapshot_alone_finds_everything_acknowledged() {
 }
 
 #[tokio::test]
-async fn a_member_that_missed_more_than_the_log_remembers_gets_a_snapshot() {
+async fn member_that_missed_purged_entries_gets_a_snapshot() {
     let mut cluster = Cluster::start_with(3, &["--keep-log-entries", "0"]).await;
     let leader = cluster.wait_for_leader().await;
     let away = (leader + 1) % 3;
@@ -104,7 +104,7 @@ async fn a_new_member_joins_after_the_log_was_purged() {
 }
 
 #[tokio::test]
-async fn all_members_killed_at_once_come_back_with_everything() {
+async fn cluster_recovers_after_all_members_crash() {
     let mut cluster = Cluster::start(3).await;
     cluster.put_corpus("a").await;
     cluster.put_ruleset("r", "rule r {condition: true}").await;

@@ -6,15 +6,15 @@ use protocol::v1::{self, scan_client::ScanClient};
 use types::{Digest, RulesetArtifact, RulesetSource};
 
 use crate::{
-    again::{Scene, TEXT},
     cluster::{Cluster, artifact},
+    rescans::{Fixture, TEXT},
 };
 
 /// Earlier releases stored the units from the first push of some sources without verifying them.
 #[tokio::test]
-async fn units_that_are_not_those_of_the_rules_are_replaced_and_answers_with_them_asked_for_again() {
-    let scene = Scene::start(1, &[], v1::FileException::TimedOut).await;
-    let cluster = &scene.cluster;
+async fn push_replaces_incorrect_stored_units_and_rescans() {
+    let fixture = Fixture::start(1, &[], v1::FileException::TimedOut).await;
+    let cluster = &fixture.cluster;
     let mut stored: RulesetArtifact = serde_json::from_slice(&artifact(TEXT)).unwrap();
     let path = cluster.dir.path().join("objects").join(store::keys::ruleset(&stored.digest()));
     assert!(fs::read(&path).unwrap() == artifact(TEXT));
@@ -23,7 +23,7 @@ async fn units_that_are_not_those_of_the_rules_are_replaced_and_answers_with_the
     fs::write(&path, serde_json::to_vec(&stored).unwrap()).unwrap();
     cluster.put_ruleset("rules", TEXT).await;
     assert!(fs::read(&path).unwrap() == artifact(TEXT));
-    scene.settled(2).await;
+    fixture.wait_for_scans(2).await;
 
     let half = artifact(TEXT);
     fs::write(&path, &half[..half.len() / 2]).unwrap();
@@ -33,13 +33,13 @@ async fn units_that_are_not_those_of_the_rules_are_replaced_and_answers_with_the
 
 /// The units must stay stable: workers cache rulesets, and reuse the results of every unit in the previous version.
 #[tokio::test]
-async fn a_push_does_not_change_which_of_two_equal_rules_answers() {
+async fn push_keeps_the_stored_choice_between_duplicate_rules() {
     let cluster = Cluster::start(1).await;
     let source = |namespace: &str| RulesetSource { namespace: namespace.to_owned(), text: TEXT.to_owned() };
     let both = rules::split(vec![source("a"), source("b")]);
     let mut first = both.clone();
     first.units.retain(|unit| unit.source == 0);
-    assert!(first != both && rules::split_again(first.clone()) == first);
+    assert!(first != both && rules::recompute_units(first.clone()) == first);
     let path = cluster.dir.path().join("objects").join(store::keys::ruleset(&first.digest()));
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(&path, serde_json::to_vec(&first).unwrap()).unwrap();
@@ -52,7 +52,7 @@ async fn a_push_does_not_change_which_of_two_equal_rules_answers() {
 }
 
 #[tokio::test]
-async fn pushes_of_the_same_sources_at_a_time_get_the_same_units() {
+async fn concurrent_pushes_of_the_same_sources_get_the_same_units() {
     let cluster = Cluster::start(1).await;
     for round in 0..5 {
         let source =

@@ -4,7 +4,7 @@ use openraft::{
     StorageError,
     testing::log::{StoreBuilder, Suite},
 };
-use orchestrator::raft::{TypeConfig, log_store::LogStore, machine::Machine, snapshot::SnapshotFolder};
+use orchestrator::raft::{TypeConfig, log_store::LogStore, machine::Machine, snapshot::SnapshotDir};
 use tempfile::TempDir;
 
 struct Builder;
@@ -13,13 +13,13 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, LogStore, Machine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let log = LogStore::open(&dir.path().join("log")).expect("an empty log opens");
-        let folder = SnapshotFolder::open(dir.path().join("snapshots")).expect("an empty folder opens");
-        let machine = Machine::open(folder).expect("an empty machine opens");
+        let snapshots = SnapshotDir::open(dir.path().join("snapshots")).expect("an empty folder opens");
+        let machine = Machine::open(snapshots).expect("an empty machine opens");
         Ok((dir, log, machine))
     }
 }
 
 #[tokio::test]
-async fn the_log_and_the_state_machine_keep_every_promise_that_openraft_builds_on() {
+async fn log_and_state_machine_pass_the_openraft_suite() {
     Suite::<TypeConfig, LogStore, Machine, Builder, TempDir>::test_all(Builder).await.unwrap();
 }

@@ -22,7 +22,7 @@ async fn export(State(received): State<Received>, body: Bytes) -> impl IntoRespo
 }
 
 #[tokio::test]
-async fn spans_go_to_the_collector_that_is_named_and_to_nobody_else() {
+async fn exports_spans_to_the_configured_collector() {
     let received = Received::default();
     let path = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
     let collector = Router::new().route(path, post(export)).with_state(Arc::clone(&received));
@@ -37,20 +37,20 @@ async fn spans_go_to_the_collector_that_is_named_and_to_nobody_else() {
     eventually("it leads", async || cluster.status(0).await.filter(|status| status.ready)).await;
     cluster.put_corpus("files").await;
 
-    let holds = |text: &str| {
+    let contains = |text: &str| {
         let received = received.lock().unwrap();
         received.windows(text.len()).any(|window| window == text.as_bytes())
     };
     for text in ["service.name", "orchestrator", "proposal", "Scan/PutCorpus"] {
-        eventually(text, async || holds(text).then_some(())).await;
+        eventually(text, async || contains(text).then_some(())).await;
     }
-    assert!(!holds("Raft/"), "what members say to each other is not told");
+    assert!(!contains("Raft/"), "what members say to each other is not told");
     serving.abort();
     assert!(cluster.stop(0).await.success(), "a collector that is gone holds nobody up");
 }
 
 #[tokio::test]
-async fn spans_go_over_http_if_that_is_asked_for() {
+async fn exports_spans_over_http() {
     let received = Received::default();
     let collector = Router::new().route("/v1/traces", post(export)).with_state(Arc::clone(&received));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -63,17 +63,17 @@ async fn spans_go_over_http_if_that_is_asked_for() {
     cluster.adopt(0, command.spawn().unwrap());
     eventually("it leads", async || cluster.status(0).await.filter(|status| status.ready)).await;
     cluster.put_corpus("files").await;
-    let told = async || received.lock().unwrap().windows(8).any(|window| window == b"proposal").then_some(());
-    eventually("the collector hears of a proposal", told).await;
+    let exported = async || received.lock().unwrap().windows(8).any(|window| window == b"proposal").then_some(());
+    eventually("the collector hears of a proposal", exported).await;
     serving.abort();
 }
 
 /// A private CA is configured as in the OpenTelemetry specification, for both protocols.
 #[tokio::test]
-async fn spans_go_over_tls_to_a_collector_with_a_certificate_of_its_own() {
-    let folder = tempfile::tempdir().unwrap();
+async fn exports_spans_over_tls_with_a_private_ca() {
+    let dir = tempfile::tempdir().unwrap();
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-    let (certificate, trusted) = (own.cert.pem(), folder.path().join("ca.crt"));
+    let (certificate, trusted) = (own.cert.pem(), dir.path().join("ca.crt"));
     std::fs::write(&trusted, &certificate).unwrap();
     let identity = Identity::from_pem(certificate, own.signing_key.serialize_pem());
     for (protocol, path) in
@@ -97,14 +97,14 @@ async fn spans_go_over_tls_to_a_collector_with_a_certificate_of_its_own() {
         cluster.adopt(0, command.spawn().unwrap());
         eventually("it leads", async || cluster.status(0).await.filter(|status| status.ready)).await;
         cluster.put_corpus("files").await;
-        let told = async || received.lock().unwrap().windows(8).any(|window| window == b"proposal").then_some(());
-        eventually(protocol, told).await;
+        let exported = async || received.lock().unwrap().windows(8).any(|window| window == b"proposal").then_some(());
+        eventually(protocol, exported).await;
         serving.abort();
     }
 }
 
 #[tokio::test]
-async fn an_endpoint_that_makes_no_sense_is_told_and_left_alone() {
+async fn invalid_endpoint_is_logged_and_ignored() {
     let mut cluster = Cluster::not_started(1, &[]);
     let mut command = cluster.command(0);
     command.args(["--bootstrap"]).env("OTEL_EXPORTER_OTLP_ENDPOINT", "not a url");
@@ -114,8 +114,8 @@ async fn an_endpoint_that_makes_no_sense_is_told_and_left_alone() {
 }
 
 #[tokio::test]
-async fn log_lines_are_json_where_no_terminal_reads() {
-    let mut cluster = Cluster::awaiting(1, &[]).await;
+async fn logs_are_json_without_a_terminal() {
+    let mut cluster = Cluster::start_uninitialized(1, &[]).await;
     cluster.kill(0);
     let log = cluster.log(0);
     let lines: Vec<serde_json::Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();

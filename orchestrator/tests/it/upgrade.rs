@@ -10,37 +10,38 @@ use rustix::process::Signal;
 use tonic::Code;
 
 use crate::{
-    cluster::{Cluster, DEADLINE, eventually, key},
+    cluster::{Cluster, TIMEOUT, eventually, key},
     faults::{check_complete, script},
     worker::FakeWorker,
 };
 
 /// Environment variable with the path of the previous release's binary.
-const FORMER: &str = "DRAGNET_FORMER_ORCHESTRATOR";
+const PREVIOUS_RELEASE_ENV: &str = "DRAGNET_FORMER_ORCHESTRATOR";
 
 /// A member exits on an unknown command, and its state diverges if it misreads one.
 #[tokio::test]
 #[ignore = "cargo xtask upgrade has the program of a release before"]
 async fn members_of_two_releases_read_one_log_and_hold_one_state() {
-    let former = env::var_os(FORMER).unwrap_or_else(|| panic!("{FORMER} names the program"));
+    let previous =
+        env::var_os(PREVIOUS_RELEASE_ENV).unwrap_or_else(|| panic!("{PREVIOUS_RELEASE_ENV} names the program"));
     let mut cluster = Cluster::not_started(3, &[]);
-    cluster.run(&former);
-    cluster.begin().await;
+    cluster.set_program(&previous);
+    cluster.start_all().await;
     cluster.put_corpus("files").await;
-    let account = Arc::default();
-    let _workers: Vec<_> = ["a", "b"].map(|name| FakeWorker::start(script(&cluster, name, &account))).into();
+    let ledger = Arc::default();
+    let _workers: Vec<_> = ["a", "b"].map(|name| FakeWorker::start(script(&cluster, name, &ledger))).into();
 
     for number in 0..4_u32 {
         // Generate work, and attempt commands that need a newer log format.
         cluster.put_ruleset(&format!("rules-{number}"), &format!("rule r{number} {{condition: true}}")).await;
-        check_complete(&cluster, &account, number + 1).await;
-        let told = tell_news(&cluster).await;
+        check_complete(&cluster, &ledger, number + 1).await;
+        let result = try_new_commands(&cluster).await;
         cluster.check_replicas_agree().await;
         let Some(next) = usize::try_from(number).ok().filter(|next| *next < 3) else {
-            return assert_eq!(told, [true; 2], "every member reads all of it now");
+            return assert_eq!(result, [true; 2], "every member reads all of it now");
         };
         assert!(cluster.stop(next).await.success(), "{}", cluster.log(next));
-        cluster.run(env!("CARGO_BIN_EXE_orchestrator").as_ref());
+        cluster.set_program(env!("CARGO_BIN_EXE_orchestrator").as_ref());
         cluster.restart(next);
         cluster.wait_for_voters(3).await;
     }
@@ -48,8 +49,8 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
 
 /// Attempts calls that newer releases added, and returns whether each was accepted. The leader rejects them until every
 /// member supports them.
-async fn tell_news(cluster: &Cluster) -> [bool; 2] {
-    let again = |channel| async move {
+async fn try_new_commands(cluster: &Cluster) -> [bool; 2] {
+    let rescan = |channel| async move {
         // No result is this old, so nothing is rescanned.
         let request = v1::HuntAgainRequest {
             ruleset: Some(key("rules-0")),
@@ -58,16 +59,16 @@ async fn tell_news(cluster: &Cluster) -> [bool; 2] {
         };
         ScanClient::new(channel).hunt_again(request).await.map(drop)
     };
-    let is_taken = |told: Result<(), Error>| match told {
+    let is_accepted = |result: Result<(), Error>| match result {
         Ok(()) => true,
-        Err(Error::Refused(status)) => {
+        Err(Error::Rejected(status)) => {
             let is_known = status.code() == Code::Unimplemented || status.message().contains("older release");
             assert!(is_known, "{status:?}");
             false
         }
         Err(error) => panic!("{error:?}"),
     };
-    [is_taken(cluster.client().call(DEADLINE, again).await), is_taken(set_share(cluster).await)]
+    [is_accepted(cluster.client().call(TIMEOUT, rescan).await), is_accepted(set_share(cluster).await)]
 }
 
 /// Sends a command that the first release cannot read.
@@ -76,19 +77,19 @@ async fn set_share(cluster: &Cluster) -> Result<(), Error> {
         let share = v1::Share { tenant: "other".to_owned(), weight: 200, ..v1::Share::default() };
         ClusterClient::new(channel).set_share(v1::SetShareRequest { share: Some(share) }).await.map(drop)
     };
-    cluster.client().call(DEADLINE, share).await
+    cluster.client().call(TIMEOUT, share).await
 }
 
 /// A member that does not respond may run an older release. The cluster is new, so no earlier entry proves that all
 /// members read the format.
 #[tokio::test]
-async fn nothing_new_is_written_while_a_member_may_not_read_it() {
+async fn new_format_is_not_written_while_a_member_is_unreachable() {
     let cluster = Cluster::start(3).await;
     let away = (cluster.wait_for_leader().await + 1) % 3;
-    let id = cluster.told(away).await.node_id;
+    let id = cluster.wait_for_status(away).await.node_id;
     cluster.signal(away, Signal::STOP);
     let refused = set_share(&cluster).await.unwrap_err();
-    let Error::Refused(status) = refused else { panic!("{refused}") };
+    let Error::Rejected(status) = refused else { panic!("{refused}") };
     assert_eq!(status.code(), Code::FailedPrecondition);
     assert!(status.message().starts_with(&format!("member {id} at ")), "{status}");
     cluster.signal(away, Signal::CONT);

@@ -11,8 +11,8 @@ use crate::cluster::{Cluster, eventually};
 /// Returns a cluster with an uncommitted joint configuration: the first voter is the leader, the second is stalled, and
 /// the client that promoted a third has disconnected.
 async fn interrupted() -> Cluster {
-    let cluster = Cluster::awaiting(3, &[]).await;
-    cluster.found(0, "blue").await;
+    let cluster = Cluster::start_uninitialized(3, &[]).await;
+    cluster.init(0, "blue").await;
     cluster.add(1).await;
     let third = cluster.join(2).await;
     cluster.add_learner(2, &third).await;
@@ -21,7 +21,7 @@ async fn interrupted() -> Cluster {
         status.members.iter().find(|member| member.node_id == third.node_id)?.lag.filter(|lag| *lag == 0)
     })
     .await;
-    assert_eq!(cluster.told(0).await.leader_id, 1);
+    assert_eq!(cluster.wait_for_status(0).await.leader_id, 1);
     cluster.signal(1, Signal::STOP);
     let mut leader = cluster.node(0);
     let request = v1::PromoteMemberRequest { node_id: third.node_id, wait_ms: 0 };
@@ -36,7 +36,7 @@ async fn interrupted() -> Cluster {
     cluster
 }
 
-async fn can_lose_one(mut cluster: Cluster) {
+async fn assert_tolerates_one_failure(mut cluster: Cluster) {
     eventually("the change has ended", async || {
         let status = cluster.status(cluster.leader().await?).await?;
         let voters = status.members.iter().filter(|member| member.voter).count();
@@ -48,17 +48,17 @@ async fn can_lose_one(mut cluster: Cluster) {
 }
 
 #[tokio::test]
-async fn a_change_goes_on_when_whoever_asked_for_it_has_left() {
+async fn change_completes_after_the_client_disconnects() {
     let cluster = interrupted().await;
     cluster.signal(1, Signal::CONT);
-    can_lose_one(cluster).await;
+    assert_tolerates_one_failure(cluster).await;
 }
 
 #[tokio::test]
-async fn the_next_leader_ends_a_change_that_was_begun() {
+async fn next_leader_completes_an_interrupted_change() {
     let mut cluster = interrupted().await;
     cluster.kill(0);
     cluster.signal(1, Signal::CONT);
     cluster.restart(0);
-    can_lose_one(cluster).await;
+    assert_tolerates_one_failure(cluster).await;
 }

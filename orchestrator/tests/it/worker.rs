@@ -16,7 +16,7 @@ use tokio_util::task::TaskTracker;
 
 /// The responses received by all workers of a test.
 #[derive(Debug, Default)]
-pub(crate) struct Account {
+pub(crate) struct Ledger {
     /// Number of accepted results per (corpus, segment, ruleset, version).
     pub(crate) accepted: BTreeMap<(u32, u32, u32, u32), u32>,
     pub(crate) refused: u32,
@@ -32,7 +32,7 @@ pub(crate) struct Script {
     pub(crate) files: u32,
     /// The outcome of the first file of each segment.
     pub(crate) exception: v1::FileException,
-    pub(crate) account: Arc<Mutex<Account>>,
+    pub(crate) ledger: Arc<Mutex<Ledger>>,
 }
 
 /// A worker task that runs until aborted or dropped, and reconnects like a real worker.
@@ -61,37 +61,37 @@ async fn run(script: Script) {
     let mut at = 0;
     let mut hint = None;
     // Unacknowledged results, which are resent on the next stream as a real worker would.
-    let mut unanswered: BTreeMap<u64, (worker_message::Message, Job)> = BTreeMap::new();
+    let mut unacknowledged: BTreeMap<u64, (worker_message::Message, Job)> = BTreeMap::new();
     let mut request = 0;
     loop {
         let address = hint.take().unwrap_or_else(|| {
             at += 1;
             script.members[at % script.members.len()].clone()
         });
-        hint = converse(&script, &address, &mut session, &mut unanswered, &mut request).await;
+        hint = run_stream(&script, &address, &mut session, &mut unacknowledged, &mut request).await;
         sleep(Duration::from_millis(50)).await;
     }
 }
 
 /// Runs one stream from `Hello` to its end. Returns the leader's address if redirected.
-async fn converse(
+async fn run_stream(
     script: &Script,
     address: &str,
     session: &mut Option<v1::SessionId>,
-    unanswered: &mut BTreeMap<u64, (worker_message::Message, Job)>,
+    unacknowledged: &mut BTreeMap<u64, (worker_message::Message, Job)>,
     request: &mut u64,
 ) -> Option<String> {
-    let (to_leader, from_us) = mpsc::channel::<v1::WorkerMessage>(1024);
+    let (to_leader, outgoing) = mpsc::channel::<v1::WorkerMessage>(1024);
     let hello = worker_message::Message::Hello(v1::Hello {
         worker: script.name.clone(),
         resume: *session,
-        holding: unanswered.values().map(|(_, job)| job.lease).collect(),
+        holding: unacknowledged.values().map(|(_, job)| job.lease).collect(),
         program_version: "test".to_owned(),
         piece_format: String::new(),
     });
     send(&to_leader, hello).await;
     let mut client = WorkerClient::new(channel(address).unwrap());
-    let opened = tokio::time::timeout(Duration::from_secs(5), client.work(ReceiverStream::new(from_us))).await;
+    let opened = tokio::time::timeout(Duration::from_secs(5), client.work(ReceiverStream::new(outgoing))).await;
     let mut messages = match opened {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => return leader_hint(&status),
@@ -113,36 +113,36 @@ async fn converse(
             leader_message::Message::Welcome(welcome) => {
                 if *session != welcome.session {
                     *session = welcome.session;
-                    unanswered.clear();
+                    unacknowledged.clear();
                 }
-                for (message, _) in unanswered.values() {
+                for (message, _) in unacknowledged.values() {
                     send(&to_leader, message.clone()).await;
                 }
                 send(&to_leader, worker_message::Message::Ask(v1::Ask { jobs: 4 })).await;
             }
             leader_message::Message::Grant(grant) => {
                 let lease = grant.lease.unwrap();
-                script.account.lock().unwrap().leases.insert((lease.index, lease.slot));
+                script.ledger.lock().unwrap().leases.insert((lease.index, lease.slot));
                 for (number, message, job) in settle(script, grant, request) {
                     send(&to_leader, message.clone()).await;
-                    unanswered.insert(number, (message, job));
+                    unacknowledged.insert(number, (message, job));
                 }
             }
             leader_message::Message::Answer(answer) => {
-                if let Some((_, job)) = unanswered.remove(&answer.request) {
-                    let mut account = script.account.lock().unwrap();
+                if let Some((_, job)) = unacknowledged.remove(&answer.request) {
+                    let mut ledger = script.ledger.lock().unwrap();
                     if answer.refusal.is_empty() {
                         for key in job.keys {
-                            *account.accepted.entry(key).or_default() += 1;
+                            *ledger.accepted.entry(key).or_default() += 1;
                         }
                     } else if !job.listed {
-                        account.refused += 1;
+                        ledger.refused += 1;
                     }
                 }
             }
             leader_message::Message::SessionEnded(_) => {
                 *session = None;
-                unanswered.clear();
+                unacknowledged.clear();
                 return None;
             }
             other @ (leader_message::Message::AskForPiece(_)
@@ -154,22 +154,22 @@ async fn converse(
 }
 
 /// A worker that holds one job on a single stream.
-pub(crate) struct Holder {
+pub(crate) struct JobHolder {
     to_leader: mpsc::Sender<v1::WorkerMessage>,
     messages: tonic::Streaming<v1::LeaderMessage>,
     lease: v1::LeaseId,
 }
 
-impl Holder {
+impl JobHolder {
     /// Opens a session with the leader at `address` and waits for a job.
     pub(crate) async fn start(address: &str) -> Self {
-        let (to_leader, from_us) = mpsc::channel(16);
+        let (to_leader, outgoing) = mpsc::channel(16);
         let hello =
             v1::Hello { worker: "holder".to_owned(), program_version: "test".to_owned(), ..v1::Hello::default() };
         send(&to_leader, worker_message::Message::Hello(hello)).await;
         send(&to_leader, worker_message::Message::Ask(v1::Ask { jobs: 1 })).await;
         let mut client = WorkerClient::new(channel(address).unwrap());
-        let mut messages = client.work(ReceiverStream::new(from_us)).await.unwrap().into_inner();
+        let mut messages = client.work(ReceiverStream::new(outgoing)).await.unwrap().into_inner();
         loop {
             let message = messages.message().await.unwrap().expect("the leader goes on");
             if let Some(leader_message::Message::Grant(grant)) = message.message {
@@ -179,7 +179,7 @@ impl Holder {
     }
 
     /// Sends heartbeats for the given time.
-    pub(crate) async fn live_for(&self, time: Duration) {
+    pub(crate) async fn send_heartbeats_for(&self, time: Duration) {
         let mut heartbeat = tokio::time::interval(Duration::from_millis(100));
         let end = tokio::time::Instant::now() + time;
         while heartbeat.tick().await < end {
@@ -188,13 +188,13 @@ impl Holder {
     }
 
     /// Reports its listing job as failed. Returns the response, or `None` if the stream ends.
-    pub(crate) async fn give_back(mut self) -> Option<v1::Answer> {
+    pub(crate) async fn fail_job(mut self) -> Option<v1::Answer> {
         let result = Some(v1::settle_listing::Result::Failed("not now".to_owned()));
         let settle = v1::SettleListing { request: 1, lease: Some(self.lease), result, ..Default::default() };
         send(&self.to_leader, worker_message::Message::SettleListing(settle)).await;
         while let Ok(Some(message)) = self.messages.message().await {
-            if let Some(leader_message::Message::Answer(answer)) = message.message {
-                return Some(answer);
+            if let Some(leader_message::Message::Answer(response)) = message.message {
+                return Some(response);
             }
         }
         None

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_recently_used_goes_first() {
+    fn evicts_least_recently_used() {
         let cache = Cache::new(2);
         cache.insert("a", 1, 1);
         cache.insert("b", 1, 2);
@@ -90,14 +90,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_heavy_is_not_kept() {
+    fn value_heavier_than_limit_is_not_cached() {
         let cache = Cache::new(2);
         assert_eq!(*cache.insert("a", 3, 1), 1);
         assert_eq!(cache.get(&"a"), None);
     }
 
     #[test]
-    fn the_first_value_stays() {
+    fn insert_keeps_existing_value() {
         let cache = Cache::new(2);
         cache.insert("a", 1, 1);
         assert_eq!(*cache.insert("a", 1, 2), 1);

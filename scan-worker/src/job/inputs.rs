@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use corpus::{Hashes, Manifest};
-use findings::Gap;
+use findings::RuleFailureRecord;
 use store::{Store, keys};
 use tokio::task::spawn_blocking;
 use tracing::warn;
@@ -11,7 +11,7 @@ use types::{Digest, RulesetArtifact};
 
 use super::{
     cache::Cache,
-    kept::Kept,
+    disk_cache::RulesetDiskCache,
     merge::Prior,
     request::{ScanJob, Target},
 };
@@ -25,7 +25,7 @@ pub enum Error {
     #[error(
         "the object storage has neither segment {digest} nor its rulesets: is it the right one, and is it mounted?"
     )]
-    Elsewhere { digest: Digest },
+    StorageEmpty { digest: Digest },
     #[error("the manifest of segment {digest} cannot be used")]
     Manifest { digest: Digest, source: corpus::Error },
     #[error("the manifest of segment {digest} has {found} files, not {expected}")]
@@ -44,10 +44,10 @@ pub enum Error {
 
 impl Error {
     /// Returns whether the failure is transient: caused by the environment, not by the segment or the rules.
-    pub fn is_hindrance(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Store(error) => !matches!(error, store::Error::NotFound { .. }),
-            Self::Task(_) | Self::Elsewhere { .. } => true,
+            Self::Task(_) | Self::StorageEmpty { .. } => true,
             // Written by a newer release, so upgraded workers can read it.
             Self::Manifest { source: corpus::Error::Format { .. }, .. } => true,
             Self::Manifest { .. }
@@ -61,7 +61,7 @@ impl Error {
 
     /// Whether the segment's manifest is missing or corrupt.
     pub(super) fn is_lost_manifest(&self) -> bool {
-        matches!(self, Self::Store(store::Error::NotFound { .. }) | Self::Manifest { .. }) && !self.is_hindrance()
+        matches!(self, Self::Store(store::Error::NotFound { .. }) | Self::Manifest { .. }) && !self.is_transient()
     }
 
     /// Returns the digest of a ruleset version whose sources are missing or corrupt.
@@ -71,7 +71,7 @@ impl Error {
                 Some(*digest)
             }
             Self::Store(_)
-            | Self::Elsewhere { .. }
+            | Self::StorageEmpty { .. }
             | Self::Manifest { .. }
             | Self::ManifestLength { .. }
             | Self::RulesetInvalid { .. }
@@ -92,14 +92,14 @@ pub struct Inputs {
     artifacts: Cache<Digest, RulesetArtifact>,
     parts: Cache<(Option<Digest>, Digest), Part>,
     /// Held while building a part, which uses all cores for seconds. After a push, all jobs need the same part.
-    making: tokio::sync::Mutex<()>,
-    kept: Kept,
+    build_lock: tokio::sync::Mutex<()>,
+    disk_cache: RulesetDiskCache,
 }
 
 impl Inputs {
-    pub fn new(store: Store, kept: Kept) -> Self {
+    pub fn new(store: Store, disk_cache: RulesetDiskCache) -> Self {
         let (artifacts, parts) = (Cache::new(ARTIFACTS_BYTES), Cache::new(PARTS_BYTES));
-        Self { store, artifacts, parts, making: tokio::sync::Mutex::default(), kept }
+        Self { store, artifacts, parts, build_lock: tokio::sync::Mutex::default(), disk_cache }
     }
 
     pub fn store(&self) -> &Store {
@@ -109,7 +109,7 @@ impl Inputs {
     pub async fn manifest(&self, job: &ScanJob) -> Result<Arc<Manifest>, Error> {
         let digest = job.segment.manifest;
         let Some(bytes) = self.store.get_optional(&keys::manifest(&digest)).await? else {
-            return Err(self.missing(job).await?);
+            return Err(self.classify_missing_manifest(job).await?);
         };
         let manifest = spawn_blocking(move || Manifest::decode(&digest, &bytes))
             .await?
@@ -123,7 +123,7 @@ impl Inputs {
 
     /// Classifies a missing manifest: either the object is lost, or the whole storage is unavailable, which is not the
     /// segment's fault. Leaders of earlier releases have no storage marker, so the job's rulesets are probed instead.
-    async fn missing(&self, job: &ScanJob) -> Result<Error, Error> {
+    async fn classify_missing_manifest(&self, job: &ScanJob) -> Result<Error, Error> {
         let digest = job.segment.manifest;
         if self.store.marker().is_some() {
             return Ok(store::Error::NotFound { key: keys::manifest(&digest) }.into());
@@ -133,7 +133,7 @@ impl Inputs {
                 return Ok(store::Error::NotFound { key: keys::manifest(&digest) }.into());
             }
         }
-        Ok(Error::Elsewhere { digest })
+        Ok(Error::StorageEmpty { digest })
     }
 
     /// Loads the hashes stored by an earlier scan. Returns `None` if they are missing or corrupt, so that they are
@@ -152,8 +152,8 @@ impl Inputs {
 
     pub async fn parts(&self, target: &Target) -> Result<TargetParts, Error> {
         let delta = self.part(target, target.from.map(|version| version.digest)).await?;
-        let whole = if target.from.is_none() { Arc::clone(&delta) } else { self.part(target, None).await? };
-        Ok(TargetParts { delta, whole })
+        let full = if target.from.is_none() { Arc::clone(&delta) } else { self.part(target, None).await? };
+        Ok(TargetParts { delta, full })
     }
 
     /// Loads the previous version's findings. Returns `None` if they are unusable and a full scan is needed.
@@ -164,18 +164,18 @@ impl Inputs {
             warn!(key, "findings of the version before are missing; the whole version is scanned");
             return Ok(None);
         };
-        let gaps = keys::unanswered(&target.key, version, &job.corpus.key, job.ordinal, lease);
-        let gaps = self.store.get_optional(&gaps).await?.unwrap_or_default();
-        if target.prior_has_gaps && gaps.is_empty() {
+        let rule_failures = keys::rule_failures(&target.key, version, &job.corpus.key, job.ordinal, lease);
+        let rule_failures = self.store.get_optional(&rule_failures).await?.unwrap_or_default();
+        if target.prior_has_rule_failures && rule_failures.is_empty() {
             warn!(key, "the list of rules without an answer is missing; the whole version is scanned");
             return Ok(None);
         }
         let decode = move || {
-            let gaps = Gap::decode(&gaps).map_err(|error| error.to_string())?;
-            Ok::<_, String>(Prior { rows: findings::decode(bytes).map_err(|error| error.to_string())?, gaps })
+            let rule_failures = RuleFailureRecord::decode(&rule_failures).map_err(|error| error.to_string())?;
+            Ok::<_, String>(Prior { rows: findings::decode(bytes).map_err(|error| error.to_string())?, rule_failures })
         };
         match spawn_blocking(decode).await? {
-            Ok(prior) if self.are_units_known(target, &prior).await? => Ok(Some(prior)),
+            Ok(prior) if self.has_all_units(target, &prior).await? => Ok(Some(prior)),
             Ok(_) => {
                 warn!(key, "findings of the version before name other units than it has; the whole version is scanned");
                 Ok(None)
@@ -189,11 +189,12 @@ impl Inputs {
 
     /// Returns whether the previous version contains every unit that `prior` refers to. It may not if an older release
     /// split the rules differently, or trusted units that did not match the sources.
-    async fn are_units_known(&self, target: &Target, prior: &Prior) -> Result<bool, Error> {
+    async fn has_all_units(&self, target: &Target, prior: &Prior) -> Result<bool, Error> {
         let Some(from) = target.from else { return Ok(true) };
         let artifact = self.artifact(from.digest).await?;
-        let is_known = |unit: Digest| artifact.units.binary_search_by_key(&unit, |unit| unit.digest).is_ok();
-        Ok(prior.rows.iter().all(|row| is_known(row.unit)) && prior.gaps.iter().all(|gap| is_known(gap.unit)))
+        let has_unit = |unit: Digest| artifact.units.binary_search_by_key(&unit, |unit| unit.digest).is_ok();
+        Ok(prior.rows.iter().all(|row| has_unit(row.unit))
+            && prior.rule_failures.iter().all(|failure| has_unit(failure.unit)))
     }
 
     async fn part(&self, target: &Target, from: Option<Digest>) -> Result<Arc<Part>, Error> {
@@ -201,14 +202,14 @@ impl Inputs {
         if let Some(part) = self.parts.get(&(from, to)) {
             return Ok(part);
         }
-        let _alone = self.making.lock().await;
+        let _guard = self.build_lock.lock().await;
         if let Some(part) = self.parts.get(&(from, to)) {
             return Ok(part);
         }
         let name = format!("{} v{}", target.key, target.to.number);
-        let kept = self.kept.clone();
-        let known = spawn_blocking(move || kept.find(from, to)).await?;
-        let program = match known {
+        let disk_cache = self.disk_cache.clone();
+        let cached = spawn_blocking(move || disk_cache.get(from, to)).await?;
+        let program = match cached {
             Some(program) => program,
             None => {
                 let new = self.artifact(to).await?;
@@ -216,13 +217,13 @@ impl Inputs {
                     Some(from) => Some(self.artifact(from).await?),
                     None => None,
                 };
-                let kept = self.kept.clone();
-                let make = move || {
+                let disk_cache = self.disk_cache.clone();
+                let build = move || {
                     let program = rules::program(&new, old.as_deref());
-                    kept.keep(from, to, &program);
+                    disk_cache.insert(from, to, &program);
                     program
                 };
-                spawn_blocking(make).await?
+                spawn_blocking(build).await?
             }
         };
         let part = spawn_blocking(move || Part::new(name, from, to, program)).await?;
@@ -248,7 +249,7 @@ fn read_artifact(digest: Digest, bytes: &[u8]) -> Result<RulesetArtifact, Error>
         return Err(Error::RulesetDigest { digest });
     }
     // The digest covers only the sources, so the units supplied by the client cannot be trusted.
-    let artifact = rules::split_again(artifact);
+    let artifact = rules::recompute_units(artifact);
     artifact.validate().map_err(|source| Error::RulesetInvalid { digest, source })?;
     Ok(artifact)
 }

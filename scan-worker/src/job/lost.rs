@@ -8,17 +8,17 @@ use protocol::v1::{self, ruleset_result::Verdict, storage_client::StorageClient}
 use tracing::{debug, warn};
 use types::{Exception, FileOrdinal};
 
-use super::{InputError, Runner, ScanJob, Target, hindrance, merge::Prior, verdict_of};
+use super::{InputError, Runner, ScanJob, Target, input_failure, merge::Prior, transient_failure};
 use crate::pool::TargetParts;
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Runner {
     /// Returns the verdict for a job without a manifest, and reports a lost one to the leader.
-    pub(super) async fn without_manifest(&self, job: &ScanJob, error: &InputError) -> Verdict {
+    pub(super) async fn handle_missing_manifest(&self, job: &ScanJob, error: &InputError) -> Verdict {
         // A leader without a storage marker does not support repairs either.
         if !error.is_lost_manifest() || self.inputs.store().marker().is_none() {
-            return verdict_of(job, "the segment cannot be had", error);
+            return input_failure(job, "the segment cannot be had", error);
         }
         // A listing has stored the files that still exist in another segment.
         if job.gone.len() >= job.segment.files as usize {
@@ -33,11 +33,11 @@ impl Runner {
         if let Err(error) = self.leader.call(REPORT_TIMEOUT, verify).await {
             debug!(%error, "failed to report a lost manifest");
         }
-        hindrance(job, "the segment's manifest is lost, and the next listing replaces it", error)
+        transient_failure(job, "the segment's manifest is lost, and the next listing replaces it", error)
     }
 
     /// Loads a target's rules and earlier findings. If an earlier input is lost, `target` becomes a full scan.
-    pub(super) async fn load(
+    pub(super) async fn load_target(
         &self,
         job: &ScanJob,
         target: &mut Target,
@@ -47,28 +47,28 @@ impl Runner {
         if !has_hashes && self.inputs.store().marker().is_some() {
             scan_in_full(target);
         }
-        let mut loaded = self.try_load(job, target).await;
+        let mut loaded = self.try_load_target(job, target).await;
         if let Some(lost) = loaded.as_ref().err().and_then(InputError::lost_ruleset)
             && lost != target.to.digest
         {
             warn!(ruleset = %target.key, %lost, "the earlier version's sources are lost; the whole version is scanned");
             scan_in_full(target);
-            loaded = self.try_load(job, target).await;
+            loaded = self.try_load_target(job, target).await;
         }
         loaded.map_err(|error| match error.lost_ruleset() {
             Some(_) if self.inputs.store().marker().is_some() => {
-                hindrance(job, "push the same rules again with `dragnet rules push`", &error)
+                transient_failure(job, "push the same rules again with `dragnet rules push`", &error)
             }
-            Some(_) | None => verdict_of(job, "the ruleset cannot be had", &error),
+            Some(_) | None => input_failure(job, "the ruleset cannot be had", &error),
         })
     }
 
-    async fn try_load(&self, job: &ScanJob, target: &mut Target) -> Result<(TargetParts, Prior), InputError> {
+    async fn try_load_target(&self, job: &ScanJob, target: &mut Target) -> Result<(TargetParts, Prior), InputError> {
         let prior = self.inputs.prior(job, target).await?;
         match &prior {
             // A rescan. The leader lists the files without any result; add those on which only some rules failed.
             Some(prior) if target.from == Some(target.to) => {
-                target.excepted.extend(prior.gaps.iter().map(|gap| FileOrdinal(gap.file)));
+                target.excepted.extend(prior.rule_failures.iter().map(|failure| FileOrdinal(failure.file)));
             }
             Some(_) => {}
             None => scan_in_full(target),

@@ -3,25 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use corpus::{Hashes, Manifest};
-use findings::{Finding, Gap, Match};
+use findings::{Finding, Match, RuleFailureRecord};
 use protocol::v1;
-use scanner::wire::{Hit, PatternMatch, Unanswered, metadata_as_json};
-use types::{Digest, Exception, FileOrdinal, Gaps, SegmentOrdinal, Timestamp};
+use scanner::wire::{Hit, PatternMatch, RuleFailure, metadata_as_json};
+use types::{Digest, Exception, FileOrdinal, RuleFailures, SegmentOrdinal, Timestamp};
 
-use super::{facts::Facts, request::Target};
+use super::{lookups::LookupResults, request::Target};
 use crate::{
     origin::Origin,
-    pool::{FileAnswer, FileFate, Part, TargetParts},
+    pool::{FileOutcome, FileResult, Part, TargetParts},
 };
 
 /// Context shared by all findings of a segment.
-pub struct Segment<'a> {
+pub struct SegmentContext<'a> {
     pub corpus: &'a str,
     pub ordinal: SegmentOrdinal,
     pub manifest: &'a Manifest,
     pub hashes: &'a Hashes,
     pub source: &'a Origin,
-    pub facts: &'a Facts,
+    pub lookups: &'a LookupResults,
     /// Timestamp for new findings.
     pub now: Timestamp,
 }
@@ -30,7 +30,7 @@ pub struct Segment<'a> {
 #[derive(Debug, Default)]
 pub struct Prior {
     pub rows: Vec<Finding>,
-    pub gaps: Vec<Gap>,
+    pub rule_failures: Vec<RuleFailureRecord>,
 }
 
 /// The complete result of one target.
@@ -38,14 +38,14 @@ pub struct Prior {
 pub struct Merged {
     pub rows: Vec<Finding>,
     /// Rules that failed on individual files.
-    pub gaps: Vec<Gap>,
+    pub rule_failures: Vec<RuleFailureRecord>,
     pub done: v1::ScanDone,
 }
 
 /// Error for planned files that have no result. They must never be counted as clean.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{files} files of the segment were left without an answer")]
-pub struct LeftOut {
+pub struct MissingResults {
     pub files: usize,
 }
 
@@ -53,44 +53,52 @@ pub struct LeftOut {
 ///
 /// `planned` is the set of files to be scanned, and `prior` holds the previous version's findings. A prior row is
 /// reused if both versions have its unit and its file was not rescanned with the whole version. A file that is now an
-/// exception loses its rows, so that findings and counts agree. The target's hits are moved out of `answers`, because
+/// exception loses its rows, so that findings and counts agree. The target's hits are moved out of `results`, because
 /// there can be many and no other target needs them.
 pub fn merge(
-    segment: &Segment<'_>,
+    segment: &SegmentContext<'_>,
     index: usize,
     target: &Target,
     parts: &TargetParts,
     planned: &BTreeSet<FileOrdinal>,
     prior: Prior,
-    answers: &mut [FileAnswer],
-) -> Result<Merged, LeftOut> {
+    results: &mut [FileResult],
+) -> Result<Merged, MissingResults> {
     let mut excepted: BTreeMap<FileOrdinal, Exception> = BTreeMap::new();
-    let mut answered = BTreeSet::new();
+    let mut completed = BTreeSet::new();
     let mut rows = Vec::new();
-    let mut gaps = Vec::new();
-    let mut unknown = BTreeMap::new();
+    let mut failures = Vec::new();
+    let mut incomplete = BTreeMap::new();
     let mut scanned_bytes = 0;
-    for FileAnswer { file, shares, fate } in answers {
-        let Some((part, share)) = shares.iter().enumerate().find(|(_, share)| share.target == index) else { continue };
-        answered.insert(*file);
-        match fate {
-            FileFate::Excepted(exception) => {
+    for FileResult { file, pass_targets, outcome } in results {
+        let Some((part, pass_target)) =
+            pass_targets.iter().enumerate().find(|(_, pass_target)| pass_target.target == index)
+        else {
+            continue;
+        };
+        completed.insert(*file);
+        match outcome {
+            FileOutcome::Excepted(exception) => {
                 excepted.insert(*file, *exception);
             }
-            FileFate::Scanned { bytes, sha256, hits, unanswered } => {
+            FileOutcome::Scanned { bytes, sha256, hits, rule_failures } => {
                 scanned_bytes += *bytes;
-                let program = if share.whole { &parts.whole } else { &parts.delta };
-                let ours: Vec<_> =
-                    hits.extract_if(.., |hit| hit.part == part).filter_map(|hit| owned(program, hit)).collect();
-                let unanswered = unanswered.extract_if(.., |unanswered| unanswered.part == part);
-                for unanswered in unanswered {
-                    unknown.entry(*file).or_insert(unanswered.exception);
-                    gaps.push(gap(segment, *file, unanswered));
+                let program = if pass_target.full { &parts.full } else { &parts.delta };
+                let target_hits: Vec<_> = hits
+                    .extract_if(.., |hit| hit.part == part)
+                    .filter_map(|hit| with_owning_unit(program, hit))
+                    .collect();
+                let rule_failures = rule_failures.extract_if(.., |rule_failures| rule_failures.part == part);
+                for rule_failures in rule_failures {
+                    incomplete.entry(*file).or_insert(rule_failures.exception);
+                    failures.push(rule_failure(segment, *file, rule_failures));
                 }
                 match sha256.or(segment.hashes.get(*file)) {
-                    Some(sha256) => rows.extend(ours.into_iter().map(|hit| row(segment, target, *file, sha256, hit))),
+                    Some(sha256) => {
+                        rows.extend(target_hits.into_iter().map(|hit| row(segment, target, *file, sha256, hit)))
+                    }
                     // Only a misbehaving scanner reports hits without a hash.
-                    None if !ours.is_empty() => {
+                    None if !target_hits.is_empty() => {
                         excepted.insert(*file, Exception::Crashed);
                     }
                     None => {}
@@ -98,39 +106,43 @@ pub fn merge(
             }
         }
     }
-    let unanswered = planned.difference(&answered).count();
-    if unanswered > 0 {
-        return Err(LeftOut { files: unanswered });
+    let rule_failures = planned.difference(&completed).count();
+    if rule_failures > 0 {
+        return Err(MissingResults { files: rule_failures });
     }
-    let Prior { rows: prior, gaps: still_open } = prior;
-    keep_first_times(&mut rows, &prior);
-    rows.extend(carried(segment, target, &parts.delta, prior));
-    for gap in still_open.into_iter().filter(|gap| is_carried(target, &parts.delta, gap.unit, gap.file)) {
-        unknown.entry(FileOrdinal(gap.file)).or_insert(Exception::TimedOut);
-        gaps.push(gap);
+    let Prior { rows: prior, rule_failures: prior_failures } = prior;
+    preserve_first_found(&mut rows, &prior);
+    rows.extend(reused_rows(segment, target, &parts.delta, prior));
+    for failure in
+        prior_failures.into_iter().filter(|failure| is_reusable(target, &parts.delta, failure.unit, failure.file))
+    {
+        incomplete.entry(FileOrdinal(failure.file)).or_insert(Exception::TimedOut);
+        failures.push(failure);
     }
     rows.retain(|row| !excepted.contains_key(&FileOrdinal(row.file)));
     let matched: BTreeSet<_> = rows.iter().map(|row| row.file).collect();
     // A file with failed rules is still `matched` if another rule matched. Otherwise it cannot be called clean.
-    unknown.retain(|file, _| !matched.contains(&file.0) && !excepted.contains_key(file));
-    excepted.append(&mut unknown);
-    let mut without =
-        Gaps { files: gaps.iter().map(|gap| gap.file).collect::<BTreeSet<_>>().len() as u64, ..Gaps::default() };
-    without.name(gaps.iter().map(|gap| (gap.rule.as_str(), gap.why.as_str())));
+    incomplete.retain(|file, _| !matched.contains(&file.0) && !excepted.contains_key(file));
+    excepted.append(&mut incomplete);
+    let mut summary = RuleFailures {
+        files: failures.iter().map(|failure| failure.file).collect::<BTreeSet<_>>().len() as u64,
+        ..RuleFailures::default()
+    };
+    summary.add_rules(failures.iter().map(|failure| (failure.rule.as_str(), failure.reason.as_str())));
     let done = v1::ScanDone {
         matched: u32::try_from(matched.len()).expect("files of a segment are few"),
         findings: u32::try_from(rows.len()).unwrap_or(u32::MAX),
-        reasons: super::reasons::of_unreadable(segment, &excepted),
+        reasons: super::reasons::unreadable_reasons(segment, &excepted),
         excepted: excepted.into_iter().map(Into::into).collect(),
         scanned_bytes,
-        gaps: (!without.is_empty()).then(|| without.into()),
+        gaps: (!summary.is_empty()).then(|| summary.into()),
     };
-    Ok(Merged { rows, gaps, done })
+    Ok(Merged { rows, rule_failures: failures, done })
 }
 
 /// Copies `first_found` from the matching prior row, even if it is unknown there. Rules are identified by namespace and
 /// name.
-fn keep_first_times(rows: &mut [Finding], prior: &[Finding]) {
+fn preserve_first_found(rows: &mut [Finding], prior: &[Finding]) {
     if rows.is_empty() {
         return;
     }
@@ -143,34 +155,39 @@ fn keep_first_times(rows: &mut [Finding], prior: &[Finding]) {
     }
 }
 
-fn gap(segment: &Segment<'_>, file: FileOrdinal, unanswered: Unanswered) -> Gap {
-    let Unanswered { part: _, unit, rule, why, exception: _ } = unanswered;
+fn rule_failure(segment: &SegmentContext<'_>, file: FileOrdinal, rule_failures: RuleFailure) -> RuleFailureRecord {
+    let RuleFailure { part: _, unit, rule, reason, exception: _ } = rule_failures;
     let path = String::from_utf8_lossy(&segment.source.path_of(&segment.manifest.files[file.0 as usize])).into_owned();
-    Gap { file: file.0, path, rule, unit, why }
+    RuleFailureRecord { file: file.0, path, rule, unit, reason }
 }
 
 /// Returns whether the previous version's result for this unit and file can be reused.
-fn is_carried(target: &Target, delta: &Part, unit: Digest, file: u32) -> bool {
-    delta.carried.binary_search(&unit).is_ok() && !target.excepted.contains(&FileOrdinal(file))
+fn is_reusable(target: &Target, delta: &Part, unit: Digest, file: u32) -> bool {
+    delta.reused_units.binary_search(&unit).is_ok() && !target.excepted.contains(&FileOrdinal(file))
 }
 
-fn carried(segment: &Segment<'_>, target: &Target, delta: &Part, prior: Vec<Finding>) -> impl Iterator<Item = Finding> {
+fn reused_rows(
+    segment: &SegmentContext<'_>,
+    target: &Target,
+    delta: &Part,
+    prior: Vec<Finding>,
+) -> impl Iterator<Item = Finding> {
     let version = target.to.number.0;
     let files = segment.manifest.files.len();
     prior
         .into_iter()
-        .filter(move |row| is_carried(target, delta, row.unit, row.file) && (row.file as usize) < files)
+        .filter(move |row| is_reusable(target, delta, row.unit, row.file) && (row.file as usize) < files)
         .map(move |row| Finding { version, ..row })
 }
 
 /// Pairs a hit with the unit that owns its rule. Returns `None` for rules included only as dependencies.
-fn owned(part: &Part, hit: Hit) -> Option<(Hit, Digest)> {
+fn with_owning_unit(part: &Part, hit: Hit) -> Option<(Hit, Digest)> {
     let unit = part.owners.get(&hit.namespace, &hit.rule)?;
     Some((hit, unit))
 }
 
 fn row(
-    segment: &Segment<'_>,
+    segment: &SegmentContext<'_>,
     target: &Target,
     file: FileOrdinal,
     sha256: Digest,
@@ -200,7 +217,7 @@ fn row(
         matches_truncated: truncated,
         found_in: target.to.number.0,
         first_found: Some(segment.now),
-        enrichment: segment.facts.of(file).to_vec(),
+        enrichment: segment.lookups.for_file(file).to_vec(),
     }
 }
 

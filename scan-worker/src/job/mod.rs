@@ -11,23 +11,23 @@
 //!
 //! Output is written to storage before the verdict is reported, and takes effect when the verdict is committed.
 
-mod alone;
-mod borrowed;
 mod cache;
-pub mod facts;
+mod disk_cache;
+pub mod false_negatives;
 mod inputs;
-mod kept;
+pub mod lookups;
 mod lost;
 pub mod merge;
+mod on_demand;
 pub mod plan;
-pub mod proofs;
 mod reasons;
 mod request;
+mod stolen;
 pub mod variables;
 
-pub use alone::OneFile;
+pub use disk_cache::RulesetDiskCache;
 pub use inputs::{Error as InputError, Inputs};
-pub use kept::Kept;
+pub use on_demand::OnDemandFile;
 pub use request::{Corpus, ScanJob, Target};
 
 use std::{
@@ -37,7 +37,7 @@ use std::{
 
 use corpus::{Hashes, Manifest};
 use enrichment::Datasets;
-use findings::{Finding, Gap};
+use findings::{Finding, RuleFailureRecord};
 use protocol::{
     client::LeaderClient,
     v1::{self, ruleset_result::Verdict},
@@ -52,11 +52,11 @@ use types::FileOrdinal;
 use crate::{
     metrics::{Metrics, Outcome},
     origin::{Buckets, Origin},
-    pool::{self, FileFate, Meter, Room, Scanned, SegmentFiles, TargetParts, Task, Whose},
+    pool::{self, FileOutcome, FindingsBudget, Meter, SegmentFiles, TargetParts, Task, TaskOwner, TaskResult},
 };
-use facts::Facts;
-use merge::{Merged, Prior, Segment, merge};
-use plan::{Need, Pass, passes};
+use lookups::LookupResults;
+use merge::{Merged, Prior, SegmentContext, merge};
+use plan::{Pass, TargetWork, passes};
 
 /// Runs scan jobs.
 #[derive(Debug)]
@@ -70,7 +70,7 @@ pub struct Runner {
 }
 
 /// A target with its loaded inputs.
-struct Prepared {
+struct PreparedTarget {
     index: usize,
     target: Target,
     parts: TargetParts,
@@ -81,82 +81,85 @@ impl Runner {
     /// Scans the segment and writes its findings. Returns one result per target; failures are reported as verdicts.
     pub async fn run(&self, job: &ScanJob, meter: &Meter, cancel: &CancellationToken) -> Vec<v1::RulesetResult> {
         let inputs = async {
-            let (manifest, source) = self.segment(job).await?;
+            let (manifest, source) = self.open_segment(job).await?;
             let hashes = self.inputs.hashes(job).await;
             Ok::<_, Verdict>((
                 manifest,
-                hashes.map_err(|error| verdict_of(job, "the segment cannot be had", &error))?,
+                hashes.map_err(|error| input_failure(job, "the segment cannot be had", &error))?,
                 source,
             ))
         };
         let (manifest, hashes, source) = match inputs.await {
             Ok(segment) => segment,
-            Err(verdict) => return job.targets.iter().map(|target| result(target, verdict.clone())).collect(),
+            Err(verdict) => return job.targets.iter().map(|target| ruleset_result(target, verdict.clone())).collect(),
         };
         let mut results = Vec::new();
         let mut prepared = Vec::new();
         for target in &job.targets {
             match self.prepare(job, target, hashes.is_some()).await {
-                Ok((target, parts, prior)) => prepared.push(Prepared { index: prepared.len(), target, parts, prior }),
-                Err(verdict) => results.push(result(target, verdict)),
+                Ok((target, parts, prior)) => {
+                    prepared.push(PreparedTarget { index: prepared.len(), target, parts, prior })
+                }
+                Err(verdict) => results.push(ruleset_result(target, verdict)),
             }
         }
-        let hinder = |verdict: Verdict, prepared: &[Prepared], mut results: Vec<_>| {
-            results.extend(prepared.iter().map(|prepared| result(&prepared.target, verdict.clone())));
+        let hinder = |verdict: Verdict, prepared: &[PreparedTarget], mut results: Vec<_>| {
+            results.extend(prepared.iter().map(|prepared| ruleset_result(&prepared.target, verdict.clone())));
             results
         };
-        let not_shared = |error| hindrance(job, "a wrong proof may hide findings", &error);
-        if let Err(error) = self.share_proofs(&prepared).await {
+        let not_shared = |error| transient_failure(job, "a wrong proof may hide findings", &error);
+        if let Err(error) = self.sync_false_negatives(&prepared).await {
             return hinder(not_shared(error), &prepared, results);
         }
-        let wrong_proofs = || prepared.iter().map(Prepared::wrong_proofs).sum::<usize>();
-        let wrong_before = wrong_proofs();
-        let needs: Vec<_> = prepared.iter().map(Prepared::need).collect();
+        let false_negative_count = || prepared.iter().map(PreparedTarget::false_negative_count).sum::<usize>();
+        let wrong_before = false_negative_count();
+        let needs: Vec<_> = prepared.iter().map(PreparedTarget::work).collect();
         let passes = passes(job.segment.files, &needs);
         let stored_hashes = hashes.clone();
         let mut files = SegmentFiles::new(source, Arc::clone(&manifest), hashes, job.corpus.max_file_bytes);
         files.gone.clone_from(&job.gone);
-        let asks = prepared.iter().any(|prepared| prepared.parts.delta.asks || prepared.parts.whole.asks);
-        let mut facts = Facts::default();
-        let whose = Whose { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease: Some(job.lease) };
-        if asks && !job.corpus.datasets.is_empty() {
+        let uses_enrichment =
+            prepared.iter().any(|prepared| prepared.parts.delta.uses_enrichment || prepared.parts.full.uses_enrichment);
+        let mut lookups = LookupResults::default();
+        let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease: Some(job.lease) };
+        if uses_enrichment && !job.corpus.datasets.is_empty() {
             let wanted: Vec<_> = passes.iter().flat_map(|pass| pass.files.iter().copied()).collect();
-            let Some(hashed) = self.hash(&whose, files, &wanted, cancel).await else {
+            let Some(hashed) = self.hash_files(&owner, files, &wanted, cancel).await else {
                 return Vec::new();
             };
             files = hashed;
             if let Some(hashes) = &files.hashes {
-                facts.learn(&self.datasets, &job.corpus.datasets, hashes, wanted.into_iter()).await;
+                lookups.look_up(&self.datasets, &job.corpus.datasets, hashes, wanted.into_iter()).await;
             }
-            files.known = facts.known();
+            files.enrichment = lookups.variables();
         }
         let parts = prepared.iter().map(|prepared| prepared.parts.clone()).collect();
         // A full scan reuses only the timestamps of the earlier findings.
         let carrying = prepared.iter().filter(|prepared| prepared.target.from.is_some());
-        let room = Room::beside(carrying.flat_map(|prepared| &prepared.prior.rows));
-        let (task, scanned) = Task::new(whose, files, parts, passes.clone(), room);
-        let Some(mut scanned) = self.scan(Arc::clone(&task), scanned, cancel).await else { return Vec::new() };
-        if let Some(reason) = scanned.hindered {
+        let room = FindingsBudget::after_reused(carrying.flat_map(|prepared| &prepared.prior.rows));
+        let (task, scanned) = Task::new(owner, files, parts, passes.clone(), room);
+        let Some(mut scanned) = self.run_task(Arc::clone(&task), scanned, cancel).await else { return Vec::new() };
+        if let Some(reason) = scanned.transient_failure {
             return hinder(Verdict::Hindered(reason), &prepared, results);
         }
-        if wrong_proofs() > wrong_before
-            && let Err(error) = self.share_proofs(&prepared).await
+        if false_negative_count() > wrong_before
+            && let Err(error) = self.sync_false_negatives(&prepared).await
         {
             return hinder(not_shared(error), &prepared, results);
         }
-        self.count(&scanned);
+        self.record_metrics(&scanned);
         let mut all_hashes = task.files.hashes.clone().unwrap_or_else(|| Hashes::unknown(manifest.files.len()));
-        learn(&mut all_hashes, &scanned);
+        collect_hashes(&mut all_hashes, &scanned);
         // Listings compare these with files whose change time moved, so a file that is read late needs one too.
         if stored_hashes.as_ref() != Some(&all_hashes)
             && all_hashes.0.iter().any(Option::is_some)
             && let Err(error) = self.put_hashes(job, &all_hashes).await
         {
-            return hinder(hindrance(job, "the files' hashes cannot be written", &error), &prepared, results);
+            return hinder(transient_failure(job, "the files' hashes cannot be written", &error), &prepared, results);
         }
-        facts.learn(&self.datasets, &job.corpus.datasets, &all_hashes, with_hits(&scanned)).await;
-        let segment = Segment {
-            facts: &facts,
+        lookups.look_up(&self.datasets, &job.corpus.datasets, &all_hashes, files_with_hits(&scanned)).await;
+        let segment = SegmentContext {
+            lookups: &lookups,
             now: findings::now(),
             corpus: job.corpus.key.name.as_str(),
             ordinal: job.ordinal,
@@ -167,41 +170,41 @@ impl Runner {
         let mut merged = Vec::new();
         for prepared in prepared {
             let target = prepared.target.clone();
-            match judge(&segment, prepared, &passes, &mut scanned) {
-                Ok(answer) => merged.push((target, answer)),
-                Err(verdict) => results.push(result(&target, verdict)),
+            match merge_target(&segment, prepared, &passes, &mut scanned) {
+                Ok(file_result) => merged.push((target, file_result)),
+                Err(verdict) => results.push(ruleset_result(&target, verdict)),
             }
         }
-        for (target, Merged { rows, gaps, done }) in merged {
+        for (target, Merged { rows, rule_failures, done }) in merged {
             let put = async {
-                self.put_gaps(job, &target, &gaps).await?;
+                self.put_rule_failures(job, &target, &rule_failures).await?;
                 self.put_findings(job, &target, rows).await
             };
             let verdict = match put.await {
                 Ok(()) => Verdict::Done(done),
                 Err(verdict) => verdict,
             };
-            results.push(result(&target, verdict));
+            results.push(ruleset_result(&target, verdict));
         }
         results
     }
 
-    async fn segment(&self, job: &ScanJob) -> Result<(Arc<Manifest>, Origin), Verdict> {
+    async fn open_segment(&self, job: &ScanJob) -> Result<(Arc<Manifest>, Origin), Verdict> {
         let manifest = match self.inputs.manifest(job).await {
             Ok(manifest) => manifest,
-            Err(error) => return Err(self.without_manifest(job, &error).await),
+            Err(error) => return Err(self.handle_missing_manifest(job, &error).await),
         };
         let (url, buckets) = (job.corpus.url.clone(), Arc::clone(&self.buckets));
         let approved = job.corpus.approved_url.clone();
         match spawn_blocking(move || buckets.open(&url, approved.as_deref())).await {
             Ok(Ok(source)) => match crate::listing::unmounted::check_root(&job.corpus, &source).await {
                 Ok(()) => Ok((manifest, source)),
-                Err(error) => Err(hindrance(job, "the corpus cannot be opened", &error)),
+                Err(error) => Err(transient_failure(job, "the corpus cannot be opened", &error)),
             },
-            Ok(Err(error)) if error.is_final() => Err(Verdict::Failed(chain(&error))),
+            Ok(Err(error)) if error.is_permanent() => Err(Verdict::Failed(chain(&error))),
             // An unmounted directory does not mean that its files are gone.
-            Ok(Err(error)) => Err(hindrance(job, "the corpus cannot be opened", &error)),
-            Err(error) => Err(hindrance(job, "the corpus cannot be opened", &error)),
+            Ok(Err(error)) => Err(transient_failure(job, "the corpus cannot be opened", &error)),
+            Err(error) => Err(transient_failure(job, "the corpus cannot be opened", &error)),
         }
     }
 
@@ -215,19 +218,20 @@ impl Runner {
             return Err(Verdict::Failed("the ruleset and the corpus belong to different tenants".to_owned()));
         }
         let mut target = target.clone();
-        let (parts, prior) = self.load(job, &mut target, has_hashes).await?;
-        match parts.delta.failure.get().or(parts.whole.failure.get()) {
+        let (parts, prior) = self.load_target(job, &mut target, has_hashes).await?;
+        match parts.delta.failure.get().or(parts.full.failure.get()) {
             Some(failure) => Err(Verdict::Failed(failure.clone())),
             None => Ok((target, parts, prior)),
         }
     }
 
     /// Synchronizes prefilter false negatives with the cluster. After an error, the scan could miss findings.
-    async fn share_proofs(&self, prepared: &[Prepared]) -> Result<(), proofs::Error> {
-        let parts = prepared.iter().flat_map(|Prepared { target, parts: TargetParts { delta, whole }, .. }| {
-            [delta, whole].map(|part| (&target.key, Arc::clone(part)))
-        });
-        proofs::share(self.inputs.store(), &self.leader, &parts.collect::<Vec<_>>()).await
+    async fn sync_false_negatives(&self, prepared: &[PreparedTarget]) -> Result<(), false_negatives::Error> {
+        let parts =
+            prepared.iter().flat_map(|PreparedTarget { target, parts: TargetParts { delta, full }, .. }| {
+                [delta, full].map(|part| (&target.key, Arc::clone(part)))
+            });
+        false_negatives::sync(self.inputs.store(), &self.leader, &parts.collect::<Vec<_>>()).await
     }
 
     /// Computes the missing hashes of the `wanted` files. Files that cannot be hashed are not enriched.
@@ -236,9 +240,9 @@ impl Runner {
     /// the files again, from the page cache if the segment fits there.
     ///
     /// Returns `None` if the job was cancelled.
-    async fn hash(
+    async fn hash_files(
         &self,
-        whose: &Whose,
+        owner: &TaskOwner,
         files: SegmentFiles,
         wanted: &[FileOrdinal],
         cancel: &CancellationToken,
@@ -248,25 +252,26 @@ impl Runner {
         if missing.is_empty() {
             return Some(files);
         }
-        let pass = Pass { shares: Vec::new(), files: missing };
-        let (task, scanned) = Task::new(whose.clone(), files.without_hashes(), Vec::new(), vec![pass], Room::default());
-        let scanned = self.scan(task, scanned, cancel).await?;
-        if let Some(reason) = &scanned.hindered {
+        let pass = Pass { pass_targets: Vec::new(), files: missing };
+        let (task, scanned) =
+            Task::new(owner.clone(), files.without_hashes(), Vec::new(), vec![pass], FindingsBudget::default());
+        let scanned = self.run_task(task, scanned, cancel).await?;
+        if let Some(reason) = &scanned.transient_failure {
             info!(reason, "files cannot be hashed before the scan");
         }
-        learn(&mut hashes, &scanned);
+        collect_hashes(&mut hashes, &scanned);
         Some(SegmentFiles { hashes: Some(hashes), ..files })
     }
 
     /// Submits `task` to the pool and waits for it. Returns `None` if the job was cancelled.
-    async fn scan(
+    async fn run_task(
         &self,
         task: Arc<Task>,
-        scanned: tokio::sync::oneshot::Receiver<Scanned>,
+        scanned: tokio::sync::oneshot::Receiver<TaskResult>,
         cancel: &CancellationToken,
-    ) -> Option<Scanned> {
+    ) -> Option<TaskResult> {
         self.pool.submit(Arc::clone(&task));
-        let _withdrawn = Withdraw { pool: self.pool.clone(), task, since: Instant::now() };
+        let _cancel_on_drop = CancelOnDrop { pool: self.pool.clone(), task, since: Instant::now() };
         tokio::select! {
             scanned = scanned => scanned.ok(),
             () = cancel.cancelled() => None,
@@ -274,17 +279,17 @@ impl Runner {
     }
 
     /// Updates the metrics. Each file's outcome is counted once, regardless of the number of rulesets and passes.
-    fn count(&self, scanned: &Scanned) {
+    fn record_metrics(&self, scanned: &TaskResult) {
         let mut outcomes: BTreeMap<FileOrdinal, Outcome> = BTreeMap::new();
-        for answer in &scanned.answers {
-            if let FileFate::Scanned { bytes, .. } = &answer.fate {
-                self.metrics.scanned(*bytes);
+        for file_result in &scanned.results {
+            if let FileOutcome::Scanned { bytes, .. } = &file_result.outcome {
+                self.metrics.record_scanned_bytes(*bytes);
             }
-            let outcome = Outcome::from(&answer.fate);
-            let worst = outcomes.entry(answer.file).or_insert(outcome);
+            let outcome = Outcome::from(&file_result.outcome);
+            let worst = outcomes.entry(file_result.file).or_insert(outcome);
             *worst = outcome.max(*worst);
         }
-        outcomes.into_values().for_each(|outcome| self.metrics.file(outcome));
+        outcomes.into_values().for_each(|outcome| self.metrics.record_file(outcome));
     }
 
     async fn put_hashes(&self, job: &ScanJob, hashes: &Hashes) -> Result<(), store::Error> {
@@ -292,12 +297,17 @@ impl Runner {
     }
 
     /// Writes the list of failed rules next to the findings.
-    async fn put_gaps(&self, job: &ScanJob, target: &Target, gaps: &[Gap]) -> Result<(), Verdict> {
-        let Some(Gap { path, rule, why, .. }) = gaps.first() else { return Ok(()) };
-        warn!(ruleset = %target.key, gaps = gaps.len(), rule, path, why, "rules have no answer about some files");
-        let key = keys::unanswered(&target.key, target.to.number, &job.corpus.key, job.ordinal, job.lease);
-        let put = self.inputs.store().put(&key, Gap::encode(gaps).into()).await;
-        put.map_err(|error| hindrance(job, "what has no answer cannot be written", &error))
+    async fn put_rule_failures(
+        &self,
+        job: &ScanJob,
+        target: &Target,
+        rule_failures: &[RuleFailureRecord],
+    ) -> Result<(), Verdict> {
+        let Some(RuleFailureRecord { path, rule, reason, .. }) = rule_failures.first() else { return Ok(()) };
+        warn!(ruleset = %target.key, gaps = rule_failures.len(), rule, path, reason, "rules have no answer about some files");
+        let key = keys::rule_failures(&target.key, target.to.number, &job.corpus.key, job.ordinal, job.lease);
+        let put = self.inputs.store().put(&key, RuleFailureRecord::encode(rule_failures).into()).await;
+        put.map_err(|error| transient_failure(job, "what has no answer cannot be written", &error))
     }
 
     async fn put_findings(&self, job: &ScanJob, target: &Target, rows: Vec<Finding>) -> Result<(), Verdict> {
@@ -308,44 +318,49 @@ impl Runner {
         let bytes = match spawn_blocking(move || findings::encode(&rows)).await {
             Ok(Ok(bytes)) => bytes,
             Ok(Err(error)) => return Err(Verdict::Failed(chain(&error))),
-            Err(error) => return Err(hindrance(job, "findings cannot be encoded", &error)),
+            Err(error) => return Err(transient_failure(job, "findings cannot be encoded", &error)),
         };
         let key = keys::findings(&target.key, target.to.number, &job.corpus.key, job.ordinal, job.lease);
         debug!(key, count, bytes = bytes.len(), "findings written");
         let put = self.inputs.store().put(&key, bytes).await;
-        put.map_err(|error| hindrance(job, "findings cannot be written", &error))?;
-        self.metrics.found(count as u64);
+        put.map_err(|error| transient_failure(job, "findings cannot be written", &error))?;
+        self.metrics.record_findings(count as u64);
         Ok(())
     }
 }
 
 /// Guard that removes a task from the pool's queue when its job ends.
-struct Withdraw {
+struct CancelOnDrop {
     pool: pool::Handle,
     task: Arc<Task>,
     since: Instant,
 }
 
-impl Drop for Withdraw {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         self.pool.cancel(&self.task);
-        self.task.whose.meter.add_time_in_pool(self.since.elapsed());
+        self.task.owner.meter.add_time_in_pool(self.since.elapsed());
     }
 }
 
-impl Prepared {
-    fn need(&self) -> Need {
-        Need { adds_units: self.parts.delta.adds_units(), excepted: self.target.excepted.clone() }
+impl PreparedTarget {
+    fn work(&self) -> TargetWork {
+        TargetWork { adds_units: self.parts.delta.adds_units(), excepted: self.target.excepted.clone() }
     }
 
-    fn wrong_proofs(&self) -> usize {
-        self.parts.delta.units.now().0 + self.parts.whole.units.now().0
+    fn false_negative_count(&self) -> usize {
+        self.parts.delta.units.snapshot().0 + self.parts.full.units.snapshot().0
     }
 }
 
-fn judge(segment: &Segment<'_>, prepared: Prepared, passes: &[Pass], scanned: &mut Scanned) -> Result<Merged, Verdict> {
-    let Prepared { index, target, parts, prior } = prepared;
-    if scanned.crowded_out.contains(&index) {
+fn merge_target(
+    segment: &SegmentContext<'_>,
+    prepared: PreparedTarget,
+    passes: &[Pass],
+    scanned: &mut TaskResult,
+) -> Result<Merged, Verdict> {
+    let PreparedTarget { index, target, parts, prior } = prepared;
+    if scanned.over_budget.contains(&index) {
         return Err(Verdict::Hindered("there was no room for its findings beside those of other rulesets".to_owned()));
     }
     if let Some(reason) = scanned.failed.get(&index) {
@@ -353,42 +368,42 @@ fn judge(segment: &Segment<'_>, prepared: Prepared, passes: &[Pass], scanned: &m
     }
     let planned: BTreeSet<FileOrdinal> = passes
         .iter()
-        .filter(|pass| pass.shares.iter().any(|share| share.target == index))
+        .filter(|pass| pass.pass_targets.iter().any(|pass_target| pass_target.target == index))
         .flat_map(|pass| pass.files.iter().copied())
         .collect();
-    merge(segment, index, &target, &parts, &planned, prior, &mut scanned.answers).map_err(|unanswered| {
-        error!(%unanswered, "a scan ended early; this is a bug");
-        Verdict::Hindered(unanswered.to_string())
+    merge(segment, index, &target, &parts, &planned, prior, &mut scanned.results).map_err(|missing| {
+        error!(%missing, "a scan ended early; this is a bug");
+        Verdict::Hindered(missing.to_string())
     })
 }
 
 /// Returns the files that have at least one hit.
-fn with_hits(scanned: &Scanned) -> impl Iterator<Item = FileOrdinal> {
+fn files_with_hits(scanned: &TaskResult) -> impl Iterator<Item = FileOrdinal> {
     let found = scanned
-        .answers
+        .results
         .iter()
-        .filter(|answer| matches!(&answer.fate, FileFate::Scanned { hits, .. } if !hits.is_empty()));
-    found.map(|answer| answer.file).collect::<BTreeSet<_>>().into_iter()
+        .filter(|file_result| matches!(&file_result.outcome, FileOutcome::Scanned { hits, .. } if !hits.is_empty()));
+    found.map(|file_result| file_result.file).collect::<BTreeSet<_>>().into_iter()
 }
 
-fn learn(hashes: &mut Hashes, scanned: &Scanned) {
-    for answer in &scanned.answers {
-        if let FileFate::Scanned { sha256: Some(sha256), .. } = &answer.fate {
-            hashes.set(answer.file, *sha256);
+fn collect_hashes(hashes: &mut Hashes, scanned: &TaskResult) {
+    for file_result in &scanned.results {
+        if let FileOutcome::Scanned { sha256: Some(sha256), .. } = &file_result.outcome {
+            hashes.set(file_result.file, *sha256);
         }
     }
 }
 
-fn result(target: &Target, verdict: Verdict) -> v1::RulesetResult {
+fn ruleset_result(target: &Target, verdict: Verdict) -> v1::RulesetResult {
     v1::RulesetResult { ruleset_id: target.id.0, to: target.to.number.0, verdict: Some(verdict) }
 }
 
-fn verdict_of(job: &ScanJob, what: &str, error: &InputError) -> Verdict {
-    if error.is_hindrance() { hindrance(job, what, error) } else { Verdict::Failed(chain(error)) }
+fn input_failure(job: &ScanJob, context: &str, error: &InputError) -> Verdict {
+    if error.is_transient() { transient_failure(job, context, error) } else { Verdict::Failed(chain(error)) }
 }
 
-fn hindrance(job: &ScanJob, what: &str, error: &dyn std::error::Error) -> Verdict {
-    let reason = format!("{what}: {}", chain(error));
+fn transient_failure(job: &ScanJob, context: &str, error: &dyn std::error::Error) -> Verdict {
+    let reason = format!("{context}: {}", chain(error));
     error!(lease = %job.lease, corpus = %job.corpus.key, segment = %job.ordinal, reason, "job hindered; it will be tried again");
     Verdict::Hindered(reason)
 }

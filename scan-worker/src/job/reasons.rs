@@ -5,15 +5,18 @@ use std::collections::BTreeMap;
 use protocol::v1;
 use types::{Exception, FileOrdinal};
 
-use super::merge::Segment;
+use super::merge::SegmentContext;
 use crate::origin::Origin;
 
 /// Groups the unreadable files by reason. Files in a directory have none.
-pub(super) fn of_unreadable(segment: &Segment<'_>, excepted: &BTreeMap<FileOrdinal, Exception>) -> Vec<v1::FileReason> {
+pub(super) fn unreadable_reasons(
+    segment: &SegmentContext<'_>,
+    excepted: &BTreeMap<FileOrdinal, Exception>,
+) -> Vec<v1::FileReason> {
     let Origin::Bucket(bucket) = segment.source else { return Vec::new() };
     let mut by_reason: BTreeMap<String, Vec<u32>> = BTreeMap::new();
     for (file, _) in excepted.iter().filter(|(_, exception)| **exception == Exception::Unreadable) {
-        if let Some(reason) = bucket.why_unreadable(&segment.manifest.files[file.0 as usize]) {
+        if let Some(reason) = bucket.unreadable_reason(&segment.manifest.files[file.0 as usize]) {
             by_reason.entry(reason).or_default().push(file.0);
         }
     }

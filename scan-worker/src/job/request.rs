@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use corpus::Patterns;
+use corpus::GlobFilter;
 use protocol::{ConvertError, v1};
 use types::{
     CorpusKey, Digest, FileOrdinal, LeaseId, RulesetId, RulesetKey, RulesetVersion, SegmentDescriptor, SegmentOrdinal,
@@ -31,7 +31,7 @@ pub struct Corpus {
     /// Datasets to look files up in, highest priority first.
     pub datasets: Vec<types::Name>,
     /// Include and exclude patterns.
-    pub patterns: Patterns,
+    pub patterns: GlobFilter,
     /// Mounts recorded by the last complete listing, root first.
     pub mounts: Vec<types::Mount>,
 }
@@ -46,7 +46,7 @@ pub struct Target {
     /// The lease that wrote the findings of `from`.
     pub prior: Option<(RulesetVersion, LeaseId)>,
     /// Whether that lease also wrote a list of failed rules.
-    pub prior_has_gaps: bool,
+    pub prior_has_rule_failures: bool,
     pub excepted: BTreeSet<FileOrdinal>,
 }
 
@@ -77,7 +77,7 @@ impl Corpus {
         let approved_url = Some(approved_url).filter(|url| !url.is_empty());
         let key = key.ok_or_else(ConvertError::missing("corpus.key"))?.try_into()?;
         let datasets = protocol::names("corpus.datasets", datasets)?;
-        let patterns = Patterns::new(&include, &exclude);
+        let patterns = GlobFilter::new(&include, &exclude);
         let mounts = mounts.into_iter().map(Into::into).collect();
         Ok(Self { id: types::CorpusId(id), key, url, approved_url, max_file_bytes, datasets, patterns, mounts })
     }
@@ -85,7 +85,8 @@ impl Corpus {
 
 impl Target {
     pub fn from_wire(target: v1::ScanTarget) -> Result<Self, ConvertError> {
-        let v1::ScanTarget { ruleset_id, ruleset, from, to, prior, prior_has_gaps, excepted } = target;
+        let v1::ScanTarget { ruleset_id, ruleset, from, to, prior, prior_has_gaps: prior_has_rule_failures, excepted } =
+            target;
         let prior = prior.map(|v1::FindingsRef { version, lease }| {
             let lease = lease.ok_or_else(ConvertError::missing("prior.lease"))?;
             Ok((RulesetVersion(version), lease.into()))
@@ -96,7 +97,7 @@ impl Target {
             from: from.map(|version| Version::from_wire(&version)).transpose()?,
             to: Version::from_wire(&to.ok_or_else(ConvertError::missing("to"))?)?,
             prior: prior.transpose()?,
-            prior_has_gaps,
+            prior_has_rule_failures,
             excepted: excepted.into_iter().map(FileOrdinal).collect(),
         })
     }

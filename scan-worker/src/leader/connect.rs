@@ -15,9 +15,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 /// Timeout for the handshake. It leaves a busy leader time for the one commit that it needs.
-const WELCOME_WITHIN: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Capacity of the outgoing queue: one result per job and a heartbeat, plus headroom.
-const OUTBOX: usize = 64;
+const OUTBOX_CAPACITY: usize = 64;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
@@ -25,8 +25,8 @@ pub(super) enum Error {
     Address(#[from] client::Error),
     #[error("the call failed: {}", .0.message())]
     Call(Box<Status>),
-    #[error("no welcome within {WELCOME_WITHIN:?}")]
-    Silent(#[from] Elapsed),
+    #[error("no welcome within {HANDSHAKE_TIMEOUT:?}")]
+    Timeout(#[from] Elapsed),
     #[error("the node broke the protocol: {what}")]
     Protocol { what: &'static str },
 }
@@ -36,7 +36,7 @@ impl Error {
     pub(super) fn leader_hint(&self) -> Option<String> {
         match self {
             Self::Call(status) => client::leader_hint(status),
-            Self::Address(_) | Self::Silent(_) | Self::Protocol { .. } => None,
+            Self::Address(_) | Self::Timeout(_) | Self::Protocol { .. } => None,
         }
     }
 }
@@ -55,14 +55,14 @@ pub(super) struct Stream {
 }
 
 pub(super) async fn connect(dialer: &Dialer, address: &str, hello: Message) -> Result<Stream, Error> {
-    timeout(WELCOME_WITHIN, open(dialer, address, hello)).await?
+    timeout(HANDSHAKE_TIMEOUT, open(dialer, address, hello)).await?
 }
 
 async fn open(dialer: &Dialer, address: &str, hello: Message) -> Result<Stream, Error> {
     let mut client = WorkerClient::new(dialer.channel(address)?)
         .max_decoding_message_size(protocol::MAX_MESSAGE_BYTES)
         .max_encoding_message_size(protocol::MAX_MESSAGE_BYTES);
-    let (outbox, messages) = mpsc::channel(OUTBOX);
+    let (outbox, messages) = mpsc::channel(OUTBOX_CAPACITY);
     outbox.try_send(WorkerMessage { message: Some(hello) }).expect("an empty outbox has room");
     let mut inbox = client.work(ReceiverStream::new(messages)).await?.into_inner();
     let first = inbox.message().await?.ok_or(Error::Protocol { what: "the stream ended before the welcome" })?;

@@ -17,7 +17,7 @@ pub(super) struct Ledger {
     capacity: u32,
     session: Option<SessionId>,
     holding: BTreeSet<LeaseId>,
-    unanswered: BTreeMap<u64, Message>,
+    outstanding: BTreeMap<u64, Message>,
     last_request: u64,
     draining: bool,
 }
@@ -38,7 +38,7 @@ impl Ledger {
             capacity,
             session: None,
             holding: BTreeSet::new(),
-            unanswered: BTreeMap::new(),
+            outstanding: BTreeMap::new(),
             last_request: 0,
             draining: false,
         }
@@ -62,10 +62,10 @@ impl Ledger {
     pub(super) fn welcome(&mut self, session: SessionId) -> (bool, Vec<Message>) {
         let is_new = self.session != Some(session);
         if is_new {
-            self.forget_session();
+            self.clear_session();
             self.session = Some(session);
         }
-        let mut messages: Vec<_> = self.unanswered.values().cloned().collect();
+        let mut messages: Vec<_> = self.outstanding.values().cloned().collect();
         let held = u32::try_from(self.holding.len()).unwrap_or(u32::MAX);
         let jobs = self.capacity.saturating_sub(held);
         if !self.draining && jobs > 0 {
@@ -75,7 +75,7 @@ impl Ledger {
     }
 
     /// Records a lease. Returns `false` if it is already held or the worker is draining; `Goodbye` then releases it.
-    pub(super) fn granted(&mut self, lease: LeaseId) -> bool {
+    pub(super) fn on_grant(&mut self, lease: LeaseId) -> bool {
         !self.draining && self.holding.insert(lease)
     }
 
@@ -103,14 +103,14 @@ impl Ledger {
                 ask,
             }),
         };
-        self.unanswered.insert(number, message.clone());
+        self.outstanding.insert(number, message.clone());
         (number, message)
     }
 
     /// Records a response, and returns whether the request was outstanding. Any response to a job's result ends its
     /// lease.
-    pub(super) fn answered(&mut self, request: u64) -> bool {
-        let Some(message) = self.unanswered.remove(&request) else { return false };
+    pub(super) fn on_response(&mut self, request: u64) -> bool {
+        let Some(message) = self.outstanding.remove(&request) else { return false };
         if let Message::Settle(v1::Settle { lease: Some(lease), .. })
         | Message::SettleListing(v1::SettleListing { lease: Some(lease), .. }) = message
         {
@@ -120,7 +120,7 @@ impl Ledger {
     }
 
     pub(super) fn session_ended(&mut self) {
-        self.forget_session();
+        self.clear_session();
         self.session = None;
     }
 
@@ -128,9 +128,9 @@ impl Ledger {
         self.draining = true;
     }
 
-    fn forget_session(&mut self) {
+    fn clear_session(&mut self) {
         self.holding.clear();
-        self.unanswered.clear();
+        self.outstanding.clear();
     }
 }
 
@@ -145,7 +145,7 @@ mod tests {
         LeaseId { index, slot: 0 }
     }
 
-    fn asked(messages: &[Message]) -> u32 {
+    fn jobs_requested(messages: &[Message]) -> u32 {
         messages.iter().map(|message| if let Message::Ask(ask) = message { ask.jobs } else { 0 }).sum()
     }
 
@@ -154,10 +154,10 @@ mod tests {
     }
 
     #[test]
-    fn a_resumed_stream_names_what_is_held_and_repeats_what_is_unanswered() {
+    fn resumed_stream_lists_leases_and_resends_outstanding_requests() {
         let mut ledger = Ledger::new("w".to_owned(), String::new(), 3);
-        assert_eq!(asked(&ledger.welcome(FIRST).1), 3);
-        assert!(ledger.granted(lease(10)) && ledger.granted(lease(11)));
+        assert_eq!(jobs_requested(&ledger.welcome(FIRST).1), 3);
+        assert!(ledger.on_grant(lease(10)) && ledger.on_grant(lease(11)));
         let (_, sent) = settle(&mut ledger, 10);
 
         let Message::Hello(hello) = ledger.hello() else { panic!() };
@@ -166,31 +166,31 @@ mod tests {
         assert!(!is_new);
         assert_eq!(messages[0], sent);
         // One slot is free. The resent result requests the second job.
-        assert_eq!(asked(&messages), 1);
+        assert_eq!(jobs_requested(&messages), 1);
     }
 
     #[test]
-    fn another_session_forgets_the_leases_of_the_old_one() {
+    fn new_session_drops_old_leases() {
         let mut ledger = Ledger::new("w".to_owned(), String::new(), 2);
         ledger.welcome(FIRST);
-        ledger.granted(lease(10));
+        ledger.on_grant(lease(10));
         let (number, _) = settle(&mut ledger, 10);
         let (is_new, messages) = ledger.welcome(SECOND);
         assert!(is_new);
-        assert_eq!((messages.len(), asked(&messages)), (1, 2));
-        assert!(!ledger.answered(number), "an answer to a forgotten request means nothing");
+        assert_eq!((messages.len(), jobs_requested(&messages)), (1, 2));
+        assert!(!ledger.on_response(number), "an answer to a forgotten request means nothing");
     }
 
     #[test]
-    fn a_draining_worker_takes_and_asks_nothing() {
+    fn draining_worker_neither_accepts_nor_requests_jobs() {
         let mut ledger = Ledger::new("w".to_owned(), String::new(), 2);
         ledger.welcome(FIRST);
-        ledger.granted(lease(10));
+        ledger.on_grant(lease(10));
         ledger.drain();
-        assert!(!ledger.granted(lease(11)));
+        assert!(!ledger.on_grant(lease(11)));
         let (number, message) = settle(&mut ledger, 10);
         assert!(matches!(message, Message::Settle(v1::Settle { ask: 0, .. })));
-        assert!(ledger.answered(number));
+        assert!(ledger.on_response(number));
         assert!(ledger.welcome(FIRST).1.is_empty());
     }
 }

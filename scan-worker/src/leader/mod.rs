@@ -13,4 +13,4 @@ mod connect;
 mod ledger;
 mod session;
 
-pub use session::{Answered, Config, Event, Handle, PieceEvent, Session};
+pub use session::{Config, Event, Handle, RequestOutcome, Session, StealEvent};

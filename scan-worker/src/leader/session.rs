@@ -25,14 +25,14 @@ use super::{
 };
 
 /// Delay between rounds of connection attempts. An election takes a few hundred milliseconds.
-const PAUSE_BETWEEN_ROUNDS: Duration = Duration::from_millis(200);
+const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// Timeout for sending a message, after which the stream is considered broken.
-const SEND_WITHIN: Duration = Duration::from_secs(10);
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the leader to close the stream after `Goodbye`.
-const GOODBYE_WITHIN: Duration = Duration::from_secs(2);
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Capacity of the queue from jobs to the session task. Each request waits for its response, so there is about one per
 /// job, or a few for a listing. Work-stealing messages wait for space.
-const ORDERS: usize = 64;
+const COMMAND_QUEUE_CAPACITY: usize = 64;
 
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -47,7 +47,7 @@ pub struct Config {
     pub capacity: u32,
     pub metrics: Metrics,
     /// Dataset status to report to the leader. `None` until the first probe finishes.
-    pub survey: watch::Receiver<Option<v1::SurveyedDatasets>>,
+    pub dataset_report: watch::Receiver<Option<v1::SurveyedDatasets>>,
 }
 
 /// An event from the session to the worker.
@@ -60,35 +60,35 @@ pub enum Event {
     /// The key of the storage marker. Sent for every new stream, because a session can outlive a leader upgrade.
     StorageMarker(String),
     Granted(Box<v1::Grant>),
-    Piece(PieceEvent),
+    Steal(StealEvent),
     /// The session ended, and all its leases are lost.
     Ended,
 }
 
 /// A work-stealing message from the leader.
 #[derive(Debug)]
-pub enum PieceEvent {
-    Asked(v1::AskForPiece),
-    Answered(v1::PieceDone),
-    Borrowed(Box<v1::Piece>),
-    Dropped,
+pub enum StealEvent {
+    OfferRequested(v1::AskForPiece),
+    Completed(v1::PieceDone),
+    Assigned(Box<v1::Piece>),
+    Cancelled,
 }
 
 /// The outcome of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Answered {
+pub enum RequestOutcome {
     Accepted,
     /// The request was rejected because it was already applied or the lease is lost. Either way, the job is over.
-    Refused(String),
+    Rejected(String),
     /// The session ended before the response arrived.
     SessionEnded,
 }
 
 #[derive(Debug)]
-enum Order {
-    Request(Request, oneshot::Sender<Answered>),
+enum Command {
+    Request(Request, oneshot::Sender<RequestOutcome>),
     /// A best-effort message, dropped while disconnected.
-    Say(Message),
+    Send(Message),
     Drain,
     Goodbye(oneshot::Sender<()>),
 }
@@ -96,55 +96,65 @@ enum Order {
 /// A handle for sending messages to the leader through the session.
 #[derive(Clone, Debug)]
 pub struct Handle {
-    orders: mpsc::Sender<Order>,
+    commands: mpsc::Sender<Command>,
 }
 
 impl Handle {
-    pub async fn settle(&self, lease: LeaseId, results: Vec<v1::RulesetResult>, cost: Duration) -> Answered {
+    pub async fn settle(&self, lease: LeaseId, results: Vec<v1::RulesetResult>, cost: Duration) -> RequestOutcome {
         self.request(Request::Settle { lease, results, cost }).await
     }
 
-    pub async fn append(&self, lease: LeaseId, segments: Vec<v1::Segment>, gone: Vec<v1::SegmentFiles>) -> Answered {
+    pub async fn append(
+        &self,
+        lease: LeaseId,
+        segments: Vec<v1::Segment>,
+        gone: Vec<v1::SegmentFiles>,
+    ) -> RequestOutcome {
         self.request(Request::Append { lease, segments, gone }).await
     }
 
-    pub async fn settle_listing(&self, lease: LeaseId, result: v1::settle_listing::Result) -> Answered {
+    pub async fn settle_listing(&self, lease: LeaseId, result: v1::settle_listing::Result) -> RequestOutcome {
         self.request(Request::SettleListing { lease, result, mounts: Vec::new() }).await
     }
 
     /// Commits the result of a complete listing.
-    pub async fn complete_listing(&self, lease: LeaseId, skipped: v1::Skipped, mounts: Vec<v1::Mount>) -> Answered {
+    pub async fn complete_listing(
+        &self,
+        lease: LeaseId,
+        skipped: v1::Skipped,
+        mounts: Vec<v1::Mount>,
+    ) -> RequestOutcome {
         self.request(Request::SettleListing { lease, result: v1::settle_listing::Result::Done(skipped), mounts }).await
     }
 
     pub async fn offer_piece(&self, offer: v1::PieceOffer) {
-        let _ = self.orders.send(Order::Say(Message::PieceOffer(offer))).await;
+        let _ = self.commands.send(Command::Send(Message::PieceOffer(offer))).await;
     }
 
     pub async fn piece_done(&self, done: v1::PieceDone) {
-        let _ = self.orders.send(Order::Say(Message::PieceDone(done))).await;
+        let _ = self.commands.send(Command::Send(Message::PieceDone(done))).await;
     }
 
     /// Stops requesting jobs.
     pub async fn drain(&self) {
-        let _ = self.orders.send(Order::Drain).await;
+        let _ = self.commands.send(Command::Drain).await;
     }
 
     /// Ends the session and releases its leases. Returns when the leader has closed the stream, or after a timeout.
     pub async fn goodbye(&self) {
-        let (done, heard) = oneshot::channel();
-        if self.orders.send(Order::Goodbye(done)).await.is_ok() {
-            let _ = heard.await;
+        let (done, ack) = oneshot::channel();
+        if self.commands.send(Command::Goodbye(done)).await.is_ok() {
+            let _ = ack.await;
         }
     }
 
-    async fn request(&self, request: Request) -> Answered {
-        let (answer, answered) = oneshot::channel();
+    async fn request(&self, request: Request) -> RequestOutcome {
+        let (reply, outcome) = oneshot::channel();
         // The session task exits only after `Goodbye`, which released all leases.
-        if self.orders.send(Order::Request(request, answer)).await.is_err() {
-            return Answered::SessionEnded;
+        if self.commands.send(Command::Request(request, reply)).await.is_err() {
+            return RequestOutcome::SessionEnded;
         }
-        answered.await.unwrap_or(Answered::SessionEnded)
+        outcome.await.unwrap_or(RequestOutcome::SessionEnded)
     }
 }
 
@@ -155,15 +165,15 @@ pub struct Session {
     dialer: Dialer,
     leader: Option<String>,
     ledger: Ledger,
-    waiting: BTreeMap<u64, oneshot::Sender<Answered>>,
-    orders: mpsc::Receiver<Order>,
+    waiting: BTreeMap<u64, oneshot::Sender<RequestOutcome>>,
+    commands: mpsc::Receiver<Command>,
     events: mpsc::Sender<Event>,
     metrics: Metrics,
-    survey: watch::Receiver<Option<v1::SurveyedDatasets>>,
+    dataset_report: watch::Receiver<Option<v1::SurveyedDatasets>>,
 }
 
 /// The reason for leaving a stream.
-enum Left {
+enum Disconnect {
     Broken(String),
     SessionEnded,
     Goodbye(oneshot::Sender<()>),
@@ -172,13 +182,14 @@ enum Left {
 impl Session {
     /// Creates a session. Its event queue holds one event per job in flight, plus two for the session itself.
     pub fn new(config: Config) -> (Self, Handle, mpsc::Receiver<Event>) {
-        let Config { addresses, dialer, worker, piece_format, capacity, metrics, survey } = config;
-        let (order_tx, orders) = mpsc::channel(ORDERS);
+        let Config { addresses, dialer, worker, piece_format, capacity, metrics, dataset_report } = config;
+        let (command_tx, commands) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
         let (events, event_rx) = mpsc::channel(capacity as usize + 2);
         let ledger = Ledger::new(worker, piece_format, capacity);
         let waiting = BTreeMap::new();
-        let session = Self { addresses, dialer, leader: None, ledger, waiting, orders, events, metrics, survey };
-        (session, Handle { orders: order_tx }, event_rx)
+        let session =
+            Self { addresses, dialer, leader: None, ledger, waiting, commands, events, metrics, dataset_report };
+        (session, Handle { commands: command_tx }, event_rx)
     }
 
     /// Runs until `Goodbye`, or until all handles are dropped.
@@ -188,23 +199,23 @@ impl Session {
                 ControlFlow::Continue(stream) => stream,
                 ControlFlow::Break(()) => return,
             };
-            self.metrics.is_connected(true);
-            let left = self.serve(stream).await;
-            self.metrics.is_connected(false);
-            match left {
-                Left::Broken(reason) => {
+            self.metrics.set_connected(true);
+            let disconnect = self.serve(stream).await;
+            self.metrics.set_connected(false);
+            match disconnect {
+                Disconnect::Broken(reason) => {
                     warn!(reason, "lost the leader; jobs go on while looking for it");
                     // Back off, in case the leader drops every stream immediately.
-                    if self.pause().await.is_break() {
+                    if self.wait_to_reconnect().await.is_break() {
                         return;
                     }
                 }
-                Left::SessionEnded => {
+                Disconnect::SessionEnded => {
                     warn!("the leader ended the session; its jobs are dropped and a new one is opened");
                     self.end_session().await;
                 }
-                Left::Goodbye(heard) => {
-                    let _ = heard.send(());
+                Disconnect::Goodbye(ack) => {
+                    let _ = ack.send(());
                     return;
                 }
             }
@@ -213,7 +224,7 @@ impl Session {
 
     /// Tries the members in turn until it finds the leader. `Goodbye` ends the search.
     async fn connect(&mut self) -> ControlFlow<(), Stream> {
-        let mut complained = false;
+        let mut has_warned = false;
         loop {
             let mut candidates: VecDeque<String> = self.leader.take().into_iter().collect();
             candidates.extend(self.addresses.iter().cloned());
@@ -237,30 +248,30 @@ impl Session {
                     }
                 }
             }
-            if let (false, Some(error)) = (complained, last_error) {
-                complained = true;
+            if let (false, Some(error)) = (has_warned, last_error) {
+                has_warned = true;
                 warn!(addresses = self.addresses.join(","), %error, "found no leader; trying on");
             }
-            self.pause().await?;
+            self.wait_to_reconnect().await?;
         }
     }
 
     /// Waits for the next round of connection attempts. Keeps accepting orders, so that jobs do not block.
-    async fn pause(&mut self) -> ControlFlow<()> {
-        let pause = sleep(PAUSE_BETWEEN_ROUNDS);
-        tokio::pin!(pause);
+    async fn wait_to_reconnect(&mut self) -> ControlFlow<()> {
+        let delay = sleep(RECONNECT_DELAY);
+        tokio::pin!(delay);
         loop {
             tokio::select! {
-                () = &mut pause => return ControlFlow::Continue(()),
-                order = self.orders.recv() => match order {
-                    Some(Order::Request(request, answer)) => {
+                () = &mut delay => return ControlFlow::Continue(()),
+                command = self.commands.recv() => match command {
+                    Some(Command::Request(request, reply)) => {
                         let (number, _) = self.ledger.request(request);
-                        self.waiting.insert(number, answer);
+                        self.waiting.insert(number, reply);
                     }
-                    Some(Order::Say(_)) => {}
-                    Some(Order::Drain) => self.ledger.drain(),
-                    Some(Order::Goodbye(heard)) => {
-                        let _ = heard.send(());
+                    Some(Command::Send(_)) => {}
+                    Some(Command::Drain) => self.ledger.drain(),
+                    Some(Command::Goodbye(ack)) => {
+                        let _ = ack.send(());
                         return ControlFlow::Break(());
                     }
                     None => return ControlFlow::Break(()),
@@ -269,132 +280,133 @@ impl Session {
         }
     }
 
-    async fn serve(&mut self, stream: Stream) -> Left {
+    async fn serve(&mut self, stream: Stream) -> Disconnect {
         let Stream { welcome, outbox, mut inbox } = stream;
         let v1::Welcome { session, heartbeat_ms, session_ttl_ms: _, storage_url, storage_marker } = welcome;
         let session = session.expect("checked by connect").into();
         let (is_new, messages) = self.ledger.welcome(session);
         if is_new {
-            self.drop_waiting();
+            self.fail_waiting();
             info!(%session, storage_url, "session opened");
             let _ = self.events.send(Event::Opened { storage_url }).await;
         }
         let _ = self.events.send(Event::StorageMarker(storage_marker)).await;
         for message in messages {
-            if let Err(left) = send(&outbox, message).await {
-                return left;
+            if let Err(disconnect) = send(&outbox, message).await {
+                return disconnect;
             }
         }
-        self.survey.mark_changed(); // resend it on each new stream
+        self.dataset_report.mark_changed(); // resend it on each new stream
         let mut heartbeat = interval(Duration::from_millis(heartbeat_ms.max(10)));
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let sent = tokio::select! {
                 message = inbox.message() => match message {
-                    Ok(Some(message)) => match self.take(message).await {
+                    Ok(Some(message)) => match self.handle_message(message).await {
                         ControlFlow::Continue(()) => Ok(()),
-                        ControlFlow::Break(left) => Err(left),
+                        ControlFlow::Break(disconnect) => Err(disconnect),
                     },
-                    Ok(None) => Err(Left::Broken("the leader closed the stream".to_owned())),
+                    Ok(None) => Err(Disconnect::Broken("the leader closed the stream".to_owned())),
                     Err(status) => {
                         if let Some(hint) = protocol::client::leader_hint(&status) {
                             self.leader = Some(hint);
                         }
-                        Err(Left::Broken(status.message().to_owned()))
+                        Err(Disconnect::Broken(status.message().to_owned()))
                     }
                 },
                 _ = heartbeat.tick() => send(&outbox, Message::Heartbeat(v1::Heartbeat {})).await,
-                Ok(()) = self.survey.changed() => {
-                    let survey = self.survey.borrow_and_update().clone();
-                    match survey {
-                        Some(survey) => send(&outbox, Message::SurveyedDatasets(survey)).await,
+                Ok(()) = self.dataset_report.changed() => {
+                    let dataset_report = self.dataset_report.borrow_and_update().clone();
+                    match dataset_report {
+                        Some(dataset_report) => send(&outbox, Message::SurveyedDatasets(dataset_report)).await,
                         None => Ok(()),
                     }
                 }
-                order = self.orders.recv() => match order {
-                    Some(Order::Request(request, answer)) => {
+                command = self.commands.recv() => match command {
+                    Some(Command::Request(request, reply)) => {
                         let (number, message) = self.ledger.request(request);
-                        self.waiting.insert(number, answer);
+                        self.waiting.insert(number, reply);
                         heartbeat.reset(); // any message counts as a heartbeat
                         send(&outbox, message).await
                     }
-                    Some(Order::Say(message)) => send(&outbox, message).await,
-                    Some(Order::Drain) => {
+                    Some(Command::Send(message)) => send(&outbox, message).await,
+                    Some(Command::Drain) => {
                         self.ledger.drain();
                         Ok(())
                     }
-                    Some(Order::Goodbye(heard)) => {
-                        say_goodbye(outbox, inbox).await;
-                        return Left::Goodbye(heard);
+                    Some(Command::Goodbye(ack)) => {
+                        send_goodbye(outbox, inbox).await;
+                        return Disconnect::Goodbye(ack);
                     }
-                    None => Err(Left::Goodbye(oneshot::channel().0)),
+                    None => Err(Disconnect::Goodbye(oneshot::channel().0)),
                 },
             };
-            if let Err(left) = sent {
-                return left;
+            if let Err(disconnect) = sent {
+                return disconnect;
             }
         }
     }
 
-    async fn take(&mut self, message: v1::LeaderMessage) -> ControlFlow<Left> {
+    async fn handle_message(&mut self, message: v1::LeaderMessage) -> ControlFlow<Disconnect> {
         match message.message {
-            Some(leader_message::Message::Grant(grant)) => self.take_grant(grant).await,
-            Some(leader_message::Message::Answer(v1::Answer { request, refusal })) => {
-                if self.ledger.answered(request)
+            Some(leader_message::Message::Grant(grant)) => self.handle_grant(grant).await,
+            Some(leader_message::Message::Answer(v1::Answer { request, refusal: reason })) => {
+                if self.ledger.on_response(request)
                     && let Some(waiting) = self.waiting.remove(&request)
                 {
-                    let answered = if refusal.is_empty() { Answered::Accepted } else { Answered::Refused(refusal) };
-                    let _ = waiting.send(answered);
+                    let outcome =
+                        if reason.is_empty() { RequestOutcome::Accepted } else { RequestOutcome::Rejected(reason) };
+                    let _ = waiting.send(outcome);
                 }
             }
-            Some(leader_message::Message::AskForPiece(ask)) => self.pass_on(PieceEvent::Asked(ask)).await,
-            Some(leader_message::Message::PieceDone(done)) => self.pass_on(PieceEvent::Answered(done)).await,
-            Some(leader_message::Message::Piece(piece)) => self.pass_on(PieceEvent::Borrowed(Box::new(piece))).await,
-            Some(leader_message::Message::DropPiece(_)) => self.pass_on(PieceEvent::Dropped).await,
-            Some(leader_message::Message::SessionEnded(_)) => return ControlFlow::Break(Left::SessionEnded),
+            Some(leader_message::Message::AskForPiece(ask)) => self.forward(StealEvent::OfferRequested(ask)).await,
+            Some(leader_message::Message::PieceDone(done)) => self.forward(StealEvent::Completed(done)).await,
+            Some(leader_message::Message::Piece(piece)) => self.forward(StealEvent::Assigned(Box::new(piece))).await,
+            Some(leader_message::Message::DropPiece(_)) => self.forward(StealEvent::Cancelled).await,
+            Some(leader_message::Message::SessionEnded(_)) => return ControlFlow::Break(Disconnect::SessionEnded),
             Some(leader_message::Message::Welcome(_)) | None => debug!("a message without meaning here"),
         }
         ControlFlow::Continue(())
     }
 
-    async fn pass_on(&mut self, event: PieceEvent) {
-        let _ = self.events.send(Event::Piece(event)).await;
+    async fn forward(&mut self, event: StealEvent) {
+        let _ = self.events.send(Event::Steal(event)).await;
     }
 
-    async fn take_grant(&mut self, grant: v1::Grant) {
+    async fn handle_grant(&mut self, grant: v1::Grant) {
         let Some(lease) = grant.lease else { return warn!("a grant without a lease") };
-        if self.ledger.granted(lease.into()) {
+        if self.ledger.on_grant(lease.into()) {
             let _ = self.events.send(Event::Granted(Box::new(grant))).await;
         }
     }
 
     async fn end_session(&mut self) {
         self.ledger.session_ended();
-        self.drop_waiting();
+        self.fail_waiting();
         let _ = self.events.send(Event::Ended).await;
     }
 
-    fn drop_waiting(&mut self) {
+    fn fail_waiting(&mut self) {
         for (_, waiting) in std::mem::take(&mut self.waiting) {
-            let _ = waiting.send(Answered::SessionEnded);
+            let _ = waiting.send(RequestOutcome::SessionEnded);
         }
     }
 }
 
-async fn send(outbox: &mpsc::Sender<WorkerMessage>, message: Message) -> Result<(), Left> {
-    match timeout(SEND_WITHIN, outbox.send(WorkerMessage { message: Some(message) })).await {
+async fn send(outbox: &mpsc::Sender<WorkerMessage>, message: Message) -> Result<(), Disconnect> {
+    match timeout(SEND_TIMEOUT, outbox.send(WorkerMessage { message: Some(message) })).await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(_)) => Err(Left::Broken("the stream is closed".to_owned())),
-        Err(_) => Err(Left::Broken(format!("the leader took no message for {SEND_WITHIN:?}"))),
+        Ok(Err(_)) => Err(Disconnect::Broken("the stream is closed".to_owned())),
+        Err(_) => Err(Disconnect::Broken(format!("the leader took no message for {SEND_TIMEOUT:?}"))),
     }
 }
 
 /// Sends `Goodbye`, half-closes the stream and waits for the leader to close its side.
-async fn say_goodbye(outbox: mpsc::Sender<WorkerMessage>, mut inbox: tonic::Streaming<v1::LeaderMessage>) {
+async fn send_goodbye(outbox: mpsc::Sender<WorkerMessage>, mut inbox: tonic::Streaming<v1::LeaderMessage>) {
     if send(&outbox, Message::Goodbye(v1::Goodbye {})).await.is_ok() {
         drop(outbox);
         let closed = async { while let Ok(Some(_)) = inbox.message().await {} };
-        if timeout(GOODBYE_WITHIN, closed).await.is_err() {
+        if timeout(GOODBYE_TIMEOUT, closed).await.is_err() {
             debug!("the leader did not close the stream after the goodbye");
         }
     }

@@ -1,4 +1,4 @@
-//! Caches each corpus's [`Memory`] between listings, and detects corpora that may have been removed.
+//! Caches each corpus's [`CorpusIndex`] between listings, and detects corpora that may have been removed.
 //!
 //! Workers are not notified when a corpus is removed; its listings just stop. The worker therefore queries the leader
 //! about overdue corpora, with backoff.
@@ -8,35 +8,35 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 use types::CorpusId;
 
-use super::memory::Memory;
+use super::index::CorpusIndex;
 
 /// Minimum delay between a listing and the check that its corpus still exists.
-pub(crate) const FIRST_CHECK: Duration = Duration::from_secs(1);
+pub(crate) const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum interval between checks, which bounds how long a removed corpus stays cached.
-const MAX_BETWEEN_CHECKS: Duration = Duration::from_secs(300);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Default)]
-pub(super) struct Cache(BTreeMap<CorpusId, Entry>);
+pub(super) struct IndexCache(BTreeMap<CorpusId, Entry>);
 
 #[derive(Debug)]
 struct Entry {
-    memory: Memory,
+    index: CorpusIndex,
     url: String,
     used_at: Instant,
     /// The time from `used_at` to the next check.
     check_after: Duration,
 }
 
-impl Cache {
+impl IndexCache {
     /// Removes a corpus's entry for use in a listing. Also returns how long it was unused.
-    pub(super) fn take(&mut self, corpus: CorpusId, now: Instant) -> (Memory, Duration) {
-        self.0.remove(&corpus).map(|entry| (entry.memory, now - entry.used_at)).unwrap_or_default()
+    pub(super) fn take(&mut self, corpus: CorpusId, now: Instant) -> (CorpusIndex, Duration) {
+        self.0.remove(&corpus).map(|entry| (entry.index, now - entry.used_at)).unwrap_or_default()
     }
 
-    /// Returns an entry to the cache. The corpus is overdue after twice the time that [`Cache::take`] returned.
-    pub(super) fn put(&mut self, corpus: CorpusId, url: String, memory: Memory, unused: Duration, now: Instant) {
-        let check_after = (unused * 2).clamp(FIRST_CHECK, MAX_BETWEEN_CHECKS);
-        self.0.insert(corpus, Entry { memory, url, used_at: now, check_after });
+    /// Returns an entry to the cache. The corpus is overdue after twice the time that [`IndexCache::take`] returned.
+    pub(super) fn put(&mut self, corpus: CorpusId, url: String, index: CorpusIndex, unused: Duration, now: Instant) {
+        let check_after = (unused * 2).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
+        self.0.insert(corpus, Entry { index, url, used_at: now, check_after });
     }
 
     /// Returns the corpora to check now, and schedules their next check.
@@ -45,7 +45,7 @@ impl Cache {
         for (corpus, entry) in &mut self.0 {
             let unused = now - entry.used_at;
             if unused >= entry.check_after {
-                entry.check_after = unused + unused.min(MAX_BETWEEN_CHECKS);
+                entry.check_after = unused + unused.min(MAX_CHECK_INTERVAL);
                 overdue.push(*corpus);
             }
         }
@@ -80,11 +80,11 @@ mod tests {
 
     #[test]
     fn corpus_is_checked_with_backoff_once_its_listings_stop() {
-        let (mut cache, start) = (Cache::default(), Instant::now());
+        let (mut cache, start) = (IndexCache::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        cache.put(CORPUS, "file:///c".to_owned(), Memory::default(), Duration::ZERO, start);
-        let (memory, unused) = cache.take(CORPUS, at(5));
-        cache.put(CORPUS, "file:///c".to_owned(), memory, unused, at(5));
+        cache.put(CORPUS, "file:///c".to_owned(), CorpusIndex::default(), Duration::ZERO, start);
+        let (index, unused) = cache.take(CORPUS, at(5));
+        cache.put(CORPUS, "file:///c".to_owned(), index, unused, at(5));
 
         let checks: Vec<_> = (5..1_000).filter(|seconds| cache.overdue(at(*seconds)) == [CORPUS]).collect();
         assert_eq!(checks, [15, 25, 45, 85, 165, 325, 625, 925]);

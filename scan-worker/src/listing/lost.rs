@@ -5,38 +5,38 @@
 
 use std::{sync::Arc, time::Duration};
 
-use corpus::Seen;
+use corpus::Change;
 use protocol::v1::{self, storage_client::StorageClient};
 use store::keys;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use super::{Error, LIST_SEGMENTS_WITHIN, Lister, memory::Memory, rebuild::Rebuilder};
+use super::{Error, LIST_SEGMENTS_TIMEOUT, Lister, index::CorpusIndex, rebuild::Rebuilder};
 use crate::job::Corpus;
 
 const LIST_DAMAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Lister {
-    /// Brings `memory` up to date, and rebuilds the lost manifests that can be rebuilt.
-    pub(super) async fn recall(
+    /// Brings `index` up to date, and rebuilds the lost manifests that can be rebuilt.
+    pub(super) async fn refresh_index(
         &self,
         corpus: &Corpus,
-        memory: &mut Memory,
+        index: &mut CorpusIndex,
         cancel: &CancellationToken,
     ) -> Result<(), Error> {
         // A cached manifest would hide its loss from storage.
-        if !memory.manifests.is_empty() && self.has_lost_manifests(corpus).await {
-            memory.take_segments();
+        if !index.manifests.is_empty() && self.has_lost_manifests(corpus).await {
+            index.take_segments();
         }
-        memory.catch_up(corpus.id, &self.leader, &self.store, LIST_SEGMENTS_WITHIN).await?;
-        if memory.lost.is_empty() {
+        index.catch_up(corpus.id, &self.leader, &self.store, LIST_SEGMENTS_TIMEOUT).await?;
+        if index.lost.is_empty() {
             return Ok(());
         }
-        let lost = memory.lost.len();
-        let rebuilt = self.rebuild(corpus, memory.take_segments(), cancel).await?;
+        let lost = index.lost.len();
+        let rebuilt = self.rebuild(corpus, index.take_segments(), cancel).await?;
         warn!(corpus = %corpus.key, lost, rebuilt, "manifests were lost; the files of those not rebuilt are stored anew");
-        Ok(memory.catch_up(corpus.id, &self.leader, &self.store, LIST_SEGMENTS_WITHIN).await?)
+        Ok(index.catch_up(corpus.id, &self.leader, &self.store, LIST_SEGMENTS_TIMEOUT).await?)
     }
 
     async fn has_lost_manifests(&self, corpus: &Corpus) -> bool {
@@ -53,21 +53,21 @@ impl Lister {
     }
 
     /// Walks the corpus once and writes the manifests that it can reconstruct. Returns their number.
-    async fn rebuild(&self, corpus: &Corpus, memory: Memory, cancel: &CancellationToken) -> Result<usize, Error> {
-        let (corpus, never_list, buckets) = (corpus.clone(), self.never_list.clone(), Arc::clone(&self.buckets));
+    async fn rebuild(&self, corpus: &Corpus, index: CorpusIndex, cancel: &CancellationToken) -> Result<usize, Error> {
+        let (corpus, excluded_dirs, buckets) = (corpus.clone(), self.excluded_dirs.clone(), Arc::clone(&self.buckets));
         let (store, runtime, stop) = (self.store.clone(), Handle::current(), cancel.child_token());
         let _stop = stop.clone().drop_guard();
         let walk = move || {
-            let mut rebuilder = Rebuilder::new(memory.lost.values().copied());
-            let (mut diff, mut rebuilt) = (memory.known.diff(), 0);
+            let mut rebuilder = Rebuilder::new(index.lost.values().copied());
+            let (mut diff, mut rebuilt) = (index.files.diff(), 0);
             let mut listing =
-                buckets.open(&corpus.url, corpus.approved_url.as_deref())?.never_list(never_list, store.url()).list();
+                buckets.open(&corpus.url, corpus.approved_url.as_deref())?.exclude(excluded_dirs, store.url()).list();
             while let Some(entry) = listing.next() {
                 if stop.is_cancelled() {
                     return Err(Error::Dropped);
                 }
-                if corpus.patterns.mean(&entry.key)
-                    && diff.see(&entry) != Seen::Known
+                if corpus.patterns.matches(&entry.key)
+                    && diff.classify(&entry) != Change::Unchanged
                     && let Some(manifest) = rebuilder.push(entry, listing.last_ctime().map(|ctime| ctime.ns))
                 {
                     let (digest, bytes) = manifest.encode();

@@ -9,9 +9,9 @@
 //! and only if the walk was complete.
 
 pub(crate) mod cache;
-mod found;
+pub(crate) mod index;
 mod lost;
-pub(crate) mod memory;
+mod packer;
 mod rebuild;
 mod rewrites;
 pub(crate) mod unmounted;
@@ -36,33 +36,33 @@ use types::{CorpusId, Digest, FileOrdinal, LeaseId, SegmentDescriptor, SegmentOr
 
 use crate::{
     job::Corpus,
-    leader::{self, Answered},
+    leader::{self, RequestOutcome},
     metrics::JobEnd,
     origin::{self, Buckets},
 };
-use cache::Cache;
-use found::{Found, Segments};
-use memory::Memory;
+use cache::IndexCache;
+use index::CorpusIndex;
+use packer::{NewSegment, SegmentPacker};
 use walk::{Scope, Walked};
 
 /// Maximum number of full segments queued between the walk and storage. Each takes up to 1 MB of memory.
-const SEGMENTS_AHEAD: usize = 4;
+const SEGMENT_QUEUE_CAPACITY: usize = 4;
 /// Maximum number of segments per message.
 const SEGMENTS_PER_APPEND: usize = 64;
 /// Maximum number of gone files per message (a few hundred kilobytes).
 const GONE_FILES_PER_APPEND: usize = 65_536;
 /// Timeout for `ListSegments`, which the leader serves from memory.
-const LIST_SEGMENTS_WITHIN: Duration = Duration::from_secs(60);
+const LIST_SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for checking that a corpus exists. It is short, because the check is retried later and must not delay a
 /// drain.
-const CHECK_WITHIN: Duration = Duration::from_secs(2);
+const CORPUS_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error("the stored segments cannot be listed")]
     Leader(#[from] protocol::client::Error),
     #[error(transparent)]
-    Memory(#[from] memory::Error),
+    CorpusIndex(#[from] index::Error),
     #[error(transparent)]
     Origin(#[from] origin::Error),
     #[error(transparent)]
@@ -74,7 +74,7 @@ enum Error {
     #[error("a helper task ended")]
     Task(#[from] tokio::task::JoinError),
     #[error("the lease is lost: {0}")]
-    Refused(String),
+    Rejected(String),
     #[error("the worker drops the job")]
     Dropped,
 }
@@ -85,10 +85,10 @@ pub struct Lister {
     store: Store,
     leader: Arc<LeaderClient>,
     /// Dragnet's own directories, which are excluded from every corpus.
-    never_list: Vec<PathBuf>,
+    excluded_dirs: Vec<PathBuf>,
     buckets: Arc<Buckets>,
     /// Segment index of each corpus, removed while in use. The cluster runs one listing per corpus at a time.
-    memories: Mutex<Cache>,
+    indexes: Mutex<IndexCache>,
 }
 
 /// Statistics of a listing.
@@ -102,9 +102,14 @@ struct Summary {
 }
 
 impl Lister {
-    pub fn new(store: Store, leader: Arc<LeaderClient>, mut never_list: Vec<PathBuf>, buckets: Arc<Buckets>) -> Self {
-        never_list.extend(store.local_root());
-        Self { store, leader, never_list, buckets, memories: Mutex::default() }
+    pub fn new(
+        store: Store,
+        leader: Arc<LeaderClient>,
+        mut excluded_dirs: Vec<PathBuf>,
+        buckets: Arc<Buckets>,
+    ) -> Self {
+        excluded_dirs.extend(store.local_root());
+        Self { store, leader, excluded_dirs, buckets, indexes: Mutex::default() }
     }
 
     /// Lists the corpus and commits the result, unless the lease is lost or the job is cancelled.
@@ -116,46 +121,46 @@ impl Lister {
         session: &leader::Handle,
         cancel: &CancellationToken,
     ) -> JobEnd {
-        let (mut memory, unused) = self.memories().take(corpus.id, Instant::now());
-        let listed = self.list(lease, corpus, confirm_only, &mut memory, session, cancel).await;
-        self.memories().put(corpus.id, corpus.url.clone(), memory, unused, Instant::now());
-        let answered = match listed {
+        let (mut index, unused) = self.indexes().take(corpus.id, Instant::now());
+        let listed = self.list(lease, corpus, confirm_only, &mut index, session, cancel).await;
+        self.indexes().put(corpus.id, corpus.url.clone(), index, unused, Instant::now());
+        let outcome = match listed {
             Ok(Summary { segments, files, gone, skipped, mounts }) => {
                 if segments + gone > 0 {
                     info!(%lease, corpus = %corpus.key, segments, files, gone, skipped = skipped.total(), "listing found changes");
                 }
                 session.complete_listing(lease, skipped.into(), mounts).await
             }
-            Err(error @ (Error::Refused(_) | Error::Dropped)) => {
+            Err(error @ (Error::Rejected(_) | Error::Dropped)) => {
                 debug!(%lease, corpus = %corpus.key, %error, "listing dropped");
                 return JobEnd::Dropped;
             }
             Err(error) => {
                 let reason = chain(&error);
                 tracing::warn!(%lease, corpus = %corpus.key, reason, "listing failed");
-                session.settle_listing(lease, v1::settle_listing::Result::Failed(store::brief(&reason))).await
+                session.settle_listing(lease, v1::settle_listing::Result::Failed(store::summarize(&reason))).await
             }
         };
-        if let Answered::Refused(refusal) = &answered {
-            debug!(%lease, refusal, "the listing's settlement was refused");
+        if let RequestOutcome::Rejected(rejection) = &outcome {
+            debug!(%lease, rejection, "the listing's settlement was refused");
         }
-        JobEnd::from(answered)
+        JobEnd::from(outcome)
     }
 
     /// Returns the corpora whose listings have stopped, for [`Lister::release_removed`].
     pub fn idle_corpora(&self) -> Vec<CorpusId> {
-        self.memories().overdue(Instant::now())
+        self.indexes().overdue(Instant::now())
     }
 
     /// Frees the cached state of corpora that the leader no longer has.
     pub async fn release_removed(&self, corpora: Vec<CorpusId>) {
         let mut released = false;
         for corpus in corpora {
-            let exists = |channel| memory::pages(channel, memory::empty_request(corpus));
-            match self.leader.call(CHECK_WITHIN, exists).await {
+            let exists = |channel| index::pages(channel, index::empty_request(corpus));
+            match self.leader.call(CORPUS_CHECK_TIMEOUT, exists).await {
                 Ok(_) => {}
-                Err(protocol::client::Error::Refused(status)) if status.code() == tonic::Code::NotFound => {
-                    let Some(url) = self.memories().remove(corpus) else { continue };
+                Err(protocol::client::Error::Rejected(status)) if status.code() == tonic::Code::NotFound => {
+                    let Some(url) = self.indexes().remove(corpus) else { continue };
                     self.buckets.release(&url);
                     info!(%corpus, "released the memory of a removed corpus");
                     released = true;
@@ -173,63 +178,63 @@ impl Lister {
         lease: LeaseId,
         corpus: &Corpus,
         confirm_only: bool,
-        memory: &mut Memory,
+        index: &mut CorpusIndex,
         session: &leader::Handle,
         cancel: &CancellationToken,
     ) -> Result<Summary, Error> {
-        self.recall(corpus, memory, cancel).await?;
-        let stored = Arc::clone(&memory.manifests);
-        let (segments, found) = mpsc::channel(SEGMENTS_AHEAD);
-        let (url, never_list) = (corpus.url.clone(), self.never_list.clone());
-        let mounts = if corpus.mounts.is_empty() { memory.mounts.clone() } else { corpus.mounts.clone() };
+        self.refresh_index(corpus, index, cancel).await?;
+        let stored = Arc::clone(&index.manifests);
+        let (segments, found) = mpsc::channel(SEGMENT_QUEUE_CAPACITY);
+        let (url, excluded_dirs) = (corpus.url.clone(), self.excluded_dirs.clone());
+        let mounts = if corpus.mounts.is_empty() { index.mounts.clone() } else { corpus.mounts.clone() };
         let scope = Scope { patterns: corpus.patterns.clone(), mounts, confirm_only };
-        let lent = std::mem::take(memory);
+        let owned_index = std::mem::take(index);
         let (buckets, storage) = (Arc::clone(&self.buckets), self.store.url().to_owned());
         let approved = corpus.approved_url.clone();
         let stop = cancel.child_token();
         // Stop the walk on every exit path.
         let _stop = stop.clone().drop_guard();
         let walk = tokio::task::spawn_blocking(move || {
-            let origin = buckets.open(&url, approved.as_deref()).map(|origin| origin.never_list(never_list, &storage));
-            walk::walk(origin, scope, lent, &segments, &stop)
+            let origin = buckets.open(&url, approved.as_deref()).map(|origin| origin.exclude(excluded_dirs, &storage));
+            walk::walk(origin, scope, owned_index, &segments, &stop)
         });
         let mut summary = Summary::default();
-        let told = self.tell(lease, session, found, &stored, &mut summary).await;
+        let published = self.publish_segments(lease, session, found, &stored, &mut summary).await;
         let (walked, returned) = walk.await?;
-        *memory = returned;
-        told?;
+        *index = returned;
+        published?;
         let Some(Walked { mut gone, skipped, touched, mounts, origin }) = walked? else { return Err(Error::Dropped) };
 
         let check = rewrites::Check { store: &self.store, leader: &self.leader, corpus, origin: &origin, cancel };
-        let rewritten = check.run(memory, touched).await?;
-        self.tell(lease, session, pack(rewritten.files, stored.len()), &stored, &mut summary).await?;
+        let rewritten = check.run(index, touched).await?;
+        self.publish_segments(lease, session, pack(rewritten.files, stored.len()), &stored, &mut summary).await?;
         gone.extend(rewritten.gone);
         if !confirm_only && mounts.is_ok() {
             // The files that still exist were just stored in new segments.
-            gone.extend(memory.lost_files());
+            gone.extend(index.lost_files());
         }
 
         summary.skipped = Skipped { unreadable: skipped.unreadable + rewritten.unreadable, ..skipped };
         summary.gone = gone.iter().map(|(_, files)| files.len()).sum();
         for gone in chunks(gone) {
-            accepted(session.append(lease, Vec::new(), gone).await)?;
+            require_accepted(session.append(lease, Vec::new(), gone).await)?;
         }
-        memory.mounts = mounts?;
-        summary.mounts = memory.mounts.iter().cloned().map(Into::into).collect();
+        index.mounts = mounts?;
+        summary.mounts = index.mounts.iter().cloned().map(Into::into).collect();
         Ok(summary)
     }
 
     /// Stores manifests and reports their segments to the leader as they arrive.
-    async fn tell(
+    async fn publish_segments(
         &self,
         lease: LeaseId,
         session: &leader::Handle,
-        mut found: mpsc::Receiver<Found>,
+        mut found: mpsc::Receiver<NewSegment>,
         stored: &Arc<HashSet<Digest>>,
         summary: &mut Summary,
     ) -> Result<(), Error> {
-        let mut waiting = Vec::new();
-        while let Some(Found { manifest, ctimes }) = found.recv().await {
+        let mut pending = Vec::new();
+        while let Some(NewSegment { manifest, ctimes }) = found.recv().await {
             let stored = Arc::clone(stored);
             let (descriptor, bytes) = tokio::task::spawn_blocking(move || encode(manifest, &stored)).await?;
             let put_ctimes = async {
@@ -241,19 +246,19 @@ impl Lister {
             summary.segments += 1;
             summary.files += u64::from(descriptor.files);
             // The log assigns ordinals.
-            waiting.push(v1::Segment::new(SegmentOrdinal(0), &descriptor));
-            if found.is_empty() || waiting.len() >= SEGMENTS_PER_APPEND {
-                accepted(session.append(lease, std::mem::take(&mut waiting), Vec::new()).await)?;
+            pending.push(v1::Segment::new(SegmentOrdinal(0), &descriptor));
+            if found.is_empty() || pending.len() >= SEGMENTS_PER_APPEND {
+                require_accepted(session.append(lease, std::mem::take(&mut pending), Vec::new()).await)?;
             }
         }
-        if !waiting.is_empty() {
-            accepted(session.append(lease, waiting, Vec::new()).await)?;
+        if !pending.is_empty() {
+            require_accepted(session.append(lease, pending, Vec::new()).await)?;
         }
         Ok(())
     }
 
-    fn memories(&self) -> std::sync::MutexGuard<'_, Cache> {
-        self.memories.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    fn indexes(&self) -> std::sync::MutexGuard<'_, IndexCache> {
+        self.indexes.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 }
 
@@ -262,15 +267,15 @@ impl Lister {
 fn encode(mut manifest: Manifest, stored: &HashSet<Digest>) -> (SegmentDescriptor, Bytes) {
     let mut descriptor = manifest.descriptor();
     while stored.contains(&descriptor.manifest) {
-        manifest.again = manifest.again.wrapping_add(1);
+        manifest.discriminator = manifest.discriminator.wrapping_add(1);
         descriptor = manifest.descriptor();
     }
     (descriptor, manifest.encode().1)
 }
 
-/// Packs rewritten files into segments for [`Lister::tell`]. `stored` is the corpus's current number of segments.
-fn pack(files: Vec<(corpus::FileEntry, corpus::Ctime)>, stored: usize) -> mpsc::Receiver<Found> {
-    let mut packer = Segments::after(stored);
+/// Packs rewritten files into segments for [`Lister::publish_segments`]. `stored` is the corpus's current number of segments.
+fn pack(files: Vec<(corpus::FileEntry, corpus::Ctime)>, stored: usize) -> mpsc::Receiver<NewSegment> {
+    let mut packer = SegmentPacker::after(stored);
     let mut segments: Vec<_> = files.into_iter().filter_map(|(entry, ctime)| packer.push(entry, Some(ctime))).collect();
     segments.extend(packer.finish());
     let (sender, receiver) = mpsc::channel(segments.len().max(1));
@@ -280,11 +285,11 @@ fn pack(files: Vec<(corpus::FileEntry, corpus::Ctime)>, stored: usize) -> mpsc::
     receiver
 }
 
-fn accepted(answered: Answered) -> Result<(), Error> {
-    match answered {
-        Answered::Accepted => Ok(()),
-        Answered::Refused(refusal) => Err(Error::Refused(refusal)),
-        Answered::SessionEnded => Err(Error::Dropped),
+fn require_accepted(outcome: RequestOutcome) -> Result<(), Error> {
+    match outcome {
+        RequestOutcome::Accepted => Ok(()),
+        RequestOutcome::Rejected(reason) => Err(Error::Rejected(reason)),
+        RequestOutcome::SessionEnded => Err(Error::Dropped),
     }
 }
 

@@ -11,10 +11,10 @@ use types::{Digest, MAX_SEGMENT_FILES, SegmentDescriptor};
 
 /// Maximum number of distinct segment lengths to search for, which bounds the work per file.
 const MAX_LENGTHS: usize = 256;
-/// Hashing budget, in entries, that each file adds to `FIRST_BUDGET`. It is needed because files of equal size make
+/// Hashing budget, in entries, that each file adds to `INITIAL_BUDGET`. It is needed because files of equal size make
 /// every run a candidate.
 const BUDGET_PER_FILE: usize = 64;
-const FIRST_BUDGET: usize = 1 << 20;
+const INITIAL_BUDGET: usize = 1 << 20;
 
 pub(super) struct Rebuilder {
     /// Digests of the lost manifests, by file count and then by total bytes.
@@ -40,7 +40,7 @@ impl Rebuilder {
                 wanted.entry(files as usize).or_default().entry(bytes).or_default().push(manifest);
             }
         }
-        Self { wanted, window: VecDeque::new(), bytes: 0, budget: FIRST_BUDGET }
+        Self { wanted, window: VecDeque::new(), bytes: 0, budget: INITIAL_BUDGET }
     }
 
     /// Adds the next file that is in no readable manifest. Returns the lost manifest that ends with it, if any.
@@ -60,13 +60,13 @@ impl Rebuilder {
             self.budget = budget;
             let ctimes: Option<Ctimes> = self.window.range(first..).map(|file| file.ctime_ns).collect();
             let files = self.window.range(first..).map(|file| file.entry.clone()).collect();
-            let mut manifest = Manifest { files, again: 0 };
+            let mut manifest = Manifest { files, discriminator: 0 };
             // Manifests of buckets and of earlier releases do not depend on change times.
-            let is_lost_one = ctimes.iter().map(Ctimes::fingerprint).chain([0]).any(|again| {
-                manifest.again = again;
+            let is_match = ctimes.iter().map(Ctimes::fingerprint).chain([0]).any(|again| {
+                manifest.discriminator = again;
                 digests.contains(&manifest.descriptor().manifest)
             });
-            if is_lost_one {
+            if is_match {
                 // The preceding files may belong to another lost segment that continues after this one.
                 self.bytes = self.window[first].offset;
                 self.window.truncate(first);
@@ -83,7 +83,7 @@ mod tests {
 
     fn manifest(names: &str) -> Manifest {
         let file = |name: u8| FileEntry { key: vec![name], size: 7, etag: "tag".to_owned() };
-        Manifest { files: names.bytes().map(file).collect(), again: 0 }
+        Manifest { files: names.bytes().map(file).collect(), discriminator: 0 }
     }
 
     fn rebuilt(lost: &[&str], listed: &str) -> Vec<Manifest> {
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_segment_may_lie_inside_an_earlier_one() {
+    fn rebuilds_segment_nested_in_an_earlier_one() {
         assert_eq!(rebuilt(&["abe", "cd", "f"], "abcdef"), ["cd", "abe", "f"].map(manifest));
     }
 

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use corpus::{Ctime, Ctimes, FileEntry, Hashes, Manifest, Touched};
+use corpus::{Ctime, Ctimes, FileEntry, Hashes, Manifest, TouchedFile};
 use protocol::{client::LeaderClient, v1};
 use store::{Store, keys};
 use tokio::{task::spawn_blocking, time::Instant};
@@ -18,12 +18,12 @@ use tokio_util::sync::CancellationToken;
 use types::{Digest, Exception, FileOrdinal, SegmentOrdinal};
 
 use super::{
-    Error, LIST_SEGMENTS_WITHIN,
-    memory::{self, Memory},
+    Error, LIST_SEGMENTS_TIMEOUT,
+    index::{self, CorpusIndex},
 };
 use crate::{
     job::Corpus,
-    origin::{NotOpened, Origin},
+    origin::{OpenError, Origin},
 };
 
 /// Time budget per listing for reading files without a recorded change time, as after an upgrade. Later listings
@@ -60,8 +60,8 @@ enum Content {
 impl Check<'_> {
     pub(super) async fn run(
         &self,
-        memory: &mut Memory,
-        mut touched: BTreeMap<SegmentOrdinal, Vec<Touched>>,
+        index: &mut CorpusIndex,
+        mut touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
     ) -> Result<Rewritten, Error> {
         let mut rewritten = Rewritten::default();
         if touched.is_empty() {
@@ -75,33 +75,33 @@ impl Check<'_> {
             let mut files = touched.remove(&segment).unwrap_or_default();
             files.retain(|touched| without_result.binary_search(&touched.file.0).is_err());
             if !files.is_empty() {
-                self.segment(memory, segment, files, backfill_until, &mut rewritten).await?;
+                self.segment(index, segment, files, backfill_until, &mut rewritten).await?;
             }
         }
         Ok(rewritten)
     }
 
     async fn scanned(&self, segments: Vec<u32>) -> Result<Vec<v1::SegmentFiles>, Error> {
-        let request = v1::ListSegmentsRequest { scanned_of: segments, ..memory::empty_request(self.corpus.id) };
-        let pages = self.leader.call(LIST_SEGMENTS_WITHIN, |channel| memory::pages(channel, request.clone())).await?;
+        let request = v1::ListSegmentsRequest { scanned_of: segments, ..index::empty_request(self.corpus.id) };
+        let pages = self.leader.call(LIST_SEGMENTS_TIMEOUT, |channel| index::pages(channel, request.clone())).await?;
         Ok(pages.into_iter().flat_map(|page| page.scanned).collect())
     }
 
     async fn segment(
         &self,
-        memory: &mut Memory,
+        index: &mut CorpusIndex,
         segment: SegmentOrdinal,
-        files: Vec<Touched>,
+        files: Vec<TouchedFile>,
         backfill_until: Instant,
         rewritten: &mut Rewritten,
     ) -> Result<(), Error> {
-        let Some(descriptor) = memory.segments.get(&segment).copied() else { return Ok(()) };
+        let Some(descriptor) = index.segments.get(&segment).copied() else { return Ok(()) };
         let (digest, count) = (descriptor.manifest, descriptor.files as usize);
         // Read every time, because another worker may have verified the files already.
         let stored = self.store.get_optional(&keys::ctimes(&digest)).await?;
         let stored = stored.and_then(|bytes| Ctimes::decode(&bytes).ok()).filter(|ctimes| ctimes.files() == count);
         let stored = stored.unwrap_or_else(|| Ctimes::unknown(count));
-        let is_untouched = |touched: &Touched| {
+        let is_untouched = |touched: &TouchedFile| {
             stored.get(touched.file).map_or(touched.ctime.is_mtime, |recorded| recorded == touched.ctime.ns)
         };
         let (mut same, mut suspects): (Vec<_>, Vec<_>) = files.into_iter().partition(is_untouched);
@@ -131,16 +131,16 @@ impl Check<'_> {
         if ctimes != stored {
             self.store.put(&keys::ctimes(&digest), ctimes.encode()).await?;
         }
-        same.iter().for_each(|touched| memory.known.note_verified(segment, touched.file, touched.ctime.ns));
+        same.iter().for_each(|touched| index.files.record_verified(segment, touched.file, touched.ctime.ns));
         Ok(())
     }
 
     async fn compare(
         &self,
         digest: Digest,
-        suspects: Vec<Touched>,
+        suspects: Vec<TouchedFile>,
         ctimes: &Ctimes,
-    ) -> Result<Vec<(Touched, FileEntry, Content)>, Error> {
+    ) -> Result<Vec<(TouchedFile, FileEntry, Content)>, Error> {
         if suspects.is_empty() {
             return Ok(Vec::new());
         }
@@ -179,14 +179,14 @@ fn compare_file(origin: &Origin, entry: &FileEntry, expected: Digest, max_bytes:
     let opened = origin.opener(vec![entry], u64::MAX)(entry);
     let file = match opened {
         Ok(file) => file,
-        Err(NotOpened::Excepted(Exception::Gone)) => return Ok(Content::Gone),
-        Err(NotOpened::Excepted(_)) => return Ok(Content::Unreadable),
-        Err(NotOpened::Hindered(reason)) => return Err(Error::Compare(reason)),
+        Err(OpenError::Outcome(Exception::Gone)) => return Ok(Content::Gone),
+        Err(OpenError::Outcome(_)) => return Ok(Content::Unreadable),
+        Err(OpenError::Transient(reason)) => return Err(Error::Compare(reason)),
     };
     // Some file systems report less than a file holds, so the size is not the limit.
     let mut content = (&file).take(entry.size.max(max_bytes));
-    Ok(match Digest::of_written(|hasher| io::copy(&mut content, hasher).map(drop)) {
-        _ if !origin.still_same(entry, &file) => Content::Gone,
+    Ok(match Digest::of_stream(|hasher| io::copy(&mut content, hasher).map(drop)) {
+        _ if !origin.is_unchanged(entry, &file) => Content::Gone,
         Ok(found) if found == expected => Content::Same,
         Ok(_) => Content::Different,
         Err(_) => Content::Unreadable,

@@ -25,7 +25,7 @@ impl Unmounted {
 
 /// Checks before a scan that the root is not an empty mount point, where every file would be missing.
 pub(crate) async fn check_root(corpus: &Corpus, origin: &Origin) -> Result<(), Unmounted> {
-    let (Origin::Folder(source), Some(root)) = (origin, corpus.mounts.first()) else { return Ok(()) };
+    let (Origin::Directory(source), Some(root)) = (origin, corpus.mounts.first()) else { return Ok(()) };
     let (source, root) = (source.clone(), root.clone());
     match spawn_blocking(move || source.seems_unmounted(&root)).await {
         Ok(true) => Err(Unmounted::at(origin, b"")),

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use corpus::{Patterns, Seen, Touched};
+use corpus::{Change, GlobFilter, TouchedFile};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use types::{FileOrdinal, Mount, SegmentOrdinal, Skipped};
 
 use super::{
-    found::{Found, Segments},
-    memory::Memory,
+    index::CorpusIndex,
+    packer::{NewSegment, SegmentPacker},
     unmounted::Unmounted,
 };
 use crate::origin::{self, Origin};
@@ -19,7 +19,7 @@ use crate::origin::{self, Origin};
 pub(super) struct Walked {
     pub(super) gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
     pub(super) skipped: Skipped,
-    pub(super) touched: BTreeMap<SegmentOrdinal, Vec<Touched>>,
+    pub(super) touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
     /// An error if a directory with known files seems to be unmounted. Those files are not in `gone`.
     pub(super) mounts: Result<Vec<Mount>, Unmounted>,
     pub(super) origin: Origin,
@@ -28,7 +28,7 @@ pub(super) struct Walked {
 /// The settings of a walk.
 #[derive(Debug)]
 pub(super) struct Scope {
-    pub(super) patterns: Patterns,
+    pub(super) patterns: GlobFilter,
     /// Mounts recorded by the last complete listing.
     pub(super) mounts: Vec<Mount>,
     /// Whether to leave new content to the next listing.
@@ -37,43 +37,43 @@ pub(super) struct Scope {
 
 /// Walks the corpus and sends segments of new and changed files as they fill. Blocks.
 ///
-/// Returns `memory` together with the result, which is `None` if the walk was stopped.
+/// Returns `index` together with the result, which is `None` if the walk was stopped.
 pub(super) fn walk(
     origin: Result<Origin, origin::Error>,
     scope: Scope,
-    memory: Memory,
-    segments: &mpsc::Sender<Found>,
+    index: CorpusIndex,
+    segments: &mpsc::Sender<NewSegment>,
     stop: &CancellationToken,
-) -> (Result<Option<Walked>, origin::Error>, Memory) {
-    let walked = compare(origin, scope, &memory, segments, stop);
-    (walked, memory)
+) -> (Result<Option<Walked>, origin::Error>, CorpusIndex) {
+    let walked = compare(origin, scope, &index, segments, stop);
+    (walked, index)
 }
 
 fn compare(
     origin: Result<Origin, origin::Error>,
     scope: Scope,
-    memory: &Memory,
-    segments: &mpsc::Sender<Found>,
+    index: &CorpusIndex,
+    segments: &mpsc::Sender<NewSegment>,
     stop: &CancellationToken,
 ) -> Result<Option<Walked>, origin::Error> {
     let (origin, Scope { patterns, mounts, confirm_only }) = (origin?, scope);
     let mut listing = origin.list();
     listing.track_mounts(mounts);
-    let mut diff = memory.known.diff();
-    let mut packer = Segments::after(memory.manifests.len());
+    let mut diff = index.files.diff();
+    let mut packer = SegmentPacker::after(index.manifests.len());
     let mut filtered = 0;
     while let Some(entry) = listing.next() {
         if stop.is_cancelled() {
             return Ok(None);
         }
-        if !patterns.mean(&entry.key) {
+        if !patterns.matches(&entry.key) {
             filtered += 1;
             continue;
         }
         let ctime = listing.last_ctime().filter(|_| !confirm_only);
-        let full = match diff.see_with_ctime(&entry, ctime) {
-            Seen::New | Seen::Changed if !confirm_only => packer.push(entry, ctime),
-            Seen::Known | Seen::New | Seen::Changed => None,
+        let full = match diff.classify_with_ctime(&entry, ctime) {
+            Change::New | Change::Changed if !confirm_only => packer.push(entry, ctime),
+            Change::Unchanged | Change::New | Change::Changed => None,
         };
         if full.is_some_and(|full| segments.blocking_send(full).is_err()) {
             return Ok(None);
@@ -86,7 +86,7 @@ fn compare(
     }
     let listed = listed?;
     // The files of a lost manifest have unknown keys, but all of them are below the root.
-    let had_files = |key: &[u8]| diff.files_below(key) > 0 || (key.is_empty() && !memory.lost.is_empty());
+    let had_files = |key: &[u8]| diff.files_below(key) > 0 || (key.is_empty() && !index.lost.is_empty());
     let mounts = match listed.unmounted.iter().find(|directory| had_files(directory)) {
         Some(directory) => Err(Unmounted::at(&origin, directory)),
         None => Ok(listed.mounts.clone()),

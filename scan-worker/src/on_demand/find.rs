@@ -11,20 +11,20 @@ use tokio::task::spawn_blocking;
 use types::Digest;
 
 use crate::{
-    job::{Corpus, OneFile, Runner},
-    listing::memory::list_segments,
+    job::{Corpus, OnDemandFile, Runner},
+    listing::index::list_segments,
     origin::Origin,
 };
 
 /// Number of concurrent object reads, which hides the bucket's latency.
-const AT_A_TIME: usize = 32;
+const CONCURRENT_READS: usize = 32;
 /// Maximum number of unreadable segments to tolerate. More indicates a storage failure.
 const MAX_UNREADABLE_SEGMENTS: usize = 64;
-const LIST_SEGMENTS_WITHIN: Duration = Duration::from_secs(60);
+const LIST_SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The identifier of the file to find.
 #[derive(Clone)]
-pub(super) enum Wanted {
+pub(super) enum FileQuery {
     /// An absolute path or URL, either as raw bytes or escaped as in findings.
     Path(Vec<u8>),
     Sha256(Digest),
@@ -38,7 +38,7 @@ pub(super) fn unescaped(path: &[u8]) -> Option<Vec<u8>> {
 
 /// The search key within one corpus.
 #[derive(Clone)]
-enum Sign {
+enum SearchKey {
     Key(Vec<u8>),
     Sha256(Digest),
 }
@@ -49,15 +49,15 @@ pub(super) async fn find(
     runner: &Runner,
     leader: &LeaderClient,
     corpora: Vec<Corpus>,
-    wanted: &Wanted,
-) -> Result<Option<OneFile>, String> {
+    query: &FileQuery,
+) -> Result<Option<OnDemandFile>, String> {
     // Try the literal path first, because a name may contain a backslash.
-    let found = find_exactly(runner, leader, corpora.clone(), wanted).await?;
+    let found = find_exactly(runner, leader, corpora.clone(), query).await?;
     if found.is_none()
-        && let Wanted::Path(path) = wanted
+        && let FileQuery::Path(path) = query
         && let Some(path) = unescaped(path)
     {
-        return find_exactly(runner, leader, corpora, &Wanted::Path(path)).await;
+        return find_exactly(runner, leader, corpora, &FileQuery::Path(path)).await;
     }
     Ok(found)
 }
@@ -66,48 +66,48 @@ async fn find_exactly(
     runner: &Runner,
     leader: &LeaderClient,
     corpora: Vec<Corpus>,
-    wanted: &Wanted,
-) -> Result<Option<OneFile>, String> {
+    query: &FileQuery,
+) -> Result<Option<OnDemandFile>, String> {
     for corpus in corpora {
         let (url, buckets) = (corpus.url.clone(), Arc::clone(&runner.buckets));
         let approved = corpus.approved_url.clone();
         let opened =
             spawn_blocking(move || buckets.open(&url, approved.as_deref())).await.map_err(|error| chain(&error))?;
         let Ok(source) = opened else { continue }; // not accessible from this worker
-        let sign = match wanted {
-            Wanted::Sha256(sha256) => Sign::Sha256(*sha256),
-            Wanted::Path(path) => {
+        let search_key = match query {
+            FileQuery::Sha256(sha256) => SearchKey::Sha256(*sha256),
+            FileQuery::Path(path) => {
                 let root = source.path_of(&FileEntry { key: Vec::new(), size: 0, etag: String::new() });
                 let Some(key) = path.strip_prefix(root.as_slice()) else { continue };
-                Sign::Key(key.to_vec())
+                SearchKey::Key(key.to_vec())
             }
         };
-        if let Some(entry) = look_through(runner.inputs.store(), leader, &corpus, &sign).await? {
-            return Ok(Some(one_file(corpus, source, entry)));
+        if let Some(entry) = search_corpus(runner.inputs.store(), leader, &corpus, &search_key).await? {
+            return Ok(Some(on_demand_file(corpus, source, entry)));
         }
     }
     Ok(None)
 }
 
-async fn look_through(
+async fn search_corpus(
     store: &Store,
     leader: &LeaderClient,
     corpus: &Corpus,
-    sign: &Sign,
+    search_key: &SearchKey,
 ) -> Result<Option<FileEntry>, String> {
-    let pages = leader.call(LIST_SEGMENTS_WITHIN, |channel| list_segments(channel, corpus.id, 0)).await;
+    let pages = leader.call(LIST_SEGMENTS_TIMEOUT, |channel| list_segments(channel, corpus.id, 0)).await;
     let pages = pages.map_err(|error| chain(&error))?;
     let gone = pages.iter().flat_map(|page| &page.gone).map(|gone| (gone.ordinal, gone.files.clone()));
     let gone: BTreeMap<u32, Vec<u32>> = gone.collect();
     let segments: Vec<v1::Segment> = pages.into_iter().flat_map(|page| page.segments).collect();
-    let looks = segments.into_iter().rev().map(|segment| {
+    let searches = segments.into_iter().rev().map(|segment| {
         let gone = gone.get(&segment.ordinal).cloned().unwrap_or_default();
-        look(store.clone(), segment, gone, sign.clone())
+        search_segment(store.clone(), segment, gone, search_key.clone())
     });
-    let mut looks = stream::iter(looks).buffered(AT_A_TIME);
+    let mut searches = stream::iter(searches).buffered(CONCURRENT_READS);
     // A segment that cannot be read matters only if no other one has the file.
     let (mut first_error, mut errors) = (None, 0);
-    while let Some(found) = looks.next().await {
+    while let Some(found) = searches.next().await {
         match found {
             Ok(Some(entry)) => return Ok(Some(entry)),
             Ok(None) => {}
@@ -122,25 +122,30 @@ async fn look_through(
 }
 
 /// Searches one segment, skipping the deleted or changed files in `gone`, which must be sorted.
-async fn look(store: Store, segment: v1::Segment, gone: Vec<u32>, sign: Sign) -> Result<Option<FileEntry>, String> {
+async fn search_segment(
+    store: Store,
+    segment: v1::Segment,
+    gone: Vec<u32>,
+    search_key: SearchKey,
+) -> Result<Option<FileEntry>, String> {
     if gone.len() >= segment.files as usize {
         return Ok(None);
     }
     let digest = segment.manifest().map_err(|error| chain(&error))?;
-    let is_there = |place: &usize| u32::try_from(*place).is_ok_and(|place| gone.binary_search(&place).is_err());
-    match sign {
-        Sign::Key(key) => {
+    let is_present = |index: &usize| u32::try_from(*index).is_ok_and(|index| gone.binary_search(&index).is_err());
+    match search_key {
+        SearchKey::Key(key) => {
             let manifest = manifest(&store, digest).await?;
-            let mut places = (0..manifest.files.len()).filter(|place| manifest.files[*place].key == key);
-            Ok(places.find(is_there).map(|place| manifest.files[place].clone()))
+            let mut indexes = (0..manifest.files.len()).filter(|index| manifest.files[*index].key == key);
+            Ok(indexes.find(is_present).map(|index| manifest.files[index].clone()))
         }
-        Sign::Sha256(sha256) => {
+        SearchKey::Sha256(sha256) => {
             let object = store.get_optional(&keys::hashes(&digest)).await.map_err(|error| chain(&error))?;
             // Not scanned yet, or the hashes are corrupt and the next scan will recompute them.
             let Some(hashes) = object.and_then(|bytes| Hashes::decode(&bytes).ok()) else { return Ok(None) };
-            let mut places = (0..hashes.0.len()).filter(|place| hashes.0[*place] == Some(sha256));
-            let Some(place) = places.find(is_there) else { return Ok(None) };
-            Ok(manifest(&store, digest).await?.files.get(place).cloned())
+            let mut indexes = (0..hashes.0.len()).filter(|index| hashes.0[*index] == Some(sha256));
+            let Some(index) = indexes.find(is_present) else { return Ok(None) };
+            Ok(manifest(&store, digest).await?.files.get(index).cloned())
         }
     }
 }
@@ -151,7 +156,7 @@ async fn manifest(store: &Store, digest: Digest) -> Result<Manifest, String> {
     decoded.map_err(|error| chain(&error))
 }
 
-fn one_file(corpus: Corpus, source: Origin, entry: FileEntry) -> OneFile {
+fn on_demand_file(corpus: Corpus, source: Origin, entry: FileEntry) -> OnDemandFile {
     let Corpus { key, max_file_bytes, datasets, .. } = corpus;
-    OneFile { source, entry, max_file_bytes, corpus: key.name.to_string(), datasets }
+    OnDemandFile { source, entry, max_file_bytes, corpus: key.name.to_string(), datasets }
 }

@@ -29,66 +29,66 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 use tracing::{debug, info};
 
-use self::find::{Wanted, find, unescaped};
+use self::find::{FileQuery, find, unescaped};
 use crate::{
-    job::{Corpus, Inputs, Kept, OneFile, Runner, Target},
+    job::{Corpus, Inputs, OnDemandFile, RulesetDiskCache, Runner, Target},
     metrics::Metrics,
-    origin::{Buckets, Origin, Receiving},
+    origin::{Buckets, Origin, Upload},
     pool,
 };
 
-const FIND_LEADER_WITHIN: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(200);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// Retry delay when the leader runs an older release without on-demand scans.
-const PAUSE_IF_UNKNOWN: Duration = Duration::from_secs(60);
+const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Capacity of the report queue. Only one scan runs at a time.
-const REPORTS: usize = 4;
+const REPORT_QUEUE_CAPACITY: usize = 4;
 /// Maximum number of received chunks that are waiting to be written.
-const CHUNKS: usize = 4;
+const CHUNK_QUEUE_CAPACITY: usize = 4;
 
 pub(crate) struct Server {
     pub(crate) leader: Arc<LeaderClient>,
     pub(crate) worker: String,
     /// The pool of the reserved scanner.
     pub(crate) pool: pool::Handle,
-    pub(crate) kept: Kept,
+    pub(crate) disk_cache: RulesetDiskCache,
     pub(crate) datasets: Arc<Datasets>,
     pub(crate) buckets: Arc<Buckets>,
     pub(crate) metrics: Metrics,
 }
 
 /// The cached runner, with the storage URL that it was created for.
-type Tools = Option<(String, Arc<Runner>)>;
+type CachedRunner = Option<(String, Arc<Runner>)>;
 
 impl Server {
     pub(crate) async fn run(self) -> Infallible {
-        let mut tools = None;
+        let mut cached = None;
         loop {
-            let pause = match self.connect().await {
+            let delay = match self.connect().await {
                 Ok((reports, orders)) => {
-                    self.serve(reports, orders, &mut tools).await;
-                    PAUSE
+                    self.serve(reports, orders, &mut cached).await;
+                    RECONNECT_DELAY
                 }
-                Err(client::Error::Refused(status)) if status.code() == Code::Unimplemented => PAUSE_IF_UNKNOWN,
+                Err(client::Error::Rejected(status)) if status.code() == Code::Unimplemented => UNSUPPORTED_RETRY_DELAY,
                 Err(error) => {
                     debug!(%error, "no leader to scan single files for");
-                    PAUSE
+                    RECONNECT_DELAY
                 }
             };
-            sleep(pause).await;
+            sleep(delay).await;
         }
     }
 
     async fn connect(&self) -> Result<(mpsc::Sender<v1::ScanReport>, Streaming<v1::ScanOrder>), client::Error> {
         let connect = |channel| async {
             let mut client = OnDemandClient::new(channel).max_encoding_message_size(protocol::MAX_MESSAGE_BYTES);
-            let (reports, messages) = mpsc::channel(REPORTS);
+            let (reports, messages) = mpsc::channel(REPORT_QUEUE_CAPACITY);
             let ready = Report::Ready(v1::ScanReady { worker: self.worker.clone() });
             let sent = reports.try_send(v1::ScanReport { report: Some(ready) });
             sent.expect("an empty channel has room");
             Ok((reports, client.serve_scans(ReceiverStream::new(messages)).await?.into_inner()))
         };
-        self.leader.call(FIND_LEADER_WITHIN, connect).await
+        self.leader.call(CONNECT_TIMEOUT, connect).await
     }
 
     /// Executes scan orders until the stream ends, then cancels any running scan.
@@ -96,22 +96,22 @@ impl Server {
         &self,
         reports: mpsc::Sender<v1::ScanReport>,
         mut orders: Streaming<v1::ScanOrder>,
-        tools: &mut Tools,
+        cached: &mut CachedRunner,
     ) {
         let mut work = JoinSet::new();
-        let mut pieces = None;
+        let mut chunks = None;
         while let Ok(Some(v1::ScanOrder { order, part })) = orders.message().await {
             match part {
                 Some(Part::Begin(begin)) => {
                     work.abort_all();
-                    let (sender, receiver) = mpsc::channel(CHUNKS);
-                    pieces = Some(sender);
-                    let runner = self.runner(&begin, tools);
+                    let (sender, receiver) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
+                    chunks = Some(sender);
+                    let runner = self.runner(&begin, cached);
                     let (reports, leader) = (reports.clone(), Arc::clone(&self.leader));
                     work.spawn(async move {
                         let result = match runner {
                             Ok(runner) => {
-                                carry_out(&runner, &leader, begin, receiver).await.unwrap_or_else(Outcome::Hindered)
+                                execute(&runner, &leader, begin, receiver).await.unwrap_or_else(Outcome::Hindered)
                             }
                             Err(reason) => Outcome::Hindered(reason),
                         };
@@ -121,8 +121,8 @@ impl Server {
                     });
                 }
                 Some(Part::Chunk(chunk)) => {
-                    if let Some(pieces) = &pieces {
-                        let _ = pieces.send(chunk).await; // fails if the scan has already finished
+                    if let Some(chunks) = &chunks {
+                        let _ = chunks.send(chunk).await; // fails if the scan has already finished
                     }
                 }
                 Some(Part::Dropped(v1::ScanDropped {})) => work.abort_all(),
@@ -132,9 +132,9 @@ impl Server {
         }
     }
 
-    fn runner(&self, order: &v1::ScanFileOrder, tools: &mut Tools) -> Result<Arc<Runner>, String> {
+    fn runner(&self, order: &v1::ScanFileOrder, cached: &mut CachedRunner) -> Result<Arc<Runner>, String> {
         let (storage_url, marker) = (&order.storage_url, &order.storage_marker);
-        if let Some((url, runner)) = tools
+        if let Some((url, runner)) = cached
             && url == storage_url
             && runner.inputs.store().marker().unwrap_or_default() == marker
         {
@@ -142,24 +142,24 @@ impl Server {
         }
         let store = Store::open_marked(storage_url, marker).map_err(|error| chain(&error))?;
         let runner = Arc::new(Runner {
-            inputs: Inputs::new(store, self.kept.clone()),
+            inputs: Inputs::new(store, self.disk_cache.clone()),
             pool: self.pool.clone(),
             leader: Arc::clone(&self.leader),
             datasets: Arc::clone(&self.datasets),
             buckets: Arc::clone(&self.buckets),
             metrics: self.metrics.clone(),
         });
-        *tools = Some((storage_url.to_owned(), Arc::clone(&runner)));
+        *cached = Some((storage_url.to_owned(), Arc::clone(&runner)));
         Ok(runner)
     }
 }
 
 /// Executes one scan order. An error means that the environment failed.
-async fn carry_out(
+async fn execute(
     runner: &Runner,
     leader: &LeaderClient,
     order: v1::ScanFileOrder,
-    pieces: mpsc::Receiver<Vec<u8>>,
+    chunks: mpsc::Receiver<Vec<u8>>,
 ) -> Result<Outcome, String> {
     let started = Instant::now();
     let v1::ScanFileOrder { storage_url: _, storage_marker: _, targets, file, corpora } = order;
@@ -167,46 +167,46 @@ async fn carry_out(
     let targets = targets.map_err(|error| chain(&error))?;
     let corpora = corpora.into_iter().map(Corpus::from_wire).collect::<Result<Vec<_>, _>>();
     let corpora = corpora.map_err(|error| chain(&error))?;
-    let wanted = match file.ok_or("the order names no file")? {
+    let query = match file.ok_or("the order names no file")? {
         File::Sent(sent) => Err(sent),
-        File::StoredPath(path) => Ok(Wanted::Path(path)),
+        File::StoredPath(path) => Ok(FileQuery::Path(path)),
         File::StoredSha256(sha256) => {
-            Ok(Wanted::Sha256(types::Digest::try_from(sha256.as_slice()).map_err(|error| chain(&error))?))
+            Ok(FileQuery::Sha256(types::Digest::try_from(sha256.as_slice()).map_err(|error| chain(&error))?))
         }
     };
-    let file = match wanted {
-        Err(sent) => receive(sent, pieces).await?,
-        Ok(wanted) => match find(runner, leader, corpora, &wanted).await? {
+    let file = match query {
+        Err(sent) => receive(sent, chunks).await?,
+        Ok(query) => match find(runner, leader, corpora, &query).await? {
             Some(file) => file,
-            None => return Ok(Outcome::Missing(missing(&wanted))),
+            None => return Ok(Outcome::Missing(not_found_message(&query))),
         },
     };
     let (bytes, rulesets) = (file.entry.size, targets.len());
-    let answer = runner.run_alone(file, targets).await?;
-    info!(bytes, rulesets, findings = answer.findings.len(), elapsed = ?started.elapsed(), "a file was scanned for somebody");
-    Ok(Outcome::Answer(answer))
+    let response = runner.run_on_demand(file, targets).await?;
+    info!(bytes, rulesets, findings = response.findings.len(), elapsed = ?started.elapsed(), "a file was scanned for somebody");
+    Ok(Outcome::Answer(response))
 }
 
-fn missing(wanted: &Wanted) -> String {
-    match wanted {
-        Wanted::Path(path) => {
+fn not_found_message(query: &FileQuery) -> String {
+    match query {
+        FileQuery::Path(path) => {
             let path = corpus::display_key(&unescaped(path).unwrap_or_else(|| path.clone()));
             format!("no corpus has a file {path} now; write the path as findings show it")
         }
-        Wanted::Sha256(sha256) => format!("no file that was scanned, and is still there, has the SHA-256 {sha256}"),
+        FileQuery::Sha256(sha256) => format!("no file that was scanned, and is still there, has the SHA-256 {sha256}"),
     }
 }
 
-async fn receive(sent: v1::SentFile, mut pieces: mpsc::Receiver<Vec<u8>>) -> Result<OneFile, String> {
+async fn receive(sent: v1::SentFile, mut chunks: mpsc::Receiver<Vec<u8>>) -> Result<OnDemandFile, String> {
     let v1::SentFile { path, bytes } = sent;
     let failed = |error: std::io::Error| format!("there is no room for the file: {error}");
-    let mut file = Receiving::new(bytes).map_err(failed)?;
-    while !file.is_whole() {
-        let piece = pieces.recv().await.ok_or("the file broke off")?;
-        file.add(&piece).map_err(failed)?;
+    let mut file = Upload::new(bytes).map_err(failed)?;
+    while !file.is_complete() {
+        let chunk = chunks.recv().await.ok_or("the file broke off")?;
+        file.append(&chunk).map_err(failed)?;
     }
-    Ok(OneFile {
-        source: Origin::Sent(file.end()),
+    Ok(OnDemandFile {
+        source: Origin::Uploaded(file.finish()),
         entry: FileEntry { key: path, size: bytes, etag: String::new() },
         max_file_bytes: u64::MAX,
         corpus: String::new(),

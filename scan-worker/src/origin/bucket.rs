@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use corpus::{FileEntry, Listed};
+use corpus::{FileEntry, ListingSummary};
 use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
@@ -17,11 +17,11 @@ use tokio::runtime::Handle;
 use tracing::warn;
 use types::{Exception, Skipped};
 
-use super::{NotOpened, held};
+use super::{OpenError, memfd};
 
 /// Number of concurrent fetches per scanner: enough to overlap round trips of a few milliseconds with the previous
 /// batch's scan.
-const AT_A_TIME: usize = 16;
+const CONCURRENT_FETCHES: usize = 16;
 
 /// A corpus in object storage.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ pub struct Bucket {
     store: Store,
     runtime: Handle,
     /// Key prefix of Dragnet's own storage, which listings skip.
-    own: Option<String>,
+    storage_prefix: Option<String>,
     /// Why objects could not be read, by key. Each job opens its own `Bucket`, so this holds at most one segment.
     unreadable: Arc<Mutex<BTreeMap<Vec<u8>, String>>>,
 }
@@ -45,11 +45,11 @@ impl Bucket {
     }
 
     pub(super) fn new(store: Store) -> Self {
-        Self { store, runtime: Handle::current(), own: None, unreadable: Arc::default() }
+        Self { store, runtime: Handle::current(), storage_prefix: None, unreadable: Arc::default() }
     }
 
-    pub(super) fn never_list(mut self, storage_url: &str) -> Self {
-        self.own = self.store.prefix_of(storage_url);
+    pub(super) fn exclude(mut self, storage_url: &str) -> Self {
+        self.storage_prefix = self.store.prefix_of(storage_url);
         self
     }
 
@@ -57,27 +57,27 @@ impl Bucket {
         Listing {
             entries: self.store.entries().fuse().boxed(), // may be polled again after it ends
             runtime: self.runtime.clone(),
-            own: self.own.clone(),
+            storage_prefix: self.storage_prefix.clone(),
             skipped: Skipped::default(),
             failed: None,
         }
     }
 
     /// Fetches `files` and returns them with their keys, in the same order.
-    pub(super) fn fetch(&self, files: Vec<&FileEntry>, max_bytes: u64) -> Vec<(Vec<u8>, Result<File, NotOpened>)> {
+    pub(super) fn fetch(&self, files: Vec<&FileEntry>, max_bytes: u64) -> Vec<(Vec<u8>, Result<File, OpenError>)> {
         let fetched = stream::iter(files)
             .map(|entry| async move { (entry.key.clone(), self.fetch_one(entry, max_bytes).await) })
-            .buffered(AT_A_TIME)
+            .buffered(CONCURRENT_FETCHES)
             .collect();
         self.runtime.block_on(fetched)
     }
 
-    async fn fetch_one(&self, entry: &FileEntry, max_bytes: u64) -> Result<File, NotOpened> {
+    async fn fetch_one(&self, entry: &FileEntry, max_bytes: u64) -> Result<File, OpenError> {
         if entry.size > max_bytes {
-            return Err(NotOpened::Excepted(Exception::TooLarge));
+            return Err(OpenError::Outcome(Exception::TooLarge));
         }
         let Ok(key) = std::str::from_utf8(&entry.key) else {
-            return Err(self.note_unreadable(entry, "the key is not UTF-8".to_owned()));
+            return Err(self.record_unreadable(entry, "the key is not UTF-8".to_owned()));
         };
         // An object is unreadable if it fails twice while the storage is healthy. One failure is not enough, because
         // the storage may have only just recovered.
@@ -85,59 +85,59 @@ impl Bucket {
         for _ in 0..2 {
             match self.read(key, entry).await {
                 Ok(read) => return read,
-                Err(error) if self.store.is_in_trouble(&error, key).await => {
-                    return Err(NotOpened::Hindered(error.in_brief()));
+                Err(error) if self.store.is_outage(&error, key).await => {
+                    return Err(OpenError::Transient(error.summary()));
                 }
                 Err(error) => {
-                    warn!(key, error = error.in_brief(), "an object cannot be read");
+                    warn!(key, error = error.summary(), "an object cannot be read");
                     // Without the key, so that objects with the same problem share one reason.
-                    reason = error.in_brief().replacen(&error.to_string(), "the storage fails to return the object", 1);
+                    reason = error.summary().replacen(&error.to_string(), "the storage fails to return the object", 1);
                 }
             }
         }
-        Err(self.note_unreadable(entry, reason))
+        Err(self.record_unreadable(entry, reason))
     }
 
-    fn note_unreadable(&self, entry: &FileEntry, reason: String) -> NotOpened {
+    fn record_unreadable(&self, entry: &FileEntry, reason: String) -> OpenError {
         self.unreadable.lock().unwrap_or_else(PoisonError::into_inner).insert(entry.key.clone(), reason);
-        NotOpened::Excepted(Exception::Unreadable)
+        OpenError::Outcome(Exception::Unreadable)
     }
 
     /// Returns the storage's reason for an object that was fetched and turned out to be unreadable.
-    pub fn why_unreadable(&self, entry: &FileEntry) -> Option<String> {
+    pub fn unreadable_reason(&self, entry: &FileEntry) -> Option<String> {
         self.unreadable.lock().unwrap_or_else(PoisonError::into_inner).get(&entry.key).cloned()
     }
 
-    async fn read(&self, key: &str, entry: &FileEntry) -> Result<Result<File, NotOpened>, store::Error> {
-        let excepted = |exception| Ok(Err(NotOpened::Excepted(exception)));
+    async fn read(&self, key: &str, entry: &FileEntry) -> Result<Result<File, OpenError>, store::Error> {
+        let excepted = |exception| Ok(Err(OpenError::Outcome(exception)));
         let listed = Entry { key: key.to_owned(), bytes: entry.size, etag: entry.etag.clone() };
-        let mut content = match self.store.read_if_same(&listed).await? {
+        let mut content = match self.store.read_if_unchanged(&listed).await? {
             Read::Content(content) => content,
             Read::Gone => return excepted(Exception::Gone),
-            Read::Unreadable(reason) => return Ok(Err(self.note_unreadable(entry, reason))),
+            Read::Unreadable(reason) => return Ok(Err(self.record_unreadable(entry, reason))),
         };
-        let mut file = match held::create(entry.size) {
+        let mut file = match memfd::create(entry.size) {
             Ok(file) => file,
-            Err(error) => return Ok(Err(hindered(&error))),
+            Err(error) => return Ok(Err(transient(&error))),
         };
         let mut bytes = 0;
-        while let Some(piece) = content.next().await {
-            let piece = match piece {
+        while let Some(chunk) = content.next().await {
+            let chunk = match chunk {
                 Err(store::Error::NotFound { .. }) => return excepted(Exception::Gone),
-                piece => piece?,
+                chunk => chunk?,
             };
-            bytes += piece.len() as u64;
+            bytes += chunk.len() as u64;
             if bytes > entry.size {
                 break;
             }
-            if let Err(error) = file.write_all(&piece) {
-                return Ok(Err(hindered(&error)));
+            if let Err(error) = file.write_all(&chunk) {
+                return Ok(Err(transient(&error)));
             }
         }
         if bytes != entry.size {
             return excepted(Exception::Gone);
         }
-        held::seal(&file);
+        memfd::seal(&file);
         Ok(Ok(file))
     }
 
@@ -149,15 +149,15 @@ impl Bucket {
     }
 }
 
-fn hindered(error: &dyn std::error::Error) -> NotOpened {
-    NotOpened::Hindered(telemetry::chain(error))
+fn transient(error: &dyn std::error::Error) -> OpenError {
+    OpenError::Transient(telemetry::chain(error))
 }
 
 /// A streaming listing of a bucket's objects.
 pub struct Listing {
     entries: BoxStream<'static, Result<Entry, store::Error>>,
     runtime: Handle,
-    own: Option<String>,
+    storage_prefix: Option<String>,
     skipped: Skipped,
     failed: Option<store::Error>,
 }
@@ -178,8 +178,10 @@ impl Iterator for Listing {
                 }
             };
             // placeholders created by bucket consoles
-            let is_folder = bytes == 0 && (key.is_empty() || key.ends_with('/'));
-            if is_folder || self.own.as_ref().is_some_and(|own| key.starts_with(own)) {
+            let is_placeholder = bytes == 0 && (key.is_empty() || key.ends_with('/'));
+            if is_placeholder
+                || self.storage_prefix.as_ref().is_some_and(|storage_prefix| key.starts_with(storage_prefix))
+            {
                 self.skipped.special += 1;
             } else if key.is_empty() || key.split('/').any(|segment| matches!(segment, "." | "..")) {
                 self.skipped.unreadable += 1; // not addressable by a URL
@@ -193,11 +195,11 @@ impl Iterator for Listing {
 }
 
 impl Listing {
-    pub(super) fn finish(mut self) -> Result<Listed, store::Error> {
+    pub(super) fn finish(mut self) -> Result<ListingSummary, store::Error> {
         self.by_ref().for_each(drop);
         match self.failed {
             Some(error) => Err(error),
-            None => Ok(Listed { skipped: self.skipped, ..Listed::default() }),
+            None => Ok(ListingSummary { skipped: self.skipped, ..ListingSummary::default() }),
         }
     }
 }

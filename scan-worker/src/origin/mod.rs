@@ -10,22 +10,22 @@
 //! checked before and after the scan, and an object is fetched with a conditional request on its etag.
 
 mod bucket;
-mod held;
-mod sent;
+mod memfd;
+mod upload;
 
 use std::{collections::BTreeMap, fs::File, path::PathBuf, sync::Mutex};
 
-use corpus::{FileEntry, Listed, Source};
+use corpus::{FileEntry, ListingSummary, Source};
 use store::Store;
 
 pub use bucket::Bucket;
-pub use corpus::NotOpened;
-pub use sent::{Receiving, Sent};
+pub use corpus::OpenError;
+pub use upload::{Upload, UploadedFile};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
-    Folder(#[from] corpus::Error),
+    Directory(#[from] corpus::Error),
     #[error("the bucket of the corpus cannot be used")]
     Bucket(#[from] store::Error),
     #[error("the corpus is a folder, and this worker reads buckets only: s3://bucket/prefix")]
@@ -34,34 +34,34 @@ pub enum Error {
 
 impl Error {
     /// Returns whether the URL is invalid, so that a retry cannot succeed.
-    pub fn is_final(&self) -> bool {
-        matches!(self, Self::Folder(corpus::Error::Url { .. }) | Self::Bucket(store::Error::Url { .. }))
+    pub fn is_permanent(&self) -> bool {
+        matches!(self, Self::Directory(corpus::Error::Url { .. }) | Self::Bucket(store::Error::Url { .. }))
     }
 }
 
 /// The location of a corpus's files. Cheap to clone; holds no open files.
 #[derive(Clone, Debug)]
 pub enum Origin {
-    Folder(Source),
+    Directory(Source),
     Bucket(Bucket),
     /// A single uploaded file that belongs to no corpus.
-    Sent(Sent),
+    Uploaded(UploadedFile),
 }
 
 /// Opens the files that it was created for. They must be requested in the same order.
-pub type Opener<'o> = Box<dyn FnMut(&FileEntry) -> Result<File, NotOpened> + 'o>;
+pub type Opener<'o> = Box<dyn FnMut(&FileEntry) -> Result<File, OpenError> + 'o>;
 
 /// Cache of open buckets by URL, so that jobs share connections.
 #[derive(Debug)]
 pub struct Buckets {
     stores: Mutex<BTreeMap<String, Store>>,
     /// Whether directory corpora are rejected.
-    only: bool,
+    buckets_only: bool,
 }
 
 impl Buckets {
-    pub fn new(only: bool) -> Self {
-        Self { stores: Mutex::default(), only }
+    pub fn new(buckets_only: bool) -> Self {
+        Self { stores: Mutex::default(), buckets_only }
     }
 
     /// Closes the connections of a bucket once its running jobs have ended. It is opened again on demand.
@@ -74,10 +74,10 @@ impl Buckets {
     /// A directory must resolve to a path within `approved`. Buckets have no symlinks, so the leader's check suffices.
     pub fn open(&self, url: &str, approved: Option<&str>) -> Result<Origin, Error> {
         if !Bucket::is_url(url) {
-            return if self.only {
+            return if self.buckets_only {
                 Err(Error::BucketsOnly)
             } else {
-                Ok(Origin::Folder(Source::open_within(url, approved)?))
+                Ok(Origin::Directory(Source::open_within(url, approved)?))
             };
         }
         let mut stores = self.stores.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
@@ -95,64 +95,64 @@ impl Buckets {
 
 /// A listing in progress. Iterating over it blocks.
 pub enum Listing {
-    Folder(corpus::Listing),
+    Directory(corpus::Listing),
     Bucket(Box<bucket::Listing>),
-    Nothing,
+    Empty,
 }
 
 impl Origin {
     /// Excludes Dragnet's own directories and object storage from listings.
     #[must_use]
-    pub fn never_list(self, folders: Vec<PathBuf>, storage_url: &str) -> Self {
+    pub fn exclude(self, dirs: Vec<PathBuf>, storage_url: &str) -> Self {
         match self {
-            Self::Folder(source) => Self::Folder(source.never_list(folders)),
-            Self::Bucket(bucket) => Self::Bucket(bucket.never_list(storage_url)),
-            Self::Sent(sent) => Self::Sent(sent),
+            Self::Directory(source) => Self::Directory(source.exclude_dirs(dirs)),
+            Self::Bucket(bucket) => Self::Bucket(bucket.exclude(storage_url)),
+            Self::Uploaded(upload) => Self::Uploaded(upload),
         }
     }
 
     pub fn list(&self) -> Listing {
         match self {
-            Self::Folder(source) => Listing::Folder(source.list()),
+            Self::Directory(source) => Listing::Directory(source.list()),
             Self::Bucket(bucket) => Listing::Bucket(Box::new(bucket.list())),
-            Self::Sent(_) => Listing::Nothing,
+            Self::Uploaded(_) => Listing::Empty,
         }
     }
 
     /// Returns an opener for a sequence of files. Bucket objects are fetched concurrently. Blocks.
     pub fn opener<'o>(&'o self, files: Vec<&'o FileEntry>, max_bytes: u64) -> Opener<'o> {
         match self {
-            Self::Folder(source) => {
+            Self::Directory(source) => {
                 let mut opener = source.opener();
                 Box::new(move |entry| opener.open_file(entry, max_bytes))
             }
             Self::Bucket(bucket) => {
                 let mut fetched = bucket.fetch(files, max_bytes).into_iter();
                 // A request out of order is a bug, so it must not become the file's outcome.
-                let bug = || NotOpened::Hindered("a file was opened out of turn".to_owned());
+                let bug = || OpenError::Transient("a file was opened out of turn".to_owned());
                 Box::new(move |entry| match fetched.next() {
                     Some((key, file)) if key == entry.key => file,
                     _ => Err(bug()),
                 })
             }
-            Self::Sent(sent) => Box::new(|_| sent.open()),
+            Self::Uploaded(upload) => Box::new(|_| upload.open()),
         }
     }
 
     /// Whether the open file still has the content that was listed.
-    pub fn still_same(&self, entry: &FileEntry, file: &File) -> bool {
+    pub fn is_unchanged(&self, entry: &FileEntry, file: &File) -> bool {
         match self {
-            Self::Folder(source) => source.still_same(entry, file),
-            Self::Bucket(_) | Self::Sent(_) => true, // a private copy cannot change
+            Self::Directory(source) => source.is_unchanged(entry, file),
+            Self::Bucket(_) | Self::Uploaded(_) => true, // a private copy cannot change
         }
     }
 
     /// Returns the absolute path or URL, for display and for the external variable `filepath`.
     pub fn path_of(&self, entry: &FileEntry) -> Vec<u8> {
         match self {
-            Self::Folder(source) => source.path_of(entry),
+            Self::Directory(source) => source.path_of(entry),
             Self::Bucket(bucket) => bucket.path_of(entry),
-            Self::Sent(_) => entry.key.clone(),
+            Self::Uploaded(_) => entry.key.clone(),
         }
     }
 }
@@ -162,9 +162,9 @@ impl Iterator for Listing {
 
     fn next(&mut self) -> Option<FileEntry> {
         match self {
-            Self::Folder(listing) => listing.next(),
+            Self::Directory(listing) => listing.next(),
             Self::Bucket(listing) => listing.next(),
-            Self::Nothing => None,
+            Self::Empty => None,
         }
     }
 }
@@ -172,7 +172,7 @@ impl Iterator for Listing {
 impl Listing {
     /// See [`corpus::Listing::track_mounts`]. Buckets have no mounts.
     pub fn track_mounts(&mut self, recorded: Vec<types::Mount>) {
-        if let Self::Folder(listing) = self {
+        if let Self::Directory(listing) = self {
             listing.track_mounts(recorded);
         }
     }
@@ -180,17 +180,17 @@ impl Listing {
     /// Returns the change time of the entry that was returned last. Objects have none: their etag follows the content.
     pub fn last_ctime(&self) -> Option<corpus::Ctime> {
         match self {
-            Self::Folder(listing) => listing.last_ctime(),
-            Self::Bucket(_) | Self::Nothing => None,
+            Self::Directory(listing) => listing.last_ctime(),
+            Self::Bucket(_) | Self::Empty => None,
         }
     }
 
     /// Finishes the listing. An error means that it was incomplete and its results must not be used.
-    pub fn finish(self) -> Result<Listed, Error> {
+    pub fn finish(self) -> Result<ListingSummary, Error> {
         match self {
-            Self::Folder(listing) => Ok(listing.finish()?),
+            Self::Directory(listing) => Ok(listing.finish()?),
             Self::Bucket(listing) => Ok(listing.finish()?),
-            Self::Nothing => Ok(Listed::default()),
+            Self::Empty => Ok(ListingSummary::default()),
         }
     }
 }
@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_spelling_of_a_folder_passes_for_a_bucket() {
+    fn directory_urls_are_never_treated_as_buckets() {
         for url in ["file:///x", "FILE:///x", " file:///x", "fi\tle:///x", "file:/x", "/x"] {
             assert!(matches!(Buckets::new(true).open(url, None), Err(Error::BucketsOnly)), "{url:?}");
         }

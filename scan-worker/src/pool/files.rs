@@ -7,10 +7,10 @@ use std::{
 };
 
 use corpus::{Hashes, Manifest};
-use scanner::wire::{HashWish, Known};
+use scanner::wire::{EnrichmentVars, HashPolicy};
 use types::{Exception, FileOrdinal};
 
-use crate::origin::{NotOpened, Origin};
+use crate::origin::{OpenError, Origin};
 
 /// Fixed overhead of opening a file and reporting its result, as an equivalent number of scanned bytes.
 const FILE_WEIGHT: u64 = 16 << 10;
@@ -24,7 +24,7 @@ pub struct SegmentFiles {
     pub hashes: Option<Hashes>,
     pub max_file_bytes: u64,
     /// Enrichment variables by file. Files without an entry get the defaults.
-    pub known: BTreeMap<FileOrdinal, engine::Known>,
+    pub enrichment: BTreeMap<FileOrdinal, engine::EnrichmentVars>,
     /// Files that were removed from the corpus. They are not opened: one that was restored is in a new segment and
     /// would count twice.
     pub gone: BTreeSet<FileOrdinal>,
@@ -32,7 +32,7 @@ pub struct SegmentFiles {
 
 impl SegmentFiles {
     pub fn new(source: Origin, manifest: Arc<Manifest>, hashes: Option<Hashes>, max_file_bytes: u64) -> Self {
-        Self { source, manifest, hashes, max_file_bytes, known: BTreeMap::new(), gone: BTreeSet::new() }
+        Self { source, manifest, hashes, max_file_bytes, enrichment: BTreeMap::new(), gone: BTreeSet::new() }
     }
 
     /// Returns a copy without hashes, so that every file is hashed.
@@ -41,26 +41,26 @@ impl SegmentFiles {
         Self { gone: self.gone.clone(), ..files }
     }
 
-    pub(super) fn known(&self, file: FileOrdinal) -> Option<Known> {
-        self.known.get(&file).map(Known::from)
+    pub(super) fn enrichment(&self, file: FileOrdinal) -> Option<EnrichmentVars> {
+        self.enrichment.get(&file).map(EnrichmentVars::from)
     }
 
     /// Opens files of one batch.
     pub(super) fn opener<'s>(
         &'s self,
         batch: &[FileOrdinal],
-    ) -> impl FnMut(FileOrdinal) -> Result<File, NotOpened> + use<'s> {
+    ) -> impl FnMut(FileOrdinal) -> Result<File, OpenError> + use<'s> {
         let entry = |file: FileOrdinal| &self.manifest.files[file.0 as usize];
         // `too_large` takes precedence, so that the outcome does not depend on whether the file is known to be gone.
         let is_skipped = |file: FileOrdinal| self.gone.contains(&file) && self.size(file) <= self.max_file_bytes;
         let wanted = batch.iter().copied().filter(|file| !is_skipped(*file));
         let mut open = self.source.opener(wanted.map(entry).collect(), self.max_file_bytes);
-        move |file| if is_skipped(file) { Err(NotOpened::Excepted(Exception::Gone)) } else { open(entry(file)) }
+        move |file| if is_skipped(file) { Err(OpenError::Outcome(Exception::Gone)) } else { open(entry(file)) }
     }
 
     /// Returns whether the scanned content is still the content that was listed.
-    pub(super) fn still_same(&self, file: FileOrdinal, open: &File) -> bool {
-        self.source.still_same(&self.manifest.files[file.0 as usize], open)
+    pub(super) fn is_unchanged(&self, file: FileOrdinal, open: &File) -> bool {
+        self.source.is_unchanged(&self.manifest.files[file.0 as usize], open)
     }
 
     pub(super) fn size(&self, file: FileOrdinal) -> u64 {
@@ -77,11 +77,11 @@ impl SegmentFiles {
         self.source.path_of(&self.manifest.files[file.0 as usize])
     }
 
-    pub(super) fn hash_wish(&self, file: FileOrdinal) -> HashWish {
+    pub(super) fn hash_policy(&self, file: FileOrdinal) -> HashPolicy {
         match &self.hashes {
-            Some(hashes) if hashes.0.is_empty() => HashWish::IfMatched,
-            Some(hashes) if hashes.get(file).is_some() => HashWish::Never,
-            Some(_) | None => HashWish::Always,
+            Some(hashes) if hashes.0.is_empty() => HashPolicy::IfMatched,
+            Some(hashes) if hashes.get(file).is_some() => HashPolicy::Never,
+            Some(_) | None => HashPolicy::Always,
         }
     }
 }

@@ -47,11 +47,11 @@ impl Meter {
 
 /// The meter that a slot is currently charging, and the start of the interval.
 #[derive(Debug, Default)]
-pub(super) struct Shift(Option<(Meter, Instant)>);
+pub(super) struct BillingInterval(Option<(Meter, Instant)>);
 
-impl Shift {
+impl BillingInterval {
     /// Charges the time up to `now` to the current meter, then switches to `next`.
-    pub(super) fn turn_to(&mut self, next: Option<&Meter>, now: Instant) {
+    pub(super) fn switch_to(&mut self, next: Option<&Meter>, now: Instant) {
         if let Some((meter, since)) = std::mem::replace(&mut self.0, next.map(|next| (next.clone(), now))) {
             meter.add_scanner_time(now - since);
         }
@@ -63,13 +63,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_pays_for_each_scanner_and_not_for_waiting_behind_another_job() {
+    fn job_is_charged_for_scanner_time_but_not_queueing() {
         let (start, seconds) = (Instant::now(), Duration::from_secs);
         let (first, second) = (Meter::default(), Meter::default());
         for _slot in 0..2 {
-            let mut shift = Shift::default();
+            let mut interval = BillingInterval::default();
             for (at, next) in [(1, Some(&first)), (4, Some(&first)), (9, Some(&second)), (10, None), (60, None)] {
-                shift.turn_to(next, start + seconds(at));
+                interval.switch_to(next, start + seconds(at));
             }
         }
         first.add_time_in_pool(seconds(8));

@@ -12,19 +12,21 @@
 //! afterwards are short system calls, and each scanner is fed by only one thread.
 
 mod files;
+mod findings_budget;
 mod memory;
 mod meter;
 mod program;
-mod room;
 mod scanners;
 mod slot;
 mod task;
 
 pub use files::SegmentFiles;
+pub use findings_budget::FindingsBudget;
 pub use meter::Meter;
 pub use program::{Part, Program, ProgramKey};
-pub use room::Room;
-pub use task::{Batch, BorrowedAnswer, FileAnswer, FileFate, Lent, Scanned, TargetParts, Task, Whose};
+pub use task::{
+    Batch, FileOutcome, FileResult, StealOffer, StolenFileResult, TargetParts, Task, TaskOwner, TaskResult,
+};
 
 use std::{
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
@@ -42,9 +44,9 @@ use slot::Slot;
 
 /// A piece is `1 / PIECE_OF` of the remaining work. Pieces shrink as jobs near their end, so all workers finish at
 /// about the same time.
-const PIECE_OF: u64 = 8;
+const STEAL_DIVISOR: u64 = 8;
 /// Minimum weight of a piece, in scanned bytes. A smaller one costs more to transfer than to scan.
-const SMALLEST_PIECE: u64 = 512 << 10;
+const MIN_STEAL_WEIGHT: u64 = 512 << 10;
 
 #[derive(Debug, thiserror::Error)]
 #[error("failed to start a thread for a scanner")]
@@ -55,7 +57,7 @@ pub struct Error(#[from] std::io::Error);
 pub struct Pool {
     handle: Handle,
     threads: Vec<JoinHandle<()>>,
-    ended: mpsc::Receiver<()>,
+    exited: mpsc::Receiver<()>,
 }
 
 /// A handle for submitting tasks to the pool.
@@ -73,13 +75,13 @@ impl Pool {
         costs: &Arc<Costs>,
     ) -> Result<Self, Error> {
         let queue = Arc::new(Queue::default());
-        let (end, ended) = mpsc::channel(1);
+        let (exit_guard, exited) = mpsc::channel(1);
         let mut threads = Vec::new();
         for number in 0..scanners {
             let slot = Slot::new(Arc::clone(&queue), launcher.clone(), limits, metrics.clone(), Arc::clone(costs));
-            let end = End(end.clone());
+            let exit_guard = ExitGuard(exit_guard.clone());
             let thread = std::thread::Builder::new().name(format!("slot-{number}")).spawn(move || {
-                let _end = end;
+                let _exit_guard = exit_guard;
                 slot.run();
             });
             match thread {
@@ -90,7 +92,7 @@ impl Pool {
                 }
             }
         }
-        Ok(Self { handle: Handle { queue }, threads, ended })
+        Ok(Self { handle: Handle { queue }, threads, exited })
     }
 
     pub fn handle(&self) -> Handle {
@@ -98,8 +100,8 @@ impl Pool {
     }
 
     /// Returns when a slot thread exits unexpectedly, which indicates a bug.
-    pub async fn damaged(&mut self) {
-        self.ended.recv().await;
+    pub async fn slot_exited(&mut self) {
+        self.exited.recv().await;
     }
 
     /// Kills running scans and joins the threads.
@@ -113,9 +115,9 @@ impl Pool {
 }
 
 /// Guard that signals when a thread exits, even by a panic.
-struct End(mpsc::Sender<()>);
+struct ExitGuard(mpsc::Sender<()>);
 
-impl Drop for End {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         let _ = self.0.try_send(());
     }
@@ -130,21 +132,30 @@ impl Handle {
 
     /// Reserves files for another worker, from the job in `leases` that would finish last. Returns `None` if too little
     /// work remains.
-    pub fn lend(&self, leases: &[LeaseId]) -> Option<Lent> {
+    pub fn offer_steal(&self, leases: &[LeaseId]) -> Option<StealOffer> {
         let mut state = self.queue.lock();
-        state.loans += 1;
-        let tasks = || state.tasks.iter().filter(|task| task.whose.lease.is_some_and(|lease| leases.contains(&lease)));
+        state.last_steal_id += 1;
+        let tasks = || state.tasks.iter().filter(|task| task.owner.lease.is_some_and(|lease| leases.contains(&lease)));
         let spare = tasks().map(|task| task.spare_weight()).fold(0, u64::saturating_add);
-        let weight = (spare / PIECE_OF).max(SMALLEST_PIECE);
-        tasks().rev().filter(|_| spare >= SMALLEST_PIECE).find_map(|task| task.lend(state.loans, weight))
+        let weight = (spare / STEAL_DIVISOR).max(MIN_STEAL_WEIGHT);
+        tasks()
+            .rev()
+            .filter(|_| spare >= MIN_STEAL_WEIGHT)
+            .find_map(|task| task.offer_steal(state.last_steal_id, weight))
     }
 
     /// Accepts a borrower's results and charges `cost` to the job. Returns the number of files that were still pending.
-    pub fn repay(&self, lease: LeaseId, loan: u64, answers: Vec<BorrowedAnswer>, cost: Duration) -> usize {
-        let task = self.queue.lock().tasks.iter().rfind(|task| task.whose.lease == Some(lease)).cloned();
+    pub fn complete_steal(
+        &self,
+        lease: LeaseId,
+        steal_id: u64,
+        results: Vec<StolenFileResult>,
+        cost: Duration,
+    ) -> usize {
+        let task = self.queue.lock().tasks.iter().rfind(|task| task.owner.lease == Some(lease)).cloned();
         let Some(task) = task else { return 0 };
-        task.whose.meter.add_scanner_time(cost);
-        let files = task.repay(loan, answers);
+        task.owner.meter.add_scanner_time(cost);
+        let files = task.complete_steal(steal_id, results);
         self.queue.task_changed(&task);
         files
     }
@@ -152,7 +163,7 @@ impl Handle {
     /// Cancels a task. Files in flight are scanned to the end, and their results are ignored.
     pub fn cancel(&self, task: &Arc<Task>) {
         task.cancel();
-        self.queue.forget_done();
+        self.queue.remove_done();
     }
 }
 
@@ -167,7 +178,7 @@ struct QueueState {
     /// Oldest first.
     tasks: Vec<Arc<Task>>,
     /// The number of the last loan.
-    loans: u64,
+    last_steal_id: u64,
     stopping: bool,
 }
 
@@ -199,14 +210,14 @@ impl Queue {
     /// Wakes slots or removes a finished task. Call it after returning files to a task or adding results.
     fn task_changed(&self, task: &Task) {
         if task.is_done() {
-            self.forget_done();
+            self.remove_done();
         } else {
             drop(self.lock()); // ensures that a slot that just found no work is already waiting
             self.ready.notify_all();
         }
     }
 
-    fn forget_done(&self) {
+    fn remove_done(&self) {
         self.lock().tasks.retain(|task| !task.is_done());
     }
 
@@ -229,13 +240,13 @@ impl Queue {
 /// Lent files are taken back before newer work starts; otherwise a busy worker would never reach files whose borrower
 /// has failed. If there is no newer work, only an idle slot takes them back.
 fn next_batch(tasks: &[Arc<Task>], is_idle: bool, weight: u64) -> Option<Batch> {
-    let lent = |tasks: &[Arc<Task>]| tasks.iter().find_map(|task| task.take_lent_batch(weight));
-    for (place, task) in tasks.iter().enumerate().filter(|(_, task)| task.has_todo()) {
-        if let Some(batch) = lent(&tasks[..place]).or_else(|| task.take_batch(weight)) {
+    let reclaim = |tasks: &[Arc<Task>]| tasks.iter().find_map(|task| task.reclaim_batch(weight));
+    for (index, task) in tasks.iter().enumerate().filter(|(_, task)| task.has_queued_files()) {
+        if let Some(batch) = reclaim(&tasks[..index]).or_else(|| task.take_batch(weight)) {
             return Some(batch);
         }
     }
-    if is_idle { lent(tasks) } else { None }
+    if is_idle { reclaim(tasks) } else { None }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::{
 use rules::Units;
 use types::Digest;
 
-use crate::job::variables::asks;
+use crate::job::variables::uses_enrichment;
 
 /// The units needed to update one ruleset's results from one version to another, ready to be compiled with other parts.
 #[derive(Debug)]
@@ -17,70 +17,79 @@ pub struct Part {
     pub name: String,
     pub from: Option<Digest>,
     pub to: Digest,
-    pub units: Trusted,
+    pub units: SharedUnits,
     pub owners: rules::Owners,
     /// Sorted digests of the units in both versions, whose results are reused.
-    pub carried: Vec<Digest>,
+    pub reused_units: Vec<Digest>,
     /// The compile error, once a scanner has reported one. Compilation is not retried while the part is cached.
     pub failure: OnceLock<String>,
     /// Whether the rules may use enrichment variables.
-    pub asks: bool,
+    pub uses_enrichment: bool,
 }
 
 impl Part {
     pub fn new(name: String, from: Option<Digest>, to: Digest, program: rules::Program) -> Self {
-        let rules::Program { units, owners, carried } = program;
-        let asks = units.sources().iter().any(asks);
-        Self { name, from, to, units: Trusted::new(units), owners, carried, failure: OnceLock::new(), asks }
+        let rules::Program { units, owners, carried: reused_units } = program;
+        let uses_enrichment = units.sources().iter().any(uses_enrichment);
+        Self {
+            name,
+            from,
+            to,
+            units: SharedUnits::new(units),
+            owners,
+            reused_units,
+            failure: OnceLock::new(),
+            uses_enrichment,
+        }
     }
 
     pub fn adds_units(&self) -> bool {
-        !self.units.now().1.is_empty()
+        !self.units.snapshot().1.is_empty()
     }
 
     pub fn source_bytes(&self) -> usize {
-        self.units.now().1.bytes()
+        self.units.snapshot().1.bytes()
     }
 }
 
 /// A set of units, in which those with a prefilter false negative bypass the prefilter.
 #[derive(Debug)]
-pub struct Trusted(Mutex<Now>);
+pub struct SharedUnits(Mutex<UnitsState>);
 
 #[derive(Debug)]
-struct Now {
+struct UnitsState {
     units: Arc<Units>,
-    wrong: BTreeSet<Digest>,
+    false_negatives: BTreeSet<Digest>,
 }
 
-impl Trusted {
+impl SharedUnits {
     fn new(units: Units) -> Self {
-        Self(Mutex::new(Now { units: Arc::new(units), wrong: BTreeSet::new() }))
+        Self(Mutex::new(UnitsState { units: Arc::new(units), false_negatives: BTreeSet::new() }))
     }
 
     /// Returns the number of units with a false negative, and a snapshot of all units.
-    pub fn now(&self) -> (usize, Arc<Units>) {
-        let now = self.lock();
-        (now.wrong.len(), Arc::clone(&now.units))
+    pub fn snapshot(&self) -> (usize, Arc<Units>) {
+        let state = self.lock();
+        (state.false_negatives.len(), Arc::clone(&state.units))
     }
 
     /// Disables the prefilter for those of `units` that are in this set.
-    pub fn distrust(&self, units: &BTreeSet<Digest>) {
-        let mut now = self.lock();
-        let is_news = |unit: &Digest| units.contains(unit) && !now.wrong.contains(unit);
-        let news: Vec<_> = now.units.iter().map(|unit| unit.digest).filter(is_news).collect();
-        if !news.is_empty() {
-            now.wrong.extend(news);
-            now.units = Arc::new(now.units.distrusting(&now.wrong));
+    pub fn disable_prefilter(&self, units: &BTreeSet<Digest>) {
+        let mut state = self.lock();
+        let is_new = |unit: &Digest| units.contains(unit) && !state.false_negatives.contains(unit);
+        let added: Vec<_> = state.units.iter().map(|unit| unit.digest).filter(is_new).collect();
+        if !added.is_empty() {
+            state.false_negatives.extend(added);
+            state.units = Arc::new(state.units.without_preconditions_for(&state.false_negatives));
         }
     }
 
     /// Returns the units for which the prefilter is disabled.
-    pub fn wrong(&self) -> BTreeSet<Digest> {
-        self.lock().wrong.clone()
+    pub fn false_negatives(&self) -> BTreeSet<Digest> {
+        self.lock().false_negatives.clone()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Now> {
+    fn lock(&self) -> MutexGuard<'_, UnitsState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -96,7 +105,7 @@ pub struct Program {
 
 impl Program {
     pub fn key(&self) -> ProgramKey {
-        self.parts.iter().map(|part| (part.from, part.to, part.units.now().0)).collect()
+        self.parts.iter().map(|part| (part.from, part.to, part.units.snapshot().0)).collect()
     }
 
     /// Returns the total size of the sources to compile.

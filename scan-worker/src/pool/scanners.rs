@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use scanner::{Process, wire::ProgramId};
-use supervision::{Life, Limits};
+use supervision::{Lifecycle, Limits};
 use types::Tenant;
 
 use super::{
@@ -16,55 +16,55 @@ use super::{
 const MAX_LOADED_BYTES: usize = 64 << 20;
 const MAX_LOADED: usize = 64;
 /// Maximum number of idle scanners per slot. Starting one and compiling its rules takes at most 1 s.
-const MAX_WAITING: usize = 16;
+const MAX_IDLE: usize = 16;
 
 /// One tenant's scanner: its lifecycle across restarts, and the state of its current process.
 #[derive(Debug)]
 pub(super) struct Scanner {
     /// `None` until the slot gets its first batch.
     pub(super) tenant: Option<Tenant>,
-    pub(super) life: Life,
+    pub(super) life: Lifecycle,
     pub(super) process: Option<Process>,
-    pub(super) loaded: Loaded,
+    pub(super) loaded: LoadedPrograms,
     pub(super) last_sequence: u64,
     pub(super) seen_progress: u64,
 }
 
 impl Scanner {
     pub(super) fn new(tenant: Option<Tenant>, limits: Limits) -> Self {
-        let life = Life::new(limits);
-        Self { tenant, life, process: None, loaded: Loaded::default(), last_sequence: 0, seen_progress: 0 }
+        let life = Lifecycle::new(limits);
+        Self { tenant, life, process: None, loaded: LoadedPrograms::default(), last_sequence: 0, seen_progress: 0 }
     }
 }
 
 /// A slot's idle scanners, least recently used first.
 #[derive(Debug, Default)]
-pub(super) struct Others(VecDeque<Scanner>);
+pub(super) struct IdleScanners(VecDeque<Scanner>);
 
-impl Others {
+impl IdleScanners {
     pub(super) fn take(&mut self, tenant: &Tenant) -> Option<Scanner> {
-        let place = self.0.iter().position(|scanner| scanner.tenant.as_ref() == Some(tenant))?;
-        self.0.remove(place)
+        let index = self.0.iter().position(|scanner| scanner.tenant.as_ref() == Some(tenant))?;
+        self.0.remove(index)
     }
 
     /// Adds an idle scanner, then stops the oldest ones while there are too many or fewer than `needed` bytes are
     /// available for the active scanner.
-    pub(super) fn keep(&mut self, scanner: Scanner, needed: u64) {
+    pub(super) fn park(&mut self, scanner: Scanner, needed: u64) {
         if scanner.tenant.is_some() {
             self.0.push_back(scanner);
         }
-        while self.0.len() > MAX_WAITING || (!self.0.is_empty() && memory::left().is_some_and(|left| left < needed)) {
-            self.0.pop_front().into_iter().for_each(end);
+        while self.0.len() > MAX_IDLE || (!self.0.is_empty() && memory::available().is_some_and(|left| left < needed)) {
+            self.0.pop_front().into_iter().for_each(stop_idle);
         }
     }
 
     pub(super) fn stop(&mut self) {
-        self.0.drain(..).for_each(end);
+        self.0.drain(..).for_each(stop_idle);
     }
 }
 
 /// Stops an idle scanner immediately, since it has no files in flight.
-fn end(scanner: Scanner) {
+fn stop_idle(scanner: Scanner) {
     if let Some(process) = scanner.process {
         process.stop(Duration::ZERO);
     }
@@ -72,15 +72,15 @@ fn end(scanner: Scanner) {
 
 /// The programs loaded in a scanner, least recently used first.
 #[derive(Debug, Default)]
-pub(super) struct Loaded {
+pub(super) struct LoadedPrograms {
     programs: VecDeque<(ProgramKey, ProgramId, usize)>,
     last_id: u32,
 }
 
-impl Loaded {
+impl LoadedPrograms {
     pub(super) fn find(&mut self, key: &ProgramKey) -> Option<ProgramId> {
-        let place = self.programs.iter().position(|(loaded, ..)| loaded == key)?;
-        let found = self.programs.remove(place)?;
+        let index = self.programs.iter().position(|(loaded, ..)| loaded == key)?;
+        let found = self.programs.remove(index)?;
         let id = found.1;
         self.programs.push_back(found);
         Some(id)
@@ -89,17 +89,17 @@ impl Loaded {
     /// Assigns an ID to `program`. Also returns the programs evicted to make room for it.
     pub(super) fn insert(&mut self, program: &Program) -> (ProgramId, Vec<ProgramId>) {
         let bytes = program.source_bytes();
-        let mut dropped = Vec::new();
+        let mut evicted = Vec::new();
         while !self.programs.is_empty()
             && (self.programs.len() >= MAX_LOADED
                 || self.programs.iter().map(|(.., bytes)| bytes).sum::<usize>() + bytes > MAX_LOADED_BYTES)
         {
-            dropped.extend(self.programs.pop_front().map(|(_, id, _)| id));
+            evicted.extend(self.programs.pop_front().map(|(_, id, _)| id));
         }
         self.last_id += 1;
         let id = ProgramId(self.last_id);
         self.programs.push_back((program.key(), id, bytes));
-        (id, dropped)
+        (id, evicted)
     }
 
     pub(super) fn remove(&mut self, program: ProgramId) {

@@ -10,25 +10,25 @@ use std::{
 
 use scanner::{
     Launcher, Process,
-    wire::{self, Answer, FileToScan, FileVerdict, LoadPart, ProgramId, Received, Reply, Request},
+    wire::{self, FileToScan, LoadPart, ProgramId, Received, Reply, Request, ScanOutcome},
 };
-use supervision::{Action, Death, Fate, Limits, Seen, after_death};
+use supervision::{Action, Event, ExitCause, Limits, RetryDecision, retry_decisions};
 use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 use types::{Digest, Exception, FileOrdinal};
 
 use super::{
     Next, Queue,
-    meter::Shift,
+    meter::BillingInterval,
     program::Program,
-    scanners::{Loaded, Others, Scanner},
-    task::{Batch, FileAnswer, FileFate, Task},
+    scanners::{IdleScanners, LoadedPrograms, Scanner},
+    task::{Batch, FileOutcome, FileResult, Task},
 };
 use crate::{
     costs::Costs,
-    job::plan::Share,
-    metrics::{Metrics, Restart},
-    origin::NotOpened,
+    job::plan::PassTarget,
+    metrics::{Metrics, RestartReason},
+    origin::OpenError,
 };
 
 /// Maximum number of batches in flight. Pipelining keeps the scanner from waiting for its next batch.
@@ -37,13 +37,13 @@ const MAX_BATCHES_IN_FLIGHT: usize = 3;
 const MAX_BYTES_IN_FLIGHT: u64 = 6 << 20;
 /// Target duration of a batch, estimated from the previous one. Files in flight cannot move to another scanner or
 /// worker, and with slow rules a full batch would take minutes.
-const BATCH_US: u64 = 50_000;
+const TARGET_BATCH_US: u64 = 50_000;
 /// Weight of the first batch, in scanned bytes, while the speed of the rules is unknown.
 const FIRST_BATCH_WEIGHT: u64 = 256 << 10;
 /// Interval at which a busy slot checks its scanner's progress and whether it should stop.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Number of consecutive scanner deaths, with no file to blame, after which the slot fails its tasks.
-const MAX_DEATHS_IN_ROW: u32 = 5;
+const MAX_CONSECUTIVE_FAILURES: u32 = 5;
 
 /// A thread and its scanners, one per tenant. It feeds one scanner at a time.
 pub(super) struct Slot {
@@ -55,7 +55,7 @@ pub(super) struct Slot {
     born: Instant,
     /// The active scanner.
     scanner: Scanner,
-    others: Others,
+    idle: IdleScanners,
     /// Files in flight, in the order sent.
     flight: VecDeque<InFlight>,
     /// A batch that was taken from the queue but cannot be sent yet.
@@ -64,14 +64,14 @@ pub(super) struct Slot {
     loading: Option<ProgramId>,
     /// Maximum weight of the next batch.
     batch_weight: u64,
-    shift: Shift,
+    billing: BillingInterval,
 }
 
 struct InFlight {
     sequence: u64,
     task: Arc<Task>,
     pass: usize,
-    shares: Arc<[Share]>,
+    pass_targets: Arc<[PassTarget]>,
     program: Arc<Program>,
     file: FileOrdinal,
     open: Arc<File>,
@@ -96,12 +96,12 @@ impl Slot {
             limits,
             born: Instant::now(),
             scanner: Scanner::new(None, limits),
-            others: Others::default(),
+            idle: IdleScanners::default(),
             flight: VecDeque::new(),
             waiting: None,
             loading: None,
             batch_weight: FIRST_BATCH_WEIGHT,
-            shift: Shift::default(),
+            billing: BillingInterval::default(),
         }
     }
 
@@ -115,11 +115,11 @@ impl Slot {
             }
         }
         if let Some(process) = self.scanner.process.take() {
-            self.scanner.life.see(self.born.elapsed(), Seen::StopWanted);
+            self.scanner.life.on_event(self.born.elapsed(), Event::StopRequested);
             // The results of running scans are no longer needed.
-            process.stop(if self.is_idle() { self.limits.stop_within } else { Duration::ZERO });
+            process.stop(if self.is_idle() { self.limits.stop_timeout } else { Duration::ZERO });
         }
-        self.others.stop();
+        self.idle.stop();
     }
 
     fn is_idle(&self) -> bool {
@@ -130,7 +130,7 @@ impl Slot {
     /// wait, before results can finish that task.
     fn charge(&mut self) {
         let task = self.flight.front().map(|file| &file.task).or(self.waiting.as_ref().map(|batch| &batch.task));
-        self.shift.turn_to(task.map(|task| &task.whose.meter), Instant::now());
+        self.billing.switch_to(task.map(|task| &task.owner.meter), Instant::now());
     }
 
     /// Fills the scanner's pipeline with available work. Blocks for work if the slot is idle.
@@ -138,7 +138,7 @@ impl Slot {
         self.charge();
         loop {
             if self.waiting.is_none() {
-                if !self.has_room() {
+                if !self.has_capacity() {
                     return;
                 }
                 match self.queue.next(self.is_idle(), self.batch_weight) {
@@ -147,7 +147,7 @@ impl Slot {
                 }
                 self.charge();
             }
-            if !self.turn_to_waiting() || self.scanner.process.is_none() || !self.send_waiting() {
+            if !self.switch_tenant() || self.scanner.process.is_none() || !self.send_waiting() {
                 return;
             }
         }
@@ -155,20 +155,20 @@ impl Slot {
 
     /// Switches to the scanner of the waiting batch's tenant. Returns `false` if another tenant's scanner is still
     /// busy.
-    fn turn_to_waiting(&mut self) -> bool {
-        let Some(tenant) = self.waiting.as_ref().map(|batch| batch.task.whose.tenant.clone()) else { return true };
+    fn switch_tenant(&mut self) -> bool {
+        let Some(tenant) = self.waiting.as_ref().map(|batch| batch.task.owner.tenant.clone()) else { return true };
         if self.scanner.tenant.as_ref() == Some(&tenant) {
             return true;
         }
         if !self.is_idle() {
             return false;
         }
-        let next = self.others.take(&tenant).unwrap_or_else(|| Scanner::new(Some(tenant), self.limits));
-        self.others.keep(mem::replace(&mut self.scanner, next), self.launcher.sandbox.memory_limit_bytes);
+        let next = self.idle.take(&tenant).unwrap_or_else(|| Scanner::new(Some(tenant), self.limits));
+        self.idle.park(mem::replace(&mut self.scanner, next), self.launcher.sandbox.memory_limit_bytes);
         true
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         let alone = self.flight.front().is_some_and(|file| file.suspect);
         let batches = self.flight.iter().filter(|file| file.begins_batch).count();
         let bytes: u64 = self.flight.iter().map(|file| file.task.files.size(file.file)).sum();
@@ -189,37 +189,37 @@ impl Slot {
             self.waiting = Some(batch);
             return false;
         };
-        if batch.alone && !self.flight.is_empty() {
+        if batch.isolated && !self.flight.is_empty() {
             self.waiting = Some(batch);
             return false;
         }
-        let alone = batch.alone;
+        let alone = batch.isolated;
         self.send_files(program, batch);
         !alone
     }
 
     fn send_rules(&mut self, program: &Program) {
         let (id, dropped) = self.scanner.loaded.insert(program);
-        let part = |part: &Arc<super::Part>| LoadPart { name: part.name.clone(), units: part.units.now().1 };
+        let part = |part: &Arc<super::Part>| LoadPart { name: part.name.clone(), units: part.units.snapshot().1 };
         let parts = program.parts.iter().map(part).collect();
         for program in dropped {
-            self.queue_request(&Request::Forget { program }, Vec::new());
+            self.queue_request(&Request::Unload { program }, Vec::new());
         }
-        self.queue_request(&Request::Load { program: id, parts, sieve: self.launcher.sieve }, Vec::new());
+        self.queue_request(&Request::Load { program: id, parts, prefilter: self.launcher.prefilter }, Vec::new());
         self.loading = Some(id);
         self.batch_weight = FIRST_BATCH_WEIGHT;
-        self.scanner.life.see(self.born.elapsed(), Seen::SentRules);
+        self.scanner.life.on_event(self.born.elapsed(), Event::SentRules);
     }
 
     fn send_files(&mut self, program: ProgramId, batch: Batch) {
-        let Batch { task, pass, shares, program: scanned_with, files, alone } = batch;
+        let Batch { task, pass, pass_targets, program: scanned_with, files, isolated } = batch;
         let mut wanted = Vec::with_capacity(files.len());
         let mut descriptors = Vec::with_capacity(files.len());
         let mut answers = Vec::new();
-        let (mut hindrance, mut unopened) = (None, Vec::new());
+        let (mut transient_failure, mut unopened) = (None, Vec::new());
         let mut open = task.files.opener(&files);
         for file in files {
-            if hindrance.is_some() {
+            if transient_failure.is_some() {
                 unopened.push(file);
                 continue;
             }
@@ -231,48 +231,52 @@ impl Slot {
                     wanted.push(FileToScan {
                         sequence,
                         size: task.files.size(file),
-                        hash: task.files.hash_wish(file),
-                        known: task.files.known(file),
+                        hash: task.files.hash_policy(file),
+                        enrichment: task.files.enrichment(file),
                         owner: wire::owner_of(&open),
                         path: task.files.path(file),
                     });
                     descriptors.push(Arc::clone(&open));
-                    let (task, shares) = (Arc::clone(&task), Arc::clone(&shares));
+                    let (task, pass_targets) = (Arc::clone(&task), Arc::clone(&pass_targets));
                     let begins_batch = wanted.len() == 1;
                     self.flight.push_back(InFlight {
                         sequence,
                         task,
                         pass,
-                        shares,
+                        pass_targets,
                         program: Arc::clone(&scanned_with),
                         file,
                         open,
-                        suspect: alone,
+                        suspect: isolated,
                         begins_batch,
                     });
                 }
-                Err(NotOpened::Hindered(reason)) => {
-                    hindrance = Some(reason);
+                Err(OpenError::Transient(reason)) => {
+                    transient_failure = Some(reason);
                     unopened.push(file);
                 }
-                Err(NotOpened::Excepted(exception)) => {
-                    answers.push(FileAnswer { file, shares: Arc::clone(&shares), fate: FileFate::Excepted(exception) });
+                Err(OpenError::Outcome(exception)) => {
+                    answers.push(FileResult {
+                        file,
+                        pass_targets: Arc::clone(&pass_targets),
+                        outcome: FileOutcome::Excepted(exception),
+                    });
                 }
             }
         }
         drop(open);
         if !wanted.is_empty() {
             self.queue_request(&Request::Scan { program, files: wanted }, descriptors);
-            self.scanner.life.see(self.born.elapsed(), Seen::SentFiles);
+            self.scanner.life.on_event(self.born.elapsed(), Event::SentFiles);
         }
         self.charge();
-        if let Some(reason) = hindrance {
-            task.hinder(format!("the corpus cannot be read: {reason}"));
-            task.give_back(pass, unopened);
+        if let Some(reason) = transient_failure {
+            task.fail_transient(format!("the corpus cannot be read: {reason}"));
+            task.requeue(pass, unopened);
             self.queue.task_changed(&task);
         }
         if !answers.is_empty() {
-            task.answer(pass, answers);
+            task.record_results(pass, answers);
             self.queue.task_changed(&task);
         }
     }
@@ -289,24 +293,24 @@ impl Slot {
     /// Starts the scanner, or sleeps if its restart backoff has not elapsed.
     fn start_scanner(&mut self) {
         let now = self.born.elapsed();
-        if !self.scanner.life.see(now, Seen::Wanted).contains(&Action::Start) {
-            let pause = self.scanner.life.deadline().map_or(LOOK_EVERY, |deadline| deadline.saturating_sub(now));
-            std::thread::sleep(pause.min(LOOK_EVERY));
+        if !self.scanner.life.on_event(now, Event::WorkAvailable).contains(&Action::Start) {
+            let pause = self.scanner.life.deadline().map_or(POLL_INTERVAL, |deadline| deadline.saturating_sub(now));
+            std::thread::sleep(pause.min(POLL_INTERVAL));
             return;
         }
         match Process::start(&self.launcher) {
             Ok(process) => {
                 debug!(scanner = process.id(), "scanner started");
                 self.scanner.process = Some(process);
-                self.scanner.loaded = Loaded::default();
+                self.scanner.loaded = LoadedPrograms::default();
                 (self.scanner.last_sequence, self.scanner.seen_progress) = (0, 0);
-                self.scanner.life.see(self.born.elapsed(), Seen::Started);
+                self.scanner.life.on_event(self.born.elapsed(), Event::Started);
             }
             Err(error) => {
                 let cause = std::error::Error::source(&error).map(ToString::to_string).unwrap_or_default();
                 let reason = format!("{error}: {cause}");
-                self.scanner.life.see(self.born.elapsed(), Seen::StartFailed);
-                self.metrics.restarted(Restart::Failed);
+                self.scanner.life.on_event(self.born.elapsed(), Event::StartFailed);
+                self.metrics.record_restart(RestartReason::Failed);
                 let tasks: Vec<_> = self.waiting.iter().map(|batch| Arc::clone(&batch.task)).collect();
                 self.hinder_if_hopeless(&tasks, &reason);
             }
@@ -317,13 +321,13 @@ impl Slot {
     fn exchange(&mut self) {
         let now = self.born.elapsed();
         let Some(process) = &mut self.scanner.process else { return };
-        let deadline = self.scanner.life.deadline().map_or(LOOK_EVERY, |deadline| deadline.saturating_sub(now));
+        let deadline = self.scanner.life.deadline().map_or(POLL_INTERVAL, |deadline| deadline.saturating_sub(now));
         let waited = process.connection.flush().and_then(|()| {
             // With nothing in flight there is no reply to wait for; the next work comes from the queue.
             if self.flight.is_empty() && self.loading.is_none() {
                 Ok(())
             } else {
-                process.wait(deadline.min(LOOK_EVERY))
+                process.wait(deadline.min(POLL_INTERVAL))
             }
         });
         self.charge();
@@ -331,19 +335,19 @@ impl Slot {
         loop {
             let Some(process) = &mut self.scanner.process else { return };
             match process.connection.receive::<Reply>() {
-                Ok(Received::Frame(Reply::Scanned { answers, engine_us, missed, costs })) => {
-                    self.metrics.engine_ran(Duration::from_micros(engine_us));
-                    let weights = self.flight.iter().take(answers.len()).map(|file| file.task.files.weight(file.file));
+                Ok(Received::Frame(Reply::Scanned { results, engine_us, false_negatives, costs })) => {
+                    self.metrics.record_engine_time(Duration::from_micros(engine_us));
+                    let weights = self.flight.iter().take(results.len()).map(|file| file.task.files.weight(file.file));
                     self.batch_weight =
-                        weights.fold(0, u64::saturating_add).saturating_mul(BATCH_US) / engine_us.max(1);
+                        weights.fold(0, u64::saturating_add).saturating_mul(TARGET_BATCH_US) / engine_us.max(1);
                     // Costs are recorded only with the prefilter. Without it, every rule runs on every file.
-                    if let (Some(first), true) = (self.flight.front(), self.launcher.sieve) {
-                        self.costs.note(&first.program, answers.len(), &costs);
+                    if let (Some(first), true) = (self.flight.front(), self.launcher.prefilter) {
+                        self.costs.record(&first.program, results.len(), &costs);
                     }
-                    missed.iter().for_each(|missed| self.take_missed(missed));
-                    self.take_answers(answers);
+                    false_negatives.iter().for_each(|missed| self.take_missed(missed));
+                    self.take_answers(results);
                 }
-                Ok(Received::Frame(Reply::Loaded { program, guilty })) => self.take_loaded(program, &guilty),
+                Ok(Received::Frame(Reply::Loaded { program, failures })) => self.take_loaded(program, &failures),
                 Ok(Received::Nothing) => break,
                 Ok(Received::Closed) => {
                     alive = false;
@@ -371,7 +375,7 @@ impl Slot {
         if progress != self.scanner.seen_progress {
             self.scanner.seen_progress = progress;
             if !self.flight.is_empty() {
-                self.scanner.life.see(now, Seen::Progressed);
+                self.scanner.life.on_event(now, Event::Progressed);
             }
         }
         if self.scanner.life.tick(now).contains(&Action::Kill) {
@@ -380,28 +384,28 @@ impl Slot {
         }
     }
 
-    fn take_loaded(&mut self, program: ProgramId, guilty: &[wire::GuiltyPart]) {
+    fn take_loaded(&mut self, program: ProgramId, failures: &[wire::CompileFailure]) {
         if self.loading != Some(program) {
             return;
         }
         self.loading = None;
-        self.scanner.life.see(self.born.elapsed(), Seen::Progressed);
-        self.scanner.life.see(self.born.elapsed(), Seen::Drained);
-        if guilty.is_empty() {
+        self.scanner.life.on_event(self.born.elapsed(), Event::Progressed);
+        self.scanner.life.on_event(self.born.elapsed(), Event::Drained);
+        if failures.is_empty() {
             return;
         }
         self.scanner.loaded.remove(program);
         if let Some(batch) = self.waiting.take() {
             let task = Arc::clone(&batch.task);
-            task.rules_failed(batch, guilty);
+            task.rules_failed(batch, failures);
             self.queue.task_changed(&task);
         }
     }
 
-    /// Handles a prefilter false negative. The unit now runs on every file here, and `job::proofs` informs the other
+    /// Handles a prefilter false negative. The unit now runs on every file here, and `job::false_negatives` informs the other
     /// workers.
-    fn take_missed(&self, missed: &wire::Missed) {
-        let wire::Missed { part, unit, rule, sequence } = missed;
+    fn take_missed(&self, missed: &wire::FalseNegative) {
+        let wire::FalseNegative { part, unit, rule, sequence } = missed;
         let Some(file) = self.flight.iter().find(|file| file.sequence == *sequence) else { return };
         let path = file.task.files.path(file.file);
         let Some(part) = file.program.parts.get(*part) else { return };
@@ -409,20 +413,20 @@ impl Slot {
             ruleset = part.name, rule, %unit, file = %String::from_utf8_lossy(&path),
             "the proof that this rule cannot match this file is wrong; the rule runs on every file now"
         );
-        self.metrics.proof_was_wrong();
-        part.units.distrust(&BTreeSet::from([*unit]));
+        self.metrics.record_false_negative();
+        part.units.disable_prefilter(&BTreeSet::from([*unit]));
     }
 
-    fn take_answers(&mut self, answers: Vec<Answer>) {
-        let mut grouped: Vec<(Arc<Task>, usize, Vec<FileAnswer>)> = Vec::new();
-        for Answer { sequence, verdict } in answers {
+    fn take_answers(&mut self, answers: Vec<wire::FileResult>) {
+        let mut grouped: Vec<(Arc<Task>, usize, Vec<FileResult>)> = Vec::new();
+        for wire::FileResult { sequence, outcome: verdict } in answers {
             let Some(file) = self.flight.pop_front_if(|file| file.sequence == sequence) else {
                 warn!(sequence, "an answer that nobody waits for");
                 continue;
             };
-            let InFlight { task, pass, shares, file, open, .. } = file;
+            let InFlight { task, pass, pass_targets, file, open, .. } = file;
             let fate = judge(&task, file, &open, verdict);
-            let answer = FileAnswer { file, shares, fate };
+            let answer = FileResult { file, pass_targets, outcome: fate };
             match grouped.last_mut() {
                 Some((last_task, last_pass, answers)) if *last_pass == pass && Arc::ptr_eq(last_task, &task) => {
                     answers.push(answer);
@@ -430,11 +434,11 @@ impl Slot {
                 _ => grouped.push((task, pass, vec![answer])),
             }
         }
-        let seen = if self.flight.is_empty() { Seen::Drained } else { Seen::Progressed };
-        self.scanner.life.see(self.born.elapsed(), Seen::Progressed);
-        self.scanner.life.see(self.born.elapsed(), seen);
+        let seen = if self.flight.is_empty() { Event::Drained } else { Event::Progressed };
+        self.scanner.life.on_event(self.born.elapsed(), Event::Progressed);
+        self.scanner.life.on_event(self.born.elapsed(), seen);
         for (task, pass, answers) in grouped {
-            task.answer(pass, answers);
+            task.record_results(pass, answers);
             self.queue.task_changed(&task);
         }
     }
@@ -445,12 +449,12 @@ impl Slot {
         let at = process.progress.last();
         let scanner = process.id();
         process.kill(); // it may only have closed its socket
-        let how = process.bury();
-        let actions = self.scanner.life.see(self.born.elapsed(), Seen::Exited);
-        let death = if actions.contains(&Action::Died(Death::Hung)) { Death::Hung } else { Death::Crashed };
-        self.metrics.restarted(match death {
-            Death::Hung => Restart::Hung,
-            Death::Crashed => Restart::Crashed,
+        let how = process.reap();
+        let actions = self.scanner.life.on_event(self.born.elapsed(), Event::Exited);
+        let death = if actions.contains(&Action::Died(ExitCause::Hung)) { ExitCause::Hung } else { ExitCause::Crashed };
+        self.metrics.record_restart(match death {
+            ExitCause::Hung => RestartReason::Hung,
+            ExitCause::Crashed => RestartReason::Crashed,
         });
         let flight = mem::take(&mut self.flight);
         let in_flight: Vec<_> = flight
@@ -458,18 +462,18 @@ impl Slot {
             .map(|file| supervision::InFlight { sequence: file.sequence, suspect: file.suspect })
             .collect();
         let tasks: Vec<_> = flight.iter().map(|file| Arc::clone(&file.task)).collect();
-        for (file, fate) in flight.into_iter().zip(after_death(death, at, &in_flight)) {
-            self.decide(scanner, &how, file, fate);
+        for (file, outcome) in flight.into_iter().zip(retry_decisions(death, at, &in_flight)) {
+            self.decide(scanner, &how, file, outcome);
         }
         if self.loading.take().is_some() {
             let how = match death {
-                Death::Hung => "it takes too long".to_owned(),
-                Death::Crashed => format!("the scanner died, {how}"),
+                ExitCause::Hung => "it takes too long".to_owned(),
+                ExitCause::Crashed => format!("the scanner died, {how}"),
             };
             warn!(scanner, how, "scanner died compiling rules");
             if let Some(batch) = self.waiting.take() {
                 let task = Arc::clone(&batch.task);
-                task.load_died(batch, &how);
+                task.load_crashed(batch, &how);
                 self.queue.task_changed(&task);
             }
         } else if !in_flight.iter().any(|file| file.sequence == at) {
@@ -478,23 +482,26 @@ impl Slot {
         }
     }
 
-    fn decide(&self, scanner: u32, how: &str, file: InFlight, fate: Fate) {
-        let InFlight { task, pass, shares, file, open, .. } = file;
+    fn decide(&self, scanner: u32, how: &str, file: InFlight, outcome: RetryDecision) {
+        let InFlight { task, pass, pass_targets, file, open, .. } = file;
         let path = || String::from_utf8_lossy(&task.files.path(file)).into_owned();
-        match fate {
-            Fate::SendAgain => task.give_back(pass, vec![file]),
+        match outcome {
+            RetryDecision::Resend => task.requeue(pass, vec![file]),
             // Truncating a mapped file crashes the scanner. Such a file counts as gone, not as crashed.
-            Fate::TryAlone | Fate::Excepted(_) if !task.files.still_same(file, &open) => {
-                let fate = FileFate::Excepted(Exception::Gone);
-                task.answer(pass, vec![FileAnswer { file, shares, fate }]);
+            RetryDecision::RetryIsolated | RetryDecision::Excepted(_) if !task.files.is_unchanged(file, &open) => {
+                let outcome = FileOutcome::Excepted(Exception::Gone);
+                task.record_results(pass, vec![FileResult { file, pass_targets, outcome }]);
             }
-            Fate::TryAlone => {
+            RetryDecision::RetryIsolated => {
                 info!(scanner, how, path = path(), "scanner died at a file; it is tried once more alone");
-                task.try_alone(pass, file);
+                task.retry_isolated(pass, file);
             }
-            Fate::Excepted(exception) => {
+            RetryDecision::Excepted(exception) => {
                 warn!(scanner, how, path = path(), %exception, "file has no answer");
-                task.answer(pass, vec![FileAnswer { file, shares, fate: FileFate::Excepted(exception) }]);
+                task.record_results(
+                    pass,
+                    vec![FileResult { file, pass_targets, outcome: FileOutcome::Excepted(exception) }],
+                );
             }
         }
         self.queue.task_changed(&task);
@@ -502,38 +509,38 @@ impl Slot {
 
     /// Ends the slot's tasks with a transient failure if its scanners keep dying with no file to blame.
     fn hinder_if_hopeless(&mut self, tasks: &[Arc<Task>], reason: &str) {
-        if self.scanner.life.deaths_in_row() < MAX_DEATHS_IN_ROW {
+        if self.scanner.life.consecutive_failures() < MAX_CONSECUTIVE_FAILURES {
             return;
         }
-        error!(deaths = self.scanner.life.deaths_in_row(), reason, "scanners do not work here");
+        error!(deaths = self.scanner.life.consecutive_failures(), reason, "scanners do not work here");
         for task in tasks {
-            task.hinder(reason.to_owned());
+            task.fail_transient(reason.to_owned());
             self.queue.task_changed(task);
         }
         if let Some(Batch { task, pass, files, .. }) = self.waiting.take() {
-            task.give_back(pass, files);
+            task.requeue(pass, files);
             self.queue.task_changed(&task);
         }
     }
 }
 
 /// Converts a scanner's verdict to an outcome. The file is `gone` if it has changed since it was listed.
-fn judge(task: &Task, file: FileOrdinal, open: &File, verdict: FileVerdict) -> FileFate {
-    if !task.files.still_same(file, open) {
-        return FileFate::Excepted(Exception::Gone);
+fn judge(task: &Task, file: FileOrdinal, open: &File, verdict: ScanOutcome) -> FileOutcome {
+    if !task.files.is_unchanged(file, open) {
+        return FileOutcome::Excepted(Exception::Gone);
     }
     match verdict {
         // Use the listed size, because receipts sum those.
-        FileVerdict::Scanned { size: _, sha256, hits, unanswered, output: _ } => {
+        ScanOutcome::Scanned { size: _, sha256, hits, rule_failures, output: _ } => {
             let (bytes, sha256) = (task.files.size(file), sha256.map(Digest::from_bytes));
-            FileFate::Scanned { bytes, sha256, hits, unanswered }
+            FileOutcome::Scanned { bytes, sha256, hits, rule_failures }
         }
-        FileVerdict::TimedOut => FileFate::Excepted(Exception::TimedOut),
-        FileVerdict::Unreadable => FileFate::Excepted(Exception::Unreadable),
-        FileVerdict::Failed { message } => {
+        ScanOutcome::TimedOut => FileOutcome::Excepted(Exception::TimedOut),
+        ScanOutcome::Unreadable => FileOutcome::Excepted(Exception::Unreadable),
+        ScanOutcome::Failed { message } => {
             let path = task.files.path(file);
             warn!(path = %String::from_utf8_lossy(&path), reason = message, "the engine gave up on a file");
-            FileFate::Excepted(Exception::Crashed)
+            FileOutcome::Excepted(Exception::Crashed)
         }
     }
 }

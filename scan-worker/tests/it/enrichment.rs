@@ -10,14 +10,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use access::authority::Authority;
-use findings::{Fact, Knowledge};
+use auth::authority::Authority;
+use findings::{Enrichment, LookupResult};
 use protocol::v1;
 
 use crate::{
     fake_leader::until,
-    pieces::{LAST, Stalled, numbered},
-    world::{Results, Segment, World, delta, digest_of, kill, target},
+    fixture::{Fixture, Results, Segment, delta, digest_of, kill, target},
+    work_stealing::{LAST, Stalled, numbered},
 };
 
 const GOOD: &str = r#"{"package":"coreutils","version":"9.1-1","known_good":true,"prevalence":7}"#;
@@ -36,30 +36,30 @@ impl Kv {
             .spawn()
             .expect("redis-server is installed");
         let kv = Self { process, port };
-        until("redis-server", || (kv.ask(&["PING"]).trim() == "PONG").then_some(())).await;
+        until("redis-server", || (kv.command(&["PING"]).trim() == "PONG").then_some(())).await;
         kv
     }
 
-    fn ask(&self, command: &[&str]) -> String {
+    fn command(&self, command: &[&str]) -> String {
         let output = Command::new("redis-cli").args(["-p", &self.port.to_string()]).args(command).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     }
 
     /// Stores `value` under the hash of `content`.
-    fn tell(&self, content: &[u8], value: &str) {
-        assert_eq!(self.ask(&["SET", &digest_of(content).to_string(), value]).trim(), "OK");
+    fn set(&self, content: &[u8], value: &str) {
+        assert_eq!(self.command(&["SET", &digest_of(content).to_string(), value]).trim(), "OK");
     }
 
-    /// Waits until the worker has sampled the dataset, then resets the counter behind [`Kv::asked`].
-    async fn surveyed(&self, world: &World) -> v1::SurveyedDatasets {
-        let survey = world.leader.until("a survey of the datasets", |state| state.survey.clone()).await;
-        assert_eq!(self.ask(&["CONFIG", "RESETSTAT"]).trim(), "OK");
+    /// Waits until the worker has sampled the dataset, then resets the counter behind [`Kv::lookups`].
+    async fn wait_for_probe(&self, fixture: &Fixture) -> v1::SurveyedDatasets {
+        let survey = fixture.leader.until("a survey of the datasets", |state| state.dataset_report.clone()).await;
+        assert_eq!(self.command(&["CONFIG", "RESETSTAT"]).trim(), "OK");
         survey
     }
 
     /// Returns the number of keys that were looked up.
-    fn asked(&self) -> u64 {
-        let stats = self.ask(&["INFO", "stats"]);
+    fn lookups(&self) -> u64 {
+        let stats = self.command(&["INFO", "stats"]);
         let count = |name: &str| -> u64 {
             stats.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.trim().parse().ok()).unwrap()
         };
@@ -68,10 +68,10 @@ impl Kv {
 
     /// Returns the worker's flag, with a timeout that only an unresponsive server exceeds.
     fn flag(&self) -> String {
-        self.flag_within(20_000)
+        self.flag_with_timeout(20_000)
     }
 
-    fn flag_within(&self, deadline_ms: u32) -> String {
+    fn flag_with_timeout(&self, deadline_ms: u32) -> String {
         format!("packages=redis://127.0.0.1:{}?deadline_ms={deadline_ms}", self.port)
     }
 }
@@ -85,55 +85,55 @@ impl Drop for Kv {
 
 /// Scans a segment of a corpus that uses `datasets`.
 async fn scan(
-    world: &World,
+    fixture: &Fixture,
     datasets: &[&str],
     segment: &Segment,
     targets: Vec<v1::ScanTarget>,
 ) -> (v1::LeaseId, Results) {
-    let lease = grant(world, datasets, segment, targets);
-    let settle = world.leader.settled(lease).await;
+    let lease = grant(fixture, datasets, segment, targets);
+    let settle = fixture.leader.settled(lease).await;
     (lease, Results(settle.results))
 }
 
-fn grant(world: &World, datasets: &[&str], segment: &Segment, targets: Vec<v1::ScanTarget>) -> v1::LeaseId {
+fn grant(fixture: &Fixture, datasets: &[&str], segment: &Segment, targets: Vec<v1::ScanTarget>) -> v1::LeaseId {
     let datasets = datasets.iter().map(ToString::to_string).collect();
-    let corpus = v1::CorpusRef { datasets, ..world.corpus() };
+    let corpus = v1::CorpusRef { datasets, ..fixture.corpus() };
     let job = v1::ScanJob { corpus: Some(corpus), segment: Some(segment.wire.clone()), targets, gone: Vec::new() };
-    world.leader.grant(v1::grant::Job::Scan(job))
+    fixture.leader.grant(v1::grant::Job::Scan(job))
 }
 
 fn pair(file: &str, rule: &str) -> (String, String) {
     (file.to_owned(), rule.to_owned())
 }
 
-fn states(facts: &[Fact]) -> Vec<(&str, &str)> {
-    facts.iter().map(|fact| (fact.dataset.as_str(), fact.knowledge.state())).collect()
+fn states(facts: &[Enrichment]) -> Vec<(&str, &str)> {
+    facts.iter().map(|fact| (fact.dataset.as_str(), fact.result.state())).collect()
 }
 
-const ASKING: &str = r#"
+const ENRICHMENT_RULES: &str = r#"
 rule unknown { condition: not known_good }
 rule good { condition: known_good and package == "coreutils" and package_version == "9.1-1" and prevalence == 7 }
 rule evil { strings: $a = "evil" condition: $a }
 "#;
 
 #[tokio::test]
-async fn rules_ask_what_is_known_and_findings_say_it() {
+async fn rules_use_enrichment_and_findings_record_it() {
     let kv = Kv::start().await;
-    kv.tell(b"as installed", GOOD);
-    kv.tell(b"evil and odd", "seen in 1999");
-    let world = World::new(&["--kv", &kv.flag()]).await;
-    world.write("a", "as installed");
-    world.write("b", "evil and odd");
-    world.write("c", "evil and new");
-    world.write("large", vec![b'x'; 300_000]);
-    kv.tell(&vec![b'x'; 300_000], GOOD);
-    let segment = world.segment(0).await;
-    let rules = world.rules(1, ASKING).await;
-    kv.surveyed(&world).await;
+    kv.set(b"as installed", GOOD);
+    kv.set(b"evil and odd", "seen in 1999");
+    let fixture = Fixture::new(&["--kv", &kv.flag()]).await;
+    fixture.write("a", "as installed");
+    fixture.write("b", "evil and odd");
+    fixture.write("c", "evil and new");
+    fixture.write("large", vec![b'x'; 300_000]);
+    kv.set(&vec![b'x'; 300_000], GOOD);
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, ENRICHMENT_RULES).await;
+    kv.wait_for_probe(&fixture).await;
 
     // The first scan must hash the files before the lookup. The second uses the stored hashes.
     for _ in 0..2 {
-        let (lease, results) = scan(&world, &["packages"], &segment, vec![target(1, &rules)]).await;
+        let (lease, results) = scan(&fixture, &["packages"], &segment, vec![target(1, &rules)]).await;
         assert_eq!((results.done(1).matched, results.done(1).excepted.len()), (4, 0));
         assert_eq!(results.done(1).scanned_bytes, segment.wire.bytes, "hashing is not scanning");
         let expected = [
@@ -144,60 +144,60 @@ async fn rules_ask_what_is_known_and_findings_say_it() {
             pair("c", "unknown"),
             pair("large", "good"),
         ];
-        assert_eq!(world.found(1, 1, lease).await, expected);
-        for row in world.rows(1, 1, lease).await {
+        assert_eq!(fixture.found(1, 1, lease).await, expected);
+        for row in fixture.rows(1, 1, lease).await {
             let [fact] = &row.enrichment[..] else { panic!("one dataset, one fact: {row:?}") };
             assert_eq!((fact.dataset.as_str(), fact.version.as_str()), ("packages", ""), "redis has no versions");
             let known = match row.key.as_slice() {
-                b"a" | b"large" => Knowledge::Found(GOOD.as_bytes().to_vec()),
-                b"b" => Knowledge::Found(b"seen in 1999".to_vec()),
-                _ => Knowledge::Missing,
+                b"a" | b"large" => LookupResult::Found(GOOD.as_bytes().to_vec()),
+                b"b" => LookupResult::Found(b"seen in 1999".to_vec()),
+                _ => LookupResult::Missing,
             };
-            assert_eq!(fact.knowledge, known, "{row:?}");
+            assert_eq!(fact.result, known, "{row:?}");
         }
     }
-    assert_eq!(kv.asked(), 2 * (4 + 2), "each file once a scan, and one that is missing in two other spellings");
+    assert_eq!(kv.lookups(), 2 * (4 + 2), "each file once a scan, and one that is missing in two other spellings");
 }
 
-/// Returns a command for the `dragnet` binary next to the worker's, running in `folder`.
-fn dragnet(folder: &Path) -> Command {
+/// Returns a command for the `dragnet` binary next to the worker's, running in `dir`.
+fn dragnet(dir: &Path) -> Command {
     let program = Path::new(env!("CARGO_BIN_EXE_scan-worker")).with_file_name("dragnet");
     assert!(program.is_file(), "dragnet is not built: cargo build --release");
     let mut command = Command::new(program);
-    command.current_dir(folder).stdin(Stdio::null());
+    command.current_dir(dir).stdin(Stdio::null());
     command
 }
 
 /// Starts Dragnet's own server with one known-good file. It uses TLS with the certificate in `ours`, and the users in
 /// `users`.
-async fn guarded_server(folder: &Path, content: &[u8]) -> Kv {
+async fn authenticated_server(dir: &Path, content: &[u8]) -> Kv {
     let key = digest_of(content).to_string();
-    fs::write(folder.join("rows.jsonl"), format!("{{\"sha256\":\"{key}\",{}\n", &GOOD[1..])).unwrap();
-    fs::create_dir(folder.join("packages")).unwrap();
-    let url = format!("file://{}/packages", folder.display());
-    let rows = folder.join("rows.jsonl");
+    fs::write(dir.join("rows.jsonl"), format!("{{\"sha256\":\"{key}\",{}\n", &GOOD[1..])).unwrap();
+    fs::create_dir(dir.join("packages")).unwrap();
+    let url = format!("file://{}/packages", dir.display());
+    let rows = dir.join("rows.jsonl");
     let build = ["dataset", "build", "--key", "sha256", "--value-json", "--shards", "1", "--to", &url, "--from"];
-    let built = dragnet(folder).args(build).arg(rows).output().unwrap();
+    let built = dragnet(dir).args(build).arg(rows).output().unwrap();
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
 
-    let mut server = dragnet(folder);
+    let mut server = dragnet(dir);
     server.args(["kv-server", "--dataset", &url, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]);
     for (flag, name) in [("--data-dir", "data"), ("--port-file", "ports"), ("--tls", "ours"), ("--users", "users")] {
-        server.arg(flag).arg(folder.join(name));
+        server.arg(flag).arg(dir.join(name));
     }
     let mut kv = Kv { process: server.stdout(Stdio::null()).spawn().unwrap(), port: 0 };
-    let ports = until("the server's ports", || fs::read_to_string(folder.join("ports")).ok()).await;
+    let ports = until("the server's ports", || fs::read_to_string(dir.join("ports")).ok()).await;
     kv.port = ports.lines().next().unwrap().rsplit_once(':').unwrap().1.parse().unwrap();
-    let authority = format!("{}/ours/ca.crt", folder.display());
+    let authority = format!("{}/ours/ca.crt", dir.display());
     let get = ["--tls", "--cacert", &authority, "--user", "worker", "--pass", "right", "GET", &key];
-    until("the dataset is served", || kv.ask(&get).contains("coreutils").then_some(())).await;
+    until("the dataset is served", || kv.command(&get).contains("coreutils").then_some(())).await;
     kv
 }
 
 #[tokio::test]
-async fn our_own_server_is_asked_over_tls_as_a_user() {
-    let folder = tempfile::tempdir().unwrap();
-    let at = folder.path();
+async fn looks_up_in_kv_server_with_tls_and_password() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = dir.path();
     for name in ["ours", "others"] {
         let now = SystemTime::now().try_into().unwrap();
         let authority = Authority::new("test.local".parse().unwrap(), now).unwrap();
@@ -208,32 +208,32 @@ async fn our_own_server_is_asked_over_tls_as_a_user() {
     for (file, password) in [("users/worker", "right"), ("right", "right"), ("wrong", "wrong")] {
         fs::write(at.join(file), password).unwrap();
     }
-    let kv = guarded_server(at, b"evil as installed").await;
+    let kv = authenticated_server(at, b"evil as installed").await;
 
     for (password, trusted, state) in
         [("right", "ours", "found"), ("wrong", "ours", "unavailable"), ("right", "others", "unavailable")]
     {
         let files = format!("password_file={0}/{password}&ca_file={0}/{trusted}/ca.crt", at.display());
         let source = format!("packages=rediss://localhost:{}?deadline_ms=20000&user=worker&{files}", kv.port);
-        let world = World::new(&["--kv", &source]).await;
-        world.write("a", "evil as installed");
-        let segment = world.segment(0).await;
-        let rules = world.rules(1, ASKING).await;
-        let (lease, _) = scan(&world, &["packages"], &segment, vec![target(1, &rules)]).await;
+        let fixture = Fixture::new(&["--kv", &source]).await;
+        fixture.write("a", "evil as installed");
+        let segment = fixture.segment(0).await;
+        let rules = fixture.rules(1, ENRICHMENT_RULES).await;
+        let (lease, _) = scan(&fixture, &["packages"], &segment, vec![target(1, &rules)]).await;
         let rule = if state == "found" { "good" } else { "unknown" };
-        assert_eq!(world.found(1, 1, lease).await, [pair("a", "evil"), pair("a", rule)], "{source}");
-        for row in world.rows(1, 1, lease).await {
+        assert_eq!(fixture.found(1, 1, lease).await, [pair("a", "evil"), pair("a", rule)], "{source}");
+        for row in fixture.rows(1, 1, lease).await {
             assert_eq!(states(&row.enrichment), [("packages", state)], "{source}");
         }
     }
 }
 
 #[tokio::test]
-async fn a_hash_may_be_stored_in_capitals_or_as_bytes_and_a_field_as_text() {
+async fn accepts_uppercase_and_binary_keys_and_string_fields() {
     let kv = Kv::start().await;
     let text = r#"{"package":"coreutils","version":"9.1-1","known_good":"TRUE","prevalence":"7.0"}"#;
     let digest = digest_of(b"in capitals").to_string().to_uppercase();
-    assert_eq!(kv.ask(&["SET", &digest, text]).trim(), "OK");
+    assert_eq!(kv.command(&["SET", &digest, text]).trim(), "OK");
     // Command-line arguments cannot contain NUL bytes.
     let mut contents = (0..).map(|number| format!("as bytes {number}"));
     let content = contents.find(|content| !digest_of(content.as_bytes()).as_bytes().contains(&0)).unwrap();
@@ -242,23 +242,23 @@ async fn a_hash_may_be_stored_in_capitals_or_as_bytes_and_a_field_as_text() {
     set.args(["-p", &kv.port.to_string(), "SET"]).arg(OsStr::from_bytes(bytes.as_bytes())).arg(text);
     assert_eq!(set.output().unwrap().stdout, b"OK\n");
 
-    let world = World::new(&["--kv", &kv.flag()]).await;
-    world.write("a", "in capitals");
-    world.write("b", content);
-    let segment = world.segment(0).await;
-    let rules = world.rules(1, ASKING).await;
-    let (lease, _) = scan(&world, &["packages"], &segment, vec![target(1, &rules)]).await;
-    assert_eq!(world.found(1, 1, lease).await, [pair("a", "good"), pair("b", "good")]);
-    assert!(kv.surveyed(&world).await.notes.is_empty());
+    let fixture = Fixture::new(&["--kv", &kv.flag()]).await;
+    fixture.write("a", "in capitals");
+    fixture.write("b", content);
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, ENRICHMENT_RULES).await;
+    let (lease, _) = scan(&fixture, &["packages"], &segment, vec![target(1, &rules)]).await;
+    assert_eq!(fixture.found(1, 1, lease).await, [pair("a", "good"), pair("b", "good")]);
+    assert!(kv.wait_for_probe(&fixture).await.notes.is_empty());
 }
 
 #[tokio::test]
-async fn the_leader_hears_what_no_rule_will_understand() {
+async fn leader_is_warned_about_unusable_values() {
     let kv = Kv::start().await;
-    kv.tell(b"x", r#"{"known_good":"perhaps"}"#);
-    let nobody = format!("senders=redis://127.0.0.1:{}/1", kv.port);
-    let world = World::new(&["--kv", &kv.flag(), "--kv", &nobody]).await;
-    let survey = kv.surveyed(&world).await;
+    kv.set(b"x", r#"{"known_good":"perhaps"}"#);
+    let empty_dataset = format!("senders=redis://127.0.0.1:{}/1", kv.port);
+    let fixture = Fixture::new(&["--kv", &kv.flag(), "--kv", &empty_dataset]).await;
+    let survey = kv.wait_for_probe(&fixture).await;
     assert_eq!(survey.datasets, ["packages", "senders"]);
     let [note] = &survey.notes[..] else { panic!("{survey:?}") };
     assert_eq!(note.dataset, "packages");
@@ -266,149 +266,149 @@ async fn the_leader_hears_what_no_rule_will_understand() {
 }
 
 #[tokio::test]
-async fn rules_that_do_not_ask_cost_lookups_of_what_they_find_alone() {
+async fn only_matching_files_are_looked_up_if_rules_use_no_enrichment() {
     let kv = Kv::start().await;
-    kv.tell(b"evil 1", GOOD);
-    let world = World::new(&["--kv", &kv.flag()]).await;
-    (0..50).for_each(|number| world.write(&format!("f{number}"), format!("evil {number}")));
-    (0..50).for_each(|number| world.write(&format!("g{number}"), format!("good {number}")));
-    let segment = world.segment(0).await;
-    let rules = world.rules(1, "rule evil { strings: $a = \"evil 1\" condition: $a }").await;
-    kv.surveyed(&world).await;
-    let (lease, results) = scan(&world, &["packages"], &segment, vec![target(1, &rules)]).await;
+    kv.set(b"evil 1", GOOD);
+    let fixture = Fixture::new(&["--kv", &kv.flag()]).await;
+    (0..50).for_each(|number| fixture.write(&format!("f{number}"), format!("evil {number}")));
+    (0..50).for_each(|number| fixture.write(&format!("g{number}"), format!("good {number}")));
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, "rule evil { strings: $a = \"evil 1\" condition: $a }").await;
+    kv.wait_for_probe(&fixture).await;
+    let (lease, results) = scan(&fixture, &["packages"], &segment, vec![target(1, &rules)]).await;
     assert_eq!(results.done(1).matched, 11, "1 and 10 to 19");
-    let rows = world.rows(1, 1, lease).await;
+    let rows = fixture.rows(1, 1, lease).await;
     let known: Vec<_> = rows.iter().filter(|row| row.key == b"f1").map(|row| states(&row.enrichment)).collect();
     assert_eq!(known, [[("packages", "found")]]);
     assert!(rows.iter().all(|row| row.key == b"f1" || states(&row.enrichment) == [("packages", "missing")]));
-    let asked = 1 + 10 * 3; // missing files are looked up in each key encoding
-    assert_eq!(kv.asked(), asked);
+    let expected_lookups = 1 + 10 * 3; // missing files are looked up in each key encoding
+    assert_eq!(kv.lookups(), expected_lookups);
     // A corpus without datasets causes no lookups.
-    let (lease, _) = scan(&world, &[], &segment, vec![target(1, &rules)]).await;
-    assert!(world.rows(1, 1, lease).await.iter().all(|row| row.enrichment.is_empty()));
-    assert_eq!(kv.asked(), asked);
+    let (lease, _) = scan(&fixture, &[], &segment, vec![target(1, &rules)]).await;
+    assert!(fixture.rows(1, 1, lease).await.iter().all(|row| row.enrichment.is_empty()));
+    assert_eq!(kv.lookups(), expected_lookups);
 }
 
 #[tokio::test]
-async fn a_server_killed_in_the_middle_costs_facts_and_no_answer() {
+async fn killed_server_makes_lookups_unavailable_without_failing_scans() {
     let mut kv = Kv::start().await;
-    kv.tell(b"as installed", GOOD);
-    let world = World::new(&["--kv", &kv.flag()]).await;
-    world.write("a", "as installed");
-    world.write("b", "evil");
-    let segment = world.segment(0).await;
-    let rules = world.rules(1, ASKING).await;
-    let (lease, _) = scan(&world, &["packages"], &segment, vec![target(1, &rules)]).await;
-    assert_eq!(world.found(1, 1, lease).await, [pair("a", "good"), pair("b", "evil"), pair("b", "unknown")]);
+    kv.set(b"as installed", GOOD);
+    let fixture = Fixture::new(&["--kv", &kv.flag()]).await;
+    fixture.write("a", "as installed");
+    fixture.write("b", "evil");
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, ENRICHMENT_RULES).await;
+    let (lease, _) = scan(&fixture, &["packages"], &segment, vec![target(1, &rules)]).await;
+    assert_eq!(fixture.found(1, 1, lease).await, [pair("a", "good"), pair("b", "evil"), pair("b", "unknown")]);
 
     // Grant enough jobs that some are still pending when the server is killed, even if this test is delayed.
-    let leases: Vec<_> = (0..64).map(|_| grant(&world, &["packages"], &segment, vec![target(1, &rules)])).collect();
-    world.leader.settled(leases[0]).await;
+    let leases: Vec<_> = (0..64).map(|_| grant(&fixture, &["packages"], &segment, vec![target(1, &rules)])).collect();
+    fixture.leader.settled(leases[0]).await;
     kv.process.kill().unwrap();
     kv.process.wait().unwrap();
-    let mut without = 0;
+    let mut unavailable = 0;
     for lease in leases {
-        let results = Results(world.leader.settled(lease).await.results);
+        let results = Results(fixture.leader.settled(lease).await.results);
         let done = results.done(1);
         assert_eq!((done.matched, done.excepted.len()), (2, 0), "every file has its answer");
-        let rows = world.rows(1, 1, lease).await;
+        let rows = fixture.rows(1, 1, lease).await;
         assert_eq!(rows.len(), done.findings as usize);
         for row in rows.iter().filter(|row| row.key == b"a") {
             // The rules see an unknown file, and the finding records that the dataset was unavailable.
-            match &row.enrichment[0].knowledge {
-                Knowledge::Found(_) => assert_eq!(row.rule, "good"),
-                Knowledge::Unavailable(reason) => {
+            match &row.enrichment[0].result {
+                LookupResult::Found(_) => assert_eq!(row.rule, "good"),
+                LookupResult::Unavailable(reason) => {
                     assert_eq!(row.rule, "unknown");
                     assert!(reason.contains("127.0.0.1"), "{reason}");
-                    without += 1;
+                    unavailable += 1;
                 }
-                Knowledge::Missing => panic!("nobody said that it is missing: {row:?}"),
+                LookupResult::Missing => panic!("nobody said that it is missing: {row:?}"),
             }
         }
     }
-    assert!(without > 0, "the server was away for none of the jobs");
+    assert!(unavailable > 0, "the server was away for none of the jobs");
 }
 
 #[tokio::test]
-async fn a_server_that_hangs_holds_no_job_up_for_long() {
+async fn hung_server_does_not_block_jobs() {
     let kv = Kv::start().await;
-    let world = World::new(&["--kv", &kv.flag_within(1_000)]).await;
-    world.write("a", "evil");
-    let segment = world.segment(0).await;
-    let rules = world.rules(1, ASKING).await;
+    let fixture = Fixture::new(&["--kv", &kv.flag_with_timeout(1_000)]).await;
+    fixture.write("a", "evil");
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, ENRICHMENT_RULES).await;
     kill("-STOP", kv.process.id());
     for _ in 0..5 {
-        let (lease, results) = scan(&world, &["packages"], &segment, vec![target(1, &rules)]).await;
+        let (lease, results) = scan(&fixture, &["packages"], &segment, vec![target(1, &rules)]).await;
         assert_eq!(results.done(1).matched, 1);
-        let rows = world.rows(1, 1, lease).await;
+        let rows = fixture.rows(1, 1, lease).await;
         assert!(rows.iter().all(|row| states(&row.enrichment) == [("packages", "unavailable")]), "{rows:?}");
     }
     kill("-CONT", kv.process.id());
 }
 
 #[tokio::test]
-async fn a_dataset_that_the_worker_was_not_told_of_is_unavailable() {
+async fn unconfigured_dataset_is_unavailable() {
     let kv = Kv::start().await;
-    kv.tell(b"evil", GOOD);
-    let world = World::new(&["--kv", &kv.flag()]).await;
-    world.write("a", "evil");
-    let segment = world.segment(0).await;
-    let rules = world.rules(1, "rule evil { strings: $a = \"evil\" condition: $a }").await;
-    let (lease, _) = scan(&world, &["senders", "packages"], &segment, vec![target(1, &rules)]).await;
-    let rows = world.rows(1, 1, lease).await;
+    kv.set(b"evil", GOOD);
+    let fixture = Fixture::new(&["--kv", &kv.flag()]).await;
+    fixture.write("a", "evil");
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, "rule evil { strings: $a = \"evil\" condition: $a }").await;
+    let (lease, _) = scan(&fixture, &["senders", "packages"], &segment, vec![target(1, &rules)]).await;
+    let rows = fixture.rows(1, 1, lease).await;
     assert_eq!(states(&rows[0].enrichment), [("senders", "unavailable"), ("packages", "found")]);
-    let Knowledge::Unavailable(reason) = &rows[0].enrichment[0].knowledge else { panic!("{rows:?}") };
+    let LookupResult::Unavailable(reason) = &rows[0].enrichment[0].result else { panic!("{rows:?}") };
     assert!(reason.contains("not told where"), "{reason}");
 }
 
 #[tokio::test]
-async fn what_was_known_travels_with_a_finding_that_is_carried_over() {
+async fn reused_finding_keeps_its_enrichment() {
     let kv = Kv::start().await;
-    kv.tell(b"evil", GOOD);
-    let world = World::new(&["--kv", &kv.flag()]).await;
-    world.write("a", "evil");
-    let segment = world.segment(0).await;
+    kv.set(b"evil", GOOD);
+    let fixture = Fixture::new(&["--kv", &kv.flag()]).await;
+    fixture.write("a", "evil");
+    let segment = fixture.segment(0).await;
     let evil = "rule evil { strings: $a = \"evil\" condition: $a }";
-    let first = world.rules(1, evil).await;
-    let (lease, _) = scan(&world, &["packages"], &segment, vec![target(1, &first)]).await;
-    kv.tell(b"evil", "changed since");
-    let second = world.rules(2, &format!("{evil}\nrule more {{ condition: true }}")).await;
-    let (lease, _) = scan(&world, &["packages"], &segment, vec![delta(1, &first, &second, Some(lease))]).await;
-    let rows = world.rows(1, 2, lease).await;
+    let first = fixture.rules(1, evil).await;
+    let (lease, _) = scan(&fixture, &["packages"], &segment, vec![target(1, &first)]).await;
+    kv.set(b"evil", "changed since");
+    let second = fixture.rules(2, &format!("{evil}\nrule more {{ condition: true }}")).await;
+    let (lease, _) = scan(&fixture, &["packages"], &segment, vec![delta(1, &first, &second, Some(lease))]).await;
+    let rows = fixture.rows(1, 2, lease).await;
     let known = |rule: &str| {
         let row = rows.iter().find(|row| row.rule == rule).unwrap();
-        row.enrichment[0].words()
+        row.enrichment[0].summary()
     };
     assert_eq!((known("evil").as_str(), known("more").as_str()), ("coreutils 9.1-1", "changed since"));
 }
 
 #[tokio::test]
-async fn a_file_that_kills_scanners_while_it_is_hashed_or_scanned_costs_itself_alone() {
+async fn slow_file_does_not_affect_enrichment_of_others() {
     let kv = Kv::start().await;
-    kv.tell(b"as installed", GOOD);
-    let world = World::new(&["--kv", &kv.flag(), "--file-timeout-s", "1"]).await;
-    world.write("a", "as installed");
-    world.write("slow", "x");
-    let segment = world.segment(0).await;
+    kv.set(b"as installed", GOOD);
+    let fixture = Fixture::new(&["--kv", &kv.flag(), "--file-timeout-s", "1"]).await;
+    fixture.write("a", "as installed");
+    fixture.write("slow", "x");
+    let segment = fixture.segment(0).await;
     let slow = "rule slow { condition: filename == \"slow\" and for all i in (1..1000000000000) : (i != 0) }\nrule good { condition: known_good }";
-    let rules = world.rules(1, slow).await;
-    let (lease, results) = scan(&world, &["packages"], &segment, vec![target(1, &rules)]).await;
-    assert_eq!(world.found(1, 1, lease).await, [pair("a", "good")]);
+    let rules = fixture.rules(1, slow).await;
+    let (lease, results) = scan(&fixture, &["packages"], &segment, vec![target(1, &rules)]).await;
+    assert_eq!(fixture.found(1, 1, lease).await, [pair("a", "good")]);
     assert_eq!(results.excepted(1, &segment).keys().collect::<Vec<_>>(), ["slow"]);
 }
 
 #[tokio::test]
-async fn what_was_looked_up_is_counted_for_who_asks() {
+async fn lookups_are_counted_in_metrics() {
     let kv = Kv::start().await;
-    kv.tell(b"evil", GOOD);
+    kv.set(b"evil", GOOD);
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let metrics = format!("127.0.0.1:{port}");
-    let world = World::new(&["--kv", &kv.flag(), "--metrics-listen", &metrics]).await;
-    world.write("a", "evil");
-    world.write("b", "evil too");
-    let segment = world.segment(0).await;
-    let rules = world.rules(1, "rule evil { strings: $a = \"evil\" condition: $a }").await;
-    scan(&world, &["packages", "senders"], &segment, vec![target(1, &rules)]).await;
+    let fixture = Fixture::new(&["--kv", &kv.flag(), "--metrics-listen", &metrics]).await;
+    fixture.write("a", "evil");
+    fixture.write("b", "evil too");
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, "rule evil { strings: $a = \"evil\" condition: $a }").await;
+    scan(&fixture, &["packages", "senders"], &segment, vec![target(1, &rules)]).await;
     let text = get(&metrics, "/metrics");
     for line in [
         "dragnet_enrichment_lookups_total{dataset=\"packages\"} 2",
@@ -425,16 +425,16 @@ fn get(address: &str, path: &str) -> String {
     use std::io::{Read as _, Write as _};
     let mut stream = std::net::TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
 }
 
 #[tokio::test]
-async fn a_borrower_scans_with_the_facts_that_the_owner_looked_up() {
+async fn stolen_files_are_scanned_with_the_owners_enrichment() {
     let kv = Kv::start().await;
-    kv.tell(b"file 499", GOOD);
-    let owner = World::new(&["--scanners", "1", "--kv", &kv.flag()]).await;
+    kv.set(b"file 499", GOOD);
+    let owner = Fixture::new(&["--scanners", "1", "--kv", &kv.flag()]).await;
     let segment = numbered(&owner).await;
     let targets = vec![target(1, &owner.rules(1, "rule good { condition: known_good }").await)];
     scan(&owner, &["packages"], &segment, targets.clone()).await;
@@ -442,7 +442,7 @@ async fn a_borrower_scans_with_the_facts_that_the_owner_looked_up() {
     let corpus = v1::CorpusRef { datasets: vec!["packages".to_owned()], ..owner.corpus() };
     let job = v1::ScanJob { corpus: Some(corpus), segment: Some(segment.wire.clone()), targets, gone: Vec::new() };
     let stalled = Stalled::new(&owner, job).await;
-    stalled.repay(stalled.borrow(stalled.first_offer().await).await).await;
+    stalled.deliver(stalled.steal(stalled.first_offer().await).await).await;
     fs::remove_file(owner.path(LAST)).unwrap();
     let (lease, _) = stalled.finish().await;
     assert_eq!(owner.found(1, 1, lease).await, [pair(LAST, "good")]);

@@ -32,7 +32,7 @@ pub(crate) struct State {
     /// Whether to withhold responses until the next stream.
     pub(crate) mute: bool,
     /// The address to redirect to, if another node is the leader.
-    pub(crate) leads_elsewhere: Option<SocketAddr>,
+    pub(crate) redirect_to: Option<SocketAddr>,
     pub(crate) hellos: Vec<v1::Hello>,
     pub(crate) granted: Vec<v1::LeaseId>,
     /// By request number. A resent request must be identical.
@@ -43,10 +43,10 @@ pub(crate) struct State {
     pub(crate) listings: Vec<v1::SettleListing>,
     pub(crate) goodbyes: usize,
     pub(crate) heartbeats: usize,
-    pub(crate) survey: Option<v1::SurveyedDatasets>,
+    pub(crate) dataset_report: Option<v1::SurveyedDatasets>,
     pub(crate) offers: Vec<v1::PieceOffer>,
     pub(crate) pieces_done: Vec<v1::PieceDone>,
-    pub(crate) hunted_again: Vec<v1::HuntAgainRequest>,
+    pub(crate) rescans: Vec<v1::HuntAgainRequest>,
     /// Name of a ruleset for which rescans are rejected.
     pub(crate) retired: Option<String>,
 }
@@ -81,18 +81,18 @@ impl FakeLeader {
         lease
     }
 
-    /// Waits until `look` returns a value. Panics on timeout.
-    pub(crate) async fn until<T>(&self, what: &str, mut look: impl FnMut(&State) -> Option<T>) -> T {
-        until(what, || look(&self.state())).await
+    /// Waits until `poll` returns a value. Panics on timeout.
+    pub(crate) async fn until<T>(&self, what: &str, mut poll: impl FnMut(&State) -> Option<T>) -> T {
+        until(what, || poll(&self.state())).await
     }
 
     pub(crate) async fn settled(&self, lease: v1::LeaseId) -> v1::Settle {
-        self.settled_within(lease, DEADLINE_S).await
+        self.settled_with_timeout(lease, TIMEOUT_S).await
     }
 
-    pub(crate) async fn settled_within(&self, lease: v1::LeaseId, seconds: u64) -> v1::Settle {
+    pub(crate) async fn settled_with_timeout(&self, lease: v1::LeaseId, seconds: u64) -> v1::Settle {
         let settled = || self.state().settled.values().find(|settle| settle.lease == Some(lease)).cloned();
-        until_within("a settlement", seconds, settled).await
+        until_with_timeout("a settlement", seconds, settled).await
     }
 
     pub(crate) async fn listed(&self, lease: v1::LeaseId) -> v1::SettleListing {
@@ -103,7 +103,7 @@ impl FakeLeader {
     }
 
     /// Closes the worker's stream without ending its session.
-    pub(crate) fn cut(&self) {
+    pub(crate) fn drop_stream(&self) {
         self.state().outbox = None;
     }
 
@@ -116,17 +116,17 @@ impl FakeLeader {
     }
 }
 
-const DEADLINE_S: u64 = 120;
+const TIMEOUT_S: u64 = 120;
 
 /// Waits for a condition with a deadline.
-pub(crate) async fn until<T>(what: &str, look: impl FnMut() -> Option<T>) -> T {
-    until_within(what, DEADLINE_S, look).await
+pub(crate) async fn until<T>(what: &str, poll: impl FnMut() -> Option<T>) -> T {
+    until_with_timeout(what, TIMEOUT_S, poll).await
 }
 
-async fn until_within<T>(what: &str, seconds: u64, mut look: impl FnMut() -> Option<T>) -> T {
+async fn until_with_timeout<T>(what: &str, seconds: u64, mut poll: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(seconds);
     loop {
-        if let Some(value) = look() {
+        if let Some(value) = poll() {
             return value;
         }
         assert!(Instant::now() < deadline, "waited in vain for {what}");
@@ -150,13 +150,13 @@ impl State {
         }
     }
 
-    fn answer(&self, request: u64) {
+    fn respond(&self, request: u64) {
         if !self.mute {
             self.send(to_worker::Message::Answer(v1::Answer { request, refusal: String::new() }));
         }
     }
 
-    fn hear(&mut self, message: from_worker::Message) {
+    fn handle(&mut self, message: from_worker::Message) {
         match message {
             from_worker::Message::Hello(_) => panic!("a second hello"),
             from_worker::Message::Ask(ask) => self.credits += ask.jobs,
@@ -167,7 +167,7 @@ impl State {
                     assert_eq!(before, settle, "a repeat must be the same");
                     self.repeats += 1;
                 }
-                self.answer(request);
+                self.respond(request);
             }
             from_worker::Message::AppendSegments(append) => {
                 for mut segment in append.segments {
@@ -175,16 +175,16 @@ impl State {
                     self.segments.push(segment);
                 }
                 self.gone.extend(append.gone);
-                self.answer(append.request);
+                self.respond(append.request);
             }
             from_worker::Message::SettleListing(settle) => {
                 self.credits += settle.ask;
                 let request = settle.request;
                 self.listings.push(settle);
-                self.answer(request);
+                self.respond(request);
             }
             from_worker::Message::Heartbeat(_) => self.heartbeats += 1,
-            from_worker::Message::SurveyedDatasets(survey) => self.survey = Some(survey),
+            from_worker::Message::SurveyedDatasets(survey) => self.dataset_report = Some(survey),
             from_worker::Message::PieceOffer(offer) => self.offers.push(offer),
             from_worker::Message::PieceDone(done) => self.pieces_done.push(done),
             from_worker::Message::Goodbye(_) => {
@@ -203,7 +203,7 @@ impl worker_server::Worker for FakeLeader {
     type WorkStream = Messages;
 
     async fn work(&self, request: Request<Streaming<v1::WorkerMessage>>) -> Result<Response<Self::WorkStream>, Status> {
-        if let Some(elsewhere) = self.state().leads_elsewhere {
+        if let Some(elsewhere) = self.state().redirect_to {
             return Err(protocol::client::not_leader(Some(&elsewhere.to_string())));
         }
         let mut messages = request.into_inner();
@@ -234,7 +234,7 @@ impl worker_server::Worker for FakeLeader {
                 if !state.outbox.as_ref().is_some_and(|current| current.same_channel(&outbox)) {
                     return; // cut
                 }
-                state.hear(message);
+                state.handle(message);
             }
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(answers))))
@@ -297,7 +297,7 @@ impl scan_server::Scan for FakeLeader {
         if request.ruleset.as_ref().is_some_and(|key| state.retired.as_ref() == Some(&key.name)) {
             return Err(Status::failed_precondition("the ruleset is retired"));
         }
-        state.hunted_again.push(request);
+        state.rescans.push(request);
         Ok(Response::new(v1::HuntAgainResponse { segments: 1 }))
     }
 

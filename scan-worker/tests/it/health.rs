@@ -9,7 +9,7 @@ use tokio::{
 
 use crate::{
     fake_leader::until,
-    world::{World, kill, target},
+    fixture::{Fixture, kill, target},
 };
 
 const SLOW: &str = r#"rule slow { condition: for all i in (1..20000000) : (i != 0) }"#;
@@ -17,9 +17,9 @@ const SLOW: &str = r#"rule slow { condition: for all i in (1..20000000) : (i != 
 async fn get(address: &str, path: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(address).await.ok()?;
     stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).await.ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.ok()?;
-    let (head, body) = answer.split_once("\r\n\r\n")?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.ok()?;
+    let (head, body) = response.split_once("\r\n\r\n")?;
     Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
 }
 
@@ -56,24 +56,24 @@ fn documented() -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_worker_counts_what_it_does() {
+async fn worker_exports_documented_metrics() {
     let address = free_address();
-    let world = World::new(&["--metrics-listen", &address]).await;
+    let fixture = Fixture::new(&["--metrics-listen", &address]).await;
     for number in 0..8 {
-        world.write(&format!("f{number}"), "find me");
+        fixture.write(&format!("f{number}"), "find me");
     }
-    world.write("clean", "nothing");
-    world.list().await;
-    let segment = world.segment(0).await;
-    std::fs::remove_file(world.path("f7")).unwrap();
-    let one = world.rules(1, r#"rule marked { strings: $a = "find me" condition: $a }"#).await;
-    let two = world.rules(1, "rule none { condition: false }").await;
-    world.scan(&segment, vec![target(1, &one), target(2, &two)]).await;
+    fixture.write("clean", "nothing");
+    fixture.list().await;
+    let segment = fixture.segment(0).await;
+    std::fs::remove_file(fixture.path("f7")).unwrap();
+    let one = fixture.rules(1, r#"rule marked { strings: $a = "find me" condition: $a }"#).await;
+    let two = fixture.rules(1, "rule none { condition: false }").await;
+    fixture.scan(&segment, vec![target(1, &one), target(2, &two)]).await;
     let slow = r#"rule slow { condition: filename == "f0" and for all i in (1..60000000) : (i != 0) }"#;
-    let slow = world.rules(2, slow).await;
-    let lease = world.grant_scan(&segment, vec![target(3, &slow)]);
-    kill("-KILL", world.busy_scanner(None).await);
-    world.leader.settled(lease).await;
+    let slow = fixture.rules(2, slow).await;
+    let lease = fixture.grant_scan(&segment, vec![target(3, &slow)]);
+    kill("-KILL", fixture.busy_scanner(None).await);
+    fixture.leader.settled(lease).await;
 
     let samples = eventually("the jobs' ends are counted", async || {
         let samples = samples(&get(&address, "/metrics").await?.1);
@@ -103,8 +103,8 @@ async fn a_worker_counts_what_it_does() {
             "{name} is documented and not told"
         );
     }
-    let told = samples.keys().filter(|name| name.starts_with("dragnet_worker_"));
-    for name in told.map(|name| name.split('{').next().unwrap().to_owned()) {
+    let exported = samples.keys().filter(|name| name.starts_with("dragnet_worker_"));
+    for name in exported.map(|name| name.split('{').next().unwrap().to_owned()) {
         assert!(documented().contains(&name), "{name} is told and not documented");
     }
 }
@@ -112,28 +112,28 @@ async fn a_worker_counts_what_it_does() {
 #[tokio::test]
 async fn a_worker_is_ready_while_it_has_a_leader_and_does_not_drain() {
     let address = free_address();
-    let mut world = World::new(&["--metrics-listen", &address]).await;
+    let mut fixture = Fixture::new(&["--metrics-listen", &address]).await;
     eventually("it is ready", async || get(&address, "/readyz").await.filter(|(status, _)| *status == 200)).await;
-    world.leader.state().leads_elsewhere = Some("127.0.0.1:1".parse().unwrap());
-    world.leader.cut();
-    let (_, why) =
+    fixture.leader.state().redirect_to = Some("127.0.0.1:1".parse().unwrap());
+    fixture.leader.drop_stream();
+    let (_, reason) =
         eventually("it is not ready", async || get(&address, "/readyz").await.filter(|(status, _)| *status == 503))
             .await;
-    assert_eq!(why, "no leader is connected\n");
+    assert_eq!(reason, "no leader is connected\n");
     assert_eq!(get(&address, "/healthz").await.unwrap().0, 200);
-    world.leader.state().leads_elsewhere = None;
+    fixture.leader.state().redirect_to = None;
     eventually("it is ready again", async || get(&address, "/readyz").await.filter(|(status, _)| *status == 200)).await;
 
-    world.write("a", "x");
-    let segment = world.segment(0).await;
-    let rules = world.rules(1, SLOW).await;
-    let lease = world.grant_scan(&segment, vec![target(1, &rules)]);
-    world.busy_scanner(None).await;
-    kill("-TERM", world.worker.0.id());
-    let (_, why) =
+    fixture.write("a", "x");
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, SLOW).await;
+    let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);
+    fixture.busy_scanner(None).await;
+    kill("-TERM", fixture.worker.0.id());
+    let (_, reason) =
         eventually("it drains", async || get(&address, "/readyz").await.filter(|(status, _)| *status == 503)).await;
-    assert_eq!(why, "draining\n");
-    world.leader.settled(lease).await;
-    let worker = &mut world.worker.0;
+    assert_eq!(reason, "draining\n");
+    fixture.leader.settled(lease).await;
+    let worker = &mut fixture.worker.0;
     assert_eq!(until("the worker's end", || worker.try_wait().unwrap()).await.code(), Some(0));
 }

@@ -6,7 +6,7 @@ use protocol::v1::{self, FileException};
 
 use crate::{
     fake_leader::until,
-    world::{Segment, World, kill, target},
+    fixture::{Fixture, Segment, kill, target},
 };
 
 /// Returns rules that are CPU-bound on the file `slow` and trivial on all others.
@@ -18,38 +18,38 @@ fn slow_rule(steps: u64) -> String {
 }
 
 const SECONDS: u64 = 60_000_000;
-const FOR_EVER: u64 = 1_000_000_000_000;
+const FOREVER: u64 = 1_000_000_000_000;
 
-async fn slow_segment(world: &World) -> Segment {
+async fn slow_segment(fixture: &Fixture) -> Segment {
     for number in 0..200 {
-        world.write(&format!("f{number}"), "x");
+        fixture.write(&format!("f{number}"), "x");
     }
-    world.write("slow", "x");
-    world.segment(0).await
+    fixture.write("slow", "x");
+    fixture.segment(0).await
 }
 
 #[tokio::test]
-async fn a_scanner_killed_in_mid_file_costs_no_answer() {
-    let world = World::new(&[]).await;
-    let segment = slow_segment(&world).await;
-    let rules = world.rules(1, &slow_rule(SECONDS)).await;
-    let lease = world.grant_scan(&segment, vec![target(1, &rules)]);
-    kill("-KILL", world.busy_scanner(None).await);
-    let settle = world.leader.settled(lease).await;
-    let results = crate::world::Results(settle.results);
+async fn file_is_retried_after_its_scanner_is_killed() {
+    let fixture = Fixture::new(&[]).await;
+    let segment = slow_segment(&fixture).await;
+    let rules = fixture.rules(1, &slow_rule(SECONDS)).await;
+    let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);
+    kill("-KILL", fixture.busy_scanner(None).await);
+    let settle = fixture.leader.settled(lease).await;
+    let results = crate::fixture::Results(settle.results);
     assert_eq!((results.done(1).matched, results.done(1).findings), (201, 202));
 }
 
 #[tokio::test]
-async fn a_file_at_which_two_scanners_die_is_crashed_and_the_others_are_scanned() {
-    let world = World::new(&[]).await;
-    let segment = slow_segment(&world).await;
-    let rules = world.rules(1, &slow_rule(FOR_EVER)).await;
-    let lease = world.grant_scan(&segment, vec![target(1, &rules)]);
-    let first = world.busy_scanner(None).await;
+async fn file_that_kills_two_scanners_is_marked_crashed() {
+    let fixture = Fixture::new(&[]).await;
+    let segment = slow_segment(&fixture).await;
+    let rules = fixture.rules(1, &slow_rule(FOREVER)).await;
+    let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);
+    let first = fixture.busy_scanner(None).await;
     kill("-KILL", first);
-    kill("-KILL", world.busy_scanner(Some(first)).await);
-    let results = crate::world::Results(world.leader.settled(lease).await.results);
+    kill("-KILL", fixture.busy_scanner(Some(first)).await);
+    let results = crate::fixture::Results(fixture.leader.settled(lease).await.results);
     assert_eq!(results.excepted(1, &segment), [("slow".to_owned(), FileException::Crashed)].into());
     assert_eq!((results.done(1).matched, results.done(1).findings), (200, 200));
 }
@@ -57,112 +57,115 @@ async fn a_file_at_which_two_scanners_die_is_crashed_and_the_others_are_scanned(
 #[tokio::test]
 async fn a_scanner_that_hangs_is_replaced_and_the_file_timed_out() {
     // The timeout leaves time to stop the scanner in the middle of the file.
-    let world = World::new(&["--file-timeout-s", "5"]).await;
-    let segment = slow_segment(&world).await;
-    let rules = world.rules(1, &slow_rule(FOR_EVER)).await;
-    let lease = world.grant_scan(&segment, vec![target(1, &rules)]);
-    let hung = world.busy_scanner(None).await;
+    let fixture = Fixture::new(&["--file-timeout-s", "5"]).await;
+    let segment = slow_segment(&fixture).await;
+    let rules = fixture.rules(1, &slow_rule(FOREVER)).await;
+    let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);
+    let hung = fixture.busy_scanner(None).await;
     kill("-STOP", hung);
-    let results = crate::world::Results(world.leader.settled(lease).await.results);
+    let results = crate::fixture::Results(fixture.leader.settled(lease).await.results);
     assert_eq!(results.excepted(1, &segment), [("slow".to_owned(), FileException::TimedOut)].into());
     assert_eq!(results.done(1).matched, 200);
-    until("the hung scanner's end", || (!world.scanners().contains(&hung)).then_some(())).await;
+    until("the hung scanner's end", || (!fixture.scanners().contains(&hung)).then_some(())).await;
     // The next job still works.
     let (_, results) =
-        world.scan(&segment, vec![target(2, &world.rules(1, "rule every { condition: true }").await)]).await;
+        fixture.scan(&segment, vec![target(2, &fixture.rules(1, "rule every { condition: true }").await)]).await;
     assert_eq!(results.done(2).matched, 201);
 }
 
 #[tokio::test]
-async fn a_file_over_the_time_limit_is_timed_out_for_its_ruleset_alone() {
-    let world = World::new(&["--file-timeout-s", "1"]).await;
-    let segment = slow_segment(&world).await;
-    let slow = slow_rule(FOR_EVER);
-    let alone = world.rules(1, slow.lines().next().unwrap()).await;
-    let quick = world.rules(1, "rule quick { condition: true }").await;
-    let (lease, results) = world.scan(&segment, vec![target(1, &alone), target(2, &quick)]).await;
+async fn timeout_affects_only_the_slow_ruleset() {
+    let fixture = Fixture::new(&["--file-timeout-s", "1"]).await;
+    let segment = slow_segment(&fixture).await;
+    let slow = slow_rule(FOREVER);
+    let alone = fixture.rules(1, slow.lines().next().unwrap()).await;
+    let quick = fixture.rules(1, "rule quick { condition: true }").await;
+    let (lease, results) = fixture.scan(&segment, vec![target(1, &alone), target(2, &quick)]).await;
     assert_eq!(results.excepted(1, &segment), [("slow".to_owned(), FileException::TimedOut)].into());
     assert_eq!((results.done(2).matched, results.done(2).excepted.len()), (201, 0));
-    assert_eq!(world.found(2, 1, lease).await.len(), 201);
+    assert_eq!(fixture.found(2, 1, lease).await.len(), 201);
 }
 
 #[tokio::test]
-async fn a_rule_over_the_time_limit_is_named_and_costs_no_other_rule_its_finding() {
-    let world = World::new(&["--file-timeout-s", "1"]).await;
-    let segment = slow_segment(&world).await;
-    let rules = world.rules(1, &slow_rule(FOR_EVER)).await;
-    let (lease, results) = world.scan(&segment, vec![target(1, &rules)]).await;
+async fn slow_rule_is_reported_and_other_rules_keep_their_findings() {
+    let fixture = Fixture::new(&["--file-timeout-s", "1"]).await;
+    let segment = slow_segment(&fixture).await;
+    let rules = fixture.rules(1, &slow_rule(FOREVER)).await;
+    let (lease, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
     assert_eq!((results.done(1).matched, results.done(1).excepted.len()), (201, 0));
-    assert_eq!(world.found(1, 1, lease).await.len(), 201);
-    let gaps = world.gaps(1, 1, lease).await;
-    assert_eq!(gaps.len(), 1, "{gaps:?}");
-    assert_eq!(gaps[0].rule, "slow");
-    assert!(gaps[0].path.ends_with("/slow") && gaps[0].why.contains("longer than its timeout"), "{gaps:?}");
+    assert_eq!(fixture.found(1, 1, lease).await.len(), 201);
+    let rule_failures = fixture.rule_failures(1, 1, lease).await;
+    assert_eq!(rule_failures.len(), 1, "{rule_failures:?}");
+    assert_eq!(rule_failures[0].rule, "slow");
+    assert!(
+        rule_failures[0].path.ends_with("/slow") && rule_failures[0].reason.contains("longer than its timeout"),
+        "{rule_failures:?}"
+    );
 }
 
 #[tokio::test]
-async fn a_file_that_needs_more_memory_than_there_is_is_crashed() {
-    let world = World::new(&["--memory-limit-mib", "192"]).await;
-    world.write("bomb", vec![b'a'; 900_000]);
-    world.write("other", "a");
-    let segment = world.segment(0).await;
+async fn file_exceeding_memory_limit_is_marked_crashed() {
+    let fixture = Fixture::new(&["--memory-limit-mib", "192"]).await;
+    fixture.write("bomb", vec![b'a'; 900_000]);
+    fixture.write("other", "a");
+    let segment = fixture.segment(0).await;
     // Each of about 1 million matches takes 0.5 KB.
     let bomb = r#"rule bomb { strings: $a = /a{600}/ condition: $a }"#;
-    let alone = world.rules(1, bomb).await;
-    let with_another = world.rules(1, &format!("{bomb} rule every {{ condition: true }}")).await;
-    let (_, results) = world.scan(&segment, vec![target(1, &alone), target(2, &with_another)]).await;
+    let alone = fixture.rules(1, bomb).await;
+    let with_another = fixture.rules(1, &format!("{bomb} rule every {{ condition: true }}")).await;
+    let (_, results) = fixture.scan(&segment, vec![target(1, &alone), target(2, &with_another)]).await;
     assert_eq!(results.excepted(1, &segment), [("bomb".to_owned(), FileException::Crashed)].into());
     assert_eq!((results.done(2).matched, results.done(2).excepted.len()), (2, 0));
 }
 
 #[tokio::test]
 async fn a_file_may_be_as_large_as_the_memory_of_its_scanner() {
-    let world = World::new(&["--memory-limit-mib", "64"]).await;
-    world.write("image", "marker");
-    std::fs::File::options().write(true).open(world.path("image")).unwrap().set_len(64 << 20).unwrap();
-    let segment = world.segment(0).await;
-    let rules = world.rules(1, r#"rule start { strings: $a = "marker" condition: $a at 0 }"#).await;
-    let (_, results) = world.scan(&segment, vec![target(1, &rules)]).await;
+    let fixture = Fixture::new(&["--memory-limit-mib", "64"]).await;
+    fixture.write("image", "marker");
+    std::fs::File::options().write(true).open(fixture.path("image")).unwrap().set_len(64 << 20).unwrap();
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, r#"rule start { strings: $a = "marker" condition: $a at 0 }"#).await;
+    let (_, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
     assert_eq!((results.done(1).matched, results.done(1).excepted.len()), (1, 0));
 }
 
 #[tokio::test]
 async fn a_file_that_changes_while_it_is_scanned_is_gone() {
-    let world = World::new(&[]).await;
-    let segment = slow_segment(&world).await;
-    let rules = world.rules(1, &slow_rule(SECONDS)).await;
-    let lease = world.grant_scan(&segment, vec![target(1, &rules)]);
-    world.busy_scanner(None).await;
-    std::fs::File::options().append(true).open(world.path("slow")).unwrap().write_all(b"more").unwrap();
-    let results = crate::world::Results(world.leader.settled(lease).await.results);
+    let fixture = Fixture::new(&[]).await;
+    let segment = slow_segment(&fixture).await;
+    let rules = fixture.rules(1, &slow_rule(SECONDS)).await;
+    let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);
+    fixture.busy_scanner(None).await;
+    std::fs::File::options().append(true).open(fixture.path("slow")).unwrap().write_all(b"more").unwrap();
+    let results = crate::fixture::Results(fixture.leader.settled(lease).await.results);
     assert_eq!(results.excepted(1, &segment), [("slow".to_owned(), FileException::Gone)].into());
     assert_eq!((results.done(1).matched, results.done(1).findings), (200, 200));
 }
 
 #[tokio::test]
 async fn scanners_die_with_their_worker() {
-    let mut world = World::new(&[]).await;
-    let segment = slow_segment(&world).await;
-    let rules = world.rules(1, &slow_rule(FOR_EVER)).await;
-    world.grant_scan(&segment, vec![target(1, &rules)]);
-    let busy = world.busy_scanner(None).await;
-    world.signal_and_wait("-KILL").await;
+    let mut fixture = Fixture::new(&[]).await;
+    let segment = slow_segment(&fixture).await;
+    let rules = fixture.rules(1, &slow_rule(FOREVER)).await;
+    fixture.grant_scan(&segment, vec![target(1, &rules)]);
+    let busy = fixture.busy_scanner(None).await;
+    fixture.signal_and_wait("-KILL").await;
     until("the scanner's end", || (!is_alive(busy)).then_some(())).await;
 }
 
 #[tokio::test]
 async fn a_scanner_has_no_privileges_and_no_way_to_gain_any() {
-    let world = World::new(&[]).await;
-    let segment = slow_segment(&world).await;
-    let rules = world.rules(1, &slow_rule(FOR_EVER)).await;
-    world.grant_scan(&segment, vec![target(1, &rules)]);
-    let busy = world.busy_scanner(None).await;
+    let fixture = Fixture::new(&[]).await;
+    let segment = slow_segment(&fixture).await;
+    let rules = fixture.rules(1, &slow_rule(FOREVER)).await;
+    fixture.grant_scan(&segment, vec![target(1, &rules)]);
+    let busy = fixture.busy_scanner(None).await;
     let status = std::fs::read_to_string(format!("/proc/{busy}/status")).unwrap();
     assert!(status.contains("NoNewPrivs:\t1") && status.contains("Seccomp:\t2"), "{status}");
-    let can_be_alone = Command::new("unshare").args(["-Unp", "true"]).status().is_ok_and(|status| status.success());
+    let has_namespaces = Command::new("unshare").args(["-Unp", "true"]).status().is_ok_and(|status| status.success());
     for kind in ["net", "pid"] {
         let of = |process: &str| std::fs::read_link(format!("/proc/{process}/ns/{kind}")).unwrap();
-        assert_eq!(of(&busy.to_string()) != of("self"), can_be_alone, "{kind}");
+        assert_eq!(of(&busy.to_string()) != of("self"), has_namespaces, "{kind}");
     }
     let limits = std::fs::read_to_string(format!("/proc/{busy}/limits")).unwrap();
     let limit =
@@ -176,21 +179,21 @@ async fn a_scanner_has_no_privileges_and_no_way_to_gain_any() {
 
 /// Uses one slot, and a low memory limit so that both scanners fit.
 #[tokio::test]
-async fn each_tenant_has_a_scanner_of_its_own_which_is_kept() {
-    let world = World::new(&["--scanners", "1", "--memory-limit-mib", "64"]).await;
-    world.write("one", "x");
-    let segment = world.segment(0).await;
-    let rules = world.rules(1, "rule every { condition: true }").await;
+async fn each_tenant_gets_its_own_reused_scanner() {
+    let fixture = Fixture::new(&["--scanners", "1", "--memory-limit-mib", "64"]).await;
+    fixture.write("one", "x");
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, "rule every { condition: true }").await;
     let scan = async |tenant: &str| {
         let of_tenant = |key: Option<v1::Key>| key.map(|key| v1::Key { tenant: tenant.to_owned(), ..key });
-        let (mut corpus, mut target) = (world.corpus(), target(1, &rules));
+        let (mut corpus, mut target) = (fixture.corpus(), target(1, &rules));
         (corpus.key, target.ruleset) = (of_tenant(corpus.key), of_tenant(target.ruleset));
         let segment = Some(segment.wire.clone());
         let job = v1::ScanJob { corpus: Some(corpus), segment, targets: vec![target], gone: Vec::new() };
-        let lease = world.leader.grant(v1::grant::Job::Scan(job));
-        let results = crate::world::Results(world.leader.settled(lease).await.results);
+        let lease = fixture.leader.grant(v1::grant::Job::Scan(job));
+        let results = crate::fixture::Results(fixture.leader.settled(lease).await.results);
         assert_eq!(results.done(1).matched, 1);
-        world.scanners()
+        fixture.scanners()
     };
     let red = scan("red").await;
     let both = scan("blue").await;

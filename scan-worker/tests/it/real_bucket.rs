@@ -9,8 +9,8 @@ use testcluster::S3Server;
 use types::Digest;
 
 use crate::{
-    buckets::{EICAR, listed},
-    world::{World, target},
+    buckets::{MARKER_RULE, listed},
+    fixture::{Fixture, target},
 };
 
 struct Bucket {
@@ -25,75 +25,79 @@ impl Bucket {
 }
 
 /// Starts a worker whose corpus has 13 objects, one of them marked. Returns `None` if the test is skipped.
-async fn world(test: &str) -> Option<(World, Bucket)> {
+async fn fixture(test: &str) -> Option<(Fixture, Bucket)> {
     let server = S3Server::start_or_skip(test, "files")?;
     let configure = |builder: AmazonS3Builder, (name, value): (&str, String)| {
         builder.with_config(name.to_ascii_lowercase().parse().unwrap(), value)
     };
     let builder = server.environment().into_iter().fold(AmazonS3Builder::new().with_bucket_name("files"), configure);
-    let world = World::with_bucket(server.environment(), "s3://files/in").await;
+    let fixture = Fixture::with_bucket(server.environment(), "s3://files/in").await;
     let bucket = Bucket { client: builder.build().unwrap(), _server: server };
     for number in 0..12 {
         bucket.put(&format!("in/dir-{}/f{number}", number % 3), format!("file {number}")).await;
     }
     bucket.put("in/dir-1/marked", "please find me here").await;
     bucket.put("outside", "find me").await;
-    Some((world, bucket))
+    Some((fixture, bucket))
 }
 
 #[tokio::test]
 async fn a_bucket_is_scanned_and_rules_see_the_url_of_an_object() {
-    let Some((world, _bucket)) = world("a_bucket_is_scanned_and_rules_see_the_url_of_an_object").await else { return };
-    let settle = world.list().await;
+    let Some((fixture, _bucket)) = fixture("a_bucket_is_scanned_and_rules_see_the_url_of_an_object").await else {
+        return;
+    };
+    let settle = fixture.list().await;
     assert!(matches!(settle.result, Some(Listed::Done(_))), "{settle:?}");
-    let segment = listed(&world, 0).await;
+    let segment = listed(&fixture, 0).await;
     assert_eq!(segment.wire.files, 13);
-    let rules = world.rules(1, r#"rule url { condition: filepath == "s3://files/in/dir-1/marked" }"#).await;
+    let rules = fixture.rules(1, r#"rule url { condition: filepath == "s3://files/in/dir-1/marked" }"#).await;
 
-    let (lease, results) = world.scan(&segment, vec![target(1, &rules)]).await;
+    let (lease, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
 
     assert_eq!((results.done(1).matched, results.done(1).excepted.len()), (1, 0));
-    assert_eq!(world.found(1, 1, lease).await, [("dir-1/marked".to_owned(), "url".to_owned())]);
-    assert_eq!(world.rows(1, 1, lease).await[0].sha256, Digest::of(b"please find me here"));
+    assert_eq!(fixture.found(1, 1, lease).await, [("dir-1/marked".to_owned(), "url".to_owned())]);
+    assert_eq!(fixture.rows(1, 1, lease).await[0].sha256, Digest::of(b"please find me here"));
 }
 
 #[tokio::test]
 async fn changed_and_vanished_objects_are_gone_and_listed_anew() {
-    let Some((world, bucket)) = world("changed_and_vanished_objects_are_gone_and_listed_anew").await else { return };
-    world.list().await;
-    let segment = listed(&world, 0).await;
+    let Some((fixture, bucket)) = fixture("changed_and_vanished_objects_are_gone_and_listed_anew").await else {
+        return;
+    };
+    fixture.list().await;
+    let segment = listed(&fixture, 0).await;
     bucket.put("in/dir-1/marked", "something else").await;
     bucket.client.delete(&"in/dir-0/f0".into()).await.unwrap();
-    let rules = world.rules(1, EICAR).await;
+    let rules = fixture.rules(1, MARKER_RULE).await;
 
-    let (_, results) = world.scan(&segment, vec![target(1, &rules)]).await;
+    let (_, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
 
     let expected = ["dir-0/f0", "dir-1/marked"].map(|file| (file.to_owned(), FileException::Gone));
     assert_eq!(results.excepted(1, &segment), expected.into());
-    world.list().await;
-    let state = world.leader.state();
+    fixture.list().await;
+    let state = fixture.leader.state();
     assert_eq!(state.segments.iter().map(|segment| segment.files).collect::<Vec<_>>(), [13, 1]);
     assert_eq!(state.gone.iter().map(|gone| gone.files.len()).sum::<usize>(), 2);
 }
 
 #[tokio::test]
 async fn large_objects_are_scanned_like_small_ones() {
-    let Some((world, bucket)) = world("large_objects_are_scanned_like_small_ones").await else { return };
+    let Some((fixture, bucket)) = fixture("large_objects_are_scanned_like_small_ones").await else { return };
     let mut large = vec![b'x'; 40 << 20];
     large.extend_from_slice(b"find me");
     bucket.put("in/large", large).await;
     bucket.put("in/too-large", vec![0_u8; (64 << 20) + 1]).await;
-    world.list().await;
-    let rules = world.rules(1, EICAR).await;
+    fixture.list().await;
+    let rules = fixture.rules(1, MARKER_RULE).await;
     let (mut excepted, mut found) = (Vec::new(), Vec::new());
-    let segments = u32::try_from(world.leader.state().segments.len()).unwrap();
+    let segments = u32::try_from(fixture.leader.state().segments.len()).unwrap();
     for ordinal in 0..segments {
-        let segment = listed(&world, ordinal).await;
+        let segment = listed(&fixture, ordinal).await;
 
-        let (lease, results) = world.scan(&segment, vec![target(1, &rules)]).await;
+        let (lease, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
 
         excepted.extend(results.excepted(1, &segment));
-        let rows = world.rows_of(1, 1, lease, ordinal).await;
+        let rows = fixture.rows_of(1, 1, lease, ordinal).await;
         found.extend(rows.iter().map(|row| String::from_utf8_lossy(&row.key).into_owned()));
     }
     assert_eq!(excepted, [("too-large".to_owned(), FileException::TooLarge)]);

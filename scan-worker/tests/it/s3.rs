@@ -139,9 +139,9 @@ async fn read(State(bucket): State<Shared>, Path(key): Path<String>, headers: He
         return StatusCode::PRECONDITION_FAILED.into_response();
     }
     let modified = "Sun, 22 Nov 2026 20:00:00 GMT".to_owned();
-    let mut answer = ([(header::ETAG, tag), (header::LAST_MODIFIED, modified)], content.clone()).into_response();
+    let mut response = ([(header::ETAG, tag), (header::LAST_MODIFIED, modified)], content.clone()).into_response();
     if let Some(note) = bucket.notes.get(&key) {
-        answer.headers_mut().insert("x-amz-meta-filename", HeaderValue::from_bytes(note.as_bytes()).unwrap());
+        response.headers_mut().insert("x-amz-meta-filename", HeaderValue::from_bytes(note.as_bytes()).unwrap());
     }
-    answer
+    response
 }

@@ -14,13 +14,13 @@ use crate::rules::{Patterns, PrefixList};
 
 /// Maximum size of the configuration file. A million 60-byte prefixes take 64 MB, so a larger file is probably the
 /// wrong one.
-const LARGEST_BYTES: u64 = 256 << 20;
+const MAX_FILE_BYTES: u64 = 256 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("failed to read {path}")]
     Read { path: PathBuf, source: std::io::Error },
-    #[error("{path} has {bytes} bytes; {LARGEST_BYTES} is the most")]
+    #[error("{path} has {bytes} bytes; {MAX_FILE_BYTES} is the most")]
     TooLarge { path: PathBuf, bytes: u64 },
     #[error("{path} is no valid configuration")]
     Json { path: PathBuf, source: serde_json::Error },
@@ -57,13 +57,13 @@ impl File {
     pub(super) fn read(path: &Path) -> Result<Self, Error> {
         let read_error = |source| Error::Read { path: path.to_owned(), source };
         let bytes = fs::metadata(path).map_err(read_error)?.len();
-        if bytes > LARGEST_BYTES {
+        if bytes > MAX_FILE_BYTES {
             return Err(Error::TooLarge { path: path.to_owned(), bytes });
         }
         let file = fs::File::open(path).map_err(read_error)?;
         let mut reader = BufReader::new(file);
-        let begins = reader.fill_buf().map_err(read_error)?.trim_ascii_start();
-        if path.extension().is_some_and(|extension| extension == "json") || begins.starts_with(b"{") {
+        let start = reader.fill_buf().map_err(read_error)?.trim_ascii_start();
+        if path.extension().is_some_and(|extension| extension == "json") || start.starts_with(b"{") {
             // Parse as a stream. If a long list were read into one string, the allocator would retain that memory
             // afterwards.
             serde_json::from_reader(reader).map_err(|source| Error::Json { path: path.to_owned(), source })

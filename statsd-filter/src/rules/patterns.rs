@@ -2,10 +2,10 @@
 
 use regex::bytes::{RegexSet, RegexSetBuilder};
 
-use super::name_of;
+use super::metric_name;
 
 /// Size limit of a set's lazy DFA cache. The cache is cleared when it is full, which bounds memory use.
-const STATES_BYTES: usize = 1 << 20;
+const DFA_CACHE_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub struct Patterns {
@@ -17,20 +17,20 @@ impl Patterns {
     /// Compiles `patterns`. Fails on the first invalid expression, or if the set exceeds the `regex` crate's size
     /// limit.
     pub fn new<'a>(patterns: impl IntoIterator<Item = &'a str>) -> Result<Self, regex::Error> {
-        let set = RegexSetBuilder::new(patterns).dfa_size_limit(STATES_BYTES).build()?;
+        let set = RegexSetBuilder::new(patterns).dfa_size_limit(DFA_CACHE_BYTES).build()?;
         Ok(Self { set: (!set.is_empty()).then_some(set) })
     }
 
     /// Returns whether any expression matches the name in `line`. Does not allocate once the DFA states are cached.
-    pub fn match_name_of(&self, line: &[u8]) -> bool {
-        self.set.as_ref().is_some_and(|set| set.is_match(name_of(line)))
+    pub fn matches_name(&self, line: &[u8]) -> bool {
+        self.set.as_ref().is_some_and(|set| set.is_match(metric_name(line)))
     }
 
     /// Returns the zero-based index and text of the first expression that matches the name in `line`. Allocates, so use
     /// it only for diagnostics.
     pub fn first_match(&self, line: &[u8]) -> Option<(usize, &str)> {
         let set = self.set.as_ref()?;
-        let first = set.matches(name_of(line)).iter().next()?;
+        let first = set.matches(metric_name(line)).iter().next()?;
         Some((first, set.patterns()[first].as_str()))
     }
 
@@ -48,21 +48,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_pattern_that_matches_is_named() {
+    fn returns_the_first_matching_pattern() {
         let patterns = Patterns::new(["^x", "b$", "^a"]).unwrap();
         assert_eq!(patterns.first_match(b"a.b:1|c"), Some((1, "b$")));
         assert_eq!(patterns.first_match(b"c:1|c"), None);
     }
 
     #[test]
-    fn names_that_are_no_text_are_matched_as_bytes() {
+    fn matches_non_utf8_names_as_bytes() {
         let patterns = Patterns::new([r"(?-u)\xff"]).unwrap();
-        assert!(patterns.match_name_of(b"a\xff:1|c"));
+        assert!(patterns.matches_name(b"a\xff:1|c"));
     }
 
     #[test]
-    fn no_pattern_matches_nothing() {
-        assert!(!Patterns::new([]).unwrap().match_name_of(b""));
-        assert!(Patterns::new([""; 1]).unwrap().match_name_of(b""));
+    fn empty_set_matches_nothing() {
+        assert!(!Patterns::new([]).unwrap().matches_name(b""));
+        assert!(Patterns::new([""; 1]).unwrap().matches_name(b""));
     }
 }

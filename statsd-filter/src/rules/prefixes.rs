@@ -16,9 +16,9 @@ use std::ops::Range;
 use memchr::memchr;
 
 /// Maximum prefix length. No line is longer than a datagram, so a longer prefix could never match.
-const LONGEST: usize = u16::MAX as usize;
+const MAX_PREFIX_BYTES: usize = u16::MAX as usize;
 /// Maximum total length of all prefixes. Offsets are 32 bits wide, which halves the size of a node.
-const MOST_TEXT: usize = u32::MAX as usize;
+const MAX_TOTAL_BYTES: usize = u32::MAX as usize;
 
 /// Marks a node at which no prefix ends.
 const NONE: u32 = u32::MAX;
@@ -34,9 +34,9 @@ pub struct PrefixList {
 pub enum PrefixListError {
     #[error("an empty prefix, which every line starts with")]
     Empty,
-    #[error("a prefix of {0} bytes, longer than any line ({LONGEST})")]
+    #[error("a prefix of {0} bytes, longer than any line ({MAX_PREFIX_BYTES})")]
     TooLong(usize),
-    #[error("more than {MOST_TEXT} bytes of prefixes")]
+    #[error("more than {MAX_TOTAL_BYTES} bytes of prefixes")]
     TooMany,
 }
 
@@ -44,7 +44,7 @@ impl PrefixList {
     pub fn push(&mut self, prefix: &str) -> Result<(), PrefixListError> {
         match prefix.len() {
             0 => return Err(PrefixListError::Empty),
-            length if length > LONGEST => return Err(PrefixListError::TooLong(length)),
+            length if length > MAX_PREFIX_BYTES => return Err(PrefixListError::TooLong(length)),
             _fits => {}
         }
         let end = self.text.len().checked_add(prefix.len()).and_then(|end| u32::try_from(end).ok());
@@ -153,8 +153,8 @@ impl<'a> Builder<'a> {
         let root = Node { label_at: 0, label_length: 0, children: 0, first_child: 0, entry: NONE };
         // There are at most as many inner nodes as leaves. Allocate once, because the allocator would retain the memory
         // freed by growing.
-        let most = 2 * self.sorted.len() + 1;
-        let (mut nodes, mut first_bytes) = (Vec::with_capacity(most), Vec::with_capacity(most));
+        let max = 2 * self.sorted.len() + 1;
+        let (mut nodes, mut first_bytes) = (Vec::with_capacity(max), Vec::with_capacity(max));
         nodes.push(root);
         first_bytes.push(0);
         // Each item is a node, its range in `sorted`, and its depth in bytes. The queue holds at most one item per
@@ -165,19 +165,19 @@ impl<'a> Builder<'a> {
             let mut start = entries.start;
             while start < entries.end {
                 let group = self.group(start..entries.end, depth);
-                let shared = self.shared(&group);
-                let alone = group.len() == 1;
+                let common_len = self.common_prefix_len(&group);
+                let is_leaf = group.len() == 1;
                 let label_at = self.list.span(self.sorted[start] as usize).start + depth;
                 first_bytes.push(self.list.text.as_bytes()[label_at]);
-                if !alone {
-                    open.push_back((nodes.len(), group.clone(), shared));
+                if !is_leaf {
+                    open.push_back((nodes.len(), group.clone(), common_len));
                 }
                 nodes.push(Node {
                     label_at: narrow(label_at),
-                    label_length: u16::try_from(shared - depth).expect("entries are no longer than LONGEST"),
+                    label_length: u16::try_from(common_len - depth).expect("entries are no longer than LONGEST"),
                     children: 0,
                     first_child: 0,
-                    entry: if alone { self.sorted[start] } else { NONE },
+                    entry: if is_leaf { self.sorted[start] } else { NONE },
                 });
                 start = group.end;
             }
@@ -202,7 +202,7 @@ impl<'a> Builder<'a> {
 
     /// Returns the length of the common prefix of `group`. Entries are sorted, so comparing the first and last is
     /// enough.
-    fn shared(&self, group: &Range<usize>) -> usize {
+    fn common_prefix_len(&self, group: &Range<usize>) -> usize {
         let (first, last) = (self.bytes(group.start), self.bytes(group.end - 1));
         first.iter().zip(last).take_while(|(a, b)| a == b).count()
     }
@@ -219,12 +219,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_prefix_matches_nothing() {
+    fn empty_list_matches_nothing() {
         assert_eq!(compile(&[]).find(b"a"), None);
     }
 
     #[test]
-    fn a_line_must_hold_the_whole_prefix() {
+    fn line_must_start_with_the_whole_prefix() {
         let prefixes = compile(&["app.web.", "app.db.slow", "tmp"]);
         for (line, entry) in [
             ("app.web.x", Some(0)),
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_of_equal_entries_and_the_shortest_of_nested_ones_decide() {
+    fn shortest_then_first_prefix_wins() {
         let prefixes = compile(&["foo.bar", "foo", "foo", "f"]);
         assert_eq!(prefixes.find(b"foo.bar.baz"), Some(3));
         assert_eq!(prefixes.entry(3), "f");
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_cannot_be_meant_are_refused() {
+    fn rejects_empty_and_overlong_prefixes() {
         let mut list = PrefixList::default();
         assert_eq!(list.push(""), Err(PrefixListError::Empty));
         assert_eq!(list.push(&"x".repeat(70_000)), Err(PrefixListError::TooLong(70_000)));
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_million_prefixes_are_found_again() {
+    fn matches_among_a_million_prefixes() {
         let mut list = PrefixList::default();
         for number in 0..1_000_000 {
             list.push(&format!("service.{}.metric.{number}.", number % 1000)).unwrap();
@@ -269,7 +269,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_automaton_agrees_with_trying_each_prefix(
+        fn trie_agrees_with_a_linear_search(
             entries in prop::collection::vec("[ab.é]{1,5}", 0..30),
             lines in prop::collection::vec("[ab.é]{0,8}", 1..30),
         ) {

@@ -5,10 +5,10 @@ use std::fmt::Write;
 use crate::filter::{Agent, Client, Filter, output};
 
 #[test]
-fn no_datagram_stops_it() {
+fn survives_malformed_datagrams() {
     let agent = Agent::new();
     let mut filter = Filter::start(&agent, &["--block", "no."]);
-    let client = Client::of(&mut filter);
+    let client = Client::for_filter(&mut filter);
     client.send(b"");
     client.send(b"\n\n\n\n\n\n");
     client.send(b"\xff\xfe\x80:1|c");
@@ -45,7 +45,7 @@ fn a_million_prefixes_load_and_match() {
         list.trim_end_matches(',')
     );
     let mut filter = Filter::start_with_file("c.json", &config, &[]);
-    Client::of(&mut filter).send("service.7.metric.500007.x:1|c\nservice.7.metric.500008.x:1|c");
+    Client::for_filter(&mut filter).send("service.7.metric.500007.x:1|c\nservice.7.metric.500008.x:1|c");
     assert_eq!(agent.lines(1), ["service.7.metric.500008.x:1|c"]);
     assert_eq!(filter.metric(r#"rules{list="metric_blocklist"}"#), 1_000_000);
 
@@ -56,7 +56,7 @@ fn a_million_prefixes_load_and_match() {
 }
 
 #[test]
-fn a_port_that_is_taken_is_refused() {
+fn rejects_a_port_in_use() {
     let agent = Agent::new();
     let mut first = Filter::start(&agent, &["--multi-thread"]);
     let port = first.address().port().to_string();
@@ -81,11 +81,11 @@ fn a_port_that_is_taken_is_refused() {
 }
 
 #[test]
-fn a_socket_that_is_taken_or_no_socket_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let taken = folder.path().join("taken.sock");
+fn rejects_a_socket_path_in_use_or_not_a_socket() {
+    let dir = tempfile::tempdir().unwrap();
+    let taken = dir.path().join("taken.sock");
     let _other = std::os::unix::net::UnixDatagram::bind(&taken).unwrap();
-    let file = folder.path().join("file");
+    let file = dir.path().join("file");
     std::fs::write(&file, "precious").unwrap();
     for (path, reason) in [(&taken, "another process listens"), (&file, "is no socket")] {
         let output =

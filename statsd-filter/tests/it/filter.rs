@@ -16,7 +16,7 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 
 /// Timeout for every wait. Long because the machine may be busy.
-const DEADLINE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns a command for the binary, with the filter's environment variables removed.
 pub(crate) fn program() -> Command {
@@ -39,7 +39,7 @@ pub(crate) struct Filter {
     child: Child,
     log: Receiver<String>,
     seen: Vec<String>,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Filter {
@@ -54,13 +54,13 @@ impl Filter {
 
     /// Starts a filter with `config` written to a file called `name`, and with the extra flags `args`.
     pub(crate) fn start_with_file(name: &str, config: &str, args: &[&str]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join(name);
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join(name);
         std::fs::write(&file, config).unwrap();
-        Self::start_with(folder, &[&["--config", file.to_str().unwrap()], args].concat())
+        Self::start_with(dir, &[&["--config", file.to_str().unwrap()], args].concat())
     }
 
-    pub(crate) fn start_with(folder: TempDir, args: &[&str]) -> Self {
+    pub(crate) fn start_with(dir: TempDir, args: &[&str]) -> Self {
         let mut command = program();
         command
             .args(args)
@@ -72,19 +72,19 @@ impl Filter {
         let (lines, log) = channel();
         let stderr = BufReader::new(child.stderr.take().unwrap());
         std::thread::spawn(move || stderr.lines().map_while(Result::ok).try_for_each(|line| lines.send(line)));
-        let mut filter = Self { child, log, seen: Vec::new(), folder };
+        let mut filter = Self { child, log, seen: Vec::new(), dir };
         filter.wait_for_log("forwarding");
         filter
     }
 
     /// Returns the first log line that contains `text`, waiting for it if necessary.
     pub(crate) fn wait_for_log(&mut self, text: &str) -> String {
-        let end = Instant::now() + DEADLINE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(line) = self.seen.iter().find(|line| line.contains(text)) {
                 return line.clone();
             }
-            let line = self.log.recv_timeout(end.saturating_duration_since(Instant::now()));
+            let line = self.log.recv_timeout(deadline.saturating_duration_since(Instant::now()));
             self.seen.push(line.unwrap_or_else(|_| panic!("no log line with {text:?} in {:#?}", self.seen)));
         }
     }
@@ -111,20 +111,20 @@ impl Filter {
         line.unwrap_or_else(|| panic!("no {name} in {page}")).parse().unwrap()
     }
 
-    /// Waits until the metric `name` is at least `least`.
-    pub(crate) fn wait_for_metric(&mut self, name: &str, least: u64) {
-        self.wait_until(&format!("{name} >= {least}"), |filter| filter.metric(name) >= least);
+    /// Waits until the metric `name` is at least `min`.
+    pub(crate) fn wait_for_metric(&mut self, name: &str, min: u64) {
+        self.wait_until(&format!("{name} >= {min}"), |filter| filter.metric(name) >= min);
     }
 
-    pub(crate) fn wait_until(&mut self, what: &str, mut is_so: impl FnMut(&mut Self) -> bool) {
-        let end = Instant::now() + DEADLINE;
-        while !is_so(self) {
-            assert!(Instant::now() < end, "never {what}: {}", self.page());
+    pub(crate) fn wait_until(&mut self, what: &str, mut condition: impl FnMut(&mut Self) -> bool) {
+        let deadline = Instant::now() + TIMEOUT;
+        while !condition(self) {
+            assert!(Instant::now() < deadline, "never {what}: {}", self.page());
         }
     }
 
     pub(crate) fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -154,7 +154,7 @@ impl Filter {
     }
 
     /// Waits for the process to exit.
-    pub(crate) fn end(&mut self) -> ExitStatus {
+    pub(crate) fn wait_for_exit(&mut self) -> ExitStatus {
         self.child.wait().unwrap()
     }
 }
@@ -170,17 +170,17 @@ impl Drop for Filter {
 pub(crate) fn get(address: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer.split_once("\r\n\r\n").unwrap().1.to_owned()
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response.split_once("\r\n\r\n").unwrap().1.to_owned()
 }
 
 /// Calls `receive`, retrying if it is interrupted. The kernel does not restart a receive that has a timeout.
 pub(crate) fn received(mut receive: impl FnMut() -> io::Result<usize>) -> io::Result<usize> {
-    let end = Instant::now() + DEADLINE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match receive() {
-            Err(error) if error.kind() == ErrorKind::Interrupted && Instant::now() < end => {}
+            Err(error) if error.kind() == ErrorKind::Interrupted && Instant::now() < deadline => {}
             received => return received,
         }
     }
@@ -198,7 +198,7 @@ impl Agent {
 
     pub(crate) fn at(address: SocketAddr) -> Self {
         let socket = UdpSocket::bind(address).unwrap();
-        socket.set_read_timeout(Some(DEADLINE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         Self { socket }
     }
 
@@ -230,7 +230,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn of(filter: &mut Filter) -> Self {
+    pub(crate) fn for_filter(filter: &mut Filter) -> Self {
         Self::to(filter.address())
     }
 

@@ -8,7 +8,7 @@ use crate::filter::{Agent, Client, Filter, get};
 fn datagrams_that_the_kernel_dropped_are_counted() {
     let agent = Agent::new();
     let mut filter = Filter::start(&agent, &["--receive-buffer-bytes", "8192"]);
-    let client = Client::of(&mut filter);
+    let client = Client::for_filter(&mut filter);
     filter.stop();
     (0..1000).for_each(|_| client.send("a:1|c"));
     filter.signal(Signal::SIGCONT);
@@ -35,7 +35,7 @@ fn the_page_is_served_and_other_paths_are_not() {
 fn every_line_is_accounted_for() {
     let agent = Agent::new();
     let mut filter = Filter::start(&agent, &["--block", "no", "--max-line-bytes", "10"]);
-    let client = Client::of(&mut filter);
+    let client = Client::for_filter(&mut filter);
     (0..100).for_each(|_| client.send("a:1|c\nno:1|c\n\ntoo.long.for.this:1|c"));
     filter.wait_for_metric("lines_forwarded_total", 100);
     let counts = [r#"lines_dropped_total{rule="metric_blocklist"}"#, "lines_too_long_total", "lines_send_failed_total"];

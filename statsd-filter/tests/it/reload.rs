@@ -10,7 +10,7 @@ use crate::filter::{Agent, Client, Filter, output};
 fn a_reload_applies_new_rules() {
     let agent = Agent::new();
     let mut filter = Filter::start_with_file("c.json", &config(&agent, r#""metric_blocklist": ["a"]"#), &[]);
-    let client = Client::of(&mut filter);
+    let client = Client::for_filter(&mut filter);
     client.send("a:1|c\nb:1|c");
     assert_eq!(agent.lines(1), ["b:1|c"]);
 
@@ -24,7 +24,7 @@ fn a_reload_applies_new_rules() {
 fn reloads_lose_no_datagram() {
     let agent = Agent::new();
     let mut filter = Filter::start_with_file("c.json", &config(&agent, r#""metric_blocklist": ["no"]"#), &[]);
-    let client = Client::of(&mut filter);
+    let client = Client::for_filter(&mut filter);
     for round in 0..40 {
         // Each burst fits in any receive buffer, so only the reload could cause a loss.
         for number in 0..100 {
@@ -41,7 +41,7 @@ fn reloads_lose_no_datagram() {
 }
 
 #[test]
-fn a_bad_configuration_is_refused_with_its_line_and_the_old_one_stays() {
+fn invalid_reload_is_rejected_and_keeps_the_old_configuration() {
     let agent = Agent::new();
     let mut filter = Filter::start_with_file("c.json", &config(&agent, r#""metric_blocklist": ["a"]"#), &[]);
     for (bad, reason) in [
@@ -58,14 +58,14 @@ fn a_bad_configuration_is_refused_with_its_line_and_the_old_one_stays() {
         filter.wait_for_log(reason);
     }
     assert_eq!(filter.metric(r#"config_reloads_total{result="refused"}"#), 7);
-    Client::of(&mut filter).send("a:1|c\nb:1|c");
+    Client::for_filter(&mut filter).send("a:1|c\nb:1|c");
     assert_eq!(agent.lines(1), ["b:1|c"]);
 }
 
 #[test]
-fn a_mistake_in_yaml_is_shown_with_its_line() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("filter.yaml");
+fn yaml_errors_include_the_line_number() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("filter.yaml");
     fs::write(&file, "target_host: x\ntarget_port: 1\nmetric_blocklist:\n  - ok\n  - ''\n").unwrap();
     let output = output(&["--config", file.to_str().unwrap()]);
     let error = String::from_utf8(output.stderr).unwrap();
@@ -74,10 +74,10 @@ fn a_mistake_in_yaml_is_shown_with_its_line() {
 }
 
 #[test]
-fn a_reload_may_name_another_target() {
+fn reload_can_change_the_target() {
     let (agent, other) = (Agent::new(), Agent::new());
     let mut filter = Filter::start_with_file("c.json", &config(&agent, r#""dry_run": false"#), &[]);
-    let client = Client::of(&mut filter);
+    let client = Client::for_filter(&mut filter);
     client.send("a:1|c");
     assert_eq!(agent.lines(1), ["a:1|c"]);
 

@@ -3,11 +3,11 @@
 use anyhow::{Result, bail};
 use protocol::v1;
 
-use super::{BACKUP_DEADLINE, DEADLINE, ask_leader, ask_node, leader_status};
+use super::{BACKUP_TIMEOUT, REQUEST_TIMEOUT, call_leader, call_node, leader_status};
 use crate::{
     commands::Context,
     render::{Align, Table, bytes, count},
-    report::remark,
+    report::notify,
 };
 
 pub(super) async fn snapshot(ctx: &mut Context, node: Option<String>) -> Result<()> {
@@ -17,18 +17,18 @@ pub(super) async fn snapshot(ctx: &mut Context, node: Option<String>) -> Result<
     };
     let mut failed = 0;
     for node in nodes {
-        let what = format!("have {node} write a snapshot");
-        let taken = ask_node(ctx, &node, &what, BACKUP_DEADLINE, async |mut client| {
+        let operation = format!("have {node} write a snapshot");
+        let response = call_node(ctx, &node, &operation, BACKUP_TIMEOUT, async |mut client| {
             client.take_snapshot(v1::TakeSnapshotRequest {}).await
         });
-        match taken.await {
-            Ok(taken) if ctx.out.is_json() => {
-                ctx.out.object(&serde_json::json!({ "address": node, "index": taken.index }))?;
+        match response.await {
+            Ok(response) if ctx.out.is_json() => {
+                ctx.out.object(&serde_json::json!({ "address": node, "index": response.index }))?;
             }
-            Ok(taken) => ctx.out.line(format!("{node} has a snapshot up to entry {}", count(taken.index)))?,
+            Ok(response) => ctx.out.line(format!("{node} has a snapshot up to entry {}", count(response.index)))?,
             Err(error) => {
                 failed += 1;
-                remark(format!("{error:#}"));
+                notify(format!("{error:#}"));
             }
         }
     }
@@ -38,7 +38,7 @@ pub(super) async fn snapshot(ctx: &mut Context, node: Option<String>) -> Result<
     Ok(())
 }
 
-pub(super) async fn take(ctx: &mut Context, url: String, keep: u32, member: Option<String>) -> Result<()> {
+pub(super) async fn create(ctx: &mut Context, url: String, keep: u32, member: Option<String>) -> Result<()> {
     let member = match member {
         Some(member) => member,
         None => {
@@ -48,12 +48,12 @@ pub(super) async fn take(ctx: &mut Context, url: String, keep: u32, member: Opti
         }
     };
     let request = v1::BackupRequest { url, keep };
-    let taken =
-        ask_node(ctx, &member, "back up", BACKUP_DEADLINE, async |mut client| client.backup(request).await).await?;
-    let v1::BackupResponse { backup, removed } = taken;
+    let response =
+        call_node(ctx, &member, "back up", BACKUP_TIMEOUT, async |mut client| client.backup(request).await).await?;
+    let v1::BackupResponse { backup, removed } = response;
     let backup = backup.unwrap_or_default();
     if ctx.out.is_json() {
-        return ctx.out.object(&serde_json::json!({ "backup": json(&backup), "removed": removed }));
+        return ctx.out.object(&serde_json::json!({ "backup": to_json(&backup), "removed": removed }));
     }
     ctx.out.line(format!("{}: {}, up to entry {}", backup.url, bytes(backup.bytes), count(backup.index)))?;
     removed.iter().try_for_each(|url| ctx.out.line(format!("removed {url}")))
@@ -61,22 +61,23 @@ pub(super) async fn take(ctx: &mut Context, url: String, keep: u32, member: Opti
 
 pub(super) async fn list(ctx: &mut Context, url: String, member: Option<String>) -> Result<()> {
     let request = v1::ListBackupsRequest { url };
-    let what = "list backups";
-    let listed = match member {
+    let operation = "list backups";
+    let response = match member {
         Some(member) => {
-            ask_node(ctx, &member, what, DEADLINE, async |mut client| client.list_backups(request).await).await?
+            call_node(ctx, &member, operation, REQUEST_TIMEOUT, async |mut client| client.list_backups(request).await)
+                .await?
         }
         None => {
-            ask_leader(ctx, what, DEADLINE, |mut client| {
+            call_leader(ctx, operation, REQUEST_TIMEOUT, |mut client| {
                 let request = request.clone();
                 async move { client.list_backups(request).await }
             })
             .await?
         }
     };
-    let backups = listed.backups;
+    let backups = response.backups;
     if ctx.out.is_json() {
-        return backups.iter().try_for_each(|backup| ctx.out.object(&json(backup)));
+        return backups.iter().try_for_each(|backup| ctx.out.object(&to_json(backup)));
     }
     if backups.is_empty() {
         return ctx.out.line("no backups");
@@ -85,14 +86,19 @@ pub(super) async fn list(ctx: &mut Context, url: String, member: Option<String>)
     let mut table =
         Table::new(&[("taken", left), ("cluster", left), ("entry", right), ("size", right), ("backup", left)]);
     for backup in &backups {
-        let cells =
-            [time(backup), backup.cluster_id.clone(), count(backup.index), bytes(backup.bytes), backup.url.clone()];
+        let cells = [
+            format_time(backup),
+            backup.cluster_id.clone(),
+            count(backup.index),
+            bytes(backup.bytes),
+            backup.url.clone(),
+        ];
         table.row(cells);
     }
     ctx.out.line(table)
 }
 
-pub(super) fn json(backup: &v1::BackupInfo) -> serde_json::Value {
+pub(super) fn to_json(backup: &v1::BackupInfo) -> serde_json::Value {
     serde_json::json!({
         "url": backup.url,
         "cluster_id": backup.cluster_id,
@@ -103,7 +109,7 @@ pub(super) fn json(backup: &v1::BackupInfo) -> serde_json::Value {
 }
 
 /// Returns the backup's time from its object name, in UTC with second precision.
-pub(super) fn time(backup: &v1::BackupInfo) -> String {
+pub(super) fn format_time(backup: &v1::BackupInfo) -> String {
     let name = backup.url.rsplit('/').next().unwrap_or_default();
     let time = name.split('-').next().unwrap_or_default();
     match (time.get(..4), time.get(4..6), time.get(6..8), time.get(9..11), time.get(11..13), time.get(13..15)) {
@@ -119,10 +125,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_is_read_from_the_name() {
+    fn time_is_parsed_from_object_name() {
         let backup =
             v1::BackupInfo { url: "s3://b/p/20261122T201507Z-blue-12.backup".to_owned(), ..v1::BackupInfo::default() };
-        assert_eq!(time(&backup), "2026-11-22 20:15:07Z");
-        assert_eq!(time(&v1::BackupInfo { url: "x".to_owned(), ..v1::BackupInfo::default() }), "x");
+        assert_eq!(format_time(&backup), "2026-11-22 20:15:07Z");
+        assert_eq!(format_time(&v1::BackupInfo { url: "x".to_owned(), ..v1::BackupInfo::default() }), "x");
     }
 }

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use protocol::v1;
 use serde_json::json;
 
-use super::ask_node;
+use super::call_node;
 use crate::{
     commands::{Context, sql::Members},
     parse,
@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Time added to `--within` for reading a snapshot and comparing states.
-const MORE: Duration = Duration::from_secs(300);
+const EXTRA_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -41,22 +41,26 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         None => Members::find(&ctx.cluster).await?.into_addresses(),
     };
     let request = v1::CheckRequest { within_ms: u64::try_from(within.as_millis()).unwrap_or(u64::MAX).max(1) };
-    let mut refused = None;
+    let mut first_error = None;
     for address in &members {
-        let what = format!("have {address} check its log");
-        match ask_node(ctx, address, &what, within + MORE, async |mut client| client.check(request).await).await {
-            Ok(answer) => return tell(address, answer, ctx),
-            Err(error) => refused = refused.or(Some(error)),
+        let operation = format!("have {address} check its log");
+        match call_node(ctx, address, &operation, within + EXTRA_TIMEOUT, async |mut client| {
+            client.check(request).await
+        })
+        .await
+        {
+            Ok(response) => return print_result(address, response, ctx),
+            Err(error) => first_error = first_error.or(Some(error)),
         }
     }
-    match refused {
+    match first_error {
         Some(error) => Err(error),
         None => bail!("the cluster has no members"),
     }
 }
 
-fn tell(address: &str, answer: v1::CheckResponse, ctx: &mut Context) -> Result<()> {
-    let v1::CheckResponse { first_index, last_index, applied_index, commands, disagreements, examples } = answer;
+fn print_result(address: &str, response: v1::CheckResponse, ctx: &mut Context) -> Result<()> {
+    let v1::CheckResponse { first_index, last_index, applied_index, commands, disagreements, examples } = response;
     if ctx.out.is_json() {
         ctx.out.object(&json!({
             "address": address,
@@ -76,8 +80,9 @@ fn tell(address: &str, answer: v1::CheckResponse, ctx: &mut Context) -> Result<(
         ctx.out.line(format!("{address} checked {covered}: {}", plural(disagreements, "disagreement")))?;
         let next = last_index.map_or(first_index, |last| last + 1);
         if next <= applied_index {
-            let left = applied_index - next + 1;
-            ctx.out.line(format!("{} more entries were not reached; give it more time with --within", count(left)))?;
+            let remaining = applied_index - next + 1;
+            ctx.out
+                .line(format!("{} more entries were not reached; give it more time with --within", count(remaining)))?;
         }
     }
     if disagreements > 0 {

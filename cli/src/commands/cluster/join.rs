@@ -5,32 +5,36 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use protocol::v1::{self, MemberRole};
 
-use super::{BACKUP_DEADLINE, CATCH_UP_DEADLINE, DEADLINE, ask_leader, ask_node, backups, leader_status};
-use crate::{client::status_of, commands::Context, render::bytes};
+use super::{BACKUP_TIMEOUT, CATCH_UP_TIMEOUT, REQUEST_TIMEOUT, backups, call_leader, call_node, leader_status};
+use crate::{client::member_status, commands::Context, render::bytes};
 
-pub(super) async fn found(ctx: &mut Context, node: &str, name: String) -> Result<()> {
-    let what = format!("found a cluster at {node}");
-    let founded = ask_node(ctx, node, &what, DEADLINE, async |mut client| {
+pub(super) async fn init(ctx: &mut Context, node: &str, name: String) -> Result<()> {
+    let operation = format!("found a cluster at {node}");
+    let response = call_node(ctx, node, &operation, REQUEST_TIMEOUT, async |mut client| {
         client.found(v1::FoundRequest { cluster_id: name }).await
     });
-    let founded = founded.await?;
+    let response = response.await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&json(&founded));
+        return ctx.out.object(&to_json(&response));
     }
-    ctx.out.line(format!("cluster {} is founded; {node} is node {}", founded.cluster_id, founded.node_id))
+    ctx.out.line(format!("cluster {} is founded; {node} is node {}", response.cluster_id, response.node_id))
 }
 
 pub(super) async fn restore(ctx: &mut Context, node: &str, request: v1::RestoreRequest) -> Result<()> {
-    let what = format!("restore at {node}");
+    let operation = format!("restore at {node}");
     let restored =
-        ask_node(ctx, node, &what, BACKUP_DEADLINE, async |mut client| client.restore(request).await).await?;
+        call_node(ctx, node, &operation, BACKUP_TIMEOUT, async |mut client| client.restore(request).await).await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&json(&restored));
+        return ctx.out.object(&to_json(&restored));
     }
     let v1::RoleResponse { cluster_id, node_id, restored } = restored;
     if let Some(backup) = restored {
         let (from, size) = (&backup.cluster_id, bytes(backup.bytes));
-        ctx.out.line(format!("read {} ({size}, taken {}, of cluster {from})", backup.url, backups::time(&backup)))?;
+        ctx.out.line(format!(
+            "read {} ({size}, taken {}, of cluster {from})",
+            backup.url,
+            backups::format_time(&backup)
+        ))?;
     }
     ctx.out.line(format!("cluster {cluster_id} is founded; {node} is node {node_id}"))
 }
@@ -38,12 +42,13 @@ pub(super) async fn restore(ctx: &mut Context, node: &str, request: v1::RestoreR
 /// Assigns the node an ID, then asks the leader to add it. Safe to repeat after a partial attempt.
 pub(super) async fn add(ctx: &mut Context, node: &str, learner: bool) -> Result<()> {
     let leader = leader_status(ctx).await?;
-    let status = status_of(ctx.cluster.dialer(), node).await?;
+    let status = member_status(ctx.cluster.dialer(), node).await?;
     let node_id = if status.role() == MemberRole::Awaiting {
         let addresses = leader.members.iter().map(|member| member.address.clone());
         let request = v1::JoinRequest { addresses: addresses.collect(), cluster_id: leader.cluster_id.clone() };
-        let what = format!("have {node} join");
-        let joined = ask_node(ctx, node, &what, DEADLINE, async |mut client| client.join(request).await).await?;
+        let operation = format!("have {node} join");
+        let joined =
+            call_node(ctx, node, &operation, REQUEST_TIMEOUT, async |mut client| client.join(request).await).await?;
         joined.node_id
     } else if status.cluster_id != leader.cluster_id {
         bail!("{node} is of cluster {}, not of {}; give it an empty directory", status.cluster_id, leader.cluster_id);
@@ -52,20 +57,20 @@ pub(super) async fn add(ctx: &mut Context, node: &str, learner: bool) -> Result<
     };
     let address = Some(status.advertised_address).filter(|address| !address.is_empty());
     let address = address.unwrap_or_else(|| node.to_owned());
-    until_it_runs(ctx, node, node_id).await?;
+    wait_until_running(ctx, node, node_id).await?;
     let request = v1::AddMemberRequest {
         node_id,
         address: address.clone(),
         cluster_id: leader.cluster_id.clone(),
         learner_only: true,
     };
-    ask_leader(ctx, &format!("add {node}"), DEADLINE, |mut client| {
+    call_leader(ctx, &format!("add {node}"), REQUEST_TIMEOUT, |mut client| {
         let request = request.clone();
         async move { client.add_member(request).await }
     })
     .await?;
     if !learner {
-        ask_leader(ctx, &format!("give {node} a vote"), CATCH_UP_DEADLINE, async |mut client| {
+        call_leader(ctx, &format!("give {node} a vote"), CATCH_UP_TIMEOUT, async |mut client| {
             client.promote_member(v1::PromoteMemberRequest { node_id, wait_ms: 60_000 }).await
         })
         .await?;
@@ -78,10 +83,10 @@ pub(super) async fn add(ctx: &mut Context, node: &str, learner: bool) -> Result<
 }
 
 /// Waits until a node that was just assigned a role has started its services.
-async fn until_it_runs(ctx: &Context, node: &str, node_id: u64) -> Result<()> {
-    let deadline = tokio::time::Instant::now() + DEADLINE;
+async fn wait_until_running(ctx: &Context, node: &str, node_id: u64) -> Result<()> {
+    let deadline = tokio::time::Instant::now() + REQUEST_TIMEOUT;
     loop {
-        let status = status_of(ctx.cluster.dialer(), node).await;
+        let status = member_status(ctx.cluster.dialer(), node).await;
         match status {
             Ok(status) if status.node_id == node_id => return Ok(()),
             Err(error) if tokio::time::Instant::now() >= deadline => return Err(error).context("it did not start"),
@@ -91,7 +96,7 @@ async fn until_it_runs(ctx: &Context, node: &str, node_id: u64) -> Result<()> {
     }
 }
 
-fn json(role: &v1::RoleResponse) -> serde_json::Value {
-    let restored = role.restored.as_ref().map(backups::json);
+fn to_json(role: &v1::RoleResponse) -> serde_json::Value {
+    let restored = role.restored.as_ref().map(backups::to_json);
     serde_json::json!({ "cluster_id": role.cluster_id, "node_id": role.node_id, "restored": restored })
 }

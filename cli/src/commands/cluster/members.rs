@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use protocol::v1;
 use serde::Serialize;
 
-use super::{CATCH_UP_DEADLINE, DEADLINE, ask_leader, leader_status, member};
+use super::{CATCH_UP_TIMEOUT, REQUEST_TIMEOUT, call_leader, find_member, leader_status};
 use crate::{
     commands::Context,
     render::{Align, Table, count, elapsed},
@@ -47,7 +47,7 @@ pub(super) async fn show(ctx: &mut Context) -> Result<()> {
             row.address.to_owned(),
             row.role.to_owned(),
             row.lag.map_or("-".to_owned(), count),
-            heard(row),
+            last_contact(row),
         ]);
     }
     ctx.out.line(format!("cluster {}, term {}", status.cluster_id, status.term))?;
@@ -62,27 +62,27 @@ fn role(member: &v1::Member) -> &'static str {
     }
 }
 
-fn heard(row: &Row<'_>) -> String {
+fn last_contact(row: &Row<'_>) -> String {
     match row.silent_ms {
         None => "never".to_owned(),
-        Some(silent) if silent < 2_000 => "now".to_owned(),
-        Some(silent) => format!("{} ago", elapsed(Duration::from_millis(silent))),
+        Some(silent_ms) if silent_ms < 2_000 => "now".to_owned(),
+        Some(silent_ms) => format!("{} ago", elapsed(Duration::from_millis(silent_ms))),
     }
 }
 
 pub(super) async fn promote(ctx: &mut Context, node: &str, wait: Duration) -> Result<()> {
-    let (_, member) = member(ctx, node).await?;
+    let (_, member) = find_member(ctx, node).await?;
     let node_id = member.node_id;
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-    ask_leader(ctx, &format!("give node {node_id} a vote"), CATCH_UP_DEADLINE, async |mut client| {
+    call_leader(ctx, &format!("give node {node_id} a vote"), CATCH_UP_TIMEOUT, async |mut client| {
         client.promote_member(v1::PromoteMemberRequest { node_id, wait_ms }).await
     })
     .await?;
-    say(ctx, node_id, "voter", format!("node {node_id} votes"))
+    print_role(ctx, node_id, "voter", format!("node {node_id} votes"))
 }
 
 pub(super) async fn remove(ctx: &mut Context, node: &str, force: bool) -> Result<()> {
-    let (status, member) = member(ctx, node).await?;
+    let (status, member) = find_member(ctx, node).await?;
     let node_id = member.node_id;
     if node_id == status.leader_id {
         if status.members.iter().filter(|member| member.voter).count() < 2 {
@@ -90,30 +90,30 @@ pub(super) async fn remove(ctx: &mut Context, node: &str, force: bool) -> Result
         }
         transfer_to(ctx, 0).await?;
     }
-    ask_leader(ctx, &format!("remove node {node_id}"), DEADLINE, async |mut client| {
+    call_leader(ctx, &format!("remove node {node_id}"), REQUEST_TIMEOUT, async |mut client| {
         client.remove_member(v1::RemoveMemberRequest { node_id, force }).await
     })
     .await?;
-    say(ctx, node_id, "removed", format!("node {node_id} at {} is no member any more", member.address))
+    print_role(ctx, node_id, "removed", format!("node {node_id} at {} is no member any more", member.address))
 }
 
 pub(super) async fn transfer(ctx: &mut Context, to: Option<&str>) -> Result<()> {
     let to = match to {
-        Some(node) => member(ctx, node).await?.1.node_id,
+        Some(node) => find_member(ctx, node).await?.1.node_id,
         None => 0,
     };
     let leader = transfer_to(ctx, to).await?;
-    say(ctx, leader, "leader", format!("node {leader} leads"))
+    print_role(ctx, leader, "leader", format!("node {leader} leads"))
 }
 
 async fn transfer_to(ctx: &Context, to: u64) -> Result<u64> {
-    let answer = ask_leader(ctx, "hand leadership over", DEADLINE, async |mut client| {
+    let response = call_leader(ctx, "hand leadership over", REQUEST_TIMEOUT, async |mut client| {
         client.transfer_leader(v1::TransferLeaderRequest { to }).await
     });
-    Ok(answer.await?.to)
+    Ok(response.await?.to)
 }
 
-fn say(ctx: &mut Context, node_id: u64, role: &str, text: String) -> Result<()> {
+fn print_role(ctx: &mut Context, node_id: u64, role: &str, text: String) -> Result<()> {
     if ctx.out.is_json() {
         return ctx.out.object(&serde_json::json!({ "node_id": node_id, "role": role }));
     }

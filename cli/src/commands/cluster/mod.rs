@@ -2,7 +2,7 @@
 
 mod backups;
 mod check;
-mod forget;
+mod gc;
 mod join;
 mod members;
 mod shares;
@@ -21,11 +21,11 @@ use super::Context;
 use crate::parse;
 
 /// Default request timeout. A membership change needs two commits, and the leader limits each step itself.
-const DEADLINE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for promoting a learner, which may first have to copy a large state.
-const CATCH_UP_DEADLINE: Duration = Duration::from_secs(90);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(90);
 /// Timeout for backups, restores and snapshots, which may serialize and transfer a large state.
-const BACKUP_DEADLINE: Duration = Duration::from_secs(600);
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -112,7 +112,7 @@ Examples:
     /// Check consistency by replaying a follower's Raft log against a reference model
     Check(check::Args),
     /// Garbage-collect old ruleset versions, ended hunts and unreferenced objects
-    Forget(forget::Args),
+    Forget(gc::Args),
     /// List missing and corrupt objects, or adopt storage that replaces a lost one
     Storage(storage::Args),
     /// Back up the cluster's state to object storage
@@ -200,16 +200,16 @@ Examples:
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::Members => members::show(ctx).await,
-        Command::Found { node, name } => join::found(ctx, &node, name).await,
+        Command::Found { node, name } => join::init(ctx, &node, name).await,
         Command::Add { node, learner } => join::add(ctx, &node, learner).await,
         Command::Promote { node, wait } => members::promote(ctx, &node, wait).await,
         Command::Remove { node, force } => members::remove(ctx, &node, force).await,
         Command::Transfer { to } => members::transfer(ctx, to.as_deref()).await,
         Command::Snapshot { node } => backups::snapshot(ctx, node).await,
         Command::Check(args) => check::run(args, ctx).await,
-        Command::Forget(args) => forget::run(&args, ctx).await,
+        Command::Forget(args) => gc::run(&args, ctx).await,
         Command::Storage(args) => storage::run(&args, ctx).await,
-        Command::Backup { to, keep, member } => backups::take(ctx, to, keep, member).await,
+        Command::Backup { to, keep, member } => backups::create(ctx, to, keep, member).await,
         Command::Backups { at, member } => backups::list(ctx, at, member).await,
         Command::Share { tenant, weight, most_jobs } => shares::run(ctx, tenant, weight, most_jobs).await,
         Command::Restore { node, from, of, name } => {
@@ -219,38 +219,41 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 }
 
 /// Sends a request to the current leader.
-async fn ask_leader<Answer, Fut>(
+async fn call_leader<Answer, Fut>(
     ctx: &Context,
-    what: &str,
-    deadline: Duration,
+    operation: &str,
+    time_limit: Duration,
     call: impl Fn(ClusterClient<Channel>) -> Fut,
 ) -> Result<Answer>
 where
     Fut: Future<Output = Result<Response<Answer>, Status>>,
 {
-    let answer = ctx.cluster.leader().call(deadline, |channel| {
-        let answer = call(ClusterClient::new(channel));
-        async move { answer.await.map(Response::into_inner) }
+    let response = ctx.cluster.leader().call(time_limit, |channel| {
+        let response = call(ClusterClient::new(channel));
+        async move { response.await.map(Response::into_inner) }
     });
-    answer.await.with_context(|| format!("could not {what}"))
+    response.await.with_context(|| format!("could not {operation}"))
 }
 
 /// Sends a request to one node, which need not be the leader.
-async fn ask_node<Answer>(
+async fn call_node<Answer>(
     ctx: &Context,
     address: &str,
-    what: &str,
-    deadline: Duration,
+    operation: &str,
+    time_limit: Duration,
     call: impl AsyncFnOnce(ClusterClient<Channel>) -> Result<Response<Answer>, Status>,
 ) -> Result<Answer> {
-    ctx.cluster.dialer().prepare(address).await.with_context(|| format!("could not {what}"))?;
+    ctx.cluster.dialer().prepare(address).await.with_context(|| format!("could not {operation}"))?;
     let client = ClusterClient::new(ctx.cluster.dialer().channel(address)?);
-    let answer = timeout(deadline, call(client)).await;
-    let answer = answer.map_err(|_| anyhow!("{address} did not answer within {} s", deadline.as_secs()))?;
-    answer.map(Response::into_inner).map_err(|status| refusal(&status)).with_context(|| format!("could not {what}"))
+    let response = timeout(time_limit, call(client)).await;
+    let response = response.map_err(|_| anyhow!("{address} did not answer within {} s", time_limit.as_secs()))?;
+    response
+        .map(Response::into_inner)
+        .map_err(|status| status_error(&status))
+        .with_context(|| format!("could not {operation}"))
 }
 
-fn refusal(status: &Status) -> anyhow::Error {
+fn status_error(status: &Status) -> anyhow::Error {
     match protocol::client::identity_hint(status) {
         Some((cluster, node)) => anyhow!(
             "it is node {node} of cluster {cluster} already; a node takes another role with an empty directory only"
@@ -260,11 +263,11 @@ fn refusal(status: &Status) -> anyhow::Error {
 }
 
 /// Finds a member by ID or address in the leader's status, and returns both.
-async fn member(ctx: &Context, node: &str) -> Result<(v1::StatusResponse, v1::Member)> {
+async fn find_member(ctx: &Context, node: &str) -> Result<(v1::StatusResponse, v1::Member)> {
     let status = leader_status(ctx).await?;
     let id: Option<u64> = node.parse().ok();
-    let fits = |member: &&v1::Member| Some(member.node_id) == id || member.address == node;
-    let found: Vec<_> = status.members.iter().filter(fits).cloned().collect();
+    let is_match = |member: &&v1::Member| Some(member.node_id) == id || member.address == node;
+    let found: Vec<_> = status.members.iter().filter(is_match).cloned().collect();
     match found.as_slice() {
         [] => bail!("no member has the id or address {node}; `dragnet cluster members` lists them"),
         [member] => {
@@ -280,5 +283,5 @@ async fn member(ctx: &Context, node: &str) -> Result<(v1::StatusResponse, v1::Me
 
 /// Returns the leader's status, which includes the member list.
 async fn leader_status(ctx: &Context) -> Result<v1::StatusResponse> {
-    ctx.cluster.find_leader(DEADLINE).await.context("could not ask the leader for its members")
+    ctx.cluster.find_leader(REQUEST_TIMEOUT).await.context("could not ask the leader for its members")
 }

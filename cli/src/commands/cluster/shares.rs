@@ -5,14 +5,14 @@ use protocol::v1;
 use serde::Serialize;
 use types::Tenant;
 
-use super::{DEADLINE, ask_leader};
+use super::{REQUEST_TIMEOUT, call_leader};
 use crate::{
     commands::Context,
     render::{Align, Table, count},
-    report::remark,
+    report::notify,
 };
 
-const USUAL_WEIGHT: u32 = 100;
+const DEFAULT_WEIGHT: u32 = 100;
 
 /// One tenant, as `--json` prints it.
 #[derive(Debug, Serialize)]
@@ -32,15 +32,15 @@ pub(super) async fn run(
     weight: Option<u32>,
     most_jobs: Option<u32>,
 ) -> Result<()> {
-    let mut shares = known(ctx).await?;
+    let mut shares = fetch_shares(ctx).await?;
     if let Some(tenant) = tenant {
         let name = tenant.to_string();
-        let before = shares.into_iter().find(|share| share.tenant == name);
+        let existing = shares.into_iter().find(|share| share.tenant == name);
         let is_change = weight.is_some() || most_jobs.is_some();
-        if before.is_none() && !is_change {
+        if existing.is_none() && !is_change {
             bail!("tenant {name} has no corpora and no share of its own");
         }
-        let mut share = before.unwrap_or(v1::Share { tenant: name, weight: USUAL_WEIGHT, most_jobs: 0, jobs: 0 });
+        let mut share = existing.unwrap_or(v1::Share { tenant: name, weight: DEFAULT_WEIGHT, most_jobs: 0, jobs: 0 });
         share.weight = weight.unwrap_or(share.weight);
         share.most_jobs = most_jobs.unwrap_or(share.most_jobs);
         if is_change {
@@ -51,21 +51,21 @@ pub(super) async fn run(
     show(ctx, &shares)
 }
 
-async fn known(ctx: &Context) -> Result<Vec<v1::Share>> {
+async fn fetch_shares(ctx: &Context) -> Result<Vec<v1::Share>> {
     let call =
         async |mut client: v1::cluster_client::ClusterClient<_>| client.list_shares(v1::ListSharesRequest {}).await;
-    Ok(ask_leader(ctx, "read how tenants share the workers", DEADLINE, call).await?.shares)
+    Ok(call_leader(ctx, "read how tenants share the workers", REQUEST_TIMEOUT, call).await?.shares)
 }
 
 async fn set(ctx: &Context, share: v1::Share) -> Result<()> {
-    let what = format!("change the share of tenant {}", share.tenant);
-    let answer = ask_leader(ctx, &what, DEADLINE, |mut client| {
+    let operation = format!("change the share of tenant {}", share.tenant);
+    let response = call_leader(ctx, &operation, REQUEST_TIMEOUT, |mut client| {
         let request = v1::SetShareRequest { share: Some(share.clone()) };
         async move { client.set_share(request).await }
     })
     .await?;
-    if answer.tenant_is_empty {
-        remark(format!("note: tenant {} has no corpus and no ruleset yet; check the name", share.tenant));
+    if response.tenant_is_empty {
+        notify(format!("note: tenant {} has no corpus and no ruleset yet; check the name", share.tenant));
     }
     Ok(())
 }
@@ -74,7 +74,7 @@ fn show(ctx: &mut Context, shares: &[v1::Share]) -> Result<()> {
     let rows = shares.iter().map(|share| Row {
         tenant: &share.tenant,
         weight: share.weight,
-        most_jobs: Some(share.most_jobs).filter(|most| *most > 0),
+        most_jobs: Some(share.most_jobs).filter(|max| *max > 0),
         jobs: share.jobs,
     });
     if ctx.out.is_json() {
@@ -83,8 +83,8 @@ fn show(ctx: &mut Context, shares: &[v1::Share]) -> Result<()> {
     let right = Align::Right;
     let mut table = Table::new(&[("tenant", Align::Left), ("weight", right), ("jobs", right), ("at most", right)]);
     for Row { tenant, weight, most_jobs, jobs } in rows {
-        let most = most_jobs.map_or("-".to_owned(), |most| count(u64::from(most)));
-        table.row([tenant.to_owned(), weight.to_string(), count(jobs), most]);
+        let max = most_jobs.map_or("-".to_owned(), |max| count(u64::from(max)));
+        table.row([tenant.to_owned(), weight.to_string(), count(jobs), max]);
     }
     ctx.out.line(table)
 }

@@ -4,9 +4,9 @@ use anyhow::{Context as _, Result, bail};
 use protocol::v1::{self, storage_client::StorageClient};
 use serde_json::json;
 
-use super::{DEADLINE, leader_status};
+use super::{REQUEST_TIMEOUT, leader_status};
 use crate::{
-    commands::{Context, known::name},
+    commands::{Context, names::key_name},
     render::{Align, Table, one_line, plural},
 };
 
@@ -37,7 +37,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
 
 async fn adopt(ctx: &mut Context) -> Result<()> {
     let call = |channel| async move { StorageClient::new(channel).adopt_storage(v1::AdoptStorageRequest {}).await };
-    let response = ctx.cluster.leader().call(DEADLINE, call).await.context("could not adopt the storage")?;
+    let response = ctx.cluster.leader().call(REQUEST_TIMEOUT, call).await.context("could not adopt the storage")?;
     let v1::AdoptStorageResponse { storage_url, adopted } = response.into_inner();
     if ctx.out.is_json() {
         ctx.out.object(&json!({ "storage_url": storage_url, "adopted": adopted }))
@@ -52,21 +52,21 @@ async fn adopt(ctx: &mut Context) -> Result<()> {
 
 async fn show(ctx: &mut Context) -> Result<()> {
     let status = leader_status(ctx).await?;
-    if let Some(trouble) = status.storage_trouble.filter(|trouble| !trouble.is_empty()) {
-        bail!("{}", one_line(&trouble));
+    if let Some(error) = status.storage_trouble.filter(|error| !error.is_empty()) {
+        bail!("{}", one_line(&error));
     }
     let call = |channel| async move {
         let mut client = StorageClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
         client.list_damage(v1::ListDamageRequest::default()).await
     };
-    let response = ctx.cluster.leader().call(DEADLINE, call).await.context("could not list damaged objects")?;
+    let response = ctx.cluster.leader().call(REQUEST_TIMEOUT, call).await.context("could not list damaged objects")?;
     let v1::ListDamageResponse { objects, total } = response.into_inner();
     let mut table = Table::new(
         &["problem", "kind", "tenant", "corpus", "segment", "ruleset", "repair"].map(|it| (it, Align::Left)),
     );
     for v1::DamagedObject { key, kind, problem, corpus, segment, ruleset, remedy } in objects {
         let tenant = corpus.as_ref().or(ruleset.as_ref()).map(|key| key.tenant.clone()).unwrap_or_default();
-        let [corpus, ruleset] = [&corpus, &ruleset].map(|key| key.is_some().then(|| name(key.as_ref()).to_owned()));
+        let [corpus, ruleset] = [&corpus, &ruleset].map(|key| key.is_some().then(|| key_name(key.as_ref()).to_owned()));
         if ctx.out.is_json() {
             ctx.out.object(&json!({
                 "key": key, "kind": kind, "problem": problem, "tenant": tenant,

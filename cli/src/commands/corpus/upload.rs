@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Chunk size in bytes for comparing a file with an object.
-const PIECE: u64 = 8 << 20;
+const CHUNK_BYTES: u64 = 8 << 20;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -37,7 +37,7 @@ pub struct Args {
 }
 
 #[derive(Debug, Default, PartialEq, Eq, serde::Serialize)]
-struct Copied {
+struct UploadStats {
     files: u64,
     bytes: u64,
     /// Number of files that already existed with the same content.
@@ -45,78 +45,78 @@ struct Copied {
 }
 
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
-    let Args { folder, to } = args;
-    ensure!(folder.is_dir(), "{} is no folder", folder.display());
+    let Args { folder: dir, to } = args;
+    ensure!(dir.is_dir(), "{} is no folder", dir.display());
     let store = Store::open(&to).with_context(|| format!("cannot use {to}"))?;
-    let copied = copy(&folder, &store).await?;
+    let stats = upload_dir(&dir, &store).await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&copied);
+        return ctx.out.object(&stats);
     }
-    let unchanged = match copied.unchanged {
+    let unchanged = match stats.unchanged {
         0 => String::new(),
         some => format!("; {} unchanged", count(some)),
     };
-    ctx.out.line(format!("{} copied to {to}, {}{unchanged}", plural(copied.files, "file"), bytes(copied.bytes)))
+    ctx.out.line(format!("{} copied to {to}, {}{unchanged}", plural(stats.files, "file"), bytes(stats.bytes)))
 }
 
-async fn copy(folder: &Path, store: &Store) -> Result<Copied> {
-    let mut copied = Copied::default();
-    for path in files(folder)? {
-        let key = key_of(folder, &path)?;
-        if is_there(store, &key, &path).await? {
-            copied.unchanged += 1;
+async fn upload_dir(dir: &Path, store: &Store) -> Result<UploadStats> {
+    let mut stats = UploadStats::default();
+    for path in list_files(dir)? {
+        let key = object_key(dir, &path)?;
+        if is_unchanged(store, &key, &path).await? {
+            stats.unchanged += 1;
             continue;
         }
         let written = store.put_copy(&key, &path).await;
-        copied.bytes += written.with_context(|| format!("cannot write {key} to {}", store.url()))?;
-        copied.files += 1;
+        stats.bytes += written.with_context(|| format!("cannot write {key} to {}", store.url()))?;
+        stats.files += 1;
     }
-    Ok(copied)
+    Ok(stats)
 }
 
 /// Returns whether an object has the same content as a file. Compares chunk by chunk to bound memory use.
-async fn is_there(store: &Store, key: &str, path: &Path) -> Result<bool> {
-    let unreadable = || format!("cannot read {}", path.display());
-    let mut file = corpus::atime::open(path).with_context(unreadable)?;
-    let size = file.metadata().with_context(unreadable)?.len();
+async fn is_unchanged(store: &Store, key: &str, path: &Path) -> Result<bool> {
+    let read_failed = || format!("cannot read {}", path.display());
+    let mut file = corpus::atime::open(path).with_context(read_failed)?;
+    let size = file.metadata().with_context(read_failed)?.len();
     if store.size(key).await? != Some(size) {
         return Ok(false);
     }
-    let mut at = 0;
-    while at < size {
-        let there = store.get_range(key, at..(at + PIECE).min(size)).await?;
-        let mut here = vec![0; there.len()];
-        file.read_exact(&mut here).with_context(unreadable)?;
-        if there.is_empty() || there != here {
+    let mut offset = 0;
+    while offset < size {
+        let remote = store.get_range(key, offset..(offset + CHUNK_BYTES).min(size)).await?;
+        let mut local = vec![0; remote.len()];
+        file.read_exact(&mut local).with_context(read_failed)?;
+        if remote.is_empty() || remote != local {
             return Ok(false);
         }
-        at += there.len() as u64;
+        offset += remote.len() as u64;
     }
     Ok(true)
 }
 
-/// Returns a file's object key, which is its path relative to `folder`.
-fn key_of(folder: &Path, path: &Path) -> Result<String> {
-    let below = path.strip_prefix(folder).context("a file is outside of its folder")?;
-    let Some(key) = below.to_str() else { bail!("{} is no UTF-8, which names of objects are", path.display()) };
+/// Returns a file's object key, which is its path relative to `dir`.
+fn object_key(dir: &Path, path: &Path) -> Result<String> {
+    let relative = path.strip_prefix(dir).context("a file is outside of its folder")?;
+    let Some(key) = relative.to_str() else { bail!("{} is no UTF-8, which names of objects are", path.display()) };
     Ok(key.to_owned())
 }
 
-/// Returns all regular files and links to regular files below `folder`, sorted.
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
+/// Returns all regular files and links to regular files below `dir`, sorted.
+fn list_files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for name in corpus::atime::read_dir(&folder).with_context(|| format!("cannot list {}", folder.display()))? {
-            let name = name.with_context(|| format!("cannot list {}", folder.display()))?;
-            let path = folder.join(&name);
+    let mut dirs = vec![dir.to_owned()];
+    while let Some(dir) = dirs.pop() {
+        for name in corpus::atime::read_dir(&dir).with_context(|| format!("cannot list {}", dir.display()))? {
+            let name = name.with_context(|| format!("cannot list {}", dir.display()))?;
+            let path = dir.join(&name);
             // Kubernetes stores the versions of a mounted ConfigMap in `..*` directories and links to their files.
             if name.to_string_lossy().starts_with("..") {
                 continue;
             }
             let kind = fs::symlink_metadata(&path).with_context(|| format!("cannot look at {}", path.display()))?;
             if kind.is_dir() {
-                folders.push(path);
+                dirs.push(path);
             } else if path.is_file() {
                 found.push(path);
             }
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn files_are_copied_once_and_again_when_they_changed() {
+    async fn uploads_only_new_and_changed_files() {
         let dir = tempfile::tempdir().unwrap();
         let (from, to) = (dir.path().join("from"), dir.path().join("to"));
         fs::create_dir_all(from.join("a/b")).unwrap();
@@ -141,23 +141,23 @@ mod tests {
         fs::write(from.join("two"), "22").unwrap();
         let store = Store::open(&format!("file://{}", to.display())).unwrap();
 
-        assert_eq!(copy(&from, &store).await.unwrap(), Copied { files: 2, bytes: 3, unchanged: 0 });
+        assert_eq!(upload_dir(&from, &store).await.unwrap(), UploadStats { files: 2, bytes: 3, unchanged: 0 });
         assert_eq!(fs::read(to.join("a/b/one")).unwrap(), b"1");
-        assert_eq!(copy(&from, &store).await.unwrap(), Copied { files: 0, bytes: 0, unchanged: 2 });
+        assert_eq!(upload_dir(&from, &store).await.unwrap(), UploadStats { files: 0, bytes: 0, unchanged: 2 });
 
         fs::write(from.join("two"), "23").unwrap();
-        assert_eq!(copy(&from, &store).await.unwrap(), Copied { files: 1, bytes: 2, unchanged: 1 });
+        assert_eq!(upload_dir(&from, &store).await.unwrap(), UploadStats { files: 1, bytes: 2, unchanged: 1 });
         assert_eq!(fs::read(to.join("two")).unwrap(), b"23");
     }
 
     #[test]
-    fn a_mounted_config_map_has_each_file_once() {
+    fn mounted_config_map_lists_each_file_once() {
         let dir = tempfile::tempdir().unwrap();
         let version = dir.path().join("..2026_11_22");
         fs::create_dir(&version).unwrap();
         fs::write(version.join("note.txt"), "x").unwrap();
         symlink("..2026_11_22", dir.path().join("..data")).unwrap();
         symlink("..data/note.txt", dir.path().join("note.txt")).unwrap();
-        assert_eq!(files(dir.path()).unwrap(), [dir.path().join("note.txt")]);
+        assert_eq!(list_files(dir.path()).unwrap(), [dir.path().join("note.txt")]);
     }
 }

@@ -1,14 +1,14 @@
 //! `dragnet dataset announce`, `pin`, `unpin` and `rollback`.
 
 use anyhow::Result;
-use dataset::{Announced, RolledBack, VersionId};
+use dataset::{AnnounceOutcome, Rollback, VersionId};
 use serde_json::json;
 
 use super::{now, open};
 use crate::commands::Context;
 
 #[derive(Debug, clap::Args)]
-pub struct Chosen {
+pub struct VersionArgs {
     /// Dataset URL: file:///absolute/path or s3://bucket/path
     url: String,
     /// Version, as shown by `dragnet dataset list`
@@ -22,7 +22,7 @@ is never selected automatically again; pin it to serve it anyway.
 
 Example:
   dragnet dataset rollback file:///srv/datasets/packages --reason 'half of the packages are missing'")]
-pub struct Rollback {
+pub struct RollbackArgs {
     /// Dataset URL: file:///absolute/path or s3://bucket/path
     url: String,
     /// Reason to record for marking the announced version bad
@@ -30,21 +30,21 @@ pub struct Rollback {
     reason: String,
 }
 
-pub(super) async fn announce(args: Chosen, ctx: &mut Context) -> Result<()> {
-    let Chosen { url, version } = args;
+pub(super) async fn announce(args: VersionArgs, ctx: &mut Context) -> Result<()> {
+    let VersionArgs { url, version } = args;
     let announced = open(&url)?.announce(version).await?;
     if ctx.out.is_json() {
-        let changed = announced != Announced::Unchanged;
+        let changed = announced != AnnounceOutcome::Unchanged;
         return ctx.out.object(&json!({ "announced": version, "changed": changed }));
     }
     ctx.out.line(match announced {
-        Announced::Unchanged => format!("version {version} was announced already"),
+        AnnounceOutcome::Unchanged => format!("version {version} was announced already"),
         _ => format!("version {version} is announced"),
     })
 }
 
-pub(super) async fn pin(args: Chosen, ctx: &mut Context) -> Result<()> {
-    let Chosen { url, version } = args;
+pub(super) async fn pin(args: VersionArgs, ctx: &mut Context) -> Result<()> {
+    let VersionArgs { url, version } = args;
     let bad = open(&url)?.pin(version).await?;
     if ctx.out.is_json() {
         return ctx.out.object(&json!({ "pinned": version, "bad": bad }));
@@ -57,19 +57,19 @@ pub(super) async fn pin(args: Chosen, ctx: &mut Context) -> Result<()> {
 }
 
 pub(super) async fn unpin(url: &str, ctx: &mut Context) -> Result<()> {
-    let (was, target) = open(url)?.unpin().await?;
+    let (unpinned, target) = open(url)?.unpin().await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "unpinned": was, "target": target }));
+        return ctx.out.object(&json!({ "unpinned": unpinned, "target": target }));
     }
     ctx.out.line(match target {
-        Some(target) => format!("version {was} is no longer pinned; {target} is announced and served"),
-        None => format!("version {was} is no longer pinned, and nothing is announced"),
+        Some(target) => format!("version {unpinned} is no longer pinned; {target} is announced and served"),
+        None => format!("version {unpinned} is no longer pinned, and nothing is announced"),
     })
 }
 
-pub(super) async fn rollback(args: Rollback, ctx: &mut Context) -> Result<()> {
-    let Rollback { url, reason } = args;
-    let RolledBack { bad, announced } = open(&url)?.rollback(&reason, now()?).await?;
+pub(super) async fn rollback(args: RollbackArgs, ctx: &mut Context) -> Result<()> {
+    let RollbackArgs { url, reason } = args;
+    let Rollback { bad, announced } = open(&url)?.rollback(&reason, now()?).await?;
     if ctx.out.is_json() {
         return ctx.out.object(&json!({ "bad": bad, "reason": reason, "announced": announced }));
     }

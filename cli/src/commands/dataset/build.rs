@@ -5,8 +5,8 @@ use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 use anyhow::{Context as _, Result, bail};
 use clap::{ArgGroup, ValueEnum};
 use dataset::{
-    Announced, Keep, MAX_SHARDS, Repository, VersionId,
-    build::{Build, Built, Format, MIN_MEMORY, OnDuplicate, Part, PartsId, Value},
+    AnnounceOutcome, MAX_SHARDS, Repository, RetentionPolicy, VersionId,
+    build::{Build, BuildId, Built, Format, MIN_MEMORY, OnDuplicate, Part, Value},
     manifest::Builder,
 };
 use serde_json::json;
@@ -16,13 +16,13 @@ use tokio::{
 };
 use types::Name;
 
-use super::{NewFolders, now, open_or_create, progress::Bar, sources::sources};
+use super::{NewDirsGuard, now, open_or_create, progress::Bar, sources::expand_sources};
 use crate::{
     commands::Context,
     parse,
     render::{bytes, count, elapsed, plural, rate},
-    report::{Usage, remark},
-    up::Stop,
+    report::{UsageError, notify},
+    up::StopSignals,
 };
 
 #[derive(Debug, clap::Args)]
@@ -82,7 +82,7 @@ pub struct Args {
     #[arg(long, value_name = "CHOICE", default_value = "error")]
     on_duplicate: OnDuplicateArg,
     /// Approximate memory limit for buffered rows, at least 16MiB
-    #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = memory)]
+    #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse_memory)]
     memory: u64,
     /// Directory for temporary sort files [default: next to a local dataset, otherwise the system's temporary
     /// directory]
@@ -93,7 +93,7 @@ pub struct Args {
     no_announce: bool,
     /// ID shared by all steps of a distributed build
     #[arg(long, value_name = "ID")]
-    build_id: Option<PartsId>,
+    build_id: Option<BuildId>,
     /// Build only this shard of a distributed build, counting from 0
     #[arg(long, value_name = "SHARD", requires = "build_id", conflicts_with = "finish")]
     part: Option<u16>,
@@ -114,10 +114,10 @@ pub struct Args {
 
 /// Age at which the files of an unfinished build are pruned. Longer than any build, so that it can be resumed until
 /// then.
-const UNFINISHED: Duration = Duration::from_secs(7 * 24 * 3600);
+const UNFINISHED_BUILD_MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Time allowed for cleanup after a termination signal. Kubernetes sends SIGKILL after 30 s.
-const CLEANING_UP: Duration = Duration::from_secs(25);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(25);
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum FormatArg {
@@ -138,19 +138,19 @@ enum OnDuplicateArg {
 
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if args.build_id.is_some() && args.part.is_none() && !args.finish {
-        return Err(Usage("--build-id goes with --part, or with --finish".to_owned()).into());
+        return Err(UsageError("--build-id goes with --part, or with --finish".to_owned()).into());
     }
     // The library logs a warning for anything that it cannot clean up.
     let log = telemetry::Args { log: "dataset=warn".parse()?, log_format: Some(telemetry::Format::Text) };
     let _logging = telemetry::init(&log);
-    let no_name = || Usage(format!("the last part of {} is no name for a dataset; give one with --name", args.to));
+    let no_name = || UsageError(format!("the last part of {} is no name for a dataset; give one with --name", args.to));
     let format = args.format.map(|format| match format {
         FormatArg::Parquet => Format::Parquet,
         FormatArg::Csv => Format::Csv,
         FormatArg::Jsonl => Format::Jsonl,
     });
-    let sources = if args.finish { Vec::new() } else { sources(&args.from, format)? };
-    let _new = parse::missing_folder(&args.to).map(|folder| NewFolders::to(&folder));
+    let sources = if args.finish { Vec::new() } else { expand_sources(&args.from, format)? };
+    let _dir_guard = parse::missing_dir(&args.to).map(|dir| NewDirsGuard::new(&dir));
     let repository = open_or_create(&args.to)?;
     let name = args.name.clone().or_else(|| repository.name().cloned()).ok_or_else(no_name)?;
     let value = match args.value {
@@ -177,45 +177,49 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         now: now()?,
     };
     let bar = Bar::new(ctx.out.is_json());
-    let (begin, on_step) = (Instant::now(), bar.clone());
-    let work = work(args.build_id, args.part);
-    let mut stop = Stop::listen()?;
-    let (stops, stopped) = oneshot::channel::<()>();
-    let too_long = async {
-        stop.asked().await;
-        drop(stops);
-        sleep(CLEANING_UP).await;
+    let (started, on_step) = (Instant::now(), bar.clone());
+    let step_to_run = build_step(args.build_id, args.part);
+    let mut stop = StopSignals::listen()?;
+    let (cancel, cancelled) = oneshot::channel::<()>();
+    let cleanup_timeout = async {
+        stop.recv().await;
+        drop(cancel);
+        sleep(CLEANUP_TIMEOUT).await;
     };
     // On Ctrl-C, SIGHUP or SIGTERM, let the build remove its partial objects and temporary files before exiting.
-    let made = tokio::select! {
-        made = work.run(build, &repository, on_step, async { _ = stopped.await }) => made?,
-        () = too_long => bail!(
+    let output = tokio::select! {
+        output = step_to_run.run(build, &repository, on_step, async { _ = cancelled.await }) => output?,
+        () = cleanup_timeout => bail!(
             "interrupted while object storage was slow; `dragnet dataset list {}` shows whether the version is there", args.to
         ),
     };
     drop(bar);
-    let took = begin.elapsed();
-    if let (Some(newest), Made::Version(_)) = (args.keep, &made) {
-        let keep = Keep { newest, spared: args.spare.into_iter().collect(), unfinished: UNFINISHED };
+    let duration = started.elapsed();
+    if let (Some(newest), BuildOutput::Version(_)) = (args.keep, &output) {
+        let keep = RetentionPolicy {
+            newest,
+            protected: args.spare.into_iter().collect(),
+            build_grace_period: UNFINISHED_BUILD_MAX_AGE,
+        };
         if let Err(error) = prune(&repository, &keep).await {
-            remark(format!("warning: old versions stay where they are: {error:#}"));
+            notify(format!("warning: old versions stay where they are: {error:#}"));
         }
     }
-    let answer = made.to_json(took);
+    let result = output.to_json(duration);
     if let Some(path) = &args.report {
-        fs::write(path, answer.to_string()).with_context(|| format!("cannot write {}", path.display()))?;
+        fs::write(path, result.to_string()).with_context(|| format!("cannot write {}", path.display()))?;
     }
-    match (ctx.out.is_json(), &made) {
-        (true, _) => ctx.out.object(&answer),
-        (false, Made::Version(built)) => tell(built, took, ctx),
-        (false, Made::Part(part)) => {
+    match (ctx.out.is_json(), &output) {
+        (true, _) => ctx.out.object(&result),
+        (false, BuildOutput::Version(built)) => print_summary(built, duration, ctx),
+        (false, BuildOutput::Part(part)) => {
             let (keys, size) = (plural(part.entry.keys, "key"), bytes(part.entry.bytes));
-            ctx.out.line(format!("shard {} is built: {keys} of {size}, in {}", part.entry.index, elapsed(took)))
+            ctx.out.line(format!("shard {} is built: {keys} of {size}, in {}", part.entry.index, elapsed(duration)))
         }
     }
 }
 
-async fn prune(repository: &Repository, keep: &Keep) -> Result<()> {
+async fn prune(repository: &Repository, keep: &RetentionPolicy) -> Result<()> {
     for removal in repository.prunable(keep, now()?).await? {
         repository.remove(&removal).await.with_context(|| format!("failed to remove version {}", removal.version))?;
     }
@@ -223,26 +227,26 @@ async fn prune(repository: &Repository, keep: &Keep) -> Result<()> {
 }
 
 /// The part of a build that this invocation runs.
-enum Work {
-    Whole,
-    Part(PartsId, u16),
-    Finish(PartsId),
+enum BuildStep {
+    Full,
+    Part(BuildId, u16),
+    Finish(BuildId),
 }
 
-enum Made {
+enum BuildOutput {
     Version(Box<Built>),
     Part(Part),
 }
 
-fn work(id: Option<PartsId>, part: Option<u16>) -> Work {
+fn build_step(id: Option<BuildId>, part: Option<u16>) -> BuildStep {
     match (id, part) {
-        (Some(id), Some(shard)) => Work::Part(id, shard),
-        (Some(id), None) => Work::Finish(id),
-        (None, _) => Work::Whole,
+        (Some(id), Some(shard)) => BuildStep::Part(id, shard),
+        (Some(id), None) => BuildStep::Finish(id),
+        (None, _) => BuildStep::Full,
     }
 }
 
-impl Work {
+impl BuildStep {
     /// Runs the build. It is cancelled when `stop` completes, unless it is too late to cancel.
     async fn run(
         &self,
@@ -250,25 +254,25 @@ impl Work {
         repository: &Repository,
         bar: Bar,
         stop: impl Future<Output = ()>,
-    ) -> Result<Made> {
-        let on_step: dataset::build::OnStep = Arc::new(move |step| bar.step(step));
+    ) -> Result<BuildOutput> {
+        let on_step: dataset::build::ProgressFn = Arc::new(move |step| bar.step(step));
         let built = match self {
-            Self::Whole => build.run_until(repository, on_step, stop).await?,
+            Self::Full => build.run_until(repository, on_step, stop).await?,
             Self::Part(id, shard) => {
-                return Ok(Made::Part(build.run_part(*shard, id, repository, on_step, stop).await?));
+                return Ok(BuildOutput::Part(build.run_part(*shard, id, repository, on_step, stop).await?));
             }
             Self::Finish(id) => tokio::select! {
                 built = build.finish(id, repository) => built?,
                 () = stop => bail!("interrupted; the same command goes on with it, or shows the version that it made"),
             },
         };
-        Ok(Made::Version(Box::new(built)))
+        Ok(BuildOutput::Version(Box::new(built)))
     }
 }
 
-impl Made {
-    fn to_json(&self, took: Duration) -> serde_json::Value {
-        let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+impl BuildOutput {
+    fn to_json(&self, duration: Duration) -> serde_json::Value {
+        let took_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         match self {
             Self::Version(built) => {
                 let manifest = built.manifest();
@@ -282,7 +286,7 @@ impl Made {
                     "shards": manifest.shards.len(),
                     "rows": manifest.source.rows,
                     "duplicate_rows": manifest.source.duplicate_rows,
-                    "announced": matches!(built.announced, Some(Announced::Current | Announced::Unchanged)),
+                    "announced": matches!(built.announced, Some(AnnounceOutcome::Current | AnnounceOutcome::Unchanged)),
                     "took_ms": took_ms,
                 })
             }
@@ -298,24 +302,28 @@ impl Made {
     }
 }
 
-fn tell(built: &Built, took: Duration, ctx: &mut Context) -> Result<()> {
+fn print_summary(built: &Built, duration: Duration, ctx: &mut Context) -> Result<()> {
     let manifest = &built.manifest;
     let shards = plural(manifest.shards.len() as u64, "shard");
-    let speed = rate(manifest.bytes, took);
+    let speed = rate(manifest.bytes, duration);
     let (keys, size) = (plural(manifest.keys, "key"), bytes(manifest.bytes));
     ctx.out.line(format!("dataset {} has version {}", manifest.dataset, manifest.version))?;
-    ctx.out.line(format!("{keys} of {size} in {shards}, in {} ({speed})", elapsed(took)))?;
+    ctx.out.line(format!("{keys} of {size} in {shards}, in {} ({speed})", elapsed(duration)))?;
     if manifest.source.duplicate_rows > 0 {
         ctx.out.line(format!("{} rows gave way to others of the same key", count(manifest.source.duplicate_rows)))?;
     }
     ctx.out.line(match built.announced {
-        Some(Announced::Current | Announced::Unchanged) => "it is announced: servers switch to it".to_owned(),
-        Some(Announced::Superseded { by }) => format!("it is not announced: {by} was built later, and announced first"),
+        Some(AnnounceOutcome::Current | AnnounceOutcome::Unchanged) => {
+            "it is announced: servers switch to it".to_owned()
+        }
+        Some(AnnounceOutcome::Superseded { by }) => {
+            format!("it is not announced: {by} was built later, and announced first")
+        }
         None => format!("it is not announced yet: dragnet dataset announce URL {}", manifest.version),
     })
 }
 
-fn memory(text: &str) -> Result<u64, String> {
+fn parse_memory(text: &str) -> Result<u64, String> {
     match parse::size(text)? {
         size if size < MIN_MEMORY as u64 => Err(format!("must be at least {}", bytes(MIN_MEMORY as u64))),
         size => Ok(size),

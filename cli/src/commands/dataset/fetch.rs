@@ -14,8 +14,8 @@ use serde_json::json;
 use store::Store;
 
 use super::{
-    NewFolders,
-    sources::{files_below, is_note},
+    NewDirsGuard,
+    sources::{is_tool_metadata, list_files},
 };
 use crate::{
     commands::Context,
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Download chunk size in bytes.
-const PIECE: u64 = 8 << 20;
+const CHUNK_BYTES: u64 = 8 << 20;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -45,29 +45,29 @@ pub struct Args {
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let url = args.url.trim_end_matches('/');
     let (parent, last) = url.rsplit_once('/').ok_or_else(|| anyhow!("{url} is no URL of a file or folder"))?;
-    let _new = NewFolders::to(&args.to);
+    let _dir_guard = NewDirsGuard::new(&args.to);
     fs::create_dir_all(&args.to).with_context(|| format!("cannot make {}", args.to.display()))?;
     let mut copied = Vec::new();
     let last = percent_decode_str(last).decode_utf8().context("its name is no text")?.into_owned();
-    let beside = open(parent).ok();
-    let is_file = match &beside {
+    let parent_store = open(parent).ok();
+    let is_file = match &parent_store {
         Some(store) => store.size(&last).await.is_ok_and(|size| size.is_some()),
         None => false,
     };
-    if let Some(store) = beside.as_ref().filter(|_| is_file) {
-        refuse_others(&args.to, slice::from_ref(&last))?;
-        let size = copy(store, &last, &args.to).await?;
+    if let Some(store) = parent_store.as_ref().filter(|_| is_file) {
+        ensure_no_other_files(&args.to, slice::from_ref(&last))?;
+        let size = download(store, &last, &args.to).await?;
         copied.push((last, size));
     } else {
         let store = open(url)?;
         let mut objects = store.list_all().await?;
-        objects.retain(|object| !object.key.split('/').any(is_note));
+        objects.retain(|object| !object.key.split('/').any(is_tool_metadata));
         let names: Vec<_> = objects.iter().map(|object| object.key.clone()).collect();
         if !names.is_empty() {
-            refuse_others(&args.to, &names)?;
+            ensure_no_other_files(&args.to, &names)?;
         }
         for object in objects {
-            let size = copy(&store, &object.key, &args.to).await?;
+            let size = download(&store, &object.key, &args.to).await?;
             copied.push((object.key, size));
         }
     }
@@ -83,48 +83,48 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
 }
 
 fn open(url: &str) -> Result<Store> {
-    if let Some(folder) = parse::missing_folder(url) {
-        bail!("there is no folder {}", folder.display());
+    if let Some(dir) = parse::missing_dir(url) {
+        bail!("there is no folder {}", dir.display());
     }
     Store::open(url).with_context(|| format!("cannot use {url}"))
 }
 
-/// Fails if `folder` has files other than `wanted`. A build would read them too, and so restore deleted rows.
-fn refuse_others(folder: &Path, wanted: &[String]) -> Result<()> {
-    let wanted: BTreeSet<PathBuf> = wanted.iter().map(|name| folder.join(name)).collect();
-    match files_below(folder)?.iter().find(|file| !wanted.contains(*file)) {
+/// Fails if `dir` has files other than `expected`. A build would read them too, and so restore deleted rows.
+fn ensure_no_other_files(dir: &Path, expected: &[String]) -> Result<()> {
+    let expected: BTreeSet<PathBuf> = expected.iter().map(|name| dir.join(name)).collect();
+    match list_files(dir)?.iter().find(|file| !expected.contains(*file)) {
         Some(other) => bail!("{} is not at the URL; empty the folder, or give another one", other.display()),
         None => Ok(()),
     }
 }
 
 /// Downloads one object to a temporary name and renames it when complete. Returns its size in bytes.
-async fn copy(store: &Store, key: &str, folder: &Path) -> Result<u64> {
-    let before = store.tag(key).await?;
+async fn download(store: &Store, key: &str, dir: &Path) -> Result<u64> {
+    let tag_before = store.etag(key).await?;
     let size = store.size(key).await?.ok_or_else(|| anyhow!("{key} was removed meanwhile; try again"))?;
-    let path = folder.join(key);
+    let path = dir.join(key);
     let name = key.rsplit('/').next().unwrap_or(key);
-    let begun = path.with_file_name(format!(".{name}.part"));
-    let failed = || format!("cannot write {}", begun.display());
-    fs::create_dir_all(path.parent().unwrap_or(folder)).with_context(failed)?;
-    let mut file = File::create(&begun).with_context(failed)?;
+    let partial_path = path.with_file_name(format!(".{name}.part"));
+    let failed = || format!("cannot write {}", partial_path.display());
+    fs::create_dir_all(path.parent().unwrap_or(dir)).with_context(failed)?;
+    let mut file = File::create(&partial_path).with_context(failed)?;
     let mut done = 0;
     while done < size {
-        let piece = store.get_range(key, done..(done + PIECE).min(size)).await?;
-        if piece.is_empty() {
+        let chunk = store.get_range(key, done..(done + CHUNK_BYTES).min(size)).await?;
+        if chunk.is_empty() {
             bail!("{key} became shorter while it was read");
         }
-        done += piece.len() as u64;
+        done += chunk.len() as u64;
         file = super::blocking(move || {
-            file.write_all(&piece)?;
+            file.write_all(&chunk)?;
             Ok(file)
         })
         .await
         .with_context(failed)?;
     }
-    if before.is_none() || store.tag(key).await? != before {
+    if tag_before.is_none() || store.etag(key).await? != tag_before {
         bail!("{key} was changed while it was read; try again");
     }
-    fs::rename(&begun, &path).with_context(|| format!("cannot write {}", path.display()))?;
+    fs::rename(&partial_path, &path).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(done)
 }

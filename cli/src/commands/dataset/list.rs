@@ -33,7 +33,7 @@ pub(super) async fn run(url: &str, ctx: &mut Context) -> Result<()> {
         let manifest = repository.manifest(&version).await;
         let state = state(&announcement, version);
         if ctx.out.is_json() {
-            ctx.out.object(&object(version, &manifest, &announcement, &state))?;
+            ctx.out.object(&to_json(version, &manifest, &announcement, &state))?;
             continue;
         }
         match manifest {
@@ -55,24 +55,24 @@ pub(super) async fn run(url: &str, ctx: &mut Context) -> Result<()> {
     if ctx.out.is_json() { Ok(()) } else { ctx.out.line(table) }
 }
 
-fn object(
+fn to_json(
     version: VersionId,
     manifest: &Result<Manifest, dataset::Error>,
     announcement: &Announcement,
     state: &str,
 ) -> serde_json::Value {
-    let known = manifest.as_ref().ok();
+    let readable = manifest.as_ref().ok();
     json!({
         "version": version,
         "state": state,
         "target": announcement.target() == Some(version),
         "bad": announcement.bad.get(&version),
-        "keys": known.map(|manifest| manifest.keys),
-        "bytes": known.map(|manifest| manifest.bytes),
-        "file_bytes": known.map(Manifest::file_bytes),
-        "shards": known.map(|manifest| manifest.shards.len()),
-        "created_at_ms": known.map(|manifest| manifest.created_at_ms),
-        "content_digest": known.map(|manifest| manifest.content_digest),
+        "keys": readable.map(|manifest| manifest.keys),
+        "bytes": readable.map(|manifest| manifest.bytes),
+        "file_bytes": readable.map(Manifest::file_bytes),
+        "shards": readable.map(|manifest| manifest.shards.len()),
+        "created_at_ms": readable.map(|manifest| manifest.created_at_ms),
+        "content_digest": readable.map(|manifest| manifest.content_digest),
         "error": manifest.as_ref().err().map(ToString::to_string),
     })
 }

@@ -3,8 +3,8 @@
 mod announcement;
 mod build;
 mod fetch;
+mod get;
 mod list;
-mod lookup;
 mod progress;
 mod prune;
 mod server;
@@ -44,7 +44,7 @@ Examples:
     /// Show the announced version, a version's shards, and a server's state
     Show(show::Args),
     /// Look up a key without a server
-    Get(lookup::Args),
+    Get(get::Args),
     /// Verify the checksums and records of a version
     Verify(verify::Args),
     /// Announce an existing version, so that servers switch to it
@@ -53,7 +53,7 @@ Servers switch to the announced version unless one is pinned. `build` announces 
 
 Example:
   dragnet dataset announce file:///srv/datasets/packages 000007-1f0c22ab")]
-    Announce(announcement::Chosen),
+    Announce(announcement::VersionArgs),
     /// Pin a version, so that it is served regardless of announcements
     #[command(after_help = "\
 New versions are still built and announced, but are served only after the pin is removed. A version that is marked \
@@ -61,7 +61,7 @@ bad can be pinned too, with a warning.
 
 Example:
   dragnet dataset pin file:///srv/datasets/packages 000006-77aa01c3")]
-    Pin(announcement::Chosen),
+    Pin(announcement::VersionArgs),
     /// Remove the pin and serve the announced version again
     #[command(after_help = "Example:\n  dragnet dataset unpin file:///srv/datasets/packages")]
     Unpin {
@@ -69,7 +69,7 @@ Example:
         url: String,
     },
     /// Mark the announced version bad and announce the previous good one
-    Rollback(announcement::Rollback),
+    Rollback(announcement::RollbackArgs),
     /// Delete old versions and the leftovers of unfinished builds
     Prune(prune::Args),
 }
@@ -80,7 +80,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Fetch(args) => fetch::run(args, ctx).await,
         Command::List { url } => list::run(&url, ctx).await,
         Command::Show(args) => show::run(args, ctx).await,
-        Command::Get(args) => lookup::run(args, ctx).await,
+        Command::Get(args) => get::run(args, ctx).await,
         Command::Verify(args) => verify::run(args, ctx).await,
         Command::Announce(args) => announcement::announce(args, ctx).await,
         Command::Pin(args) => announcement::pin(args, ctx).await,
@@ -92,8 +92,8 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 
 /// Opens an existing dataset. Fails if its local directory does not exist.
 fn open(url: &str) -> Result<Repository> {
-    if let Some(folder) = parse::missing_folder(url) {
-        bail!("there is no dataset at {url}: {} does not exist; `dragnet dataset build` makes one", folder.display());
+    if let Some(dir) = parse::missing_dir(url) {
+        bail!("there is no dataset at {url}: {} does not exist; `dragnet dataset build` makes one", dir.display());
     }
     open_or_create(url)
 }
@@ -103,24 +103,24 @@ fn open_or_create(url: &str) -> Result<Repository> {
 }
 
 /// A guard that removes newly created directories on drop if they are still empty.
-struct NewFolders(Vec<PathBuf>);
+struct NewDirsGuard(Vec<PathBuf>);
 
-impl NewFolders {
-    /// Records `folder` and its ancestors that do not exist yet. Call this before creating them.
-    fn to(folder: &Path) -> Self {
-        let is_new = |folder: &&Path| !folder.as_os_str().is_empty() && !folder.exists();
-        Self(folder.ancestors().take_while(is_new).map(Path::to_owned).collect())
+impl NewDirsGuard {
+    /// Records `dir` and its ancestors that do not exist yet. Call this before creating them.
+    fn new(dir: &Path) -> Self {
+        let is_new = |dir: &&Path| !dir.as_os_str().is_empty() && !dir.exists();
+        Self(dir.ancestors().take_while(is_new).map(Path::to_owned).collect())
     }
 }
 
-impl Drop for NewFolders {
+impl Drop for NewDirsGuard {
     fn drop(&mut self) {
         let _ = self.0.iter().try_for_each(fs::remove_dir); // fails for non-empty directories
     }
 }
 
 /// Returns `version` if given, and otherwise the pinned or announced version.
-async fn chosen(repository: &Repository, version: Option<VersionId>) -> Result<VersionId> {
+async fn resolve_version(repository: &Repository, version: Option<VersionId>) -> Result<VersionId> {
     match version {
         Some(version) => Ok(version),
         None => match repository.announcement().await?.target() {

@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use dataset::build::Step;
+use dataset::build::BuildProgress;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use crate::render::{bytes, count};
@@ -25,26 +25,28 @@ impl Bar {
         Self { bar, done: Arc::default() }
     }
 
-    pub(super) fn step(&self, step: Step) {
-        let in_bytes = |done, of| format!("{} of {}", bytes(done), bytes(of));
-        let (what, done, of, text) = match step {
-            Step::Read { done, of } => ("reading", done, of, in_bytes(done, of)),
-            Step::Write { done, of } => ("sorting", done, of, format!("{} of {} rows", count(done), count(of))),
-            Step::Hash { done, of } => ("hashing", done, of, in_bytes(done, of)),
-            Step::Upload { done, of } => ("uploading", done, of, in_bytes(done, of)),
+    pub(super) fn step(&self, step: BuildProgress) {
+        let in_bytes = |done, total| format!("{} of {}", bytes(done), bytes(total));
+        let (stage, done, total, text) = match step {
+            BuildProgress::Read { done, total } => ("reading", done, total, in_bytes(done, total)),
+            BuildProgress::Write { done, total } => {
+                ("sorting", done, total, format!("{} of {} rows", count(done), count(total)))
+            }
+            BuildProgress::Hash { done, total } => ("hashing", done, total, in_bytes(done, total)),
+            BuildProgress::Upload { done, total } => ("uploading", done, total, in_bytes(done, total)),
         };
-        self.show(what, done, of, text);
+        self.show(stage, done, total, text);
     }
 
-    /// Advances the bar by `more` bytes out of a total of `of`.
-    pub(super) fn add(&self, what: &'static str, more: u64, of: u64) {
-        let done = self.done.fetch_add(more, Ordering::Relaxed) + more;
-        self.show(what, done, of, format!("{} of {}", bytes(done), bytes(of)));
+    /// Advances the bar by `increment` bytes out of a total of `total`.
+    pub(super) fn add(&self, stage: &'static str, increment: u64, total: u64) {
+        let done = self.done.fetch_add(increment, Ordering::Relaxed) + increment;
+        self.show(stage, done, total, format!("{} of {}", bytes(done), bytes(total)));
     }
 
-    fn show(&self, what: &'static str, done: u64, of: u64, text: String) {
-        self.bar.set_prefix(what);
-        self.bar.set_length(of);
+    fn show(&self, stage: &'static str, done: u64, total: u64, text: String) {
+        self.bar.set_prefix(stage);
+        self.bar.set_length(total);
         self.bar.set_message(text);
         self.bar.set_position(done);
     }

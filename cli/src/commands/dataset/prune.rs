@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use dataset::{Keep, Leftover, Removal, VersionId, Why};
+use dataset::{Removal, RemovalReason, RetentionPolicy, StaleBuild, VersionId};
 use serde_json::json;
 
 use super::{now, open};
@@ -42,27 +42,29 @@ pub struct Args {
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let Args { url, keep, spare, dry_run, unfinished_after } = args;
     let repository = open(&url)?;
-    let keep = Keep { newest: keep, unfinished: unfinished_after, spared: spare.into_iter().collect() };
+    let keep =
+        RetentionPolicy { newest: keep, build_grace_period: unfinished_after, protected: spare.into_iter().collect() };
     let now = now()?;
     let removals = repository.prunable(&keep, now).await?;
-    let leftovers = repository.leftovers(unfinished_after, now).await?;
+    let leftovers = repository.stale_builds(unfinished_after, now).await?;
     let columns = [("version", Align::Left), ("objects", Align::Right), ("size", Align::Right), ("why", Align::Left)];
     let mut table = Table::new(&columns);
     let (mut versions, mut freed) = (0, 0);
     for removal in &removals {
-        let gone = !dry_run
+        let removed = !dry_run
             && repository
                 .remove(removal)
                 .await
                 .with_context(|| format!("failed to remove version {} (run it again to go on)", removal.version))?;
-        if gone || dry_run {
+        if removed || dry_run {
             versions += 1;
             freed += removal.bytes;
         }
-        let Removal { version, why, objects, bytes: size } = removal;
-        let why = if gone || dry_run { told(*why) } else { "stays: it was named meanwhile" };
+        let Removal { version, reason, objects, bytes: size } = removal;
+        let why = if removed || dry_run { reason_text(*reason) } else { "stays: it was named meanwhile" };
         if ctx.out.is_json() {
-            let object = json!({ "version": version, "removed": gone, "why": why, "objects": objects, "bytes": size });
+            let object =
+                json!({ "version": version, "removed": removed, "why": why, "objects": objects, "bytes": size });
             ctx.out.object(&object)?;
         } else {
             table.row([version.to_string(), count(*objects), bytes(*size), why.to_owned()]);
@@ -70,16 +72,16 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     }
     for leftover in &leftovers {
         if !dry_run {
-            repository.remove_leftover(leftover).await?;
+            repository.remove_stale_build(leftover).await?;
         }
         freed += leftover.bytes;
-        let Leftover { folder, files, bytes: size } = leftover;
-        let why = told(Why::Unfinished);
+        let StaleBuild { dir, files, bytes: size } = leftover;
+        let why = reason_text(RemovalReason::Unfinished);
         if ctx.out.is_json() {
-            let object = json!({ "folder": folder, "removed": !dry_run, "why": why, "objects": files, "bytes": size });
+            let object = json!({ "folder": dir, "removed": !dry_run, "why": why, "objects": files, "bytes": size });
             ctx.out.object(&object)?;
         } else {
-            table.row([folder.clone(), count(*files), bytes(*size), why.to_owned()]);
+            table.row([dir.clone(), count(*files), bytes(*size), why.to_owned()]);
         }
     }
     if ctx.out.is_json() {
@@ -90,17 +92,17 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     }
     ctx.out.line(table)?;
     let verb = if dry_run { "would be removed" } else { "removed" };
-    let folders = match leftovers.len() as u64 {
+    let dirs = match leftovers.len() as u64 {
         0 => String::new(),
         some => format!(" and {}", plural(some, "folder")),
     };
-    ctx.out.line(format!("\n{}{folders} of {} {verb}", plural(versions, "version"), bytes(freed)))
+    ctx.out.line(format!("\n{}{dirs} of {} {verb}", plural(versions, "version"), bytes(freed)))
 }
 
-fn told(why: Why) -> &'static str {
+fn reason_text(why: RemovalReason) -> &'static str {
     match why {
-        Why::Old => "old",
-        Why::Begun => "its removal was begun before",
-        Why::Unfinished => "left by a build that did not finish",
+        RemovalReason::Old => "old",
+        RemovalReason::Interrupted => "its removal was begun before",
+        RemovalReason::Unfinished => "left by a build that did not finish",
     }
 }

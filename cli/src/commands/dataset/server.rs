@@ -15,16 +15,16 @@ use redis::{
 use crate::{commands::Context, render::utc};
 
 /// Query timeout. It is short because the server responds from memory.
-const DEADLINE: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Credentials for a key-value server.
-pub(super) struct Login {
+pub(super) struct KvCredentials {
     user: Option<String>,
     file: PathBuf,
     password: String,
 }
 
-impl Login {
+impl KvCredentials {
     /// Reads the password from the first line of `file`, as the server does with its own password file.
     pub(super) fn read(user: Option<String>, file: PathBuf) -> Result<Self> {
         let text = fs::read_to_string(&file);
@@ -40,15 +40,15 @@ impl Login {
 /// Returns the server's state for this dataset, with one object for each time that the server has it configured.
 ///
 /// If `ca_file` is given, connects with TLS and verifies the server against the CAs in that file.
-pub(super) async fn states(
+pub(super) async fn fetch_states(
     address: &str,
-    login: Option<&Login>,
+    credentials: Option<&KvCredentials>,
     ca_file: Option<&Path>,
     repository: &Repository,
 ) -> Result<Vec<serde_json::Value>> {
-    let asked = async {
+    let query = async {
         let mut settings = RedisConnectionInfo::default().set_protocol(ProtocolVersion::RESP3);
-        if let Some(Login { user, password, .. }) = login {
+        if let Some(KvCredentials { user, password, .. }) = credentials {
             settings = settings.set_password(password);
             if let Some(user) = user {
                 settings = settings.set_username(user);
@@ -57,22 +57,25 @@ pub(super) async fn states(
         let datasets = redis::cmd("KV.DATASETS");
         match ca_file {
             Some(ca_file) => {
-                let stream = access::tls::connect(address, ca_file).await?;
-                let (mut connection, carrying) = MultiplexedConnection::new(&settings, stream).await?;
+                let stream = auth::tls::connect(address, ca_file).await?;
+                let (mut connection, driver) = MultiplexedConnection::new(&settings, stream).await?;
                 tokio::select! {
-                    answer = datasets.query_async::<Value>(&mut connection) => answer,
-                    () = carrying => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
+                    response = datasets.query_async::<Value>(&mut connection) => response,
+                    () = driver => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
                 }
             }
             None => {
-                let place = format!("redis://{address}").into_connection_info()?.set_redis_settings(settings);
-                let mut connection = redis::Client::open(place)?.get_multiplexed_async_connection().await?;
+                let connection_info = format!("redis://{address}").into_connection_info()?.set_redis_settings(settings);
+                let mut connection = redis::Client::open(connection_info)?.get_multiplexed_async_connection().await?;
                 datasets.query_async::<Value>(&mut connection).await
             }
         }
     };
-    let answer = tokio::time::timeout(DEADLINE, asked).await.map_err(|_| anyhow!("no answer in {DEADLINE:?}"))?;
-    let serde_json::Value::Array(states) = json(answer.map_err(|error| refusal(error, address, login))?) else {
+    let response =
+        tokio::time::timeout(QUERY_TIMEOUT, query).await.map_err(|_| anyhow!("no answer in {QUERY_TIMEOUT:?}"))?;
+    let serde_json::Value::Array(states) =
+        to_json(response.map_err(|error| explain_error(error, address, credentials))?)
+    else {
         return Err(anyhow!("{address} is no Dragnet key-value server"));
     };
     let is_ours = |state: &serde_json::Value| {
@@ -83,17 +86,17 @@ pub(super) async fn states(
 }
 
 /// Converts a Redis error, and adds advice for authentication failures.
-fn refusal(error: RedisError, address: &str, login: Option<&Login>) -> anyhow::Error {
-    match (error.code(), login) {
+fn explain_error(error: RedisError, address: &str, credentials: Option<&KvCredentials>) -> anyhow::Error {
+    match (error.code(), credentials) {
         (Some("NOAUTH"), None) => {
             anyhow!(
                 "it asks for a password: give --password-file a file whose first line it is, and --user if it is that of a user"
             )
         }
-        (Some("WRONGPASS"), Some(Login { user: Some(user), file, .. })) => {
+        (Some("WRONGPASS"), Some(KvCredentials { user: Some(user), file, .. })) => {
             anyhow!("it refuses the password in {} for the user {user:?}", file.display())
         }
-        (Some("WRONGPASS"), Some(Login { file, .. })) => anyhow!(
+        (Some("WRONGPASS"), Some(KvCredentials { file, .. })) => anyhow!(
             "it refuses the password in {}: give --password-file the one that the server was started with",
             file.display()
         ),
@@ -112,7 +115,7 @@ pub(super) fn show(address: &str, states: &[serde_json::Value], ctx: &mut Contex
                 serde_json::Value::Null => continue,
                 serde_json::Value::String(text) if text.is_empty() => continue,
                 serde_json::Value::String(text) => text.clone(),
-                error if name == "last_error" => failure(error),
+                error if name == "last_error" => format_error(error),
                 other => other.to_string(),
             };
             ctx.out.line(format!("  {name:24} {text}"))?;
@@ -122,47 +125,47 @@ pub(super) fn show(address: &str, states: &[serde_json::Value], ctx: &mut Contex
 }
 
 /// Formats a server's last error as one line: time, kind, version, file, offset and message.
-fn failure(error: &serde_json::Value) -> String {
+fn format_error(error: &serde_json::Value) -> String {
     let text = |name: &str| error[name].as_str();
     let number = |name: &str| error[name].as_u64();
-    let Some(why) = text("error") else { return error.to_string() };
-    let about = [
+    let Some(message) = text("error") else { return error.to_string() };
+    let details = [
         number("at_ms").map(utc),
-        text("kind").map(what_failed),
+        text("kind").map(describe_error_kind),
         text("version").map(|version| format!("version {version}")),
         text("file").map(|file| format!("file {file}")),
         number("offset").map(|offset| format!("offset {offset}")),
     ];
-    let about: Vec<String> = about.into_iter().flatten().collect();
-    format!("{}: {why}", about.join(", "))
+    let details: Vec<String> = details.into_iter().flatten().collect();
+    format!("{}: {message}", details.join(", "))
 }
 
 /// Returns a description of the server's error kind. Unknown kinds are returned unchanged.
-fn what_failed(kind: &str) -> String {
-    let words = match kind {
+fn describe_error_kind(kind: &str) -> String {
+    let description = match kind {
         "storage" => "object storage failed",
         "verification" => "verification failed",
         "no_space" => "its disk has no room",
         "local" => "its disk or memory failed",
-        later => later,
+        unknown => unknown,
     };
-    words.to_owned()
+    description.to_owned()
 }
 
-fn json(value: Value) -> serde_json::Value {
+fn to_json(value: Value) -> serde_json::Value {
     match value {
         Value::Int(number) => number.into(),
         Value::Double(number) => number.into(),
         Value::Boolean(value) => value.into(),
         Value::BulkString(bytes) => String::from_utf8_lossy(&bytes).into_owned().into(),
         Value::SimpleString(text) => text.into(),
-        Value::Array(values) | Value::Set(values) => values.into_iter().map(json).collect(),
+        Value::Array(values) | Value::Set(values) => values.into_iter().map(to_json).collect(),
         Value::Map(fields) => {
-            let name = |name| match json(name) {
+            let name = |name| match to_json(name) {
                 serde_json::Value::String(name) => name,
                 other => other.to_string(),
             };
-            fields.into_iter().map(|(field, value)| (name(field), json(value))).collect()
+            fields.into_iter().map(|(field, value)| (name(field), to_json(value))).collect()
         }
         _ => serde_json::Value::Null,
     }
@@ -175,26 +178,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_is_one_line_of_what_is_known_about_it() {
+    fn last_error_is_formatted_as_one_line() {
         let error = json!({
             "at_ms": 1_795_355_063_000_u64, "kind": "no_space", "version": "000002-1f0c22ab", "file": "/data/x.sst",
             "offset": 4_194_304, "error": "failed to write: No space left on device",
         });
-        let told = "2026-11-22 13:44:23Z, its disk has no room, version 000002-1f0c22ab, file /data/x.sst, offset 4194304: \
+        let expected = "2026-11-22 13:44:23Z, its disk has no room, version 000002-1f0c22ab, file /data/x.sst, offset 4194304: \
                     failed to write: No space left on device";
-        assert_eq!(failure(&error), told);
+        assert_eq!(format_error(&error), expected);
         let vague = json!({ "at_ms": 0, "kind": "storage", "version": null, "file": null, "offset": null, "error": "no answer" });
-        assert_eq!(failure(&vague), "1970-01-01 00:00:00Z, object storage failed: no answer");
-        assert_eq!(failure(&json!({ "of": "a later server" })), r#"{"of":"a later server"}"#);
+        assert_eq!(format_error(&vague), "1970-01-01 00:00:00Z, object storage failed: no answer");
+        assert_eq!(format_error(&json!({ "of": "a later server" })), r#"{"of":"a later server"}"#);
     }
 
     #[test]
-    fn a_password_is_the_first_line_of_its_file() {
+    fn password_is_first_line_of_file() {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(file.path(), "open sesame\r\nand more").unwrap();
-        assert_eq!(Login::read(None, file.path().to_owned()).unwrap().password, "open sesame");
+        assert_eq!(KvCredentials::read(None, file.path().to_owned()).unwrap().password, "open sesame");
         fs::write(file.path(), "\nopen sesame").unwrap();
-        let refused = Login::read(None, file.path().to_owned()).err().unwrap().to_string();
+        let refused = KvCredentials::read(None, file.path().to_owned()).err().unwrap().to_string();
         assert!(refused.contains("is empty") && refused.contains(file.path().to_str().unwrap()), "{refused}");
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     commands::Context,
     parse,
     render::{Align, Table, bytes, count, plural, utc},
-    report::Shown,
+    report::AlreadyReported,
 };
 
 #[derive(Debug, clap::Args)]
@@ -50,25 +50,28 @@ pub struct Args {
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     // An unreadable password file is a usage error and is fatal. An unreachable server is not.
     let login = match (&args.server, args.password_file) {
-        (Some(_), Some(file)) => Some(server::Login::read(args.user, file)?),
+        (Some(_), Some(file)) => Some(server::KvCredentials::read(args.user, file)?),
         _ => None,
     };
     let repository = open(&args.url)?;
     // This command is used for troubleshooting, so each failure is printed in place and the rest is still shown.
-    let served = async {
+    let server_state = async {
         match &args.server {
-            Some(address) => {
-                Some((address, server::states(address, login.as_ref(), args.ca_file.as_deref(), &repository).await))
-            }
+            Some(address) => Some((
+                address,
+                server::fetch_states(address, login.as_ref(), args.ca_file.as_deref(), &repository).await,
+            )),
             None => None,
         }
     };
-    let (served, stored) = tokio::join!(served, Stored::read(&repository, args.version, args.storage_timeout));
-    let is_whole = stored.announcement.is_ok() && !stored.is_nowhere && !matches!(stored.manifest, Some((_, Err(_))));
+    let (server_state, stored) =
+        tokio::join!(server_state, StoredState::read(&repository, args.version, args.storage_timeout));
+    let is_complete =
+        stored.announcement.is_ok() && !stored.is_missing && !matches!(stored.manifest, Some((_, Err(_))));
     if ctx.out.is_json() {
         let mut object = stored.into_json();
         object["url"] = args.url.into();
-        if let Some((address, states)) = served {
+        if let Some((address, states)) = server_state {
             object["server"] = match states {
                 Ok(states) => json!({ "address": address, "datasets": states }),
                 Err(error) => json!({ "address": address, "error": format!("{error:#}") }),
@@ -78,39 +81,39 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     } else {
         ctx.out.line(format!("place        {}", args.url))?;
         stored.show(ctx)?;
-        match served {
+        match server_state {
             None => {}
             Some((address, Err(error))) => ctx.out.line(format!("\nserver {address}: {error:#}"))?,
             Some((address, Ok(states))) => server::show(address, &states, ctx)?,
         }
     }
-    if is_whole { Ok(()) } else { Err(Shown.into()) }
+    if is_complete { Ok(()) } else { Err(AlreadyReported.into()) }
 }
 
-const NOWHERE: &str =
+const NO_DATASET: &str =
     "nothing: there is no dataset here yet. Is the address right? `dragnet dataset build --to` makes the first version";
 
 /// The dataset's state in object storage.
-struct Stored {
+struct StoredState {
     announcement: Result<Announcement>,
     /// The manifest of the requested version, or else of the pinned or announced one.
     manifest: Option<(VersionId, Result<Manifest>)>,
     /// True if nothing exists at the URL, for example because it is misspelled.
-    is_nowhere: bool,
+    is_missing: bool,
 }
 
-impl Stored {
+impl StoredState {
     async fn read(repository: &Repository, version: Option<VersionId>, timeout: Duration) -> Self {
-        let announcement = in_time(timeout, repository.announcement()).await;
+        let announcement = with_timeout(timeout, repository.announcement()).await;
         let target = announcement.as_ref().ok().and_then(Announcement::target);
         let manifest = match version.or(target) {
-            Some(version) => Some((version, in_time(timeout, repository.manifest(&version)).await)),
+            Some(version) => Some((version, with_timeout(timeout, repository.manifest(&version)).await)),
             None => None,
         };
-        let may_be_nowhere = manifest.is_none() && matches!(&announcement, Ok(it) if *it == Announcement::default());
-        let is_nowhere =
-            may_be_nowhere && in_time(timeout, repository.versions()).await.is_ok_and(|versions| versions.is_empty());
-        Self { announcement, manifest, is_nowhere }
+        let may_be_missing = manifest.is_none() && matches!(&announcement, Ok(it) if *it == Announcement::default());
+        let is_missing = may_be_missing
+            && with_timeout(timeout, repository.versions()).await.is_ok_and(|versions| versions.is_empty());
+        Self { announcement, manifest, is_missing }
     }
 
     fn into_json(self) -> serde_json::Value {
@@ -118,20 +121,20 @@ impl Stored {
         let announcement = self.announcement.map_or_else(failed, |announcement| json!(announcement));
         let manifest = self.manifest.map(|(_, manifest)| manifest.map_or_else(failed, summary));
         let mut object = json!({ "announcement": announcement, "manifest": manifest });
-        if self.is_nowhere {
-            object["error"] = NOWHERE.into();
+        if self.is_missing {
+            object["error"] = NO_DATASET.into();
         }
         object
     }
 
     fn show(&self, ctx: &mut Context) -> Result<()> {
-        if self.is_nowhere {
-            return ctx.out.line(format!("announced    {NOWHERE}"));
+        if self.is_missing {
+            return ctx.out.line(format!("announced    {NO_DATASET}"));
         }
         let unknown = Announcement::default();
         let announcement = match &self.announcement {
             Ok(announcement) => {
-                announced(announcement, ctx)?;
+                print_announcement(announcement, ctx)?;
                 announcement
             }
             Err(error) => {
@@ -141,19 +144,19 @@ impl Stored {
         };
         match &self.manifest {
             None => Ok(()),
-            Some((_, Ok(manifest))) => version(manifest, announcement, ctx),
+            Some((_, Ok(manifest))) => print_version(manifest, announcement, ctx),
             Some((version, Err(error))) => ctx.out.line(format!("\nversion      {version} is unusable: {error:#}")),
         }
     }
 }
 
 /// Applies a timeout to a read, because the storage client would otherwise retry for minutes.
-async fn in_time<T>(timeout: Duration, read: impl Future<Output = Result<T, dataset::Error>>) -> Result<T> {
+async fn with_timeout<T>(timeout: Duration, read: impl Future<Output = Result<T, dataset::Error>>) -> Result<T> {
     let read = tokio::time::timeout(timeout, read).await;
     Ok(read.map_err(|_| anyhow!("no answer of the object storage in {timeout:?}"))??)
 }
 
-fn announced(announcement: &Announcement, ctx: &mut Context) -> Result<()> {
+fn print_announcement(announcement: &Announcement, ctx: &mut Context) -> Result<()> {
     let shown = |version: Option<VersionId>| version.map_or("-".to_owned(), |version| version.to_string());
     ctx.out.line(format!("announced    {}", shown(announcement.version)))?;
     ctx.out.line(format!("previous     {}", shown(announcement.previous)))?;
@@ -166,7 +169,7 @@ fn announced(announcement: &Announcement, ctx: &mut Context) -> Result<()> {
     Ok(())
 }
 
-fn version(manifest: &Manifest, announcement: &Announcement, ctx: &mut Context) -> Result<()> {
+fn print_version(manifest: &Manifest, announcement: &Announcement, ctx: &mut Context) -> Result<()> {
     let state = match state(announcement, manifest.version) {
         state if state.is_empty() => state,
         state => format!(" ({state})"),

@@ -10,17 +10,17 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
-use dataset::build::{FolderColumn, Format, SourceFile};
+use dataset::build::{Format, PartitionColumn, SourceFile};
 
-use crate::report::{Usage, remark};
+use crate::report::{UsageError, notify};
 
 /// Returns the input files in reading order: argument order, and by name within a directory.
-pub(super) fn sources(from: &[PathBuf], format: Option<Format>) -> Result<Vec<SourceFile>> {
+pub(super) fn expand_sources(from: &[PathBuf], format: Option<Format>) -> Result<Vec<SourceFile>> {
     let source = |path: PathBuf| {
         let unknown =
-            || Usage(format!("{} ends neither in .parquet nor .csv nor .jsonl; say --format", path.display()));
-        let format = format.or_else(|| Format::of(&path)).ok_or_else(unknown)?;
-        Ok::<_, Usage>(SourceFile::new(path, format))
+            || UsageError(format!("{} ends neither in .parquet nor .csv nor .jsonl; say --format", path.display()));
+        let format = format.or_else(|| Format::from_path(&path)).ok_or_else(unknown)?;
+        Ok::<_, UsageError>(SourceFile::new(path, format))
     };
     let mut sources = Vec::new();
     for path in from {
@@ -28,12 +28,12 @@ pub(super) fn sources(from: &[PathBuf], format: Option<Format>) -> Result<Vec<So
             sources.push(source(path.clone())?);
             continue;
         }
-        for file in files_below(path)? {
+        for file in list_files(path)? {
             if file.metadata().with_context(|| format!("cannot look at {}", file.display()))?.len() == 0 {
                 continue; // an empty partition file, in any format
             }
-            let folders = columns(file.strip_prefix(path).unwrap_or(&file));
-            sources.push(SourceFile { folders, ..source(file)? });
+            let dirs = partition_columns(file.strip_prefix(path).unwrap_or(&file));
+            sources.push(SourceFile { partitions: dirs, ..source(file)? });
         }
     }
     Ok(sources)
@@ -41,70 +41,70 @@ pub(super) fn sources(from: &[PathBuf], format: Option<Format>) -> Result<Vec<So
 
 /// Returns whether a name is tool metadata, such as `_SUCCESS`, `_temporary/` or `.part-0.csv.crc`. Partition
 /// directories such as `_day=1/` are not.
-pub(super) fn is_note(name: &str) -> bool {
+pub(super) fn is_tool_metadata(name: &str) -> bool {
     name.starts_with('.') || (name.starts_with('_') && !name.contains('='))
 }
 
-/// Returns all files below `folder` except tool metadata, sorted by path.
-pub(super) fn files_below(folder: &Path) -> Result<Vec<PathBuf>> {
+/// Returns all files below `dir` except tool metadata, sorted by path.
+pub(super) fn list_files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    collect(folder, &mut Vec::new(), &mut files)?;
+    collect(dir, &mut Vec::new(), &mut files)?;
     files.sort_unstable();
     Ok(files)
 }
 
-/// Collects files recursively. `above` holds the canonical paths of the ancestors, to detect link cycles.
-fn collect(folder: &Path, above: &mut Vec<PathBuf>, files: &mut Vec<PathBuf>) -> Result<()> {
-    let unreadable = || format!("cannot list {}", folder.display());
-    let real = fs::canonicalize(folder).with_context(unreadable)?;
-    if above.contains(&real) {
-        bail!("{} is a link to a folder that it lies in", folder.display());
+/// Collects files recursively. `ancestors` holds the canonical paths of the ancestors, to detect link cycles.
+fn collect(dir: &Path, ancestors: &mut Vec<PathBuf>, files: &mut Vec<PathBuf>) -> Result<()> {
+    let unreadable = || format!("cannot list {}", dir.display());
+    let canonical = fs::canonicalize(dir).with_context(unreadable)?;
+    if ancestors.contains(&canonical) {
+        bail!("{} is a link to a folder that it lies in", dir.display());
     }
-    above.push(real);
-    for entry in fs::read_dir(folder).with_context(unreadable)? {
+    ancestors.push(canonical);
+    for entry in fs::read_dir(dir).with_context(unreadable)? {
         let entry = entry.with_context(unreadable)?;
         let (name, path) = (entry.file_name(), entry.path());
         if name == "_delta_log" || name == ".hoodie" {
-            remark(format!(
+            notify(format!(
                 "warning: {} is a table with a log of which files count; all are read, also those of rows that were changed or removed",
-                folder.display()
+                dir.display()
             ));
         }
-        if is_note(&name.to_string_lossy()) {
+        if is_tool_metadata(&name.to_string_lossy()) {
             continue;
         }
         if path.is_dir() {
-            collect(&path, above, files)?;
+            collect(&path, ancestors, files)?;
         } else if path.is_file() {
             files.push(path);
         }
     }
-    above.pop();
+    ancestors.pop();
     Ok(())
 }
 
 /// Returns the partition columns that the directories in a file's path define.
-fn columns(file: &Path) -> Vec<FolderColumn> {
-    let folders = file.parent().into_iter().flat_map(Path::iter);
-    folders.filter_map(OsStr::to_str).filter_map(FolderColumn::of).collect()
+fn partition_columns(file: &Path) -> Vec<PartitionColumn> {
+    let dirs = file.parent().into_iter().flat_map(Path::iter);
+    dirs.filter_map(OsStr::to_str).filter_map(PartitionColumn::parse).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn write(folder: &Path, files: &[(&str, &str)]) {
+    fn write(dir: &Path, files: &[(&str, &str)]) {
         for (name, content) in files {
-            let path = folder.join(name);
+            let path = dir.join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, content).unwrap();
         }
     }
 
     #[test]
-    fn a_folder_is_read_as_tools_leave_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let root = folder.path();
+    fn skips_tool_metadata_and_reads_partition_columns() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path();
         let files = [
             ("_SUCCESS", ""),
             (".part-1.csv.crc", "x"),
@@ -116,12 +116,12 @@ mod tests {
             ("older/a.parquet", "x"),
         ];
         write(root, &files);
-        let found = sources(&[root.to_owned()], None).unwrap();
+        let found = expand_sources(&[root.to_owned()], None).unwrap();
         let shown = found.iter().map(|source| {
-            let folders =
-                source.folders.iter().map(|it| format!(" {}={}", it.name, it.value.as_deref().unwrap_or("-")));
+            let dirs =
+                source.partitions.iter().map(|it| format!(" {}={}", it.name, it.value.as_deref().unwrap_or("-")));
             let path = source.path.strip_prefix(root).unwrap().display();
-            format!("{path} {}{}", source.format, folders.collect::<String>())
+            format!("{path} {}{}", source.format, dirs.collect::<String>())
         });
         assert_eq!(
             shown.collect::<Vec<_>>(),
@@ -135,16 +135,16 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_named() {
-        let folder = tempfile::tempdir().unwrap();
-        write(folder.path(), &[("a.csv", "x"), ("notes/read.me", "x")]);
-        let from = [folder.path().to_owned()];
-        let refused = sources(&from, None).unwrap_err().to_string();
-        assert!(refused.contains("notes/read.me ends neither in"), "{refused}");
-        assert_eq!(sources(&from, Some(Format::Csv)).unwrap().len(), 2);
+    fn errors_name_the_offending_path() {
+        let dir = tempfile::tempdir().unwrap();
+        write(dir.path(), &[("a.csv", "x"), ("notes/read.me", "x")]);
+        let from = [dir.path().to_owned()];
+        let error = expand_sources(&from, None).unwrap_err().to_string();
+        assert!(error.contains("notes/read.me ends neither in"), "{error}");
+        assert_eq!(expand_sources(&from, Some(Format::Csv)).unwrap().len(), 2);
 
-        std::os::unix::fs::symlink(folder.path(), folder.path().join("notes/up")).unwrap();
-        let refused = sources(&from, Some(Format::Csv)).unwrap_err().to_string();
-        assert!(refused.contains("notes/up is a link to a folder that it lies in"), "{refused}");
+        std::os::unix::fs::symlink(dir.path(), dir.path().join("notes/up")).unwrap();
+        let error = expand_sources(&from, Some(Format::Csv)).unwrap_err().to_string();
+        assert!(error.contains("notes/up is a link to a folder that it lies in"), "{error}");
     }
 }

@@ -3,11 +3,11 @@
 use std::{ops::ControlFlow, path::PathBuf};
 
 use anyhow::{Context as _, Result};
-use dataset::{Arrived, Fetch, Manifest, Repository, VersionId};
+use dataset::{FetchOptions, FetchProgress, Manifest, Repository, VersionId};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{blocking, chosen, open, progress::Bar};
+use super::{blocking, open, progress::Bar, resolve_version};
 use crate::{
     commands::Context,
     render::{bytes, plural},
@@ -31,16 +31,16 @@ pub struct Args {
 
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let repository = open(&args.url)?;
-    let version = chosen(&repository, args.version).await?;
+    let version = resolve_version(&repository, args.version).await?;
     let manifest = repository.manifest(&version).await?;
     for entry in &manifest.shards {
-        let local = local(&repository, &manifest, entry.index, ctx.out.is_json()).await?;
-        let (folder, entry, manifest) = (local.folder.clone(), entry.clone(), manifest.clone());
+        let local = local_shard(&repository, &manifest, entry.index, ctx.out.is_json()).await?;
+        let (folder, entry, manifest) = (local.dir.clone(), entry.clone(), manifest.clone());
         let bar = Bar::new(ctx.out.is_json());
         blocking(move || {
-            let of = entry.file_bytes().saturating_add(entry.bytes);
-            dataset::verify::shard(&folder, &manifest, &entry, &mut |more| {
-                bar.add("verifying", more, of);
+            let total = entry.file_bytes().saturating_add(entry.bytes);
+            dataset::verify::shard(&folder, &manifest, &entry, &mut |increment| {
+                bar.add("verifying", increment, total);
                 ControlFlow::Continue(())
             })?;
             Ok(())
@@ -60,25 +60,30 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
 }
 
 /// A shard on the local disk.
-pub(super) struct Local {
-    pub(super) folder: PathBuf,
+pub(super) struct LocalShard {
+    pub(super) dir: PathBuf,
     /// The download directory, which is deleted on drop.
     _downloaded: Option<TempDir>,
 }
 
 /// Returns a shard's local directory, downloading the shard first if the dataset is remote.
-pub(super) async fn local(repository: &Repository, manifest: &Manifest, shard: u16, json: bool) -> Result<Local> {
-    if let Some(folder) = repository.local_shard(manifest.version, shard) {
-        return Ok(Local { folder, _downloaded: None });
+pub(super) async fn local_shard(
+    repository: &Repository,
+    manifest: &Manifest,
+    shard: u16,
+    json: bool,
+) -> Result<LocalShard> {
+    if let Some(dir) = repository.local_shard(manifest.version, shard) {
+        return Ok(LocalShard { dir, _downloaded: None });
     }
     let downloaded = TempDir::with_prefix("dragnet-").context("failed to create a temporary folder")?;
     let target = downloaded.path().join(manifest.version.to_string());
     let entry = &manifest.shards[usize::from(shard)];
-    let (bar, of) = (Bar::new(json), entry.file_bytes());
-    let fetch = Fetch {
-        progress: std::sync::Arc::new(move |arrived: Arrived| bar.add("loading", arrived.bytes(), of)),
-        ..Fetch::default()
+    let (bar, total) = (Bar::new(json), entry.file_bytes());
+    let fetch = FetchOptions {
+        progress: std::sync::Arc::new(move |arrived: FetchProgress| bar.add("loading", arrived.bytes(), total)),
+        ..FetchOptions::default()
     };
     repository.fetch(manifest, &[shard], &target, &fetch).await?;
-    Ok(Local { folder: target.join(entry.folder()), _downloaded: Some(downloaded) })
+    Ok(LocalShard { dir: target.join(entry.dir_name()), _downloaded: Some(downloaded) })
 }

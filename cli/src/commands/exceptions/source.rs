@@ -9,11 +9,11 @@ use store::Store;
 use tonic::Streaming;
 
 use crate::{
-    client::{Cluster, is_unknown_call},
-    commands::findings::reach,
+    client::{Cluster, is_unimplemented},
+    commands::findings::open_storage,
 };
 
-const BROKEN: &str = "the answer broke off; run the command again";
+const STREAM_INTERRUPTED: &str = "the answer broke off; run the command again";
 
 /// A stream of the segments that have exceptions.
 pub(in crate::commands) struct Exceptions<'a> {
@@ -30,10 +30,10 @@ impl<'a> Exceptions<'a> {
     pub(in crate::commands) async fn read(cluster: &'a Cluster, request: v1::ReadExceptionsRequest) -> Result<Self> {
         let source = match cluster.read_exceptions(request.clone()).await {
             Ok(mut segments) => {
-                let first = segments.message().await.context(BROKEN)?.context(BROKEN)?;
+                let first = segments.message().await.context(STREAM_INTERRUPTED)?.context(STREAM_INTERRUPTED)?;
                 Source::Leader { segments, gaps_withheld: first.gaps_withheld }
             }
-            Err(error) if is_unknown_call(&error) => Source::OlderLeader {
+            Err(error) if is_unimplemented(&error) => Source::OlderLeader {
                 segments: cluster.exceptions(request.ruleset, request.corpus).await?,
                 store: None,
             },
@@ -43,7 +43,7 @@ impl<'a> Exceptions<'a> {
     }
 
     /// Returns the reason why rules without a result are omitted, if they are.
-    pub(super) fn why_no_gaps(&self) -> Option<&'static str> {
+    pub(super) fn why_rule_failures_omitted(&self) -> Option<&'static str> {
         match self.source {
             Source::Leader { gaps_withheld, .. } => gaps_withheld.then_some("that requires the role analyst"),
             Source::OlderLeader { .. } => Some("the leader runs an older release"),
@@ -53,11 +53,11 @@ impl<'a> Exceptions<'a> {
     /// Returns the next segment. The leader bounds its own waits for storage, and keepalives detect a dead leader.
     pub(in crate::commands) async fn next(&mut self) -> Result<Option<v1::ReadExceptionsResponse>> {
         match &mut self.source {
-            Source::Leader { segments, .. } => segments.message().await.context(BROKEN),
+            Source::Leader { segments, .. } => segments.message().await.context(STREAM_INTERRUPTED),
             Source::OlderLeader { segments, store } => {
-                let Some(segment) = segments.message().await.context(BROKEN)? else { return Ok(None) };
+                let Some(segment) = segments.message().await.context(STREAM_INTERRUPTED)? else { return Ok(None) };
                 let mut details = v1::ReadExceptionsResponse::default();
-                match manifest(self.cluster, store, &segment).await {
+                match read_manifest(self.cluster, store, &segment).await {
                     Ok(manifest) => {
                         let name = |file: u32| Some((file, manifest.files.get(file as usize)?.key.clone()));
                         details.names = segment.files.iter().filter_map(|excepted| name(excepted.file)).collect();
@@ -70,12 +70,16 @@ impl<'a> Exceptions<'a> {
     }
 }
 
-async fn manifest(cluster: &Cluster, store: &mut Option<Store>, listed: &v1::SegmentExceptions) -> Result<Manifest> {
+async fn read_manifest(
+    cluster: &Cluster,
+    store: &mut Option<Store>,
+    listed: &v1::SegmentExceptions,
+) -> Result<Manifest> {
     let digest = listed.segment.as_ref().context("the leader's answer is not valid")?.manifest()?;
     let key = store::keys::manifest(&digest);
     let store = match store {
         Some(store) => store,
-        None => store.insert(reach(cluster, &listed.storage_url, &key).await?),
+        None => store.insert(open_storage(cluster, &listed.storage_url, &key).await?),
     };
     Manifest::decode(&digest, &store.get(&key).await?).with_context(|| format!("object {key} is not readable"))
 }

@@ -18,29 +18,29 @@ impl Glob {
     /// time.
     pub fn matches(&self, name: &str) -> bool {
         let (pattern, name) = (self.0.as_bytes(), name.as_bytes());
-        let (mut at, mut in_name) = (0, 0);
+        let (mut pattern_pos, mut name_pos) = (0, 0);
         let mut star: Option<(usize, usize)> = None;
-        while in_name < name.len() {
-            match pattern.get(at) {
+        while name_pos < name.len() {
+            match pattern.get(pattern_pos) {
                 Some(b'*') => {
-                    star = Some((at, in_name));
-                    at += 1;
+                    star = Some((pattern_pos, name_pos));
+                    pattern_pos += 1;
                 }
-                Some(&byte) if byte == b'?' || byte == name[in_name] => {
-                    at += 1;
-                    in_name += 1;
+                Some(&byte) if byte == b'?' || byte == name[name_pos] => {
+                    pattern_pos += 1;
+                    name_pos += 1;
                 }
                 _ => match star {
                     // Backtrack: let the last `*` match one more byte.
-                    Some((star_at, taken)) => {
-                        star = Some((star_at, taken + 1));
-                        (at, in_name) = (star_at + 1, taken + 1);
+                    Some((star_pos, taken)) => {
+                        star = Some((star_pos, taken + 1));
+                        (pattern_pos, name_pos) = (star_pos + 1, taken + 1);
                     }
                     None => return false,
                 },
             }
         }
-        pattern[at..].iter().all(|&byte| byte == b'*')
+        pattern[pattern_pos..].iter().all(|&byte| byte == b'*')
     }
 }
 
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stars_and_question_marks() {
+    fn matches_stars_and_question_marks() {
         for (pattern, name, matches) in [
             ("php_*", "php_eval", true),
             ("php_*", "asp_eval", false),

@@ -1,12 +1,12 @@
 //! `dragnet findings`: prints findings with their files and matched bytes.
 
 mod glob;
+mod incomplete;
 mod objects;
 mod read;
 mod show;
 mod since;
 mod skipped;
-mod unfinished;
 
 use std::{num::NonZeroU64, ops::ControlFlow};
 
@@ -14,20 +14,20 @@ use anyhow::Result;
 use types::Name;
 
 use self::since::Since;
-use super::{Context, known};
+use super::{Context, names};
 use crate::{
     parse,
     render::{count, plural, utc},
-    report::remark,
+    report::notify,
 };
 
 pub use glob::Glob;
-pub use objects::Objects;
-pub(super) use objects::reach;
-pub use read::{Ended, Selection, read};
+pub use objects::ObjectReader;
+pub(super) use objects::open_storage;
+pub use read::{Filter, ReadSummary, read};
 pub(super) use show::severity;
-pub use show::{ByRule, block, files};
-pub use skipped::Skipped;
+pub use show::{RuleSummary, format_finding, print_ndjson};
+pub use skipped::SkippedObjects;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -73,54 +73,55 @@ pub struct Args {
 
 pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let Args { ruleset, rule, corpus, since, limit, matches, gone, through_leader } = args;
-    known::check(&ctx.cluster, ruleset.as_ref(), corpus.as_ref()).await?;
+    names::ensure_exists(&ctx.cluster, ruleset.as_ref(), corpus.as_ref()).await?;
     // Fetch hunts before findings. A job that finishes in between is then shown and still counted as pending.
-    let hunts = unfinished::concerned(ctx.cluster.hunts(false).await?, ruleset.as_ref(), corpus.as_ref());
-    let unfinished = unfinished::reasons(&hunts).join("; ");
-    let selection = Selection { ruleset, corpus, rule, since: since.map(|since| since.0), gone };
-    let objects = if through_leader { Objects::through_leader(&ctx.cluster) } else { Objects::new(&ctx.cluster) };
-    let mut left = limit.map_or(u64::MAX, NonZeroU64::get);
-    let mut by_rule = ByRule::default();
+    let hunts = incomplete::relevant_hunts(ctx.cluster.hunts(false).await?, ruleset.as_ref(), corpus.as_ref());
+    let unfinished = incomplete::reasons(&hunts).join("; ");
+    let filter = Filter { ruleset, corpus, rule, since: since.map(|since| since.0), gone };
+    let reader =
+        if through_leader { ObjectReader::through_leader(&ctx.cluster) } else { ObjectReader::new(&ctx.cluster) };
+    let mut remaining = limit.map_or(u64::MAX, NonZeroU64::get);
+    let mut summary = RuleSummary::default();
     let json = ctx.out.is_json();
     let out = &mut ctx.out;
-    let Ended { cut, gone, skipped, undated } = read(objects, &selection, |rows| {
-        let shown = usize::try_from(left).unwrap_or(usize::MAX).min(rows.len());
+    let ReadSummary { stopped_early, gone, skipped, undated } = read(reader, &filter, |rows| {
+        let shown = usize::try_from(remaining).unwrap_or(usize::MAX).min(rows.len());
         let rows = &rows[..shown];
-        left -= shown as u64;
+        remaining -= shown as u64;
         if json {
-            show::files(rows, out)?;
+            show::print_ndjson(rows, out)?;
         } else {
-            rows.iter().for_each(|row| by_rule.add(row));
+            rows.iter().for_each(|row| summary.add(row));
             for row in rows {
-                out.line(block(row, &by_rule.name(row), matches))?;
+                out.line(format_finding(row, &summary.name(row), matches))?;
             }
         }
-        Ok(if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        Ok(if remaining == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })
     .await?;
     if undated > 0 {
-        remark(format!(
+        notify(format!(
             "note: --since leaves out {} that an earlier release stored without a time",
             plural(undated, "finding")
         ));
     }
-    let past = match gone {
+    let gone_note = match gone {
         0 => String::new(),
         gone => format!("{} in files that are gone or changed since; --gone shows them", plural(gone, "finding")),
     };
     if json {
-        if !past.is_empty() {
-            remark(format!("note: left out {past}"));
+        if !gone_note.is_empty() {
+            notify(format!("note: left out {gone_note}"));
         }
         if !unfinished.is_empty() {
-            remark(format!("note: these may not be all findings yet: {unfinished}"));
+            notify(format!("note: these may not be all findings yet: {unfinished}"));
         }
         return skipped.check();
     }
-    if by_rule.is_empty() && !cut {
+    if summary.is_empty() && !stopped_early {
         skipped.check()?;
-        if !past.is_empty() {
-            out.line(format!("left out: {past}"))?;
+        if !gone_note.is_empty() {
+            out.line(format!("left out: {gone_note}"))?;
         }
         if let Some(Since(since)) = since.filter(|_| !hunts.is_empty()) {
             let pending = if unfinished.is_empty() { String::new() } else { format!(" so far; {unfinished}") };
@@ -132,16 +133,16 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
             (false, false) => out.line(format!("nothing was found so far; {unfinished}")),
         };
     }
-    let note = match limit.filter(|_| cut) {
+    let note = match limit.filter(|_| stopped_early) {
         Some(limit) => format!(", stopped at --limit {}", count(limit.get())),
         None => String::new(),
     };
-    out.line(by_rule.table_with_times())?;
-    out.line(format!("\n{} by {}{note}", plural(by_rule.findings(), "finding"), plural(by_rule.rules(), "rule")))?;
-    if !past.is_empty() {
-        out.line(format!("left out: {past}"))?;
+    out.line(summary.table_with_times())?;
+    out.line(format!("\n{} by {}{note}", plural(summary.findings(), "finding"), plural(summary.rules(), "rule")))?;
+    if !gone_note.is_empty() {
+        out.line(format!("left out: {gone_note}"))?;
     }
-    by_rule.without().try_for_each(|note| out.line(note))?;
+    summary.dataset_notes().try_for_each(|note| out.line(note))?;
     if !unfinished.is_empty() {
         out.line(format!("so far; {unfinished}"))?;
     }

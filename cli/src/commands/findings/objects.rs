@@ -10,31 +10,31 @@ use protocol::v1;
 use store::Store;
 use tokio::time::timeout;
 
-use crate::{client::Cluster, parse, report::remark};
+use crate::{client::Cluster, parse, report::notify};
 
 /// Timeout for the first request to the object store, including fetching credentials.
-const PROBE_DEADLINE: Duration = Duration::from_secs(4);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A reader for the findings objects that the leader lists.
-pub struct Objects<'a> {
+pub struct ObjectReader<'a> {
     cluster: &'a Cluster,
     /// `None` until the first object is read.
-    way: Option<Way>,
+    route: Option<Route>,
 }
 
-enum Way {
+enum Route {
     Storage(Store),
     Leader,
 }
 
-impl<'a> Objects<'a> {
+impl<'a> ObjectReader<'a> {
     /// Reads the storage directly if that is allowed and works, and otherwise through the leader.
     pub fn new(cluster: &'a Cluster) -> Self {
-        Self { cluster, way: None }
+        Self { cluster, route: None }
     }
 
     pub fn through_leader(cluster: &'a Cluster) -> Self {
-        Self { cluster, way: Some(Way::Leader) }
+        Self { cluster, route: Some(Route::Leader) }
     }
 
     pub(super) fn cluster(&self) -> &'a Cluster {
@@ -42,55 +42,55 @@ impl<'a> Objects<'a> {
     }
 
     pub(super) async fn get(&mut self, object: &v1::FindingsObject, key: &str) -> Result<Vec<u8>> {
-        let way = match self.way.take() {
-            Some(way) => way,
-            None if !self.cluster.may_read_storage(&object.storage_url) => Way::Leader,
-            None => match reach(self.cluster, &object.storage_url, key).await {
-                Ok(store) => Way::Storage(store),
+        let route = match self.route.take() {
+            Some(route) => route,
+            None if !self.cluster.may_read_storage(&object.storage_url) => Route::Leader,
+            None => match open_storage(self.cluster, &object.storage_url, key).await {
+                Ok(store) => Route::Storage(store),
                 Err(error) => {
-                    remark(format!("note: findings come through the leader: {error:#}"));
-                    Way::Leader
+                    notify(format!("note: findings come through the leader: {error:#}"));
+                    Route::Leader
                 }
             },
         };
-        match self.way.insert(way) {
-            Way::Storage(store) => Ok(store.get(key).await?.into()),
-            Way::Leader => self.cluster.read_findings(object).await,
+        match self.route.insert(route) {
+            Route::Storage(store) => Ok(store.get(key).await?.into()),
+            Route::Leader => self.cluster.read_findings(object).await,
         }
     }
 }
 
 /// Opens the storage if this client may read it and it has the object `key`.
-pub(in crate::commands) async fn reach(cluster: &Cluster, url: &str, key: &str) -> Result<Store> {
-    let reached = async {
+pub(in crate::commands) async fn open_storage(cluster: &Cluster, url: &str, key: &str) -> Result<Store> {
+    let opened = async {
         if !cluster.may_read_storage(url) {
             bail!("pass --read-bucket to read it with your own credentials");
         }
-        if parse::missing_folder(url).is_some() {
+        if parse::missing_dir(url).is_some() {
             bail!("it is a folder of another machine");
         }
         let store = Store::open(url)?;
-        match timeout(PROBE_DEADLINE, store.size(key)).await {
+        match timeout(PROBE_TIMEOUT, store.size(key)).await {
             Ok(Ok(Some(_))) => Ok(store),
             Ok(Ok(None)) => bail!("it does not have the object {key}"),
-            Ok(Err(error)) => Err(anyhow!(error.in_brief())),
-            Err(_) => bail!("no answer within {} s", PROBE_DEADLINE.as_secs()),
+            Ok(Err(error)) => Err(anyhow!(error.summary())),
+            Err(_) => bail!("no answer within {} s", PROBE_TIMEOUT.as_secs()),
         }
     };
-    reached.await.with_context(|| format!("the object storage {url} is not reached from here"))
+    opened.await.with_context(|| format!("the object storage {url} is not reached from here"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    async fn reach(url: &str, key: &str) -> Result<Store> {
-        super::reach(&Cluster::new(Vec::new(), types::Tenant::default()), url, key).await
+    async fn open_storage(url: &str, key: &str) -> Result<Store> {
+        super::open_storage(&Cluster::new(Vec::new(), types::Tenant::default()), url, key).await
     }
 
     #[test]
-    fn a_bucket_is_read_only_on_request() {
-        let cluster = |read_bucket| Cluster::new(Vec::new(), types::Tenant::default()).reading_bucket(read_bucket);
+    fn bucket_is_read_only_on_request() {
+        let cluster = |read_bucket| Cluster::new(Vec::new(), types::Tenant::default()).with_bucket_access(read_bucket);
         for url in ["s3://bucket/cell", "gs://bucket", "az://container@account.blob.core.windows.net"] {
             assert!(!cluster(false).may_read_storage(url) && cluster(true).may_read_storage(url), "{url}");
         }
@@ -98,27 +98,27 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_folder_that_is_not_here_is_not_reached_and_not_made() {
+    async fn missing_directory_is_not_created() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("objects");
         let url = format!("file://{}", folder.display());
-        let error = reach(&url, "findings/a").await.unwrap_err();
+        let error = open_storage(&url, "findings/a").await.unwrap_err();
         assert!(format!("{error:#}").contains("another machine"), "{error:#}");
         assert!(!folder.exists());
     }
 
     #[tokio::test]
-    async fn storage_is_reached_if_it_has_the_object() {
+    async fn storage_opens_only_if_it_has_the_object() {
         let dir = tempfile::tempdir().unwrap();
         let url = format!("file://{}", dir.path().display());
-        assert!(reach(&url, "findings/a").await.is_err(), "another storage at the same place");
+        assert!(open_storage(&url, "findings/a").await.is_err(), "another storage at the same place");
         std::fs::create_dir(dir.path().join("findings")).unwrap();
         std::fs::write(dir.path().join("findings/a"), "x").unwrap();
-        assert_eq!(reach(&url, "findings/a").await.unwrap().get("findings/a").await.unwrap(), "x");
+        assert_eq!(open_storage(&url, "findings/a").await.unwrap().get("findings/a").await.unwrap(), "x");
     }
 
     #[tokio::test]
-    async fn what_this_program_cannot_open_is_not_reached() {
-        assert!(reach("ftp://nowhere/x", "findings/a").await.is_err());
+    async fn unsupported_url_is_an_error() {
+        assert!(open_storage("ftp://nowhere/x", "findings/a").await.is_err());
     }
 }

@@ -7,11 +7,11 @@ use findings::Finding;
 use protocol::{ConvertError, v1};
 use types::{CorpusKey, LeaseId, Name, RulesetKey, RulesetVersion, SegmentOrdinal, Timestamp};
 
-use super::{Glob, Objects, Skipped, skipped::WrongCount};
+use super::{Glob, ObjectReader, SkippedObjects, skipped::CountMismatch};
 
 /// A filter for findings. A field that is `None` matches everything.
 #[derive(Debug, Default)]
-pub struct Selection {
+pub struct Filter {
     pub ruleset: Option<Name>,
     pub corpus: Option<Name>,
     pub rule: Option<Glob>,
@@ -23,76 +23,76 @@ pub struct Selection {
 
 /// A summary of a completed read.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub struct Ended {
+pub struct ReadSummary {
     /// True if the callback stopped the read early.
-    pub cut: bool,
+    pub stopped_early: bool,
     /// Number of findings omitted because their files have been deleted or changed.
     pub gone: u64,
     /// Objects that could not be read. The caller must check this.
-    pub skipped: Skipped,
-    /// Number of findings omitted by [`Selection::since`] because they have no timestamp.
+    pub skipped: SkippedObjects,
+    /// Number of findings omitted by [`Filter::since`] because they have no timestamp.
     pub undated: u64,
 }
 
-/// Passes findings to `each` until all are read or it returns `Break`.
+/// Passes findings to `on_segment` until all are read or it returns `Break`.
 ///
 /// Each call gets the findings of one segment, sorted by file, provided that the leader lists a segment's objects
 /// consecutively. Only one segment's findings are held in memory.
 pub async fn read(
-    mut objects: Objects<'_>,
-    selection: &Selection,
-    mut each: impl FnMut(&[Finding]) -> Result<ControlFlow<()>>,
-) -> Result<Ended> {
+    mut reader: ObjectReader<'_>,
+    filter: &Filter,
+    mut on_segment: impl FnMut(&[Finding]) -> Result<ControlFlow<()>>,
+) -> Result<ReadSummary> {
     let name = |name: &Option<Name>| name.as_ref().map(ToString::to_string).unwrap_or_default();
-    let mut stream = objects.cluster().findings(name(&selection.ruleset), name(&selection.corpus)).await?;
+    let mut stream = reader.cluster().findings(name(&filter.ruleset), name(&filter.corpus)).await?;
     let mut segment: Option<(u32, u32)> = None;
     let mut rows: Vec<Finding> = Vec::new();
-    let mut ended = Ended::default();
+    let mut summary = ReadSummary::default();
     while let Some(object) = stream.message().await.context("the answer broke off; run the command again")? {
-        let place = (object.corpus_id, object.segment.as_ref().map_or(0, |segment| segment.ordinal));
-        if segment.replace(place) != Some(place) && hand_over(&mut rows, &mut each)?.is_break() {
-            return Ok(Ended { cut: true, ..ended });
+        let position = (object.corpus_id, object.segment.as_ref().map_or(0, |segment| segment.ordinal));
+        if segment.replace(position) != Some(position) && flush_segment(&mut rows, &mut on_segment)?.is_break() {
+            return Ok(ReadSummary { stopped_early: true, ..summary });
         }
-        let wanted = |row: &Finding| selection.rule.as_ref().is_none_or(|rule| rule.matches(&row.rule));
+        let matches_rule = |row: &Finding| filter.rule.as_ref().is_none_or(|rule| rule.matches(&row.rule));
         let is_new = |row: &Finding| {
-            ended.undated += u64::from(selection.since.is_some() && row.first_found.is_none());
-            selection.since.is_none_or(|since| row.first_found.is_some_and(|time| time >= since))
+            summary.undated += u64::from(filter.since.is_some() && row.first_found.is_none());
+            filter.since.is_none_or(|since| row.first_found.is_some_and(|time| time >= since))
         };
-        let found = ended.skipped.fetch(&object, &mut objects).await?.into_iter().filter(wanted).filter(is_new);
-        let is_gone = |row: &Finding| !selection.gone && object.gone.binary_search(&row.file).is_ok();
-        let (gone, there): (Vec<_>, Vec<_>) = found.partition(is_gone);
-        ended.gone += gone.len() as u64;
-        rows.extend(there);
+        let found = summary.skipped.fetch(&object, &mut reader).await?.into_iter().filter(matches_rule).filter(is_new);
+        let is_gone = |row: &Finding| !filter.gone && object.gone.binary_search(&row.file).is_ok();
+        let (gone, present): (Vec<_>, Vec<_>) = found.partition(is_gone);
+        summary.gone += gone.len() as u64;
+        rows.extend(present);
     }
-    Ok(Ended { cut: hand_over(&mut rows, &mut each)?.is_break(), ..ended })
+    Ok(ReadSummary { stopped_early: flush_segment(&mut rows, &mut on_segment)?.is_break(), ..summary })
 }
 
-fn hand_over(
+fn flush_segment(
     rows: &mut Vec<Finding>,
-    each: &mut impl FnMut(&[Finding]) -> Result<ControlFlow<()>>,
+    on_segment: &mut impl FnMut(&[Finding]) -> Result<ControlFlow<()>>,
 ) -> Result<ControlFlow<()>> {
     if rows.is_empty() {
         return Ok(ControlFlow::Continue(()));
     }
     rows.sort_by(|a, b| (a.file, &a.ruleset, &a.namespace, &a.rule).cmp(&(b.file, &b.ruleset, &b.namespace, &b.rule)));
-    let enough = each(rows)?;
+    let flow = on_segment(rows)?;
     rows.clear();
-    Ok(enough)
+    Ok(flow)
 }
 
 /// Fetches and decodes one object. Drops rows of any version or segment other than the one that the leader listed.
-pub(super) async fn fetch(object: &v1::FindingsObject, objects: &mut Objects<'_>) -> Result<Vec<Finding>> {
-    let (key, version, segment) = key(object).context("the leader's answer is not valid")?;
-    let bytes = objects.get(object, &key).await.context("failed to read findings")?;
+pub(super) async fn fetch(object: &v1::FindingsObject, reader: &mut ObjectReader<'_>) -> Result<Vec<Finding>> {
+    let (key, version, segment) = object_key(object).context("the leader's answer is not valid")?;
+    let bytes = reader.get(object, &key).await.context("failed to read findings")?;
     let mut rows = findings::decode(bytes.into()).with_context(|| format!("object {key} is not readable"))?;
     rows.retain(|row| row.version == version.0 && row.segment == segment.0);
     if rows.len() != object.findings as usize {
-        return Err(WrongCount { key, found: rows.len(), expected: object.findings }.into());
+        return Err(CountMismatch { key, found: rows.len(), expected: object.findings }.into());
     }
     Ok(rows)
 }
 
-fn key(object: &v1::FindingsObject) -> Result<(String, RulesetVersion, SegmentOrdinal), ConvertError> {
+fn object_key(object: &v1::FindingsObject) -> Result<(String, RulesetVersion, SegmentOrdinal), ConvertError> {
     let missing = ConvertError::missing;
     let ruleset: RulesetKey = object.ruleset.clone().ok_or_else(missing("ruleset"))?.try_into()?;
     let corpus: CorpusKey = object.corpus.clone().ok_or_else(missing("corpus"))?.try_into()?;

@@ -3,32 +3,32 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use findings::{Fact, Finding, Knowledge, Match, ndjson};
+use findings::{Enrichment, Finding, LookupResult, Match, ndjson};
 use types::Timestamp;
 
-use crate::render::{Align, Out, Table, count, escaped, file_name, plural, utc};
+use crate::render::{Align, Out, Table, count, escape_bytes, file_name, plural, utc};
 
 /// Maximum number of bytes shown per match. Longer matches also show their length.
-const SHOWN_BYTES: usize = 60;
+const MAX_MATCH_BYTES: usize = 60;
 
 /// Maximum number of bytes shown per dataset value.
-const SHOWN_VALUE_BYTES: usize = 80;
+const MAX_VALUE_BYTES: usize = 80;
 
 /// Formats one finding: a line with the rule, severity, file and dataset values, followed by its matches.
 ///
-/// `rule` is the rule's display name; see [`ByRule::name`].
-pub fn block(finding: &Finding, rule: &str, all_matches: bool) -> String {
+/// `rule` is the rule's display name; see [`RuleSummary::name`].
+pub fn format_finding(finding: &Finding, rule: &str, all_matches: bool) -> String {
     let severity = severity(finding).map_or(String::new(), |severity| format!("  [{severity}]"));
     let file = corpus::display_key(&finding.path);
     let mut text = format!("{}/{rule}{severity}  {file}", finding.ruleset);
     for fact in &finding.enrichment {
         text.push_str("  ");
-        text.push_str(&known(fact));
+        text.push_str(&format_fact(fact));
     }
     let shown = if all_matches { finding.matches.len() } else { 1 };
     for found in finding.matches.iter().take(shown) {
         text.push_str("\n    ");
-        text.push_str(&line(found));
+        text.push_str(&format_match(found));
     }
     let hidden = finding.matches.len().saturating_sub(shown);
     if hidden > 0 {
@@ -40,35 +40,35 @@ pub fn block(finding: &Finding, rule: &str, all_matches: bool) -> String {
     text
 }
 
-fn line(found: &Match) -> String {
+fn format_match(found: &Match) -> String {
     let Match { pattern, offset, length, data, xor_key } = found;
-    let longer = if *length > data.len().min(SHOWN_BYTES) as u64 {
+    let longer = if *length > data.len().min(MAX_MATCH_BYTES) as u64 {
         format!(" ({} bytes)", count(*length))
     } else {
         String::new()
     };
     let plain = xor_key.filter(|key| *key > 0).map_or(String::new(), |key| {
         let plain: Vec<u8> = data.iter().map(|byte| byte ^ key).collect();
-        format!("  xor {key:#04x}: {}", escaped(&plain, SHOWN_BYTES))
+        format!("  xor {key:#04x}: {}", escape_bytes(&plain, MAX_MATCH_BYTES))
     });
-    format!("{offset:#010x}  {pattern}  {}{longer}{plain}", escaped(data, SHOWN_BYTES))
+    format!("{offset:#010x}  {pattern}  {}{longer}{plain}", escape_bytes(data, MAX_MATCH_BYTES))
 }
 
 /// Formats a dataset value, such as `packages: coreutils 9.1-1`. Values are untrusted, so they are escaped.
-fn known(fact: &Fact) -> String {
-    format!("{}: {}", fact.dataset, escaped(fact.words().as_bytes(), SHOWN_VALUE_BYTES))
+fn format_fact(fact: &Enrichment) -> String {
+    format!("{}: {}", fact.dataset, escape_bytes(fact.summary().as_bytes(), MAX_VALUE_BYTES))
 }
 
 /// Returns the severity that the rule's metadata states, escaped for a terminal.
 pub(in crate::commands) fn severity(finding: &Finding) -> Option<String> {
-    findings::severity(finding).map(|severity| escaped(severity.as_bytes(), 20))
+    findings::severity(finding).map(|severity| escape_bytes(severity.as_bytes(), 20))
 }
 
 /// Prints one JSON line per file in the format of `yr`. `rows` must be sorted by file.
-pub fn files(rows: &[Finding], out: &mut Out) -> Result<()> {
-    for of_file in rows.chunk_by(|a, b| (&a.corpus, a.segment, a.file) == (&b.corpus, b.segment, b.file)) {
-        let Some(first) = of_file.first() else { continue };
-        let rows: Vec<_> = of_file.iter().collect();
+pub fn print_ndjson(rows: &[Finding], out: &mut Out) -> Result<()> {
+    for file_rows in rows.chunk_by(|a, b| (&a.corpus, a.segment, a.file) == (&b.corpus, b.segment, b.file)) {
+        let Some(first) = file_rows.first() else { continue };
+        let rows: Vec<_> = file_rows.iter().collect();
         let (path, path_hex) = file_name(&first.path);
         out.json(&ndjson::line(&path, path_hex, &rows))?;
     }
@@ -76,7 +76,7 @@ pub fn files(rows: &[Finding], out: &mut Out) -> Result<()> {
 }
 
 /// Returns a sort key for a severity. Known words rank highest, in their usual order, then numbers, then anything else.
-fn weight(severity: &str) -> (u8, i64) {
+fn severity_rank(severity: &str) -> (u8, i64) {
     const WORDS: [&[&str]; 5] =
         [&["info", "informational", "none"], &["low"], &["medium", "moderate"], &["high"], &["critical"]];
     let word = WORDS.iter().position(|words| words.iter().any(|word| severity.eq_ignore_ascii_case(word)));
@@ -89,15 +89,15 @@ fn weight(severity: &str) -> (u8, i64) {
 
 /// The number of matched files for each rule.
 #[derive(Debug, Default)]
-pub struct ByRule {
+pub struct RuleSummary {
     /// Keyed by ruleset and rule, then by namespace, because rules in different sources may share a name.
-    rules: BTreeMap<(String, String), BTreeMap<String, OfRule>>,
+    rules: BTreeMap<(String, String), BTreeMap<String, RuleStats>>,
     /// Number of findings recorded while a dataset was unavailable, by dataset.
-    without: BTreeMap<String, u64>,
+    unavailable_datasets: BTreeMap<String, u64>,
 }
 
 #[derive(Debug, Default)]
-struct OfRule {
+struct RuleStats {
     files: u64,
     /// The highest severity. It can differ between versions of a rule, or if a finding had no room for metadata.
     severity: Option<String>,
@@ -105,20 +105,20 @@ struct OfRule {
     first_found: Option<Timestamp>,
 }
 
-impl ByRule {
+impl RuleSummary {
     pub fn add(&mut self, finding: &Finding) {
         let key = (finding.ruleset.clone(), finding.rule.clone());
-        let of_rule = self.rules.entry(key).or_default().entry(finding.namespace.clone()).or_default();
-        of_rule.files += 1;
-        of_rule.first_found =
-            if of_rule.files == 1 { finding.first_found } else { of_rule.first_found.min(finding.first_found) };
+        let stats = self.rules.entry(key).or_default().entry(finding.namespace.clone()).or_default();
+        stats.files += 1;
+        stats.first_found =
+            if stats.files == 1 { finding.first_found } else { stats.first_found.min(finding.first_found) };
         let found = severity(finding);
-        if found.as_deref().map(weight) > of_rule.severity.as_deref().map(weight) {
-            of_rule.severity = found;
+        if found.as_deref().map(severity_rank) > stats.severity.as_deref().map(severity_rank) {
+            stats.severity = found;
         }
         for fact in &finding.enrichment {
-            if let Knowledge::Unavailable(_) = fact.knowledge {
-                *self.without.entry(fact.dataset.clone()).or_default() += 1;
+            if let LookupResult::Unavailable(_) = fact.result {
+                *self.unavailable_datasets.entry(fact.dataset.clone()).or_default() += 1;
             }
         }
     }
@@ -140,13 +140,13 @@ impl ByRule {
     }
 
     pub fn findings(&self) -> u64 {
-        self.rules.values().flat_map(BTreeMap::values).map(|of_rule| of_rule.files).sum()
+        self.rules.values().flat_map(BTreeMap::values).map(|stats| stats.files).sum()
     }
 
     /// Returns one note for each dataset that was unavailable, so that a missing value is not mistaken for an unknown
     /// file.
-    pub fn without(&self) -> impl Iterator<Item = String> {
-        self.without.iter().map(|(dataset, findings)| {
+    pub fn dataset_notes(&self) -> impl Iterator<Item = String> {
+        self.unavailable_datasets.iter().map(|(dataset, findings)| {
             format!("{} made while the dataset {dataset} was unavailable", plural_were(*findings))
         })
     }
@@ -168,7 +168,7 @@ impl ByRule {
         let mut table = Table::new(&columns[..shown]);
         let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
         for ((ruleset, rule), namespaces) in &self.rules {
-            for (namespace, OfRule { files, severity, first_found }) in namespaces {
+            for (namespace, RuleStats { files, severity, first_found }) in namespaces {
                 let rule = if namespaces.len() > 1 { format!("{namespace}:{rule}") } else { rule.clone() };
                 let time = or_dash(first_found.map(|time| utc(time.0)));
                 table.cells(&[ruleset.clone(), rule, or_dash(severity.clone()), count(*files), time][..shown]);
@@ -222,97 +222,97 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_shows_rule_file_offset_and_bytes() {
+    fn finding_shows_rule_file_offset_and_bytes() {
         assert_eq!(
-            block(&finding(), "eval", false),
+            format_finding(&finding(), "eval", false),
             "web/eval  [high]  /in/x\\xff\n    0x0000001f  $a  eval(\\x1b  and 1 more"
         );
-        assert!(block(&finding(), "eval", true).ends_with("\n    0x00000040  $a  x"));
+        assert!(format_finding(&finding(), "eval", true).ends_with("\n    0x00000040  $a  x"));
         let mut xored = finding();
         xored.matches[0].xor_key = Some(0);
         xored.matches[1].xor_key = Some(0x5a);
-        let text = block(&xored, "eval", true);
+        let text = format_finding(&xored, "eval", true);
         assert!(text.ends_with("eval(\\x1b\n    0x00000040  $a  x  xor 0x5a: \\\""), "{text}");
     }
 
     #[test]
-    fn what_datasets_know_stands_beside_the_file() {
-        let fact = |dataset: &str, knowledge| Fact { dataset: dataset.to_owned(), version: "1".to_owned(), knowledge };
+    fn dataset_values_follow_the_file_name() {
+        let fact = |dataset: &str, result| Enrichment { dataset: dataset.to_owned(), version: "1".to_owned(), result };
         let enrichment = vec![
-            fact("packages", Knowledge::Found(br#"{"package":"php","version":"8.2"}"#.to_vec())),
-            fact("senders", Knowledge::Found(b"\x1b[2J".to_vec())),
-            fact("domains", Knowledge::Missing),
-            fact("mailboxes", Knowledge::Unavailable("away".to_owned())),
+            fact("packages", LookupResult::Found(br#"{"package":"php","version":"8.2"}"#.to_vec())),
+            fact("senders", LookupResult::Found(b"\x1b[2J".to_vec())),
+            fact("domains", LookupResult::Missing),
+            fact("mailboxes", LookupResult::Unavailable("away".to_owned())),
         ];
         let finding = Finding { enrichment, ..finding() };
-        let first = block(&finding, "eval", false).lines().next().unwrap().to_owned();
+        let first = format_finding(&finding, "eval", false).lines().next().unwrap().to_owned();
         assert_eq!(
             first,
             "web/eval  [high]  /in/x\\xff  packages: php 8.2  senders: \\x1b[2J  domains: -  mailboxes: unavailable"
         );
-        let mut by_rule = ByRule::default();
-        by_rule.add(&finding);
-        let without: Vec<_> = by_rule.without().collect();
-        assert_eq!(without, ["1 finding was made while the dataset mailboxes was unavailable"]);
+        let mut summary = RuleSummary::default();
+        summary.add(&finding);
+        let notes: Vec<_> = summary.dataset_notes().collect();
+        assert_eq!(notes, ["1 finding was made while the dataset mailboxes was unavailable"]);
     }
 
     #[test]
     fn rules_are_counted_by_file() {
-        let mut by_rule = ByRule::default();
-        by_rule.add(&finding());
-        by_rule.add(&finding());
-        assert_eq!((by_rule.rules(), by_rule.findings()), (1, 2));
-        assert!(by_rule.table().contains("eval  high"), "{}", by_rule.table());
+        let mut summary = RuleSummary::default();
+        summary.add(&finding());
+        summary.add(&finding());
+        assert_eq!((summary.rules(), summary.findings()), (1, 2));
+        assert!(summary.table().contains("eval  high"), "{}", summary.table());
     }
 
     #[test]
-    fn rules_of_one_name_are_told_apart_by_namespace() {
-        let of = |namespace: &str, severity: &str| Finding {
+    fn same_named_rules_are_qualified_by_namespace() {
+        let finding_in = |namespace: &str, severity: &str| Finding {
             namespace: namespace.to_owned(),
             metadata: format!(r#"[["severity",{severity}]]"#),
             ..finding()
         };
-        let mut by_rule = ByRule::default();
-        by_rule.add(&of("a/x", r#""low""#));
-        assert_eq!(by_rule.name(&of("a/x", "1")), "eval");
-        by_rule.add(&of("b/x", r#""critical""#));
-        assert_eq!((by_rule.rules(), by_rule.findings()), (2, 2));
+        let mut summary = RuleSummary::default();
+        summary.add(&finding_in("a/x", r#""low""#));
+        assert_eq!(summary.name(&finding_in("a/x", "1")), "eval");
+        summary.add(&finding_in("b/x", r#""critical""#));
+        assert_eq!((summary.rules(), summary.findings()), (2, 2));
         let rows: Vec<_> =
-            by_rule.table().lines().skip(2).map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+            summary.table().lines().skip(2).map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
         assert_eq!(rows, ["web a/x:eval low 1", "web b/x:eval critical 1"]);
-        assert_eq!(by_rule.name(&of("b/x", "1")), "b/x:eval");
+        assert_eq!(summary.name(&finding_in("b/x", "1")), "b/x:eval");
     }
 
     #[test]
-    fn the_table_shows_the_earliest_time_unless_one_is_unknown() {
-        let mut by_rule = ByRule::default();
+    fn table_shows_earliest_time_unless_one_is_unknown() {
+        let mut summary = RuleSummary::default();
         for millis in [61_000, 2_000, 90_000] {
-            by_rule.add(&Finding { first_found: Some(Timestamp(millis)), ..finding() });
+            summary.add(&Finding { first_found: Some(Timestamp(millis)), ..finding() });
         }
         assert!(
-            by_rule.table_with_times().trim_end().ends_with("3  1970-01-01 00:00:02Z"),
+            summary.table_with_times().trim_end().ends_with("3  1970-01-01 00:00:02Z"),
             "{}",
-            by_rule.table_with_times()
+            summary.table_with_times()
         );
-        by_rule.add(&finding());
-        assert!(by_rule.table_with_times().trim_end().ends_with("4  -"), "{}", by_rule.table_with_times());
+        summary.add(&finding());
+        assert!(summary.table_with_times().trim_end().ends_with("4  -"), "{}", summary.table_with_times());
     }
 
     #[test]
-    fn of_severities_the_highest_is_shown() {
+    fn table_shows_highest_severity() {
         let highest = |severities: &[&str]| {
-            let mut by_rule = ByRule::default();
+            let mut summary = RuleSummary::default();
             for severity in severities {
-                by_rule.add(&Finding { metadata: format!(r#"[["severity",{severity}]]"#), ..finding() });
+                summary.add(&Finding { metadata: format!(r#"[["severity",{severity}]]"#), ..finding() });
             }
-            by_rule.table().lines().last().unwrap().split_whitespace().nth(2).unwrap().to_owned()
+            summary.table().lines().last().unwrap().split_whitespace().nth(2).unwrap().to_owned()
         };
         assert_eq!(highest(&[r#""low""#, r#""Critical""#, r#""high""#]), "Critical");
         assert_eq!(highest(&["9", "75", "10"]), "75");
         assert_eq!(highest(&[r#""odd""#, r#""info""#]), "info");
-        let mut by_rule = ByRule::default();
-        by_rule.add(&Finding { metadata: "[]".to_owned(), ..finding() });
-        by_rule.add(&finding());
-        assert!(by_rule.table().contains("high"), "one without metadata hides nothing");
+        let mut summary = RuleSummary::default();
+        summary.add(&Finding { metadata: "[]".to_owned(), ..finding() });
+        summary.add(&finding());
+        assert!(summary.table().contains("high"), "one without metadata hides nothing");
     }
 }

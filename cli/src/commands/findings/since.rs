@@ -21,8 +21,8 @@ impl Since {
         if let Ok(age) = parse::duration(text) {
             return Some(Self(Timestamp(now.0.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))));
         }
-        let in_utc = || TimeZone::UTC.to_timestamp(text.parse::<civil::DateTime>().ok()?).ok();
-        let time = text.parse::<jiff::Timestamp>().ok().or_else(in_utc)?;
+        let parse_as_utc = || TimeZone::UTC.to_timestamp(text.parse::<civil::DateTime>().ok()?).ok();
+        let time = text.parse::<jiff::Timestamp>().ok().or_else(parse_as_utc)?;
         Some(Self(Timestamp(u64::try_from(time.as_millisecond()).unwrap_or(0))))
     }
 }
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_is_an_age_a_date_or_milliseconds() {
+    fn parses_age_date_or_milliseconds() {
         const NOW: u64 = 1_000_000_000_000;
         let parse = |text| Since::parse(text, Timestamp(NOW)).map(|since| since.0.0);
         for (text, expected) in [

@@ -10,11 +10,11 @@ use protocol::{
 };
 use tonic::Code;
 
-use super::{Objects, read::fetch};
+use super::{ObjectReader, read::fetch};
 use crate::{
-    commands::known::name,
+    commands::names::key_name,
     render::{one_line, plural},
-    report::remark,
+    report::notify,
 };
 
 /// Maximum number of damaged objects to print and report to the leader. The leader finds any others itself.
@@ -23,41 +23,41 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The error for an object that decodes but has a different number of findings than the leader recorded.
 #[derive(Debug)]
-pub(super) struct WrongCount {
+pub(super) struct CountMismatch {
     pub(super) key: String,
     pub(super) found: usize,
     pub(super) expected: u32,
 }
 
-impl fmt::Display for WrongCount {
+impl fmt::Display for CountMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "object {} holds {} findings, the leader knows of {}", self.key, self.found, self.expected)
     }
 }
 
-impl std::error::Error for WrongCount {}
+impl std::error::Error for CountMismatch {}
 
 /// The findings objects that could not be read.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub struct Skipped {
+pub struct SkippedObjects {
     objects: u64,
     findings: u64,
 }
 
-impl Skipped {
+impl SkippedObjects {
     /// Returns the rows of an object, or none if it is lost. A failure of the whole storage is an error.
-    pub async fn fetch(&mut self, object: &v1::FindingsObject, objects: &mut Objects<'_>) -> Result<Vec<Finding>> {
+    pub async fn fetch(&mut self, object: &v1::FindingsObject, objects: &mut ObjectReader<'_>) -> Result<Vec<Finding>> {
         let error = match fetch(object, objects).await {
-            Err(error) if error.chain().any(is_loss) => error,
+            Err(error) if error.chain().any(is_lost_object) => error,
             other => return other,
         };
         self.objects += 1;
         self.findings += u64::from(object.findings);
         if self.objects <= MAX_REPORTED {
-            let (ruleset, corpus) = (name(object.ruleset.as_ref()), name(object.corpus.as_ref()));
+            let (ruleset, corpus) = (key_name(object.ruleset.as_ref()), key_name(object.corpus.as_ref()));
             let segment = object.segment.as_ref().map_or(0, |segment| segment.ordinal);
-            let (count, why) = (plural(object.findings.into(), "finding"), one_line(&format!("{error:#}")));
-            remark(format!("warning: skipped {count} of {ruleset} in segment {segment} of {corpus}: {why}"));
+            let (count, reason) = (plural(object.findings.into(), "finding"), one_line(&format!("{error:#}")));
+            notify(format!("warning: skipped {count} of {ruleset} in segment {segment} of {corpus}: {reason}"));
             let cluster = objects.cluster();
             let request = v1::VerifySegmentRequest { tenant: String::new(), corpus_id: object.corpus_id, segment };
             let verify = |channel| {
@@ -88,10 +88,10 @@ impl Skipped {
     }
 }
 
-fn is_loss(error: &(dyn std::error::Error + 'static)) -> bool {
-    use findings::Error::{Damaged, Read};
-    error.is::<WrongCount>()
-        || matches!(error.downcast_ref::<findings::Error>(), Some(Damaged { .. } | Read { .. }))
+fn is_lost_object(error: &(dyn std::error::Error + 'static)) -> bool {
+    use findings::Error::{Corrupt, Read};
+    error.is::<CountMismatch>()
+        || matches!(error.downcast_ref::<findings::Error>(), Some(Corrupt { .. } | Read { .. }))
         || matches!(error.downcast_ref::<store::Error>(), Some(store::Error::NotFound { .. }))
-        || matches!(error.downcast_ref::<client::Error>(), Some(client::Error::Refused(it)) if it.code() == Code::NotFound)
+        || matches!(error.downcast_ref::<client::Error>(), Some(client::Error::Rejected(it)) if it.code() == Code::NotFound)
 }

@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use rules::{Definition, Folder, Links, LoadError, LoadedSource, Problem, Severity};
+use rules::{Definition, LoadError, LoadedSource, Problem, RuleLoader, Severity, SymlinkPolicy};
 use scanner::compiler;
-use types::{LeftOut, RulesetArtifact};
+use types::{RulesetArtifact, SkippedSource};
 
 use crate::{
-    render::{are_errors_watched, plural, tell_coloured, tell_json, word},
-    report::{Shown, Usage, remark},
+    render::{eprint_colored, eprint_json, plural, shell_quote, stderr_is_terminal},
+    report::{AlreadyReported, UsageError, notify},
 };
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
@@ -27,9 +27,9 @@ pub struct Options {
 
 impl Options {
     /// Returns the options as shell words, each preceded by a space.
-    pub fn words(&self) -> String {
+    pub fn to_shell_args(&self) -> String {
         let Self { definitions, skip_invalid, follow_links } = self;
-        let defined = |it: &Definition| word(&it.to_string()).unwrap_or_else(|| format!("{}=VALUE", it.name()));
+        let defined = |it: &Definition| shell_quote(&it.to_string()).unwrap_or_else(|| format!("{}=VALUE", it.name()));
         let switches = [(skip_invalid, " --skip-invalid"), (follow_links, " --follow-links")];
         let switches = switches.into_iter().filter(|(is_on, _)| **is_on).map(|(_, switch)| switch.to_owned());
         definitions.iter().map(|it| format!(" --define {}", defined(it))).chain(switches).collect()
@@ -39,7 +39,7 @@ impl Options {
 /// A successfully compiled ruleset.
 pub(super) struct Compiled {
     pub(super) artifact: RulesetArtifact,
-    pub(super) left_out: Vec<LeftOut>,
+    pub(super) skipped: Vec<SkippedSource>,
     /// Variables that were defined but that no rule uses.
     pub(super) unused: Vec<String>,
 }
@@ -48,21 +48,21 @@ pub(super) struct Compiled {
 /// `json` is set.
 pub(super) fn compile(path: &Path, options: &Options, json: bool) -> Result<Compiled> {
     let Options { definitions, skip_invalid, follow_links } = options;
-    let links = if *follow_links { Links::Follow } else { Links::Name };
-    engine::check_definitions(definitions).map_err(|error| Usage(format!("--define: {error}")))?;
-    let mut folder = Folder::open(path, links)?;
+    let links = if *follow_links { SymlinkPolicy::Follow } else { SymlinkPolicy::Report };
+    engine::check_definitions(definitions).map_err(|error| UsageError(format!("--define: {error}")))?;
+    let mut dir = RuleLoader::open(path, links)?;
     let checked =
-        if *skip_invalid { check_some(&mut folder, definitions) } else { check_all(&mut folder, definitions) };
-    show_problems(&folder.not_loaded().collect::<Vec<_>>(), json)?;
+        if *skip_invalid { check_skipping_invalid(&mut dir, definitions) } else { check_all(&mut dir, definitions) };
+    print_problems(&dir.skipped_files().collect::<Vec<_>>(), json)?;
     let Checked { sources, warnings } = match checked? {
         Ok(checked) => checked,
-        Err(mistakes) => return refuse(path, &mistakes, json),
+        Err(compile_errors) => return report_errors(path, &compile_errors, json),
     };
-    show_problems(&warnings, json)?;
+    print_problems(&warnings, json)?;
     let (artifact, unused) = rules::split_loaded(&sources, definitions);
     let unused = unused.into_iter().map(ToOwned::to_owned).collect();
     artifact.validate().with_context(|| format!("{} cannot become a ruleset", path.display()))?;
-    Ok(Compiled { left_out: LeftOut::of(&artifact.sources), artifact, unused })
+    Ok(Compiled { skipped: SkippedSource::from_sources(&artifact.sources), artifact, unused })
 }
 
 struct Checked {
@@ -70,40 +70,40 @@ struct Checked {
     warnings: Vec<Problem>,
 }
 
-struct Mistakes {
+struct CompileErrors {
     problems: Vec<Problem>,
     /// The number of sources without an error. `None` if `--skip-invalid` would not help.
-    good: Option<usize>,
+    valid_sources: Option<usize>,
 }
 
 /// Checks that every file compiles.
-fn check_all(folder: &mut Folder, definitions: &[Definition]) -> Result<Result<Checked, Mistakes>> {
-    let sources = match folder.sources() {
+fn check_all(dir: &mut RuleLoader, definitions: &[Definition]) -> Result<Result<Checked, CompileErrors>> {
+    let sources = match dir.sources() {
         Ok(sources) => sources,
         Err(error) => match error.problem() {
-            Some(problem) => return Ok(Err(Mistakes { problems: vec![problem], good: None })),
+            Some(problem) => return Ok(Err(CompileErrors { problems: vec![problem], valid_sources: None })),
             None => return Err(error.into()),
         },
     };
     let problems = compiler::check_each(&sources, definitions)?;
-    let good = problems.iter().filter(|of_one| !of_one.iter().any(is_error)).count();
-    let has_other_rules = good > 0 || sources.iter().flat_map(LoadedSource::rules).nth(1).is_some();
-    let good = has_other_rules.then_some(good);
-    Ok(match engine::summary(problems) {
+    let valid_sources = problems.iter().filter(|source_problems| !source_problems.iter().any(is_error)).count();
+    let has_other_rules = valid_sources > 0 || sources.iter().flat_map(LoadedSource::rules).nth(1).is_some();
+    let valid_sources = has_other_rules.then_some(valid_sources);
+    Ok(match engine::summarize(problems) {
         Ok(warnings) => Ok(Checked { sources, warnings }),
-        Err(problems) => Err(Mistakes { problems, good }),
+        Err(problems) => Err(CompileErrors { problems, valid_sources }),
     })
 }
 
 /// Checks the rules, skipping files that cannot be loaded, rules that do not compile, and their dependents.
-fn check_some(folder: &mut Folder, definitions: &[Definition]) -> Result<Result<Checked, Mistakes>> {
-    folder.tolerate_stray_bytes();
+fn check_skipping_invalid(dir: &mut RuleLoader, definitions: &[Definition]) -> Result<Result<Checked, CompileErrors>> {
+    dir.tolerate_stray_bytes();
     let mut errors = Vec::new();
     let loaded = loop {
-        match folder.sources() {
+        match dir.sources() {
             Ok(sources) => break sources,
             Err(LoadError::Empty { .. }) if !errors.is_empty() => break Vec::new(),
-            Err(error) => match error.problem().filter(|problem| folder.leave_out(problem)) {
+            Err(error) => match error.problem().filter(|problem| dir.exclude(problem)) {
                 Some(problem) => errors.push(problem),
                 None => return Err(error.into()),
             },
@@ -111,15 +111,15 @@ fn check_some(folder: &mut Folder, definitions: &[Definition]) -> Result<Result<
     };
     let (mut sources, mut warnings) = (Vec::new(), Vec::new());
     for (source, skipped) in loaded.iter().zip(compiler::skip_invalid(&loaded, definitions)?) {
-        sources.push(source.without(&skipped.dropped, |file| folder.relative(file)));
+        sources.push(source.without(&skipped.dropped, |file| dir.relative(file)));
         errors.extend(skipped.dropped.into_iter().map(|dropped| dropped.problem));
         warnings.push(skipped.warnings);
     }
     if !errors.is_empty() && sources.iter().all(|source| source.rules().next().is_none()) {
         errors.truncate(rules::MAX_PROBLEMS);
-        return Ok(Err(Mistakes { problems: errors, good: None }));
+        return Ok(Err(CompileErrors { problems: errors, valid_sources: None }));
     }
-    Ok(Ok(Checked { sources, warnings: engine::summary(warnings).unwrap_or_else(|problems| problems) }))
+    Ok(Ok(Checked { sources, warnings: engine::summarize(warnings).unwrap_or_else(|problems| problems) }))
 }
 
 fn is_error(problem: &Problem) -> bool {
@@ -127,38 +127,40 @@ fn is_error(problem: &Problem) -> bool {
 }
 
 /// Prints the compile errors. Always returns an error.
-fn refuse<T>(path: &Path, mistakes: &Mistakes, json: bool) -> Result<T> {
-    let Mistakes { problems, good } = mistakes;
-    show_problems(problems, json)?;
+fn report_errors<T>(path: &Path, compile_errors: &CompileErrors, json: bool) -> Result<T> {
+    let CompileErrors { problems, valid_sources } = compile_errors;
+    print_problems(problems, json)?;
     let errors = problems.iter().filter(|problem| is_error(problem)).count();
     if !json {
-        remark(format!("error: {} in {}", plural(errors as u64, "error"), path.display()));
-        match *good {
+        notify(format!("error: {} in {}", plural(errors as u64, "error"), path.display()));
+        match *valid_sources {
             None => {}
-            Some(0) => remark("help: --skip-invalid goes on with the rules that compile"),
-            Some(good) => {
-                let (others, verb) =
-                    (plural(good as u64, "other file"), if good == 1 { "compiles" } else { "compile" });
-                remark(format!("help: {others} {verb}; --skip-invalid goes on with the rules that compile"));
+            Some(0) => notify("help: --skip-invalid goes on with the rules that compile"),
+            Some(valid_sources) => {
+                let (others, verb) = (
+                    plural(valid_sources as u64, "other file"),
+                    if valid_sources == 1 { "compiles" } else { "compile" },
+                );
+                notify(format!("help: {others} {verb}; --skip-invalid goes on with the rules that compile"));
             }
         }
     }
-    Err(Shown.into())
+    Err(AlreadyReported.into())
 }
 
-fn show_problems(problems: &[Problem], json: bool) -> Result<()> {
+fn print_problems(problems: &[Problem], json: bool) -> Result<()> {
     if json {
         for problem in problems {
-            tell_json(&serde_json::to_string(problem).context("failed to write problems as JSON")?);
+            eprint_json(&serde_json::to_string(problem).context("failed to write problems as JSON")?);
         }
         return Ok(());
     }
     // Escape the texts first, because rendering adds color codes.
-    let problems: Vec<_> = problems.iter().map(|problem| problem.clone().map_texts(shown)).collect();
-    tell_coloured(&rules::render(&problems, are_errors_watched()))
+    let problems: Vec<_> = problems.iter().map(|problem| problem.clone().map_texts(replace_control)).collect();
+    eprint_colored(&rules::render(&problems, stderr_is_terminal()))
 }
 
 /// Replaces each control or deceptive character with one U+FFFD, so that error markers stay aligned.
-pub(super) fn shown(text: &str) -> String {
+pub(super) fn replace_control(text: &str) -> String {
     text.replace(|c: char| c != '\t' && corpus::is_deceptive(c), "\u{fffd}")
 }

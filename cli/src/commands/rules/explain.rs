@@ -4,14 +4,14 @@ use std::{cmp::Reverse, collections::HashMap, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
 use protocol::v1;
-use rules::{Need, Unit, Units};
+use rules::{Precondition, Unit, Units};
 use serde::Serialize;
 use types::{Digest, Name, RulesetArtifact, UnitCost};
 
 use super::{Context, Options, weak};
 use crate::{
     render::{Align, Out, Table, count, elapsed, percent},
-    report::Usage,
+    report::UsageError,
 };
 
 #[derive(Debug, clap::Args)]
@@ -40,12 +40,12 @@ pub struct Explain {
 }
 
 /// Rules and their measured costs.
-struct Explained {
+struct Explanation {
     units: Units,
     /// `None` for local rules.
     costs: Option<HashMap<Digest, UnitCost>>,
     /// The origin of the rules, for messages.
-    place: String,
+    origin: String,
 }
 
 /// A unit as `--json` prints it.
@@ -66,21 +66,21 @@ struct Row<'u> {
 pub(super) async fn run(args: Explain, ctx: &mut Context) -> Result<()> {
     let Explain { first, second, rules, options } = args;
     if rules.is_none() && options != Options::default() {
-        let text = format!("{} is about files: name them with --rules PATH", options.words().trim_start());
-        return Err(Usage(text).into());
+        let text = format!("{} is about files: name them with --rules PATH", options.to_shell_args().trim_start());
+        return Err(UsageError(text).into());
     }
-    let (explained, rule) = match (rules, first, second) {
+    let (explanation, rule) = match (rules, first, second) {
         (Some(_), Some(_), Some(_)) => {
             let text = "name the rule alone: with --rules the rules come from files, and no ruleset is asked for";
-            return Err(Usage(text.to_owned()).into());
+            return Err(UsageError(text.to_owned()).into());
         }
         (Some(path), rule, None) | (Some(path), None, rule) => {
             let units = rules::program(&super::compile(&path, &options, ctx.out.is_json())?, None).units;
-            (Explained { units, costs: None, place: path.display().to_string() }, rule)
+            (Explanation { units, costs: None, origin: path.display().to_string() }, rule)
         }
         (None, None, _) => {
             let text = "name a ruleset (`dragnet rules list` shows all), or the files of one with --rules PATH";
-            return Err(Usage(text.to_owned()).into());
+            return Err(UsageError(text.to_owned()).into());
         }
         (None, Some(ruleset), rule) => {
             let ruleset: Name = ruleset.parse().with_context(|| format!("{ruleset:?} is no ruleset's name"))?;
@@ -88,12 +88,12 @@ pub(super) async fn run(args: Explain, ctx: &mut Context) -> Result<()> {
         }
     };
     match rule {
-        Some(rule) => explained.show_rule(&rule, &mut ctx.out),
-        None => explained.show_all(&mut ctx.out),
+        Some(rule) => explanation.show_rule(&rule, &mut ctx.out),
+        None => explanation.show_all(&mut ctx.out),
     }
 }
 
-async fn fetch(ruleset: &Name, ctx: &Context) -> Result<Explained> {
+async fn fetch(ruleset: &Name, ctx: &Context) -> Result<Explanation> {
     let (first, artifact) = ctx.cluster.read_ruleset(ruleset).await?;
     let artifact: RulesetArtifact = serde_json::from_slice(&artifact).context("the ruleset is not readable")?;
     artifact.validate().context("the ruleset is not readable")?;
@@ -103,10 +103,10 @@ async fn fetch(ruleset: &Name, ctx: &Context) -> Result<Explained> {
     };
     let costs = first.costs.into_iter().map(cost).collect::<Result<_>>()?;
     let units = rules::program(&artifact, None).units;
-    Ok(Explained { units, costs: Some(costs), place: format!("the ruleset {ruleset}") })
+    Ok(Explanation { units, costs: Some(costs), origin: format!("the ruleset {ruleset}") })
 }
 
-impl Explained {
+impl Explanation {
     fn cost(&self, unit: &Unit) -> Option<UnitCost> {
         self.costs.as_ref()?.get(&unit.digest).copied()
     }
@@ -124,7 +124,7 @@ impl Explained {
     }
 
     /// Returns the total scan time of all rules in nanoseconds.
-    fn whole_time(&self) -> u64 {
+    fn total_time(&self) -> u64 {
         self.units.iter().filter_map(|unit| self.cost(unit)).map(|cost| cost.time_ns).sum()
     }
 
@@ -144,19 +144,19 @@ impl Explained {
         let Some(costs) = &self.costs else {
             let mut table = Table::new(&[("rule", left), ("source", left), ("runs on", left)]);
             for (weak, _, unit) in &units {
-                table.row([names(unit), self.units.namespace(unit).to_owned(), runs_on(weak)]);
+                table.row([format_rule_names(unit), self.units.namespace(unit).to_owned(), runs_on(weak)]);
             }
             return out.line(table);
         };
-        let whole = self.whole_time();
+        let total = self.total_time();
         let columns = [("rule", left), ("source", left), ("time", right), ("share", right), ("ran on", right)];
         let mut table = Table::new(&[&columns[..], &[("of files", right), ("runs on", left)]].concat());
         for (weak, cost, unit) in &units {
             table.row([
-                names(unit),
+                format_rule_names(unit),
                 self.units.namespace(unit).to_owned(),
-                time(cost.time_ns),
-                percent(cost.time_ns, whole),
+                format_nanos(cost.time_ns),
+                percent(cost.time_ns, total),
                 count(cost.ran),
                 if cost.files == 0 { "-".to_owned() } else { count(cost.files) },
                 runs_on(weak),
@@ -172,7 +172,7 @@ impl Explained {
     fn show_rule(&self, rule: &str, out: &mut Out) -> Result<()> {
         let units: Vec<_> = self.units.iter().filter(|unit| unit.rules.iter().any(|name| name == rule)).collect();
         if units.is_empty() {
-            bail!("there is no rule {rule:?} in {}; without a rule's name all are listed", self.place);
+            bail!("there is no rule {rule:?} in {}; without a rule's name all are listed", self.origin);
         }
         for (index, unit) in units.into_iter().enumerate() {
             if out.is_json() {
@@ -190,7 +190,7 @@ impl Explained {
     }
 
     fn lines(&self, unit: &Unit) -> Vec<String> {
-        let mut lines = vec![format!("rule     {}, in {}", names(unit), self.units.namespace(unit))];
+        let mut lines = vec![format!("rule     {}, in {}", format_rule_names(unit), self.units.namespace(unit))];
         if let Some(weak) = weak::runs_on(&self.units, unit) {
             lines.push(format!("runs on  {weak}: nothing that it asks for is rare"));
         }
@@ -198,19 +198,19 @@ impl Explained {
             lines.push("runs on  no file by itself: it is private, and runs with the rules that name it".to_owned());
         } else if let Some(UnitCost { files, ran, time_ns }) = self.cost(unit) {
             lines.push(format!("ran on   {} of {} files ({})", count(ran), count(files), percent(ran, files)));
-            let share = percent(time_ns, self.whole_time());
-            let each = time(time_ns / ran.max(1));
-            lines.push(format!("cost     {}, {each} a file; {share} of what all rules cost", time(time_ns)));
+            let share = percent(time_ns, self.total_time());
+            let each = format_nanos(time_ns / ran.max(1));
+            lines.push(format!("cost     {}, {each} a file; {share} of what all rules cost", format_nanos(time_ns)));
         } else if self.costs.is_some() {
             lines.push("ran on   no file, as far as workers reported".to_owned());
         }
         lines.push(String::new());
-        match unit.need {
-            Need::Open => lines.push("Nothing is known that a file must have for it to match.".to_owned()),
-            Need::Never => lines.push("No file can match it.".to_owned()),
+        match unit.precondition {
+            Precondition::Always => lines.push("Nothing is known that a file must have for it to match.".to_owned()),
+            Precondition::Never => lines.push("No file can match it.".to_owned()),
             _ => lines.push("A file must have all of this for it to match:".to_owned()),
         }
-        if unit.need != Need::Never {
+        if unit.precondition != Precondition::Never {
             let requirements = self.units.outline(unit).into_iter();
             lines.extend(requirements.map(|line| format!("{}{}", "  ".repeat(line.depth + 1), line.text)));
         }
@@ -219,7 +219,7 @@ impl Explained {
 }
 
 /// Formats a unit's rule names. A unit has several if its source could not be split.
-fn names(unit: &Unit) -> String {
+fn format_rule_names(unit: &Unit) -> String {
     match &unit.rules[..] {
         [one, two, three, _, ..] => format!("{one}, {two}, {three} and {} more", unit.rules.len() - 3),
         few => few.join(", "),
@@ -227,7 +227,7 @@ fn names(unit: &Unit) -> String {
 }
 
 /// Formats a duration, for example as `12 µs`, `3.4 ms` or `1.2 s`.
-fn time(nanoseconds: u64) -> String {
+fn format_nanos(nanoseconds: u64) -> String {
     match nanoseconds {
         0 => "-".to_owned(),
         1..1_000_000 => format!("{} µs", nanoseconds / 1000),
@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rule_is_explained_a_requirement_a_line() {
+    fn explains_one_precondition_per_line() {
         let text = "private rule elf { condition: uint32be(0) == 0x7f454c46 }
             rule miner { strings: $a = \"stratum+tcp\" $b = \"xmrig\" nocase condition: elf and any of them }";
         let source = RulesetSource { namespace: "a".to_owned(), text: text.to_owned() };
@@ -252,9 +252,9 @@ mod tests {
         let others = units.iter().find(|unit| unit.rules == ["elf"]).unwrap().digest;
         let cost = |ran| UnitCost { files: 2000, ran, time_ns: 100_000 * ran };
         let costs = HashMap::from([(miner.digest, cost(30)), (others, cost(10))]);
-        let explained = Explained { units: units.clone(), costs: Some(costs), place: String::new() };
+        let explanation = Explanation { units: units.clone(), costs: Some(costs), origin: String::new() };
         assert_eq!(
-            explained.lines(miner).join("\n"),
+            explanation.lines(miner).join("\n"),
             "rule     miner, in a\n\
              ran on   30 of 2,000 files (1%)\n\
              cost     3.0 ms, 100 µs a file; 75% of what all rules cost\n\

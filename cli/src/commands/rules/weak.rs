@@ -8,16 +8,16 @@ use serde::Serialize;
 use types::{FileKind, RulesetArtifact};
 
 use crate::{
-    render::{plural, tell_json},
-    report::remark,
+    render::{eprint_json, plural},
+    report::notify,
 };
 
 /// Maximum number of rules named in the warning.
-const NAMED: usize = 3;
+const MAX_NAMED_RULES: usize = 3;
 
 /// The JSON form of the warning: a regular problem plus the rule names.
 #[derive(Serialize)]
-struct Entry<'u> {
+struct JsonWarning<'u> {
     #[serde(flatten)]
     problem: Problem,
     rules: Vec<&'u str>,
@@ -30,7 +30,7 @@ pub(super) fn runs_on(units: &Units, unit: &Unit) -> Option<&'static str> {
         return None;
     }
     use FileKind::{Elf, Other, Pe};
-    match sieve::weak_kinds(&unit.need, units.literals())[..] {
+    match prefilter::weak_kinds(&unit.precondition, units.literals())[..] {
         [] => None,
         [Elf] => Some("nearly every ELF file"),
         [Pe] => Some("nearly every Windows program"),
@@ -42,8 +42,8 @@ pub(super) fn runs_on(units: &Units, unit: &Unit) -> Option<&'static str> {
     }
 }
 
-/// Prints one warning about all weak rules to standard error. `list` is the command that lists them.
-pub(super) fn warn(artifact: &RulesetArtifact, path: &Path, list: &str, json: bool) -> Result<()> {
+/// Prints one warning about all weak rules to standard error. `explain_command` is the command that lists them.
+pub(super) fn warn(artifact: &RulesetArtifact, path: &Path, explain_command: &str, json: bool) -> Result<()> {
     let units = rules::program(artifact, None).units;
     let weak = units.iter().filter(|unit| runs_on(&units, unit).is_some());
     let rules: Vec<_> = weak.flat_map(|unit| &unit.rules).map(String::as_str).collect();
@@ -52,7 +52,7 @@ pub(super) fn warn(artifact: &RulesetArtifact, path: &Path, list: &str, json: bo
     }
     let message = message(&rules);
     if !json {
-        remark(format!("warning: {message}; to see why: {list}"));
+        notify(format!("warning: {message}; to see why: {explain_command}"));
         return Ok(());
     }
     let problem = Problem {
@@ -63,18 +63,22 @@ pub(super) fn warn(artifact: &RulesetArtifact, path: &Path, list: &str, json: bo
         column: 1,
         length: 1,
         label: String::new(),
-        hint: Some(format!("to see why: {list}")),
+        hint: Some(format!("to see why: {explain_command}")),
         excerpt: String::new(),
         excerpt_column: 1,
     };
-    let entry = serde_json::to_string(&Entry { problem, rules }).context("failed to write a warning as JSON")?;
-    tell_json(&entry);
+    let entry = serde_json::to_string(&JsonWarning { problem, rules }).context("failed to write a warning as JSON")?;
+    eprint_json(&entry);
     Ok(())
 }
 
 fn message(rules: &[&str]) -> String {
-    let names = rules[..rules.len().min(NAMED)].join(", ");
-    let more = if rules.len() > NAMED { format!(" and {} more", rules.len() - NAMED) } else { String::new() };
+    let names = rules[..rules.len().min(MAX_NAMED_RULES)].join(", ");
+    let more = if rules.len() > MAX_NAMED_RULES {
+        format!(" and {} more", rules.len() - MAX_NAMED_RULES)
+    } else {
+        String::new()
+    };
     let (run, ask) = if rules.len() == 1 { ("runs", "it asks") } else { ("run", "they ask") };
     let rules = plural(rules.len() as u64, "rule");
     format!("{rules} {run} on nearly every file or program, as nothing that {ask} for is rare: {names}{more}")
@@ -85,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_rules_are_named_and_the_others_counted() {
+    fn warning_names_first_rules_and_counts_the_rest() {
         assert!(message(&["a"]).starts_with("1 rule runs on nearly every file"));
         assert!(message(&["a", "b", "c"]).ends_with("rare: a, b, c"));
         assert!(message(&["a", "b", "c", "d", "e"]).ends_with("rare: a, b, c and 2 more"));

@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use super::Receipt;
 use crate::{
-    render::{Closed, plural},
+    render::{StdoutClosed, plural},
     report::CheckFailed,
 };
 
@@ -49,7 +49,7 @@ impl FailOn {
 
     /// Keeps a scan that ended early because its output was closed, as by `head`, from exiting with 0.
     pub(super) fn check_aborted(&self, error: anyhow::Error) -> anyhow::Error {
-        if error.is::<Closed>() && !self.fail_on.is_empty() {
+        if error.is::<StdoutClosed>() && !self.fail_on.is_empty() {
             return failed(EXIT_UNSCANNED, "standard output was closed before the scan finished");
         }
         error
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn closed_output_fails_only_a_scan_with_conditions() {
-        assert_eq!(code(&FailOn { fail_on: vec![Condition::Findings] }.check_aborted(Closed.into())), 4);
-        assert!(FailOn::default().check_aborted(Closed.into()).is::<Closed>());
+        assert_eq!(code(&FailOn { fail_on: vec![Condition::Findings] }.check_aborted(StdoutClosed.into())), 4);
+        assert!(FailOn::default().check_aborted(StdoutClosed.into()).is::<StdoutClosed>());
     }
 }

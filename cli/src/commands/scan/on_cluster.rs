@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
-use findings::{Fact, Finding, Knowledge, Match};
+use findings::{Enrichment, Finding, LookupResult, Match};
 use futures::{Stream, stream};
 use protocol::{
     client,
@@ -21,16 +21,16 @@ use scanner::content;
 use tonic::Code;
 use types::{Digest, Exception, FileOrdinal};
 
-use super::{Args, Context, NoAnswer, Show, UNREADABLE, escaped};
-use crate::{commands::known, render::plural, report::Usage, scan::Listed, signals::Interrupt};
+use super::{Args, Context, Reporter, UNREADABLE, Unscanned, escaped};
+use crate::{commands::names, render::plural, report::UsageError, scan::ListingTotals, signals::Interrupt};
 
 /// Upload chunk size. The leader accepts chunks up to 4 times as large.
 const CHUNK_BYTES: usize = 256 << 10;
 /// The leader's size limit for uploaded files. The leader enforces it; here it only classifies the rejection.
-const MAX_SENT_BYTES: u64 = 512 << 20;
+const MAX_UPLOAD_BYTES: u64 = 512 << 20;
 const FILE_SCHEME: &[u8] = b"file://";
 /// Timeout per file. The first file may have to wait for thousands of rules to compile.
-const ANSWER_WITHIN: Duration = Duration::from_secs(330);
+const SCAN_TIMEOUT: Duration = Duration::from_secs(330);
 
 pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let (rulesets, stored) = (&args.rulesets, args.stored);
@@ -38,92 +38,93 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let is_selected = |target: &&PathBuf| target.is_dir() || args.selection.has_file(target);
     let targets: Vec<_> = args.targets.iter().filter(is_selected).collect();
     for ruleset in rulesets {
-        known::check(&ctx.cluster, Some(ruleset), None).await?;
+        names::ensure_exists(&ctx.cluster, Some(ruleset), None).await?;
     }
     let names = targets
         .iter()
-        .map(|target| if stored { stored_file(target).map(Some) } else { check_sendable(target).map(|()| None) });
+        .map(|target| if stored { stored_file(target).map(Some) } else { check_uploadable(target).map(|()| None) });
     let names = names.collect::<Result<Vec<_>>>()?; // validate all names before scanning any file
-    let (mut show, mut listed) = (Show::new(&mut ctx.out, args), Listed { is_whole: true, ..Listed::default() });
-    show.receipt.not_listed.filtered = (args.targets.len() - targets.len()) as u64;
+    let (mut reporter, mut listed) =
+        (Reporter::new(&mut ctx.out, args), ListingTotals { is_complete: true, ..ListingTotals::default() });
+    reporter.receipt.not_listed.filtered = (args.targets.len() - targets.len()) as u64;
     let interrupt = Interrupt::listen()?;
     let mut interrupted = None;
-    let mut refused = 0;
+    let mut rejected = 0;
     for (path, name) in targets.iter().zip(names) {
         listed.files += 1;
-        let (file, content) = match name.map_or_else(|| sent_file(path), |name| Ok((name, None))) {
+        let (file, content) = match name.map_or_else(|| open_upload(path), |name| Ok((name, None))) {
             Ok(opened) => opened,
             Err(error) => {
-                refused += 1;
-                show.no_answer(path, NoAnswer::Unreadable, &error.to_string());
-                show.tick(listed)?;
+                rejected += 1;
+                reporter.unscanned(path, Unscanned::Unreadable, &error.to_string());
+                reporter.tick(listed)?;
                 continue;
             }
         };
-        let sent_bytes = content.as_ref().map(|(_, bytes)| *bytes);
-        let wish = v1::ScanFileWish {
+        let upload_bytes = content.as_ref().map(|(_, bytes)| *bytes);
+        let parameters = v1::ScanFileWish {
             tenant: ctx.cluster.tenant().to_string(),
             rulesets: rulesets.iter().map(ToString::to_string).collect(),
             file: Some(file),
         };
-        let answer = ctx.cluster.leader().call(ANSWER_WITHIN, |channel| {
+        let response = ctx.cluster.leader().call(SCAN_TIMEOUT, |channel| {
             let mut client = OnDemandClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
-            let request = request(wish.clone(), content.clone());
+            let request = request(parameters.clone(), content.clone());
             async move { Ok(client.scan_file(request).await?.into_inner()) }
         });
-        let answer = tokio::select! {
-            answer = answer => answer,
-            signal = interrupt.asked() => {
+        let response = tokio::select! {
+            response = response => response,
+            signal = interrupt.recv() => {
                 interrupted = Some(signal);
-                show.tick(Listed { files: targets.len() as u64, ..listed })?;
+                reporter.tick(ListingTotals { files: targets.len() as u64, ..listed })?;
                 break;
             }
         };
-        match answer {
-            Ok(answer) => {
-                listed.bytes += answer.bytes;
-                tell(&mut show, path, answer, ctx.cluster.tenant().to_string())?;
+        match response {
+            Ok(response) => {
+                listed.bytes += response.bytes;
+                report_response(&mut reporter, path, response, ctx.cluster.tenant().to_string())?;
             }
             Err(error) => {
-                let Some(outcome) = refusal(&error, sent_bytes) else {
+                let Some(outcome) = rejection_outcome(&error, upload_bytes) else {
                     return Err(error).with_context(|| format!("could not have {} scanned", path.display()));
                 };
-                refused += 1;
-                show.no_answer(path, outcome, &error.to_string());
+                rejected += 1;
+                reporter.unscanned(path, outcome, &error.to_string());
             }
         }
-        show.tick(listed)?;
+        reporter.tick(listed)?;
     }
-    show.end("to have files scanned for ever, as they come: dragnet corpus add", interrupted)?;
-    if refused > 0 {
-        bail!("{} could not be scanned", plural(refused, "file"));
+    reporter.finish("to have files scanned for ever, as they come: dragnet corpus add", interrupted)?;
+    if rejected > 0 {
+        bail!("{} could not be scanned", plural(rejected, "file"));
     }
     Ok(())
 }
 
 /// Returns the outcome for a file that the cluster rejected, or `None` if the error affects all files.
 ///
-/// `sent_bytes` is `None` for a stored file.
-fn refusal(error: &client::Error, sent_bytes: Option<u64>) -> Option<NoAnswer> {
-    let client::Error::Refused(status) = error else { return None };
-    match (status.code(), sent_bytes) {
+/// `upload_bytes` is `None` for a stored file.
+fn rejection_outcome(error: &client::Error, upload_bytes: Option<u64>) -> Option<Unscanned> {
+    let client::Error::Rejected(status) = error else { return None };
+    match (status.code(), upload_bytes) {
         // The names of rulesets were checked before the first file.
-        (Code::NotFound, None) => Some(NoAnswer::NotFound),
-        (Code::InvalidArgument, Some(bytes)) if bytes > MAX_SENT_BYTES => Some(NoAnswer::TooLarge),
+        (Code::NotFound, None) => Some(Unscanned::NotFound),
+        (Code::InvalidArgument, Some(bytes)) if bytes > MAX_UPLOAD_BYTES => Some(Unscanned::TooLarge),
         // The upload ended early.
-        (Code::InvalidArgument, Some(_)) => Some(NoAnswer::Unreadable),
+        (Code::InvalidArgument, Some(_)) => Some(Unscanned::Unreadable),
         _ => None,
     }
 }
 
 type Content = Option<(Arc<File>, u64)>;
 
-fn check_sendable(path: &Path) -> Result<()> {
+fn check_uploadable(path: &Path) -> Result<()> {
     // Check before opening, because opening a FIFO blocks until it has a writer.
     let metadata = fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
     if metadata.is_dir() {
         let text = format!("{} is a folder; to scan all in it on the cluster: dragnet corpus add", path.display());
-        return Err(Usage(text).into());
+        return Err(UsageError(text).into());
     }
     if !metadata.is_file() {
         bail!("{} is a pipe or a device; write what it says to a file, and scan that", path.display());
@@ -131,16 +132,16 @@ fn check_sendable(path: &Path) -> Result<()> {
     Ok(())
 }
 
-fn sent_file(path: &Path) -> io::Result<(Named, Content)> {
+fn open_upload(path: &Path) -> io::Result<(Named, Content)> {
     let mut file = corpus::atime::open(path)?;
     let mut bytes = file.metadata()?.len();
     // The size is sent first, so it has to be right.
     if content::has_wrong_size(&file, bytes)? {
         let mut buffer = Vec::new();
-        let whole = content::read_to_end(&file, bytes, &mut buffer)?;
+        let all = content::read_to_end(&file, bytes, &mut buffer)?;
         file = memfd_create("dragnet-content", MemfdFlags::CLOEXEC)?.into();
-        file.write_all_at(whole, 0)?;
-        bytes = whole.len() as u64;
+        file.write_all_at(all, 0)?;
+        bytes = all.len() as u64;
     }
     // Links stay unresolved: rules see the name that was typed, as in a scan without a cluster.
     let absolute = std::path::absolute(path)?;
@@ -158,22 +159,22 @@ fn stored_file(name: &Path) -> Result<Named> {
     {
         let path = rest.strip_prefix(b"localhost").unwrap_or(rest);
         if !path.starts_with(b"/") {
-            return Err(Usage(format!("{} names no path; write file:///absolute/path", name.display())).into());
+            return Err(UsageError(format!("{} names no path; write file:///absolute/path", name.display())).into());
         }
         // A URL parser would cut the name at `#` or `?`, and so name another file.
         return Ok(Named::StoredPath(percent_encoding::percent_decode(path).collect()));
     }
     if !bytes.starts_with(b"/") && !bytes.windows(3).any(|part| part == b"://") {
         let text = format!("{}: a stored file is named by its whole path, its URL, or its SHA-256", name.display());
-        return Err(Usage(text).into());
+        return Err(UsageError(text).into());
     }
     Ok(Named::StoredPath(bytes.to_vec()))
 }
 
 /// Returns the request stream: the scan parameters, then the content in chunks that are read on demand.
-fn request(wish: v1::ScanFileWish, content: Content) -> impl Stream<Item = v1::ScanFileRequest> + Send + 'static {
-    let first = v1::ScanFileRequest { part: Some(Part::Wish(wish)) };
-    let pieces = stream::unfold((content, 0), |(content, from)| async move {
+fn request(parameters: v1::ScanFileWish, content: Content) -> impl Stream<Item = v1::ScanFileRequest> + Send + 'static {
+    let first = v1::ScanFileRequest { part: Some(Part::Wish(parameters)) };
+    let chunks = stream::unfold((content, 0), |(content, from)| async move {
         let (file, bytes) = content.as_ref()?;
         let length = usize::try_from(bytes - from).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
         // If the file has shrunk, the stream ends early and the leader reports an error.
@@ -181,7 +182,7 @@ fn request(wish: v1::ScanFileWish, content: Content) -> impl Stream<Item = v1::S
         let next = from + chunk.len() as u64;
         Some((v1::ScanFileRequest { part: Some(Part::Chunk(chunk)) }, (content, next)))
     });
-    futures::StreamExt::chain(stream::iter([first]), pieces)
+    futures::StreamExt::chain(stream::iter([first]), chunks)
 }
 
 fn read(file: &File, from: u64, length: usize) -> io::Result<Vec<u8>> {
@@ -191,60 +192,65 @@ fn read(file: &File, from: u64, length: usize) -> io::Result<Vec<u8>> {
     Ok(chunk)
 }
 
-fn tell(show: &mut Show<'_>, path: &Path, answer: v1::ScanFileResponse, tenant: String) -> Result<()> {
-    let findings = findings(&answer, tenant)?;
-    if let Some((outcome, why)) = no_answer(&answer.answers) {
+fn report_response(
+    reporter: &mut Reporter<'_>,
+    path: &Path,
+    response: v1::ScanFileResponse,
+    tenant: String,
+) -> Result<()> {
+    let findings = findings(&response, tenant)?;
+    if let Some((outcome, reason)) = incomplete_outcome(&response.answers) {
         // A finding is valid even if other rules have no result. A file is clean only if every rule has a result.
         if findings.is_empty() {
-            show.no_answer(path, outcome, &why);
+            reporter.unscanned(path, outcome, &reason);
             return Ok(());
         }
-        show.receipt.partly_scanned += 1;
-        show.warn(&format!("some rules have no answer for {}: {why}", escaped(path)));
+        reporter.receipt.partly_scanned += 1;
+        reporter.warn(&format!("some rules have no answer for {}: {reason}", escaped(path)));
     }
-    show.scanned(answer.bytes, &findings)
+    reporter.scanned(response.bytes, &findings)
 }
 
 /// Returns the outcome and all its reasons, or `None` if every rule of every ruleset has a result.
-fn no_answer(answers: &[v1::FileAnswer]) -> Option<(NoAnswer, String)> {
-    if answers.is_empty() {
-        return Some((NoAnswer::RulesetFailed, "no ruleset answered".to_owned()));
+fn incomplete_outcome(results: &[v1::FileAnswer]) -> Option<(Unscanned, String)> {
+    if results.is_empty() {
+        return Some((Unscanned::RulesetFailed, "no ruleset answered".to_owned()));
     }
-    let mut gaps: Vec<_> = answers.iter().filter_map(gap).collect();
-    gaps.sort();
-    gaps.dedup(); // every ruleset repeats errors about the file itself
-    let outcome = gaps.first()?.0;
-    let reasons: Vec<_> = gaps.into_iter().map(|(_, why)| why).collect();
+    let mut incomplete: Vec<_> = results.iter().filter_map(incomplete_reason).collect();
+    incomplete.sort();
+    incomplete.dedup(); // every ruleset repeats errors about the file itself
+    let outcome = incomplete.first()?.0;
+    let reasons: Vec<_> = incomplete.into_iter().map(|(_, reason)| reason).collect();
     Some((outcome, reasons.join("; ")))
 }
 
 /// Returns the reason why a ruleset's result is incomplete, or `None` if it is complete.
-fn gap(answer: &v1::FileAnswer) -> Option<(NoAnswer, String)> {
-    let v1::FileAnswer { ruleset, version: _, exception, failed, unanswered, reason } = answer;
-    let name = known::name(ruleset.as_ref());
+fn incomplete_reason(response: &v1::FileAnswer) -> Option<(Unscanned, String)> {
+    let v1::FileAnswer { ruleset, version: _, exception, failed, unanswered, reason } = response;
+    let name = names::key_name(ruleset.as_ref());
     if !failed.is_empty() {
-        return Some((NoAnswer::RulesetFailed, format!("ruleset {name} failed: {failed}")));
+        return Some((Unscanned::RulesetFailed, format!("ruleset {name} failed: {failed}")));
     }
-    let of_rules = |otherwise: &str| {
-        let why = if unanswered.is_empty() { otherwise.to_owned() } else { unanswered.join("; ") };
-        format!("ruleset {name}: {why}")
+    let describe = |otherwise: &str| {
+        let details = if unanswered.is_empty() { otherwise.to_owned() } else { unanswered.join("; ") };
+        format!("ruleset {name}: {details}")
     };
     let excepted = <(FileOrdinal, Exception)>::try_from(&v1::ExceptedFile { file: 0, exception: *exception });
     Some(match excepted.ok().map(|(_, exception)| exception) {
         None if *exception == 0 && unanswered.is_empty() => return None,
-        Some(Exception::TooLarge) => (NoAnswer::TooLarge, "it is larger than its corpus allows".to_owned()),
-        Some(Exception::Gone) => (NoAnswer::Gone, "it changed or vanished after it was listed".to_owned()),
-        Some(Exception::Unreadable) if !reason.is_empty() => (NoAnswer::Unreadable, crate::render::one_line(reason)),
-        Some(Exception::Unreadable) => (NoAnswer::Unreadable, UNREADABLE.to_owned()),
-        Some(Exception::TimedOut) => (NoAnswer::TimedOut, of_rules("it took too long")),
-        Some(Exception::Crashed) => (NoAnswer::Crashed, of_rules("the scanner died or gave up")),
+        Some(Exception::TooLarge) => (Unscanned::TooLarge, "it is larger than its corpus allows".to_owned()),
+        Some(Exception::Gone) => (Unscanned::Gone, "it changed or vanished after it was listed".to_owned()),
+        Some(Exception::Unreadable) if !reason.is_empty() => (Unscanned::Unreadable, crate::render::one_line(reason)),
+        Some(Exception::Unreadable) => (Unscanned::Unreadable, UNREADABLE.to_owned()),
+        Some(Exception::TimedOut) => (Unscanned::TimedOut, describe("it took too long")),
+        Some(Exception::Crashed) => (Unscanned::Crashed, describe("the scanner died or gave up")),
         // A later release may send an exception that this one does not know.
-        Some(Exception::Abandoned) | None => (NoAnswer::RulesetFailed, of_rules("the worker gave no answer")),
+        Some(Exception::Abandoned) | None => (Unscanned::RulesetFailed, describe("the worker gave no answer")),
     })
 }
 
-fn findings(answer: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Finding>> {
-    let sha256 = Digest::try_from(answer.sha256.as_slice()).unwrap_or_else(|_| Digest::of(b""));
+fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Finding>> {
+    let sha256 = Digest::try_from(response.sha256.as_slice()).unwrap_or_else(|_| Digest::of(b""));
     let pattern = |found: &v1::PatternMatch| Match {
         pattern: found.pattern.clone(),
         offset: found.offset,
@@ -252,13 +258,13 @@ fn findings(answer: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Finding
         data: found.data.clone(),
         xor_key: found.xor_key.and_then(|key| key.try_into().ok()),
     };
-    let fact = |fact: &v1::FileFact| Fact {
+    let fact = |fact: &v1::FileFact| Enrichment {
         dataset: fact.dataset.clone(),
         version: fact.version.clone(),
-        knowledge: match &fact.knowledge {
-            Some(file_fact::Knowledge::Value(value)) => Knowledge::Found(value.clone()),
-            Some(file_fact::Knowledge::Unavailable(reason)) => Knowledge::Unavailable(reason.clone()),
-            None => Knowledge::Missing,
+        result: match &fact.knowledge {
+            Some(file_fact::Knowledge::Value(value)) => LookupResult::Found(value.clone()),
+            Some(file_fact::Knowledge::Unavailable(reason)) => LookupResult::Unavailable(reason.clone()),
+            None => LookupResult::Missing,
         },
     };
     let finding = |found: &v1::FileFinding| {
@@ -266,20 +272,20 @@ fn findings(answer: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Finding
             tenant: tenant.clone(),
             ruleset: found.ruleset.clone(),
             version: found.version,
-            corpus: answer.corpus.clone(),
+            corpus: response.corpus.clone(),
             segment: 0,
             file: 0,
-            key: answer.path.clone(),
-            path: answer.path.clone(),
-            size: answer.bytes,
+            key: response.path.clone(),
+            path: response.path.clone(),
+            size: response.bytes,
             sha256,
             namespace: found.namespace.clone(),
             rule: found.rule.clone(),
             tags: found.tags.clone(),
             metadata: found.metadata.clone(),
             unit: Digest::try_from(found.unit.as_slice()).context("the leader's answer is not valid")?,
-            engine: answer.engine.clone(),
-            engine_version: answer.engine_version.clone(),
+            engine: response.engine.clone(),
+            engine_version: response.engine_version.clone(),
             matches: found.matches.iter().map(pattern).collect(),
             matches_truncated: found.matches_truncated,
             found_in: found.version,
@@ -287,7 +293,7 @@ fn findings(answer: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Finding
             enrichment: found.facts.iter().map(fact).collect(),
         })
     };
-    answer.findings.iter().map(finding).collect()
+    response.findings.iter().map(finding).collect()
 }
 
 #[cfg(test)]
@@ -300,18 +306,18 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_of_one_ruleset_does_not_hide_the_gap_of_another() {
-        let answered = v1::FileAnswer::default;
-        let outcome = |other: v1::FileAnswer| no_answer(&[answered(), other]).map(|(outcome, _)| outcome);
-        assert_eq!(outcome(answered()), None);
-        assert_eq!(outcome(excepted(Exception::TimedOut)), Some(NoAnswer::TimedOut));
-        assert_eq!(outcome(excepted(Exception::Crashed)), Some(NoAnswer::Crashed));
-        let failed = v1::FileAnswer { failed: "it is damaged".to_owned(), ..answered() };
-        let one_rule = v1::FileAnswer { unanswered: vec!["slow: it gave up".to_owned()], ..answered() };
-        let unknown = v1::FileAnswer { exception: 1000, ..answered() };
+    fn complete_ruleset_does_not_hide_incomplete_one() {
+        let complete = v1::FileAnswer::default;
+        let outcome = |other: v1::FileAnswer| incomplete_outcome(&[complete(), other]).map(|(outcome, _)| outcome);
+        assert_eq!(outcome(complete()), None);
+        assert_eq!(outcome(excepted(Exception::TimedOut)), Some(Unscanned::TimedOut));
+        assert_eq!(outcome(excepted(Exception::Crashed)), Some(Unscanned::Crashed));
+        let failed = v1::FileAnswer { failed: "it is damaged".to_owned(), ..complete() };
+        let one_rule = v1::FileAnswer { unanswered: vec!["slow: it gave up".to_owned()], ..complete() };
+        let unknown = v1::FileAnswer { exception: 1000, ..complete() };
         for other in [failed, one_rule, unknown] {
-            assert_eq!(outcome(other), Some(NoAnswer::RulesetFailed));
+            assert_eq!(outcome(other), Some(Unscanned::RulesetFailed));
         }
-        assert!(no_answer(&[]).is_some());
+        assert!(incomplete_outcome(&[]).is_some());
     }
 }

@@ -2,12 +2,12 @@
 
 use std::{fs::Metadata, io, os::unix::ffi::OsStrExt as _, path::Path};
 
-use corpus::Patterns;
+use corpus::GlobFilter;
 use types::Skipped;
 
 use crate::{
-    render::word,
-    scan::{ListedFile, NotListed, Walk},
+    render::shell_quote,
+    scan::{ListedFile, SkipReason, Walk},
 };
 
 #[derive(Debug, clap::Args)]
@@ -34,7 +34,7 @@ fn pattern(text: &str) -> Result<String, String> {
 impl Selection {
     /// Returns whether a file that was named on the command line is selected.
     pub(super) fn has_file(&self, path: &Path) -> bool {
-        Patterns::new(&self.include, &self.exclude).mean(path.file_name().unwrap_or_default().as_bytes())
+        GlobFilter::new(&self.include, &self.exclude).matches(path.file_name().unwrap_or_default().as_bytes())
     }
 
     /// Passes the selected files of all targets to `put`, until it returns `false`. Reports each directory that cannot
@@ -45,11 +45,11 @@ impl Selection {
         put: &mut dyn FnMut(ListedFile) -> bool,
         unreadable: &dyn Fn(&Path, &io::Error),
     ) -> Skipped {
-        let patterns = Patterns::new(&self.include, &self.exclude);
+        let patterns = GlobFilter::new(&self.include, &self.exclude);
         // A pattern that ends in `**` and matches `folder/` matches everything in that folder.
         let trees: Vec<_> = self.exclude.iter().filter(|pattern| pattern.ends_with("**")).cloned().collect();
-        let trees = Patterns::new(&[], &trees);
-        let (mut left_out, mut excluded_files) = (Skipped::default(), 0);
+        let trees = GlobFilter::new(&[], &trees);
+        let (mut skipped, mut excluded_files) = (Skipped::default(), 0);
         for (target, metadata) in targets {
             let mut offer = |file, is_selected: bool| {
                 excluded_files += u64::from(!is_selected);
@@ -57,32 +57,32 @@ impl Selection {
             };
             let wants_more = if metadata.is_dir() {
                 let mut each = |file: ListedFile| {
-                    let is_selected = patterns.mean(below(target, &file.path));
+                    let is_selected = patterns.matches(relative_key(target, &file.path));
                     offer(file, is_selected)
                 };
-                let mut skip = |path: &Path, why: NotListed| {
-                    let key = below(target, path);
-                    let is_selected = match why {
+                let mut skip = |path: &Path, reason: SkipReason| {
+                    let key = relative_key(target, path);
+                    let is_selected = match reason {
                         _ if key.is_empty() => true,
-                        NotListed::Unreadable(_) | NotListed::KernelView => trees.mean(&[key, b"/"].concat()),
+                        SkipReason::Unreadable(_) | SkipReason::PseudoFs => trees.matches(&[key, b"/"].concat()),
                         // A link may point to a directory of included files.
-                        NotListed::Symlink if path.is_dir() => {
-                            trees.mean(&[key, b"/"].concat()) && Patterns::new(&[], &self.exclude).mean(key)
+                        SkipReason::Symlink if path.is_dir() => {
+                            trees.matches(&[key, b"/"].concat()) && GlobFilter::new(&[], &self.exclude).matches(key)
                         }
-                        NotListed::Symlink | NotListed::Special | NotListed::Vanished => patterns.mean(key),
+                        SkipReason::Symlink | SkipReason::Special | SkipReason::Vanished => patterns.matches(key),
                     };
-                    match why {
-                        _ if !is_selected => left_out.filtered += 1,
-                        NotListed::Unreadable(error) => {
-                            left_out.unreadable += 1;
+                    match reason {
+                        _ if !is_selected => skipped.filtered += 1,
+                        SkipReason::Unreadable(error) => {
+                            skipped.unreadable += 1;
                             unreadable(path, &error);
                         }
-                        NotListed::Symlink => left_out.symlinks += 1,
-                        NotListed::Special | NotListed::KernelView => left_out.special += 1,
-                        NotListed::Vanished => left_out.vanished += 1,
+                        SkipReason::Symlink => skipped.symlinks += 1,
+                        SkipReason::Special | SkipReason::PseudoFs => skipped.special += 1,
+                        SkipReason::Vanished => skipped.vanished += 1,
                     }
                 };
-                Walk { recursive: true, follow_links: false }.folder(target, &mut each, &mut skip)
+                Walk { recursive: true, follow_links: false }.visit(target, &mut each, &mut skip)
             } else {
                 offer(ListedFile { path: target.to_path_buf(), size: metadata.len() }, self.has_file(target))
             };
@@ -90,21 +90,21 @@ impl Selection {
                 break;
             }
         }
-        left_out.filtered += excluded_files;
-        left_out
+        skipped.filtered += excluded_files;
+        skipped
     }
 
     /// Returns the options as shell words, each after a space.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn to_shell_args(&self) -> String {
         let include = self.include.iter().map(|pattern| ("--include", pattern));
         let options = include.chain(self.exclude.iter().map(|pattern| ("--exclude", pattern)));
-        let words =
-            options.map(|(option, pattern)| [" ", option, " ", word(pattern).as_deref().unwrap_or("PATTERN")].concat());
+        let words = options
+            .map(|(option, pattern)| [" ", option, " ", shell_quote(pattern).as_deref().unwrap_or("PATTERN")].concat());
         words.collect()
     }
 }
 
-/// Returns the part of `path` below `folder`. A walk joins the two with one slash.
-fn below<'p>(folder: &Path, path: &'p Path) -> &'p [u8] {
-    path.as_os_str().as_bytes().get(folder.as_os_str().len() + 1..).unwrap_or_default()
+/// Returns the part of `path` below `dir`. A walk joins the two with one slash.
+fn relative_key<'p>(dir: &Path, path: &'p Path) -> &'p [u8] {
+    path.as_os_str().as_bytes().get(dir.as_os_str().len() + 1..).unwrap_or_default()
 }

@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use super::shell::skip_blank;
-use crate::report::Usage;
+use crate::report::UsageError;
 
 pub(super) const HELP: [&str; 5] = [
     "SELECT ...;      runs a query; a semicolon ends it",
@@ -36,7 +36,7 @@ impl<'a> Command<'a> {
             [".schema", table] => Ok(Self::Schema(Some(table))),
             [".help"] => Ok(Self::Help),
             [".quit" | ".exit"] => Ok(Self::Quit),
-            _ => Err(Usage(format!("there is no command `{text}`; .help lists the commands")).into()),
+            _ => Err(UsageError(format!("there is no command `{text}`; .help lists the commands")).into()),
         }
     }
 }
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_may_end_with_a_semicolon() {
+    fn command_may_end_with_a_semicolon() {
         for text in [".tables", " .tables;\n", "-- which?\n.tables ;"] {
             assert_eq!(Command::parse(text).unwrap(), Command::Tables, "{text}");
         }

@@ -20,16 +20,16 @@ use super::shell::skip_blank;
 use crate::{
     commands::findings::severity,
     render::file_name,
-    report::Usage,
+    report::UsageError,
     signals::{Interrupt, Interrupted},
 };
 
 /// Size of SQLite's page cache. Data that does not fit spills to a temporary file.
 const CACHE_KIB: u32 = 256 << 10;
 /// Number of SQLite instructions between checks for Ctrl-C. Each check is a system call.
-const STEPS_PER_LOOK: i32 = 10_000;
+const STEPS_PER_CHECK: i32 = 10_000;
 /// The allowed pragmas, which only describe tables.
-const PRAGMAS: [&str; 3] = ["table_info", "table_list", "table_xinfo"];
+const ALLOWED_PRAGMAS: [&str; 3] = ["table_info", "table_list", "table_xinfo"];
 
 const ONLY_SELECT: &str = "only SELECT is answered; nothing can be changed here";
 
@@ -53,7 +53,7 @@ impl Reads {
     }
 
     /// Returns the tables that are fetched from a member, which are all except `findings`.
-    pub(super) fn tables_of_members(&self) -> Vec<String> {
+    pub(super) fn member_tables(&self) -> Vec<String> {
         self.0.keys().filter(|table| *table != "findings").cloned().collect()
     }
 }
@@ -108,8 +108,8 @@ impl Database {
     /// Makes a running query fail on a signal. SQLite has to poll for it, because the query blocks the only thread.
     pub(super) fn stop_at(&mut self, interrupt: Arc<Interrupt>) -> Result<()> {
         let interrupted = Arc::clone(&self.interrupted);
-        let must_stop = move || interrupt.came().is_some_and(|signal| interrupted.set(signal).is_ok());
-        Ok(self.connection.progress_handler(STEPS_PER_LOOK, Some(must_stop))?)
+        let must_stop = move || interrupt.try_recv().is_some_and(|signal| interrupted.set(signal).is_ok());
+        Ok(self.connection.progress_handler(STEPS_PER_CHECK, Some(must_stop))?)
     }
 
     /// Returns the signal that stopped the query, if any.
@@ -123,7 +123,7 @@ impl Database {
             AuthAction::Read { .. } | AuthAction::Select | AuthAction::Recursive | AuthAction::Function { .. } => {
                 Authorization::Allow
             }
-            AuthAction::Pragma { pragma_name, .. } if PRAGMAS.contains(&pragma_name) => Authorization::Allow,
+            AuthAction::Pragma { pragma_name, .. } if ALLOWED_PRAGMAS.contains(&pragma_name) => Authorization::Allow,
             _ => Authorization::Deny,
         }))?;
         let prepared = self.prepare(query).map(|statement| (statement.readonly(), statement.is_explain() != 0));
@@ -131,7 +131,7 @@ impl Database {
         let (is_readonly, is_explain) = prepared?;
         // SQLite does not ask the authorizer about VACUUM INTO.
         if !is_readonly {
-            return Err(Usage(ONLY_SELECT.to_owned()).into());
+            return Err(UsageError(ONLY_SELECT.to_owned()).into());
         }
         if is_explain {
             return Ok(Reads::default());
@@ -165,7 +165,7 @@ impl Database {
             let columns: BTreeSet<String> = program
                 .iter()
                 .filter(|(opcode, cursor, _)| opcode == "Column" && cursors.contains(cursor))
-                .filter_map(|(_, _, place)| table.columns.get(usize::try_from(*place).ok()?))
+                .filter_map(|(_, _, column_index)| table.columns.get(usize::try_from(*column_index).ok()?))
                 .map(|column| column.name.clone())
                 .collect();
             reads.0.insert(table.name.clone(), columns);
@@ -176,12 +176,12 @@ impl Database {
     pub(super) fn prepare(&self, query: &str) -> Result<Statement<'_>> {
         let query = query.trim();
         if query.trim_matches(';').is_empty() {
-            return Err(Usage("there is no query; try: dragnet sql 'select * from hunts'".to_owned()).into());
+            return Err(UsageError("there is no query; try: dragnet sql 'select * from hunts'".to_owned()).into());
         }
-        self.connection.prepare(query).map_err(|error| Usage(self.explained(&error)).into())
+        self.connection.prepare(query).map_err(|error| UsageError(self.describe_error(&error)).into())
     }
 
-    fn explained(&self, error: &rusqlite::Error) -> String {
+    fn describe_error(&self, error: &rusqlite::Error) -> String {
         let names = || self.tables.iter().map(|table| table.name.as_str()).collect::<Vec<_>>().join(", ");
         let text = match error {
             rusqlite::Error::MultipleStatement => return "one query at a time; the shell takes several".to_owned(),
@@ -244,11 +244,12 @@ impl Database {
     fn insert_into(&mut self, table: &str, rows: impl Iterator<Item = Vec<Value>>) -> Result<()> {
         let mut rows = rows.peekable();
         let Some(cells) = rows.peek().map(Vec::len) else { return Ok(()) };
-        let known = self.tables.iter().find(|known| known.name == table).context("the member's answer is not valid")?;
-        let names = known.columns.iter().take(cells).map(|column| quoted(&column.name)).collect::<Vec<_>>().join(", ");
-        let places = vec!["?"; cells].join(", ");
+        let schema =
+            self.tables.iter().find(|schema| schema.name == table).context("the member's answer is not valid")?;
+        let names = schema.columns.iter().take(cells).map(|column| quoted(&column.name)).collect::<Vec<_>>().join(", ");
+        let placeholders = vec!["?"; cells].join(", ");
         let transaction = self.connection.transaction()?;
-        let insert = format!("insert into {} ({names}) values ({places})", quoted(table));
+        let insert = format!("insert into {} ({names}) values ({placeholders})", quoted(table));
         let mut insert = transaction.prepare(&insert)?;
         for row in rows {
             insert.execute(params_from_iter(row)).context("the member's answer is not valid")?;
@@ -257,8 +258,8 @@ impl Database {
         Ok(transaction.commit()?)
     }
 
-    /// Returns the manifests that rows of `exceptions` refer to, and prepares for [`Database::name_exceptions`].
-    pub(super) fn manifests_of_exceptions(&self) -> Result<BTreeSet<Digest>> {
+    /// Returns the manifests that rows of `exceptions` refer to, and prepares for [`Database::set_exception_names`].
+    pub(super) fn exception_manifests(&self) -> Result<BTreeSet<Digest>> {
         self.connection.execute_batch("create index exceptions_by_manifest on exceptions (manifest, file)")?;
         let mut select =
             self.connection.prepare("select distinct manifest from exceptions where manifest is not null")?;
@@ -267,7 +268,7 @@ impl Database {
     }
 
     /// Fills in the names of the exceptions in one segment. `key_of` returns a file's path by its index in the segment.
-    pub(super) fn name_exceptions<'a>(
+    pub(super) fn set_exception_names<'a>(
         &mut self,
         manifest: &Digest,
         key_of: impl Fn(u32) -> Option<&'a [u8]>,
@@ -312,25 +313,25 @@ mod tests {
         Database::new(tables(vec![hunts, members])).unwrap()
     }
 
-    fn refusal(query: &str) -> String {
+    fn error_for(query: &str) -> String {
         database().reads(query).unwrap_err().to_string()
     }
 
     #[test]
-    fn a_query_is_known_by_the_tables_and_columns_that_it_reads() {
+    fn finds_tables_and_columns_that_a_query_reads() {
         let reads = |query| database().reads(query).unwrap();
-        assert_eq!(reads("select 1").tables_of_members(), [""; 0]);
+        assert_eq!(reads("select 1").member_tables(), [""; 0]);
         let joined = reads(
             "with h as (select matched from hunts) select matched, (select count(*) from members) from h, findings f;",
         );
-        assert_eq!(joined.tables_of_members(), ["hunts", "members"]);
+        assert_eq!(joined.member_tables(), ["hunts", "members"]);
         assert!(joined.has("findings") && joined.has_column("hunts", "matched"));
         assert!(!joined.has_column("hunts", "ruleset"));
-        assert!(reads("select name from pragma_table_info('hunts')").tables_of_members().is_empty());
+        assert!(reads("select name from pragma_table_info('hunts')").member_tables().is_empty());
     }
 
     #[test]
-    fn a_table_is_loaded_however_the_query_names_it() {
+    fn finds_tables_in_any_spelling_or_join() {
         for query in [
             "select count(*) from FINDINGS, Hunts",
             "select count(*) from main.\"Findings\", [HUNTS]",
@@ -343,12 +344,12 @@ mod tests {
         ] {
             let reads = database().reads(query).unwrap();
             assert!(reads.has("findings"), "{query}");
-            assert_eq!(reads.tables_of_members(), ["hunts"], "{query}");
+            assert_eq!(reads.member_tables(), ["hunts"], "{query}");
         }
     }
 
     #[test]
-    fn a_column_is_loaded_when_only_a_join_reads_it() {
+    fn finds_columns_that_only_a_join_reads() {
         for (query, expected) in [
             ("select count(*) from findings a join findings b using (MATCHES)", true),
             ("select count(*) from findings a natural join findings b", true),
@@ -359,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_that_reads_no_table_loads_none() {
+    fn query_without_tables_loads_none() {
         for query in [
             "select 'findings' as findings",
             "with findings as (select 1) select * from findings",
@@ -372,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn only_select_is_answered() {
+    fn rejects_everything_but_select() {
         for query in [
             "delete from hunts",
             "attach 'x' as y",
@@ -381,16 +382,16 @@ mod tests {
             "begin",
             "vacuum into 'x'",
         ] {
-            assert!(refusal(query).contains("only SELECT"), "{query}: {}", refusal(query));
+            assert!(error_for(query).contains("only SELECT"), "{query}: {}", error_for(query));
         }
     }
 
     #[test]
-    fn mistakes_come_with_what_there_is() {
-        assert!(refusal("select * from hunt").contains("hunts, members, findings"));
-        assert!(refusal("select rule from hunts").contains(".tables"));
-        assert!(refusal("select 1; select 2").contains("one query at a time"));
-        assert!(refusal("selct").contains("syntax error"));
-        assert!(refusal(" ; ").contains("there is no query"));
+    fn errors_include_hints() {
+        assert!(error_for("select * from hunt").contains("hunts, members, findings"));
+        assert!(error_for("select rule from hunts").contains(".tables"));
+        assert!(error_for("select 1; select 2").contains("one query at a time"));
+        assert!(error_for("selct").contains("syntax error"));
+        assert!(error_for(" ; ").contains("there is no query"));
     }
 }

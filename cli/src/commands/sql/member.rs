@@ -13,17 +13,17 @@ use protocol::{
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Status, Streaming};
 
-use crate::{client::Cluster, report::remark};
+use crate::{client::Cluster, report::notify};
 
 /// Timeout for finding a leader, the same as in other commands.
-const SEARCH: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(150);
-const STATUS_DEADLINE: Duration = Duration::from_secs(2);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(150);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for the first response. A follower may wait several seconds to catch up.
-const FIRST_PART_DEADLINE: Duration = Duration::from_secs(10);
-const PART_DEADLINE: Duration = Duration::from_secs(30);
+const FIRST_PART_TIMEOUT: Duration = Duration::from_secs(10);
+const PART_TIMEOUT: Duration = Duration::from_secs(30);
 /// A member that has had no contact with the leader for this long is tried after other followers.
-const SILENT_MS: u64 = 2_000;
+const MAX_SILENCE_MS: u64 = 2_000;
 
 pub(in crate::commands) struct Members {
     /// Member addresses in the order in which they are tried.
@@ -38,34 +38,34 @@ impl Members {
     pub(in crate::commands) async fn find(cluster: &Cluster) -> Result<Self> {
         // Each member that is contacted through a tunnel needs its own kubectl process.
         if cluster.dialer().has_tunnel()
-            && let Ok(status) = cluster.find_leader(SEARCH).await
+            && let Ok(status) = cluster.find_leader(SEARCH_TIMEOUT).await
         {
-            return Ok(Self { leader: cluster.leader().known_leader().await, ..Self::of(cluster, &status) });
+            return Ok(Self { leader: cluster.leader().known_leader().await, ..Self::from_status(cluster, &status) });
         }
         let started = Instant::now();
         loop {
-            let mut answers =
-                join_all(cluster.addresses().iter().map(|address| status(cluster.dialer(), address))).await;
-            let known = answers.iter().flatten().find(|status| !status.leader_address.is_empty());
-            if let Some(leader) = known.map(|status| status.leader_address.clone())
-                && leading(answers.iter().flatten()).is_none()
+            let mut responses =
+                join_all(cluster.addresses().iter().map(|address| brief_status(cluster.dialer(), address))).await;
+            let with_leader = responses.iter().flatten().find(|status| !status.leader_address.is_empty());
+            if let Some(leader) = with_leader.map(|status| status.leader_address.clone())
+                && current_leader(responses.iter().flatten()).is_none()
             {
-                answers.push(status(cluster.dialer(), &leader).await);
+                responses.push(brief_status(cluster.dialer(), &leader).await);
             }
-            if let Some(status) = leading(answers.iter().flatten()) {
-                return Ok(Self::of(cluster, status));
+            if let Some(status) = current_leader(responses.iter().flatten()) {
+                return Ok(Self::from_status(cluster, status));
             }
-            if let Some(status) = answers.iter().flatten().next() {
-                remark("note: no leader answers; what a member knows may be old");
-                return Ok(Self::of(cluster, status));
+            if let Some(status) = responses.iter().flatten().next() {
+                notify("note: no leader answers; what a member knows may be old");
+                return Ok(Self::from_status(cluster, status));
             }
-            if started.elapsed() + PAUSE >= SEARCH {
+            if started.elapsed() + RETRY_INTERVAL >= SEARCH_TIMEOUT {
                 let source =
-                    answers.into_iter().find_map(Result::err).unwrap_or_else(|| Status::unavailable("no answer"));
+                    responses.into_iter().find_map(Result::err).unwrap_or_else(|| Status::unavailable("no answer"));
                 let (waited, addresses) = (started.elapsed(), cluster.addresses().join(", "));
                 return Err(client::Error::NoLeader { waited, addresses, source: Box::new(source) }.into());
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
@@ -74,14 +74,15 @@ impl Members {
         self.addresses
     }
 
-    fn of(cluster: &Cluster, status: &v1::StatusResponse) -> Self {
-        let place = |member: &&v1::Member| (member.silent_ms.is_none_or(|silent| silent > SILENT_MS), member.leader);
+    fn from_status(cluster: &Cluster, status: &v1::StatusResponse) -> Self {
+        let rank =
+            |member: &&v1::Member| (member.silent_ms.is_none_or(|silent| silent > MAX_SILENCE_MS), member.leader);
         let mut members: Vec<_> = status.members.iter().collect();
-        members.sort_by_key(|member| (place(member).1, place(member).0));
+        members.sort_by_key(|member| (rank(member).1, rank(member).0));
         let mut addresses: Vec<_> = members.into_iter().map(|member| member.address.clone()).collect();
         // The addresses given by the user may be reachable when the advertised ones are not.
-        let given = cluster.addresses().iter().filter(|address| !addresses.contains(address)).cloned();
-        addresses.extend(given.collect::<Vec<_>>());
+        let configured = cluster.addresses().iter().filter(|address| !addresses.contains(address)).cloned();
+        addresses.extend(configured.collect::<Vec<_>>());
         let leader = Some(status.leader_address.clone()).filter(|address| !address.is_empty());
         Self { addresses, leader, dialer: cluster.dialer().clone(), log_index: status.applied_index }
     }
@@ -91,30 +92,30 @@ impl Members {
         &self,
         request: v1::ReadTablesRequest,
     ) -> Result<(v1::FrozenTables, Streaming<v1::ReadTablesResponse>)> {
-        let mut last = None;
+        let mut last_error = None;
         // Findings are read from the leader, which records the read in the audit log.
         let leader_first = (request.findings || self.dialer.has_tunnel()).then_some(self.leader.as_ref()).flatten();
         for address in leader_first.into_iter().chain(&self.addresses) {
-            match timeout(FIRST_PART_DEADLINE, begin(&self.dialer, address, request.clone())).await {
-                Ok(Ok(begun)) => return Ok(begun),
-                Ok(Err(error)) => last = Some(error),
-                Err(_) => last = Some(Status::deadline_exceeded(format!("{address} does not answer"))),
+            match timeout(FIRST_PART_TIMEOUT, start_read(&self.dialer, address, request.clone())).await {
+                Ok(Ok(started)) => return Ok(started),
+                Ok(Err(error)) => last_error = Some(error),
+                Err(_) => last_error = Some(Status::deadline_exceeded(format!("{address} does not answer"))),
             }
         }
-        let last = last.unwrap_or_else(|| Status::unavailable("the cluster has no members"));
-        Err(client::Error::Refused(Box::new(last))).context("no member reads its tables out")
+        let last_error = last_error.unwrap_or_else(|| Status::unavailable("the cluster has no members"));
+        Err(client::Error::Rejected(Box::new(last_error))).context("no member reads its tables out")
     }
 }
 
 /// Returns the self-reported leader with the highest term. Ignores nodes that await a role, whose own ID and leader ID
 /// are both 0.
-fn leading<'a>(members: impl Iterator<Item = &'a v1::StatusResponse>) -> Option<&'a v1::StatusResponse> {
+fn current_leader<'a>(members: impl Iterator<Item = &'a v1::StatusResponse>) -> Option<&'a v1::StatusResponse> {
     members
         .filter(|member| member.leader_id != 0 && member.node_id == member.leader_id)
         .max_by_key(|member| member.term)
 }
 
-async fn begin(
+async fn start_read(
     dialer: &Dialer,
     address: &str,
     request: v1::ReadTablesRequest,
@@ -128,9 +129,9 @@ async fn begin(
     }
 }
 
-pub(super) async fn next(parts: &mut Streaming<v1::ReadTablesResponse>) -> Result<Part> {
+pub(super) async fn next_part(parts: &mut Streaming<v1::ReadTablesResponse>) -> Result<Part> {
     let broken = "the answer broke off; run the command again";
-    let message = timeout(PART_DEADLINE, parts.message()).await.context("the member went silent")?.context(broken)?;
+    let message = timeout(PART_TIMEOUT, parts.message()).await.context("the member went silent")?.context(broken)?;
     match message {
         Some(v1::ReadTablesResponse { part: Some(part) }) => Ok(part),
         Some(_) => bail!("the member runs a newer release, and says what this program does not know"),
@@ -138,11 +139,11 @@ pub(super) async fn next(parts: &mut Streaming<v1::ReadTablesResponse>) -> Resul
     }
 }
 
-async fn status(dialer: &Dialer, address: &str) -> Result<v1::StatusResponse, Status> {
+async fn brief_status(dialer: &Dialer, address: &str) -> Result<v1::StatusResponse, Status> {
     let channel = dialer.channel(address).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let mut client = ClusterClient::new(channel);
-    let answer = timeout(dialer.timeout(STATUS_DEADLINE), client.status(v1::StatusRequest { brief: true })).await;
-    Ok(answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")))?.into_inner())
+    let response = timeout(dialer.timeout(STATUS_TIMEOUT), client.status(v1::StatusRequest { brief: true })).await;
+    Ok(response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")))?.into_inner())
 }
 
 #[cfg(test)]
@@ -150,11 +151,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_one_elected_last_leads_and_a_newcomer_does_not() {
+    fn leader_with_highest_term_wins() {
         let member = |node_id, leader_id, term| v1::StatusResponse { node_id, leader_id, term, ..Default::default() };
         let newcomer = member(0, 0, 0);
-        assert_eq!(leading([&newcomer, &member(2, 1, 7)].into_iter()), None);
+        assert_eq!(current_leader([&newcomer, &member(2, 1, 7)].into_iter()), None);
         let (deposed, elected) = (member(1, 1, 7), member(3, 3, 8));
-        assert_eq!(leading([&newcomer, &deposed, &elected, &deposed].into_iter()), Some(&elected));
+        assert_eq!(current_leader([&newcomer, &deposed, &elected, &deposed].into_iter()), Some(&elected));
     }
 }

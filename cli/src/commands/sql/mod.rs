@@ -22,7 +22,7 @@ use protocol::v1::{self, read_tables_response::Part};
 use super::{Context, findings};
 use crate::{
     render::plural,
-    report::{Usage, remark},
+    report::{UsageError, notify},
     signals::Interrupt,
 };
 use command::Command;
@@ -55,7 +55,7 @@ pub struct Args {
 }
 
 /// Options that apply to every query.
-struct Ways {
+struct Options {
     format: Format,
     all_tenants: bool,
 }
@@ -63,100 +63,100 @@ struct Ways {
 pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let Args { query, csv, all_tenants } = args;
     let format = match (csv, ctx.out.is_json()) {
-        (true, true) => return Err(Usage("choose one of --csv and --json".to_owned()).into()),
+        (true, true) => return Err(UsageError("choose one of --csv and --json".to_owned()).into()),
         (true, false) => Format::Csv,
         (false, true) => Format::Json,
         (false, false) => Format::Table,
     };
-    let ways = Ways { format, all_tenants };
+    let options = Options { format, all_tenants };
     match query {
-        Some(query) => execute(&query, &ways, None, ctx).await.map(drop),
-        None => shell::run(&ways, ctx).await,
+        Some(query) => execute(&query, &options, None, ctx).await.map(drop),
+        None => shell::run(&options, ctx).await,
     }
 }
 
 /// Runs a command or a query. `Break` ends the shell.
 async fn execute(
     text: &str,
-    ways: &Ways,
+    options: &Options,
     interrupt: Option<Arc<Interrupt>>,
     ctx: &mut Context,
 ) -> Result<ControlFlow<()>> {
     match Command::parse(text)? {
-        Command::Query => answer(text, ways, interrupt, ctx).await?,
-        Command::Tables => print::tables(&tables(ways, ctx).await?, &mut ctx.out)?,
-        Command::Schema(name) => print::schema(&tables(ways, ctx).await?, name, &mut ctx.out)?,
-        Command::Help => print::help(ways.format, &mut ctx.out)?,
+        Command::Query => run_query(text, options, interrupt, ctx).await?,
+        Command::Tables => print::tables(&tables(options, ctx).await?, &mut ctx.out)?,
+        Command::Schema(name) => print::schema(&tables(options, ctx).await?, name, &mut ctx.out)?,
+        Command::Help => print::help(options.format, &mut ctx.out)?,
         Command::Quit => return Ok(ControlFlow::Break(())),
     }
     Ok(ControlFlow::Continue(()))
 }
 
-async fn tables(ways: &Ways, ctx: &Context) -> Result<Vec<v1::Table>> {
+async fn tables(options: &Options, ctx: &Context) -> Result<Vec<v1::Table>> {
     let members = Members::find(&ctx.cluster).await?;
-    let (head, _) = members.read(request_without_rows(&members, ways, ctx)).await?;
+    let (head, _) = members.read(request_without_rows(&members, options, ctx)).await?;
     Ok(database::tables(head.tables))
 }
 
-fn request_without_rows(members: &Members, ways: &Ways, ctx: &Context) -> v1::ReadTablesRequest {
-    let tenant = if ways.all_tenants { String::new() } else { ctx.cluster.tenant().to_string() };
+fn request_without_rows(members: &Members, options: &Options, ctx: &Context) -> v1::ReadTablesRequest {
+    let tenant = if options.all_tenants { String::new() } else { ctx.cluster.tenant().to_string() };
     v1::ReadTablesRequest { tenant, from_index: members.log_index, ..v1::ReadTablesRequest::default() }
 }
 
-async fn answer(query: &str, ways: &Ways, interrupt: Option<Arc<Interrupt>>, ctx: &mut Context) -> Result<()> {
+async fn run_query(query: &str, options: &Options, interrupt: Option<Arc<Interrupt>>, ctx: &mut Context) -> Result<()> {
     let members = Members::find(&ctx.cluster).await?;
-    let nothing = request_without_rows(&members, ways, ctx);
-    let (head, _) = members.read(nothing.clone()).await?;
+    let schema_request = request_without_rows(&members, options, ctx);
+    let (head, _) = members.read(schema_request.clone()).await?;
     let mut database = Database::new(database::tables(head.tables))?;
     let reads = database.reads(query)?;
-    let (mut log_index, mut skipped) = (head.log_index, findings::Skipped::default());
-    let tables = reads.tables_of_members();
+    let (mut log_index, mut skipped) = (head.log_index, findings::SkippedObjects::default());
+    let tables = reads.member_tables();
     if !tables.is_empty() || reads.has("findings") {
-        let request = v1::ReadTablesRequest { tables, findings: reads.has("findings"), ..nothing };
-        log_index = fill(&mut database, &reads, &members, request, &mut skipped, ctx).await?;
+        let request = v1::ReadTablesRequest { tables, findings: reads.has("findings"), ..schema_request };
+        log_index = load_tables(&mut database, &reads, &members, request, &mut skipped, ctx).await?;
     }
     if let Some(interrupt) = interrupt {
         database.stop_at(interrupt)?;
     }
-    let rows = print::rows(&mut database, query, ways.format, &mut ctx.out);
+    let rows = print::rows(&mut database, query, options.format, &mut ctx.out);
     if let Some(interrupted) = database.interrupted() {
         return Err(interrupted.into());
     }
     let rows = rows?;
-    let of = format!("log index {log_index}");
-    match ways.format {
-        Format::Table => ctx.out.line(format!("\n{}, {of}", plural(rows, "row")))?,
+    let snapshot = format!("log index {log_index}");
+    match options.format {
+        Format::Table => ctx.out.line(format!("\n{}, {snapshot}", plural(rows, "row")))?,
         Format::Json | Format::Csv => {
             ctx.out.flush()?;
-            remark(format!("note: {of}"));
+            notify(format!("note: {snapshot}"));
         }
     }
     skipped.check()
 }
 
 /// Loads the tables that the query reads. Returns the log index of the snapshot.
-async fn fill(
+async fn load_tables(
     database: &mut Database,
     reads: &database::Reads,
     members: &Members,
     request: v1::ReadTablesRequest,
-    skipped: &mut findings::Skipped,
+    skipped: &mut findings::SkippedObjects,
     ctx: &Context,
 ) -> Result<u64> {
     let tenant = request.tenant.clone();
     let (head, mut parts) = members.read(request).await?;
     // Drain the stream first, because fetching findings would exceed the member's timeout.
-    let mut found = Vec::new();
+    let mut findings_objects = Vec::new();
     loop {
-        match member::next(&mut parts).await? {
+        match member::next_part(&mut parts).await? {
             Part::Rows(rows) => database.insert(rows)?,
-            Part::Findings(object) => found.push(object),
+            Part::Findings(object) => findings_objects.push(object),
             Part::End(v1::TablesEnd {}) => break,
             Part::Tables(_) => bail!("the member's answer is not valid"),
         }
     }
-    let mut objects = findings::Objects::new(&ctx.cluster);
-    for object in found {
+    let mut objects = findings::ObjectReader::new(&ctx.cluster);
+    for object in findings_objects {
         let rows = skipped.fetch(&object, &mut objects).await;
         database.insert_findings(&rows.context("findings cannot be read")?, &object.gone, reads)?;
     }

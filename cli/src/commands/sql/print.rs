@@ -12,8 +12,8 @@ use super::{
     database::{Database, create_table},
 };
 use crate::{
-    render::{Align, Out, Table, harmless},
-    report::{Usage, remark},
+    render::{Align, Out, Table, escape_control},
+    report::{UsageError, notify},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,12 +24,12 @@ pub(super) enum Format {
 }
 
 /// Characters that start a formula in a spreadsheet, including their full-width forms.
-const FORMULA: [char; 11] = ['=', '+', '-', '@', '\t', '\r', '\n', '＝', '＋', '－', '＠'];
+const FORMULA_PREFIXES: [char; 11] = ['=', '+', '-', '@', '\t', '\r', '\n', '＝', '＋', '－', '＠'];
 
 /// Strings that a spreadsheet reads as a boolean or an error value.
 const CONSTANTS: [&str; 9] = ["true", "false", "#n/a", "#div/0!", "#name?", "#null!", "#num!", "#ref!", "#value!"];
 /// Punctuation that occurs in numbers, amounts, dates and times.
-const NUMBER_SIGNS: &str = ".,:/+-%()$€£¥";
+const NUMBER_PUNCTUATION: &str = ".,:/+-%()$€£¥";
 const MONTHS: [&str; 12] = [
     "january",
     "february",
@@ -53,15 +53,15 @@ pub(super) fn rows(database: &mut Database, query: &str, format: Format, out: &m
     let mut count = 0;
     let mut table = Table::new(&names.iter().map(|name| (name.as_str(), Align::Right)).collect::<Vec<_>>());
     if format == Format::Csv {
-        csv(names.iter().map(|name| as_text(name)).collect(), out)?;
+        csv(names.iter().map(|name| escape_for_spreadsheet(name)).collect(), out)?;
     }
-    let keys = distinct(&names);
+    let keys = unique_names(&names);
     // Errors here are caused by values, such as a malformed JSON path or an overflow.
-    while let Some(row) = rows.next().map_err(|error| Usage(error.to_string()))? {
-        let cells = (0..names.len()).map(|cell| Ok(owned(row.get_ref(cell)?))).collect::<Result<Vec<_>>>()?;
+    while let Some(row) = rows.next().map_err(|error| UsageError(error.to_string()))? {
+        let cells = (0..names.len()).map(|cell| Ok(to_owned_value(row.get_ref(cell)?))).collect::<Result<Vec<_>>>()?;
         match format {
             Format::Table => table_row(&mut table, &cells, out)?,
-            Format::Json => out.object(&Object { keys: &keys, cells: &cells })?,
+            Format::Json => out.object(&JsonRow { keys: &keys, cells: &cells })?,
             Format::Csv => csv(cells.iter().map(spreadsheet_cell).collect(), out)?,
         }
         count += 1;
@@ -89,12 +89,12 @@ pub(super) fn tables(tables: &[v1::Table], out: &mut Out) -> Result<()> {
 
 /// Prints the CREATE TABLE statement of the named table, or of every table.
 pub(super) fn schema(tables: &[v1::Table], name: Option<&str>, out: &mut Out) -> Result<()> {
-    let chosen: Vec<_> =
+    let selected: Vec<_> =
         tables.iter().filter(|table| name.is_none_or(|name| table.name.eq_ignore_ascii_case(name))).collect();
-    if chosen.is_empty() {
-        return Err(Usage(format!("no such table: {}; .tables lists them", name.unwrap_or_default())).into());
+    if selected.is_empty() {
+        return Err(UsageError(format!("no such table: {}; .tables lists them", name.unwrap_or_default())).into());
     }
-    for table in chosen {
+    for table in selected {
         let sql = create_table(table);
         if out.is_json() {
             out.object(&serde_json::json!({ "table": table.name, "sql": sql }))?;
@@ -110,14 +110,14 @@ pub(super) fn help(format: Format, out: &mut Out) -> Result<()> {
     for line in HELP {
         match format {
             Format::Table => out.line(line)?,
-            Format::Json | Format::Csv => remark(line),
+            Format::Json | Format::Csv => notify(line),
         }
     }
     Ok(())
 }
 
 /// Copies a value. Text is converted lossily, because a blob that is cast to text need not be valid UTF-8.
-fn owned(value: ValueRef<'_>) -> Value {
+fn to_owned_value(value: ValueRef<'_>) -> Value {
     match value {
         ValueRef::Null => Value::Null,
         ValueRef::Integer(integer) => Value::Integer(integer),
@@ -127,7 +127,7 @@ fn owned(value: ValueRef<'_>) -> Value {
     }
 }
 
-fn plain(value: &Value) -> String {
+fn to_text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::Integer(integer) => integer.to_string(),
@@ -144,12 +144,12 @@ fn table_row(table: &mut Table, cells: &[Value], out: &mut Out) -> Result<()> {
             table.align(column, Align::Left);
         }
     }
-    table.cells(&cells.iter().map(plain).collect::<Vec<_>>());
+    table.cells(&cells.iter().map(to_text).collect::<Vec<_>>());
     table.print_full_page(out)
 }
 
 /// Appends a number to duplicate column names, so that JSON keys are unique.
-fn distinct(names: &[String]) -> Vec<String> {
+fn unique_names(names: &[String]) -> Vec<String> {
     let mut taken = BTreeSet::new();
     let free = |name: &String| {
         let numbered = (2..).map(|number| format!("{name}_{number}"));
@@ -161,12 +161,12 @@ fn distinct(names: &[String]) -> Vec<String> {
     names.iter().map(free).collect()
 }
 
-struct Object<'a> {
+struct JsonRow<'a> {
     keys: &'a [String],
     cells: &'a [Value],
 }
 
-impl Serialize for Object<'_> {
+impl Serialize for JsonRow<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut object = serializer.serialize_map(Some(self.keys.len()))?;
         for (key, cell) in self.keys.iter().zip(self.cells) {
@@ -174,7 +174,7 @@ impl Serialize for Object<'_> {
                 Value::Null => object.serialize_entry(key, &())?,
                 Value::Integer(integer) => object.serialize_entry(key, integer)?,
                 Value::Real(real) => object.serialize_entry(key, real)?,
-                Value::Text(_) | Value::Blob(_) => object.serialize_entry(key, &plain(cell))?,
+                Value::Text(_) | Value::Blob(_) => object.serialize_entry(key, &to_text(cell))?,
             }
         }
         object.end()
@@ -183,14 +183,14 @@ impl Serialize for Object<'_> {
 
 fn spreadsheet_cell(value: &Value) -> String {
     match value {
-        Value::Text(_) | Value::Blob(_) => as_text(&plain(value)),
-        Value::Null | Value::Integer(_) | Value::Real(_) => plain(value),
+        Value::Text(_) | Value::Blob(_) => escape_for_spreadsheet(&to_text(value)),
+        Value::Null | Value::Integer(_) | Value::Real(_) => to_text(value),
     }
 }
 
 /// Prepends an apostrophe if a spreadsheet would evaluate or convert the text. CSV quoting does not prevent that.
-fn as_text(text: &str) -> String {
-    if text.starts_with(FORMULA) || looks_like_value(text) { format!("'{text}") } else { text.to_owned() }
+fn escape_for_spreadsheet(text: &str) -> String {
+    if text.starts_with(FORMULA_PREFIXES) || looks_like_value(text) { format!("'{text}") } else { text.to_owned() }
 }
 
 /// Returns whether a spreadsheet may read the text as a number, date, time or constant. Formats vary by locale, so any
@@ -212,7 +212,7 @@ fn looks_like_value(text: &str) -> bool {
         "am" | "pm" => text.starts_with(char::is_numeric),
         _ => word.len() >= 3 && MONTHS.iter().any(|month| month.starts_with(word)),
     };
-    text.split(|letter: char| letter.is_numeric() || letter.is_whitespace() || NUMBER_SIGNS.contains(letter))
+    text.split(|letter: char| letter.is_numeric() || letter.is_whitespace() || NUMBER_PUNCTUATION.contains(letter))
         .all(|word| word.is_empty() || is_part_of_date(word))
 }
 
@@ -222,7 +222,7 @@ fn csv(cells: Vec<String>, out: &mut Out) -> Result<()> {
     line.write_record(cells).context("failed to write a line")?;
     let line = line.into_inner().context("failed to write a line")?;
     if out.is_terminal() {
-        return out.raw(harmless(&String::from_utf8_lossy(&line)).as_bytes());
+        return out.raw(escape_control(&String::from_utf8_lossy(&line)).as_bytes());
     }
     out.raw(&line)
 }
@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cells_stay_text_and_numbers_stay_numbers() {
+    fn csv_escapes_formulas_but_not_numbers() {
         for formula in ["=1+1", "+1", "-1", "@sum", "\t=1", "\r=1", "\n=1", "＝1"] {
             assert_eq!(spreadsheet_cell(&Value::Text(formula.to_owned())), format!("'{formula}"));
         }
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_looks_like_a_value_is_marked_and_other_text_is_not() {
+    fn csv_escapes_text_that_looks_like_a_value() {
         let cell = |text: &str| spreadsheet_cell(&Value::Text(text.to_owned()));
         let numbers = ["007", " 7", "1e5", "1,5E-3", "12345678e9012345", "1,000.5", "50%", "$5", "(5)"];
         let dates = ["2024-01-02", "2024-01-02T03:04:05Z", "1/2", "2.1.2024", "12:30", "1 PM", "Jan 5", "SEPT2"];
@@ -257,10 +257,10 @@ mod tests {
     }
 
     #[test]
-    fn an_object_has_each_column_once_in_its_order() {
+    fn json_keys_are_unique_and_ordered() {
         let names = ["b", "a", "a"].map(str::to_owned);
         let cells = [Value::Integer(1), Value::Text("x".to_owned()), Value::Null];
-        let object = Object { keys: &distinct(&names), cells: &cells };
+        let object = JsonRow { keys: &unique_names(&names), cells: &cells };
         assert_eq!(serde_json::to_string(&object).unwrap(), r#"{"b":1,"a":"x","a_2":null}"#);
     }
 }

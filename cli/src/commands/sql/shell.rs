@@ -10,10 +10,10 @@ use std::{
 use anyhow::{Context as _, Result};
 use rustyline::{DefaultEditor, error::ReadlineError};
 
-use super::{Context, Ways, execute};
+use super::{Context, Options, execute};
 use crate::{
-    render::Closed,
-    report::{self, remark},
+    render::StdoutClosed,
+    report::{self, notify},
     signals::{Interrupt, Interrupted},
 };
 
@@ -22,35 +22,35 @@ const GREETING: &str =
 /// The exit code for SIGINT, which distinguishes Ctrl-C from other signals.
 const CTRL_C: u8 = 130;
 
-pub(super) async fn run(ways: &Ways, ctx: &mut Context) -> Result<()> {
+pub(super) async fn run(options: &Options, ctx: &mut Context) -> Result<()> {
     if !stdin().is_terminal() {
-        return read(ways, ctx).await;
+        return run_from_stdin(options, ctx).await;
     }
-    remark(GREETING);
+    notify(GREETING);
     let mut editor = DefaultEditor::new().context("failed to open the terminal")?;
-    let mut query = Query::default();
+    let mut query = QueryBuffer::default();
     loop {
         match editor.readline(if query.is_empty() { "sql> " } else { "...> " }) {
             Ok(line) => {
-                for whole in query.add(&line) {
-                    editor.add_history_entry(whole.trim().replace('\n', " "))?;
-                    match execute_until_signal(&whole, ways, ctx).await {
+                for complete in query.add(&line) {
+                    editor.add_history_entry(complete.trim().replace('\n', " "))?;
+                    match execute_until_signal(&complete, options, ctx).await {
                         Err(error) if is_ctrl_c(&error) => {
                             ctx.out.flush()?;
-                            remark("note: the query was interrupted");
+                            notify("note: the query was interrupted");
                             // The rest of the line is dropped too.
-                            query = Query::default();
+                            query = QueryBuffer::default();
                             break;
                         }
-                        Err(error) if error.is::<Closed>() || error.is::<Interrupted>() => return Err(error),
-                        Err(error) => remark(report::text(&error).trim_end()),
+                        Err(error) if error.is::<StdoutClosed>() || error.is::<Interrupted>() => return Err(error),
+                        Err(error) => notify(report::format_error(&error).trim_end()),
                         Ok(ControlFlow::Break(())) => return Ok(()),
                         Ok(ControlFlow::Continue(())) => {}
                     }
                     ctx.out.flush()?;
                 }
             }
-            Err(ReadlineError::Interrupted) => query = Query::default(),
+            Err(ReadlineError::Interrupted) => query = QueryBuffer::default(),
             Err(ReadlineError::Eof) => return Ok(()),
             Err(error) => return Err(error).context("failed to read the terminal"),
         }
@@ -58,14 +58,14 @@ pub(super) async fn run(ways: &Ways, ctx: &mut Context) -> Result<()> {
 }
 
 /// Fails with [`Interrupted`] when a signal comes while tables load or SQLite runs.
-async fn execute_until_signal(text: &str, ways: &Ways, ctx: &mut Context) -> Result<ControlFlow<()>> {
+async fn execute_until_signal(text: &str, options: &Options, ctx: &mut Context) -> Result<ControlFlow<()>> {
     let interrupt = Arc::new(Interrupt::listen()?);
     let result: Result<ControlFlow<()>> = tokio::select! {
-        result = Box::pin(execute(text, ways, Some(Arc::clone(&interrupt)), ctx)) => result,
-        interrupted = interrupt.asked() => Err(interrupted.into()),
+        result = Box::pin(execute(text, options, Some(Arc::clone(&interrupt)), ctx)) => result,
+        interrupted = interrupt.recv() => Err(interrupted.into()),
     };
     // A signal that came during printing still counts.
-    interrupt.came().map_or(result, |interrupted| Err(interrupted.into()))
+    interrupt.try_recv().map_or(result, |interrupted| Err(interrupted.into()))
 }
 
 fn is_ctrl_c(error: &anyhow::Error) -> bool {
@@ -73,23 +73,23 @@ fn is_ctrl_c(error: &anyhow::Error) -> bool {
 }
 
 /// Runs the queries from standard input, and stops at the first failure.
-async fn read(ways: &Ways, ctx: &mut Context) -> Result<()> {
-    let mut query = Query::default();
+async fn run_from_stdin(options: &Options, ctx: &mut Context) -> Result<()> {
+    let mut query = QueryBuffer::default();
     for line in stdin().lock().lines() {
-        for whole in query.add(&line.context("failed to read standard input")?) {
-            if execute(&whole, ways, None, ctx).await?.is_break() {
+        for complete in query.add(&line.context("failed to read standard input")?) {
+            if execute(&complete, options, None, ctx).await?.is_break() {
                 return Ok(());
             }
         }
     }
-    if query.is_empty() { Ok(()) } else { execute(&query.0, ways, None, ctx).await.map(drop) }
+    if query.is_empty() { Ok(()) } else { execute(&query.0, options, None, ctx).await.map(drop) }
 }
 
 /// A buffer that collects lines until they form a complete query.
 #[derive(Default)]
-struct Query(String);
+struct QueryBuffer(String);
 
-impl Query {
+impl QueryBuffer {
     fn is_empty(&self) -> bool {
         is_blank(&self.0)
     }
@@ -101,27 +101,28 @@ impl Query {
         }
         self.0.push_str(line);
         self.0.push('\n');
-        let mut whole = Vec::new();
-        while let Some(end) = command_end(&self.0).or_else(|| line.contains(';').then(|| end(&self.0)).flatten()) {
+        let mut complete = Vec::new();
+        while let Some(end) = command_end(&self.0).or_else(|| line.contains(';').then(|| query_end(&self.0)).flatten())
+        {
             let rest = self.0.split_off(end);
-            whole.push(mem::replace(&mut self.0, rest));
+            complete.push(mem::replace(&mut self.0, rest));
         }
-        whole.retain(|query| !is_blank(query));
-        whole
+        complete.retain(|query| !is_blank(query));
+        complete
     }
 }
 
 /// Delimiters of strings, quoted identifiers and comments, inside which a semicolon does not end a query.
-const CLOSED: [(&str, &str); 6] = [("'", "'"), ("\"", "\""), ("`", "`"), ("[", "]"), ("--", "\n"), ("/*", "*/")];
+const DELIMITERS: [(&str, &str); 6] = [("'", "'"), ("\"", "\""), ("`", "`"), ("[", "]"), ("--", "\n"), ("/*", "*/")];
 
-/// Returns the first token: a span delimited by one of [`CLOSED`], or one character. Returns `None` if the text is
+/// Returns the first token: a span delimited by one of [`DELIMITERS`], or one character. Returns `None` if the text is
 /// empty or the span is unterminated.
-fn piece(text: &str) -> Option<&str> {
-    let Some((open, close)) = CLOSED.iter().find(|(open, _)| text.starts_with(open)) else {
+fn first_token(text: &str) -> Option<&str> {
+    let Some((open, close)) = DELIMITERS.iter().find(|(open, _)| text.starts_with(open)) else {
         return text.get(..text.chars().next()?.len_utf8());
     };
-    let within = text.get(open.len()..)?.find(close)?;
-    text.get(..open.len() + within + close.len())
+    let inner_len = text.get(open.len()..)?.find(close)?;
+    text.get(..open.len() + inner_len + close.len())
 }
 
 /// Returns the offset after a leading dot command, which ends with a semicolon or a newline.
@@ -131,13 +132,13 @@ fn command_end(text: &str) -> Option<usize> {
 }
 
 /// Returns the offset after the semicolon that ends the first query.
-fn end(text: &str) -> Option<usize> {
-    let mut at = 0;
+fn query_end(text: &str) -> Option<usize> {
+    let mut offset = 0;
     loop {
-        let piece = piece(text.get(at..)?)?;
-        at += piece.len();
-        if piece == ";" {
-            return Some(at);
+        let token = first_token(text.get(offset..)?)?;
+        offset += token.len();
+        if token == ";" {
+            return Some(offset);
         }
     }
 }
@@ -149,10 +150,10 @@ fn is_blank(text: &str) -> bool {
 
 /// Strips leading whitespace, comments and semicolons.
 pub(super) fn skip_blank(mut text: &str) -> &str {
-    let says_nothing =
-        |piece: &str| piece.trim().is_empty() || piece == ";" || piece.starts_with("--") || piece.starts_with("/*");
-    while let Some(piece) = piece(text).filter(|piece| says_nothing(piece)) {
-        text = text.strip_prefix(piece).unwrap_or_default();
+    let is_blank_token =
+        |token: &str| token.trim().is_empty() || token == ";" || token.starts_with("--") || token.starts_with("/*");
+    while let Some(token) = first_token(text).filter(|token| is_blank_token(token)) {
+        text = text.strip_prefix(token).unwrap_or_default();
     }
     text
 }
@@ -162,8 +163,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_query_ends_with_a_semicolon_and_a_command_with_its_line() {
-        let mut query = Query::default();
+    fn query_ends_at_semicolon_and_command_at_newline() {
+        let mut query = QueryBuffer::default();
         assert!(query.add("").is_empty());
         assert_eq!(query.add(" .tables"), [" .tables\n"]);
         assert_eq!(query.add(".tables; select 1; .quit"), [".tables;", " select 1;", " .quit\n"]);
@@ -173,8 +174,8 @@ mod tests {
     }
 
     #[test]
-    fn a_line_may_end_several_queries_and_a_text_none() {
-        let mut query = Query::default();
+    fn semicolons_in_strings_and_comments_are_ignored() {
+        let mut query = QueryBuffer::default();
         assert_eq!(query.add("select 1; select 'a;b'; -- not; this"), ["select 1;", " select 'a;b';"]);
         assert!(query.is_empty());
         assert!(query.add("select 'it''s;").is_empty() && query.add("-- text;").is_empty() && !query.is_empty());

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use protocol::v1;
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Cluster, status_of};
+use crate::client::{Cluster, member_status};
 
 /// A member that has acknowledged no heartbeat for this long is down, as in the leader's own metrics.
 const MAX_SILENCE: Duration = Duration::from_secs(5);
@@ -19,82 +19,83 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Status responses by queried address.
-pub(super) type Answers = BTreeMap<String, Result<v1::StatusResponse>>;
+pub(super) type Responses = BTreeMap<String, Result<v1::StatusResponse>>;
 
 pub(super) struct Survey {
-    pub(super) answers: Answers,
+    pub(super) responses: Responses,
     /// Members that are in contact with the leader, but that this client did not query or could not reach.
-    pub(super) heard_by_leader: BTreeSet<u64>,
+    pub(super) reachable_by_leader: BTreeSet<u64>,
 }
 
 pub(super) async fn run(cluster: &Cluster) -> Survey {
     // Each member that is contacted through a tunnel needs its own kubectl process.
     if cluster.dialer().has_tunnel()
-        && let Some((address, status)) = ask_leader(cluster).await
+        && let Some((address, status)) = query_leader(cluster).await
     {
-        let heard_by_leader = heard_within(&status, MAX_SILENCE).collect();
-        return Survey { answers: Answers::from([(address, Ok(status))]), heard_by_leader };
+        let reachable_by_leader = contacted_within(&status, MAX_SILENCE).collect();
+        return Survey { responses: Responses::from([(address, Ok(status))]), reachable_by_leader };
     }
-    let answers = ask_everyone(cluster).await;
-    let heard_by_leader = confirm_with_leader(cluster, &answers).await;
-    Survey { answers, heard_by_leader }
+    let responses = query_all(cluster).await;
+    let reachable_by_leader = confirm_with_leader(cluster, &responses).await;
+    Survey { responses, reachable_by_leader }
 }
 
-pub(super) fn leads(status: &v1::StatusResponse) -> bool {
+pub(super) fn is_leader(status: &v1::StatusResponse) -> bool {
     status.node_id != 0 && status.leader_id == status.node_id
 }
 
 /// Returns the leader's address and status, found through the first configured address.
-async fn ask_leader(cluster: &Cluster) -> Option<(String, v1::StatusResponse)> {
+async fn query_leader(cluster: &Cluster) -> Option<(String, v1::StatusResponse)> {
     let first = cluster.addresses().first()?;
-    let status = status_of(cluster.dialer(), first).await.ok()?;
-    if leads(&status) {
+    let status = member_status(cluster.dialer(), first).await.ok()?;
+    if is_leader(&status) {
         return Some((first.clone(), status));
     }
     let address = Some(status.leader_address).filter(|address| !address.is_empty())?;
-    let status = status_of(cluster.dialer(), &address).await.ok().filter(leads)?;
+    let status = member_status(cluster.dialer(), &address).await.ok().filter(is_leader)?;
     Some((address, status))
 }
 
 /// Queries the configured addresses, then any other members that the responses list.
-async fn ask_everyone(cluster: &Cluster) -> Answers {
-    let mut answers = Answers::new();
+async fn query_all(cluster: &Cluster) -> Responses {
+    let mut responses = Responses::new();
     let mut next: BTreeSet<String> = cluster.addresses().iter().cloned().collect();
     while !next.is_empty() {
-        let asked = join_all(next.iter().map(|address| status_of(cluster.dialer(), address))).await;
-        answers.extend(next.into_iter().zip(asked));
-        let answered = answered(&answers);
-        let members = answers.values().flatten().flat_map(|status| &status.members);
-        let unasked = members.filter(|it| !answered.contains(&it.node_id) && !answers.contains_key(&it.address));
-        next = unasked.map(|member| member.address.clone()).collect();
+        let results = join_all(next.iter().map(|address| member_status(cluster.dialer(), address))).await;
+        responses.extend(next.into_iter().zip(results));
+        let responded = responding_ids(&responses);
+        let members = responses.values().flatten().flat_map(|status| &status.members);
+        let unqueried = members.filter(|it| !responded.contains(&it.node_id) && !responses.contains_key(&it.address));
+        next = unqueried.map(|member| member.address.clone()).collect();
     }
-    answers
+    responses
 }
 
 /// Returns the members that did not respond to this client but have since responded to the leader.
 ///
 /// Waiting for a new heartbeat distinguishes a member that is unreachable from here from one that has just failed.
-async fn confirm_with_leader(cluster: &Cluster, answers: &Answers) -> BTreeSet<u64> {
+async fn confirm_with_leader(cluster: &Cluster, responses: &Responses) -> BTreeSet<u64> {
     let mut confirmed = BTreeSet::new();
-    let leaders = answers.iter().filter_map(|(address, answer)| Some((address, answer.as_ref().ok()?)));
-    let leader = leaders.filter(|(_, status)| leads(status)).max_by_key(|(_, status)| status.term);
+    let leaders = responses.iter().filter_map(|(address, answer)| Some((address, answer.as_ref().ok()?)));
+    let leader = leaders.filter(|(_, status)| is_leader(status)).max_by_key(|(_, status)| status.term);
     let Some((address, status)) = leader else { return confirmed };
-    let (answered, since) = (answered(answers), Instant::now());
-    let mut unsure: BTreeSet<u64> = heard_within(status, MAX_SILENCE).filter(|id| !answered.contains(id)).collect();
-    while !unsure.is_empty() && since.elapsed() < CONFIRM_TIMEOUT {
+    let (responded, since) = (responding_ids(responses), Instant::now());
+    let mut unconfirmed: BTreeSet<u64> =
+        contacted_within(status, MAX_SILENCE).filter(|id| !responded.contains(id)).collect();
+    while !unconfirmed.is_empty() && since.elapsed() < CONFIRM_TIMEOUT {
         sleep(POLL_INTERVAL).await;
         let waited = since.elapsed();
-        let Ok(status) = status_of(cluster.dialer(), address).await else { break };
-        confirmed.extend(heard_within(&status, waited).filter(|id| unsure.remove(id)));
+        let Ok(status) = member_status(cluster.dialer(), address).await else { break };
+        confirmed.extend(contacted_within(&status, waited).filter(|id| unconfirmed.remove(id)));
     }
     confirmed
 }
 
-fn answered(answers: &Answers) -> BTreeSet<u64> {
-    answers.values().flatten().map(|status| status.node_id).collect()
+fn responding_ids(responses: &Responses) -> BTreeSet<u64> {
+    responses.values().flatten().map(|status| status.node_id).collect()
 }
 
-fn heard_within(leader: &v1::StatusResponse, time: Duration) -> impl Iterator<Item = u64> {
+fn contacted_within(leader: &v1::StatusResponse, time: Duration) -> impl Iterator<Item = u64> {
     let is_recent = move |member: &&v1::Member| member.silent_ms.is_some_and(|ms| Duration::from_millis(ms) < time);
     leader.members.iter().filter(is_recent).map(|member| member.node_id)
 }

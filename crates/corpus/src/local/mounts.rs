@@ -12,7 +12,7 @@ use super::beneath;
 
 /// Tracks the root, the mount points and the former mount points during a walk.
 #[derive(Debug)]
-pub(super) struct Tracker {
+pub(super) struct MountTracker {
     recorded: Vec<Mount>,
     visits: Vec<Visit>,
     /// Indexes of the visits that contain the current directory, outermost first.
@@ -31,7 +31,7 @@ struct Directory {
     is_mount_point: bool,
 }
 
-impl Tracker {
+impl MountTracker {
     /// Creates a tracker from the mounts that the last complete listing recorded.
     pub(super) fn new(mut recorded: Vec<Mount>) -> Self {
         recorded.sort_unstable_by(|a, b| a.key.cmp(&b.key));
@@ -43,7 +43,7 @@ impl Tracker {
         while self.enclosing.last().is_some_and(|visit| !is_below(key, &self.visits[*visit].directory.identity.key)) {
             self.enclosing.pop();
         }
-        let Some(directory) = Directory::of(key, descriptor) else { return };
+        let Some(directory) = Directory::stat(key, descriptor) else { return };
         if key.is_empty() || directory.is_mount_point || self.recorded_at(key).is_some() {
             self.enclosing.push(self.visits.len());
             self.visits.push(Visit { directory, has_files: false });
@@ -51,7 +51,7 @@ impl Tracker {
     }
 
     /// Call for each regular file of the directory that was entered last.
-    pub(super) fn note_file(&mut self) {
+    pub(super) fn record_file(&mut self) {
         for visit in &self.enclosing {
             self.visits[*visit].has_files = true;
         }
@@ -65,8 +65,8 @@ impl Tracker {
             if (!has_files && self.is_replaced(directory)) || directory.was_unmounted_since(root) {
                 unmounted.push(key.clone());
             }
-            let is_wanted = key.is_empty() || (directory.is_mount_point && *has_files);
-            if is_wanted && key.len() <= Mount::MAX_KEY_BYTES && mounts.len() < Mount::MAX_PER_CORPUS {
+            let should_record = key.is_empty() || (directory.is_mount_point && *has_files);
+            if should_record && key.len() <= Mount::MAX_KEY_BYTES && mounts.len() < Mount::MAX_PER_CORPUS {
                 mounts.push(directory.identity.clone());
             }
         }
@@ -90,7 +90,7 @@ impl Tracker {
 }
 
 impl Directory {
-    fn of(key: &[u8], descriptor: &OwnedFd) -> Option<Self> {
+    fn stat(key: &[u8], descriptor: &OwnedFd) -> Option<Self> {
         let identity = |inode, created_ns| Mount { key: key.to_vec(), inode, created_ns };
         let Ok(stat) = statx(descriptor, c"", AtFlags::EMPTY_PATH, StatxFlags::INO | StatxFlags::BTIME) else {
             let identity = identity(fstat(descriptor).ok()?.st_ino, None);
@@ -114,14 +114,14 @@ impl Directory {
         if key.is_empty() || !self.is_mount_point {
             return false;
         }
-        let now = beneath::open(root, key, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC).ok();
-        now.and_then(|now| Self::of(key, &now)).is_some_and(|now| !now.is_mount_point)
+        let current = beneath::open(root, key, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC).ok();
+        current.and_then(|current| Self::stat(key, &current)).is_some_and(|current| !current.is_mount_point)
     }
 }
 
 /// Returns whether `root` is the directory that `recorded` describes.
 pub(super) fn is_recorded_root(root: &OwnedFd, recorded: &Mount) -> bool {
-    Directory::of(b"", root).is_some_and(|root| is_same(recorded, &root.identity))
+    Directory::stat(b"", root).is_some_and(|root| is_same(recorded, &root.identity))
 }
 
 fn is_same(a: &Mount, b: &Mount) -> bool {

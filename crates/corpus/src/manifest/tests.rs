@@ -7,17 +7,20 @@ fn file(key: &[u8], size: u64) -> FileEntry {
 }
 
 fn sample() -> Manifest {
-    Manifest { files: vec![file(b"bin/ls", 140_000), file(b"odd \xff\xfe\n\\name", 0), file(b"z", u64::MAX)], again: 0 }
+    Manifest {
+        files: vec![file(b"bin/ls", 140_000), file(b"odd \xff\xfe\n\\name", 0), file(b"z", u64::MAX)],
+        discriminator: 0,
+    }
 }
 
 #[test]
-fn files_survive_with_names_that_are_not_text() {
+fn non_utf8_names_round_trip() {
     let (digest, bytes) = sample().encode();
     assert_eq!(Manifest::decode(&digest, &bytes).unwrap(), sample());
 }
 
 #[test]
-fn the_digest_is_of_the_content_and_stays_what_it_is() {
+fn digest_is_stable_and_depends_on_content() {
     let (digest, _) = sample().encode();
     assert_eq!(digest, sample().descriptor().manifest);
     // Golden value for format 1. If it changes, the format has changed.
@@ -29,13 +32,13 @@ fn the_digest_is_of_the_content_and_stays_what_it_is() {
 }
 
 #[test]
-fn the_descriptor_counts_and_sums_without_overflow() {
+fn descriptor_saturates_on_overflow() {
     let descriptor = sample().descriptor();
     assert_eq!((descriptor.files, descriptor.bytes), (3, u64::MAX));
 }
 
 #[test]
-fn another_manifest_is_not_taken_for_the_expected_one() {
+fn rejects_manifest_with_another_digest() {
     let (_, bytes) = sample().encode();
     let other = Digest::of(b"other");
     assert!(matches!(Manifest::decode(&other, &bytes), Err(Error::Digest { expected, .. }) if expected == other));
@@ -58,17 +61,17 @@ fn every_truncation_and_every_bit_flip_is_an_error() {
 }
 
 #[test]
-fn a_corrupt_header_is_not_mistaken_for_a_later_format() {
+fn corrupt_header_is_not_reported_as_a_newer_format() {
     let (digest, bytes) = sample().encode();
     for index in 0..16 {
         let mut corrupt = bytes.to_vec();
         corrupt[index] ^= 2;
-        assert!(matches!(Manifest::decode(&digest, &corrupt), Err(Error::Damaged { .. })), "byte {index}");
+        assert!(matches!(Manifest::decode(&digest, &corrupt), Err(Error::Corrupt { .. })), "byte {index}");
     }
 }
 
 #[test]
-fn objects_of_another_kind_or_a_later_format_are_named_as_such() {
+fn reports_other_kinds_and_newer_formats() {
     let (_, bytes) = frame::pack(Kind { tag: b'H', ..KIND }, b"");
     assert!(matches!(Manifest::decode(&Digest::of(b""), &bytes), Err(Error::Format { expected: "a manifest" })));
     let (_, bytes) = frame::pack(Kind { format: 2, ..KIND }, b"");
@@ -82,7 +85,7 @@ fn decode_payload(payload: &[u8]) -> Result<Manifest, Error> {
 }
 
 #[test]
-fn hostile_content_is_refused_whatever_it_claims() {
+fn rejects_invalid_counts_and_lengths() {
     let one_file = |count: u32, key_len: u16| {
         let mut payload = count.to_le_bytes().to_vec();
         payload.extend_from_slice(&key_len.to_le_bytes());
@@ -92,15 +95,15 @@ fn hostile_content_is_refused_whatever_it_claims() {
     };
     assert!(decode_payload(&one_file(1, 1)).is_ok());
 
-    let damaged = |payload: &[u8]| assert!(matches!(decode_payload(payload), Err(Error::Damaged { .. })));
-    damaged(&one_file(0, 1));
-    damaged(&one_file(2, 1));
-    damaged(&one_file(u32::MAX, 1));
-    damaged(&one_file(1, 2));
-    damaged(&one_file(1, u16::MAX));
-    damaged(&[&one_file(1, 1)[..], b"extra"].concat());
-    damaged(&[&one_file(1, 1)[..], &[0; 4]].concat());
-    damaged(&vec![0; MAX_PAYLOAD_BYTES + 1]); // a decompression bomb
+    let assert_corrupt = |payload: &[u8]| assert!(matches!(decode_payload(payload), Err(Error::Corrupt { .. })));
+    assert_corrupt(&one_file(0, 1));
+    assert_corrupt(&one_file(2, 1));
+    assert_corrupt(&one_file(u32::MAX, 1));
+    assert_corrupt(&one_file(1, 2));
+    assert_corrupt(&one_file(1, u16::MAX));
+    assert_corrupt(&[&one_file(1, 1)[..], b"extra"].concat());
+    assert_corrupt(&[&one_file(1, 1)[..], &[0; 4]].concat());
+    assert_corrupt(&vec![0; MAX_PAYLOAD_BYTES + 1]); // a decompression bomb
 }
 
 proptest! {
@@ -111,8 +114,8 @@ proptest! {
     }
 
     #[test]
-    fn any_files_survive(keys in prop::collection::vec((prop::collection::vec(any::<u8>(), 0..40), any::<u64>()), 1..50)) {
-        let manifest = Manifest { files: keys.iter().map(|(key, size)| file(key, *size)).collect(), again: 0 };
+    fn any_manifest_round_trips(keys in prop::collection::vec((prop::collection::vec(any::<u8>(), 0..40), any::<u64>()), 1..50)) {
+        let manifest = Manifest { files: keys.iter().map(|(key, size)| file(key, *size)).collect(), discriminator: 0 };
         let (digest, bytes) = manifest.encode();
         prop_assert_eq!(Manifest::decode(&digest, &bytes).unwrap(), manifest);
     }

@@ -2,15 +2,15 @@
 
 use std::{fs, os::unix::fs::symlink, path::Path};
 
-use corpus::{Error, NotOpened, Source};
+use corpus::{Error, OpenError, Source};
 use tempfile::TempDir;
 
 /// Creates `approved/team/mine/file` and `outside/mine/secret`.
-fn world() -> TempDir {
+fn fixture() -> TempDir {
     let dir = TempDir::new().unwrap();
-    for (folder, file) in [("approved/team/mine", "file"), ("outside/mine", "secret")] {
-        fs::create_dir_all(dir.path().join(folder)).unwrap();
-        fs::write(dir.path().join(folder).join(file), file).unwrap();
+    for (parent, file) in [("approved/team/mine", "file"), ("outside/mine", "secret")] {
+        fs::create_dir_all(dir.path().join(parent)).unwrap();
+        fs::write(dir.path().join(parent).join(file), file).unwrap();
     }
     dir
 }
@@ -25,8 +25,8 @@ fn keys(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn links_that_leave_the_approved_directory_are_rejected_alike() {
-    let dir = world();
+fn rejects_links_that_leave_the_approved_directory() {
+    let dir = fixture();
     let (dir, outside) = (dir.path(), dir.path().join("outside"));
     symlink(&outside, dir.join("approved/absolute")).unwrap();
     symlink("../outside", dir.join("approved/relative")).unwrap();
@@ -43,7 +43,7 @@ fn links_that_leave_the_approved_directory_are_rejected_alike() {
 
 #[test]
 fn links_inside_the_approved_directory_and_to_it_are_followed() {
-    let dir = world();
+    let dir = fixture();
     let dir = dir.path();
     symlink(dir.join("approved/team"), dir.join("approved/current")).unwrap();
     symlink("approved", dir.join("alias")).unwrap();
@@ -60,7 +60,7 @@ fn links_inside_the_approved_directory_and_to_it_are_followed() {
 
 #[test]
 fn directory_replaced_by_a_link_is_neither_listed_nor_read() {
-    let dir = world();
+    let dir = fixture();
     let dir = dir.path();
     let source = open(dir, "approved/team/mine", "approved").unwrap();
     let entry = source.list().next().unwrap();
@@ -71,5 +71,5 @@ fn directory_replaced_by_a_link_is_neither_listed_nor_read() {
     assert_eq!(keys(&source), [""; 0]);
     assert!(matches!(source.list().finish(), Err(Error::NotApproved { .. })));
     let error = source.open_file(&entry, u64::MAX).unwrap_err();
-    assert!(matches!(&error, NotOpened::Hindered(reason) if reason.contains("approved location")), "{error:?}");
+    assert!(matches!(&error, OpenError::Transient(reason) if reason.contains("approved location")), "{error:?}");
 }

@@ -3,12 +3,12 @@
 #[cfg(test)]
 mod confined;
 #[cfg(test)]
-mod folder;
-#[cfg(test)]
-mod known;
+mod index;
 #[cfg(test)]
 mod listing;
 #[cfg(test)]
 mod mounts;
 #[cfg(test)]
 mod opening;
+#[cfg(test)]
+mod test_dir;

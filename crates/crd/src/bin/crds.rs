@@ -3,14 +3,14 @@
 use std::{env, fs, path::PathBuf, process::ExitCode};
 
 fn main() -> ExitCode {
-    let (flags, folders): (Vec<_>, Vec<_>) = env::args().skip(1).partition(|argument| argument.starts_with("--"));
+    let (flags, dirs): (Vec<_>, Vec<_>) = env::args().skip(1).partition(|argument| argument.starts_with("--"));
     let check = match flags.as_slice() {
         [] => false,
         [flag] if flag == "--check" => true,
-        _others => return wrong_usage(),
+        _others => return usage_error(),
     };
-    let [folder] = folders.as_slice() else { return wrong_usage() };
-    match run(&PathBuf::from(folder), check) {
+    let [dir] = dirs.as_slice() else { return usage_error() };
+    match run(&PathBuf::from(dir), check) {
         Ok(stale) if stale.is_empty() => ExitCode::SUCCESS,
         Ok(stale) => {
             for path in stale {
@@ -25,20 +25,20 @@ fn main() -> ExitCode {
     }
 }
 
-fn wrong_usage() -> ExitCode {
+fn usage_error() -> ExitCode {
     eprintln!("usage: crds [--check] FOLDER");
     ExitCode::from(64)
 }
 
 /// Returns the files that are out of date. After writing, there are none.
-fn run(folder: &PathBuf, check: bool) -> Result<Vec<PathBuf>, Box<dyn std::error::Error>> {
+fn run(dir: &PathBuf, check: bool) -> Result<Vec<PathBuf>, Box<dyn std::error::Error>> {
     if !check {
-        fs::create_dir_all(folder)?;
+        fs::create_dir_all(dir)?;
     }
     let mut stale = Vec::new();
     let mut expected = Vec::new();
     for crd in crd::crds() {
-        let path = folder.join(format!("{}_{}.yaml", crd.spec.group, crd.spec.names.plural));
+        let path = dir.join(format!("{}_{}.yaml", crd.spec.group, crd.spec.names.plural));
         let text = crd::yaml(&crd)?;
         if check && fs::read_to_string(&path).ok().as_ref() != Some(&text) {
             stale.push(path.clone());
@@ -48,7 +48,7 @@ fn run(folder: &PathBuf, check: bool) -> Result<Vec<PathBuf>, Box<dyn std::error
         }
         expected.push(path);
     }
-    for entry in fs::read_dir(folder).into_iter().flatten() {
+    for entry in fs::read_dir(dir).into_iter().flatten() {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "yaml") && !expected.contains(&path) {
             if check {

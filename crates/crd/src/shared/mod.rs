@@ -9,7 +9,7 @@ mod volume;
 
 pub use pods::{PodOverrides, Resources};
 pub use quantity::bytes_of;
-pub(crate) use quantity::thousandths_of;
+pub(crate) use quantity::millicores_of;
 pub use reference::{LocalRef, OrchestratorRef};
 pub use span::{Span, SpanError};
 pub use storage::{ObjectCredentials, StorageLocation};

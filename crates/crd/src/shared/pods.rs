@@ -95,7 +95,7 @@ impl Resources {
     ///
     /// Pods without requests are evicted first. Kubernetes treats a limit as the request if no request is set.
     #[must_use]
-    pub fn or(&self, defaults: &[(&str, String)]) -> Self {
+    pub fn with_defaults(&self, defaults: &[(&str, String)]) -> Self {
         let mut all = self.clone();
         for (name, quantity) in defaults {
             if !all.limits.contains_key(*name) {

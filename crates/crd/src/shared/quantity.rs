@@ -4,25 +4,25 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 /// Returns the quantity in bytes, rounded down, or `None` if it is not a valid size.
 pub fn bytes_of(quantity: &Quantity) -> Option<u128> {
-    count(quantity.0.trim(), 1)
+    parse_scaled(quantity.0.trim(), 1)
 }
 
 /// Returns a CPU quantity in millicores, rounded down, or `None` if it is invalid.
-pub(crate) fn thousandths_of(quantity: &Quantity) -> Option<u128> {
+pub(crate) fn millicores_of(quantity: &Quantity) -> Option<u128> {
     let text = quantity.0.trim();
-    text.strip_suffix('m').map_or_else(|| count(text, 1000), |thousandths| count(thousandths, 1))
+    text.strip_suffix('m').map_or_else(|| parse_scaled(text, 1000), |millicores| parse_scaled(millicores, 1))
 }
 
 /// Parses the quantity `text` and multiplies it by `parts`.
-fn count(text: &str, parts: u128) -> Option<u128> {
+fn parse_scaled(text: &str, parts: u128) -> Option<u128> {
     let text = text.strip_prefix('+').unwrap_or(text);
     let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, suffix) = text.split_at(digits);
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.len() + fraction.len() == 0 || whole.len() > 18 || fraction.len() > 9 {
+    let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
+    if integer.len() + fraction.len() == 0 || integer.len() > 18 || fraction.len() > 9 {
         return None;
     }
-    let number: u128 = format!("{whole}{fraction}").parse().ok()?;
+    let number: u128 = format!("{integer}{fraction}").parse().ok()?;
     let (unit, divisor) = unit(suffix)?;
     let scale = 10_u128.pow(u32::try_from(fraction.len()).ok()?);
     Some(number.checked_mul(unit)?.checked_mul(parts)? / (scale * divisor))
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantities_are_compared_in_bytes() {
+    fn sizes_parse_to_bytes() {
         let bytes = |text: &str| bytes_of(&Quantity(text.to_owned()));
         assert_eq!(bytes("1Gi"), Some(1 << 30));
         assert_eq!(bytes("1.5Gi"), Some(3 << 29));
@@ -75,11 +75,11 @@ mod tests {
     }
 
     #[test]
-    fn cpus_are_compared_in_thousandths() {
-        let thousandths = |text: &str| thousandths_of(&Quantity(text.to_owned()));
-        assert_eq!([thousandths("500m"), thousandths("0.5"), thousandths(".5")], [Some(500); 3]);
-        assert_eq!((thousandths("2"), thousandths("1.25")), (Some(2000), Some(1250)));
-        assert_eq!((thousandths("1e1"), thousandths("5e-1")), (Some(10_000), Some(500)));
-        assert_eq!([thousandths("m"), thousandths("two"), thousandths("5mm")], [None; 3]);
+    fn cpus_parse_to_millicores() {
+        let millicores = |text: &str| millicores_of(&Quantity(text.to_owned()));
+        assert_eq!([millicores("500m"), millicores("0.5"), millicores(".5")], [Some(500); 3]);
+        assert_eq!((millicores("2"), millicores("1.25")), (Some(2000), Some(1250)));
+        assert_eq!((millicores("1e1"), millicores("5e-1")), (Some(10_000), Some(500)));
+        assert_eq!([millicores("m"), millicores("two"), millicores("5mm")], [None; 3]);
     }
 }

@@ -7,8 +7,8 @@
 //! [`Build::run_part`] distributes the shards across machines. The manifest is written last, and the version is
 //! invisible until then.
 
+mod distributed;
 mod error;
-mod parts;
 mod publish;
 mod shards;
 mod sort;
@@ -28,8 +28,8 @@ use std::{
 use tempfile::TempDir;
 use types::{Name, Timestamp};
 
-pub use error::{Error, Place, Problem};
-pub use parts::{Part, PartsId, PartsIdError};
+pub use distributed::{BuildId, BuildIdError, Part};
+pub use error::{Error, RowError, RowLocation};
 pub use publish::Built;
 pub use source::Format;
 
@@ -73,29 +73,29 @@ pub struct SourceFile {
     pub path: PathBuf,
     pub format: Format,
     /// Partition columns that apply to all rows of the file.
-    pub folders: Vec<FolderColumn>,
+    pub partitions: Vec<PartitionColumn>,
 }
 
 /// A Hive-style partition column. Spark, Hive and data warehouses encode it in a directory name, such as
 /// `day=2026-12-01/`, and omit it from the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FolderColumn {
+pub struct PartitionColumn {
     pub name: String,
     /// The value, or `None` for null.
     pub value: Option<String>,
 }
 
-impl FolderColumn {
+impl PartitionColumn {
     /// Parses a `name=value` directory name, decoding percent escapes and Hive's null marker. Returns `None` for other
     /// names.
-    pub fn of(folder: &str) -> Option<Self> {
+    pub fn parse(dir: &str) -> Option<Self> {
         const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
-        let (name, value) = folder.split_once('=').filter(|(name, _)| !name.is_empty())?;
-        Some(Self { name: unescaped(name), value: (value != NULL).then(|| unescaped(value)) })
+        let (name, value) = dir.split_once('=').filter(|(name, _)| !name.is_empty())?;
+        Some(Self { name: percent_decode(name), value: (value != NULL).then(|| percent_decode(value)) })
     }
 }
 
-fn unescaped(text: &str) -> String {
+fn percent_decode(text: &str) -> String {
     let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
     while let [first, after @ ..] = rest {
         let escaped = after.get(..2).filter(|_| *first == b'%').and_then(|digits| hex::decode(digits).ok());
@@ -115,7 +115,7 @@ fn unescaped(text: &str) -> String {
 
 impl SourceFile {
     pub fn new(path: PathBuf, format: Format) -> Self {
-        Self { path, format, folders: Vec::new() }
+        Self { path, format, partitions: Vec::new() }
     }
 }
 
@@ -139,47 +139,47 @@ pub enum OnDuplicate {
 
 /// A progress report from a build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum BuildProgress {
     /// Reading the source files, in bytes.
-    Read { done: u64, of: u64 },
+    Read { done: u64, total: u64 },
     /// Writing shards, in rows.
-    Write { done: u64, of: u64 },
+    Write { done: u64, total: u64 },
     /// Hashing shard files, in bytes.
-    Hash { done: u64, of: u64 },
+    Hash { done: u64, total: u64 },
     /// Uploading shard files, in bytes.
-    Upload { done: u64, of: u64 },
+    Upload { done: u64, total: u64 },
 }
 
 /// A progress callback. It is called from several threads, at most a few hundred times per second.
-pub type OnStep = Arc<dyn Fn(Step) + Send + Sync>;
+pub type ProgressFn = Arc<dyn Fn(BuildProgress) + Send + Sync>;
 
 impl Build {
     /// Builds one version, and announces it if `announce` is set.
     ///
     /// Fails on the first invalid row, with its file and row number. After any error except [`Error::NotAnnounced`],
     /// nothing is published and the temporary files are removed.
-    pub async fn run(self, repository: &Repository, on_step: OnStep) -> Result<Built, Error> {
-        self.run_until(repository, on_step, future::pending()).await
+    pub async fn run(self, repository: &Repository, on_progress: ProgressFn) -> Result<Built, Error> {
+        self.run_until(repository, on_progress, future::pending()).await
     }
 
     /// Builds one version, cancelling the build if `stop` completes first.
     ///
-    /// Cancellation removes the uploaded files and returns [`Error::Stopped`]. It is ignored once the upload is
+    /// Cancellation removes the uploaded files and returns [`Error::Cancelled`]. It is ignored once the upload is
     /// complete. Dropping the future instead leaves the uploaded files behind.
     pub async fn run_until(
         self,
         repository: &Repository,
-        on_step: OnStep,
+        on_progress: ProgressFn,
         stop: impl Future<Output = ()>,
     ) -> Result<Built, Error> {
         let mut stop = pin!(stop);
-        let parent = unless(stop.as_mut(), async { Ok(repository.announcement().await?.target()) }).await?;
-        let folder = self.temp_folder(repository)?;
+        let parent = cancellable(stop.as_mut(), async { Ok(repository.announcement().await?.target()) }).await?;
+        let dir = self.create_temp_dir(repository)?;
         let build = Arc::new(self);
-        let (ready, folder) = unless(stop.as_mut(), build.prepare(None, folder, &on_step)).await?;
-        let built = publish::publish(repository, &build, ready, parent, folder.path(), &on_step, stop).await;
+        let (written, dir) = cancellable(stop.as_mut(), build.prepare(None, dir, &on_progress)).await?;
+        let built = publish::publish(repository, &build, written, parent, dir.path(), &on_progress, stop).await;
         // Removing many files can block.
-        let _ = tokio::task::spawn_blocking(move || drop(folder)).await;
+        let _ = tokio::task::spawn_blocking(move || drop(dir)).await;
         built
     }
 
@@ -187,45 +187,45 @@ impl Build {
     async fn prepare(
         self: &Arc<Self>,
         only: Option<u16>,
-        folder: TempDir,
-        on_step: &OnStep,
-    ) -> Result<(shards::Ready, TempDir), Error> {
-        let stop = Stop::default();
-        let (build, stopped, on_step) = (Arc::clone(self), Arc::clone(&stop.0), Arc::clone(on_step));
+        dir: TempDir,
+        on_progress: &ProgressFn,
+    ) -> Result<(shards::WrittenShards, TempDir), Error> {
+        let stop = CancelGuard::default();
+        let (build, cancelled, on_progress) = (Arc::clone(self), Arc::clone(&stop.0), Arc::clone(on_progress));
         // The thread owns the directory, so it is removed if the thread exits early.
         let prepared = tokio::task::spawn_blocking(move || {
-            let sorted = sort::sort(&build, only, folder.path(), &on_step, &stopped)?;
-            let ready = shards::write(&build, only, sorted, folder.path(), &on_step, &stopped)?;
-            Ok::<_, Error>((ready, folder))
+            let sorted = sort::sort(&build, only, dir.path(), &on_progress, &cancelled)?;
+            let written = shards::write(&build, only, sorted, dir.path(), &on_progress, &cancelled)?;
+            Ok::<_, Error>((written, dir))
         });
         prepared.await.map_err(|_| Error::Panicked)?
     }
 
-    fn temp_folder(&self, repository: &Repository) -> Result<TempDir, Error> {
-        let beside = || repository.local_root().unwrap_or_else(std::env::temp_dir);
-        let parent = self.temp_dir.clone().unwrap_or_else(beside);
-        let created = tempfile::Builder::new().prefix(layout::BUILDING).tempdir_in(&parent);
+    fn create_temp_dir(&self, repository: &Repository) -> Result<TempDir, Error> {
+        let default_parent = || repository.local_root().unwrap_or_else(std::env::temp_dir);
+        let parent = self.temp_dir.clone().unwrap_or_else(default_parent);
+        let created = tempfile::Builder::new().prefix(layout::BUILD_DIR_PREFIX).tempdir_in(&parent);
         created.map_err(|source| Error::Temp { path: parent, source })
     }
 }
 
 /// Runs `work`, dropping it if `stop` completes first. Do not use it for work that writes to the dataset.
-async fn unless<T>(
+async fn cancellable<T>(
     stop: Pin<&mut impl Future<Output = ()>>,
     work: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
     tokio::select! {
         biased;
         done = work => done,
-        () = stop => Err(Error::Stopped),
+        () = stop => Err(Error::Cancelled),
     }
 }
 
 /// A guard that cancels the build's threads when dropped.
 #[derive(Default)]
-struct Stop(Arc<AtomicBool>);
+struct CancelGuard(Arc<AtomicBool>);
 
-impl Drop for Stop {
+impl Drop for CancelGuard {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -242,13 +242,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_may_be_named_by_a_column() {
+    fn parses_partition_directory_names() {
         let column = |name: &str, value: Option<&str>| {
-            Some(FolderColumn { name: name.to_owned(), value: value.map(str::to_owned) })
+            Some(PartitionColumn { name: name.to_owned(), value: value.map(str::to_owned) })
         };
-        assert_eq!(FolderColumn::of("day=2026-12-01"), column("day", Some("2026-12-01")));
-        assert_eq!(FolderColumn::of("at=08%3A30=%C3%A9 100%"), column("at", Some("08:30=é 100%")));
-        assert_eq!(FolderColumn::of("day=__HIVE_DEFAULT_PARTITION__"), column("day", None));
-        assert_eq!((FolderColumn::of("older"), FolderColumn::of("=x")), (None, None));
+        assert_eq!(PartitionColumn::parse("day=2026-12-01"), column("day", Some("2026-12-01")));
+        assert_eq!(PartitionColumn::parse("at=08%3A30=%C3%A9 100%"), column("at", Some("08:30=é 100%")));
+        assert_eq!(PartitionColumn::parse("day=__HIVE_DEFAULT_PARTITION__"), column("day", None));
+        assert_eq!((PartitionColumn::parse("older"), PartitionColumn::parse("=x")), (None, None));
     }
 }

@@ -12,9 +12,9 @@ use serde_json::json;
 use store::Store;
 use tracing::warn;
 
-use super::{Build, Error, OnStep, Step, Value, shards::Ready};
+use super::{Build, BuildProgress, Error, ProgressFn, Value, shards::WrittenShards};
 use crate::{
-    Announced, ContentDigest, Manifest, Repository, VersionId, layout,
+    AnnounceOutcome, ContentDigest, Manifest, Repository, VersionId, layout,
     manifest::{FORMAT, ShardEntry, Source},
 };
 
@@ -23,31 +23,31 @@ use crate::{
 pub struct Built {
     pub manifest: Manifest,
     /// The outcome of the announcement, or `None` if none was requested.
-    pub announced: Option<Announced>,
+    pub announced: Option<AnnounceOutcome>,
 }
 
 /// Uploads and publishes a version. `stop` is ignored once the upload is complete.
 pub(super) async fn publish(
     repository: &Repository,
     build: &Build,
-    ready: Ready,
+    written: WrittenShards,
     parent: Option<VersionId>,
-    folder: &Path,
-    on_step: &OnStep,
+    dir: &Path,
+    on_progress: &ProgressFn,
     stop: impl Future<Output = ()>,
 ) -> Result<Built, Error> {
-    let content_digest: ContentDigest = ready.shards.iter().map(|shard| shard.content_digest).sum();
-    let note = json!({ "builder": build.builder, "at_ms": build.now, "content_digest": content_digest });
-    let sequence = repository.take_sequence(&note.to_string()).await?;
-    let manifest = manifest(build, ready, parent, VersionId::new(sequence, &content_digest), content_digest);
+    let content_digest: ContentDigest = written.shards.iter().map(|shard| shard.content_digest).sum();
+    let record = json!({ "builder": build.builder, "at_ms": build.now, "content_digest": content_digest });
+    let sequence = repository.reserve_sequence(&record.to_string()).await?;
+    let manifest = new_manifest(build, written, parent, VersionId::new(sequence, &content_digest), content_digest);
     let (store, version) = (repository.store(), manifest.version);
     let key = |shard, name: &str| layout::file(version, shard, name);
-    let mut published = upload(store, &manifest.shards, folder, key, on_step, stop).await;
+    let mut published = upload(store, &manifest.shards, dir, key, on_progress, stop).await;
     if published.is_ok() {
         published = put_manifest(repository, &manifest).await;
     }
     if let Err(error) = published {
-        take_back(store, &layout::version(version)).await;
+        clean_up(store, &layout::version(version)).await;
         return Err(error);
     }
     let announced = match build.announce {
@@ -58,24 +58,24 @@ pub(super) async fn publish(
 }
 
 /// Removes files that belong to no version. A failure only wastes space, so it is logged and does not fail the build.
-pub(super) async fn take_back(store: &Store, folder: &str) {
-    if let Err(error) = store.remove_folder(folder).await {
+pub(super) async fn clean_up(store: &Store, dir: &str) {
+    if let Err(error) = store.remove_dir(dir).await {
         let reason = error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}"));
         warn!(
-            folder,
+            dir,
             reason, "files that belong to no version stay in the dataset's storage and take room; remove the folder"
         );
     }
 }
 
-pub(super) fn manifest(
+pub(super) fn new_manifest(
     build: &Build,
-    ready: Ready,
+    written: WrittenShards,
     parent: Option<VersionId>,
     version: VersionId,
     content_digest: ContentDigest,
 ) -> Manifest {
-    let keys = ready.shards.iter().map(|shard| shard.keys).sum();
+    let keys = written.shards.iter().map(|shard| shard.keys).sum();
     Manifest {
         format: FORMAT,
         dataset: build.name.clone(),
@@ -90,40 +90,40 @@ pub(super) fn manifest(
                 Value::Column(column) => Some(column.clone()),
                 Value::Json | Value::Columns(_) => None,
             },
-            rows: ready.rows,
-            duplicate_rows: ready.rows - keys,
+            rows: written.rows,
+            duplicate_rows: written.rows - keys,
         },
         key_prefix: build.key_prefix.clone(),
         keys,
-        bytes: ready.shards.iter().map(|shard| shard.bytes).sum(),
+        bytes: written.shards.iter().map(|shard| shard.bytes).sum(),
         content_digest,
-        shards: ready.shards,
+        shards: written.shards,
     }
 }
 
 /// Uploads the files of `shards`. `key` maps a shard index and file name to an object key.
 ///
-/// Returns [`Error::Stopped`] if `stop` completes first. After any error no upload is in flight, so the caller can
+/// Returns [`Error::Cancelled`] if `stop` completes first. After any error no upload is in flight, so the caller can
 /// safely clean up.
 pub(super) async fn upload(
     store: &Store,
     shards: &[ShardEntry],
-    folder: &Path,
+    dir: &Path,
     key: impl Fn(u16, &str) -> String,
-    on_step: &OnStep,
+    on_progress: &ProgressFn,
     stop: impl Future<Output = ()>,
 ) -> Result<(), Error> {
-    let of = shards.iter().map(ShardEntry::file_bytes).sum();
-    let (done, stopped) = (AtomicU64::new(0), AtomicBool::new(false));
+    let total = shards.iter().map(ShardEntry::file_bytes).sum();
+    let (done, cancelled) = (AtomicU64::new(0), AtomicBool::new(false));
     let progress = |bytes: u64| {
         let done = done.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        on_step(Step::Upload { done, of });
-        if stopped.load(Ordering::Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        on_progress(BuildProgress::Upload { done, total });
+        if cancelled.load(Ordering::Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
     let mut uploading = pin!(async {
         for shard in shards {
             for file in &shard.files {
-                let path = folder.join(shard.folder()).join(&file.name);
+                let path = dir.join(shard.dir_name()).join(&file.name);
                 store.put_file(&key(shard.index, &file.name), &path, progress).await?;
             }
         }
@@ -132,11 +132,11 @@ pub(super) async fn upload(
     tokio::select! {
         biased;
         uploaded = &mut uploading => return uploaded,
-        () = stop => stopped.store(true, Ordering::Relaxed),
+        () = stop => cancelled.store(true, Ordering::Relaxed),
     }
     // Wait instead of dropping the future, or an in-flight object could appear after the cleanup.
     let _ = uploading.await;
-    Err(Error::Stopped)
+    Err(Error::Cancelled)
 }
 
 /// Writes the manifest, which commits the version.
@@ -146,21 +146,21 @@ pub(super) async fn put_manifest(repository: &Repository, manifest: &Manifest) -
     let is_new = store.put_new(&key, json.clone().into()).await?;
     // If a response was lost and the write retried, the existing manifest is our own.
     if !is_new && store.get(&key).await? != json {
-        return Err(Error::Taken { version });
+        return Err(Error::VersionExists { version });
     }
     // A concurrent prune may have presumed this build dead. Either it sees the manifest, or we see its removal marker.
-    let is_being_removed = store.size(&layout::removed(version)).await?.is_some();
+    let is_being_removed = store.size(&layout::removal_marker(version)).await?.is_some();
     // The prune may also have finished, and deleted its marker, before the last files were uploaded.
-    let there = store.list(&layout::version(version)).await?.len();
-    let wanted = 1 + manifest.shards.iter().map(|shard| shard.files.len()).sum::<usize>();
-    if is_being_removed || there < wanted {
+    let stored = store.list(&layout::version(version)).await?.len();
+    let expected = 1 + manifest.shards.iter().map(|shard| shard.files.len()).sum::<usize>();
+    if is_being_removed || stored < expected {
         store.remove(&key).await?;
         return Err(Error::Pruned { version });
     }
     Ok(())
 }
 
-pub(super) async fn announce(repository: &Repository, version: VersionId) -> Result<Announced, Error> {
+pub(super) async fn announce(repository: &Repository, version: VersionId) -> Result<AnnounceOutcome, Error> {
     let announced = repository.announce_built(version).await;
     announced.map_err(|source| Error::NotAnnounced { version, source: Box::new(source) })
 }

@@ -12,58 +12,58 @@ use std::{
 use shard::{Layout, WriteOptions, Writer};
 
 use super::{
-    Build, Error, MIN_MEMORY, OnDuplicate, OnStep, Step,
+    Build, BuildProgress, Error, MIN_MEMORY, OnDuplicate, ProgressFn,
     sort::{Row, Sorted},
 };
 use crate::{
     ContentDigest, SlotRange, hash_file,
-    manifest::{ShardEntry, shard_folder},
+    manifest::{ShardEntry, shard_dir_name},
 };
 
 /// Number of rows between progress reports.
-const ROWS_PER_STEP: u64 = 16_384;
+const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
 /// Divisor of [`Build::memory`] that gives the writers' combined budget (25%). In-memory rows take almost 50%, and read
 /// buffers for spilled runs take 25%.
-const WRITING_PART: u64 = 4;
+const WRITER_MEMORY_DIVISOR: u64 = 4;
 /// Lower bound on the per-file key limit. Smaller files would cost a server more than the roughly 1.3 MB per thread
 /// they save here.
-const LEAST_FILE_KEYS: u64 = 64 << 10;
-const LEAST_FILE_BYTES: u64 = 64 << 20;
+const MIN_FILE_KEYS: u64 = 64 << 10;
+const MIN_FILE_BYTES: u64 = 64 << 20;
 /// Ratio of file size to index size. The index has one entry of about 100 bytes per 4 KiB block.
-const FILE_TO_INDEX: u64 = 32;
+const FILE_TO_INDEX_RATIO: u64 = 32;
 
 /// The manifest data for shards that have been written to the local disk.
 #[derive(Debug)]
-pub(super) struct Ready {
+pub(super) struct WrittenShards {
     pub(super) shards: Vec<ShardEntry>,
     pub(super) rows: u64,
     /// See [`Sorted::source`].
     pub(super) source: ContentDigest,
 }
 
-/// Writes all shards, or `only` one, under `folder`, using up to one thread per core.
+/// Writes all shards, or `only` one, under `dir`, using up to one thread per core.
 pub(super) fn write(
     build: &Build,
     only: Option<u16>,
     sorted: Sorted,
-    folder: &Path,
-    on_step: &OnStep,
+    dir: &Path,
+    on_progress: &ProgressFn,
     stop: &AtomicBool,
-) -> Result<Ready, Error> {
+) -> Result<WrittenShards, Error> {
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let (first, end) = only.map_or((0, build.shards), |only| (only, only + 1));
     let threads = cores.min(usize::from(end - first));
     let next = AtomicU16::new(first);
-    let progress = Progress { written: AtomicU64::new(0), of: sorted.rows, on_step, stop };
+    let progress = Progress { written: AtomicU64::new(0), total: sorted.rows, on_progress, stop };
     let results: Mutex<Vec<Result<ShardEntry, Error>>> = Mutex::default();
-    let options = WriteOptions::new(Writers { threads, memory: build.memory.max(MIN_MEMORY) }.layout());
+    let options = WriteOptions::new(WriterBudget { threads, memory: build.memory.max(MIN_MEMORY) }.layout());
     let work = || {
         loop {
             let shard = next.fetch_add(1, Ordering::Relaxed);
             if shard >= end {
                 return;
             }
-            let written = write_one(build, &sorted, shard, folder, threads, &options, &progress);
+            let written = write_shard(build, &sorted, shard, dir, threads, &options, &progress);
             if written.is_err() {
                 next.store(end, Ordering::Relaxed); // stop other threads from starting new shards
             }
@@ -80,106 +80,106 @@ pub(super) fn write(
     let results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
     let mut shards = results.into_iter().collect::<Result<Vec<_>, _>>()?;
     shards.sort_unstable_by_key(|shard| shard.index);
-    hash(&mut shards, folder, threads, on_step)?;
-    Ok(Ready { shards, rows, source })
+    hash_files(&mut shards, dir, threads, on_progress)?;
+    Ok(WrittenShards { shards, rows, source })
 }
 
 /// The number of concurrent shard writers and the build's total memory budget.
-struct Writers {
+struct WriterBudget {
     threads: usize,
     memory: usize,
 }
 
-impl Writers {
+impl WriterBudget {
     /// Returns the largest file limits that keep all writers within their share of the memory.
     fn layout(&self) -> Layout {
         let number = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
-        let each = number(self.memory) / WRITING_PART / number(self.threads).max(1);
-        let most = Layout::default();
+        let per_writer = number(self.memory) / WRITER_MEMORY_DIVISOR / number(self.threads).max(1);
+        let max = Layout::default();
         Layout {
-            file_keys: (each / Writer::BYTES_A_KEY).clamp(LEAST_FILE_KEYS, most.file_keys),
-            file_bytes: each.saturating_mul(FILE_TO_INDEX).clamp(LEAST_FILE_BYTES, most.file_bytes),
-            ..most
+            file_keys: (per_writer / Writer::BYTES_PER_KEY).clamp(MIN_FILE_KEYS, max.file_keys),
+            file_bytes: per_writer.saturating_mul(FILE_TO_INDEX_RATIO).clamp(MIN_FILE_BYTES, max.file_bytes),
+            ..max
         }
     }
 }
 
 struct Progress<'a> {
     written: AtomicU64,
-    of: u64,
-    on_step: &'a OnStep,
+    total: u64,
+    on_progress: &'a ProgressFn,
     stop: &'a AtomicBool,
 }
 
 impl Progress<'_> {
     fn add(&self, rows: u64) -> Result<(), Error> {
         let done = self.written.fetch_add(rows, Ordering::Relaxed) + rows;
-        (self.on_step)(Step::Write { done, of: self.of });
-        if self.stop.load(Ordering::Relaxed) { Err(Error::Stopped) } else { Ok(()) }
+        (self.on_progress)(BuildProgress::Write { done, total: self.total });
+        if self.stop.load(Ordering::Relaxed) { Err(Error::Cancelled) } else { Ok(()) }
     }
 }
 
 /// A row that is held back in case the next row has the same key.
 #[derive(Default)]
-struct Held {
+struct PendingRow {
     key: Vec<u8>,
     value: Vec<u8>,
     row: u64,
 }
 
-fn write_one(
+fn write_shard(
     build: &Build,
     sorted: &Sorted,
     index: u16,
-    folder: &Path,
+    dir: &Path,
     threads: usize,
     options: &WriteOptions,
     progress: &Progress<'_>,
 ) -> Result<ShardEntry, Error> {
-    let mut writer = Writer::create(&folder.join(shard_folder(index)), options)?;
+    let mut writer = Writer::create(&dir.join(shard_dir_name(index)), options)?;
     let mut content_digest = ContentDigest::default();
-    let mut held = Held::default();
-    let mut seen = 0_u64;
+    let mut pending = PendingRow::default();
+    let mut rows = 0_u64;
     let mut put = |key: &[u8], value: &[u8]| {
         content_digest.add(key, value);
         writer.put(key, value)
     };
-    sorted.rows_of(index, threads, |Row { key, value, row }| {
-        seen += 1;
-        if seen.is_multiple_of(ROWS_PER_STEP) {
-            progress.add(ROWS_PER_STEP)?;
+    sorted.shard_rows(index, threads, |Row { key, value, row }| {
+        rows += 1;
+        if rows.is_multiple_of(PROGRESS_INTERVAL_ROWS) {
+            progress.add(PROGRESS_INTERVAL_ROWS)?;
         }
-        let is_same = held.row > 0 && held.key == key;
+        let is_same = pending.row > 0 && pending.key == key;
         match (is_same, build.on_duplicate) {
             (true, OnDuplicate::Error) => {
-                let (first, second) = (sorted.place(build, held.row), sorted.place(build, row));
+                let (first, second) = (sorted.locate(build, pending.row), sorted.locate(build, row));
                 return Err(Error::Duplicate { key: key.to_vec(), first, second });
             }
             (true, OnDuplicate::First) => {}
-            (true, OnDuplicate::Last) => replace(&mut held.value, value),
+            (true, OnDuplicate::Last) => replace(&mut pending.value, value),
             (false, on_duplicate) => {
-                if on_duplicate == OnDuplicate::Last && held.row > 0 {
-                    put(&held.key, &held.value)?;
+                if on_duplicate == OnDuplicate::Last && pending.row > 0 {
+                    put(&pending.key, &pending.value)?;
                 }
-                replace(&mut held.key, key);
-                held.row = row;
+                replace(&mut pending.key, key);
+                pending.row = row;
                 match on_duplicate {
                     // Only `Last` needs to buffer the value. The other policies write it immediately, without a copy.
-                    OnDuplicate::Last => replace(&mut held.value, value),
+                    OnDuplicate::Last => replace(&mut pending.value, value),
                     OnDuplicate::Error | OnDuplicate::First => put(key, value)?,
                 }
             }
         }
         Ok(())
     })?;
-    if build.on_duplicate == OnDuplicate::Last && held.row > 0 {
-        put(&held.key, &held.value)?;
+    if build.on_duplicate == OnDuplicate::Last && pending.row > 0 {
+        put(&pending.key, &pending.value)?;
     }
     let written = writer.finish()?;
-    progress.add(seen % ROWS_PER_STEP)?;
+    progress.add(rows % PROGRESS_INTERVAL_ROWS)?;
     Ok(ShardEntry {
         index,
-        slots: SlotRange::of_shard(index, build.shards),
+        slots: SlotRange::for_shard(index, build.shards),
         keys: written.keys,
         bytes: written.bytes,
         content_digest,
@@ -187,28 +187,28 @@ fn write_one(
     })
 }
 
-fn replace(held: &mut Vec<u8>, bytes: &[u8]) {
-    held.clear();
-    held.extend_from_slice(bytes);
+fn replace(pending: &mut Vec<u8>, bytes: &[u8]) {
+    pending.clear();
+    pending.extend_from_slice(bytes);
 }
 
 /// Hashes the shards' files in parallel, one file per thread, and records them in `shards`.
-fn hash(shards: &mut [ShardEntry], folder: &Path, threads: usize, on_step: &OnStep) -> Result<(), Error> {
+fn hash_files(shards: &mut [ShardEntry], dir: &Path, threads: usize, on_progress: &ProgressFn) -> Result<(), Error> {
     let unreadable = |path: &Path| {
         let path = path.to_owned();
         move |source| Error::Temp { path, source }
     };
     let mut files = Vec::new();
     for (index, shard) in shards.iter().enumerate() {
-        let folder = folder.join(shard.folder());
-        for entry in folder.read_dir().map_err(unreadable(&folder))? {
-            let entry = entry.map_err(unreadable(&folder))?;
-            let bytes = entry.metadata().map_err(unreadable(&folder))?.len();
+        let dir = dir.join(shard.dir_name());
+        for entry in dir.read_dir().map_err(unreadable(&dir))? {
+            let entry = entry.map_err(unreadable(&dir))?;
+            let bytes = entry.metadata().map_err(unreadable(&dir))?.len();
             files.push((index, entry.path(), bytes));
         }
     }
     files.sort_unstable();
-    let of = files.iter().map(|(.., bytes)| bytes).sum();
+    let total = files.iter().map(|(.., bytes)| bytes).sum();
     let (next, done) = (Mutex::new(files.iter()), AtomicU64::new(0));
     let hashed = Mutex::new(Vec::new());
     let work = || {
@@ -217,7 +217,7 @@ fn hash(shards: &mut [ShardEntry], folder: &Path, threads: usize, on_step: &OnSt
             let Some((index, path, bytes)) = file else { return };
             let entry = hash_file(path).map_err(unreadable(path));
             let done = done.fetch_add(*bytes, Ordering::Relaxed) + bytes;
-            on_step(Step::Hash { done, of });
+            on_progress(BuildProgress::Hash { done, total });
             hashed.lock().unwrap_or_else(PoisonError::into_inner).push((*index, entry));
         }
     };
@@ -240,24 +240,24 @@ mod tests {
     use super::*;
 
     fn layout(memory: usize, threads: usize) -> Layout {
-        Writers { threads, memory }.layout()
+        WriterBudget { threads, memory }.layout()
     }
 
     #[test]
-    fn files_are_as_large_as_the_memory_and_the_number_of_writers_allow() {
+    fn file_limits_follow_memory_and_writer_count() {
         for (memory, threads) in [(64 << 20, 2), (256 << 20, 16), (512 << 20, 2), (2 << 30, 8)] {
             let Layout { file_keys, file_bytes, .. } = layout(memory, threads);
             let part = u64::try_from(memory / threads / 4).unwrap();
-            let held = file_keys * Writer::BYTES_A_KEY;
-            assert!(held <= part && held + Writer::BYTES_A_KEY > part, "{memory} {threads}: {file_keys}");
-            assert!(file_bytes / FILE_TO_INDEX <= part, "{memory} {threads}: {file_bytes}");
+            let pending = file_keys * Writer::BYTES_PER_KEY;
+            assert!(pending <= part && pending + Writer::BYTES_PER_KEY > part, "{memory} {threads}: {file_keys}");
+            assert!(file_bytes / FILE_TO_INDEX_RATIO <= part, "{memory} {threads}: {file_bytes}");
         }
         assert_eq!(layout(16 << 30, 1), Layout::default(), "more than the usual size is never needed");
     }
 
     #[test]
-    fn files_do_not_become_silly() {
+    fn file_limits_have_a_lower_bound() {
         let Layout { file_keys, file_bytes, .. } = layout(MIN_MEMORY, 64);
-        assert_eq!((file_keys, file_bytes), (LEAST_FILE_KEYS, LEAST_FILE_BYTES));
+        assert_eq!((file_keys, file_bytes), (MIN_FILE_KEYS, MIN_FILE_BYTES));
     }
 }

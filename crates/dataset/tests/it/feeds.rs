@@ -2,19 +2,19 @@
 
 use dataset::build::{Build, Value};
 
-use crate::world::{World, plan, records, run};
+use crate::fixture::{Fixture, build_config, records, run};
 
 const MD5: &str = "0cc175b9c0f1b6a831c399e269772661";
 const BANNER: &str = "########\r\n# Daily export, \"as is   #\r\n########\r\n#\r\n";
 
 /// Returns the records as `key=value|key=value`, or the error. An empty `value` selects all other columns as JSON.
 async fn built(content: &str, key: &str, value: &str) -> String {
-    let world = World::new();
+    let fixture = Fixture::new();
     let value = if value.is_empty() { Value::Json } else { Value::Column(value.to_owned()) };
-    let build = Build { key: key.to_owned(), value, ..plan(&world.write("a.csv", content)) };
-    match run(build, &world.repository).await {
+    let build = Build { key: key.to_owned(), value, ..build_config(&fixture.write("a.csv", content)) };
+    match run(build, &fixture.repository).await {
         Ok(built) => {
-            let records = records(&world.repository, &built.manifest).into_iter();
+            let records = records(&fixture.repository, &built.manifest).into_iter();
             records.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join("|")
         }
         Err(error) => error.to_string(),
@@ -35,7 +35,7 @@ async fn comments_and_padding_are_removed() {
 }
 
 #[tokio::test]
-async fn each_trait_of_a_feed_is_recognized_alone() {
+async fn detects_each_feed_convention_separately() {
     for content in [
         "# key,value\na,1\n",
         "#key,value\na,1\n",
@@ -58,7 +58,7 @@ async fn each_trait_of_a_feed_is_recognized_alone() {
 }
 
 #[tokio::test]
-async fn a_row_is_not_taken_for_the_header() {
+async fn data_row_is_not_mistaken_for_the_header() {
     let content = format!("{BANNER}# \"url\",\"type\"\n\"a\", \"url\"\n\"b\", \"domain\"\n");
     assert_eq!(built(&content, "url", "type").await, "a=url|b=domain");
     let content = content.replace("# \"url\"", "# \"ioc\"");
@@ -99,7 +99,7 @@ async fn ordinary_csv_keeps_its_hashes_and_spaces() {
 }
 
 #[tokio::test]
-async fn broken_rows_are_still_rejected() {
+async fn rejects_invalid_rows_in_feeds() {
     for (content, expected) in [
         ("key,value\na,1\n#fff,1,2\n", "row 2: it has 3 columns"),
         ("# note\nkey,value\na,1\n#fff,1,2\n", "row 2: it has 3 columns"),

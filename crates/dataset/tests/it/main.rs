@@ -3,15 +3,15 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail like tests")]
 
 mod building;
-mod damaged;
+mod corruption;
 mod disk;
+mod distributed;
 mod feeds;
 mod fetching;
-mod lies;
+mod fixture;
+mod invalid_manifests;
 mod lifecycle;
-mod parts;
 mod pruning;
 mod s3;
 mod sources;
 mod types;
-mod world;

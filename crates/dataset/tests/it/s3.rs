@@ -9,7 +9,7 @@ use std::{
 };
 
 use dataset::{
-    Announced, Fetch, Repository,
+    AnnounceOutcome, FetchOptions, Repository,
     build::{Build, Error},
 };
 use futures::TryStreamExt as _;
@@ -18,8 +18,8 @@ use tempfile::TempDir;
 use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
+    fixture::{Fixture, at_upload, build_config, no_progress, run},
     lifecycle,
-    world::{World, at_upload, plan, run, silent},
 };
 
 const INNER: &str = "DRAGNET_TEST_S3";
@@ -27,7 +27,7 @@ const INNER: &str = "DRAGNET_TEST_S3";
 /// A running server with one bucket. Dropping it stops the server.
 struct Server {
     process: Child,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Drop for Server {
@@ -43,23 +43,23 @@ fn gateway() -> Option<PathBuf> {
     let tools = cache.map(|cache| cache.join("dragnet/tools"));
     let tools = tools.into_iter().flat_map(|tools| [tools.clone(), tools.join("bin")]);
     let path = env::var_os("PATH").unwrap_or_default();
-    let folders: Vec<PathBuf> = tools.chain(env::split_paths(&path)).collect();
-    folders.into_iter().map(|folder| folder.join("versitygw")).find(|file| file.is_file())
+    let partitions: Vec<PathBuf> = tools.chain(env::split_paths(&path)).collect();
+    partitions.into_iter().map(|dir| dir.join("versitygw")).find(|file| file.is_file())
 }
 
 impl Server {
     fn start(gateway: &Path) -> (Self, u16) {
-        let folder = TempDir::new().unwrap();
-        fs::create_dir(folder.path().join("bucket")).unwrap();
+        let dir = TempDir::new().unwrap();
+        fs::create_dir(dir.path().join("bucket")).unwrap();
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port();
         let process = Command::new(gateway)
             .args(["--access", "tester", "--secret", "testing-secret", "--port", &format!("127.0.0.1:{port}"), "posix"])
-            .arg(folder.path())
+            .arg(dir.path())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        (Self { process, _folder: folder }, port)
+        (Self { process, _dir: dir }, port)
     }
 }
 
@@ -99,53 +99,53 @@ async fn on_s3(test: &str) -> Option<String> {
 #[tokio::test]
 async fn versions_on_s3_are_announced_pinned_and_rolled_back() {
     let Some(url) = on_s3("s3::versions_on_s3_are_announced_pinned_and_rolled_back").await else { return };
-    let world = World::new();
-    lifecycle::tell(&world, &Repository::open(&url).unwrap()).await;
+    let fixture = Fixture::new();
+    lifecycle::run_lifecycle(&fixture, &Repository::open(&url).unwrap()).await;
 }
 
 /// A file survives a multipart upload and a download unchanged.
 #[tokio::test]
 async fn a_version_on_s3_is_fetched_and_verified() {
     let Some(url) = on_s3("s3::a_version_on_s3_is_fetched_and_verified").await else { return };
-    let (world, local) = (World::new(), TempDir::new().unwrap());
+    let (fixture, local) = (Fixture::new(), TempDir::new().unwrap());
     let value = "0123456789abcdef".repeat(64);
     let rows: String = (0..40_000).map(|row| format!("{row},{value}{row}\n")).collect();
-    let source = world.write("rows.csv", format!("key,value\n{rows}"));
+    let source = fixture.write("rows.csv", format!("key,value\n{rows}"));
     let repository = Repository::open(&url).unwrap();
-    let manifest = run(Build { shards: 2, ..plan(&source) }, &repository).await.unwrap().manifest;
+    let manifest = run(Build { shards: 2, ..build_config(&source) }, &repository).await.unwrap().manifest;
     assert!(manifest.shards.iter().all(|shard| shard.file_bytes() > 16 << 20), "one request would be enough");
     assert_eq!(repository.manifest(&manifest.version).await.unwrap(), manifest);
-    let folder = local.path().join("version");
-    repository.fetch(&manifest, &[0, 1], &folder, &Fetch::default()).await.unwrap();
+    let dir = local.path().join("version");
+    repository.fetch(&manifest, &[0, 1], &dir, &FetchOptions::default()).await.unwrap();
     for entry in &manifest.shards {
-        let watch = &mut |_| std::ops::ControlFlow::Continue(());
-        dataset::verify::shard(&folder.join(entry.folder()), &manifest, entry, watch).unwrap();
+        let on_progress = &mut |_| std::ops::ControlFlow::Continue(());
+        dataset::verify::shard(&dir.join(entry.dir_name()), &manifest, entry, on_progress).unwrap();
     }
 }
 
 /// The build is cancelled during a multipart upload.
 #[tokio::test]
-async fn a_build_on_s3_that_is_told_to_end_takes_back_what_it_uploaded() {
+async fn cancelled_build_on_s3_removes_its_upload() {
     let Some(url) = on_s3("s3::a_build_on_s3_that_is_told_to_end_takes_back_what_it_uploaded").await else { return };
-    let world = World::new();
+    let fixture = Fixture::new();
     let value = "0123456789abcdef".repeat(64);
     let rows: String = (0..40_000).map(|row| format!("{row},{value}{row}\n")).collect();
-    let source = world.write("rows.csv", format!("key,value\n{rows}"));
-    let (on_step, stop) = at_upload(2);
-    let error = plan(&source).run_until(&Repository::open(&url).unwrap(), on_step, stop).await.unwrap_err();
-    assert!(matches!(error, Error::Stopped), "{error}");
+    let source = fixture.write("rows.csv", format!("key,value\n{rows}"));
+    let (on_progress, stop) = at_upload(2);
+    let error = build_config(&source).run_until(&Repository::open(&url).unwrap(), on_progress, stop).await.unwrap_err();
+    assert!(matches!(error, Error::Cancelled), "{error}");
     assert_eq!(Store::open(&url).unwrap().list("versions").await.unwrap(), []);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn builders_on_s3_share_no_number_and_lose_no_announcement() {
+async fn concurrent_builds_on_s3_get_unique_numbers() {
     let Some(url) = on_s3("s3::builders_on_s3_share_no_number_and_lose_no_announcement").await else { return };
-    let world = World::new();
+    let fixture = Fixture::new();
     let mut tasks = JoinSet::new();
     for builder in 0..6 {
-        let source = world.write(&format!("{builder}.csv"), format!("key,value\n{builder},{builder}\n"));
+        let source = fixture.write(&format!("{builder}.csv"), format!("key,value\n{builder},{builder}\n"));
         let repository = Repository::open(&url).unwrap();
-        tasks.spawn(async move { plan(&source).run(&repository, silent()).await.unwrap() });
+        tasks.spawn(async move { build_config(&source).run(&repository, no_progress()).await.unwrap() });
     }
     let built = tasks.join_all().await;
     let repository = Repository::open(&url).unwrap();
@@ -155,23 +155,23 @@ async fn builders_on_s3_share_no_number_and_lose_no_announcement() {
     assert_eq!(numbers.len(), 6, "{versions:?}");
     let announcement = repository.announcement().await.unwrap();
     assert_eq!((announcement.version, announcement.previous), (versions.last().copied(), Some(versions[4])));
-    assert!(built.iter().any(|built| built.announced == Some(Announced::Current)));
+    assert!(built.iter().any(|built| built.announced == Some(AnnounceOutcome::Current)));
 }
 
 /// Requests for such keys are re-signed, so this needs a server that checks signatures.
 #[tokio::test]
-async fn an_object_is_read_whatever_its_key_ends_with() {
+async fn reads_keys_with_surrounding_spaces() {
     let Some(url) = on_s3("s3::an_object_is_read_whatever_its_key_ends_with").await else { return };
     let store = Store::open(&url).unwrap();
     store.put("folder/ name ", b"content".as_slice().into()).await.unwrap();
     let entries: Vec<_> = store.entries().try_collect().await.unwrap();
     assert_eq!(entries.iter().map(|entry| &entry.key[..]).collect::<Vec<_>>(), ["folder/ name "]);
-    let read = store.read_if_same(&entries[0]).await.unwrap();
+    let read = store.read_if_unchanged(&entries[0]).await.unwrap();
     assert!(matches!(read, Read::Content(_)));
 }
 
 #[tokio::test]
-async fn a_bucket_that_is_not_there_is_an_error() {
+async fn missing_bucket_is_an_error() {
     let Some(url) = on_s3("s3::a_bucket_that_is_not_there_is_an_error").await else { return };
     let repository = Repository::open(&url.replace("bucket", "no-such-bucket")).unwrap();
     let error = repository.versions().await.unwrap_err();

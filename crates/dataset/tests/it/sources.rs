@@ -11,7 +11,7 @@ use arrow_array::{
     ArrayRef, BinaryArray, BooleanArray, Date32Array, Float64Array, Int64Array, LargeStringArray, RecordBatch,
     StringArray, TimestampMicrosecondArray,
 };
-use dataset::build::{Build, FolderColumn, SourceFile, Value};
+use dataset::build::{Build, PartitionColumn, SourceFile, Value};
 use parquet::{
     arrow::ArrowWriter,
     basic::{BrotliLevel, Compression, GzipLevel, ZstdLevel},
@@ -20,23 +20,23 @@ use parquet::{
     schema::parser::parse_message_type,
 };
 
-use crate::world::{World, plan, records, run};
+use crate::fixture::{Fixture, build_config, records, run};
 
 fn json(path: &Path) -> Build {
-    Build { value: Value::Json, ..plan(path) }
+    Build { value: Value::Json, ..build_config(path) }
 }
 
 async fn built(build: Build) -> String {
-    let world = World::new();
-    let manifest = run(build, &world.repository).await.unwrap().manifest;
-    let records = records(&world.repository, &manifest);
+    let fixture = Fixture::new();
+    let manifest = run(build, &fixture.repository).await.unwrap().manifest;
+    let records = records(&fixture.repository, &manifest);
     records.into_iter().map(|(key, value)| format!("{key}={value}\n")).collect()
 }
 
-fn parquet(world: &World, columns: Vec<(&str, ArrayRef)>, compression: Compression) -> PathBuf {
+fn parquet(fixture: &Fixture, columns: Vec<(&str, ArrayRef)>, compression: Compression) -> PathBuf {
     let batch = RecordBatch::try_from_iter_with_nullable(columns.into_iter().map(|(name, array)| (name, array, true)));
     let batch = batch.unwrap();
-    let path = world.folder.path().join("rows.parquet");
+    let path = fixture.dir.path().join("rows.parquet");
     let properties = WriterProperties::builder().set_compression(compression).build();
     let mut writer = ArrowWriter::try_new(File::create(&path).unwrap(), batch.schema(), Some(properties)).unwrap();
     writer.write(&batch).unwrap();
@@ -45,10 +45,10 @@ fn parquet(world: &World, columns: Vec<(&str, ArrayRef)>, compression: Compressi
 }
 
 #[tokio::test]
-async fn csv_may_be_quoted_in_any_order_of_columns_and_with_a_byte_order_mark() {
-    let world = World::new();
-    let path = world.write("a.csv", "\u{feff}value,other,key\r\n\"a \"\"b\"\",\nc\",,k1\r\n,x,k2\r\n");
-    assert_eq!(built(plan(&path)).await, "k1=a \"b\",\nc\nk2=\n");
+async fn csv_supports_quotes_any_column_order_and_a_byte_order_mark() {
+    let fixture = Fixture::new();
+    let path = fixture.write("a.csv", "\u{feff}value,other,key\r\n\"a \"\"b\"\",\nc\",,k1\r\n,x,k2\r\n");
+    assert_eq!(built(build_config(&path)).await, "k1=a \"b\",\nc\nk2=\n");
     assert_eq!(
         built(json(&path)).await,
         "k1={\"other\":\"\",\"value\":\"a \\\"b\\\",\\nc\"}\nk2={\"other\":\"x\",\"value\":\"\"}\n"
@@ -57,7 +57,7 @@ async fn csv_may_be_quoted_in_any_order_of_columns_and_with_a_byte_order_mark() 
 
 #[tokio::test]
 async fn csv_may_end_with_a_quote_and_with_or_without_newlines() {
-    let world = World::new();
+    let fixture = Fixture::new();
     let cases = [
         ("key,value\na,1\nb,\"x\ny\"", "a=1\nb=x\ny\n"),
         ("key,value\na,1\nb,\"x\n\"\n", "a=1\nb=x\n\n"),
@@ -71,31 +71,31 @@ async fn csv_may_end_with_a_quote_and_with_or_without_newlines() {
         ("key\tvalue\na\t1,5\nb\t\"\t\"\n", "a=1,5\nb=\t\n"),
     ];
     for (content, expected) in cases {
-        assert_eq!(built(plan(&world.write("a.csv", content))).await, expected, "{content:?}");
+        assert_eq!(built(build_config(&fixture.write("a.csv", content))).await, expected, "{content:?}");
     }
     // A row that ends exactly at the buffer boundary forces another read before it is known to be complete.
     for newline in ["", "\n"] {
         let value = "v".repeat((1 << 20) - "key,value\na,".len() - newline.len());
-        let path = world.write("a.csv", format!("key,value\na,{value}{newline}"));
+        let path = fixture.write("a.csv", format!("key,value\na,{value}{newline}"));
         assert_eq!(path.metadata().unwrap().len(), 1 << 20);
-        assert_eq!(built(plan(&path)).await, format!("a={value}\n"));
+        assert_eq!(built(build_config(&path)).await, format!("a={value}\n"));
     }
 }
 
 #[tokio::test]
 async fn json_lines_keep_numbers_as_written_and_names_in_order() {
-    let world = World::new();
+    let fixture = Fixture::new();
     let line = r#"{ "z": [1, {"b": 2, "a": 1.50}], "key": "k\u00e4\n", "value": {"x": 12345678901234567890123 } }"#;
-    let path = world.write("a.jsonl", format!("{line}\n\n{{\"value\":\"plain\",\"key\":7}}"));
-    assert_eq!(built(plan(&path)).await, "7=plain\nkä\n={\"x\":12345678901234567890123}\n");
+    let path = fixture.write("a.jsonl", format!("{line}\n\n{{\"value\":\"plain\",\"key\":7}}"));
+    assert_eq!(built(build_config(&path)).await, "7=plain\nkä\n={\"x\":12345678901234567890123}\n");
     let expected =
         "7={\"value\":\"plain\"}\nkä\n={\"value\":{\"x\":12345678901234567890123},\"z\":[1,{\"b\":2,\"a\":1.50}]}\n";
     assert_eq!(built(json(&path)).await, expected);
 }
 
 #[tokio::test]
-async fn the_same_rows_give_the_same_digest_whatever_was_escaped() {
-    let world = World::new();
+async fn digest_is_independent_of_json_escaping() {
+    let fixture = Fixture::new();
     let lines = [
         r#"{"key":7,"name":"Zoë","url":"https://example.org/a","more":["é"]}"#,
         r#"{"key":7,"name":"Zo\u00eb","url":"https:\/\/example.org\/a","more":["\u00E9"]}"#,
@@ -103,55 +103,56 @@ async fn the_same_rows_give_the_same_digest_whatever_was_escaped() {
     ];
     let mut digests = Vec::new();
     for line in lines {
-        let built = run(json(&world.write("a.jsonl", line)), &World::new().repository).await.unwrap();
+        let built = run(json(&fixture.write("a.jsonl", line)), &Fixture::new().repository).await.unwrap();
         digests.push(built.manifest.content_digest);
     }
     assert!(digests.iter().all(|digest| *digest == digests[0]), "{digests:?}");
 }
 
 #[tokio::test]
-async fn parts_may_be_packed_and_saved_by_windows() {
-    let world = World::new();
+async fn reads_compressed_and_utf16_sources() {
+    let fixture = Fixture::new();
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
     gzip.write_all(b"key,value\na,1\n").unwrap();
-    let by_windows = "\u{feff}{\"key\":\"d\",\"value\":\"é\"}\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+    let utf16 = "\u{feff}{\"key\":\"d\",\"value\":\"é\"}\r\n".encode_utf16().flat_map(u16::to_le_bytes);
     let parts = [
-        world.write("part-0.csv.gz", gzip.finish().unwrap()),
-        world.write("part-1.csv", ""),
-        world.write("part-2.json.zst", zstd::encode_all(&b"{\"key\":\"c\",\"value\":3}\n"[..], 1).unwrap()),
-        world.write("part-3.json", by_windows.collect::<Vec<u8>>()),
-        world.write("part-4.ndjson", "\u{feff}{\"key\":\"e\",\"value\":5}"),
+        fixture.write("part-0.csv.gz", gzip.finish().unwrap()),
+        fixture.write("part-1.csv", ""),
+        fixture.write("part-2.json.zst", zstd::encode_all(&b"{\"key\":\"c\",\"value\":3}\n"[..], 1).unwrap()),
+        fixture.write("part-3.json", utf16.collect::<Vec<u8>>()),
+        fixture.write("part-4.ndjson", "\u{feff}{\"key\":\"e\",\"value\":5}"),
     ];
-    let sources = parts.iter().flat_map(|part| plan(part).sources).collect();
-    assert_eq!(built(Build { sources, ..plan(&parts[0]) }).await, "a=1\nc=3\nd=é\ne=5\n");
+    let sources = parts.iter().flat_map(|part| build_config(part).sources).collect();
+    assert_eq!(built(Build { sources, ..build_config(&parts[0]) }).await, "a=1\nc=3\nd=é\ne=5\n");
 }
 
 #[tokio::test]
-async fn a_folder_may_give_its_rows_a_column() {
-    let world = World::new();
+async fn partition_directories_add_columns() {
+    let fixture = Fixture::new();
     let keys: ArrayRef = Arc::new(StringArray::from(vec!["p"]));
     let files = [
-        parquet(&world, vec![("key", keys)], Compression::SNAPPY),
-        world.write("a.csv", "key\nc\n"),
-        world.write("a.jsonl", "{\"key\":\"j\"}\n{\"key\":\"own\",\"day\":1}"),
+        parquet(&fixture, vec![("key", keys)], Compression::SNAPPY),
+        fixture.write("a.csv", "key\nc\n"),
+        fixture.write("a.jsonl", "{\"key\":\"j\"}\n{\"key\":\"own\",\"day\":1}"),
     ];
     for (file, expected) in files.iter().zip(["p", "c", "j"]) {
-        let folders = ["day=2026-12-01", "hour=__HIVE_DEFAULT_PARTITION__"].map(|name| FolderColumn::of(name).unwrap());
-        let source = SourceFile { folders: folders.into(), ..plan(file).sources.remove(0) };
-        let build = |value| Build { value, sources: vec![source.clone()], ..plan(file) };
+        let partitions =
+            ["day=2026-12-01", "hour=__HIVE_DEFAULT_PARTITION__"].map(|name| PartitionColumn::parse(name).unwrap());
+        let source = SourceFile { partitions: partitions.into(), ..build_config(file).sources.remove(0) };
+        let build = |value| Build { value, sources: vec![source.clone()], ..build_config(file) };
         let all = built(build(Value::Json)).await;
         assert!(all.contains(&format!("{expected}={{\"day\":\"2026-12-01\",\"hour\":null}}\n")), "{all}");
         assert!(expected != "j" || all.contains("own={\"day\":1,\"hour\":null}"), "{all}");
         let day = built(build(Value::Column("day".to_owned()))).await;
         assert!(day.contains(&format!("{expected}=2026-12-01\n")), "{day}");
-        let refused = World::new().refusal(build(Value::Column("hour".to_owned()))).await;
-        assert!(refused.contains("row 1: the value is null"), "{refused}");
+        let error_text = Fixture::new().build_error(build(Value::Column("hour".to_owned()))).await;
+        assert!(error_text.contains("row 1: the value is null"), "{error_text}");
     }
 }
 
 #[tokio::test]
-async fn csv_is_read_as_spreadsheets_leave_it() {
-    let world = World::new();
+async fn reads_spreadsheet_exports() {
+    let fixture = Fixture::new();
     let expected = "k1={\"name\":\"a\"}\nk2={\"name\":\"b; c\"}\n";
     let forms = [
         "key;name\nk1;a\nk2;\"b; c\"\n",
@@ -161,41 +162,43 @@ async fn csv_is_read_as_spreadsheets_leave_it() {
         ";key;name;\n0;k1;a;\n1;k2;\"b; c\";\n",
     ];
     for form in forms {
-        assert_eq!(built(json(&world.write("a.csv", form))).await, expected, "{form}");
+        assert_eq!(built(json(&fixture.write("a.csv", form))).await, expected, "{form}");
     }
-    let short = World::new().refusal(json(&world.write("a.csv", "key,name\nk1,a\nk2\n"))).await;
+    let short = Fixture::new().build_error(json(&fixture.write("a.csv", "key,name\nk1,a\nk2\n"))).await;
     assert!(short.contains("a.csv, row 2: it has 1 columns, the header has 2"), "{short}");
 }
 
 #[tokio::test]
-async fn of_all_columns_some_can_be_chosen() {
-    let world = World::new();
+async fn selects_a_subset_of_columns() {
+    let fixture = Fixture::new();
     let text = |value: &str| -> ArrayRef { Arc::new(StringArray::from(vec![value])) };
     let columns = vec![("b", text("2")), ("key", text("k")), ("c", text("3")), ("a", text("1"))];
     let files = [
-        parquet(&world, columns, Compression::SNAPPY),
-        world.write("a.csv", "b,c,key,c,a\n2,3,k,3,1\n"),
-        world.write("a.jsonl", r#"{"a":"1","b":"2","c":"3","key":"k"}"#),
+        parquet(&fixture, columns, Compression::SNAPPY),
+        fixture.write("a.csv", "b,c,key,c,a\n2,3,k,3,1\n"),
+        fixture.write("a.jsonl", r#"{"a":"1","b":"2","c":"3","key":"k"}"#),
     ];
     for file in &files {
         let build = |columns: &[&str]| {
-            let source =
-                SourceFile { folders: vec![FolderColumn::of("day=x").unwrap()], ..plan(file).sources.remove(0) };
+            let source = SourceFile {
+                partitions: vec![PartitionColumn::parse("day=x").unwrap()],
+                ..build_config(file).sources.remove(0)
+            };
             let value = Value::Columns(columns.iter().map(ToString::to_string).collect());
-            Build { value, sources: vec![source], ..plan(file) }
+            Build { value, sources: vec![source], ..build_config(file) }
         };
         assert_eq!(built(build(&["b", "a"])).await, "k={\"a\":\"1\",\"b\":\"2\"}\n");
         assert_eq!(built(build(&["key", "day"])).await, "k={\"day\":\"x\",\"key\":\"k\"}\n");
         if !file.ends_with("a.jsonl") {
-            let refused = World::new().refusal(build(&["a", "nope"])).await;
-            assert!(refused.contains("\"nope\""), "{refused}");
+            let error_text = Fixture::new().build_error(build(&["a", "nope"])).await;
+            assert!(error_text.contains("\"nope\""), "{error_text}");
         }
     }
 }
 
 #[tokio::test]
 async fn parquet_of_every_compression_is_read() {
-    let world = World::new();
+    let fixture = Fixture::new();
     let codecs = [
         Compression::UNCOMPRESSED,
         Compression::SNAPPY,
@@ -207,14 +210,14 @@ async fn parquet_of_every_compression_is_read() {
     for codec in codecs {
         let keys: ArrayRef = Arc::new(LargeStringArray::from(vec!["a", "b"]));
         let values: ArrayRef = Arc::new(BinaryArray::from(vec![&b"one"[..], b"two"]));
-        let path = parquet(&world, vec![("key", keys), ("value", values)], codec);
-        assert_eq!(built(plan(&path)).await, "a=one\nb=two\n", "{codec:?}");
+        let path = parquet(&fixture, vec![("key", keys), ("value", values)], codec);
+        assert_eq!(built(build_config(&path)).await, "a=one\nb=two\n", "{codec:?}");
     }
 }
 
 #[tokio::test]
 async fn parquet_columns_become_json() {
-    let world = World::new();
+    let fixture = Fixture::new();
     let columns: Vec<(&str, ArrayRef)> = vec![
         ("text", Arc::new(StringArray::from(vec![Some("a\"b"), None]))),
         ("key", Arc::new(Int64Array::from(vec![-5, 6]))),
@@ -224,7 +227,7 @@ async fn parquet_columns_become_json() {
         ("day", Arc::new(Date32Array::from(vec![20_779, 0]))),
         ("at", Arc::new(TimestampMicrosecondArray::from(vec![1_700_000_000_000_001, -1]))),
     ];
-    let path = parquet(&world, columns, Compression::SNAPPY);
+    let path = parquet(&fixture, columns, Compression::SNAPPY);
     let expected = concat!(
         r#"-5={"at":"2023-11-14T22:13:20.000001","bytes":"dead","day":"2026-11-22","flag":true,"float":1.5,"text":"a\"b"}"#,
         "\n",
@@ -236,9 +239,9 @@ async fn parquet_columns_become_json() {
 
 /// Spark writes INT96 timestamps, but Arrow writers do not.
 #[tokio::test]
-async fn times_of_96_bits_may_be_far_away() {
-    let world = World::new();
-    let path = world.folder.path().join("rows.parquet");
+async fn int96_timestamps_support_distant_years() {
+    let fixture = Fixture::new();
+    let path = fixture.dir.path().join("rows.parquet");
     let schema = "message rows { required binary key (UTF8); required int96 value; required group file { required int96 seen; } }";
     let schema = Arc::new(parse_message_type(schema).unwrap());
     let mut writer = SerializedFileWriter::new(File::create(&path).unwrap(), schema, Arc::default()).unwrap();
@@ -255,30 +258,30 @@ async fn times_of_96_bits_may_be_far_away() {
     rows.close().unwrap();
     writer.close().unwrap();
     let time = "9999-12-31T00:00:00.000001Z";
-    assert_eq!(built(plan(&path)).await, format!("always={time}\n"));
+    assert_eq!(built(build_config(&path)).await, format!("always={time}\n"));
     assert_eq!(built(json(&path)).await, format!("always={{\"file\":{{\"seen\":\"{time}\"}},\"value\":\"{time}\"}}\n"));
 }
 
 #[tokio::test]
-async fn a_missing_column_is_refused_with_those_there_are() {
-    let world = World::new();
-    let csv = world.write("a.csv", "id,name\n1,x\n");
-    let told = world.refusal(plan(&csv)).await;
-    assert!(told.contains("a.csv has no column \"key\"; it has id, name"), "{told}");
-    let jsonl = world.write("a.jsonl", "{\"key\":\"a\",\"value\":\"\"}\n{\"key\":\"b\",\"name\":1}\n");
-    let told = world.refusal(plan(&jsonl)).await;
-    assert!(told.contains("a.jsonl, row 2: there is no column \"value\"; the row has key, name"), "{told}");
+async fn missing_column_error_lists_available_columns() {
+    let fixture = Fixture::new();
+    let csv = fixture.write("a.csv", "id,name\n1,x\n");
+    let message = fixture.build_error(build_config(&csv)).await;
+    assert!(message.contains("a.csv has no column \"key\"; it has id, name"), "{message}");
+    let jsonl = fixture.write("a.jsonl", "{\"key\":\"a\",\"value\":\"\"}\n{\"key\":\"b\",\"name\":1}\n");
+    let message = fixture.build_error(build_config(&jsonl)).await;
+    assert!(message.contains("a.jsonl, row 2: there is no column \"value\"; the row has key, name"), "{message}");
     let ids: ArrayRef = Arc::new(Int64Array::from(vec![1]));
-    let path = parquet(&world, vec![("key", Arc::clone(&ids)), ("id", ids)], Compression::SNAPPY);
-    let told = world.refusal(plan(&path)).await;
-    assert!(told.contains("rows.parquet has no column \"value\"; it has key, id"), "{told}");
-    let twice = world.write("b.csv", "key,value,value\n1,x,y\n");
-    assert!(world.refusal(plan(&twice)).await.contains("several columns \"value\""));
+    let path = parquet(&fixture, vec![("key", Arc::clone(&ids)), ("id", ids)], Compression::SNAPPY);
+    let message = fixture.build_error(build_config(&path)).await;
+    assert!(message.contains("rows.parquet has no column \"value\"; it has key, id"), "{message}");
+    let duplicate = fixture.write("b.csv", "key,value,value\n1,x,y\n");
+    assert!(fixture.build_error(build_config(&duplicate)).await.contains("several columns \"value\""));
 }
 
 #[tokio::test]
-async fn keys_that_cannot_be_are_refused_with_their_row() {
-    let world = World::new();
+async fn invalid_key_error_names_the_row() {
+    let fixture = Fixture::new();
     let long = "k".repeat((64 << 10) + 1);
     let cases = [
         ("a.csv", "key,value\na,1\n,2\n".to_owned(), "a.csv, row 2: the key is empty"),
@@ -289,38 +292,38 @@ async fn keys_that_cannot_be_are_refused_with_their_row() {
         ("a.jsonl", "{\"key\":\"a\",\"value\":null}".to_owned(), "a.jsonl, row 1: the value is null"),
     ];
     for (name, content, expected) in cases {
-        let path = world.write(name, content);
-        let told = world.refusal(plan(&path)).await;
-        assert!(told.contains(expected), "{told}");
+        let path = fixture.write(name, content);
+        let message = fixture.build_error(build_config(&path)).await;
+        assert!(message.contains(expected), "{message}");
     }
     let keys: ArrayRef = Arc::new(StringArray::from(vec![Some("a"), None]));
     let values: ArrayRef = Arc::new(StringArray::from(vec!["1", "2"]));
-    let path = parquet(&world, vec![("key", keys), ("value", values)], Compression::SNAPPY);
-    let told = world.refusal(plan(&path)).await;
-    assert!(told.contains("rows.parquet, row 2: the key is null"), "{told}");
+    let path = parquet(&fixture, vec![("key", keys), ("value", values)], Compression::SNAPPY);
+    let message = fixture.build_error(build_config(&path)).await;
+    assert!(message.contains("rows.parquet, row 2: the key is null"), "{message}");
 }
 
 #[tokio::test]
-async fn the_longest_key_is_taken() {
-    let world = World::new();
+async fn accepts_a_key_of_maximum_length() {
+    let fixture = Fixture::new();
     let long = "k".repeat(64 << 10);
-    let path = world.write("a.csv", format!("key,value\n{long},1\n"));
-    assert_eq!(built(plan(&path)).await, format!("{long}=1\n"));
+    let path = fixture.write("a.csv", format!("key,value\n{long},1\n"));
+    assert_eq!(built(build_config(&path)).await, format!("{long}=1\n"));
 }
 
 #[tokio::test]
-async fn a_value_over_512_mib_is_refused_with_its_row() {
-    let world = World::new();
+async fn rejects_a_value_over_512_mib() {
+    let fixture = Fixture::new();
     let mut content = b"key,value\na,".to_vec();
     content.resize(content.len() + (512 << 20) + 1, b'v');
-    let path = world.write("a.csv", content);
-    let told = world.refusal(plan(&path)).await;
-    assert!(told.contains("a.csv, row 1: the value has 536870913 bytes, at most 536870912"), "{told}");
+    let path = fixture.write("a.csv", content);
+    let message = fixture.build_error(build_config(&path)).await;
+    assert!(message.contains("a.csv, row 1: the value has 536870913 bytes, at most 536870912"), "{message}");
 }
 
 #[tokio::test]
-async fn broken_text_is_refused_with_its_row() {
-    let world = World::new();
+async fn malformed_text_error_names_the_row() {
+    let fixture = Fixture::new();
     let cases = [
         ("a.csv", &b"key,value\na,1\nb,\xff\n"[..], "a.csv, row 2: column \"value\" is no valid UTF-8"),
         ("a.csv", b"key,value\na,1,2\n", "a.csv, row 1: it has 3 columns, the header has 2"),
@@ -360,36 +363,36 @@ async fn broken_text_is_refused_with_its_row() {
         ("a.parquet", b"\x1f\x8b and so on", "it is packed with gzip, which is not read here; unpack it first: gunzip"),
     ];
     for (name, content, expected) in cases {
-        let path = world.write(name, content);
-        let told = world.refusal(plan(&path)).await;
-        assert!(told.contains(expected), "{told}");
+        let path = fixture.write(name, content);
+        let message = fixture.build_error(build_config(&path)).await;
+        assert!(message.contains(expected), "{message}");
     }
 }
 
 #[tokio::test]
-async fn parquet_that_was_cut_off_or_changed_is_refused_by_name() {
-    let world = World::new();
+async fn corrupt_parquet_error_names_the_file() {
+    let fixture = Fixture::new();
     let keys: ArrayRef = Arc::new(StringArray::from_iter_values((0..5000).map(|number| number.to_string())));
     let path =
-        parquet(&world, vec![("key", Arc::clone(&keys)), ("value", keys)], Compression::ZSTD(ZstdLevel::default()));
-    let whole = std::fs::read(&path).unwrap();
-    let cut = world.write("cut.parquet", &whole[..whole.len() / 2]);
-    let told = world.refusal(plan(&cut)).await;
-    assert!(told.contains("cut.parquet is no whole Parquet file"), "{told}");
+        parquet(&fixture, vec![("key", Arc::clone(&keys)), ("value", keys)], Compression::ZSTD(ZstdLevel::default()));
+    let original = std::fs::read(&path).unwrap();
+    let cut = fixture.write("cut.parquet", &original[..original.len() / 2]);
+    let message = fixture.build_error(build_config(&cut)).await;
+    assert!(message.contains("cut.parquet is no whole Parquet file"), "{message}");
     // The footer is intact, but the data is corrupt.
-    let mut hollow = whole;
-    let end = hollow.len() / 2;
-    hollow[4..end].fill(0);
-    let hollow = world.write("hollow.parquet", hollow);
-    let told = world.refusal(plan(&hollow)).await;
-    assert!(told.contains("hollow.parquet, row 1: it cannot be read"), "{told}");
-    let empty = world.write("empty.parquet", "");
-    assert!(world.refusal(plan(&empty)).await.contains("empty.parquet is no whole Parquet file"));
+    let mut corrupt = original;
+    let end = corrupt.len() / 2;
+    corrupt[4..end].fill(0);
+    let corrupt = fixture.write("hollow.parquet", corrupt);
+    let message = fixture.build_error(build_config(&corrupt)).await;
+    assert!(message.contains("hollow.parquet, row 1: it cannot be read"), "{message}");
+    let empty = fixture.write("empty.parquet", "");
+    assert!(fixture.build_error(build_config(&empty)).await.contains("empty.parquet is no whole Parquet file"));
 }
 
 #[tokio::test]
-async fn a_source_that_is_not_there_is_named() {
-    let world = World::new();
-    let told = world.refusal(plan(&world.folder.path().join("none.csv"))).await;
-    assert!(told.contains("failed to read") && told.contains("none.csv"), "{told}");
+async fn missing_source_error_names_the_file() {
+    let fixture = Fixture::new();
+    let message = fixture.build_error(build_config(&fixture.dir.path().join("none.csv"))).await;
+    assert!(message.contains("failed to read") && message.contains("none.csv"), "{message}");
 }

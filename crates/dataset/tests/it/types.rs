@@ -16,7 +16,7 @@ use parquet::{
     schema::parser::parse_message_type,
 };
 
-use crate::world::{World, plan, records, run};
+use crate::fixture::{Fixture, build_config, records, run};
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/datasets.md");
 
@@ -132,8 +132,8 @@ impl Leaf {
 }
 
 /// Writes a file with one row, in which `id` is `x` and `column` holds `leaves`.
-fn file(world: &World, columns: &str, leaves: Vec<Leaf>) -> PathBuf {
-    let path = world.folder.path().join("rows.parquet");
+fn file(fixture: &Fixture, columns: &str, leaves: Vec<Leaf>) -> PathBuf {
+    let path = fixture.dir.path().join("rows.parquet");
     let schema = format!("message rows {{ required binary id (STRING); {columns} }}");
     let schema = Arc::new(parse_message_type(&schema).unwrap());
     let mut writer = SerializedFileWriter::new(File::create(&path).unwrap(), schema, Arc::default()).unwrap();
@@ -147,10 +147,10 @@ fn file(world: &World, columns: &str, leaves: Vec<Leaf>) -> PathBuf {
 
 /// Returns the only record, or the build error.
 async fn built(path: &Path, key: &str, value: Value) -> Result<(String, String), String> {
-    let world = World::new();
-    let build = Build { key: key.to_owned(), value, ..plan(path) };
-    let built = run(build, &world.repository).await.map_err(|error| error.to_string())?;
-    Ok(records(&world.repository, &built.manifest).pop_first().unwrap())
+    let fixture = Fixture::new();
+    let build = Build { key: key.to_owned(), value, ..build_config(path) };
+    let built = run(build, &fixture.repository).await.map_err(|error| error.to_string())?;
+    Ok(records(&fixture.repository, &built.manifest).pop_first().unwrap())
 }
 
 /// Returns the cells of each table row, without backticks.
@@ -166,13 +166,13 @@ fn table() -> Vec<[String; 4]> {
 }
 
 #[tokio::test]
-async fn each_type_becomes_what_the_table_says() {
+async fn conversions_match_the_documented_table() {
     let table = table();
     assert_eq!(table.len(), 29, "{table:?}");
     for [kind, json, value, key] in &table {
-        let world = World::new();
+        let fixture = Fixture::new();
         let (columns, leaves) = stored(kind);
-        let path = file(&world, &format!("{columns}{}", if columns.ends_with('}') { "" } else { ";" }), leaves);
+        let path = file(&fixture, &format!("{columns}{}", if columns.ends_with('}') { "" } else { ";" }), leaves);
         let record = |key: &str, value: &str| Ok((key.to_owned(), value.to_owned()));
         assert_eq!(built(&path, "id", Value::Json).await, record("x", &format!("{{\"column\":{json}}}")), "{kind}");
 
@@ -191,7 +191,7 @@ async fn each_type_becomes_what_the_table_says() {
 
 /// `{"a":7,"b":[1,"x"],"c":true}` with columns for `a`, `b` and `d`.
 #[tokio::test]
-async fn a_variant_is_the_same_however_it_is_cut_into_columns() {
+async fn shredding_does_not_change_a_variant() {
     const NOTHING: Leaf = Leaf::Texts(&[], &[1], &[0]);
     let object = "required group column (VARIANT) { required binary metadata; optional binary value; optional group typed_value {
         required group a { optional binary value; optional int64 typed_value; }
@@ -211,31 +211,31 @@ async fn a_variant_is_the_same_however_it_is_cut_into_columns() {
     ];
     let decimal = "required group column (VARIANT) {
         required binary metadata; optional binary value; optional int64 typed_value (DECIMAL(18,2)); }";
-    let of_decimal = |text: &'static [&'static str], long: &'static [i64]| {
+    let decimal_leaves = |text: &'static [&'static str], long: &'static [i64]| {
         let (text_levels, long_levels): (&[i16], &[i16]) =
             (if text.is_empty() { &[0] } else { &[1] }, if long.is_empty() { &[0] } else { &[1] });
         vec![Leaf::Bytes(b"\x01\x00\x00"), Leaf::Texts(text, text_levels, &[0]), Leaf::Longs(long, long_levels, &[0])]
     };
     let cases = [
         (object, leaves, r#"{"a":7,"b":[1,"x"],"c":true}"#),
-        (decimal, of_decimal(&[], &[150]), "1.50"),
-        (decimal, of_decimal(&["\x05x"], &[]), r#""x""#),
-        (decimal, of_decimal(&[], &[]), "null"),
+        (decimal, decimal_leaves(&[], &[150]), "1.50"),
+        (decimal, decimal_leaves(&["\x05x"], &[]), r#""x""#),
+        (decimal, decimal_leaves(&[], &[]), "null"),
     ];
     for (columns, leaves, expected) in cases {
-        let world = World::new();
-        let path = file(&world, columns, leaves);
+        let fixture = Fixture::new();
+        let path = file(&fixture, columns, leaves);
         let json = format!("{{\"column\":{expected}}}");
         assert_eq!(built(&path, "id", Value::Json).await, Ok(("x".to_owned(), json)));
     }
 }
 
 #[tokio::test]
-async fn a_column_that_nobody_can_read_costs_the_others_nothing() {
-    let world = World::new();
+async fn unsupported_column_does_not_affect_others() {
+    let fixture = Fixture::new();
     let leaves = vec![Leaf::Fixed(vec![0; 40]), Leaf::Long(7)];
-    let path = file(&world, "required fixed_len_byte_array(40) wide (DECIMAL(90,0)); required int64 n;", leaves);
+    let path = file(&fixture, "required fixed_len_byte_array(40) wide (DECIMAL(90,0)); required int64 n;", leaves);
     assert_eq!(built(&path, "id", Value::Json).await, Ok(("x".to_owned(), r#"{"n":7}"#.to_owned())));
-    let refused = built(&path, "id", Value::Column("wide".to_owned())).await.unwrap_err();
-    assert!(refused.contains(r#"column "wide": values of type REQUIRED FIXED_LEN_BYTE_ARRAY"#), "{refused}");
+    let error_text = built(&path, "id", Value::Column("wide".to_owned())).await.unwrap_err();
+    assert!(error_text.contains(r#"column "wide": values of type REQUIRED FIXED_LEN_BYTE_ARRAY"#), "{error_text}");
 }

@@ -4,7 +4,7 @@ use rules::{LoadedSource, Problem, Severity, render};
 use crate::source;
 
 fn loaded(sources: &[(&str, &str)]) -> Vec<LoadedSource> {
-    sources.iter().map(|(namespace, text)| LoadedSource::plain(&source(namespace, text))).collect()
+    sources.iter().map(|(namespace, text)| LoadedSource::from_source(&source(namespace, text))).collect()
 }
 
 fn problems(text: &str) -> Vec<Problem> {
@@ -23,14 +23,14 @@ fn at(line: usize, column: usize, length: usize, message: &str) -> (usize, usize
 }
 
 #[test]
-fn good_rules_have_no_problems_and_may_use_modules_and_externals() {
+fn accepts_valid_rules_with_modules_and_externals() {
     let text = "import \"pe\" import \"elf\" import \"macho\" import \"dex\" import \"dotnet\" import \"hash\" import \"math\" import \"time\" import \"string\" import \"console\"
         rule r { condition: pe.is_pe or filename == \"a\" or filepath == \"b\" or extension == \".c\" or file_size > 3 }";
     assert_eq!(check(&loaded(&[("n", text)])), Ok(Vec::new()));
 }
 
 #[test]
-fn problems_are_told_at_their_place_in_words_that_help() {
+fn reports_problems_with_locations() {
     assert_eq!(problem("rule r {\n  condition: true and nope\n}"), at(2, 23, 4, "nothing is called \"nope\" here"));
     assert_eq!(problem("rule r {\n  condition:\n $a }"), at(3, 2, 2, "the rule has no pattern $a"));
     assert_eq!(
@@ -54,7 +54,7 @@ fn problems_are_told_at_their_place_in_words_that_help() {
 }
 
 #[test]
-fn hints_know_what_was_meant() {
+fn hints_suggest_a_fix() {
     let hint = |text: &str| problems(text)[0].hint.clone().unwrap();
     assert!(hint("rule r { condition: pe.is_pe }").contains("import \"pe\""));
     assert!(hint("rule r { condition: later }\nrule later { condition: true }").contains("further down"));
@@ -68,7 +68,7 @@ fn hints_know_what_was_meant() {
 }
 
 #[test]
-fn all_errors_of_all_sources_are_told() {
+fn reports_errors_of_all_sources() {
     let one = "rule a { condition: x1 }\nrule b { condition: true }\nrule c { condition: x2 }";
     let found =
         check(&loaded(&[("one", one), ("ok", "rule r { condition: true }"), ("two", "rule d { condition: x3 }")]))
@@ -91,7 +91,7 @@ fn warnings_are_kept_and_do_not_fail() {
 }
 
 #[test]
-fn what_would_bring_the_process_down_is_a_problem() {
+fn rejects_input_that_would_abort_the_process() {
     let deep = format!("rule r {{ condition: {}true{} }}", "(".repeat(20_000), ")".repeat(20_000));
     assert!(problem(&deep).3.contains("nested too deeply"));
     assert!(problem("rule r { condition: true } \0").3.contains("NUL"));
@@ -105,25 +105,24 @@ fn what_would_bring_the_process_down_is_a_problem() {
 }
 
 #[test]
-fn a_problem_in_an_included_file_is_told_there() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("index.yar"), "// index\ninclude \"lib.yar\"\nrule r { condition: lib }")
-        .unwrap();
-    std::fs::write(folder.path().join("lib.yar"), "// lib\n\nrule lib {\n condition: gone }").unwrap();
-    let found = check(&rules::load(folder.path()).unwrap()).unwrap_err();
+fn locates_problems_in_included_files() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("index.yar"), "// index\ninclude \"lib.yar\"\nrule r { condition: lib }").unwrap();
+    std::fs::write(dir.path().join("lib.yar"), "// lib\n\nrule lib {\n condition: gone }").unwrap();
+    let found = check(&rules::load(dir.path()).unwrap()).unwrap_err();
     assert!(found[0].file.ends_with("/lib.yar"), "{found:#?}");
     assert_eq!((found[0].line, found[0].column), (4, 13));
 }
 
 #[test]
-fn a_rule_of_another_file_is_named_with_the_way_to_it() {
-    let folder = tempfile::tempdir().unwrap();
+fn suggests_an_include_for_a_rule_in_another_file() {
+    let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
-        std::fs::create_dir_all(folder.path().join(name).parent().unwrap()).unwrap();
-        std::fs::write(folder.path().join(name), text).unwrap();
+        std::fs::create_dir_all(dir.path().join(name).parent().unwrap()).unwrap();
+        std::fs::write(dir.path().join(name), text).unwrap();
     };
     let hints = || {
-        let found = check(&rules::load(folder.path()).unwrap()).err().unwrap_or_default();
+        let found = check(&rules::load(dir.path()).unwrap()).err().unwrap_or_default();
         found.into_iter().map(|problem| problem.hint.unwrap()).collect::<Vec<_>>()
     };
     write("lib/common.yar", "private rule is_elf { condition: uint32(0) == 0x464c457f }");
@@ -138,27 +137,27 @@ fn a_rule_of_another_file_is_named_with_the_way_to_it() {
 }
 
 #[test]
-fn texts_are_refused_where_libyara_has_no_room_for_them() {
+fn string_length_limit_matches_libyara() {
     for (open, close) in [("meta: d = \"", "\""), ("strings: $a = \"", "\""), ("strings: $a = /", "/")] {
         let check = |middle: &str| {
             let of = if open.starts_with("meta") { "true" } else { "$a" };
             check(&loaded(&[("n", &format!("rule r {{ {open}{middle}{close} condition: {of} }}"))]))
         };
-        for (piece, bytes) in [("x", 1), (if close == "/" { r"\/" } else { r"\x41" }, 1)] {
-            let most = rules::MAX_TEXT_BYTES / bytes;
-            assert!(check(&piece.repeat(most)).is_ok(), "{open}{piece}");
-            let problem = check(&piece.repeat(most + 1)).unwrap_err().remove(0);
-            assert!(problem.message.contains("longer than 8190 bytes"), "{open}{piece}: {problem:?}");
+        for (chunk, bytes) in [("x", 1), (if close == "/" { r"\/" } else { r"\x41" }, 1)] {
+            let max = rules::MAX_TEXT_BYTES / bytes;
+            assert!(check(&chunk.repeat(max)).is_ok(), "{open}{chunk}");
+            let problem = check(&chunk.repeat(max + 1)).unwrap_err().remove(0);
+            assert!(problem.message.contains("longer than 8190 bytes"), "{open}{chunk}: {problem:?}");
         }
     }
 }
 
 #[test]
-fn what_yara_takes_of_other_encodings_finds_the_same() {
-    let folder = tempfile::tempdir().unwrap();
+fn latin1_rules_match_as_in_yara() {
+    let dir = tempfile::tempdir().unwrap();
     let rule = b"// caf\xe9\nrule r { meta: a = \"\\x80 \xe9\" strings: $a = \"caf\xe9\" $b = /th\xe9+/ condition: all of them }";
-    std::fs::write(folder.path().join("a.yar"), rule).unwrap();
-    let loaded = rules::load(folder.path()).unwrap();
+    std::fs::write(dir.path().join("a.yar"), rule).unwrap();
+    let loaded = rules::load(dir.path()).unwrap();
     assert_eq!(check(&loaded), Ok(Vec::new()));
     let sources: Vec<_> = loaded.into_iter().map(LoadedSource::into_source).collect();
     let found = crate::hits(&crate::compiled(&sources), b"caf\xe9 th\xe9\xe9");
@@ -168,10 +167,10 @@ fn what_yara_takes_of_other_encodings_finds_the_same() {
 }
 
 #[test]
-fn a_source_cannot_use_what_another_has() {
-    for needy in ["any of (b_*)", "b_1", "pe.is_pe"] {
+fn sources_cannot_reference_each_other() {
+    for reference in ["any of (b_*)", "b_1", "pe.is_pe"] {
         let first = "import \"pe\" rule b_1 { condition: true }";
-        let second = format!("rule c {{ condition: {needy} }}");
+        let second = format!("rule c {{ condition: {reference} }}");
         let found = check(&loaded(&[("a", first), ("b", &second)])).unwrap_err();
         assert!(
             found.iter().any(|problem| problem.file == "b.yar" && problem.severity == Severity::Error),
@@ -181,7 +180,7 @@ fn a_source_cannot_use_what_another_has() {
 }
 
 #[test]
-fn warnings_and_mistakes_of_many_sources_come_in_their_order() {
+fn problems_are_ordered_by_source() {
     let slow = "rule slow { strings: $a = { 00 00 } condition: $a }";
     let warned = check(&loaded(&[("a", slow), ("b", "rule ok { condition: true }"), ("c", slow)])).unwrap();
     assert_eq!(warned.iter().map(|problem| problem.file.as_str()).collect::<Vec<_>>(), ["a.yar", "c.yar"]);
@@ -192,7 +191,7 @@ fn warnings_and_mistakes_of_many_sources_come_in_their_order() {
 }
 
 #[test]
-fn what_is_unfinished_at_the_end_of_a_source_does_not_pass() {
+fn rejects_incomplete_trailing_statements() {
     let whole = "rule whole { condition: true }";
     for end in [
         "private",
@@ -216,7 +215,7 @@ fn what_is_unfinished_at_the_end_of_a_source_does_not_pass() {
 }
 
 #[test]
-fn what_would_be_left_out_behind_something_open_is_told_where_that_begins() {
+fn reports_the_start_of_an_unclosed_construct() {
     let whole = "rule whole { condition: true }\n";
     for (open, what) in
         [("  /* rule lost { condition: true }", "comment"), ("  \"open", "text"), ("  /open", "expression")]
@@ -228,7 +227,7 @@ fn what_would_be_left_out_behind_something_open_is_told_where_that_begins() {
 }
 
 #[test]
-fn two_sources_of_one_namespace_are_held_against_each_other() {
+fn sources_in_one_namespace_are_checked_together() {
     let rule = "rule same { condition: true }";
     assert!(check(&loaded(&[("n", rule), ("n", rule)])).is_err());
     assert!(check(&loaded(&[("n", rule), ("m", rule)])).is_ok());

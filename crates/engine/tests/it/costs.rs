@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use engine::{FileFacts, Sieving};
+use engine::{FileVars, PrefilterMode};
 use rules::{program, split};
 
 use crate::{TIMEOUT, loaded, source};
@@ -15,24 +15,24 @@ rule never { strings: $a = "xmrig-thread" condition: $a }
 "#;
 
 /// Returns the number of files that each rule ran on.
-fn ran(sieving: Sieving) -> BTreeMap<String, u32> {
+fn ran(mode: PrefilterMode) -> BTreeMap<String, u32> {
     let units = program(&split(vec![source("n", RULES)]), None).units;
-    let program = loaded(&units, sieving);
+    let program = loaded(&units, mode);
     let mut scanner = program.scanner();
     for bytes in [&b"with an xmrig-needle"[..], b"without", b"without it, too"] {
-        scanner.scan_mem(bytes, &FileFacts::new(b"a", bytes.len() as u64), TIMEOUT).unwrap();
+        scanner.scan_mem(bytes, &FileVars::new(b"a", bytes.len() as u64), TIMEOUT).unwrap();
     }
     let costs = scanner.take_costs();
     assert!(costs.iter().all(|cost| cost.part == 0 && !cost.time.is_zero()));
     assert_eq!(scanner.take_costs(), []);
-    costs.iter().map(|cost| (units.get(cost.place).rules[0].clone(), cost.files)).collect()
+    costs.iter().map(|cost| (units.get(cost.index).rules[0].clone(), cost.files)).collect()
 }
 
 #[test]
-fn rules_cost_something_where_they_run() {
+fn units_are_charged_only_where_they_run() {
     let expected = BTreeMap::from([("always".to_owned(), 3), ("needle".to_owned(), 1)]);
-    assert_eq!(ran(Sieving::Strict), expected);
+    assert_eq!(ran(PrefilterMode::Strict), expected);
     // With 2 candidates of 4 units, the full program runs, but only the candidates are charged.
-    assert_eq!(ran(Sieving::On { check_every: 0 }), expected);
-    assert_eq!(ran(Sieving::Off), BTreeMap::new());
+    assert_eq!(ran(PrefilterMode::On { check_every: 0 }), expected);
+    assert_eq!(ran(PrefilterMode::Off), BTreeMap::new());
 }

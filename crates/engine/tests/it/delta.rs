@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use engine::{Hit, Sieving};
+use engine::{Hit, PrefilterMode};
 use rules::{Program, program, split};
 use types::{Digest, RulesetArtifact, RulesetSource};
 
@@ -26,7 +26,7 @@ pub(crate) fn findings(program: &Program, samples: &[Vec<u8>]) -> BTreeSet<Findi
     if program.units.is_empty() {
         return BTreeSet::new();
     }
-    let compiled = loaded(&program.units, Sieving::default());
+    let compiled = loaded(&program.units, PrefilterMode::default());
     let scan = |(index, bytes): (usize, &Vec<u8>)| {
         program_hits(&compiled, bytes)
             .into_iter()
@@ -95,14 +95,14 @@ fn replaced(namespace: &str, from: &str, to: &str) -> usize {
 }
 
 #[test]
-fn the_base_finds_something_with_each_of_its_rules() {
+fn every_base_rule_matches_a_sample() {
     let found = findings(&program(&split(base()), None), &samples());
     let units: BTreeSet<_> = found.iter().map(|(_, unit, _)| unit).collect();
     assert_eq!(units.len(), 12 - 1, "all but the private one: {found:#?}");
 }
 
 #[test]
-fn an_edited_rule_is_new_with_those_that_name_it() {
+fn editing_a_rule_rescans_it_and_its_dependents() {
     assert_eq!(replaced("one", "$b = \"beta\"", "$b = \"beta\" nocase"), 2, "beta, two_of");
     assert_eq!(replaced("one", "entropy(0, filesize) > 5", "entropy(0, filesize) > 1"), 1);
     assert_eq!(replaced("one", "meta: n = 1", "meta: n = 2"), 2, "findings show metadata: alpha, two_of");
@@ -115,32 +115,32 @@ fn a_renamed_rule_is_new_and_so_are_its_dependents() {
 }
 
 #[test]
-fn a_renamed_file_is_new_as_a_whole() {
+fn renaming_a_file_rescans_all_its_rules() {
     let mut sources = base();
     sources[1].namespace = "dir/three".to_owned();
     assert_eq!(assert_delta(&split(base()), &split(sources), &samples()), 3);
 }
 
 #[test]
-fn a_new_rule_costs_one_unit_whatever_it_depends_on() {
+fn adding_a_rule_rescans_one_unit() {
     assert_eq!(new_units("one", |text| text.to_owned() + "rule more { condition: any_set and beta }"), 1);
 }
 
 #[test]
-fn a_changed_dependency_reaches_all_that_depend_on_it() {
+fn changing_a_dependency_rescans_its_dependents() {
     assert_eq!(replaced("one", "filesize < 100", "filesize < 10"), 3, "is_small, beta, two_of");
     assert_eq!(replaced("one", "private rule is_small", "rule is_small"), 3, "it reports now");
 }
 
 #[test]
-fn a_removed_rule_costs_nothing() {
+fn removing_a_rule_rescans_nothing() {
     assert_eq!(new_units("one", |text| text.replace("rule any_set { condition: any of (set_*) }", "")), 0);
     let without_two = vec![source("one", ONE)];
     assert_eq!(assert_delta(&split(base()), &split(without_two), &samples()), 0);
 }
 
 #[test]
-fn global_rules_reach_their_whole_source_and_no_other() {
+fn changing_a_global_rule_rescans_only_its_source() {
     assert_eq!(replaced("dir/two", "filesize > 0", "filesize > 5"), 3);
     assert_eq!(replaced("dir/two", "global rule", "rule"), 3);
     assert_eq!(replaced("dir/two", "global rule not_empty { condition: filesize > 0 }", ""), 2);
@@ -148,7 +148,7 @@ fn global_rules_reach_their_whole_source_and_no_other() {
 }
 
 #[test]
-fn what_does_not_change_an_answer_costs_nothing() {
+fn cosmetic_edits_rescan_nothing() {
     assert_eq!(new_units("one", |text| text.replace("rule ", "// why\n  rule /* what */ ")), 0);
     assert_eq!(new_units("one", |text| format!("import \"pe\"\n{text}")), 0, "an import nobody uses");
     let alpha = "rule alpha : greek { meta: n = 1 strings: $a = \"alpha\" condition: $a }\n";
@@ -159,7 +159,7 @@ fn what_does_not_change_an_answer_costs_nothing() {
 }
 
 #[test]
-fn a_set_that_gains_or_loses_a_member_is_new() {
+fn changing_set_membership_rescans_its_users() {
     let more = "rule set_c { strings: $a = \"MZ\" condition: $a } rule any_set";
     assert_eq!(replaced("one", "rule any_set", more), 3, "set_c, any_set, two_of");
     assert_eq!(replaced("one", "rule set_b { strings: $a = \"delta\" condition: $a }", ""), 2, "any_set, two_of");

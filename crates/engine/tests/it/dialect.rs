@@ -6,7 +6,7 @@ use rules::{LoadedSource, Problem, Severity};
 use crate::source;
 
 fn errors(text: &str) -> Vec<Problem> {
-    let problems = check(&[LoadedSource::plain(&source("n", text))]).unwrap_err();
+    let problems = check(&[LoadedSource::from_source(&source("n", text))]).unwrap_err();
     problems.into_iter().filter(|problem| problem.severity == Severity::Error).collect()
 }
 

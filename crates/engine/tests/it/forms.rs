@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use engine::{FileFacts, Hit, Sieving};
+use engine::{FileVars, Hit, PrefilterMode};
 use rules::{program, split};
 
-use crate::{TIMEOUT, loaded, random::Random, source};
+use crate::{TIMEOUT, loaded, random::Rng, source};
 
 const PLAIN: &str = r#"
 import "pe"
@@ -60,7 +60,7 @@ rule always { condition: true }
 rule never { condition: false }
 "#;
 
-const GOVERNED: &str = r#"
+const WITH_GLOBALS: &str = r#"
 rule before { strings: $a = "alphabet" condition: $a }
 global rule small { condition: filesize < 100 }
 global private rule has_word { strings: $a = "betatest" $b = "omega" nocase condition: any of them }
@@ -69,7 +69,7 @@ rule after_not { strings: $a = "gammaray" condition: not $a }
 "#;
 
 /// Rules that are never reported: the private ones, and one that cannot match.
-const UNFOUND: [&str; 3] = ["has_word", "hidden", "never"];
+const NEVER_REPORTED: [&str; 3] = ["has_word", "hidden", "never"];
 
 const WORDS: [&[u8]; 19] = [
     b"alphabet",
@@ -93,38 +93,39 @@ const WORDS: [&[u8]; 19] = [
     b"`mqi`cdu",
 ];
 
-fn file(random: &mut Random) -> Vec<u8> {
-    let mut bytes: Vec<u8> = (0..random.below(14)).flat_map(|_| WORDS[random.below(WORDS.len())]).copied().collect();
-    if random.below(9) == 0 {
-        bytes.extend(vec![0; random.below(9000)]);
-        bytes.extend(WORDS[random.below(WORDS.len())]);
+fn file(rng: &mut Rng) -> Vec<u8> {
+    let mut bytes: Vec<u8> = (0..rng.below(14)).flat_map(|_| WORDS[rng.below(WORDS.len())]).copied().collect();
+    if rng.below(9) == 0 {
+        bytes.extend(vec![0; rng.below(9000)]);
+        bytes.extend(WORDS[rng.below(WORDS.len())]);
     }
     bytes
 }
 
 #[test]
-fn every_form_finds_the_same_with_needs() {
-    let program = program(&split(vec![source("plain", PLAIN), source("governed", GOVERNED)]), None);
-    let (all, few) = (loaded(&program.units, Sieving::Off), loaded(&program.units, Sieving::Strict));
-    let (mut all, mut few) = (all.scanner(), few.scanner());
-    let mut random = Random(4711);
-    let (mut found, mut left_out): (BTreeMap<String, usize>, usize) = (BTreeMap::new(), 0);
+fn prefilter_preserves_results_for_every_rule_form() {
+    let program = program(&split(vec![source("plain", PLAIN), source("governed", WITH_GLOBALS)]), None);
+    let (all, prefiltered) =
+        (loaded(&program.units, PrefilterMode::Off), loaded(&program.units, PrefilterMode::Strict));
+    let (mut all, mut prefiltered) = (all.scanner(), prefiltered.scanner());
+    let mut rng = Rng(4711);
+    let (mut found, mut skipped): (BTreeMap<String, usize>, usize) = (BTreeMap::new(), 0);
     let files = std::env::var("DRAGNET_FORM_FILES").ok().and_then(|files| files.parse().ok()).unwrap_or(4_000);
     for number in 0..files {
-        let bytes = file(&mut random);
-        let facts = FileFacts::new(format!("/x/{}.bin", number % 50).as_bytes(), bytes.len() as u64);
+        let bytes = file(&mut rng);
+        let vars = FileVars::new(format!("/x/{}.bin", number % 50).as_bytes(), bytes.len() as u64);
         let counts = |hit: &Hit| program.owners.get(&hit.namespace, &hit.rule).is_some();
-        let mut expected = all.scan_mem(&bytes, &facts, TIMEOUT).unwrap();
+        let mut expected = all.scan_mem(&bytes, &vars, TIMEOUT).unwrap();
         expected.retain(counts);
-        let hits = few.scan_mem(&bytes, &facts, TIMEOUT).unwrap();
+        let hits = prefiltered.scan_mem(&bytes, &vars, TIMEOUT).unwrap();
         assert_eq!(hits, expected, "{:?}", String::from_utf8_lossy(&bytes));
-        left_out += program.units.len() - few.last_candidates().len();
+        skipped += program.units.len() - prefiltered.last_candidates().len();
         for hit in hits {
             *found.entry(hit.rule).or_default() += 1;
         }
     }
     let rules = program.units.iter().flat_map(|unit| &unit.rules);
-    let unfound: Vec<_> = rules.filter(|rule| !found.contains_key(*rule)).collect();
-    assert_eq!(unfound, UNFOUND);
-    assert!(left_out > files * program.units.len() / 2, "{left_out} of {}", files * program.units.len());
+    let unreported: Vec<_> = rules.filter(|rule| !found.contains_key(*rule)).collect();
+    assert_eq!(unreported, NEVER_REPORTED);
+    assert!(skipped > files * program.units.len() / 2, "{skipped} of {}", files * program.units.len());
 }

@@ -6,11 +6,11 @@ mod check;
 mod costs;
 mod delta;
 mod dialect;
+mod edge_cases;
+mod enrichment;
+mod file_types;
 mod forms;
-mod gates;
-mod known;
-mod needs;
-mod odd;
+mod preconditions;
 mod random;
 mod scan;
 mod skip;
@@ -18,7 +18,7 @@ mod variables;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use engine::{Compiled, FileFacts, Hit, Part, Program, ProgramPart, Sieving, compile};
+use engine::{Compiled, FileVars, Hit, Part, PrefilterMode, Program, ProgramPart, compile};
 use rules::Units;
 use types::RulesetSource;
 
@@ -34,21 +34,21 @@ fn compiled(sources: &[RulesetSource]) -> Compiled {
 
 /// Scans one buffer as `sample.bin` and returns the hits.
 fn hits(compiled: &Compiled, bytes: &[u8]) -> Vec<Hit> {
-    let facts = FileFacts::new(b"dir/sample.bin", bytes.len() as u64);
-    compiled.scanner().unwrap().scan_mem(bytes, &facts, TIMEOUT).unwrap()
+    let vars = FileVars::new(b"dir/sample.bin", bytes.len() as u64);
+    compiled.scanner().unwrap().scan_mem(bytes, &vars, TIMEOUT).unwrap()
 }
 
 /// Scans one buffer with a program of units and returns the hits.
 fn program_hits(program: &Program, bytes: &[u8]) -> Vec<Hit> {
-    let facts = FileFacts::new(b"dir/sample.bin", bytes.len() as u64);
-    program.scanner().scan_mem(bytes, &facts, TIMEOUT).unwrap()
+    let vars = FileVars::new(b"dir/sample.bin", bytes.len() as u64);
+    program.scanner().scan_mem(bytes, &vars, TIMEOUT).unwrap()
 }
 
-fn loaded(units: &Units, sieving: Sieving) -> Program {
-    Program::new(vec![ProgramPart { name: "rules".to_owned(), units: Arc::new(units.clone()) }], sieving).unwrap()
+fn loaded(units: &Units, mode: PrefilterMode) -> Program {
+    Program::new(vec![ProgramPart { name: "rules".to_owned(), units: Arc::new(units.clone()) }], mode).unwrap()
 }
 
 /// Compiles one source and returns the names of the rules that match `bytes`.
-fn fired(text: &str, bytes: &[u8]) -> BTreeSet<String> {
+fn matching_rules(text: &str, bytes: &[u8]) -> BTreeSet<String> {
     hits(&compiled(&[source("n", text)]), bytes).into_iter().map(|hit| hit.rule).collect()
 }

@@ -11,9 +11,9 @@ use types::RulesetSource;
 use crate::delta::{assert_delta, samples};
 
 /// SplitMix64 (Steele, Lea and Flood, OOPSLA 2014).
-pub(crate) struct Random(pub(crate) u64);
+pub(crate) struct Rng(pub(crate) u64);
 
-impl Random {
+impl Rng {
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -38,42 +38,40 @@ struct Rule {
 
 type Source = (String, Vec<Rule>);
 
-fn name(random: &mut Random) -> String {
-    format!("{}{}", random.pick(&["a_", "b_", "c_", "ab_"]), random.below(12))
+fn name(rng: &mut Rng) -> String {
+    format!("{}{}", rng.pick(&["a_", "b_", "c_", "ab_"]), rng.below(12))
 }
 
-fn condition(random: &mut Random, earlier: &[Rule]) -> String {
+fn condition(rng: &mut Rng, earlier: &[Rule]) -> String {
     let mut condition = "$s".to_owned();
-    for _ in 0..random.below(3) {
-        let joined = random.pick(&[" and ", " or ", " and not "]);
-        let atom = match random.below(7) {
-            0 | 1 if !earlier.is_empty() => earlier[random.below(earlier.len())].name.clone(),
+    for _ in 0..rng.below(3) {
+        let joined = rng.pick(&[" and ", " or ", " and not "]);
+        let atom = match rng.below(7) {
+            0 | 1 if !earlier.is_empty() => earlier[rng.below(earlier.len())].name.clone(),
             2 | 3 if !earlier.is_empty() => {
-                let prefix = earlier[random.below(earlier.len())].name.split('_').next().unwrap().to_owned();
-                format!("{} of ({prefix}_*)", random.pick(&["any", "all", "2", "none"]))
+                let prefix = earlier[rng.below(earlier.len())].name.split('_').next().unwrap().to_owned();
+                format!("{} of ({prefix}_*)", rng.pick(&["any", "all", "2", "none"]))
             }
-            4 => format!("filesize > {}", random.below(20)),
+            4 => format!("filesize > {}", rng.below(20)),
             5 => "math.entropy(0, filesize) > 2".to_owned(),
-            _ => {
-                random.pick(&["#s > 1", "filename == \"sample.bin\"", "for any i in (1..#s) : (@s[i] > 3)"]).to_owned()
-            }
+            _ => rng.pick(&["#s > 1", "filename == \"sample.bin\"", "for any i in (1..#s) : (@s[i] > 3)"]).to_owned(),
         };
         write!(condition, "{joined}{atom}").unwrap();
     }
     condition
 }
 
-fn rule(random: &mut Random, earlier: &[Rule]) -> Rule {
+fn rule(rng: &mut Rng, earlier: &[Rule]) -> Rule {
     Rule {
-        name: name(random),
-        modifiers: match random.below(12) {
+        name: name(rng),
+        modifiers: match rng.below(12) {
             0 => "global ",
             1 => "private ",
             2 => "global private ",
             _ => "",
         },
-        pattern: ["\"alpha\"", "\"beta\"", "\"gamma\"", "/al?pha/", "{ 61 6c ?? 68 }", "\"a\""][random.below(6)],
-        condition: condition(random, earlier),
+        pattern: ["\"alpha\"", "\"beta\"", "\"gamma\"", "/al?pha/", "{ 61 6c ?? 68 }", "\"a\""][rng.below(6)],
+        condition: condition(rng, earlier),
         comment: 0,
     }
 }
@@ -95,29 +93,29 @@ fn render(sources: &[Source]) -> Vec<RulesetSource> {
     shown.map(|(name, rules)| RulesetSource { namespace: name.clone(), text: text(rules) }).collect()
 }
 
-fn edit(random: &mut Random, sources: &mut [Source]) {
-    let at = random.below(sources.len());
+fn edit(rng: &mut Rng, sources: &mut [Source]) {
+    let at = rng.below(sources.len());
     let rules = &mut sources[at].1;
-    let position = random.below(rules.len().max(1));
-    match random.below(9) {
-        _ if rules.is_empty() => rules.push(rule(random, &[])),
+    let position = rng.below(rules.len().max(1));
+    match rng.below(9) {
+        _ if rules.is_empty() => rules.push(rule(rng, &[])),
         0 => {
-            let added = rule(random, &rules[..position]);
+            let added = rule(rng, &rules[..position]);
             rules.insert(position, added);
         }
-        1 => rules[position] = rule(random, &rules[..position]),
+        1 => rules[position] = rule(rng, &rules[..position]),
         2 => {
             rules.remove(position);
         }
-        3 => rules[position].name = name(random),
+        3 => rules[position].name = name(rng),
         4 => rules[position].comment += 1,
-        5 => rules[position].condition = condition(random, &rules[..position]),
+        5 => rules[position].condition = condition(rng, &rules[..position]),
         6 => {
-            let other = random.below(rules.len());
+            let other = rng.below(rules.len());
             rules.swap(position, other);
         }
-        7 => rules[position].modifiers = ["", "global ", "private "][random.below(3)],
-        _ => sources[at].0 = format!("file{}", random.below(20)),
+        7 => rules[position].modifiers = ["", "global ", "private "][rng.below(3)],
+        _ => sources[at].0 = format!("file{}", rng.below(20)),
     }
 }
 
@@ -132,10 +130,10 @@ fn is_valid(sources: &[RulesetSource]) -> bool {
 }
 
 #[test]
-fn chains_of_random_edits_find_what_full_scans_find() {
+fn incremental_rescans_equal_full_scans_after_random_edits() {
     let (mut steps, mut new, mut all) = (0, 0, 0);
     for seed in 0..10 {
-        let mut random = Random(seed);
+        let mut rng = Rng(seed);
         let mut sources: Vec<Source> = (0..3).map(|index| (format!("file{index}"), Vec::new())).collect();
         let mut current = split(vec![RulesetSource {
             namespace: "file0".to_owned(),
@@ -143,8 +141,8 @@ fn chains_of_random_edits_find_what_full_scans_find() {
         }]);
         for _ in 0..40 {
             let mut edited = sources.clone();
-            for _ in 0..=random.below(3) {
-                edit(&mut random, &mut edited);
+            for _ in 0..=rng.below(3) {
+                edit(&mut rng, &mut edited);
             }
             if !is_valid(&render(&edited)) {
                 continue;
@@ -162,7 +160,7 @@ fn chains_of_random_edits_find_what_full_scans_find() {
 }
 
 #[test]
-fn mangled_rules_are_refused_or_accepted_but_never_stop_the_process() {
+fn mangled_rules_never_abort_the_process() {
     let seed_text = "import \"pe\"\ninclude \"x\"\nglobal rule a_1 : t { meta: m = \"é\\xc3\\xa9\" n = -1 strings: $a = \"x\\xff\" wide $b = /r[^x]+(a|b){2}/i $c = { 41 [2-4] ( 42 | 4? ) } condition: any of them or any of (a_*) and #a > 1 and pe.is_pe or for any i in (1..2) : (@a[i] > 1) }\n// é\nrule b { condition: a_1 }\n";
     let pieces = [
         "\"",
@@ -185,34 +183,34 @@ fn mangled_rules_are_refused_or_accepted_but_never_stop_the_process() {
         "\0",
         "import \"\\xe9\"",
     ];
-    let mut random = Random(7);
+    let mut rng = Rng(7);
     let mut accepted = 0;
     for _ in 0..3000 {
         let mut letters: Vec<char> =
-            seed_text.replace("include \"x\"\n", ["", "include \"x\"\n"][random.below(2)]).chars().collect();
-        for _ in 0..random.below(4) {
-            let at = random.below(letters.len());
-            match random.below(3) {
+            seed_text.replace("include \"x\"\n", ["", "include \"x\"\n"][rng.below(2)]).chars().collect();
+        for _ in 0..rng.below(4) {
+            let at = rng.below(letters.len());
+            match rng.below(3) {
                 0 => {
                     letters.remove(at);
                 }
                 1 => letters.swap(at, at / 2),
                 _ => {
-                    let piece = random.pick(&pieces);
-                    letters.splice(at..at, piece.chars());
+                    let chunk = rng.pick(&pieces);
+                    letters.splice(at..at, chunk.chars());
                 }
             }
         }
         let source = RulesetSource { namespace: "n".to_owned(), text: letters.iter().collect() };
         let artifact = split(vec![source.clone()]);
         artifact.validate().unwrap();
-        let problems = engine::check(&[rules::LoadedSource::plain(&source)]);
+        let problems = engine::check(&[rules::LoadedSource::from_source(&source)]);
         accepted += usize::from(problems.is_ok());
         if let Err(problems) = problems {
             assert!(rules::render(&problems, false).contains("error"));
         } else {
             let program = rules::program(&artifact, None);
-            crate::program_hits(&crate::loaded(&program.units, engine::Sieving::default()), b"alpha x");
+            crate::program_hits(&crate::loaded(&program.units, engine::PrefilterMode::default()), b"alpha x");
         }
     }
     assert!((100..2900).contains(&accepted), "{accepted} accepted: some of both");

@@ -1,14 +1,14 @@
 use std::{collections::BTreeSet, io::Write as _, os::unix::fs::FileExt as _, time::Duration};
 
 use engine::{
-    FileFacts, Hit, MAX_MATCH_BYTES_PER_FILE, MAX_MATCH_DATA, MAX_MATCHES_PER_RULE, MetadataValue, Part, Program,
-    ScanError, Sieving, compile, engine_version,
+    FileVars, Hit, MAX_MATCH_BYTES_PER_FILE, MAX_MATCH_DATA, MAX_MATCHES_PER_RULE, MetadataValue, Part, PrefilterMode,
+    Program, ScanError, compile, engine_version,
 };
 
-use crate::{TIMEOUT, compiled, fired, hits, loaded, source};
+use crate::{TIMEOUT, compiled, hits, loaded, matching_rules, source};
 
 #[test]
-fn a_hit_says_all_about_its_rule_and_matches() {
+fn hit_contains_rule_details_and_matches() {
     let text = r#"rule r : t1 t2 { meta: a = "x" b = -3 c = true a = "é"
         strings: $a = "ab" $p = "cd" private $b = /c.*/ condition: any of them }"#;
     let found = hits(&compiled(&[source("dir/n", text)]), b"ab cde ab");
@@ -41,71 +41,71 @@ fn matches_of_xored_patterns_have_their_key() {
 }
 
 #[test]
-fn external_variables_tell_about_the_file() {
+fn external_variables_describe_the_file() {
     let text = r#"rule r { condition: filename == "A.tar.GZ" and filepath == "x/y/A.tar.GZ" and extension == ".gz" and file_size == 7 }"#;
     let compiled = compiled(&[source("n", text)]);
     let mut scanner = compiled.scanner().unwrap();
-    let mut count = |path: &[u8], size| scanner.scan_mem(b"", &FileFacts::new(path, size), TIMEOUT).unwrap().len();
+    let mut count = |path: &[u8], size| scanner.scan_mem(b"", &FileVars::new(path, size), TIMEOUT).unwrap().len();
     assert_eq!(count(b"x/y/A.tar.GZ", 7), 1);
     assert_eq!(count(b"x/y/A.tar.GZ", 8), 0, "one scanner serves all files, with each file's own facts");
     assert_eq!(count(b"A.tar.GZ", 7), 0);
-    assert_eq!(fired("rule r { condition: filename == \"sample.bin\" }", b"").len(), 1);
+    assert_eq!(matching_rules("rule r { condition: filename == \"sample.bin\" }", b"").len(), 1);
     let raw = "rule r { condition: filename == \"\\xff\" and extension == \"\" }";
     let compiled = crate::compiled(&[source("n", raw)]);
-    let facts = FileFacts::new(b"d.d/\xff", 0);
-    assert_eq!(compiled.scanner().unwrap().scan_mem(b"", &facts, TIMEOUT).unwrap().len(), 1, "raw bytes");
+    let vars = FileVars::new(b"d.d/\xff", 0);
+    assert_eq!(compiled.scanner().unwrap().scan_mem(b"", &vars, TIMEOUT).unwrap().len(), 1, "raw bytes");
     let hidden = crate::compiled(&[source("n", "rule r { condition: extension == \"\" }")]);
-    assert_eq!(hidden.scanner().unwrap().scan_mem(b"", &FileFacts::new(b".bashrc", 0), TIMEOUT).unwrap().len(), 1);
+    assert_eq!(hidden.scanner().unwrap().scan_mem(b"", &FileVars::new(b".bashrc", 0), TIMEOUT).unwrap().len(), 1);
 }
 
 /// Builds a program from one source, as a push would.
 fn pushed(text: &str) -> Program {
-    loaded(&rules::program(&rules::split(vec![source("n", text)]), None).units, Sieving::default())
+    loaded(&rules::program(&rules::split(vec![source("n", text)]), None).units, PrefilterMode::default())
 }
 
 #[test]
-fn an_open_file_is_scanned_like_memory_and_an_empty_one_too() {
+fn scanning_a_file_equals_scanning_its_bytes() {
     let program = pushed("rule e { condition: filesize == 0 } rule x { strings: $x = \"xyz\" condition: $x }");
     let mut scanner = program.scanner();
     let mut file = tempfile::tempfile().unwrap();
-    let facts = FileFacts::new(b"f", 0);
-    let on_disk = scanner.scan_fd(&file, &facts, TIMEOUT).unwrap();
+    let vars = FileVars::new(b"f", 0);
+    let on_disk = scanner.scan_fd(&file, &vars, TIMEOUT).unwrap();
     assert_eq!(on_disk.len(), 1);
-    assert_eq!(on_disk, scanner.scan_mem(b"", &facts, TIMEOUT).unwrap());
+    assert_eq!(on_disk, scanner.scan_mem(b"", &vars, TIMEOUT).unwrap());
     file.write_all(b"--xyz").unwrap();
-    let on_disk = scanner.scan_fd(&file, &facts, TIMEOUT).unwrap();
+    let on_disk = scanner.scan_fd(&file, &vars, TIMEOUT).unwrap();
     assert_eq!(on_disk[0].matches[0].offset, 2);
-    assert_eq!(on_disk, scanner.scan_mem(b"--xyz", &facts, TIMEOUT).unwrap());
+    assert_eq!(on_disk, scanner.scan_mem(b"--xyz", &vars, TIMEOUT).unwrap());
     // Large enough to be mapped.
     file.set_len(5 << 20).unwrap();
     file.write_all_at(b"xyz", (5 << 20) - 3).unwrap();
     let offsets = |hits: Vec<Hit>| hits[0].matches.iter().map(|found| found.offset).collect::<Vec<_>>();
-    assert_eq!(offsets(scanner.scan_fd(&file, &facts, TIMEOUT).unwrap()), [2, (5 << 20) - 3]);
+    assert_eq!(offsets(scanner.scan_fd(&file, &vars, TIMEOUT).unwrap()), [2, (5 << 20) - 3]);
 }
 
 #[test]
-fn what_cannot_be_read_is_unreadable_and_never_clean() {
-    let folder = std::fs::File::open("/").unwrap();
+fn read_error_is_reported_as_unreadable() {
+    let dir = std::fs::File::open("/").unwrap();
     for text in ["rule e { condition: true }", "rule x { strings: $x = \"xyz\" condition: $x }"] {
-        let result = pushed(text).scanner().scan_fd(&folder, &FileFacts::new(b"f", 0), TIMEOUT);
+        let result = pushed(text).scanner().scan_fd(&dir, &FileVars::new(b"f", 0), TIMEOUT);
         assert_eq!(result, Err(ScanError::Unreadable));
     }
 }
 
 #[test]
-fn a_slow_scan_times_out_and_the_scanner_goes_on() {
+fn scanner_is_reusable_after_a_timeout() {
     let text = "rule slow { condition: for all i in (0..filesize - 1) : (for all j in (0..filesize - 1) : (uint8(i) + uint8(j) >= 0)) }
         rule quick { condition: true }";
     let compiled = compiled(&[source("n", text)]);
     let mut scanner = compiled.scanner().unwrap();
-    let facts = FileFacts::new(b"f", 0);
+    let vars = FileVars::new(b"f", 0);
     let timeout = Duration::from_millis(10);
-    assert_eq!(scanner.scan_mem(&[1; 1 << 20], &facts, timeout), Err(ScanError::TimedOut));
-    assert_eq!(scanner.scan_mem(b"a", &facts, timeout).unwrap().len(), 2);
+    assert_eq!(scanner.scan_mem(&[1; 1 << 20], &vars, timeout), Err(ScanError::TimedOut));
+    assert_eq!(scanner.scan_mem(b"a", &vars, timeout).unwrap().len(), 2);
 }
 
 #[test]
-fn many_matches_are_cut_and_every_pattern_keeps_a_share() {
+fn truncated_matches_are_shared_between_patterns() {
     let text =
         "rule r { strings: $a = \"a\" $b = \"b\" condition: all of them } rule s { strings: $b = \"b\" condition: $b }";
     let mut bytes = vec![b'a'; 5000];
@@ -118,7 +118,7 @@ fn many_matches_are_cut_and_every_pattern_keeps_a_share() {
 }
 
 #[test]
-fn however_noisy_the_rules_are_a_file_says_little_and_hides_none() {
+fn match_data_is_bounded_without_dropping_rules() {
     // Each rule has 900 matches of 402 bytes.
     let rule = |number| format!("rule r{number:02} {{ strings: $a = /ab.{{400}}/ condition: $a }} ");
     let text: String = (0..30).map(rule).collect();
@@ -130,7 +130,7 @@ fn however_noisy_the_rules_are_a_file_says_little_and_hides_none() {
 }
 
 #[test]
-fn of_a_long_match_the_beginning_is_kept() {
+fn long_match_data_is_truncated() {
     let found = hits(
         &compiled(&[source("n", "rule r { strings: $a = /xa{2000}/ condition: $a }")]),
         &[&b"x"[..], &[b'a'; 3000]].concat(),
@@ -148,7 +148,7 @@ fn too_many_matches_do_not_fail_the_scan() {
 }
 
 #[test]
-fn a_set_of_rules_holds_the_rules_that_delta_writes_out() {
+fn expanded_rule_sets_match_like_separate_sources() {
     // A rule whose name has the prefix is a member of its own set and evaluates to false, so `all` never holds.
     let text = "rule a1 { condition: true } rule a2 { condition: all of (a*) } rule c { condition: 1 of (a*) }";
     let sources = [
@@ -161,14 +161,14 @@ fn a_set_of_rules_holds_the_rules_that_delta_writes_out() {
         hits(&compiled(sources), b"").into_iter().map(|hit| (hit.namespace, hit.rule)).collect()
     };
     let alone: BTreeSet<_> = sources.iter().flat_map(|source| names(std::slice::from_ref(source))).collect();
-    assert_eq!(names(&program.units.texts_of(program.units.iter())), alone);
+    assert_eq!(names(&program.units.sources_for(program.units.iter())), alone);
     assert!(!alone.iter().any(|(_, rule)| rule == "a2" || rule == "b"));
     // This is why sets are expanded: otherwise libyara counts `a1` once per namespace, and `b` matches.
     assert_ne!(names(&sources), alone, "libyara was mended: the sets need not be written out any more");
 }
 
 #[test]
-fn parts_together_find_what_each_finds_alone() {
+fn combined_parts_match_like_separate_parts() {
     let first =
         [source("n", "global rule g { condition: filesize > 3 } rule r { strings: $a = \"ab\" condition: $a }")];
     let second = [
@@ -197,7 +197,7 @@ fn parts_together_find_what_each_finds_alone() {
 }
 
 #[test]
-fn a_part_that_fails_is_named_and_the_others_compile() {
+fn compile_failure_names_the_failing_parts() {
     let good = [source("n", "rule r { condition: true }")];
     let bad = [source("ok", "rule r { condition: true }"), source("x", "rule r {\n condition: nope }")];
     let odd = [source("y", "rule r { meta: m = \"\\xff\" condition: true }")];
@@ -213,13 +213,13 @@ fn a_part_that_fails_is_named_and_the_others_compile() {
 }
 
 #[test]
-fn nothing_compiles_to_a_program_that_finds_nothing() {
+fn empty_program_matches_nothing() {
     assert!(hits(&compile(&[]).unwrap(), b"x").is_empty());
 }
 
 #[test]
 #[cfg(feature = "bundled-libyara")]
-fn the_engine_is_the_version_it_says() {
+fn engine_version_matches_the_bundled_library() {
     let manifest = include_str!("../../Cargo.toml");
     assert!(manifest.contains(&format!("bundled-{}", engine_version().replace('.', "_"))));
 }
@@ -241,12 +241,12 @@ fn program(entry: u16) -> Vec<u8> {
 }
 
 #[test]
-fn each_program_is_judged_by_its_own_entry_point() {
+fn entry_point_is_reset_between_files() {
     let compiled = compiled(&[source("n", "rule packed { strings: $a = \"marked\" condition: $a at entrypoint }")]);
     let mut scanner = compiled.scanner().unwrap();
     for entry in [0x200, 0x800, 0x400] {
         let file = program(entry);
-        let facts = FileFacts::new(b"program", file.len() as u64);
-        assert_eq!(scanner.scan_mem(&file, &facts, TIMEOUT).unwrap().len(), 1, "{entry:#x}");
+        let vars = FileVars::new(b"program", file.len() as u64);
+        assert_eq!(scanner.scan_mem(&file, &vars, TIMEOUT).unwrap().len(), 1, "{entry:#x}");
     }
 }

@@ -4,25 +4,25 @@ use std::collections::BTreeSet;
 
 use engine::{check, skip_invalid};
 use rules::{LoadedSource, MAX_SET_MEMBERS};
-use types::LeftOut;
+use types::SkippedSource;
 
-use crate::{fired, random::Random, source};
+use crate::{matching_rules, random::Rng, source};
 
 /// Returns the remaining text, which is checked to compile, and its records of skipped statements.
-fn skip(text: &str) -> (String, Vec<LeftOut>) {
-    let loaded = [LoadedSource::plain(&source("n", text))];
+fn skip(text: &str) -> (String, Vec<SkippedSource>) {
+    let loaded = [LoadedSource::from_source(&source("n", text))];
     let rest = loaded[0].without(&skip_invalid(&loaded, &[])[0].dropped, str::to_owned);
     assert!(check(std::slice::from_ref(&rest)).is_ok(), "{}", rest.text);
     let rest = rest.into_source();
-    (rest.text.clone(), LeftOut::of(&[rest]))
+    (rest.text.clone(), SkippedSource::from_sources(&[rest]))
 }
 
 /// Asserts which rules are kept and which are reported as skipped, each in order and separated by spaces.
 #[track_caller]
 fn assert_skips(text: &str, kept: &str, dropped: &str) {
-    let (rest, left_out) = skip(text);
-    let named: Vec<_> = left_out.iter().filter_map(|part| part.rule.as_deref()).collect();
-    assert_eq!((&*rules::rule_names(&rest).join(" "), &*named.join(" ")), (kept, dropped), "{text}\n{left_out:#?}");
+    let (rest, skipped) = skip(text);
+    let named: Vec<_> = skipped.iter().filter_map(|part| part.rule.as_deref()).collect();
+    assert_eq!((&*rules::rule_names(&rest).join(" "), &*named.join(" ")), (kept, dropped), "{text}\n{skipped:#?}");
 }
 
 const INVALID: [&str; 17] = [
@@ -46,22 +46,25 @@ const INVALID: [&str; 17] = [
 ];
 
 #[test]
-fn an_invalid_rule_costs_only_itself() {
+fn drops_only_the_invalid_rule() {
     let last = "rule last { strings: $a = \"needle\" condition: first and for any of them : ( $ ) }";
     for invalid in INVALID {
         for separator in ["\n", " ", "\r\n"] {
             let text = ["import \"pe\"", "rule first { condition: true }", invalid, last].join(separator);
             assert_skips(&text, "first last", "bad");
-            assert_eq!(fired(&skip(&text).0, b"needle"), BTreeSet::from(["first".to_owned(), "last".to_owned()]));
+            assert_eq!(
+                matching_rules(&skip(&text).0, b"needle"),
+                BTreeSet::from(["first".to_owned(), "last".to_owned()])
+            );
         }
     }
 }
 
 #[test]
-fn an_error_is_reported_at_its_place_in_the_source() {
-    let (_, left_out) =
+fn reports_errors_at_their_original_location() {
+    let (_, skipped) =
         skip("rule a { condition: true } rule b { condition: a and nope }\nrule c {\n condition:\n  $x }");
-    let lines: Vec<_> = left_out.iter().map(ToString::to_string).collect();
+    let lines: Vec<_> = skipped.iter().map(ToString::to_string).collect();
     let expected =
         ["n.yar:1:54: nothing is called \"nope\" here (rule b)", "n.yar:4:3: the rule has no pattern $x (rule c)"];
     assert_eq!(lines, expected);
@@ -81,7 +84,7 @@ fn rules_that_depend_on_a_dropped_rule_are_dropped() {
 }
 
 #[test]
-fn a_dropped_global_rule_takes_all_rules_with_it() {
+fn dropping_a_global_rule_drops_all_rules() {
     let around = |global: &str| format!("rule a {{ condition: true }}\n{global}\nrule z {{ condition: true }}");
     assert_skips(&around("global rule g { condition: nope }"), "", "a g z");
     assert_skips(&around("globl rule g { condition: true }"), "", "a g z");
@@ -93,18 +96,18 @@ fn a_dropped_global_rule_takes_all_rules_with_it() {
 }
 
 #[test]
-fn a_failed_import_costs_the_rules_that_use_the_module() {
+fn failed_import_drops_the_rules_that_use_it() {
     let text = "import \"lnk\" import \"nope\" import \"math\" import pe
         rule link { condition: not lnk.is_lnk } rule other { condition: nope.x } rule program { condition: pe.is_pe }
         rule plain { condition: math.abs(1) == 1 }";
     assert_skips(text, "plain", "link other program");
-    let (_, left_out) = skip(text);
-    assert_eq!(left_out.iter().filter(|part| part.rule.is_none() && !part.whole_file).count(), 3);
-    assert!(left_out.iter().any(|part| part.rule.as_deref() == Some("link") && part.message.contains("YARA-X")));
+    let (_, skipped) = skip(text);
+    assert_eq!(skipped.iter().filter(|part| part.rule.is_none() && !part.whole_file).count(), 3);
+    assert!(skipped.iter().any(|part| part.rule.as_deref() == Some("link") && part.message.contains("YARA-X")));
 }
 
 #[test]
-fn the_first_of_two_rules_with_one_name_stays() {
+fn keeps_the_first_of_duplicate_rules() {
     let twice = |second: &str| {
         format!("rule h {{ condition: true }} rule a {{ condition: h }} rule h {second} rule b {{ condition: h }}")
     };
@@ -115,22 +118,22 @@ fn the_first_of_two_rules_with_one_name_stays() {
 }
 
 #[test]
-fn a_dropped_rule_does_not_turn_into_the_variable_of_its_name() {
+fn dropped_rule_name_does_not_resolve_to_a_variable() {
     assert_skips("rule md5 { condition: nope } rule a { condition: md5 } rule b { condition: true }", "b", "md5 a");
     assert_skips("rule a { condition: md5 == \"\" } rule md5 { condition: true }", "md5", "a");
 }
 
 #[test]
-fn rules_in_an_unclosed_comment_are_named_and_do_not_run() {
+fn reports_rules_in_an_unclosed_comment() {
     assert_skips("rule a { condition: true }\n/* disabled\nrule b { condition: true }", "a", "b");
 }
 
 #[test]
-fn remarks_never_make_the_source_invalid() {
+fn skip_comments_never_invalidate_the_source() {
     // `import` is rejected if a long run of comments follows it.
     let text: String = (0..40).map(|index| format!("rule r{index}_import {{ condition: nope }}\n")).collect();
-    let (rest, left_out) = skip(&format!("rule good {{ condition: true }}\n{text}"));
-    assert_eq!((rules::rule_names(&rest), left_out.len()), (vec!["good".to_owned()], 40));
+    let (rest, skipped) = skip(&format!("rule good {{ condition: true }}\n{text}"));
+    assert_eq!((rules::rule_names(&rest), skipped.len()), (vec!["good".to_owned()], 40));
 }
 
 #[test]
@@ -139,7 +142,7 @@ fn sets_beyond_the_limit_are_errors_of_their_rules() {
     let members = (0..1000).map(|index| format!("rule a{index} {{ condition: true }}\n"));
     let sets = (0..allowed + 2).map(|index| format!("rule b{index} {{ condition: any of (a*) }}\n"));
     let text: String = members.chain(sets).collect();
-    let problems = check(&[LoadedSource::plain(&source("n", &text))]).unwrap_err();
+    let problems = check(&[LoadedSource::from_source(&source("n", &text))]).unwrap_err();
     assert_eq!((problems.len(), problems[0].line), (1, 1000 + allowed + 1));
     let dropped: Vec<_> = skip(&text).1.into_iter().filter_map(|part| part.rule).collect();
     assert_eq!(dropped, [format!("b{allowed}"), format!("b{}", allowed + 1)]);
@@ -147,17 +150,17 @@ fn sets_beyond_the_limit_are_errors_of_their_rules() {
 
 #[test]
 fn exactly_the_invalid_rules_of_a_large_source_and_their_dependants_are_dropped() {
-    let mut random = Random(1);
+    let mut rng = Rng(1);
     let (mut text, mut is_kept) = ("import \"pe\"\n".to_owned(), Vec::new());
     for index in 0..3000 {
-        let named = random.below(index.max(1));
-        let (rule, is_valid) = match random.below(12) {
-            0 => (random.pick(&INVALID).replace("bad", &format!("r{index}")), false),
+        let named = rng.below(index.max(1));
+        let (rule, is_valid) = match rng.below(12) {
+            0 => (rng.pick(&INVALID).replace("bad", &format!("r{index}")), false),
             1 | 2 if index > 0 => (format!("rule r{index} {{ condition: not r{named} }}"), is_kept[named]),
             _ => (format!("rule r{index} {{ strings: $a = \"text {index}\" condition: $a or pe.is_pe }}"), true),
         };
         text.push_str(&rule);
-        text.push_str(random.pick(&["\n", " "]));
+        text.push_str(rng.pick(&["\n", " "]));
         is_kept.push(is_valid);
     }
     let names = |wanted| {

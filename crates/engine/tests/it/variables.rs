@@ -2,22 +2,22 @@
 
 use std::io::Write as _;
 
-use engine::{FileFacts, Part, Sieving, check, check_definitions, check_each, compile, summary};
+use engine::{FileVars, Part, PrefilterMode, check, check_definitions, check_each, compile, summarize};
 use rules::{DefinedValue, Definition, LoadedSource};
 
-use crate::{TIMEOUT, compiled, fired, loaded, source};
+use crate::{TIMEOUT, compiled, loaded, matching_rules, source};
 
 fn definition(text: &str) -> Definition {
     text.parse().unwrap()
 }
 
 fn problems(text: &str, definitions: &[Definition]) -> Vec<String> {
-    let found = summary(check_each(&[LoadedSource::plain(&source("n", text))], definitions));
+    let found = summarize(check_each(&[LoadedSource::from_source(&source("n", text))], definitions));
     found.unwrap_or_else(|problems| problems).into_iter().map(|problem| problem.message).collect()
 }
 
 #[test]
-fn rules_may_ask_for_a_file_s_type_hash_and_owner() {
+fn rules_can_use_filetype_md5_and_owner() {
     let text = r#"
         rule exe { condition: filetype == "EXE" }
         rule other { condition: filetype == "UNKNOWN" }
@@ -25,41 +25,41 @@ fn rules_may_ask_for_a_file_s_type_hash_and_owner() {
         rule nothing { condition: md5 == "d41d8cd98f00b204e9800998ecf8427e" }
         rule mine { condition: owner == "alice" }
         rule nobodys { condition: owner == "" }"#;
-    assert_eq!(check(&[LoadedSource::plain(&source("n", text))]), Ok(Vec::new()));
+    assert_eq!(check(&[LoadedSource::from_source(&source("n", text))]), Ok(Vec::new()));
     let compiled = compiled(&[source("n", text)]);
     let mut scanner = compiled.scanner().unwrap();
-    let mut fired = |bytes: &[u8], owner: &str| {
-        let facts = FileFacts::new(b"/a", bytes.len() as u64).owned_by(owner);
-        scanner.scan_mem(bytes, &facts, TIMEOUT).unwrap().into_iter().map(|hit| hit.rule).collect::<Vec<_>>()
+    let mut matched = |bytes: &[u8], owner: &str| {
+        let vars = FileVars::new(b"/a", bytes.len() as u64).with_owner(owner);
+        scanner.scan_mem(bytes, &vars, TIMEOUT).unwrap().into_iter().map(|hit| hit.rule).collect::<Vec<_>>()
     };
-    assert_eq!(fired(b"MZ", ""), ["exe", "nobodys"]);
-    assert_eq!(fired(b"abc", "alice"), ["hashed", "mine", "other"]);
-    assert_eq!(fired(b"", "bob"), ["nothing", "other"]);
+    assert_eq!(matched(b"MZ", ""), ["exe", "nobodys"]);
+    assert_eq!(matched(b"abc", "alice"), ["hashed", "mine", "other"]);
+    assert_eq!(matched(b"", "bob"), ["nothing", "other"]);
 }
 
 #[test]
-fn a_file_that_is_open_has_the_same_hash_alone_and_among_many_rules() {
+fn computes_md5_of_an_open_file() {
     let hashed = "rule r { condition: md5 == \"7707d6ae4e027c70eea2a935c2296f21\" }";
     let units = rules::program(&rules::split(vec![source("n", hashed)]), None).units;
-    let program = loaded(&units, Sieving::default());
+    let program = loaded(&units, PrefilterMode::default());
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(&vec![b'a'; 1_000_000]).unwrap();
-    assert_eq!(program.scanner().scan_fd(&file, &FileFacts::new(b"/a", 1_000_000), TIMEOUT).unwrap().len(), 1);
+    assert_eq!(program.scanner().scan_fd(&file, &FileVars::new(b"/a", 1_000_000), TIMEOUT).unwrap().len(), 1);
 }
 
 /// Stored rulesets may predate these variables.
 #[test]
-fn a_rule_may_still_be_named_like_one_of_these_variables() {
+fn rule_name_shadows_a_built_in_variable() {
     let named =
         "rule md5 { condition: true } rule owner { condition: md5 and for any filetype in (1..2) : ( filetype == 2 ) }
         rule both { condition: any of (md5, owner) }";
     let asking = "rule asks { condition: md5 == \"0cc175b9c0f1b6a831c399e269772661\" and filetype == \"UNKNOWN\" }";
-    assert_eq!(fired(named, b"a").into_iter().collect::<Vec<_>>(), ["both", "md5", "owner"]);
+    assert_eq!(matching_rules(named, b"a").into_iter().collect::<Vec<_>>(), ["both", "md5", "owner"]);
     let sources = [source("named", named), source("asking", asking)];
-    assert_eq!(check(&sources.clone().map(|it| LoadedSource::plain(&it))), Ok(Vec::new()));
+    assert_eq!(check(&sources.clone().map(|it| LoadedSource::from_source(&it))), Ok(Vec::new()));
     // This must also work within one program, although libyara's variables are global.
     let both = compile(&[Part { name: "old", sources: &sources[..1] }, Part { name: "new", sources: &sources[1..] }]);
-    let hits = both.unwrap().scanner().unwrap().scan_mem(b"a", &FileFacts::new(b"/a", 1), TIMEOUT).unwrap();
+    let hits = both.unwrap().scanner().unwrap().scan_mem(b"a", &FileVars::new(b"/a", 1), TIMEOUT).unwrap();
     assert_eq!(hits.iter().map(|hit| hit.rule.as_str()).collect::<Vec<_>>(), ["both", "md5", "owner", "asks"]);
     assert_eq!(
         problems("rule md5 { condition: true } rule md5 { condition: true }", &[]),
@@ -68,7 +68,7 @@ fn a_rule_may_still_be_named_like_one_of_these_variables() {
 }
 
 /// Evaluates a rule with real external variables, as `yara -d` does. Returns `None` if it does not compile.
-fn fires_in_yara(text: &str, definitions: &[Definition], bytes: &[u8]) -> Option<bool> {
+fn matches_in_yara(text: &str, definitions: &[Definition], bytes: &[u8]) -> Option<bool> {
     let mut compiler = yara::Compiler::new().unwrap();
     for definition in definitions {
         match definition.value() {
@@ -83,20 +83,20 @@ fn fires_in_yara(text: &str, definitions: &[Definition], bytes: &[u8]) -> Option
     Some(!rules.scan_mem(bytes, 20).unwrap().is_empty())
 }
 
-fn fires_with_constants(text: &str, definitions: &[Definition], bytes: &[u8]) -> Option<bool> {
+fn matches_with_constants(text: &str, definitions: &[Definition], bytes: &[u8]) -> Option<bool> {
     let mut sources = vec![source("n", text)];
-    if summary(check_each(&[LoadedSource::plain(&sources[0])], definitions)).is_err() {
+    if summarize(check_each(&[LoadedSource::from_source(&sources[0])], definitions)).is_err() {
         return None;
     }
-    rules::write_constants(&mut sources, definitions);
+    rules::substitute_variables(&mut sources, definitions);
     let artifact = rules::split(sources);
     let units = rules::program(&artifact, None).units;
-    let cut = units.texts_of(units.iter());
+    let cut = units.sources_for(units.iter());
     Some(!crate::hits(&compiled(&cut), bytes).is_empty())
 }
 
 #[test]
-fn a_defined_variable_answers_as_it_does_in_yara() {
+fn defined_variables_behave_as_in_yara() {
     let conditions = [
         "x",
         "not x",
@@ -174,9 +174,9 @@ fn a_defined_variable_answers_as_it_does_in_yara() {
         for value in values {
             let definitions = [definition(&format!("x={value}"))];
             for bytes in [&b"abcd ab ab"[..], b"", b"zzzz"] {
-                let expected = fires_in_yara(&text, &definitions, bytes);
+                let expected = matches_in_yara(&text, &definitions, bytes);
                 compiling += usize::from(expected.is_some());
-                assert_eq!(fires_with_constants(&text, &definitions, bytes), expected, "{condition} with x={value}");
+                assert_eq!(matches_with_constants(&text, &definitions, bytes), expected, "{condition} with x={value}");
             }
         }
     }
@@ -184,14 +184,14 @@ fn a_defined_variable_answers_as_it_does_in_yara() {
 }
 
 #[test]
-fn what_cannot_be_defined_is_told_with_the_reason() {
+fn rejects_conflicting_definitions() {
     assert_eq!(check_definitions(&[definition("a=1"), definition("b=1")]), Ok(()));
-    let refusal = |texts: &[&str]| {
+    let error_for = |texts: &[&str]| {
         let definitions: Vec<_> = texts.iter().map(|text| definition(text)).collect();
         check_definitions(&definitions).unwrap_err().to_string()
     };
-    assert_eq!(refusal(&["a=1", "a=2"]), "a is defined twice");
-    assert!(refusal(&["md5=x"]).starts_with("md5 is built in and cannot be defined"));
+    assert_eq!(error_for(&["a=1", "a=2"]), "a is defined twice");
+    assert!(error_for(&["md5=x"]).starts_with("md5 is built in and cannot be defined"));
     let named = problems("rule level { condition: true }", &[definition("level=1")]);
     assert_eq!(named, ["\"level\" is a variable that is defined for these rules"]);
 }
@@ -221,9 +221,9 @@ fn a_rule_may_have_the_name_of_any_variable() {
                 &format!("rule {name}_a {{ condition: {usage} }} rule set {{ condition: 1 of ({name}*) }}"),
             ),
         ];
-        assert_eq!(check(&sources.iter().map(LoadedSource::plain).collect::<Vec<_>>()), Ok(Vec::new()), "{name}");
-        let program = loaded(&rules::program(&rules::split(sources), None).units, Sieving::Strict);
-        let fired: Vec<_> = crate::program_hits(&program, b"a").into_iter().map(|hit| hit.rule).collect();
-        assert_eq!(fired, ["after", name, &format!("{name}_a"), "set"]);
+        assert_eq!(check(&sources.iter().map(LoadedSource::from_source).collect::<Vec<_>>()), Ok(Vec::new()), "{name}");
+        let program = loaded(&rules::program(&rules::split(sources), None).units, PrefilterMode::Strict);
+        let matched: Vec<_> = crate::program_hits(&program, b"a").into_iter().map(|hit| hit.rule).collect();
+        assert_eq!(matched, ["after", name, &format!("{name}_a"), "set"]);
     }
 }

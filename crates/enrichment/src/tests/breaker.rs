@@ -3,7 +3,7 @@ use std::time::Duration;
 use crate::{Breaker, Limits, Permit};
 
 /// A breaker and a clock.
-struct Story {
+struct Fixture {
     breaker: Breaker,
     now: Duration,
 }
@@ -12,29 +12,29 @@ fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
 }
 
-impl Story {
+impl Fixture {
     /// Creates a breaker that opens for 10 s after 3 failures.
     fn new() -> Self {
         Self { breaker: Breaker::new(Limits { failures: 3, cool_down: secs(10) }), now: secs(1000) }
     }
 
     fn open() -> Self {
-        let mut story = Self::new();
-        (0..3).for_each(|_| story.ask_and_fail());
-        story
+        let mut fixture = Self::new();
+        (0..3).for_each(|_| fixture.fail_once());
+        fixture
     }
 
-    fn ask(&mut self) -> Permit {
-        self.breaker.permit(self.now).expect("asking is allowed")
+    fn acquire(&mut self) -> Permit {
+        self.breaker.try_acquire(self.now).expect("asking is allowed")
     }
 
-    fn expect_refusal(&mut self) {
-        assert_eq!(self.breaker.permit(self.now), None);
+    fn assert_blocked(&mut self) {
+        assert_eq!(self.breaker.try_acquire(self.now), None);
     }
 
-    fn ask_and_fail(&mut self) {
-        let permit = self.ask();
-        self.breaker.failed(permit, self.now);
+    fn fail_once(&mut self) {
+        let permit = self.acquire();
+        self.breaker.record_failure(permit, self.now);
     }
 
     fn wait(&mut self, time: Duration) {
@@ -43,94 +43,94 @@ impl Story {
 }
 
 #[test]
-fn failures_in_a_row_open_it() {
-    let mut story = Story::new();
-    story.ask_and_fail();
-    story.ask_and_fail();
-    let last = story.ask();
-    assert!(story.breaker.failed(last, story.now), "the third failure is told as the one that opened it");
-    story.expect_refusal();
+fn opens_after_consecutive_failures() {
+    let mut fixture = Fixture::new();
+    fixture.fail_once();
+    fixture.fail_once();
+    let last = fixture.acquire();
+    assert!(fixture.breaker.record_failure(last, fixture.now), "the third failure is told as the one that opened it");
+    fixture.assert_blocked();
 }
 
 #[test]
-fn a_success_between_failures_starts_the_count_again() {
-    let mut story = Story::new();
+fn success_resets_the_failure_count() {
+    let mut fixture = Fixture::new();
     for _ in 0..10 {
-        story.ask_and_fail();
-        story.ask_and_fail();
-        let permit = story.ask();
-        assert!(!story.breaker.succeeded(permit), "it was closed all the time");
+        fixture.fail_once();
+        fixture.fail_once();
+        let permit = fixture.acquire();
+        assert!(!fixture.breaker.record_success(permit), "it was closed all the time");
     }
-    assert!(story.breaker.is_closed());
+    assert!(fixture.breaker.is_closed());
 }
 
 #[test]
-fn it_stays_open_for_the_whole_cool_down_and_then_lets_one_try() {
-    let mut story = Story::open();
-    story.wait(secs(9));
-    story.expect_refusal();
-    story.wait(secs(1));
-    let _trial = story.ask();
-    story.expect_refusal();
-    story.wait(secs(100));
-    story.expect_refusal();
+fn allows_one_trial_after_the_cool_down() {
+    let mut fixture = Fixture::open();
+    fixture.wait(secs(9));
+    fixture.assert_blocked();
+    fixture.wait(secs(1));
+    let _trial = fixture.acquire();
+    fixture.assert_blocked();
+    fixture.wait(secs(100));
+    fixture.assert_blocked();
 }
 
 #[test]
-fn a_trial_that_succeeds_closes_it_for_all() {
-    let mut story = Story::open();
-    story.wait(secs(10));
-    let trial = story.ask();
-    assert!(story.breaker.succeeded(trial));
-    assert!(story.breaker.is_closed());
+fn successful_trial_closes_the_breaker() {
+    let mut fixture = Fixture::open();
+    fixture.wait(secs(10));
+    let trial = fixture.acquire();
+    assert!(fixture.breaker.record_success(trial));
+    assert!(fixture.breaker.is_closed());
     // The failure count has been reset.
-    story.ask_and_fail();
-    story.ask_and_fail();
-    let _third = story.ask();
+    fixture.fail_once();
+    fixture.fail_once();
+    let _third = fixture.acquire();
 }
 
 #[test]
-fn a_trial_that_fails_opens_it_for_another_cool_down() {
-    let mut story = Story::open();
-    story.wait(secs(10));
-    let trial = story.ask();
-    story.wait(secs(2));
-    assert!(story.breaker.failed(trial, story.now));
-    story.wait(secs(9));
-    story.expect_refusal();
-    story.wait(secs(1));
-    let _second = story.ask();
+fn failed_trial_reopens_the_breaker() {
+    let mut fixture = Fixture::open();
+    fixture.wait(secs(10));
+    let trial = fixture.acquire();
+    fixture.wait(secs(2));
+    assert!(fixture.breaker.record_failure(trial, fixture.now));
+    fixture.wait(secs(9));
+    fixture.assert_blocked();
+    fixture.wait(secs(1));
+    let _second = fixture.acquire();
 }
 
 #[test]
-fn a_trial_that_nobody_waits_for_any_more_makes_room_for_another() {
-    let mut story = Story::open();
-    story.wait(secs(10));
-    let trial = story.ask();
-    story.breaker.abandoned(trial);
-    let _other = story.ask();
-    story.expect_refusal();
+fn cancelled_trial_allows_another() {
+    let mut fixture = Fixture::open();
+    fixture.wait(secs(10));
+    let trial = fixture.acquire();
+    fixture.breaker.cancel(trial);
+    let _other = fixture.acquire();
+    fixture.assert_blocked();
 }
 
 #[test]
-fn late_answers_to_questions_of_before_change_nothing() {
-    let mut story = Story::new();
-    let (slow, slower, slowest) = (story.ask(), story.ask(), story.ask());
-    (0..3).for_each(|_| story.ask_and_fail());
-    assert!(!story.breaker.succeeded(slow), "an answer from before it opened does not close it");
-    story.expect_refusal();
-    story.wait(secs(10));
-    let trial = story.ask();
-    assert!(!story.breaker.failed(slower, story.now));
-    story.breaker.abandoned(slowest);
-    story.expect_refusal();
-    assert!(story.breaker.succeeded(trial));
+fn ignores_results_from_before_a_state_change() {
+    let mut fixture = Fixture::new();
+    let (slow, slower, slowest) = (fixture.acquire(), fixture.acquire(), fixture.acquire());
+    (0..3).for_each(|_| fixture.fail_once());
+    assert!(!fixture.breaker.record_success(slow), "an answer from before it opened does not close it");
+    fixture.assert_blocked();
+    fixture.wait(secs(10));
+    let trial = fixture.acquire();
+    assert!(!fixture.breaker.record_failure(slower, fixture.now));
+    fixture.breaker.cancel(slowest);
+    fixture.assert_blocked();
+    assert!(fixture.breaker.record_success(trial));
 }
 
 #[test]
-fn one_failure_is_enough_where_the_limit_says_so() {
+fn opens_after_one_failure_with_a_limit_of_one() {
     let mut breaker = Breaker::new(Limits { failures: 1, cool_down: secs(1) });
-    let permit = breaker.permit(secs(0)).unwrap();
-    assert!(breaker.failed(permit, secs(0)));
-    assert_eq!(breaker.permit(secs(0)), None);
+    let permit = breaker.try_acquire(secs(0)).unwrap();
+    assert!(breaker.record_failure(permit, secs(0)));
+    assert_eq!(breaker.try_acquire(secs(0)), None);
 }

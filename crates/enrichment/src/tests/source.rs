@@ -7,14 +7,14 @@ fn parse(text: &str) -> Result<Source, SourceError> {
 }
 
 #[test]
-fn the_short_form_is_one_server() {
+fn parses_a_single_server() {
     let source = parse("packages=redis://kv:6379").unwrap();
     assert_eq!((source.name.as_str(), source.servers.as_slice()), ("packages", &["kv:6379".to_owned()][..]));
     assert_eq!((source.database, source.prefix.as_str(), source.cluster, source.deadline), (0, "", false, None));
 }
 
 #[test]
-fn everything_can_be_said() {
+fn parses_all_options() {
     let source =
         parse("packages=redis://a:1,[::1]:2/0?prefix=pkg:&cluster=true&deadline_ms=250&user=u&password_file=/p")
             .unwrap();
@@ -27,9 +27,9 @@ fn everything_can_be_said() {
 }
 
 #[test]
-fn mistakes_are_named() {
+fn reports_each_kind_of_error() {
     for text in ["", "packages", "redis://a:1", "packages=http://a:1", "packages=a:1"] {
-        assert!(matches!(parse(text), Err(SourceError::Form { .. })), "{text}");
+        assert!(matches!(parse(text), Err(SourceError::Malformed { .. })), "{text}");
     }
     assert!(matches!(parse("No Name=redis://a:1"), Err(SourceError::Name(_))));
     for text in ["d=redis://", "d=redis://a", "d=redis://a:0", "d=redis://a:1,", "d=redis://:1"] {
@@ -42,6 +42,10 @@ fn mistakes_are_named() {
     assert_eq!(parse("d=redis://a:1/1?cluster=true"), Err(SourceError::ClusterDatabase));
     assert_eq!(parse("d=redis://a:1,b:1"), Err(SourceError::SeveralServers));
     assert_eq!(parse("d=redis://:secret@a:1"), Err(SourceError::Password));
-    assert_eq!(parse("d=rediss://a:1"), Err(SourceError::Authorities));
-    assert_eq!(parse("d=redis://a:1?ca_file=/ca"), Err(SourceError::ClearText), "nobody believes it to be sealed");
+    assert_eq!(parse("d=rediss://a:1"), Err(SourceError::MissingCaFile));
+    assert_eq!(
+        parse("d=redis://a:1?ca_file=/ca"),
+        Err(SourceError::CaFileWithoutTls),
+        "nobody believes it to be sealed"
+    );
 }

@@ -14,12 +14,12 @@ fn entry(first: i64, last: i64, host: Value, port: i64) -> Value {
 
 #[test]
 fn slots_belong_to_the_first_node_of_their_range() {
-    let answer = Value::Array(vec![
+    let reply = Value::Array(vec![
         entry(8192, 16383, text("kv-1"), 6379),
         entry(0, 8000, Value::Nil, 7000),
         entry(8100, 8100, text("::1"), 3),
     ]);
-    let topology = Topology::parse(&answer, "kv-0.kv:6379").unwrap();
+    let topology = Topology::parse(&reply, "kv-0.kv:6379").unwrap();
     let owner = |slot| topology.owner(slot).map(AsRef::as_ref);
     assert_eq!((owner(0), owner(8000)), (Some("kv-0.kv:7000"), Some("kv-0.kv:7000")));
     assert_eq!((owner(8001), owner(8191)), (None, None));
@@ -27,15 +27,15 @@ fn slots_belong_to_the_first_node_of_their_range() {
 }
 
 #[test]
-fn replicas_of_an_owner_are_those_of_all_its_ranges() {
+fn collects_replicas_from_all_ranges_of_an_owner() {
     let node = |host: &str| Value::Array(vec![text(host), Value::Int(1), text("id")]);
     let range = |first, last, nodes: &[Value]| Value::Array([&[Value::Int(first), Value::Int(last)], nodes].concat());
-    let answer = Value::Array(vec![
+    let reply = Value::Array(vec![
         range(0, 99, &[node("a"), node("c"), Value::Nil]),
         range(100, 199, &[node("b")]),
         range(200, 299, &[node("a"), node("c"), node("d")]),
     ]);
-    let topology = Topology::parse(&answer, "a:1").unwrap();
+    let topology = Topology::parse(&reply, "a:1").unwrap();
     let replicas = |owner: &str| topology.replicas(&owner.into()).iter().map(ToString::to_string).collect::<Vec<_>>();
     assert_eq!(replicas("a:1"), ["c:1", "d:1"]);
     assert!(replicas("b:1").is_empty() && replicas("c:1").is_empty());
@@ -50,15 +50,15 @@ fn one_server_has_every_slot() {
 }
 
 #[test]
-fn nonsense_is_no_topology() {
-    for answer in [
+fn rejects_malformed_replies() {
+    for reply in [
         Value::Nil,
         Value::Array(vec![Value::Nil]),
         Value::Array(vec![Value::Array(vec![Value::Int(0), Value::Int(1)])]),
         Value::Array(vec![entry(-1, 5, text("a"), 1)]),
         Value::Array(vec![entry(0, 5, Value::Int(3), 1)]),
     ] {
-        assert_eq!(Topology::parse(&answer, "a:1"), None, "{answer:?}");
+        assert_eq!(Topology::parse(&reply, "a:1"), None, "{reply:?}");
     }
     assert_eq!(Topology::parse(&Value::Array(Vec::new()), "a:1").unwrap().owner(0), None);
 }

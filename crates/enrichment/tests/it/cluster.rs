@@ -7,12 +7,12 @@ use std::{
     time::Duration,
 };
 
-use enrichment::{Answer, Datasets, Limits, Options, Reason};
+use enrichment::{Datasets, Limits, Lookup, Options, Reason};
 use tokio::time::{Instant, sleep};
 
 use crate::{
     fake::{Fake, slots, values},
-    server::{PATIENCE, Server, datasets, found, metrics, missing, name, options, until},
+    server::{Server, TIMEOUT, datasets, found, lookup_until, metrics, missing, name, options},
 };
 
 /// Two real nodes that each own half of the slots.
@@ -25,17 +25,17 @@ impl Cluster {
         let flags =
             ["--cluster-enabled", "yes", "--cluster-node-timeout", "60000", "--cluster-require-full-coverage", "no"];
         let nodes = [Server::start(&flags).await, Server::start(&flags).await];
-        let () = nodes[0].ask(&["CLUSTER", "ADDSLOTSRANGE", "0", "8191"]).await;
-        let () = nodes[1].ask(&["CLUSTER", "ADDSLOTSRANGE", "8192", "16383"]).await;
-        let () = nodes[0].ask(&["CLUSTER", "MEET", "127.0.0.1", &nodes[1].port.to_string()]).await;
-        let begun = Instant::now();
+        let () = nodes[0].command(&["CLUSTER", "ADDSLOTSRANGE", "0", "8191"]).await;
+        let () = nodes[1].command(&["CLUSTER", "ADDSLOTSRANGE", "8192", "16383"]).await;
+        let () = nodes[0].command(&["CLUSTER", "MEET", "127.0.0.1", &nodes[1].port.to_string()]).await;
+        let start = Instant::now();
         for node in &nodes {
             loop {
-                let info: String = node.ask(&["CLUSTER", "INFO"]).await;
+                let info: String = node.command(&["CLUSTER", "INFO"]).await;
                 if info.contains("cluster_state:ok") && info.contains("cluster_slots_assigned:16384") {
                     break;
                 }
-                assert!(begun.elapsed() < PATIENCE, "the cluster does not form: {info}");
+                assert!(start.elapsed() < TIMEOUT, "the cluster does not form: {info}");
                 sleep(Duration::from_millis(20)).await;
             }
         }
@@ -43,32 +43,32 @@ impl Cluster {
     }
 
     /// Starts a replica of the second node that keeps serving reads after that node fails.
-    async fn replica_of_the_second(&self) -> Server {
+    async fn start_replica(&self) -> Server {
         let flags =
             ["--cluster-enabled", "yes", "--cluster-node-timeout", "60000", "--cluster-allow-reads-when-down", "yes"];
         let replica = Server::start(&flags).await;
-        let () = replica.ask(&["CLUSTER", "MEET", "127.0.0.1", &self.nodes[0].port.to_string()]).await;
-        let id: String = self.nodes[1].ask(&["CLUSTER", "MYID"]).await;
-        let begun = Instant::now();
-        let eventually = async |what: &str, node: &Server, command: &[&str], wanted: &str| loop {
-            let told: String = node.ask(command).await;
-            if told.contains(wanted) {
+        let () = replica.command(&["CLUSTER", "MEET", "127.0.0.1", &self.nodes[0].port.to_string()]).await;
+        let id: String = self.nodes[1].command(&["CLUSTER", "MYID"]).await;
+        let start = Instant::now();
+        let eventually = async |message: &str, node: &Server, command: &[&str], expected: &str| loop {
+            let reply: String = node.command(command).await;
+            if reply.contains(expected) {
                 break;
             }
-            assert!(begun.elapsed() < PATIENCE, "{what}: {told}");
+            assert!(start.elapsed() < TIMEOUT, "{message}: {reply}");
             sleep(Duration::from_millis(20)).await;
         };
         eventually("the new node knows the second", &replica, &["CLUSTER", "NODES"], &id).await;
-        let () = replica.ask(&["CLUSTER", "REPLICATE", &id]).await;
+        let () = replica.command(&["CLUSTER", "REPLICATE", &id]).await;
         eventually("it copies", &replica, &["INFO", "replication"], "master_link_status:up").await;
         let port = format!("int({})", replica.port);
         for node in &self.nodes {
             loop {
-                let told: redis::Value = node.ask(&["CLUSTER", "SLOTS"]).await;
-                if format!("{told:?}").contains(&port) {
+                let reply: redis::Value = node.command(&["CLUSTER", "SLOTS"]).await;
+                if format!("{reply:?}").contains(&port) {
                     break;
                 }
-                assert!(begun.elapsed() < PATIENCE, "all know of the replica: {told:?}");
+                assert!(start.elapsed() < TIMEOUT, "all know of the replica: {reply:?}");
                 sleep(Duration::from_millis(20)).await;
             }
         }
@@ -79,13 +79,13 @@ impl Cluster {
     async fn load(&self) -> Vec<String> {
         let keys: Vec<_> = (0..100).map(|number| format!("k{number}")).collect();
         for key in &keys {
-            self.nodes[Self::of(key)].set(key, &format!("value of {key}")).await;
+            self.nodes[Self::owner_of(key)].set(key, &format!("value of {key}")).await;
         }
         keys
     }
 
     /// Returns the index of the node that owns a key.
-    fn of(key: &str) -> usize {
+    fn owner_of(key: &str) -> usize {
         usize::from(resp::hash_slot(key.as_bytes()) >= 8192)
     }
 
@@ -96,24 +96,24 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_are_asked_of_the_node_that_has_them() {
+async fn routes_keys_to_their_owner() {
     let cluster = Cluster::start().await;
     let mut keys = cluster.load().await;
     keys.push("nobody".to_owned());
     let datasets = cluster.datasets();
-    let answers = datasets.lookup(&name(), &keys).await;
-    for (key, answer) in keys.iter().zip(&answers).take(100) {
-        assert_eq!(*answer, found(&format!("value of {key}")));
+    let results = datasets.lookup(&name(), &keys).await;
+    for (key, result) in keys.iter().zip(&results).take(100) {
+        assert_eq!(*result, found(&format!("value of {key}")));
     }
-    assert_eq!(answers[100], missing());
+    assert_eq!(results[100], missing());
     for node in &cluster.nodes {
-        let told: String = node.ask(&["INFO", "errorstats"]).await;
-        assert!(!told.contains("MOVED") && !told.contains("CROSSSLOT"), "{told}");
+        let reply: String = node.command(&["INFO", "errorstats"]).await;
+        assert!(!reply.contains("MOVED") && !reply.contains("CROSSSLOT"), "{reply}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_loss_of_a_node_costs_its_keys_alone() {
+async fn lost_node_affects_only_its_keys() {
     let cluster = Cluster::start().await;
     let keys = cluster.load().await;
     let datasets = cluster.datasets();
@@ -121,11 +121,11 @@ async fn the_loss_of_a_node_costs_its_keys_alone() {
     let Cluster { nodes: [first, second] } = cluster;
     drop(second);
     for _ in 0..6 {
-        let answers = datasets.lookup(&name(), &keys).await;
-        for (key, answer) in keys.iter().zip(answers) {
-            match Cluster::of(key) {
-                0 => assert_eq!(answer, found(&format!("value of {key}"))),
-                _ => assert!(matches!(answer, Answer::Unavailable(_)), "{key}: {answer:?}"),
+        let results = datasets.lookup(&name(), &keys).await;
+        for (key, result) in keys.iter().zip(results) {
+            match Cluster::owner_of(key) {
+                0 => assert_eq!(result, found(&format!("value of {key}"))),
+                _ => assert!(matches!(result, Lookup::Unavailable(_)), "{key}: {result:?}"),
             }
         }
     }
@@ -133,66 +133,66 @@ async fn the_loss_of_a_node_costs_its_keys_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slots_that_moved_are_followed_in_the_same_lookup() {
+async fn follows_moved_slots_within_one_lookup() {
     let cluster = Cluster::start().await;
     let keys = cluster.load().await;
     let datasets = cluster.datasets();
     datasets.lookup(&name(), &keys).await;
     // The second node takes over a slot and stores a different value in it.
-    let key = keys.iter().find(|key| Cluster::of(key) == 0).unwrap();
+    let key = keys.iter().find(|key| Cluster::owner_of(key) == 0).unwrap();
     let slot = resp::hash_slot(key.as_bytes()).to_string();
-    let id: String = cluster.nodes[1].ask(&["CLUSTER", "MYID"]).await;
-    let _: i64 = cluster.nodes[0].ask(&["DEL", key]).await;
+    let id: String = cluster.nodes[1].command(&["CLUSTER", "MYID"]).await;
+    let _: i64 = cluster.nodes[0].command(&["DEL", key]).await;
     // A node that is importing a slot ignores the old owner's claims to it.
-    let from: String = cluster.nodes[0].ask(&["CLUSTER", "MYID"]).await;
-    let () = cluster.nodes[1].ask(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &from]).await;
+    let from: String = cluster.nodes[0].command(&["CLUSTER", "MYID"]).await;
+    let () = cluster.nodes[1].command(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &from]).await;
     for node in [1, 0] {
-        let () = cluster.nodes[node].ask(&["CLUSTER", "SETSLOT", &slot, "NODE", &id]).await;
+        let () = cluster.nodes[node].command(&["CLUSTER", "SETSLOT", &slot, "NODE", &id]).await;
     }
     cluster.nodes[1].set(key, "moved").await;
-    let answers = datasets.lookup(&name(), &[key]).await;
-    assert_eq!(answers, [found("moved")]);
+    let results = datasets.lookup(&name(), &[key]).await;
+    assert_eq!(results, [found("moved")]);
     assert_eq!(datasets.metrics().counts(&name()).unavailable, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slot_that_nobody_has_is_named_until_somebody_has_it() {
+async fn unassigned_slot_is_unavailable_until_assigned() {
     let cluster = Cluster::start().await;
     cluster.load().await;
     let slot = resp::hash_slot(b"k1").to_string();
-    let owner = Cluster::of("k1");
-    let () = cluster.nodes[owner].ask(&["CLUSTER", "DELSLOTS", &slot]).await;
+    let owner = Cluster::owner_of("k1");
+    let () = cluster.nodes[owner].command(&["CLUSTER", "DELSLOTS", &slot]).await;
     let datasets = datasets(&format!("{}?cluster=true", cluster.nodes[owner].address()), options());
-    let answers = datasets.lookup(&name(), &["k1"]).await;
-    assert!(matches!(answers[..], [Answer::Unavailable(Reason::NotServed { .. })]), "{answers:?}");
-    let () = cluster.nodes[owner].ask(&["CLUSTER", "ADDSLOTS", &slot]).await;
-    until(&datasets, &["k1"], |answers| matches!(answers, [Answer::Found { .. }])).await;
+    let results = datasets.lookup(&name(), &["k1"]).await;
+    assert!(matches!(results[..], [Lookup::Unavailable(Reason::NotServed { .. })]), "{results:?}");
+    let () = cluster.nodes[owner].command(&["CLUSTER", "ADDSLOTS", &slot]).await;
+    lookup_until(&datasets, &["k1"], |results| matches!(results, [Lookup::Found { .. }])).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_node_that_is_there_will_do_to_begin_with() {
+async fn any_reachable_seed_is_enough() {
     let cluster = Cluster::start().await;
     let keys = cluster.load().await;
-    let gone = crate::server::free_port();
-    let place = format!("127.0.0.1:{gone},{}?cluster=true", cluster.nodes[1].address());
-    let answers = datasets(&place, options()).lookup(&name(), &keys).await;
-    assert!(answers.iter().all(|answer| matches!(answer, Answer::Found { .. })), "{answers:?}");
+    let dead = crate::server::free_port();
+    let location = format!("127.0.0.1:{dead},{}?cluster=true", cluster.nodes[1].address());
+    let results = datasets(&location, options()).lookup(&name(), &keys).await;
+    assert!(results.iter().all(|result| matches!(result, Lookup::Found { .. })), "{results:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_answers_for_a_node_that_is_lost() {
+async fn fails_over_to_a_replica() {
     let cluster = Cluster::start().await;
     let keys = cluster.load().await;
-    let replica = cluster.replica_of_the_second().await;
+    let replica = cluster.start_replica().await;
     let datasets = cluster.datasets();
     datasets.lookup(&name(), &keys).await;
-    let told: String = replica.ask(&["INFO", "commandstats"]).await;
-    assert!(!told.contains("cmdstat_mget"), "nobody asks it while its primary answers: {told}");
+    let reply: String = replica.command(&["INFO", "commandstats"]).await;
+    assert!(!reply.contains("cmdstat_mget"), "nobody asks it while its primary answers: {reply}");
     let Cluster { nodes: [first, second] } = cluster;
     drop(second);
     for _ in 0..6 {
-        for (key, answer) in keys.iter().zip(datasets.lookup(&name(), &keys).await) {
-            assert_eq!(answer, found(&format!("value of {key}")));
+        for (key, result) in keys.iter().zip(datasets.lookup(&name(), &keys).await) {
+            assert_eq!(result, found(&format!("value of {key}")));
         }
     }
     drop((first, replica));
@@ -208,24 +208,24 @@ async fn unscripted() -> Fake {
     Fake::start(|_, reply| reply.error("ERR not yet")).await
 }
 
-fn key_of_the_second_half() -> String {
-    (0..).map(|number| format!("k{number}")).find(|key| Cluster::of(key) == 1).unwrap()
+fn key_in_second_half() -> String {
+    (0..).map(|number| format!("k{number}")).find(|key| Cluster::owner_of(key) == 1).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_replica_says_has_the_replicas_own_version() {
+async fn replica_result_carries_the_replica_version() {
     let (seed, replica) = (unscripted().await, unscripted().await);
-    let gone = SocketAddr::from(([127, 0, 0, 1], crate::server::free_port()));
-    let at = (seed.address, replica.address);
-    seed.become_another(move |words, reply| match words {
-        ["CLUSTER", "SLOTS"] => halves(at.0, gone, at.1, reply),
+    let dead = SocketAddr::from(([127, 0, 0, 1], crate::server::free_port()));
+    let addresses = (seed.address, replica.address);
+    seed.set_script(move |args, reply| match args {
+        ["CLUSTER", "SLOTS"] => halves(addresses.0, dead, addresses.1, reply),
         ["KV.VERSION", _] => reply.bulk(b"new"),
         ["MGET", keys @ ..] => values(keys, "of the seed", reply),
         _ => reply.ok(),
     });
     let mut may_read = false;
     let mut versions = ["old", "new"].into_iter();
-    replica.become_another(move |words, reply| match words {
+    replica.set_script(move |args, reply| match args {
         ["READONLY"] => {
             may_read = true;
             reply.ok();
@@ -233,34 +233,35 @@ async fn what_a_replica_says_has_the_replicas_own_version() {
         // Version changes are detected on replicas too.
         ["KV.VERSION", _] => reply.bulk(versions.next().unwrap_or("newer").as_bytes()),
         ["MGET", keys @ ..] if may_read => values(keys, "of the replica", reply),
-        _ => reply.error(format!("MOVED 9000 {gone}")),
+        _ => reply.error(format!("MOVED 9000 {dead}")),
     });
     let datasets = datasets(&format!("{}?cluster=true", seed.address), options());
-    let answers = datasets.lookup(&name(), &[key_of_the_second_half()]).await;
-    assert_eq!(answers, [Answer::Found { value: b"of the replica".to_vec(), version: Some("newer".into()) }]);
-    assert_eq!(replica.asked("MGET"), 2);
+    let results = datasets.lookup(&name(), &[key_in_second_half()]).await;
+    assert_eq!(results, [Lookup::Found { value: b"of the replica".to_vec(), version: Some("newer".into()) }]);
+    assert_eq!(replica.received("MGET"), 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_left_the_topology_is_forgotten_with_what_was_told_of_it() {
+async fn removed_server_loses_its_metrics() {
     let (seed, leaving) = (unscripted().await, unscripted().await);
     let has_left = Arc::new(AtomicBool::new(false));
-    let (at, left) = ((seed.address, leaving.address), Arc::clone(&has_left));
-    seed.become_another(move |words, reply| match words {
-        ["CLUSTER", "SLOTS"] if left.load(Ordering::Relaxed) => slots(&[(0, 16383, &[at.0])], reply),
-        ["CLUSTER", "SLOTS"] => slots(&[(0, 8191, &[at.0]), (8192, 16383, &[at.1])], reply),
+    let (addresses, left) = ((seed.address, leaving.address), Arc::clone(&has_left));
+    seed.set_script(move |args, reply| match args {
+        ["CLUSTER", "SLOTS"] if left.load(Ordering::Relaxed) => slots(&[(0, 16383, &[addresses.0])], reply),
+        ["CLUSTER", "SLOTS"] => slots(&[(0, 8191, &[addresses.0]), (8192, 16383, &[addresses.1])], reply),
         ["KV.VERSION", _] => reply.bulk(b"one"),
         ["MGET", keys @ ..] => values(keys, "of the seed", reply),
         _ => reply.ok(),
     });
     let breaker = Limits { failures: 1, cool_down: Duration::from_secs(3600) };
     let datasets = datasets(&format!("{}?cluster=true", seed.address), Options { breaker, ..options() });
-    let key = key_of_the_second_half();
+    let key = key_in_second_half();
     let series = format!("server_left_alone{{dataset=\"packages\",server=\"{}\"}} 1", leaving.address);
-    until(&datasets, &[&key], |answers| matches!(answers, [Answer::Unavailable(Reason::LeftAlone { .. })])).await;
+    lookup_until(&datasets, &[&key], |results| matches!(results, [Lookup::Unavailable(Reason::CircuitOpen { .. })]))
+        .await;
     assert!(metrics(&datasets).contains(&series), "{}", metrics(&datasets));
     has_left.store(true, Ordering::Relaxed);
-    until(&datasets, &[&key], |answers| matches!(answers, [Answer::Found { .. }])).await;
+    lookup_until(&datasets, &[&key], |results| matches!(results, [Lookup::Found { .. }])).await;
     let told = metrics(&datasets);
     assert!(!told.contains(&leaving.address.to_string()), "{told}");
 }

@@ -20,7 +20,7 @@ pub(crate) struct Fake {
     pub(crate) address: SocketAddr,
     script: Arc<Mutex<Script>>,
     /// All commands received so far.
-    asked: Arc<Mutex<Vec<String>>>,
+    received: Arc<Mutex<Vec<String>>>,
     hang_up: watch::Sender<()>,
     _serving: JoinSet<()>,
 }
@@ -31,30 +31,35 @@ impl Fake {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let script: Arc<Mutex<Script>> = Arc::new(Mutex::new(Box::new(script)));
-        let asked = Arc::new(Mutex::new(Vec::new()));
+        let received = Arc::new(Mutex::new(Vec::new()));
         let mut serving = JoinSet::new();
         let hang_up = watch::Sender::new(());
-        let (says, notes, ends) = (Arc::clone(&script), Arc::clone(&asked), hang_up.clone());
+        let (shared_script, shared_log, shutdown) = (Arc::clone(&script), Arc::clone(&received), hang_up.clone());
         serving.spawn(async move {
             let mut connections = JoinSet::new();
             loop {
                 let (client, _) = listener.accept().await.unwrap();
-                connections.spawn(serve(client, Arc::clone(&says), Arc::clone(&notes), ends.subscribe()));
+                connections.spawn(serve(
+                    client,
+                    Arc::clone(&shared_script),
+                    Arc::clone(&shared_log),
+                    shutdown.subscribe(),
+                ));
             }
         });
-        Self { address, script, asked, hang_up, _serving: serving }
+        Self { address, script, received, hang_up, _serving: serving }
     }
 
     /// Starts a server for `packages` that returns the next of `versions` for each version request, and then repeats
     /// the last.
     ///
     /// It has every key except `nobody`. Values contain the most recently reported version.
-    pub(crate) async fn of_versions(versions: impl IntoIterator<Item = &'static str>) -> Self {
+    pub(crate) async fn with_versions(versions: impl IntoIterator<Item = &'static str>) -> Self {
         Self::start(versioned(versions)).await
     }
 
     /// Replaces the script.
-    pub(crate) fn become_another(&self, script: impl FnMut(&[&str], &mut Reply<'_>) + Send + 'static) {
+    pub(crate) fn set_script(&self, script: impl FnMut(&[&str], &mut Reply<'_>) + Send + 'static) {
         *self.script.lock().unwrap() = Box::new(script);
     }
 
@@ -64,23 +69,23 @@ impl Fake {
     }
 
     /// Returns how many times a command was received.
-    pub(crate) fn asked(&self, command: &str) -> usize {
-        self.asked.lock().unwrap().iter().filter(|asked| *asked == command).count()
+    pub(crate) fn received(&self, command: &str) -> usize {
+        self.received.lock().unwrap().iter().filter(|received| *received == command).count()
     }
 }
 
-/// See [`Fake::of_versions`].
+/// See [`Fake::with_versions`].
 pub(crate) fn versioned(
     versions: impl IntoIterator<Item = &'static str>,
 ) -> impl FnMut(&[&str], &mut Reply<'_>) + Send + 'static {
     let mut next = versions.into_iter().collect::<Vec<_>>().into_iter();
-    let mut said = "none";
-    move |words, reply| match words {
+    let mut version = "none";
+    move |args, reply| match args {
         ["KV.VERSION", "packages"] => {
-            said = next.next().unwrap_or(said);
-            reply.bulk(said.as_bytes());
+            version = next.next().unwrap_or(version);
+            reply.bulk(version.as_bytes());
         }
-        ["MGET", keys @ ..] => values(keys, &format!("of {said}"), reply),
+        ["MGET", keys @ ..] => values(keys, &format!("of {version}"), reply),
         other => reply.error(format!("ERR {other:?} is not in the script")),
     }
 }
@@ -115,7 +120,7 @@ pub(crate) fn slots(ranges: &[(i64, i64, &[SocketAddr])], reply: &mut Reply<'_>)
 async fn serve(
     mut client: TcpStream,
     script: Arc<Mutex<Script>>,
-    asked: Arc<Mutex<Vec<String>>>,
+    received: Arc<Mutex<Vec<String>>>,
     mut end: watch::Receiver<()>,
 ) {
     let limits = Limits { authenticated: true, arguments: 10_000, bulk: 1 << 20 };
@@ -133,11 +138,11 @@ async fn serve(
         loop {
             let consumed = match decoder.decode(&input, &limits).unwrap() {
                 Decoded::Incomplete => break,
-                Decoded::Nothing { consumed } => consumed,
+                Decoded::Empty { consumed } => consumed,
                 Decoded::Request { request, consumed } => {
-                    let words: Vec<_> = request.iter().map(|word| str::from_utf8(word).unwrap()).collect();
-                    asked.lock().unwrap().push(words[0].to_owned());
-                    (script.lock().unwrap())(&words, &mut Reply::new(&mut out, Protocol::Resp2));
+                    let args: Vec<_> = request.iter().map(|arg| str::from_utf8(arg).unwrap()).collect();
+                    received.lock().unwrap().push(args[0].to_owned());
+                    (script.lock().unwrap())(&args, &mut Reply::new(&mut out, Protocol::Resp2));
                     consumed
                 }
             };

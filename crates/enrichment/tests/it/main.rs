@@ -6,7 +6,7 @@
 mod cluster;
 mod fake;
 mod faults;
-mod line;
+mod proxy;
 mod server;
 mod single;
 mod versions;

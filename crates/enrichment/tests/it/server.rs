@@ -6,18 +6,18 @@ use std::{
     time::Duration,
 };
 
-use enrichment::{Answer, Datasets, Limits, Options, Source};
+use enrichment::{Datasets, Limits, Lookup, Options, Source};
 use redis::{FromRedisValue, aio::MultiplexedConnection};
 use tokio::time::{Instant, sleep};
 use types::Name;
 
 /// Timeout that allows a process to start on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Server {
     process: Child,
     pub(crate) port: u16,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 pub(crate) fn free_port() -> u16 {
@@ -25,8 +25,8 @@ pub(crate) fn free_port() -> u16 {
 }
 
 /// Returns a connection config with long timeouts. The default of 500 ms is too short on a busy machine.
-pub(crate) fn patient() -> redis::AsyncConnectionConfig {
-    redis::AsyncConnectionConfig::new().set_connection_timeout(Some(PATIENCE)).set_response_timeout(Some(PATIENCE))
+pub(crate) fn connection_config() -> redis::AsyncConnectionConfig {
+    redis::AsyncConnectionConfig::new().set_connection_timeout(Some(TIMEOUT)).set_response_timeout(Some(TIMEOUT))
 }
 
 impl Server {
@@ -35,18 +35,18 @@ impl Server {
     }
 
     pub(crate) async fn start_at(port: u16, flags: &[&str]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let process = Command::new("redis-server")
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir"])
-            .arg(folder.path())
+            .arg(dir.path())
             .args(flags)
             .stdout(Stdio::null())
             .spawn()
             .expect("redis-server is installed");
-        let server = Self { process, port, _folder: folder };
-        let begun = Instant::now();
+        let server = Self { process, port, _dir: dir };
+        let start = Instant::now();
         while server.try_connection().await.is_none() {
-            assert!(begun.elapsed() < PATIENCE, "redis-server does not start");
+            assert!(start.elapsed() < TIMEOUT, "redis-server does not start");
             sleep(Duration::from_millis(10)).await;
         }
         server
@@ -59,7 +59,7 @@ impl Server {
     /// Connects to the server. Returns `None` on failure, including when it requires a password.
     async fn try_connection(&self) -> Option<MultiplexedConnection> {
         let client = redis::Client::open(format!("redis://{}", self.address())).unwrap();
-        match client.get_multiplexed_async_connection_with_config(&patient()).await {
+        match client.get_multiplexed_async_connection_with_config(&connection_config()).await {
             Ok(connection) => Some(connection),
             Err(error) => {
                 assert!(!error.to_string().contains("NOAUTH"));
@@ -68,15 +68,15 @@ impl Server {
         }
     }
 
-    pub(crate) async fn ask<T: FromRedisValue>(&self, command: &[&str]) -> T {
+    pub(crate) async fn command<T: FromRedisValue>(&self, command: &[&str]) -> T {
         let mut connection = self.try_connection().await.unwrap();
-        let mut asked = redis::cmd(command[0]);
-        asked.arg(&command[1..]);
-        asked.query_async(&mut connection).await.unwrap()
+        let mut request = redis::cmd(command[0]);
+        request.arg(&command[1..]);
+        request.query_async(&mut connection).await.unwrap()
     }
 
     pub(crate) async fn set(&self, key: &str, value: &str) {
-        let () = self.ask(&["SET", key, value]).await;
+        let () = self.command(&["SET", key, value]).await;
     }
 
     pub(crate) fn signal(&self, signal: rustix::process::Signal) {
@@ -105,17 +105,17 @@ pub(crate) fn options() -> Options {
     }
 }
 
-pub(crate) fn datasets(place: &str, options: Options) -> Datasets {
-    let source: Source = format!("packages=redis://{place}").parse().unwrap();
+pub(crate) fn datasets(location: &str, options: Options) -> Datasets {
+    let source: Source = format!("packages=redis://{location}").parse().unwrap();
     Datasets::new(vec![source], options).unwrap()
 }
 
-pub(crate) fn found(value: &str) -> Answer {
-    Answer::Found { value: value.as_bytes().to_vec(), version: None }
+pub(crate) fn found(value: &str) -> Lookup {
+    Lookup::Found { value: value.as_bytes().to_vec(), version: None }
 }
 
-pub(crate) fn missing() -> Answer {
-    Answer::Missing { version: None }
+pub(crate) fn missing() -> Lookup {
+    Lookup::Missing { version: None }
 }
 
 /// Returns the metrics in text format.
@@ -127,15 +127,19 @@ pub(crate) fn metrics(datasets: &Datasets) -> String {
     text
 }
 
-/// Repeats a lookup until the results satisfy `wanted`.
-pub(crate) async fn until(datasets: &Datasets, keys: &[&str], wanted: impl Fn(&[Answer]) -> bool) -> Vec<Answer> {
-    let begun = Instant::now();
+/// Repeats a lookup until the results satisfy `is_expected`.
+pub(crate) async fn lookup_until(
+    datasets: &Datasets,
+    keys: &[&str],
+    is_expected: impl Fn(&[Lookup]) -> bool,
+) -> Vec<Lookup> {
+    let start = Instant::now();
     loop {
-        let answers = datasets.lookup(&name(), keys).await;
-        if wanted(&answers) {
-            return answers;
+        let results = datasets.lookup(&name(), keys).await;
+        if is_expected(&results) {
+            return results;
         }
-        assert!(begun.elapsed() < PATIENCE, "still {answers:?}");
+        assert!(start.elapsed() < TIMEOUT, "still {results:?}");
         sleep(Duration::from_millis(10)).await;
     }
 }

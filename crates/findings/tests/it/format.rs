@@ -1,44 +1,44 @@
 use bytes::Bytes;
 use findings::{Error, Finding, decode, encode};
 
-use crate::sample::{bare, enriched, finding, some};
+use crate::sample::{bare, enriched, finding, sample_findings};
 
 #[test]
-fn findings_survive() {
-    assert_eq!(decode(encode(&some()).unwrap()).unwrap(), some());
+fn findings_round_trip() {
+    assert_eq!(decode(encode(&sample_findings()).unwrap()).unwrap(), sample_findings());
 }
 
 #[test]
-fn what_datasets_knew_survives() {
-    let findings = [some(), vec![enriched()]].concat();
+fn enrichment_round_trips() {
+    let findings = [sample_findings(), vec![enriched()]].concat();
     assert_eq!(decode(encode(&findings).unwrap()).unwrap(), findings);
 }
 
 #[test]
-fn no_findings_are_a_file_as_well() {
+fn empty_list_round_trips() {
     assert_eq!(decode(encode(&[]).unwrap()).unwrap(), []);
 }
 
 #[test]
-fn many_findings_survive() {
+fn several_batches_round_trip() {
     let many: Vec<_> = (0..5_000).map(|file| finding(file, "n", "r")).collect();
     assert_eq!(decode(encode(&many).unwrap()).unwrap(), many);
 }
 
 #[test]
-fn rows_are_sorted_and_the_bytes_do_not_depend_on_the_order_given() {
+fn encoding_does_not_depend_on_input_order() {
     let twice = Finding { found_in: 1, ..finding(1, "a", "r1") };
-    let mut findings = [some(), vec![twice]].concat();
+    let mut findings = [sample_findings(), vec![twice]].concat();
     let bytes = encode(&findings).unwrap();
     findings.reverse();
     assert_eq!(encode(&findings).unwrap(), bytes);
     findings.swap(0, 2);
     assert_eq!(encode(&findings).unwrap(), bytes);
-    assert_eq!(decode(bytes).unwrap()[1..], some());
+    assert_eq!(decode(bytes).unwrap()[1..], sample_findings());
 }
 
 #[test]
-fn metadata_that_cannot_be_printed_is_refused() {
+fn rejects_invalid_metadata() {
     for wrong in ["", "{}", "[1]", r#"[["only a name"]]"#, r#"[["a",1],]"#] {
         let finding = Finding { metadata: wrong.to_owned(), ..bare(1) };
         assert!(matches!(encode(&[finding]), Err(Error::Metadata { rule }) if rule == "always"), "{wrong}");
@@ -47,23 +47,23 @@ fn metadata_that_cannot_be_printed_is_refused() {
 
 #[test]
 fn every_truncation_and_every_bit_flip_is_an_error() {
-    let bytes = encode(&some()).unwrap();
+    let bytes = encode(&sample_findings()).unwrap();
     for len in 0..bytes.len() {
         let error = decode(bytes.slice(..len)).unwrap_err();
-        assert!(matches!(error, Error::Damaged { .. }), "cut to {len} bytes: {error:?}");
+        assert!(matches!(error, Error::Corrupt { .. }), "cut to {len} bytes: {error:?}");
     }
     for bit in 0..bytes.len() * 8 {
         let mut flipped = bytes.to_vec();
         flipped[bit / 8] ^= 1 << (bit % 8);
         let error = decode(Bytes::from(flipped)).unwrap_err();
-        assert!(matches!(error, Error::Damaged { .. }), "bit {bit}: {error:?}");
+        assert!(matches!(error, Error::Corrupt { .. }), "bit {bit}: {error:?}");
     }
     assert!(decode([&bytes[..], b"more"].concat().into()).is_err());
 }
 
 /// The fixture was written at commit 67ba489, before `xor_key` was stored.
 #[test]
-fn a_file_from_before_keys_were_kept_still_opens() {
+fn decodes_file_without_xor_keys() {
     let file = Bytes::from_static(include_bytes!("../../testdata/findings-67ba489.parquet"));
     let findings = decode(file).unwrap();
     let [finding] = &findings[..] else { panic!("one finding, not {findings:?}") };
@@ -75,7 +75,7 @@ fn a_file_from_before_keys_were_kept_still_opens() {
 }
 
 #[test]
-fn keys_of_xored_matches_survive() {
+fn xor_keys_round_trip() {
     let mut finding = finding(1, "a", "r1");
     finding.matches[0].xor_key = Some(0);
     finding.matches[1].xor_key = Some(0x5a);
@@ -84,13 +84,13 @@ fn keys_of_xored_matches_survive() {
 
 /// The fixture is the oldest file of format 1, which must stay readable.
 #[test]
-fn the_first_file_of_the_format_still_opens() {
+fn decodes_the_oldest_format_1_file() {
     let file = Bytes::from_static(include_bytes!("../../testdata/findings-v1.parquet"));
-    assert_eq!(decode(file).unwrap(), some());
+    assert_eq!(decode(file).unwrap(), sample_findings());
 }
 
 #[test]
-fn the_time_survives_and_may_be_unknown() {
+fn first_found_round_trips_and_may_be_null() {
     let timed = Finding { first_found: Some(types::Timestamp(1_798_258_274_123)), ..bare(1) };
     let findings = [timed, bare(2)];
     assert_eq!(decode(encode(&findings).unwrap()).unwrap(), findings);

@@ -10,7 +10,7 @@ fn parsed(path: &str, findings: &[&Finding]) -> Value {
 }
 
 #[test]
-fn the_keys_of_yr_come_first_and_are_complete() {
+fn yr_fields_come_first() {
     let mut finding = finding(1, "ns", "rule1");
     finding.matches.truncate(1);
     let line = ndjson::line("dir/a\"b", None, &[&finding]);
@@ -24,22 +24,22 @@ fn the_keys_of_yr_come_first_and_are_complete() {
 }
 
 #[test]
-fn a_match_with_a_key_has_its_plaintext_and_others_have_neither() {
+fn only_xor_matches_have_key_and_plaintext() {
     let found = |data: &[u8], xor_key| {
         let found = Match { pattern: "$a".to_owned(), offset: 1, length: 300, data: data.to_vec(), xor_key };
         let finding = Finding { matches: vec![found], ..bare(1) };
         parsed("p", &[&finding])["rules"][0]["strings"][0].clone()
     };
-    let shown = found(b"2..*\x50", Some(0x5a));
-    assert_eq!((&shown["xor_key"], &shown["plaintext"]), (&json!(90), &json!(r"http\n")));
-    assert_eq!(shown["match"], "2..*P ... 295 more bytes", "only here the rest is counted, as with yr");
+    let printed = found(b"2..*\x50", Some(0x5a));
+    assert_eq!((&printed["xor_key"], &printed["plaintext"]), (&json!(90), &json!(r"http\n")));
+    assert_eq!(printed["match"], "2..*P ... 295 more bytes", "only here the rest is counted, as with yr");
     assert_eq!(found(&[b'x'; 200], Some(0))["plaintext"], "x".repeat(120));
     let plain = found(b"x", None);
     assert_eq!((plain.get("xor_key"), plain.get("plaintext")), (None, None));
 }
 
 #[test]
-fn a_name_that_is_no_text_is_told_by_its_bytes_too() {
+fn non_utf8_path_is_also_printed_in_hex() {
     let line: Value =
         serde_json::from_str(&ndjson::line(r"odd \xff", Some("6f6464ff".to_owned()), &[&bare(1)])).unwrap();
     assert_eq!((&line["path"], &line["path_hex"]), (&json!(r"odd \xff"), &json!("6f6464ff")));
@@ -47,7 +47,7 @@ fn a_name_that_is_no_text_is_told_by_its_bytes_too() {
 }
 
 #[test]
-fn our_own_keys_say_which_version_found_what_where() {
+fn includes_dragnet_fields() {
     let finding = finding(1, "ns", "rule1");
     let line = parsed("p", &[&finding]);
     assert_eq!(line["sha256"], json!(finding.sha256.to_string()));
@@ -58,7 +58,7 @@ fn our_own_keys_say_which_version_found_what_where() {
 }
 
 #[test]
-fn what_datasets_knew_is_told_with_each_rule() {
+fn includes_enrichment_for_each_rule() {
     let line = parsed("p", &[&enriched(), &bare(9)]);
     let expected = json!([
         {"dataset": "packages", "version": "000002-0a1b2c3d", "state": "found",
@@ -73,7 +73,7 @@ fn what_datasets_knew_is_told_with_each_rule() {
 }
 
 #[test]
-fn all_findings_of_a_file_are_one_line_in_the_order_given() {
+fn prints_one_line_per_file_in_input_order() {
     let (first, second) = (finding(1, "z", "r"), bare(1));
     let line = parsed("p", &[&first, &second]);
     let names: Vec<_> = line["rules"].as_array().unwrap().iter().map(|rule| rule["identifier"].clone()).collect();
@@ -83,21 +83,21 @@ fn all_findings_of_a_file_are_one_line_in_the_order_given() {
 }
 
 #[test]
-fn long_matches_are_cut_as_yr_cuts_them() {
-    let shown = |length: u64, data: &[u8]| {
+fn truncates_long_matches_like_yr() {
+    let printed = |length: u64, data: &[u8]| {
         let found = Match { pattern: "$a".to_owned(), offset: 1, length, data: data.to_vec(), xor_key: None };
         let finding = Finding { matches: vec![found], ..bare(1) };
         parsed("p", &[&finding])["rules"][0]["strings"][0]["match"].as_str().unwrap().to_owned()
     };
-    assert_eq!(shown(120, &[b'x'; 120]), "x".repeat(120));
-    assert_eq!(shown(121, &[b'x'; 121]), "x".repeat(120) + " ... 1 more bytes");
-    assert_eq!(shown(5_000, &[b'x'; 50]), "x".repeat(50) + " ... 4950 more bytes");
-    assert_eq!(shown(6, b"\t\r\n'\"\\"), r#"\t\r\n\'\"\\"#);
-    assert_eq!(shown(0, b""), "");
+    assert_eq!(printed(120, &[b'x'; 120]), "x".repeat(120));
+    assert_eq!(printed(121, &[b'x'; 121]), "x".repeat(120) + " ... 1 more bytes");
+    assert_eq!(printed(5_000, &[b'x'; 50]), "x".repeat(50) + " ... 4950 more bytes");
+    assert_eq!(printed(6, b"\t\r\n'\"\\"), r#"\t\r\n\'\"\\"#);
+    assert_eq!(printed(0, b""), "");
 }
 
 #[test]
-fn the_time_is_printed_as_text_and_as_a_number_or_is_null() {
+fn prints_first_found_as_text_and_number_or_null() {
     let timed = Finding { first_found: Some(types::Timestamp(1_000_000_000_120)), ..bare(1) };
     let line = parsed("p", &[&timed, &bare(1)]);
     let times = |rule: usize| json!([line["rules"][rule]["first_found"], line["rules"][rule]["first_found_ms"]]);
@@ -106,7 +106,7 @@ fn the_time_is_printed_as_text_and_as_a_number_or_is_null() {
 }
 
 #[test]
-fn the_severity_comes_from_the_preferred_name_that_the_rule_has() {
+fn severity_comes_from_the_preferred_metadata_name() {
     for (metadata, expected) in [
         (json!([["score", 85], ["severity", "high"]]), json!("high")),
         (json!([["Severity", "Low"]]), json!("Low")),

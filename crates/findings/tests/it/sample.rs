@@ -1,4 +1,4 @@
-use findings::{Fact, Finding, Knowledge, Match};
+use findings::{Enrichment, Finding, LookupResult, Match};
 use types::Digest;
 
 pub(crate) fn finding(file: u32, namespace: &str, rule: &str) -> Finding {
@@ -32,17 +32,17 @@ pub(crate) fn finding(file: u32, namespace: &str, rule: &str) -> Finding {
 }
 
 pub(crate) fn enriched() -> Finding {
-    let fact = |dataset: &str, version: &str, knowledge| Fact {
+    let enrichment_entry = |dataset: &str, version: &str, result| Enrichment {
         dataset: dataset.to_owned(),
         version: version.to_owned(),
-        knowledge,
+        result,
     };
     let value = br#"{"package":"coreutils","version":"9.1-1"}"#.to_vec();
     let enrichment = vec![
-        fact("packages", "000002-0a1b2c3d", Knowledge::Found(value)),
-        fact("senders", "", Knowledge::Found(b"\x00\xff".to_vec())),
-        fact("domains", "000001-00000000", Knowledge::Missing),
-        fact("mailboxes", "", Knowledge::Unavailable("kv:6379 did not answer within 2s".to_owned())),
+        enrichment_entry("packages", "000002-0a1b2c3d", LookupResult::Found(value)),
+        enrichment_entry("senders", "", LookupResult::Found(b"\x00\xff".to_vec())),
+        enrichment_entry("domains", "000001-00000000", LookupResult::Missing),
+        enrichment_entry("mailboxes", "", LookupResult::Unavailable("kv:6379 did not answer within 2s".to_owned())),
     ];
     Finding { enrichment, ..finding(9, "a", "r1") }
 }
@@ -51,6 +51,6 @@ pub(crate) fn bare(file: u32) -> Finding {
     Finding { tags: vec![], matches: vec![], metadata: "[]".to_owned(), key: vec![], ..finding(file, "", "always") }
 }
 
-pub(crate) fn some() -> Vec<Finding> {
+pub(crate) fn sample_findings() -> Vec<Finding> {
     vec![finding(1, "a", "r1"), finding(1, "a", "r2"), finding(1, "b", "r1"), bare(2), finding(3, "a", "r1")]
 }

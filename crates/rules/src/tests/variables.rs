@@ -9,7 +9,7 @@ fn replaced(condition: &str) -> String {
 }
 
 #[test]
-fn a_name_is_a_variable_only_where_conditions_mean_one() {
+fn replaces_only_variable_uses() {
     for (condition, expected) in [
         ("x", "V"),
         ("any of (x*, y, x *) and (x * 2) == x*x", "any of (x*, y, x *) and (V * 2) == V*V"),
@@ -25,7 +25,7 @@ fn a_name_is_a_variable_only_where_conditions_mean_one() {
 }
 
 #[test]
-fn a_loop_s_own_variable_hides_it_until_the_loop_ends() {
+fn loop_variable_shadows_external_variable() {
     for (condition, expected) in [
         ("for any x in (1..3) : ( x == 2 ) and x", "for any x in (1..3) : ( x == 2 ) and V"),
         ("for x i in (1..x) : ( i == x )", "for V i in (1..V) : ( i == V )"),
@@ -42,7 +42,7 @@ fn a_loop_s_own_variable_hides_it_until_the_loop_ends() {
 }
 
 #[test]
-fn rules_of_one_text_are_looked_at_one_by_one() {
+fn unclosed_loop_does_not_affect_later_rules() {
     let text = "rule a { condition: for any x in (1 : ( x }\nrule b { condition: x }\nrule x { condition: y }";
     let replaced = replace_variables(text, &[("x", "1"), ("y", "2"), ("z", "3")]).unwrap();
     assert!(replaced.text.ends_with("rule b { condition: 1 }\nrule x { condition: 2 }"), "{}", replaced.text);

@@ -7,21 +7,21 @@
 //!                     └────► read or map a file ──► libyara ──► results
 //! ```
 
-mod accounts;
 mod file;
 mod tracer;
+mod users;
 
 use std::{collections::BTreeMap, fs::File, mem, os::fd::OwnedFd, process::ExitCode, time::Duration};
 
-use engine::{ModuleData, Program, ProgramPart, ProgramScanner, Reporting, Sieving};
+use engine::{ModuleData, PrefilterMode, Program, ProgramPart, ProgramScanner, Reporting};
 use tokio::time::Instant;
 
-use self::{accounts::Accounts, tracer::Tracer};
+use self::{tracer::Tracer, users::UserNames};
 use crate::{
     sandbox::{self, Sandbox},
     wire::{
-        self, Answer, Blocking, FileToScan, FileVerdict, GuiltyPart, LoadPart, ProgramId, Progress, Reply, Request,
-        Settings, USUAL_REPLY_BYTES,
+        self, BlockingConnection, CompileFailure, EARLY_REPLY_BYTES, FileResult, FileToScan, LoadPart, ProgramId,
+        Progress, Reply, Request, ScanOutcome, Settings,
     },
 };
 
@@ -36,7 +36,7 @@ enum Error {
     #[error("failed to note the progress")]
     Progress(#[source] rustix::io::Errno),
     #[error("the supervisor sent {what}")]
-    Confused { what: &'static str },
+    Protocol { what: &'static str },
     #[error("{message}")]
     Limits { message: String },
 }
@@ -60,69 +60,69 @@ pub(crate) fn serve(sandbox: &Sandbox) -> ExitCode {
 fn run(sandbox: &Sandbox) -> Result<(), Error> {
     let socket = rustix::io::fcntl_dupfd_cloexec(std::io::stdin(), 3).map_err(Error::NoSocket)?;
     rustix::net::sockopt::socket_type(&socket).map_err(Error::NoSocket)?;
-    let accounts = Accounts::read();
+    let users = UserNames::read();
     sandbox::die_with_parent()?;
     sandbox.enter_as_scanner()?;
-    let mut socket = Blocking::new(socket);
+    let mut socket = BlockingConnection::new(socket);
     let Some(request) = socket.receive()? else { return Ok(()) };
     let Request::Hello { file_timeout_ms, settings } = request else {
-        return Err(Error::Confused { what: "no hello" });
+        return Err(Error::Protocol { what: "no hello" });
     };
     socket.limit_replies(settings.max_reply_bytes());
     let Settings { stack_slots, patterns_per_rule, first_matches, unmatched, every_match, module_data, trace } =
         settings;
-    let _limits = engine::limit(stack_slots, patterns_per_rule).map_err(|message| Error::Limits { message })?;
+    let _limits = engine::set_limits(stack_slots, patterns_per_rule).map_err(|message| Error::Limits { message })?;
     // Leaked, because it is needed until the process exits.
     let module_data = module_data.into_iter().map(|wire::ModuleData { module, bytes }| ModuleData { module, bytes });
     let module_data = module_data.collect::<Vec<_>>().leak();
     let reporting = Reporting { first_matches, unmatched, every_match, module_data };
     let progress = Progress::from_fd(socket.descriptor()?);
     let file_timeout = Duration::from_millis(file_timeout_ms);
-    let mut desk = Desk { socket, progress, file_timeout, reporting, trace, buffer: Vec::new(), accounts };
+    let mut context = ScanContext { socket, progress, file_timeout, reporting, trace, buffer: Vec::new(), users };
 
-    let mut programs: BTreeMap<ProgramId, Loaded> = BTreeMap::new();
-    let mut next = desk.socket.receive()?;
+    let mut programs: BTreeMap<ProgramId, LoadedProgram> = BTreeMap::new();
+    let mut next = context.socket.receive()?;
     while let Some(request) = next {
         next = match request {
-            Request::Hello { .. } => return Err(Error::Confused { what: "a second hello" }),
-            Request::Load { program, parts, sieve } => {
-                let sieving = if sieve { Sieving::default() } else { Sieving::Off };
-                load(&mut desk, &mut programs, program, parts, sieving)?;
-                desk.socket.receive()?
+            Request::Hello { .. } => return Err(Error::Protocol { what: "a second hello" }),
+            Request::Load { program, parts, prefilter } => {
+                let prefilter_mode = if prefilter { PrefilterMode::default() } else { PrefilterMode::Off };
+                load(&mut context, &mut programs, program, parts, prefilter_mode)?;
+                context.socket.receive()?
             }
-            Request::Forget { program } => {
+            Request::Unload { program } => {
                 programs.remove(&program);
-                desk.socket.receive()?
+                context.socket.receive()?
             }
             Request::Scan { program, files } => match programs.get(&program) {
-                Some(loaded) => desk.scan_while(program, loaded, files)?,
-                None => return Err(Error::Confused { what: "files for a program that is not loaded" }),
+                Some(loaded) => context.scan_batches(program, loaded, files)?,
+                None => return Err(Error::Protocol { what: "files for a program that is not loaded" }),
             },
         };
     }
     Ok(())
 }
 
-struct Loaded {
+struct LoadedProgram {
     program: Program,
     /// Whether any rule uses the `owner` variable.
-    asks_owner: bool,
+    uses_owner: bool,
     tracer: Option<Tracer>,
 }
 
 fn load(
-    desk: &mut Desk,
-    programs: &mut BTreeMap<ProgramId, Loaded>,
+    context: &mut ScanContext,
+    programs: &mut BTreeMap<ProgramId, LoadedProgram>,
     program: ProgramId,
     parts: Vec<LoadPart>,
-    sieving: Sieving,
+    prefilter_mode: PrefilterMode,
 ) -> Result<(), wire::Error> {
-    let asks_owner = parts.iter().any(|part| engine::ask_for_owner(&part.units));
+    let uses_owner = parts.iter().any(|part| engine::uses_owner(&part.units));
     let parts = parts.into_iter().map(|LoadPart { name, units }| ProgramPart { name, units }).collect();
-    let loaded = Program::new(parts, sieving).and_then(|program| {
-        Ok(Loaded { program, asks_owner, tracer: desk.trace.as_ref().map(Tracer::new).transpose()? })
+    let loaded = Program::new(parts, prefilter_mode).and_then(|program| {
+        Ok(LoadedProgram { program, uses_owner, tracer: context.trace.as_ref().map(Tracer::new).transpose()? })
     });
-    let guilty = match loaded {
+    let failures = match loaded {
         Ok(loaded) => {
             programs.insert(program, loaded);
             Vec::new()
@@ -130,64 +130,66 @@ fn load(
         Err(failure) => failure
             .parts
             .into_iter()
-            .map(|engine::PartFailure { part, name: _, message }| GuiltyPart { part, message })
+            .map(|engine::PartFailure { part, name: _, message }| CompileFailure { part, message })
             .collect(),
     };
-    desk.socket.send(&Reply::Loaded { program, guilty })
+    context.socket.send(&Reply::Loaded { program, failures })
 }
 
-struct Desk {
-    socket: Blocking,
+struct ScanContext {
+    socket: BlockingConnection,
     progress: Progress,
     file_timeout: Duration,
     reporting: Reporting,
     trace: Option<wire::Trace>,
     /// For files small enough to be read instead of mapped.
     buffer: Vec<u8>,
-    accounts: Accounts,
+    users: UserNames,
 }
 
-impl Desk {
+impl ScanContext {
     /// Scans consecutive batches for one program, reusing its libyara scanners. Returns the first other request.
-    fn scan_while(
+    fn scan_batches(
         &mut self,
         program: ProgramId,
-        loaded: &Loaded,
+        loaded: &LoadedProgram,
         mut files: Vec<FileToScan>,
     ) -> Result<Option<Request>, Error> {
         let mut scanner = loaded.program.scanner().reporting(self.reporting);
         loop {
-            let mut began = Instant::now();
-            let mut answers = Vec::with_capacity(files.len());
-            let mut missed = Vec::new();
-            let mut weight = 0;
+            let mut batch_start = Instant::now();
+            let mut results = Vec::with_capacity(files.len());
+            let mut false_negatives = Vec::new();
+            let mut reply_bytes = 0;
             for file in &files {
                 let descriptor: OwnedFd = self.socket.descriptor()?;
-                self.progress.note(file.sequence).map_err(Error::Progress)?;
+                self.progress.record(file.sequence).map_err(Error::Progress)?;
                 let open = File::from(descriptor);
-                let owner = if loaded.asks_owner { self.accounts.name_of(file.owner) } else { String::new() };
+                let owner = if loaded.uses_owner { self.users.name_of(file.owner) } else { String::new() };
                 let tracing = loaded.tracer.as_ref().map(|tracer| (tracer, Instant::now()));
-                let mut verdict = file::scan(&mut scanner, &open, file, &owner, self.file_timeout, &mut self.buffer);
+                let mut outcome = file::scan(&mut scanner, &open, file, &owner, self.file_timeout, &mut self.buffer);
                 if let Some((tracer, started)) = tracing {
-                    let left = self.file_timeout.saturating_sub(started.elapsed());
-                    tracer.add_output(&mut verdict, &open, self.reporting, left);
+                    let remaining = self.file_timeout.saturating_sub(started.elapsed());
+                    tracer.add_output(&mut outcome, &open, self.reporting, remaining);
                 }
-                weight += weight_of(&verdict);
-                answers.push(Answer { sequence: file.sequence, verdict });
-                let of_file = scanner.take_missed().into_iter();
-                missed.extend(of_file.map(|engine::Missed { part, unit, rule }| wire::Missed {
-                    part,
-                    unit,
-                    rule,
-                    sequence: file.sequence,
+                reply_bytes += estimated_size(&outcome);
+                results.push(FileResult { sequence: file.sequence, outcome });
+                let for_file = scanner.take_false_negatives().into_iter();
+                false_negatives.extend(for_file.map(|engine::FalseNegative { part, unit, rule }| {
+                    wire::FalseNegative { part, unit, rule, sequence: file.sequence }
                 }));
-                if weight > USUAL_REPLY_BYTES {
-                    self.tell(mem::take(&mut answers), began, mem::take(&mut missed), &mut scanner)?;
-                    (began, weight) = (Instant::now(), 0);
+                if reply_bytes > EARLY_REPLY_BYTES {
+                    self.send_results(
+                        mem::take(&mut results),
+                        batch_start,
+                        mem::take(&mut false_negatives),
+                        &mut scanner,
+                    )?;
+                    (batch_start, reply_bytes) = (Instant::now(), 0);
                 }
             }
-            if !answers.is_empty() {
-                self.tell(answers, began, missed, &mut scanner)?;
+            if !results.is_empty() {
+                self.send_results(results, batch_start, false_negatives, &mut scanner)?;
             }
             match self.socket.receive()? {
                 Some(Request::Scan { program: same, files: more }) if same == program => files = more,
@@ -196,23 +198,23 @@ impl Desk {
         }
     }
 
-    fn tell(
+    fn send_results(
         &mut self,
-        answers: Vec<Answer>,
-        began: Instant,
-        missed: Vec<wire::Missed>,
+        results: Vec<FileResult>,
+        batch_start: Instant,
+        false_negatives: Vec<wire::FalseNegative>,
         scanner: &mut ProgramScanner<'_>,
     ) -> Result<(), wire::Error> {
-        let engine_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
+        let engine_us = u64::try_from(batch_start.elapsed().as_micros()).unwrap_or(u64::MAX);
         let costs = scanner.take_costs().into_iter().map(wire::UnitCost::from).collect();
-        let mut reply = Reply::Scanned { answers, engine_us, missed, costs };
+        let mut reply = Reply::Scanned { results, engine_us, false_negatives, costs };
         let sent = self.socket.send(&reply);
-        if let (Err(wire::Error::TooLong { .. }), Reply::Scanned { answers, .. }) = (&sent, &mut reply)
-            && let Some(last) = answers.last_mut()
+        if let (Err(wire::Error::TooLong { .. }), Reply::Scanned { results, .. }) = (&sent, &mut reply)
+            && let Some(last) = results.last_mut()
         {
             // Only the last result can be too large: an earlier large one would already have been sent.
-            last.verdict =
-                FileVerdict::Failed { message: "its rules find more in this file than can be told".to_owned() };
+            last.outcome =
+                ScanOutcome::Failed { message: "its rules find more in this file than can be told".to_owned() };
             return self.socket.send(&reply);
         }
         sent
@@ -220,10 +222,10 @@ impl Desk {
 }
 
 /// Estimates the encoded size of a verdict in bytes.
-fn weight_of(verdict: &FileVerdict) -> usize {
+fn estimated_size(outcome: &ScanOutcome) -> usize {
     const ENTRY: usize = 16;
-    let FileVerdict::Scanned { hits, output, .. } = verdict else { return ENTRY };
-    let of_hit = |hit: &wire::Hit| {
+    let ScanOutcome::Scanned { hits, output, .. } = outcome else { return ENTRY };
+    let hit_size = |hit: &wire::Hit| {
         let tags = hit.tags.iter().map(|tag| ENTRY + tag.len()).sum::<usize>();
         let metadata = hit.metadata.iter().map(|(name, value)| match value {
             wire::MetadataValue::Text(text) => ENTRY + name.len() + text.len(),
@@ -232,5 +234,5 @@ fn weight_of(verdict: &FileVerdict) -> usize {
         let matches = hit.matches.iter().map(|found| ENTRY + found.pattern.len() + found.data.len());
         ENTRY + hit.namespace.len() + hit.rule.len() + tags + metadata.sum::<usize>() + matches.sum::<usize>()
     };
-    output.len() + hits.iter().map(of_hit).sum::<usize>()
+    output.len() + hits.iter().map(hit_size).sum::<usize>()
 }

@@ -7,7 +7,7 @@ use engine::{CompileFailure, Compiled, Part, Reporting, ScanError, TraceOptions}
 use super::file::failed;
 use crate::{
     content,
-    wire::{FileVerdict, Trace},
+    wire::{ScanOutcome, Trace},
 };
 
 pub(super) struct Tracer {
@@ -23,8 +23,8 @@ impl Tracer {
     }
 
     /// Traces a file that was scanned. If the trace fails, so does the file, unless its result already reports an error.
-    pub(super) fn add_output(&self, verdict: &mut FileVerdict, file: &File, reporting: Reporting, timeout: Duration) {
-        let FileVerdict::Scanned { size, output, unanswered, .. } = verdict else { return };
+    pub(super) fn add_output(&self, outcome: &mut ScanOutcome, file: &File, reporting: Reporting, timeout: Duration) {
+        let ScanOutcome::Scanned { size, output, rule_failures, .. } = outcome else { return };
         // `File::metadata` calls `statx`, which the sandbox rejects.
         let traced = if rustix::fs::fstat(file).is_ok_and(|stat| stat.st_size.cast_unsigned() == *size) {
             engine::trace_file(&self.rules, self.options, reporting, file, timeout)
@@ -37,7 +37,7 @@ impl Tracer {
         };
         match traced {
             Ok(text) => *output = text,
-            Err(error) if unanswered.is_empty() => *verdict = failed(error),
+            Err(error) if rule_failures.is_empty() => *outcome = failed(error),
             Err(_) => {}
         }
     }

@@ -13,7 +13,7 @@ mod socket;
 mod trace;
 
 pub use progress::Progress;
-pub use socket::{Blocking, Connection, Error, Received};
+pub use socket::{BlockingConnection, Connection, Error, Received};
 pub use trace::{ModuleData, Trace};
 
 use std::{fs::File, os::unix::fs::MetadataExt as _, sync::Arc};
@@ -37,7 +37,7 @@ const MAX_FRAME_BYTES: usize = 1 << 30;
 const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// Result size above which a scanner replies before it has finished the batch.
-pub(crate) const USUAL_REPLY_BYTES: usize = 4 << 20;
+pub(crate) const EARLY_REPLY_BYTES: usize = 4 << 20;
 
 /// Identifies a program within a scanner. Assigned by the scanner's slot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -54,9 +54,9 @@ pub enum Request {
         program: ProgramId,
         parts: Vec<LoadPart>,
         /// Whether to use the prefilter, so that each file is scanned only with units that may match it.
-        sieve: bool,
+        prefilter: bool,
     },
-    Forget {
+    Unload {
         program: ProgramId,
     },
     Scan {
@@ -97,9 +97,9 @@ pub struct FileToScan {
     /// Position among all files sent to this process, starting at 1.
     pub sequence: u64,
     pub size: u64,
-    pub hash: HashWish,
+    pub hash: HashPolicy,
     /// Enrichment data from datasets, if any.
-    pub known: Option<Known>,
+    pub enrichment: Option<EnrichmentVars>,
     /// UID of the owner, or `None` for a bucket object. The scanner cannot see the host's UIDs itself.
     pub owner: Option<u32>,
     /// Absolute path, `/`-separated, in any encoding.
@@ -112,32 +112,32 @@ pub fn owner_of(file: &File) -> Option<u32> {
     file.metadata().ok().filter(|metadata| metadata.nlink() > 0).map(|metadata| metadata.uid())
 }
 
-/// Wire form of [`engine::Known`].
+/// Wire form of [`engine::EnrichmentVars`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Known {
+pub struct EnrichmentVars {
     good: bool,
     package: String,
     package_version: String,
     prevalence: i64,
 }
 
-impl From<&engine::Known> for Known {
-    fn from(known: &engine::Known) -> Self {
-        let (package, package_version) = (known.package().into_owned(), known.package_version().into_owned());
-        Self { good: known.known_good, package, package_version, prevalence: known.prevalence }
+impl From<&engine::EnrichmentVars> for EnrichmentVars {
+    fn from(vars: &engine::EnrichmentVars) -> Self {
+        let (package, package_version) = (vars.package().into_owned(), vars.package_version().into_owned());
+        Self { good: vars.known_good, package, package_version, prevalence: vars.prevalence }
     }
 }
 
-impl From<&Known> for engine::Known {
-    fn from(known: &Known) -> Self {
-        let Known { good, package, package_version, prevalence } = known;
+impl From<&EnrichmentVars> for engine::EnrichmentVars {
+    fn from(vars: &EnrichmentVars) -> Self {
+        let EnrichmentVars { good, package, package_version, prevalence } = vars;
         Self::new(*good, package, package_version, *prevalence)
     }
 }
 
 /// When to compute a file's SHA-256.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum HashWish {
+pub enum HashPolicy {
     Always,
     IfMatched,
     Never,
@@ -147,14 +147,14 @@ pub enum HashWish {
 pub enum Reply {
     Loaded {
         program: ProgramId,
-        guilty: Vec<GuiltyPart>,
+        failures: Vec<CompileFailure>,
     },
     /// Results for the files of one message, with their total scan time in microseconds, any prefilter false negatives,
     /// and the cost of each unit that ran.
     Scanned {
-        answers: Vec<Answer>,
+        results: Vec<FileResult>,
         engine_us: u64,
-        missed: Vec<Missed>,
+        false_negatives: Vec<FalseNegative>,
         costs: Vec<UnitCost>,
     },
 }
@@ -163,21 +163,21 @@ pub enum Reply {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct UnitCost {
     pub part: usize,
-    pub place: usize,
+    pub unit_index: usize,
     pub files: u32,
     pub time_ns: u64,
 }
 
 impl From<engine::UnitCost> for UnitCost {
     fn from(cost: engine::UnitCost) -> Self {
-        let engine::UnitCost { part, place, files, time } = cost;
-        Self { part, place, files, time_ns: u64::try_from(time.as_nanos()).unwrap_or(u64::MAX) }
+        let engine::UnitCost { part, index, files, time } = cost;
+        Self { part, unit_index: index, files, time_ns: u64::try_from(time.as_nanos()).unwrap_or(u64::MAX) }
     }
 }
 
-/// Wire form of [`engine::Missed`]: a prefilter false negative.
+/// Wire form of [`engine::FalseNegative`]: a prefilter false negative.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Missed {
+pub struct FalseNegative {
     pub part: usize,
     pub unit: Digest,
     pub rule: String,
@@ -187,25 +187,25 @@ pub struct Missed {
 
 /// A part that failed to compile. The remaining parts compile without it.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct GuiltyPart {
+pub struct CompileFailure {
     pub part: usize,
     pub message: String,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Answer {
+pub struct FileResult {
     pub sequence: u64,
-    pub verdict: FileVerdict,
+    pub outcome: ScanOutcome,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub enum FileVerdict {
+pub enum ScanOutcome {
     Scanned {
         /// Bytes that were scanned. Differs from [`FileToScan::size`] if the file reports a wrong size.
         size: u64,
         sha256: Option<[u8; 32]>,
         hits: Vec<Hit>,
-        unanswered: Vec<Unanswered>,
+        rule_failures: Vec<RuleFailure>,
         /// The text of [`Settings::trace`].
         #[serde(with = "as_bytes")]
         output: Vec<u8>,
@@ -218,26 +218,26 @@ pub enum FileVerdict {
     },
 }
 
-/// Wire form of [`engine::Unanswered`]: a rule that produced no result for the file.
+/// Wire form of [`engine::RuleFailure`]: a rule that produced no result for the file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Unanswered {
+pub struct RuleFailure {
     pub part: usize,
     pub unit: Digest,
     pub rule: String,
-    pub why: String,
+    pub reason: String,
     /// The file's outcome if no other rule matches it.
     pub exception: Exception,
 }
 
-impl From<engine::Unanswered> for Unanswered {
-    fn from(unanswered: engine::Unanswered) -> Self {
-        let engine::Unanswered { part, unit, rule, why } = unanswered;
-        let exception = match why {
+impl From<engine::RuleFailure> for RuleFailure {
+    fn from(failure: engine::RuleFailure) -> Self {
+        let engine::RuleFailure { part, unit, rule, error } = failure;
+        let exception = match error {
             ScanError::TimedOut | ScanError::TooManyMatches => Exception::TimedOut,
             ScanError::Unreadable => Exception::Unreadable,
             ScanError::Engine { .. } => Exception::Crashed,
         };
-        Self { part, unit, rule, why: why.to_string(), exception }
+        Self { part, unit, rule, reason: error.to_string(), exception }
     }
 }
 

@@ -28,24 +28,24 @@ impl Progress {
     }
 
     /// Duplicates the counter's descriptor for the scanner.
-    pub fn share(&self) -> Result<OwnedFd, Errno> {
+    pub fn duplicate_fd(&self) -> Result<OwnedFd, Errno> {
         fcntl_dupfd_cloexec(&self.counter, 0)
     }
 
     /// Records that the scanner is starting a file. Sequence numbers must increase.
-    pub fn note(&mut self, sequence: u64) -> Result<(), Errno> {
-        let more = sequence.saturating_sub(self.last);
-        write(&self.counter, &more.to_ne_bytes())?;
+    pub fn record(&mut self, sequence: u64) -> Result<(), Errno> {
+        let delta = sequence.saturating_sub(self.last);
+        write(&self.counter, &delta.to_ne_bytes())?;
         self.last = sequence;
         Ok(())
     }
 
     /// Returns the sequence number of the last file started. Called by the supervisor.
     pub fn last(&mut self) -> u64 {
-        let mut more = [0; size_of::<u64>()];
+        let mut delta = [0; size_of::<u64>()];
         // `EAGAIN` means no change. A compromised scanner can report any number, which is harmless.
-        if read(&self.counter, &mut more) == Ok(more.len()) {
-            self.last = self.last.saturating_add(u64::from_ne_bytes(more));
+        if read(&self.counter, &mut delta) == Ok(delta.len()) {
+            self.last = self.last.saturating_add(u64::from_ne_bytes(delta));
         }
         self.last
     }
@@ -56,15 +56,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_file_begun_is_known_however_often_it_is_asked_for() {
+    fn last_started_file_survives_repeated_reads() {
         let mut supervisor = Progress::new().unwrap();
-        let mut scanner = Progress::from_fd(supervisor.share().unwrap());
+        let mut scanner = Progress::from_fd(supervisor.duplicate_fd().unwrap());
         assert_eq!(supervisor.last(), 0);
-        scanner.note(1).unwrap();
-        scanner.note(2).unwrap();
+        scanner.record(1).unwrap();
+        scanner.record(2).unwrap();
         assert_eq!([supervisor.last(), supervisor.last()], [2, 2]);
-        scanner.note(7).unwrap();
-        scanner.note(7).unwrap();
+        scanner.record(7).unwrap();
+        scanner.record(7).unwrap();
         drop(scanner);
         assert_eq!([supervisor.last(), supervisor.last()], [7, 7]);
     }

@@ -38,11 +38,11 @@ pub enum Error {
     DescriptorsMissing,
 }
 
-fn encode<T: Serialize>(value: &T, longest: usize) -> Result<Vec<u8>, Error> {
+fn encode<T: Serialize>(value: &T, max_bytes: usize) -> Result<Vec<u8>, Error> {
     let mut bytes = vec![0; HEADER_BYTES];
     rmp_serde::encode::write(&mut bytes, value)?;
     let length = bytes.len() - HEADER_BYTES;
-    if length > longest {
+    if length > max_bytes {
         return Err(Error::TooLong { bytes: length });
     }
     let header = u32::try_from(length).map_err(|_| Error::TooLong { bytes: length })?;
@@ -54,15 +54,15 @@ fn encode<T: Serialize>(value: &T, longest: usize) -> Result<Vec<u8>, Error> {
 #[derive(Debug)]
 struct Inbox {
     bytes: Vec<u8>,
-    taken: usize,
+    consumed: usize,
     descriptors: VecDeque<OwnedFd>,
     /// Maximum frame size in bytes.
-    longest_frame: usize,
+    max_frame_bytes: usize,
 }
 
 impl Inbox {
-    fn new(longest_frame: usize) -> Self {
-        Self { bytes: Vec::new(), taken: 0, descriptors: VecDeque::new(), longest_frame }
+    fn new(max_frame_bytes: usize) -> Self {
+        Self { bytes: Vec::new(), consumed: 0, descriptors: VecDeque::new(), max_frame_bytes }
     }
 
     /// Reads from the socket once. Returns 0 if the peer has closed it.
@@ -74,20 +74,20 @@ impl Inbox {
         flags: RecvFlags,
         mut control: RecvAncillaryBuffer<'_>,
     ) -> Result<usize, Errno> {
-        self.bytes.drain(..self.taken);
-        self.taken = 0;
-        let have = self.bytes.len();
+        self.bytes.drain(..self.consumed);
+        self.consumed = 0;
+        let buffered = self.bytes.len();
         // A large frame is read in large steps.
-        let wanted = self.frame_length().map_or(0, |length| (HEADER_BYTES + length).saturating_sub(have));
-        self.bytes.resize(have + wanted.clamp(READ_BYTES, 16 * READ_BYTES), 0);
+        let missing = self.frame_length().map_or(0, |length| (HEADER_BYTES + length).saturating_sub(buffered));
+        self.bytes.resize(buffered + missing.clamp(READ_BYTES, 16 * READ_BYTES), 0);
         let result = recvmsg(
             socket,
-            &mut [IoSliceMut::new(&mut self.bytes[have..])],
+            &mut [IoSliceMut::new(&mut self.bytes[buffered..])],
             &mut control,
             flags | RecvFlags::CMSG_CLOEXEC,
         );
         let read = result.as_ref().map_or(0, |message| message.bytes);
-        self.bytes.truncate(have + read);
+        self.bytes.truncate(buffered + read);
         for message in control.drain() {
             if let RecvAncillaryMessage::ScmRights(descriptors) = message {
                 self.descriptors.extend(descriptors);
@@ -97,22 +97,22 @@ impl Inbox {
     }
 
     fn frame_length(&self) -> Option<usize> {
-        let header = self.bytes[self.taken..].first_chunk::<HEADER_BYTES>()?;
+        let header = self.bytes[self.consumed..].first_chunk::<HEADER_BYTES>()?;
         Some(u32::from_le_bytes(*header) as usize)
     }
 
     fn take<T: DeserializeOwned>(&mut self) -> Result<Option<T>, Error> {
         let Some(length) = self.frame_length() else { return Ok(None) };
-        if length > self.longest_frame {
+        if length > self.max_frame_bytes {
             return Err(Error::TooLong { bytes: length });
         }
-        let start = self.taken + HEADER_BYTES;
+        let start = self.consumed + HEADER_BYTES;
         let Some(frame) = self.bytes.get(start..start + length) else { return Ok(None) };
         let value = rmp_serde::from_slice(frame)?;
-        self.taken = start + length;
+        self.consumed = start + length;
         // Free the buffer: rules arrive in a frame of many megabytes, and memory use peaks while compiling them.
         if length > 16 * READ_BYTES {
-            self.bytes = self.bytes.split_off(std::mem::take(&mut self.taken));
+            self.bytes = self.bytes.split_off(std::mem::take(&mut self.consumed));
         }
         Ok(Some(value))
     }
@@ -120,20 +120,20 @@ impl Inbox {
 
 /// The scanner's end of the socket, which uses blocking I/O.
 #[derive(Debug)]
-pub struct Blocking {
+pub struct BlockingConnection {
     socket: OwnedFd,
     inbox: Inbox,
-    longest_reply: usize,
+    max_reply_bytes: usize,
 }
 
-impl Blocking {
+impl BlockingConnection {
     pub fn new(socket: OwnedFd) -> Self {
-        Self { socket, inbox: Inbox::new(MAX_FRAME_BYTES), longest_reply: MAX_FRAME_BYTES }
+        Self { socket, inbox: Inbox::new(MAX_FRAME_BYTES), max_reply_bytes: MAX_FRAME_BYTES }
     }
 
     /// Sets the maximum reply size in bytes that the supervisor accepts.
-    pub fn limit_replies(&mut self, longest: usize) {
-        self.longest_reply = longest;
+    pub fn limit_replies(&mut self, max_bytes: usize) {
+        self.max_reply_bytes = max_bytes;
     }
 
     /// Returns the next frame, or `None` if the supervisor has closed the socket.
@@ -157,7 +157,7 @@ impl Blocking {
     }
 
     pub fn send<T: Serialize>(&mut self, value: &T) -> Result<(), Error> {
-        let bytes = encode(value, self.longest_reply)?;
+        let bytes = encode(value, self.max_reply_bytes)?;
         let mut sent = 0;
         while sent < bytes.len() {
             match rustix::net::send(&self.socket, &bytes[sent..], SendFlags::NOSIGNAL) {
@@ -196,9 +196,9 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Creates a connection that fails if a reply exceeds `longest_reply` bytes.
-    pub fn new(socket: OwnedFd, longest_reply: usize) -> Self {
-        Self { socket, inbox: Inbox::new(longest_reply), outbox: VecDeque::new() }
+    /// Creates a connection that fails if a reply exceeds `max_reply_bytes` bytes.
+    pub fn new(socket: OwnedFd, max_reply_bytes: usize) -> Self {
+        Self { socket, inbox: Inbox::new(max_reply_bytes), outbox: VecDeque::new() }
     }
 
     /// Queues a frame for sending. The slot's window bounds the queue.
@@ -273,17 +273,18 @@ mod tests {
 
     use super::*;
 
-    fn pair() -> (Connection, Blocking) {
-        let (here, there) = socketpair(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None).unwrap();
-        (Connection::new(here, 1 << 20), Blocking::new(there))
+    fn pair() -> (Connection, BlockingConnection) {
+        let (supervisor_end, scanner_end) =
+            socketpair(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None).unwrap();
+        (Connection::new(supervisor_end, 1 << 20), BlockingConnection::new(scanner_end))
     }
 
     #[test]
     fn frames_and_descriptors_arrive_in_order() {
         let (mut supervisor, mut scanner) = pair();
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         for number in 0..3_u32 {
-            let path = folder.path().join(number.to_string());
+            let path = dir.path().join(number.to_string());
             std::fs::write(&path, number.to_string()).unwrap();
             supervisor.queue(&number, vec![Arc::new(File::open(path).unwrap())]).unwrap();
         }
@@ -298,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_larger_than_the_socket_takes_does_not_block_the_supervisor() {
+    fn frame_larger_than_socket_buffer_does_not_block_supervisor() {
         let (mut supervisor, mut scanner) = pair();
         let long = "x".repeat(3 << 20);
         supervisor.queue(&long, Vec::new()).unwrap();
@@ -316,9 +317,9 @@ mod tests {
     }
 
     #[test]
-    fn a_scanner_hands_the_supervisor_no_descriptor_and_no_endless_frame() {
+    fn supervisor_rejects_descriptors_and_oversized_frames() {
         let (mut supervisor, mut scanner) = pair();
-        let (kept, sent) = rustix::pipe::pipe().unwrap();
+        let (read_end, sent) = rustix::pipe::pipe().unwrap();
         let mut space = [MaybeUninit::uninit(); CONTROL_BYTES];
         let mut control = SendAncillaryBuffer::new(&mut space);
         let descriptors = [sent.as_fd()];
@@ -327,7 +328,7 @@ mod tests {
         sendmsg(&scanner.socket, &[IoSlice::new(&frame)], &mut control, SendFlags::empty()).unwrap();
         drop(sent);
         assert!(matches!(supervisor.receive::<u32>().unwrap(), Received::Frame(7)));
-        assert_eq!(rustix::io::read(&kept, &mut [0; 1]), Ok(0), "nobody holds the other end any more");
+        assert_eq!(rustix::io::read(&read_end, &mut [0; 1]), Ok(0), "nobody holds the other end any more");
 
         let long = "x".repeat(1 << 20);
         scanner.limit_replies(1 << 20);
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_end_is_told_apart_from_silence() {
+    fn closed_socket_is_distinguished_from_no_data() {
         let (mut supervisor, scanner) = pair();
         assert!(matches!(supervisor.receive::<u32>().unwrap(), Received::Nothing));
         drop(scanner);

@@ -19,7 +19,7 @@ const MAX_RECORDS: usize = 20_000;
 /// The recent records, in log order.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Audit(Arc<VecDeque<AuditRecord>>);
+pub(crate) struct AuditLog(Arc<VecDeque<AuditRecord>>);
 
 /// The replicated state of the archive. Created with the first record that is written in log format 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ impl AuditEntry {
 
 impl AuditArchive {
     /// Starts the archive with the records in `audit`, followed by `next`.
-    pub(crate) fn new(audit: &Audit, next: &AuditRecord) -> Self {
+    pub(crate) fn new(audit: &AuditLog, next: &AuditRecord) -> Self {
         Self {
             name: format!("{}-{}", next.at.0, next.index),
             archived_through: 0,
@@ -70,12 +70,12 @@ impl AuditArchive {
     }
 
     fn count_evicted(&mut self, record: &AuditRecord) {
-        let last = self.evicted.entry(record.deed.tenant.clone()).or_default();
+        let last = self.evicted.entry(record.action.tenant.clone()).or_default();
         *last = AuditPosition { number: last.number + 1, index: record.index };
     }
 }
 
-impl Audit {
+impl AuditLog {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -85,7 +85,7 @@ impl Audit {
     pub(crate) fn add(&mut self, record: AuditRecord, archive: Option<&mut AuditArchive>) {
         let records = Arc::make_mut(&mut self.0);
         match archive {
-            Some(archive) => make_room(records, archive),
+            Some(archive) => evict(records, archive),
             None => drop(records.drain(..records.len().saturating_sub(RECENT_RECORDS - 1))),
         }
         records.push_back(record);
@@ -112,7 +112,7 @@ impl Audit {
         let mut last: BTreeMap<_, _> = evicted.map(|(tenant, position)| (tenant, *position)).collect();
         let walked = if self.after(index).len() == 0 { 0 } else { self.0.len() };
         self.0.range(..walked).filter_map(move |record| {
-            let last = last.entry(&record.deed.tenant).or_default();
+            let last = last.entry(&record.action.tenant).or_default();
             let previous = *last;
             *last = AuditPosition { number: previous.number + 1, index: record.index };
             (record.index > index).then(|| AuditEntry { record: record.clone(), previous })
@@ -120,7 +120,7 @@ impl Audit {
     }
 }
 
-fn make_room(records: &mut VecDeque<AuditRecord>, archive: &mut AuditArchive) {
+fn evict(records: &mut VecDeque<AuditRecord>, archive: &mut AuditArchive) {
     while records.len() >= RECENT_RECORDS
         && let Some(oldest) = records.front().filter(|oldest| oldest.index <= archive.archived_through)
     {
@@ -136,12 +136,12 @@ fn make_room(records: &mut VecDeque<AuditRecord>, archive: &mut AuditArchive) {
 fn evict_from_largest_tenant(records: &mut VecDeque<AuditRecord>, archive: &mut AuditArchive) {
     let mut counts: BTreeMap<&Option<Tenant>, usize> = BTreeMap::new();
     for record in records.iter() {
-        *counts.entry(&record.deed.tenant).or_default() += 1;
+        *counts.entry(&record.action.tenant).or_default() += 1;
     }
     let Some((tenant, count)) = counts.into_iter().max_by_key(|(_, count)| *count) else { return };
     let (tenant, mut left) = (tenant.clone(), count.div_ceil(10));
     records.retain(|record| {
-        let is_evicted = left > 0 && record.deed.tenant == tenant;
+        let is_evicted = left > 0 && record.action.tenant == tenant;
         if is_evicted {
             left -= 1;
             archive.count_evicted(record);
@@ -155,21 +155,21 @@ mod tests {
     use types::Timestamp;
 
     use super::*;
-    use crate::{Deed, Stamp, State};
+    use crate::{AuditAction, Stamp, State};
 
     const RECENT: u64 = RECENT_RECORDS as u64;
     const MAX: u64 = MAX_RECORDS as u64;
 
-    fn plain(tenant: &str) -> Deed {
-        Deed { tenant: Some(tenant.parse().unwrap()), ..Deed::new("ada".to_owned(), "Scan/PutCorpus") }
+    fn plain(tenant: &str) -> AuditAction {
+        AuditAction { tenant: Some(tenant.parse().unwrap()), ..AuditAction::new("ada".to_owned(), "Scan/PutCorpus") }
     }
 
-    fn detailed(tenant: &str, archived_through: u64) -> Deed {
-        Deed { archived_through, ..plain(tenant).with_change("created") }
+    fn detailed(tenant: &str, archived_through: u64) -> AuditAction {
+        AuditAction { archived_through, ..plain(tenant).with_change("created") }
     }
 
-    fn record(state: &mut State, index: u64, deed: Deed) {
-        state.record(Stamp { index, at: Timestamp(index), first_slot: 0 }, deed, &[]);
+    fn record(state: &mut State, index: u64, action: AuditAction) {
+        state.record(Stamp { index, at: Timestamp(index), first_slot: 0 }, action, &[]);
     }
 
     fn indexes(state: &State) -> Vec<u64> {
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn old_formats_keep_the_newest_records_only() {
+    fn old_formats_keep_only_the_newest_records() {
         let mut state = State::default();
         (1..=RECENT + 5).for_each(|index| record(&mut state, index, plain("red")));
         assert_eq!(indexes(&state), (6..=RECENT + 5).collect::<Vec<_>>());
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn archived_records_make_room() {
+    fn evicts_archived_records() {
         let mut state = State::default();
         (1..=RECENT + 5).for_each(|index| record(&mut state, index, detailed("red", 3)));
         assert_eq!(indexes(&state), (4..=RECENT + 5).collect::<Vec<_>>());
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn without_progress_of_the_archive_only_the_largest_tenant_loses_records() {
+    fn stalled_archive_evicts_only_from_the_largest_tenant() {
         let mut state = State::default();
         record(&mut state, 1, detailed("blue", 0));
         (2..=MAX + 1).for_each(|index| record(&mut state, index, detailed("red", 0)));

@@ -21,7 +21,7 @@ pub(crate) fn redact(text: &str) -> String {
 
 fn without_credentials(scheme: &str, rest: &str) -> String {
     let authority = rest.split('/').next().unwrap_or_default();
-    let scheme = scheme.trim_start_matches(|letter: char| !letter.is_ascii_alphabetic());
+    let scheme = scheme.trim_start_matches(|c: char| !c.is_ascii_alphabetic());
     // A secret key may contain slashes, so with a password the credentials reach to the last `@` of the whole URL.
     let at = match authority.contains(':') {
         true => rest.rfind('@'),

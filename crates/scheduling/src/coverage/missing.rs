@@ -16,7 +16,7 @@ impl Coverage {
     /// Returns the segments whose result at `version` has missing files, with the number of those files. Segments that
     /// are pending a rescan are omitted.
     pub(crate) fn missing_at(&self, version: RulesetVersion) -> impl Iterator<Item = (SegmentOrdinal, u64)> {
-        let settled = self.missing.iter().filter(move |(segment, _)| !self.owes(**segment, version));
+        let settled = self.missing.iter().filter(move |(segment, _)| !self.is_pending(**segment, version));
         settled.map(|(segment, files)| (*segment, *files as u64))
     }
 
@@ -42,8 +42,8 @@ impl Coverage {
     }
 
     /// Marks the segments with missing files for a rescan. Returns their number.
-    pub(crate) fn withdraw_missing(&mut self, version: RulesetVersion, corpus: &Corpus) -> u32 {
+    pub(crate) fn rescan_missing(&mut self, version: RulesetVersion, corpus: &Corpus) -> u32 {
         let segments: RoaringBitmap = self.missing.keys().map(|segment| segment.0).collect();
-        self.withdraw(segments, version, corpus)
+        self.mark_for_rescan(segments, version, corpus)
     }
 }

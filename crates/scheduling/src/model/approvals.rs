@@ -4,26 +4,26 @@ use types::{CorpusId, CorpusKey, CorpusSpec, Tenant};
 
 use super::Model;
 use crate::{
-    Approval, ApprovalCommand, ApprovalKey, Author, Clearance, Event, Refusal, Work,
+    Approval, ApprovalCommand, ApprovalKey, Author, Clearance, Event, Rejection, Work,
     approval::{RESUMED, SUSPENDED},
     location::{enclosing, normalize},
 };
 
-type Result<T> = std::result::Result<T, Refusal>;
+type Result<T> = std::result::Result<T, Rejection>;
 
 impl Model {
     pub(super) fn apply_approval(&mut self, command: ApprovalCommand) -> Result<Vec<Event>> {
         match command {
             ApprovalCommand::PutCorpus { key, spec, by } => return self.put_corpus_by(&key, spec, by),
             ApprovalCommand::DeleteAnalystCorpus { key } => {
-                self.check_is_analysts(&key)?;
+                self.check_added_by_analyst(&key)?;
                 return Ok(self.delete_corpus(&key));
             }
             ApprovalCommand::Approve { tenant, url, by } => {
                 let url = normalize(&url);
                 if url.len() > 2048 || enclosing(&url).is_empty() {
                     let what = "a location is a URL of at most 2048 bytes without . or ..".to_owned();
-                    return Err(Refusal::Malformed { what });
+                    return Err(Rejection::Malformed { what });
                 }
                 self.approvals
                     .entry(ApprovalKey { tenant, url, corpus: None })
@@ -32,7 +32,7 @@ impl Model {
             ApprovalCommand::Revoke { tenant, url } => {
                 let url = normalize(&url);
                 if self.approvals.extract_if(.., |key, _| key.tenant == tenant && key.url == url).count() == 0 {
-                    return Err(Refusal::UnknownApproval { url });
+                    return Err(Rejection::UnknownApproval { url });
                 }
             }
             ApprovalCommand::Adopt { corpora } => {
@@ -77,8 +77,9 @@ impl Model {
 
     fn approved(&self, tenant: &Tenant, url: &str) -> Option<String> {
         let url = normalize(url);
-        let around = enclosing(&url);
-        let keys = self.approvals.keys().filter(|key| key.tenant == *tenant && around.contains(&key.url.as_str()));
+        let enclosing_urls = enclosing(&url);
+        let keys =
+            self.approvals.keys().filter(|key| key.tenant == *tenant && enclosing_urls.contains(&key.url.as_str()));
         keys.map(|key| key.url.clone()).min_by_key(String::len)
     }
 
@@ -91,8 +92,8 @@ impl Model {
 
     fn put_corpus_by(&mut self, key: &CorpusKey, spec: CorpusSpec, by: Author) -> Result<Vec<Event>> {
         if by == Author::Analyst {
-            self.approved(&key.tenant, &spec.url).ok_or_else(|| Refusal::NotApproved { url: spec.url.clone() })?;
-            self.check_is_analysts(key)?;
+            self.approved(&key.tenant, &spec.url).ok_or_else(|| Rejection::NotApproved { url: spec.url.clone() })?;
+            self.check_added_by_analyst(key)?;
         }
         let mut events = self.put_corpus(key.clone(), spec)?;
         let Some(&Event::CorpusPut { corpus, created }) = events.first() else { panic!("the corpus was not put") };
@@ -104,9 +105,9 @@ impl Model {
         Ok(events)
     }
 
-    fn check_is_analysts(&self, key: &CorpusKey) -> Result<()> {
+    fn check_added_by_analyst(&self, key: &CorpusKey) -> Result<()> {
         match self.corpora.iter().any(|(id, row)| row.key == *key && self.is_curated.get(id) != Some(&false)) {
-            true => Err(Refusal::Curated { corpus: key.name.clone() }),
+            true => Err(Rejection::Curated { corpus: key.name.clone() }),
             false => Ok(()),
         }
     }

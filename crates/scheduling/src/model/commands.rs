@@ -6,15 +6,15 @@ use types::{
 };
 
 use super::{
-    AnswerRow, CorpusRow, Faith, HuntRow, LeaseRow, Model, Place, RulesetRow, SessionRow, VersionRow, all_versions,
-    every_segment,
+    CorpusRow, HuntRow, LeaseRow, Model, ResultRow, RulesetRow, SegmentKey, SessionRow, Validity, VersionRow,
+    all_segments, all_versions,
 };
 use crate::{
-    Again, Command, Event, Grant, ListingResult, Refusal, RulesetResult, RulesetState, ScanDone, SegmentGrant, Share,
-    Stamp, Target, Verdict, Version, Work,
+    AttemptResult, Command, Event, Grant, ListingResult, Rejection, RescanScope, RulesetResult, RulesetState, ScanDone,
+    SegmentGrant, Share, Stamp, Target, Version, Work,
 };
 
-type Result<T> = std::result::Result<T, Refusal>;
+type Result<T> = std::result::Result<T, Rejection>;
 
 impl Model {
     /// Applies one committed command and returns its events, which must equal those of [`crate::State::apply`].
@@ -40,19 +40,19 @@ impl Model {
                 self.nodes += 1;
                 Ok(vec![Event::NodeAllocated { node: NodeId(self.nodes + 1) }])
             }
-            Command::AskAgain { hunts, what } => {
-                Ok(hunts.into_iter().flat_map(|(corpus, ruleset)| self.ask_again(corpus, ruleset, &what)).collect())
+            Command::Rescan { hunts, scope } => {
+                Ok(hunts.into_iter().flat_map(|(corpus, ruleset)| self.rescan(corpus, ruleset, &scope)).collect())
             }
             Command::GrantSegments { grants } => {
-                let grants = grants.into_iter().map(|grant| self.long_grant(grant)).collect();
+                let grants = grants.into_iter().map(|grant| self.expand_grant(grant)).collect();
                 self.grant_leases(stamp, grants)
             }
-            Command::SettleAlike { lease, verdict, others } => {
-                let results = self.long_settlement(lease, &verdict, others);
+            Command::SettleCompact { lease, outcome, others } => {
+                let results = self.expand_results(lease, &outcome, others);
                 self.settle_attempt(lease, &results)
             }
             Command::SetShare { tenant, share } => self.set_share(tenant, share),
-            Command::NoteEnded { hunts } => {
+            Command::RecordEnded { hunts } => {
                 for (corpus, ruleset) in hunts {
                     if self.has_ended(corpus, ruleset) {
                         self.ended.entry((corpus, ruleset)).or_insert(self.now);
@@ -61,11 +61,11 @@ impl Model {
                 Ok(Vec::new())
             }
             Command::Repair { corpus, rescan, list_now } => self.repair(corpus, rescan, list_now),
-            Command::Forget { hunts, versions } => {
+            Command::DeleteExpired { hunts, versions } => {
                 let hunts: Vec<_> =
-                    hunts.into_iter().filter_map(|(corpus, ruleset)| self.forget_hunt(corpus, ruleset)).collect();
+                    hunts.into_iter().filter_map(|(corpus, ruleset)| self.delete_hunt(corpus, ruleset)).collect();
                 let versions =
-                    versions.into_iter().filter_map(|(ruleset, version)| self.forget_version(ruleset, version));
+                    versions.into_iter().filter_map(|(ruleset, version)| self.delete_version(ruleset, version));
                 Ok(hunts.into_iter().chain(versions.collect::<Vec<_>>()).collect())
             }
         };
@@ -73,22 +73,22 @@ impl Model {
         let ended = std::mem::take(&mut self.ended);
         self.ended = ended.into_iter().filter(|((corpus, ruleset), _)| self.has_ended(*corpus, *ruleset)).collect();
         self.open_hunts();
-        self.note_caught_up();
-        events.unwrap_or_else(|refusal| vec![Event::Refused { refusal }])
+        self.update_caught_up();
+        events.unwrap_or_else(|rejection| vec![Event::Rejected { rejection }])
     }
 
     pub(super) fn put_corpus(&mut self, key: CorpusKey, spec: CorpusSpec) -> Result<Vec<Event>> {
         if spec.url.is_empty() || spec.url.len() > 2048 {
             return Err(malformed("a corpus url has 1 to 2048 bytes"));
         }
-        let twice = (1..spec.datasets.len()).any(|at| spec.datasets[..at].contains(&spec.datasets[at]));
-        if twice || spec.datasets.len() > MAX_DATASETS {
+        let has_duplicates = (1..spec.datasets.len()).any(|at| spec.datasets[..at].contains(&spec.datasets[at]));
+        if has_duplicates || spec.datasets.len() > MAX_DATASETS {
             return Err(malformed(&format!("a corpus names at most {MAX_DATASETS} datasets, each once")));
         }
         let now = self.now;
         if let Some((id, row)) = self.corpora.iter_mut().find(|(_, row)| row.key == key) {
             if row.spec.url != spec.url {
-                return Err(Refusal::UrlFixed { url: spec.url });
+                return Err(Rejection::UrlImmutable { url: spec.url });
             }
             let soonest = now.plus_ms(spec.listing_interval_ms);
             if soonest < row.due_at {
@@ -97,8 +97,8 @@ impl Model {
             row.spec = spec;
             return Ok(vec![Event::CorpusPut { corpus: *id, created: false }]);
         }
-        self.corpora_ever += 1;
-        let id = CorpusId(self.corpora_ever);
+        self.corpora_created += 1;
+        let id = CorpusId(self.corpora_created);
         let row = CorpusRow {
             key,
             spec,
@@ -126,14 +126,14 @@ impl Model {
         self.manifests.retain(|(corpus, _)| *corpus != id);
         self.gone.retain(|(corpus, ..)| *corpus != id);
         self.hunts.retain(|(corpus, ..), _| *corpus != id);
-        self.answers.retain(|(corpus, ..), _| *corpus != id);
+        self.results.retain(|(corpus, ..), _| *corpus != id);
         self.attempts.retain(|(corpus, ..), _| *corpus != id);
         events.push(Event::CorpusDeleted { corpus: id });
         events
     }
 
-    pub(super) fn end_leases(&mut self, is_such: impl Fn(&Work) -> bool) -> Vec<Event> {
-        let ended: Vec<_> = self.leases.extract_if(.., |_, row| is_such(&row.work)).collect();
+    pub(super) fn end_leases(&mut self, is_affected: impl Fn(&Work) -> bool) -> Vec<Event> {
+        let ended: Vec<_> = self.leases.extract_if(.., |_, row| is_affected(&row.work)).collect();
         ended.into_iter().map(|(lease, row)| Event::LeaseEnded { lease, session: row.session }).collect()
     }
 
@@ -145,14 +145,14 @@ impl Model {
         corpora: CorpusSelection,
         source_bytes: u64,
     ) -> Result<Vec<Event>> {
-        let mut tidy = units.clone();
-        tidy.sort();
-        tidy.dedup();
-        if units.is_empty() || tidy != units {
+        let mut sorted = units.clone();
+        sorted.sort();
+        sorted.dedup();
+        if units.is_empty() || sorted != units {
             return Err(malformed("units are sorted, unique and at least one"));
         }
-        let known = self.rulesets.iter().find(|(_, row)| row.key == key).map(|(id, _)| *id);
-        let id = known.unwrap_or_else(|| RulesetId(self.rulesets.keys().next_back().map_or(0, |last| last.0) + 1));
+        let existing = self.rulesets.iter().find(|(_, row)| row.key == key).map(|(id, _)| *id);
+        let id = existing.unwrap_or_else(|| RulesetId(self.rulesets.keys().next_back().map_or(0, |last| last.0) + 1));
         self.rulesets.insert(id, RulesetRow { key, state: RulesetState::Active, corpora });
         let last = self.versions.range(all_versions(id)).next_back().map(|(_, row)| row);
         let created = last.is_none_or(|row| row.version.digest != digest);
@@ -169,12 +169,12 @@ impl Model {
 
     fn set_ruleset_state(&mut self, key: &RulesetKey, state: RulesetState) -> Result<Vec<Event>> {
         let found = self.rulesets.iter_mut().find(|(_, row)| row.key == *key);
-        let (id, row) = found.ok_or(Refusal::UnknownRuleset)?;
+        let (id, row) = found.ok_or(Rejection::UnknownRuleset)?;
         row.state = state;
         Ok(vec![Event::RulesetStateSet { ruleset: *id }])
     }
 
-    fn ask_again(&mut self, corpus: CorpusId, ruleset: RulesetId, what: &Again) -> Vec<Event> {
+    fn rescan(&mut self, corpus: CorpusId, ruleset: RulesetId, scope: &RescanScope) -> Vec<Event> {
         if !self.has_hunted(corpus, ruleset) {
             return Vec::new();
         }
@@ -182,51 +182,53 @@ impl Model {
         let current = self.current(ruleset);
         let mut events = Vec::new();
         let mut segments = 0;
-        match what {
-            Again::Everything { before } => {
-                if self.answers_since(corpus, ruleset) >= *before {
+        match scope {
+            RescanScope::Everything { before } => {
+                if self.results_since(corpus, ruleset) >= *before {
                     return Vec::new();
                 }
                 let until = if before.0 == u64::MAX { self.now } else { self.now.max(*before) };
-                self.forgotten.insert((corpus, ruleset), until);
+                self.reset_at.insert((corpus, ruleset), until);
                 events = self.end_leases(|work| is_scan_for(work, corpus, ruleset));
                 self.attempts.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
-                for row in self.answers.range_mut(every_segment(corpus, ruleset)).flat_map(|(_, rows)| rows) {
+                for row in self.results.range_mut(all_segments(corpus, ruleset)).flat_map(|(_, rows)| rows) {
                     let is_current = row.version == current;
-                    segments += u32::from(is_current && row.faith == Faith::Stands);
-                    row.faith = match row.faith {
-                        Faith::Stands => Faith::None { counts: !is_current },
-                        Faith::ExceptionsOwed => Faith::None { counts: false },
-                        Faith::None { counts } => Faith::None { counts: counts && !is_current },
+                    segments += u32::from(is_current && row.validity == Validity::Valid);
+                    row.validity = match row.validity {
+                        Validity::Valid => Validity::Discarded { counts: !is_current },
+                        Validity::PendingRescan => Validity::Discarded { counts: false },
+                        Validity::Discarded { counts } => Validity::Discarded { counts: counts && !is_current },
                     };
                     if is_current {
                         row.done.scanned_bytes = 0;
                     }
                 }
                 if let Some(hunt) = self.hunts.get_mut(&(corpus, ruleset, current)) {
-                    *hunt = HuntRow::begun_at(self.now);
+                    *hunt = HuntRow::new(self.now);
                 }
             }
-            Again::Exceptions { .. } | Again::Unanswered | Again::Missing => {
-                let answers = self.answers.range_mut(every_segment(corpus, ruleset));
-                for (segment, row) in answers.flat_map(|(place, rows)| rows.iter_mut().map(move |row| (place.2, row))) {
-                    let has_one = match what {
-                        Again::Missing => row.done.excepted.iter().any(|(file, exception)| {
+            RescanScope::Exceptions { .. } | RescanScope::Incomplete | RescanScope::Missing => {
+                let results = self.results.range_mut(all_segments(corpus, ruleset));
+                for (segment, row) in results.flat_map(|(key, rows)| rows.iter_mut().map(move |row| (key.2, row))) {
+                    let has_one = match scope {
+                        RescanScope::Missing => row.done.excepted.iter().any(|(file, exception)| {
                             *exception == Exception::Gone && !self.gone.contains(&(corpus, segment, *file))
                         }),
-                        Again::Exceptions { kinds, .. } => row.done.excepted.iter().any(|(_, it)| kinds.contains(it)),
-                        Again::Everything { .. } | Again::Unanswered => {
-                            !row.done.excepted.is_empty() || row.done.gaps.files > 0
+                        RescanScope::Exceptions { kinds, .. } => {
+                            row.done.excepted.iter().any(|(_, it)| kinds.contains(it))
+                        }
+                        RescanScope::Everything { .. } | RescanScope::Incomplete => {
+                            !row.done.excepted.is_empty() || row.done.rule_failures.files > 0
                         }
                     };
-                    if row.version == current && row.faith == Faith::Stands && has_one {
-                        row.faith = Faith::ExceptionsOwed;
+                    if row.version == current && row.validity == Validity::Valid && has_one {
+                        row.validity = Validity::PendingRescan;
                         segments += 1;
                     }
                 }
             }
         }
-        events.push(Event::AskedAgain { corpus, ruleset, segments });
+        events.push(Event::RescanScheduled { corpus, ruleset, segments });
         events
     }
 
@@ -236,7 +238,7 @@ impl Model {
         rescan: Vec<(RulesetId, Vec<SegmentOrdinal>)>,
         list_now: bool,
     ) -> Result<Vec<Event>> {
-        let row = self.corpora.get_mut(&corpus).ok_or(Refusal::UnknownCorpus)?;
+        let row = self.corpora.get_mut(&corpus).ok_or(Rejection::UnknownCorpus)?;
         if list_now {
             row.due_at = row.due_at.min(self.now);
         }
@@ -248,35 +250,35 @@ impl Model {
             self.changed.insert((corpus, ruleset));
             let (current, mut segments) = (self.current(ruleset), 0);
             for segment in wanted {
-                for row in self.answers.get_mut(&(corpus, ruleset, segment)).into_iter().flatten() {
-                    if row.version == current && row.faith == Faith::Stands {
-                        row.faith = Faith::ExceptionsOwed;
+                for row in self.results.get_mut(&(corpus, ruleset, segment)).into_iter().flatten() {
+                    if row.version == current && row.validity == Validity::Valid {
+                        row.validity = Validity::PendingRescan;
                         segments += 1;
                     }
                 }
             }
-            events.push(Event::AskedAgain { corpus, ruleset, segments });
+            events.push(Event::RescanScheduled { corpus, ruleset, segments });
         }
         Ok(events)
     }
 
-    fn forget_hunt(&mut self, corpus: CorpusId, ruleset: RulesetId) -> Option<Event> {
+    fn delete_hunt(&mut self, corpus: CorpusId, ruleset: RulesetId) -> Option<Event> {
         let is_leased = self.leases.values().any(|row| is_scan_for(&row.work, corpus, ruleset));
         self.ended.get(&(corpus, ruleset)).filter(|_| !is_leased)?;
         self.ended.remove(&(corpus, ruleset));
         self.hunts.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
-        self.answers.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
+        self.results.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
         self.attempts.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
-        self.forgotten.remove(&(corpus, ruleset));
-        Some(Event::HuntForgotten { corpus, ruleset })
+        self.reset_at.remove(&(corpus, ruleset));
+        Some(Event::HuntDeleted { corpus, ruleset })
     }
 
-    fn forget_version(&mut self, ruleset: RulesetId, version: RulesetVersion) -> Option<Event> {
+    fn delete_version(&mut self, ruleset: RulesetId, version: RulesetVersion) -> Option<Event> {
         self.versions.get(&(ruleset, version))?;
         // A version is needed while it has a valid result or findings that are still visible.
-        let is_needed = |place: Place| {
-            let last = self.last_answer(place).filter(|last| last.version == version);
-            last.is_some_and(|last| last.done.findings > 0 || !matches!(last.faith, Faith::None { .. }))
+        let is_needed = |key: SegmentKey| {
+            let last = self.last_result(key).filter(|last| last.version == version);
+            last.is_some_and(|last| last.done.findings > 0 || !matches!(last.validity, Validity::Discarded { .. }))
         };
         let is_leased = self.leases.values().any(|row| match &row.work {
             Work::Scan { targets, .. } => {
@@ -286,15 +288,15 @@ impl Model {
         });
         if version == self.current(ruleset)
             || is_leased
-            || self.answers.keys().filter(|place| place.1 == ruleset).any(|place| is_needed(*place))
+            || self.results.keys().filter(|key| key.1 == ruleset).any(|key| is_needed(*key))
         {
             return None;
         }
         self.versions.remove(&(ruleset, version));
         for ((_, r, v), hunt) in &mut self.hunts {
-            hunt.is_forgotten |= (*r, *v) == (ruleset, version);
+            hunt.is_deleted |= (*r, *v) == (ruleset, version);
         }
-        Some(Event::VersionForgotten { ruleset, version })
+        Some(Event::VersionDeleted { ruleset, version })
     }
 
     fn open_session(&mut self, stamp: Stamp, worker: String) -> Result<Vec<Event>> {
@@ -340,7 +342,7 @@ impl Model {
             let session = grant.session;
             events.push(match self.grant(id, grant) {
                 Ok(()) => Event::LeaseGranted { lease: id, session },
-                Err(refusal) => Event::Refused { refusal },
+                Err(rejection) => Event::Rejected { rejection },
             });
         }
         Ok(events)
@@ -348,13 +350,13 @@ impl Model {
 
     fn grant(&mut self, id: LeaseId, Grant { session, work }: Grant) -> Result<()> {
         if !self.sessions.contains_key(&session) {
-            return Err(Refusal::SessionNotLive);
+            return Err(Rejection::SessionNotLive);
         }
         let attempt = match &work {
             Work::List { corpus } => {
-                let row = self.corpora.get(corpus).ok_or(Refusal::UnknownCorpus)?;
+                let row = self.corpora.get(corpus).ok_or(Rejection::UnknownCorpus)?;
                 if self.listing_lease(*corpus).is_some() || self.suspended.contains(corpus) {
-                    return Err(Refusal::NotOwed);
+                    return Err(Rejection::NotPending);
                 }
                 row.failed + 1
             }
@@ -379,40 +381,40 @@ impl Model {
             return Err(malformed("a job's targets are sorted, unique and at least one"));
         }
         if !self.corpora.contains_key(&corpus) {
-            return Err(Refusal::UnknownCorpus);
+            return Err(Rejection::UnknownCorpus);
         }
         let is_blocked = self.is_leased(corpus, segment) || self.suspended.contains(&corpus);
         if !self.segments.contains_key(&(corpus, segment)) || is_blocked {
-            return Err(Refusal::NotOwed);
+            return Err(Rejection::NotPending);
         }
         for target in targets {
             if !self.rulesets.contains_key(&target.ruleset) {
-                return Err(Refusal::UnknownRuleset);
+                return Err(Rejection::UnknownRuleset);
             }
-            let from = self.answer((corpus, target.ruleset, segment)).map(|row| row.version);
+            let from = self.result_row((corpus, target.ruleset, segment)).map(|row| row.version);
             let fits = target.from == from && target.to == self.current(target.ruleset);
-            if !fits || !self.is_owed(corpus, target.ruleset, segment) {
-                return Err(Refusal::NotOwed);
+            if !fits || !self.is_pending(corpus, target.ruleset, segment) {
+                return Err(Rejection::NotPending);
             }
         }
         Ok(())
     }
 
-    fn long_grant(&self, SegmentGrant { session, corpus, segment, rulesets }: SegmentGrant) -> Grant {
+    fn expand_grant(&self, SegmentGrant { session, corpus, segment, rulesets }: SegmentGrant) -> Grant {
         let target = |ruleset| Target {
             ruleset,
-            from: self.answer((corpus, ruleset, segment)).map(|row| row.version),
+            from: self.result_row((corpus, ruleset, segment)).map(|row| row.version),
             to: if self.rulesets.contains_key(&ruleset) { self.current(ruleset) } else { RulesetVersion(0) },
         };
         Grant { session, work: Work::Scan { corpus, segment, targets: rulesets.into_iter().map(target).collect() } }
     }
 
-    fn long_settlement(&self, id: LeaseId, verdict: &Verdict, others: Vec<RulesetResult>) -> Vec<RulesetResult> {
+    fn expand_results(&self, id: LeaseId, outcome: &AttemptResult, others: Vec<RulesetResult>) -> Vec<RulesetResult> {
         let mut results = others.clone();
         if let Some(LeaseRow { work: Work::Scan { targets, .. }, .. }) = self.leases.get(&id) {
             for Target { ruleset, to, .. } in targets {
                 if !others.iter().any(|other| other.ruleset == *ruleset && other.to == *to) {
-                    results.push(RulesetResult { ruleset: *ruleset, to: *to, verdict: verdict.clone() });
+                    results.push(RulesetResult { ruleset: *ruleset, to: *to, outcome: outcome.clone() });
                 }
             }
         }
@@ -423,7 +425,7 @@ impl Model {
         if share.weight < 1 || share.weight > 10_000 {
             return Err(malformed("a tenant's weight is from 1 to 10000"));
         }
-        if share.most_jobs == Some(0) {
+        if share.max_jobs == Some(0) {
             return Err(malformed("a tenant has at least one job at a time; pause its rulesets instead"));
         }
         self.shares.insert(tenant.clone(), share);
@@ -431,33 +433,33 @@ impl Model {
     }
 
     fn settle_attempt(&mut self, id: LeaseId, results: &[RulesetResult]) -> Result<Vec<Event>> {
-        let lease = self.leases.get(&id).cloned().ok_or(Refusal::LeaseNotLive)?;
+        let lease = self.leases.get(&id).cloned().ok_or(Rejection::LeaseNotLive)?;
         let Work::Scan { corpus, segment, targets } = lease.work else {
-            return Err(Refusal::WrongWork);
+            return Err(Rejection::WrongWork);
         };
         self.leases.remove(&id);
         let mut events = vec![Event::LeaseEnded { lease: id, session: lease.session }];
         for target in targets {
             let of_target = |result: &&RulesetResult| result.ruleset == target.ruleset && result.to == target.to;
-            let verdicts: Vec<_> = results.iter().filter(of_target).map(|result| &result.verdict).collect();
-            events.extend(match verdicts.as_slice() {
+            let outcomes: Vec<_> = results.iter().filter(of_target).map(|result| &result.outcome).collect();
+            events.extend(match outcomes.as_slice() {
                 [] => Vec::new(),
-                [Verdict::Done(done)] => match self.misfit(corpus, segment, done) {
-                    None => self.answer_with(id, corpus, segment, target, done.clone()),
+                [AttemptResult::Done(done)] => match self.inconsistency(corpus, segment, done) {
+                    None => self.commit_result(id, corpus, segment, target, done.clone()),
                     Some(what) => {
                         let reason = format!("the worker's settlement does not add up: {what}");
                         self.fail(id, corpus, segment, target, &reason, 1)
                     }
                 },
-                [Verdict::Failed { reason }] => self.fail(id, corpus, segment, target, reason, 1),
-                [Verdict::Hindered { reason }] => self.fail(id, corpus, segment, target, reason, 0),
+                [AttemptResult::Failed { reason }] => self.fail(id, corpus, segment, target, reason, 1),
+                [AttemptResult::TransientFailure { reason }] => self.fail(id, corpus, segment, target, reason, 0),
                 [_, _, ..] => self.fail(id, corpus, segment, target, "the worker settled one ruleset twice", 1),
             });
         }
         Ok(events)
     }
 
-    fn misfit(&self, corpus: CorpusId, segment: SegmentOrdinal, done: &ScanDone) -> Option<&'static str> {
+    fn inconsistency(&self, corpus: CorpusId, segment: SegmentOrdinal, done: &ScanDone) -> Option<&'static str> {
         let files = self.segments[&(corpus, segment)].files;
         let ascending = done.excepted.windows(2).all(|pair| pair[0].0 < pair[1].0);
         let inside = done.excepted.iter().all(|(file, _)| file.0 < files);
@@ -465,7 +467,7 @@ impl Model {
             Some("excepted files are not ascending ordinals of the segment")
         } else if u128::from(done.matched) + done.excepted.len() as u128 > u128::from(files) {
             Some("more outcomes than files")
-        } else if done.gaps.files > u64::from(files) {
+        } else if done.rule_failures.files > u64::from(files) {
             Some("rules without an answer about more files than there are")
         } else if done.matched > done.findings {
             Some("fewer findings than matched files")
@@ -474,7 +476,7 @@ impl Model {
         }
     }
 
-    fn answer_with(
+    fn commit_result(
         &mut self,
         lease: LeaseId,
         corpus: CorpusId,
@@ -485,10 +487,10 @@ impl Model {
         let Target { ruleset, to: version, .. } = target;
         self.attempts.remove(&(corpus, ruleset, segment));
         // A replaced row of the same version now counts only toward the scanned bytes.
-        let row = AnswerRow { version, lease, done, faith: Faith::Stands };
-        self.answers.entry((corpus, ruleset, segment)).or_default().push(row);
+        let row = ResultRow { version, lease, done, validity: Validity::Valid };
+        self.results.entry((corpus, ruleset, segment)).or_default().push(row);
         self.changed.insert((corpus, ruleset));
-        self.note_caught_up_of((corpus, ruleset, version)); // this may complete a superseded version
+        self.update_caught_up_of((corpus, ruleset, version)); // this may complete a superseded version
         vec![Event::SegmentDone { corpus, segment, ruleset, version }]
     }
 
@@ -506,34 +508,34 @@ impl Model {
         row.not_before = now.plus_ms([1_000, 2_000, 4_000][row.failed as usize]);
         row.failed += count;
         row.last_error = Some(reason.chars().take(500).collect());
-        let given_up = row.failed == 3;
+        let is_abandoned = row.failed == 3;
         let mut events = vec![Event::AttemptFailed { corpus, segment, ruleset: target.ruleset, version: target.to }];
-        if given_up {
+        if is_abandoned {
             events.extend(self.abandon(lease, corpus, segment, target));
         }
         events
     }
 
     fn abandon(&mut self, lease: LeaseId, corpus: CorpusId, segment: SegmentOrdinal, target: Target) -> Vec<Event> {
-        let had = self.answer((corpus, target.ruleset, segment));
-        let had = had.filter(|row| row.faith == Faith::ExceptionsOwed && row.version == target.to);
-        if let Some((lease, done)) = had.map(|row| (row.lease, row.done.clone())) {
+        let previous = self.result_row((corpus, target.ruleset, segment));
+        let previous = previous.filter(|row| row.validity == Validity::PendingRescan && row.version == target.to);
+        if let Some((lease, done)) = previous.map(|row| (row.lease, row.done.clone())) {
             // Restore the previous result. Nothing was scanned for it.
-            return self.answer_with(lease, corpus, segment, target, ScanDone { scanned_bytes: 0, ..done });
+            return self.commit_result(lease, corpus, segment, target, ScanDone { scanned_bytes: 0, ..done });
         }
         let files = self.segments[&(corpus, segment)].files;
         let excepted = (0..files).map(|file| (FileOrdinal(file), Exception::Abandoned)).collect();
         let done = ScanDone { excepted, ..ScanDone::default() };
-        let mut events = self.answer_with(lease, corpus, segment, target, done);
+        let mut events = self.commit_result(lease, corpus, segment, target, done);
         events.push(Event::SegmentAbandoned { corpus, segment, ruleset: target.ruleset, version: target.to });
         events
     }
 
     /// Returns the corpus of a live listing lease.
-    fn listed(&self, lease: LeaseId) -> Result<CorpusId> {
-        match self.leases.get(&lease).ok_or(Refusal::LeaseNotLive)?.work {
+    fn listed_corpus(&self, lease: LeaseId) -> Result<CorpusId> {
+        match self.leases.get(&lease).ok_or(Rejection::LeaseNotLive)?.work {
             Work::List { corpus } => Ok(corpus),
-            Work::Scan { .. } => Err(Refusal::WrongWork),
+            Work::Scan { .. } => Err(Rejection::WrongWork),
         }
     }
 
@@ -543,7 +545,7 @@ impl Model {
         segments: Vec<SegmentDescriptor>,
         gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
     ) -> Result<Vec<Event>> {
-        let corpus = self.listed(lease)?;
+        let corpus = self.listed_corpus(lease)?;
         if !segments.iter().all(|segment| (1..=4096).contains(&segment.files)) {
             return Err(malformed("a segment has 1 to 4096 files"));
         }
@@ -559,17 +561,17 @@ impl Model {
             let stored = self.segments.get(&(corpus, segment)).map_or(0, |descriptor| descriptor.files);
             self.gone.extend(files.into_iter().filter(|file| file.0 < stored).map(|file| (corpus, segment, file)));
         }
-        self.note_listed(corpus);
+        self.mark_hunts_changed(corpus);
         Ok(vec![Event::SegmentsAppended { corpus, first: SegmentOrdinal(first), count: next - first }])
     }
 
     /// Marks all hunts in the corpus as changed, since they may have new pending work.
-    fn note_listed(&mut self, corpus: CorpusId) {
+    fn mark_hunts_changed(&mut self, corpus: CorpusId) {
         self.changed.extend(self.rulesets.keys().map(|ruleset| (corpus, *ruleset)));
     }
 
     fn settle_listing(&mut self, lease: LeaseId, result: ListingResult) -> Result<Vec<Event>> {
-        let corpus = self.listed(lease)?;
+        let corpus = self.listed_corpus(lease)?;
         let events = self.end_leases(|work| *work == Work::List { corpus });
         let now = self.now;
         if let Some(row) = self.corpora.get_mut(&corpus) {
@@ -592,7 +594,7 @@ impl Model {
                 }
             }
         }
-        self.note_listed(corpus);
+        self.mark_hunts_changed(corpus);
         Ok(events.into_iter().chain([Event::ListingSettled { corpus }]).collect())
     }
 }
@@ -606,10 +608,10 @@ fn is_scan_for(work: &Work, wanted: CorpusId, ruleset: RulesetId) -> bool {
     }
 }
 
-fn count<T>(things: impl Iterator<Item = T>) -> u32 {
-    u32::try_from(things.count()).unwrap_or(u32::MAX)
+fn count<T>(items: impl Iterator<Item = T>) -> u32 {
+    u32::try_from(items.count()).unwrap_or(u32::MAX)
 }
 
-fn malformed(what: &str) -> Refusal {
-    Refusal::Malformed { what: what.to_owned() }
+fn malformed(what: &str) -> Rejection {
+    Rejection::Malformed { what: what.to_owned() }
 }

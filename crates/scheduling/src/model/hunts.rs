@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use types::{CorpusId, Exception, Gaps, Outcome, RulesetId, SegmentOrdinal, Timestamp};
+use types::{CorpusId, Exception, Outcome, RuleFailures, RulesetId, SegmentOrdinal, Timestamp};
 
-use super::{AnswerRow, Faith, HuntKey, HuntRow, Model, Sums, every_hunt, every_segment};
+use super::{HuntKey, HuntRow, Model, ResultRow, Totals, Validity, all_hunts, all_segments};
 use crate::{HuntState, HuntView, RulesetState, ScanDone};
 
 impl Model {
     /// Returns all hunts, sorted by corpus, ruleset and version.
     pub(super) fn hunt_views(&self) -> impl Iterator<Item = HuntView> {
-        self.hunts.iter().filter(|(_, row)| !row.is_forgotten).map(|(key, row)| self.hunt_view(*key, row))
+        self.hunts.iter().filter(|(_, row)| !row.is_deleted).map(|(key, row)| self.hunt_view(*key, row))
     }
 
     fn hunt_view(&self, key: HuntKey, hunt: &HuntRow) -> HuntView {
@@ -29,15 +29,15 @@ impl Model {
         } else {
             HuntState::Running
         };
-        let mut sums = hunt.before;
-        for (segment, row) in self.answers_of(key) {
+        let mut totals = hunt.before;
+        for (segment, row) in self.results_of(key) {
             let descriptor = self.segments[&(corpus_id, segment)];
-            outcomes_of(&row.done, descriptor.files).for_each(|(outcome, files)| sums.outcomes.add(outcome, files));
-            sums.bytes = sums.bytes.saturating_add(descriptor.bytes);
-            sums.findings += u64::from(row.done.findings);
-            sums.gaps += row.done.gaps.files;
+            outcomes_of(&row.done, descriptor.files).for_each(|(outcome, files)| totals.outcomes.add(outcome, files));
+            totals.bytes = totals.bytes.saturating_add(descriptor.bytes);
+            totals.findings += u64::from(row.done.findings);
+            totals.rule_failures += row.done.rule_failures.files;
         }
-        let Sums { outcomes, bytes: done_bytes, scanned_bytes, findings, gaps } = sums;
+        let Totals { outcomes, bytes: done_bytes, scanned_bytes, findings, rule_failures } = totals;
         HuntView {
             ruleset: ruleset.key.clone(),
             version: self.versions[&(ruleset_id, number)].version.clone(),
@@ -51,52 +51,52 @@ impl Model {
             pending_files: self.pending_files(key, hunt),
             done_bytes,
             scanned_bytes: self
-                .answers_ever_of(key)
+                .all_results_of(key)
                 .fold(scanned_bytes, |sum, (_, row)| sum.saturating_add(row.done.scanned_bytes)),
             findings,
-            gaps: Gaps { files: gaps, ..Gaps::default() },
+            rule_failures: RuleFailures { files: rule_failures, ..RuleFailures::default() },
             listed_once: corpus.last_done_at.is_some(),
             skipped: corpus.skipped,
             listing_error: corpus.last_error.clone(),
             started_at: hunt.started_at,
             caught_up_at,
             missing_files,
-            answers_since: self.answers_since(corpus_id, ruleset_id),
+            results_since: self.results_since(corpus_id, ruleset_id),
         }
     }
 
     /// Returns the results that count toward the hunt's totals.
-    fn answers_of(&self, key: HuntKey) -> impl Iterator<Item = (SegmentOrdinal, &AnswerRow)> {
-        self.answers_ever_of(key).filter(|(_, row)| counts(row))
+    fn results_of(&self, key: HuntKey) -> impl Iterator<Item = (SegmentOrdinal, &ResultRow)> {
+        self.all_results_of(key).filter(|(_, row)| counts(row))
     }
 
-    fn answers_ever_of(
+    fn all_results_of(
         &self,
         (corpus, ruleset, version): HuntKey,
-    ) -> impl Iterator<Item = (SegmentOrdinal, &AnswerRow)> {
-        let rows = self.answers.range(every_segment(corpus, ruleset));
+    ) -> impl Iterator<Item = (SegmentOrdinal, &ResultRow)> {
+        let rows = self.results.range(all_segments(corpus, ruleset));
         let rows = rows.flat_map(|((_, _, segment), rows)| rows.iter().map(move |row| (*segment, row)));
         rows.filter(move |(_, row)| row.version == version)
     }
 
     /// Counts the files that a scan did not find and that no listing reported as gone.
     fn missing_files(&self, key: HuntKey) -> u64 {
-        let excepted = self.answers_of(key).flat_map(|(segment, row)| {
+        let excepted = self.results_of(key).flat_map(|(segment, row)| {
             row.done.excepted.iter().map(move |(file, exception)| ((key.0, segment, *file), *exception))
         });
         excepted.filter(|(file, exception)| *exception == Exception::Gone && !self.gone.contains(file)).count() as u64
     }
 
     fn pending_files(&self, key: HuntKey, hunt: &HuntRow) -> u64 {
-        let answered: BTreeSet<_> = self.answers_of(key).map(|(segment, _)| segment).collect();
-        let pending = self.segments_of(key.0).filter(|(segment, _)| !answered.contains(segment));
+        let done_segments: BTreeSet<_> = self.results_of(key).map(|(segment, _)| segment).collect();
+        let pending = self.segments_of(key.0).filter(|(segment, _)| !done_segments.contains(segment));
         pending.map(|(_, segment)| u64::from(segment.files)).sum::<u64>() - hunt.before.outcomes.total()
     }
 
-    pub(super) fn answers_since(&self, corpus: CorpusId, ruleset: RulesetId) -> Timestamp {
+    pub(super) fn results_since(&self, corpus: CorpusId, ruleset: RulesetId) -> Timestamp {
         // The latest rescan request wins, even if an earlier one specified a time in the future.
-        let forgotten = self.forgotten.get(&(corpus, ruleset)).copied();
-        let first = self.hunts.range(every_hunt(corpus, ruleset)).next().map(|(_, row)| row.started_at);
+        let forgotten = self.reset_at.get(&(corpus, ruleset)).copied();
+        let first = self.hunts.range(all_hunts(corpus, ruleset)).next().map(|(_, row)| row.started_at);
         forgotten.max(first).unwrap_or_default()
     }
 
@@ -114,34 +114,38 @@ impl Model {
             }
         }
         for key in missing {
-            self.hunts.insert(key, HuntRow::begun_at(self.now));
+            self.hunts.insert(key, HuntRow::new(self.now));
             self.changed.insert((key.0, key.1));
         }
     }
 
     /// Updates the changed hunts. A hunt is caught up if its corpus has been listed and every segment has a result.
-    pub(super) fn note_caught_up(&mut self) {
+    pub(super) fn update_caught_up(&mut self) {
         for (corpus, ruleset) in std::mem::take(&mut self.changed) {
-            self.note_caught_up_of((corpus, ruleset, self.current(ruleset)));
+            self.update_caught_up_of((corpus, ruleset, self.current(ruleset)));
         }
     }
 
-    pub(super) fn note_caught_up_of(&mut self, key: HuntKey) {
+    pub(super) fn update_caught_up_of(&mut self, key: HuntKey) {
         let Some(hunt) = self.hunts.get(&key) else { return };
-        let open = self.open_segment(key, hunt.open_at);
-        let is_answered = open.is_none() || hunt.before.outcomes.total() > 0 && self.pending_files(key, hunt) == 0;
-        let has_caught_up = is_answered && self.corpora[&key.0].last_done_at.is_some();
+        let open = self.find_pending_segment(key, hunt.search_from);
+        let is_done = open.is_none() || hunt.before.outcomes.total() > 0 && self.pending_files(key, hunt) == 0;
+        let has_caught_up = is_done && self.corpora[&key.0].last_done_at.is_some();
         let since = hunt.caught_up_at.unwrap_or(self.now);
         if let Some(hunt) = self.hunts.get_mut(&key) {
-            hunt.open_at = open.unwrap_or(hunt.open_at);
+            hunt.search_from = open.unwrap_or(hunt.search_from);
             hunt.caught_up_at = has_caught_up.then_some(since);
         }
     }
 
     /// Finds a segment without a result for the hunt, searching from `from` and wrapping around.
-    fn open_segment(&self, (corpus, ruleset, version): HuntKey, from: SegmentOrdinal) -> Option<SegmentOrdinal> {
+    fn find_pending_segment(
+        &self,
+        (corpus, ruleset, version): HuntKey,
+        from: SegmentOrdinal,
+    ) -> Option<SegmentOrdinal> {
         let is_open = |segment: &SegmentOrdinal| {
-            let rows = self.answers.get(&(corpus, ruleset, *segment));
+            let rows = self.results.get(&(corpus, ruleset, *segment));
             !rows.is_some_and(|rows| rows.iter().any(|row| row.version == version && counts(row)))
         };
         let later = self.segments.range((corpus, from)..=(corpus, SegmentOrdinal(u32::MAX)));
@@ -151,24 +155,24 @@ impl Model {
 }
 
 impl HuntRow {
-    pub(super) fn begun_at(now: Timestamp) -> Self {
+    pub(super) fn new(now: Timestamp) -> Self {
         Self {
             started_at: now,
             caught_up_at: None,
-            is_forgotten: false,
-            before: Sums::default(),
-            open_at: SegmentOrdinal(0),
+            is_deleted: false,
+            before: Totals::default(),
+            search_from: SegmentOrdinal(0),
         }
     }
 }
 
-fn counts(row: &AnswerRow) -> bool {
-    matches!(row.faith, Faith::Stands | Faith::None { counts: true })
+fn counts(row: &ResultRow) -> bool {
+    matches!(row.validity, Validity::Valid | Validity::Discarded { counts: true })
 }
 
 /// Returns the outcome counts for a segment of `files` files.
 pub(super) fn outcomes_of(done: &ScanDone, files: u32) -> impl Iterator<Item = (Outcome, u64)> {
     let clean = u64::from(files) - u64::from(done.matched) - done.excepted.len() as u64;
-    let answered = [(Outcome::Matched, u64::from(done.matched)), (Outcome::Clean, clean)];
-    answered.into_iter().chain(done.excepted.iter().map(|(_, exception)| (Outcome::Excepted(*exception), 1)))
+    let done_segments = [(Outcome::Matched, u64::from(done.matched)), (Outcome::Clean, clean)];
+    done_segments.into_iter().chain(done.excepted.iter().map(|(_, exception)| (Outcome::Excepted(*exception), 1)))
 }

@@ -7,10 +7,10 @@
 //! bitmaps and running totals is recomputed from these rows on each query. Impossible states panic.
 
 mod approvals;
-mod begin;
 mod commands;
 mod compare;
 mod hunts;
+mod init;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,37 +49,37 @@ struct HuntRow {
     started_at: Timestamp,
     caught_up_at: Option<Timestamp>,
     /// Whether the hunt was deleted and is hidden from views.
-    is_forgotten: bool,
+    is_deleted: bool,
     /// Totals of the results that were replaced before the model was initialized.
-    before: Sums,
+    before: Totals,
     /// The last segment found without a result. The next search starts here, since another is usually nearby.
-    open_at: SegmentOrdinal,
+    search_from: SegmentOrdinal,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Sums {
+struct Totals {
     outcomes: OutcomeCounts,
     bytes: u64,
     scanned_bytes: u64,
     findings: u64,
-    gaps: u64,
+    rule_failures: u64,
 }
 
-struct AnswerRow {
+struct ResultRow {
     version: RulesetVersion,
     lease: LeaseId,
     done: ScanDone,
-    faith: Faith,
+    validity: Validity,
 }
 
 /// The validity of a result after rescan requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Faith {
-    Stands,
+enum Validity {
+    Valid,
     /// Its exceptions are pending a rescan. The segment is not counted until a new result replaces this one.
-    ExceptionsOwed,
+    PendingRescan,
     /// Discarded by a full rescan. A result of an earlier version still counts toward that version's hunt.
-    None {
+    Discarded {
         counts: bool,
     },
 }
@@ -99,7 +99,7 @@ pub(crate) struct LeaseRow {
 
 type HuntKey = (CorpusId, RulesetId, RulesetVersion);
 /// Identifies one segment for one ruleset.
-type Place = (CorpusId, RulesetId, SegmentOrdinal);
+type SegmentKey = (CorpusId, RulesetId, SegmentOrdinal);
 
 /// The reference implementation of the scheduling state machine.
 #[derive(Default)]
@@ -108,7 +108,7 @@ pub struct Model {
     nodes: u64,
     pub(crate) corpora: BTreeMap<CorpusId, CorpusRow>,
     /// Number of corpora ever created.
-    corpora_ever: u32,
+    corpora_created: u32,
     pub(crate) segments: BTreeMap<(CorpusId, SegmentOrdinal), SegmentDescriptor>,
     manifests: BTreeSet<(CorpusId, Digest)>,
     gone: BTreeSet<(CorpusId, SegmentOrdinal, FileOrdinal)>,
@@ -116,11 +116,11 @@ pub struct Model {
     versions: BTreeMap<(RulesetId, RulesetVersion), VersionRow>,
     hunts: BTreeMap<HuntKey, HuntRow>,
     /// Results in commit order.
-    answers: BTreeMap<Place, Vec<AnswerRow>>,
+    results: BTreeMap<SegmentKey, Vec<ResultRow>>,
     /// Attempts for each segment since its last result.
-    pub(crate) attempts: BTreeMap<Place, Attempts>,
+    pub(crate) attempts: BTreeMap<SegmentKey, Attempts>,
     /// Time of each hunt's last full rescan.
-    forgotten: BTreeMap<(CorpusId, RulesetId), Timestamp>,
+    reset_at: BTreeMap<(CorpusId, RulesetId), Timestamp>,
     sessions: BTreeMap<SessionId, SessionRow>,
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
     pub(crate) shares: BTreeMap<Tenant, Share>,
@@ -159,13 +159,13 @@ impl Model {
     }
 
     /// Returns a segment's valid result: the last one of the highest version.
-    fn answer(&self, place: Place) -> Option<&AnswerRow> {
-        self.last_answer(place).filter(|row| !matches!(row.faith, Faith::None { .. }))
+    fn result_row(&self, key: SegmentKey) -> Option<&ResultRow> {
+        self.last_result(key).filter(|row| !matches!(row.validity, Validity::Discarded { .. }))
     }
 
     /// Like `answer`, but includes results discarded by a full rescan.
-    fn last_answer(&self, place: Place) -> Option<&AnswerRow> {
-        self.answers.get(&place)?.iter().max_by_key(|row| row.version)
+    fn last_result(&self, key: SegmentKey) -> Option<&ResultRow> {
+        self.results.get(&key)?.iter().max_by_key(|row| row.version)
     }
 
     pub(crate) fn is_leased(&self, corpus: CorpusId, segment: SegmentOrdinal) -> bool {
@@ -197,17 +197,17 @@ impl Model {
     }
 
     /// Returns whether the segment is pending for an active ruleset's current version, even if it is leased.
-    pub(crate) fn is_owed(&self, corpus: CorpusId, ruleset: RulesetId, segment: SegmentOrdinal) -> bool {
-        let answered = self.answer((corpus, ruleset, segment)).filter(|row| row.faith == Faith::Stands);
-        self.hunts_in(ruleset, corpus) && answered.map(|row| row.version) != Some(self.current(ruleset))
+    pub(crate) fn is_pending(&self, corpus: CorpusId, ruleset: RulesetId, segment: SegmentOrdinal) -> bool {
+        let done_segments = self.result_row((corpus, ruleset, segment)).filter(|row| row.validity == Validity::Valid);
+        self.hunts_in(ruleset, corpus) && done_segments.map(|row| row.version) != Some(self.current(ruleset))
     }
 
     fn backlog(&self) -> Backlog {
         let leased: BTreeSet<_> = self.leased_segments().collect();
         let mut backlog = Backlog { leased_segments: leased.len() as u64, ..Backlog::default() };
         for (corpus, segment) in self.segments.keys().filter(|segment| !leased.contains(segment)) {
-            let is_owed = self.rulesets.keys().any(|ruleset| self.is_owed(*corpus, *ruleset, *segment));
-            backlog.owed_segments += u64::from(is_owed);
+            let is_pending = self.rulesets.keys().any(|ruleset| self.is_pending(*corpus, *ruleset, *segment));
+            backlog.pending_segments += u64::from(is_pending);
         }
         backlog.listings = self.leases.values().filter(|row| matches!(row.work, Work::List { .. })).count() as u64;
         backlog
@@ -221,7 +221,7 @@ impl Model {
     }
 
     fn has_hunted(&self, corpus: CorpusId, ruleset: RulesetId) -> bool {
-        self.hunts.range(every_hunt(corpus, ruleset)).next().is_some()
+        self.hunts.range(all_hunts(corpus, ruleset)).next().is_some()
     }
 }
 
@@ -229,10 +229,10 @@ fn all_versions(ruleset: RulesetId) -> std::ops::RangeInclusive<(RulesetId, Rule
     (ruleset, RulesetVersion(0))..=(ruleset, RulesetVersion(u32::MAX))
 }
 
-fn every_hunt(corpus: CorpusId, ruleset: RulesetId) -> std::ops::RangeInclusive<HuntKey> {
+fn all_hunts(corpus: CorpusId, ruleset: RulesetId) -> std::ops::RangeInclusive<HuntKey> {
     (corpus, ruleset, RulesetVersion(0))..=(corpus, ruleset, RulesetVersion(u32::MAX))
 }
 
-fn every_segment(corpus: CorpusId, ruleset: RulesetId) -> std::ops::RangeInclusive<Place> {
+fn all_segments(corpus: CorpusId, ruleset: RulesetId) -> std::ops::RangeInclusive<SegmentKey> {
     (corpus, ruleset, SegmentOrdinal(0))..=(corpus, ruleset, SegmentOrdinal(u32::MAX))
 }

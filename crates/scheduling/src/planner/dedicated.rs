@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{CorpusId, SessionId, Tenant};
 
-use super::{FreeSlots, Listings, Planner, SCAN_FLOOR, TenantWork, in_turn};
+use super::{FreeSlots, Listings, Planner, SCAN_SHARE_PERIOD, TenantWork, interleave_sessions};
 use crate::{Grant, MAX_GRANTS_PER_COMMAND, State, Work};
 
 type ByTenant = BTreeMap<Tenant, Vec<FreeSlots>>;
@@ -34,47 +34,47 @@ impl Planner {
 
     /// Fills dedicated slots in the same order as shared ones: listings first, with a minimum share for scans.
     ///
-    /// `owing` is sorted by tenant. `avoids` tells whether a corpus should go to another worker.
+    /// `tenant_work` is sorted by tenant. `avoids` tells whether a corpus should go to another worker.
     pub(super) fn plan_dedicated(
         &mut self,
         state: &State,
         dedicated: &ByTenant,
-        owing: &mut [TenantWork<'_>],
+        tenant_work: &mut [TenantWork<'_>],
         listings: &mut Listings<'_>,
         avoids: impl Fn(SessionId, CorpusId) -> bool,
     ) -> Vec<Grant> {
         let mut grants = Vec::new();
         for (tenant, free) in dedicated {
-            let own = owing.binary_search_by(|work| work.tenant.cmp(tenant)).ok();
-            let turns = self.turns.entry(tenant.clone()).or_default();
+            let own = tenant_work.binary_search_by(|work| work.tenant.cmp(tenant)).ok();
+            let round_robin = self.round_robin.entry(tenant.clone()).or_default();
             let mut without_work = BTreeSet::new();
-            for session in in_turn(state, free).into_iter().take(MAX_GRANTS_PER_COMMAND - grants.len()) {
+            for session in interleave_sessions(state, free).into_iter().take(MAX_GRANTS_PER_COMMAND - grants.len()) {
                 if without_work.contains(&session) {
                     continue;
                 }
-                let suits = |corpus| !avoids(session, corpus);
-                let listing_first = turns.dedicated_listings + 1 < SCAN_FLOOR;
+                let is_eligible = |corpus| !avoids(session, corpus);
+                let listing_first = round_robin.dedicated_listings + 1 < SCAN_SHARE_PERIOD;
                 let mut scan = || {
-                    let own = &mut owing[own?];
-                    for open in &mut own.corpora {
-                        open.is_hidden = !suits(open.corpus().0);
+                    let own = &mut tenant_work[own?];
+                    for candidates in &mut own.corpora {
+                        candidates.is_hidden = !is_eligible(candidates.corpus().0);
                     }
                     if !own.is_waiting() {
                         return None;
                     }
-                    own.room -= 1;
-                    turns.next(&mut own.corpora)
+                    own.remaining_quota -= 1;
+                    round_robin.next(&mut own.corpora)
                 };
                 let work = match listing_first {
-                    true => listings.next_of(tenant, suits).or_else(scan),
-                    false => scan().or_else(|| listings.next_of(tenant, suits)),
+                    true => listings.next_of(tenant, is_eligible).or_else(scan),
+                    false => scan().or_else(|| listings.next_of(tenant, is_eligible)),
                 };
                 let Some(work) = work else {
                     without_work.insert(session);
                     continue;
                 };
-                turns.dedicated_listings = match work {
-                    Work::List { .. } => SCAN_FLOOR.min(turns.dedicated_listings + 1),
+                round_robin.dedicated_listings = match work {
+                    Work::List { .. } => SCAN_SHARE_PERIOD.min(round_robin.dedicated_listings + 1),
                     Work::Scan { .. } => 0,
                 };
                 grants.push(Grant { session, work });

@@ -15,15 +15,15 @@ pub(super) struct Listings<'a> {
     /// Most overdue first.
     due: VecDeque<(CorpusId, &'a Tenant)>,
     /// Due listings of tenants that have used up their share.
-    beyond: VecDeque<CorpusId>,
+    over_share: VecDeque<CorpusId>,
     /// Number of additional listings that fit in each tenant's share.
-    room: BTreeMap<&'a Tenant, u64>,
+    remaining: BTreeMap<&'a Tenant, u64>,
 }
 
 impl<'a> Listings<'a> {
     /// Collects the due listings. `waiting` yields the tenants with grantable segments, and `jobs` is the number of
     /// running jobs plus free slots.
-    pub(super) fn of(
+    pub(super) fn new(
         state: &'a State,
         reservations: &Reservations,
         now: Timestamp,
@@ -48,41 +48,41 @@ impl<'a> Listings<'a> {
         let tenants: BTreeSet<_> = waiting.chain(due.iter().map(|(.., tenant)| *tenant)).collect();
         let weight = |tenant: &Tenant| u64::from(state.share(tenant).weight);
         let all: u64 = tenants.iter().map(|tenant| weight(tenant)).sum();
-        let room = tenants.into_iter().map(|tenant| {
+        let remaining = tenants.into_iter().map(|tenant| {
             let part = (jobs * weight(tenant) / all).max(1);
             (tenant, part.saturating_sub(running.get(tenant).copied().unwrap_or(0)))
         });
         Self {
-            room: room.collect(),
-            beyond: VecDeque::new(),
+            remaining: remaining.collect(),
+            over_share: VecDeque::new(),
             due: due.into_iter().map(|(_, id, tenant)| (id, tenant)).collect(),
         }
     }
 
     /// Takes the tenant's listing that has been due for longest. Must be called before [`Self::next`].
-    pub(super) fn next_of(&mut self, tenant: &Tenant, suits: impl Fn(CorpusId) -> bool) -> Option<Work> {
-        let position = self.due.iter().position(|(corpus, owner)| *owner == tenant && suits(*corpus))?;
+    pub(super) fn next_of(&mut self, tenant: &Tenant, is_eligible: impl Fn(CorpusId) -> bool) -> Option<Work> {
+        let position = self.due.iter().position(|(corpus, owner)| *owner == tenant && is_eligible(*corpus))?;
         self.due.remove(position).map(|(corpus, _)| Work::List { corpus })
     }
 
-    /// Takes the next listing that fits in its tenant's share, among the corpora that `suits` accepts.
-    pub(super) fn next(&mut self, suits: impl Fn(CorpusId) -> bool) -> Option<Work> {
-        while let Some(place) = self.due.iter().position(|(corpus, _)| suits(*corpus)) {
-            let (corpus, tenant) = self.due.remove(place)?;
-            match self.room.get_mut(tenant) {
-                Some(room @ 1..) => {
-                    *room -= 1;
+    /// Takes the next listing that fits in its tenant's share, among the corpora that `is_eligible` accepts.
+    pub(super) fn next(&mut self, is_eligible: impl Fn(CorpusId) -> bool) -> Option<Work> {
+        while let Some(index) = self.due.iter().position(|(corpus, _)| is_eligible(*corpus)) {
+            let (corpus, tenant) = self.due.remove(index)?;
+            match self.remaining.get_mut(tenant) {
+                Some(remaining @ 1..) => {
+                    *remaining -= 1;
                     return Some(Work::List { corpus });
                 }
-                _ => self.beyond.push_back(corpus),
+                _ => self.over_share.push_back(corpus),
             }
         }
         None
     }
 
     /// Takes the next listing that exceeds its tenant's share. Used only for workers that would otherwise be idle.
-    pub(super) fn next_beyond(&mut self, suits: impl Fn(CorpusId) -> bool) -> Option<Work> {
-        let place = self.beyond.iter().position(|corpus| suits(*corpus))?;
-        self.beyond.remove(place).map(|corpus| Work::List { corpus })
+    pub(super) fn next_over_share(&mut self, is_eligible: impl Fn(CorpusId) -> bool) -> Option<Work> {
+        let index = self.over_share.iter().position(|corpus| is_eligible(*corpus))?;
+        self.over_share.remove(index).map(|corpus| Work::List { corpus })
     }
 }

@@ -7,7 +7,7 @@ use types::{CorpusId, CorpusKey, CorpusSpec, Tenant};
 
 use super::{MAX_URL_BYTES, State, malformed};
 use crate::{
-    Approval, ApprovalCommand, ApprovalKey, Author, Clearance, Event, Refusal, Work,
+    Approval, ApprovalCommand, ApprovalKey, Author, Clearance, Event, Rejection, Work,
     approval::{RESUMED, SUSPENDED},
     location,
 };
@@ -58,18 +58,22 @@ impl State {
         location::enclosing(&url).into_iter().find(|url| self.approvals.contains(tenant, url)).map(str::to_owned)
     }
 
-    pub(super) fn apply_approval(&mut self, command: ApprovalCommand, events: &mut Vec<Event>) -> Result<(), Refusal> {
+    pub(super) fn apply_approval(
+        &mut self,
+        command: ApprovalCommand,
+        events: &mut Vec<Event>,
+    ) -> Result<(), Rejection> {
         match command {
             ApprovalCommand::PutCorpus { key, spec, by } => self.put_corpus_by(&key, spec, by, events)?,
             ApprovalCommand::DeleteAnalystCorpus { key } => {
-                self.check_is_analysts(&key)?;
+                self.check_added_by_analyst(&key)?;
                 self.delete_corpus(&key, events);
             }
             ApprovalCommand::Approve { tenant, url, by } => self.approve(tenant, &url, by)?,
             ApprovalCommand::Revoke { tenant, url } => {
                 let url = location::normalize(&url);
                 if !self.approvals.contains(&tenant, &url) {
-                    return Err(Refusal::UnknownApproval { url });
+                    return Err(Rejection::UnknownApproval { url });
                 }
                 Arc::make_mut(&mut self.approvals.locations).retain(|key, _| key.tenant != tenant || key.url != url);
             }
@@ -86,7 +90,7 @@ impl State {
     }
 
     /// Removes the clearance of a deleted corpus, and the approval that came with it.
-    pub(super) fn forget_approval_of(&mut self, corpus: CorpusId, events: &mut Vec<Event>) {
+    pub(super) fn remove_approval_of(&mut self, corpus: CorpusId, events: &mut Vec<Event>) {
         if Arc::make_mut(&mut self.approvals.clearances).remove(&corpus) == Some(Clearance::Curated) {
             Arc::make_mut(&mut self.approvals.locations).retain(|key, _| key.corpus != Some(corpus));
             self.update_clearances(events);
@@ -99,12 +103,12 @@ impl State {
         spec: CorpusSpec,
         by: Author,
         events: &mut Vec<Event>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         if by == Author::Analyst {
             if self.approved_location(&key.tenant, &spec.url).is_none() {
-                return Err(Refusal::NotApproved { url: spec.url });
+                return Err(Rejection::NotApproved { url: spec.url });
             }
-            self.check_is_analysts(key)?;
+            self.check_added_by_analyst(key)?;
         }
         // Changing a corpus's limits approves nothing. A curator who adds a suspended corpus again takes it over.
         let keeps_author = self.corpus_id(key).is_some_and(|id| !self.is_suspended(id));
@@ -119,14 +123,14 @@ impl State {
     }
 
     /// Fails if the corpus exists and is not an analyst's.
-    fn check_is_analysts(&self, key: &CorpusKey) -> Result<(), Refusal> {
+    fn check_added_by_analyst(&self, key: &CorpusKey) -> Result<(), Rejection> {
         match self.corpus_id(key).map(|id| self.clearance(id)) {
             None | Some(Some(Clearance::Within { .. } | Clearance::Suspended)) => Ok(()),
-            Some(None | Some(Clearance::Curated)) => Err(Refusal::Curated { corpus: key.name.clone() }),
+            Some(None | Some(Clearance::Curated)) => Err(Rejection::Curated { corpus: key.name.clone() }),
         }
     }
 
-    fn approve(&mut self, tenant: Tenant, url: &str, by: String) -> Result<(), Refusal> {
+    fn approve(&mut self, tenant: Tenant, url: &str, by: String) -> Result<(), Rejection> {
         let url = location::normalize(url);
         if url.len() > MAX_URL_BYTES || location::enclosing(&url).is_empty() {
             return Err(malformed(format!("a location is a URL of at most {MAX_URL_BYTES} bytes without . or ..")));

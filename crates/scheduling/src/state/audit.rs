@@ -1,25 +1,25 @@
 //! Adds audit records to the state and reads them back.
 
-use super::{State, bounded};
-use crate::{AUDIT_ARCHIVE_FORMAT, AuditArchive, AuditEntry, AuditRecord, Deed, Event, Stamp, audit::redact};
+use super::{State, truncate_error};
+use crate::{AUDIT_ARCHIVE_FORMAT, AuditAction, AuditArchive, AuditEntry, AuditRecord, Event, Stamp, audit::redact};
 
 impl State {
-    /// Records `deed`. `events` are those of its command, and tell whether the command was refused.
-    pub fn record(&mut self, stamp: Stamp, mut deed: Deed, events: &[Event]) {
+    /// Records `action`. `events` are those of its command, and tell whether the command was refused.
+    pub fn record(&mut self, stamp: Stamp, mut action: AuditAction, events: &[Event]) {
         self.now = self.now.max(stamp.at);
-        if deed.format() >= AUDIT_ARCHIVE_FORMAT {
-            self.format = self.format.max(deed.format());
+        if action.format() >= AUDIT_ARCHIVE_FORMAT {
+            self.format = self.format.max(action.format());
         }
         // Entries of older formats must give the result that older releases gave.
         let has_archive = self.format >= AUDIT_ARCHIVE_FORMAT;
-        let refusal = events.iter().find_map(|event| match event {
-            Event::Refused { refusal } if has_archive => Some(bounded(&redact(&refusal.to_string()))),
-            Event::Refused { refusal } => Some(bounded(&refusal.to_string())),
+        let rejection = events.iter().find_map(|event| match event {
+            Event::Rejected { rejection } if has_archive => Some(truncate_error(&redact(&rejection.to_string()))),
+            Event::Rejected { rejection } => Some(truncate_error(&rejection.to_string())),
             _ => None,
         });
-        let refused = deed.denied.take().or(refusal);
-        let archived_through = std::mem::take(&mut deed.archived_through);
-        let record = AuditRecord { index: stamp.index, at: self.now, deed, refused };
+        let refused = action.denied.take().or(rejection);
+        let archived_through = std::mem::take(&mut action.archived_through);
+        let record = AuditRecord { index: stamp.index, at: self.now, action, refused };
         if has_archive {
             let archive = self.audit_archive.get_or_insert_with(|| AuditArchive::new(&self.audit, &record));
             archive.archived_through = archive.archived_through.max(archived_through);

@@ -3,7 +3,7 @@
 use types::{CorpusId, LeaseId, RulesetId, SegmentOrdinal, SessionId};
 
 use super::{LOST_ATTEMPTS_LIMIT, State, malformed};
-use crate::{Corpus, Event, Grant, Lease, MAX_GRANTS_PER_COMMAND, Refusal, SegmentGrant, Stamp, Target, Work};
+use crate::{Corpus, Event, Grant, Lease, MAX_GRANTS_PER_COMMAND, Rejection, SegmentGrant, Stamp, Target, Work};
 
 impl State {
     /// Applies `grant_one` to each grant, emitting one event per grant.
@@ -11,9 +11,9 @@ impl State {
         &mut self,
         stamp: Stamp,
         grants: Vec<G>,
-        grant_one: fn(&mut Self, LeaseId, G) -> Result<Event, Refusal>,
+        grant_one: fn(&mut Self, LeaseId, G) -> Result<Event, Rejection>,
         events: &mut Vec<Event>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         if grants.len() > MAX_GRANTS_PER_COMMAND {
             return Err(malformed(format!("at most {MAX_GRANTS_PER_COMMAND} grants in one command")));
         }
@@ -24,31 +24,31 @@ impl State {
         for (slot, grant) in (stamp.first_slot..end).zip(grants) {
             match grant_one(self, LeaseId { index: stamp.index, slot }, grant) {
                 Ok(event) => events.push(event),
-                Err(refusal) => events.push(Event::Refused { refusal }),
+                Err(rejection) => events.push(Event::Rejected { rejection }),
             }
         }
         Ok(())
     }
 
     /// Grants a lease if the work is still pending and the session is still live (compare-and-set).
-    pub(super) fn grant(&mut self, id: LeaseId, grant: Grant) -> Result<Event, Refusal> {
+    pub(super) fn grant(&mut self, id: LeaseId, grant: Grant) -> Result<Event, Rejection> {
         let Grant { session, work } = grant;
-        self.session(session).ok_or(Refusal::SessionNotLive)?;
+        self.session(session).ok_or(Rejection::SessionNotLive)?;
         let attempt = match &work {
             Work::Scan { corpus, segment, targets } => {
                 let stored = self.check_free(*corpus, *segment, targets.iter().map(|target| target.ruleset))?;
                 for target in targets {
-                    if self.owed_target(*corpus, stored, *segment, target.ruleset)? != *target {
-                        return Err(Refusal::NotOwed);
+                    if self.pending_target(*corpus, stored, *segment, target.ruleset)? != *target {
+                        return Err(Rejection::NotPending);
                     }
                 }
                 self.acquire(*corpus, *segment, targets)
             }
-            Work::List { corpus } if self.is_suspended(*corpus) => return Err(Refusal::NotOwed),
+            Work::List { corpus } if self.is_suspended(*corpus) => return Err(Rejection::NotPending),
             Work::List { corpus } => {
-                let corpus = self.corpus_mut(*corpus).ok_or(Refusal::UnknownCorpus)?;
+                let corpus = self.corpus_mut(*corpus).ok_or(Rejection::UnknownCorpus)?;
                 if corpus.listing.lease.is_some() {
-                    return Err(Refusal::NotOwed);
+                    return Err(Rejection::NotPending);
                 }
                 corpus.listing.lease = Some(id);
                 corpus.listing.failed.saturating_add(1)
@@ -58,13 +58,13 @@ impl State {
     }
 
     /// Like `grant`, for the compact form. The versions are taken from the state.
-    pub(super) fn grant_segment(&mut self, id: LeaseId, grant: SegmentGrant) -> Result<Event, Refusal> {
+    pub(super) fn grant_segment(&mut self, id: LeaseId, grant: SegmentGrant) -> Result<Event, Rejection> {
         let SegmentGrant { session, corpus, segment, rulesets } = grant;
-        self.session(session).ok_or(Refusal::SessionNotLive)?;
+        self.session(session).ok_or(Rejection::SessionNotLive)?;
         let stored = self.check_free(corpus, segment, rulesets.iter().copied())?;
         let mut targets = Vec::with_capacity(rulesets.len());
         for ruleset in rulesets {
-            targets.push(self.owed_target(corpus, stored, segment, ruleset)?);
+            targets.push(self.pending_target(corpus, stored, segment, ruleset)?);
         }
         let attempt = self.acquire(corpus, segment, &targets);
         let work = Work::Scan { corpus, segment, targets };
@@ -86,30 +86,30 @@ impl State {
         corpus: CorpusId,
         segment: SegmentOrdinal,
         rulesets: impl ExactSizeIterator<Item = RulesetId>,
-    ) -> Result<&Corpus, Refusal> {
+    ) -> Result<&Corpus, Rejection> {
         if rulesets.len() == 0 || !rulesets.is_sorted_by(|a, b| a < b) {
             return Err(malformed("a job's targets are sorted, unique and at least one".to_owned()));
         }
-        let stored = self.corpus(corpus).ok_or(Refusal::UnknownCorpus)?;
+        let stored = self.corpus(corpus).ok_or(Rejection::UnknownCorpus)?;
         if stored.segment(segment).is_none() || stored.leased.contains(segment.0) || self.is_suspended(corpus) {
-            return Err(Refusal::NotOwed);
+            return Err(Rejection::NotPending);
         }
         Ok(stored)
     }
 
     /// Returns the ruleset's pending target for the segment.
-    fn owed_target(
+    fn pending_target(
         &self,
         corpus: CorpusId,
         stored: &Corpus,
         segment: SegmentOrdinal,
         id: RulesetId,
-    ) -> Result<Target, Refusal> {
-        let ruleset = self.ruleset(id).ok_or(Refusal::UnknownRuleset)?;
-        let coverage = self.coverage(corpus, id).ok_or(Refusal::NotOwed)?;
+    ) -> Result<Target, Rejection> {
+        let ruleset = self.ruleset(id).ok_or(Rejection::UnknownRuleset)?;
+        let coverage = self.coverage(corpus, id).ok_or(Rejection::NotPending)?;
         let (from, to) = (coverage.done_version(segment), ruleset.current().number);
-        let is_owed = self.hunts_in(ruleset, stored) && (from != Some(to) || coverage.is_asked_again(segment));
-        if is_owed { Ok(Target { ruleset: id, from, to }) } else { Err(Refusal::NotOwed) }
+        let is_pending = self.hunts_in(ruleset, stored) && (from != Some(to) || coverage.is_marked_for_rescan(segment));
+        if is_pending { Ok(Target { ruleset: id, from, to }) } else { Err(Rejection::NotPending) }
     }
 
     /// Marks the segment as leased and returns the attempt number.
@@ -127,13 +127,13 @@ impl State {
         attempt
     }
 
-    pub(super) fn end_sessions(&mut self, sessions: &[SessionId], events: &mut Vec<Event>) -> Result<(), Refusal> {
+    pub(super) fn end_sessions(&mut self, sessions: &[SessionId], events: &mut Vec<Event>) -> Result<(), Rejection> {
         for id in sessions {
             let Some(session) = self.sessions.remove(id) else {
                 continue; // already ended; the command is idempotent
             };
             for lease in session.leases {
-                self.lose(lease, events);
+                self.end_lost_lease(lease, events);
             }
             events.push(Event::SessionEnded { session: *id });
         }
@@ -141,7 +141,7 @@ impl State {
     }
 
     /// Ends a lease whose worker was lost. Pending work is derived, so there is nothing to requeue.
-    fn lose(&mut self, id: LeaseId, events: &mut Vec<Event>) {
+    fn end_lost_lease(&mut self, id: LeaseId, events: &mut Vec<Event>) {
         let Some(lease) = self.take_lease(id, events) else {
             return;
         };

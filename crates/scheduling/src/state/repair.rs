@@ -5,7 +5,7 @@ use std::sync::Arc;
 use types::{CorpusId, RulesetId, SegmentOrdinal};
 
 use super::State;
-use crate::{Event, Refusal};
+use crate::{Event, Rejection};
 
 impl State {
     /// Applies a repair. A rescanned segment keeps its result until the new one is committed. The worker decides how
@@ -16,18 +16,19 @@ impl State {
         rescan: &[(RulesetId, Vec<SegmentOrdinal>)],
         list_now: bool,
         events: &mut Vec<Event>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let now = self.now;
-        let stored = self.corpora.get_mut(&corpus).ok_or(Refusal::UnknownCorpus)?;
+        let stored = self.corpora.get_mut(&corpus).ok_or(Rejection::UnknownCorpus)?;
         if list_now && stored.listing.due_at > now {
             Arc::make_mut(stored).listing.due_at = now;
         }
         for (ruleset, segments) in rescan {
             let Some(version) = self.rulesets.get(ruleset).map(|ruleset| ruleset.current().number) else { continue };
             let Some(coverage) = self.coverage.get_mut(&(corpus, *ruleset)).map(Arc::make_mut) else { continue };
-            let segments = coverage.withdraw(segments.iter().map(|segment| segment.0).collect(), version, stored);
-            coverage.note_progress(version, stored, now);
-            events.push(Event::AskedAgain { corpus, ruleset: *ruleset, segments });
+            let segments =
+                coverage.mark_for_rescan(segments.iter().map(|segment| segment.0).collect(), version, stored);
+            coverage.update_progress(version, stored, now);
+            events.push(Event::RescanScheduled { corpus, ruleset: *ruleset, segments });
         }
         Ok(())
     }

@@ -4,24 +4,24 @@ use std::sync::Arc;
 
 use types::{CorpusId, Exception, FileOrdinal, LeaseId, SegmentDescriptor, SegmentOrdinal};
 
-use super::{FAILED_ATTEMPTS_LIMIT, State, bounded};
-use crate::{Attempts, Event, Refusal, RulesetResult, ScanDone, Target, Verdict, Work};
+use super::{FAILED_ATTEMPTS_LIMIT, State, truncate_error};
+use crate::{AttemptResult, Attempts, Event, Rejection, RulesetResult, ScanDone, Target, Work};
 
 /// Backoff after a failed attempt. It doubles with each counted failure, up to 32 s.
-const BACK_OFF_MS: u64 = 1_000;
+const BACKOFF_MS: u64 = 1_000;
 
 impl State {
-    /// Ends a scan lease and applies its results. `usual` is the verdict for targets without an entry in `results`.
+    /// Ends a scan lease and applies its results. `default_result` is the verdict for targets without an entry in `results`.
     pub(super) fn settle_attempt(
         &mut self,
         id: LeaseId,
-        usual: Option<&Verdict>,
+        default_result: Option<&AttemptResult>,
         mut results: Vec<RulesetResult>,
         events: &mut Vec<Event>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let (corpus, segment, targets) = match self.lease(id).map(|lease| &lease.work) {
-            None => return Err(Refusal::LeaseNotLive),
-            Some(Work::List { .. }) => return Err(Refusal::WrongWork),
+            None => return Err(Rejection::LeaseNotLive),
+            Some(Work::List { .. }) => return Err(Rejection::WrongWork),
             Some(Work::Scan { corpus, segment, targets }) => (*corpus, *segment, targets.clone()),
         };
         self.take_lease(id, events);
@@ -31,12 +31,12 @@ impl State {
             let wanted = (target.ruleset, target.to);
             let first = results.partition_point(|result| (result.ruleset, result.to) < wanted);
             let mut matching = results[first..].iter().take_while(|result| (result.ruleset, result.to) == wanted);
-            match (matching.next().map(|result| &result.verdict).or(usual), matching.next()) {
+            match (matching.next().map(|result| &result.outcome).or(default_result), matching.next()) {
                 (None, _) => {} // returned unscanned: pending again, and not a failure
-                (Some(verdict), None) => self.settle_target(id, corpus, segment, target, verdict, events),
+                (Some(outcome), None) => self.settle_target(id, corpus, segment, target, outcome, events),
                 (Some(_), Some(_)) => {
-                    let verdict = Verdict::Failed { reason: "the worker settled one ruleset twice".to_owned() };
-                    self.settle_target(id, corpus, segment, target, &verdict, events);
+                    let outcome = AttemptResult::Failed { reason: "the worker settled one ruleset twice".to_owned() };
+                    self.settle_target(id, corpus, segment, target, &outcome, events);
                 }
             }
         }
@@ -49,11 +49,11 @@ impl State {
         corpus: CorpusId,
         segment: SegmentOrdinal,
         target: Target,
-        verdict: &Verdict,
+        outcome: &AttemptResult,
         events: &mut Vec<Event>,
     ) {
-        match verdict {
-            Verdict::Done(done) => {
+        match outcome {
+            AttemptResult::Done(done) => {
                 let Some(descriptor) = self.corpus(corpus).and_then(|corpus| corpus.segment(segment)).copied() else {
                     return;
                 };
@@ -65,8 +65,10 @@ impl State {
                     }
                 }
             }
-            Verdict::Failed { reason } => self.fail(lease, corpus, segment, target, reason, true, events),
-            Verdict::Hindered { reason } => self.fail(lease, corpus, segment, target, reason, false, events),
+            AttemptResult::Failed { reason } => self.fail(lease, corpus, segment, target, reason, true, events),
+            AttemptResult::TransientFailure { reason } => {
+                self.fail(lease, corpus, segment, target, reason, false, events)
+            }
         }
     }
 
@@ -91,7 +93,7 @@ impl State {
         };
         coverage.mark_done(segment, descriptor, target.to, lease, done);
         coverage.count_missing(segment, corpus);
-        coverage.note_progress(target.to, corpus, now);
+        coverage.update_progress(target.to, corpus, now);
         events.push(Event::SegmentDone { corpus: corpus_id, segment, ruleset: target.ruleset, version: target.to });
     }
 
@@ -111,8 +113,8 @@ impl State {
             return;
         };
         let Attempts { failed, .. } = coverage.attempts.update(segment, |attempts| {
-            attempts.last_error = Some(bounded(reason));
-            attempts.not_before = now.plus_ms(BACK_OFF_MS << attempts.failed.min(5));
+            attempts.last_error = Some(truncate_error(reason));
+            attempts.not_before = now.plus_ms(BACKOFF_MS << attempts.failed.min(5));
             attempts.failed += u32::from(counted);
         });
         events.push(Event::AttemptFailed { corpus, segment, ruleset: target.ruleset, version: target.to });
@@ -134,7 +136,7 @@ impl State {
         let Some(descriptor) = self.corpus(corpus).and_then(|corpus| corpus.segment(segment)).copied() else {
             return;
         };
-        if self.stand_by(corpus, segment, target) {
+        if self.cancel_rescan(corpus, segment, target) {
             events.push(Event::SegmentDone { corpus, segment, ruleset: target.ruleset, version: target.to });
             return;
         }
@@ -143,13 +145,13 @@ impl State {
         let attempts = self.coverage(corpus, target.ruleset).map(|coverage| coverage.attempts_of(segment));
         self.finish(lease, corpus, segment, target, &done, events);
         if let (Some(coverage), Some(attempts)) = (self.coverage_mut(corpus, target.ruleset), attempts) {
-            coverage.note_abandoned(segment, reason_to_abandon(&attempts));
+            coverage.record_abandoned(segment, abandon_reason(&attempts));
         }
         events.push(Event::SegmentAbandoned { corpus, segment, ruleset: target.ruleset, version: target.to });
     }
 }
 
-fn reason_to_abandon(attempts: &Attempts) -> String {
+fn abandon_reason(attempts: &Attempts) -> String {
     let Attempts { failed, lost, last_error, .. } = attempts;
     match last_error {
         Some(error) => format!("gave up after {failed} failed attempts, {lost} lost: {error}"),
@@ -159,14 +161,14 @@ fn reason_to_abandon(attempts: &Attempts) -> String {
 
 /// Checks that a result is consistent with its segment, so that receipts always add up.
 fn check(segment: &SegmentDescriptor, done: &ScanDone) -> Result<(), &'static str> {
-    let ScanDone { matched, findings, excepted, scanned_bytes: _, reasons: _, gaps } = done;
+    let ScanDone { matched, findings, excepted, scanned_bytes: _, reasons: _, rule_failures } = done;
     if !excepted.is_sorted_by(|a, b| a.0 < b.0) || excepted.last().is_some_and(|(file, _)| file.0 >= segment.files) {
         return Err("excepted files are not ascending ordinals of the segment");
     }
     if u64::from(*matched) + excepted.len() as u64 > u64::from(segment.files) {
         return Err("more outcomes than files");
     }
-    if gaps.files > u64::from(segment.files) {
+    if rule_failures.files > u64::from(segment.files) {
         return Err("rules without an answer about more files than there are");
     }
     if findings < matched {

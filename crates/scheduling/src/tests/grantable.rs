@@ -6,17 +6,17 @@ use crate::{Work, model::Model};
 
 /// Counts the jobs that could be granted at `now`: pending segments that are not in backoff, and due listings.
 pub(super) fn grantable(model: &Model, now: Timestamp) -> usize {
-    let waits = |place| {
-        model.attempts.get(&place).is_some_and(|row| {
-            let hindered = row.acquired.saturating_sub(row.failed).saturating_sub(row.lost);
-            let more = [0, 0, 1, 3, 7, 15, 31].get(hindered as usize).copied().unwrap_or(63);
+    let waits = |key| {
+        model.attempts.get(&key).is_some_and(|row| {
+            let transient_failures = row.acquired.saturating_sub(row.failed).saturating_sub(row.lost);
+            let more = [0, 0, 1, 3, 7, 15, 31].get(transient_failures as usize).copied().unwrap_or(63);
             row.not_before > Timestamp(0) && row.not_before.plus_ms(more * 1_000) > now
         })
     };
     let scans = model.segments.keys().copied().filter(|(corpus, segment)| {
         let mut rulesets = model.rulesets.keys().copied();
-        let any =
-            rulesets.any(|ruleset| model.is_owed(*corpus, ruleset, *segment) && !waits((*corpus, ruleset, *segment)));
+        let any = rulesets
+            .any(|ruleset| model.is_pending(*corpus, ruleset, *segment) && !waits((*corpus, ruleset, *segment)));
         any && !model.is_leased(*corpus, *segment) && !model.suspended.contains(corpus)
     });
     let listings = model.corpora.iter().filter(|(id, row)| row.due_at <= now && model.listing_lease(**id).is_none());
@@ -25,11 +25,11 @@ pub(super) fn grantable(model: &Model, now: Timestamp) -> usize {
     let scans: Vec<_> = scans.map(|(corpus, _)| tenant(corpus)).collect();
     let tenants: BTreeSet<_> = scans.iter().copied().collect();
     let with_room = tenants.into_iter().map(|of| {
-        let owed = scans.iter().filter(|tenant| **tenant == of).count();
+        let pending = scans.iter().filter(|tenant| **tenant == of).count();
         let leased =
             model.leases.values().filter(|row| matches!(&row.work, Work::Scan { corpus, .. } if tenant(*corpus) == of));
-        let most = model.shares.get(of).and_then(|share| share.most_jobs);
-        most.map_or(owed, |most| owed.min((most as usize).saturating_sub(leased.count())))
+        let max = model.shares.get(of).and_then(|share| share.max_jobs);
+        max.map_or(pending, |max| pending.min((max as usize).saturating_sub(leased.count())))
     });
     with_room.sum::<usize>() + listings.count()
 }

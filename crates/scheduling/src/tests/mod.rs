@@ -1,8 +1,8 @@
 //! Scenario tests, and property tests that compare the core with the reference model.
 
 mod grantable;
+mod harness;
 mod history;
 mod invariants;
 mod properties;
-mod stories;
-mod story;
+mod scenarios;

@@ -15,7 +15,7 @@ use proptest::{
 use super::{
     grantable::grantable,
     history::{Kind, Leader},
-    invariants::Encoded,
+    invariants::SerializationInvariants,
 };
 use crate::{
     Command, Stamp, State,
@@ -25,7 +25,7 @@ use crate::{
 
 const COMMANDS: usize = 200;
 /// Number of commands after which another model is initialized from the current state.
-const BEGUN_EVERY: usize = 40;
+const REINIT_INTERVAL: usize = 40;
 
 fn kind() -> impl Strategy<Value = Kind> {
     prop_oneof![
@@ -38,14 +38,14 @@ fn kind() -> impl Strategy<Value = Kind> {
         2 => Just(Kind::End),
         25 => Just(Kind::Plan),
         8 => Just(Kind::Commit),
-        4 => Just(Kind::GrantSpoiled),
+        4 => Just(Kind::InvalidGrant),
         36 => Just(Kind::SettleScan),
         12 => Just(Kind::SettleListing),
-        3 => Just(Kind::SettleDead),
+        3 => Just(Kind::SettleEndedLease),
         1 => Just(Kind::AllocateNode),
-        4 => Just(Kind::AskAgain),
+        4 => Just(Kind::Rescan),
         2 => Just(Kind::SetShare),
-        5 => Just(Kind::Forget),
+        5 => Just(Kind::Retention),
     ]
 }
 
@@ -59,21 +59,25 @@ fn steps() -> impl Strategy<Value = Vec<(Kind, u64)>> {
 
 fn run(steps: &[(Kind, u64)], log: &mut Vec<(Stamp, Command)>) {
     let (mut state, mut model, mut leader) = (State::default(), Model::default(), Leader::new());
-    let (mut invariants, mut encoded) = (Invariants::default(), Encoded::default());
-    let (mut begun_later, nothing) = (Model::default(), Vec::<String>::new());
+    let (mut invariants, mut encoded) = (Invariants::default(), SerializationInvariants::default());
+    let (mut restarted_model, no_differences) = (Model::default(), Vec::<String>::new());
     for (at, (kind, seed)) in steps.iter().enumerate() {
         let (stamp, command) = leader.step(&state, *kind, *seed);
         log.push((stamp, command.clone()));
         let before = state.clone();
         let events = state.apply(stamp, command.clone());
         assert_eq!(events, model.apply(stamp, command.clone()));
-        leader.note(&state, &events);
-        assert_eq!(model.differences(&state), nothing);
-        assert_eq!(events, begun_later.apply(stamp, command.clone()));
-        if at % BEGUN_EVERY == BEGUN_EVERY - 1 {
-            assert_eq!(begun_later.differences(&state), nothing, "as one that began with a state sees it");
-            begun_later = Model::of(&state);
-            assert_eq!(begun_later.differences(&state), nothing, "as one that begins with the state sees it");
+        leader.on_event(&state, &events);
+        assert_eq!(model.differences(&state), no_differences);
+        assert_eq!(events, restarted_model.apply(stamp, command.clone()));
+        if at % REINIT_INTERVAL == REINIT_INTERVAL - 1 {
+            assert_eq!(restarted_model.differences(&state), no_differences, "as one that began with a state sees it");
+            restarted_model = Model::from_state(&state);
+            assert_eq!(
+                restarted_model.differences(&state),
+                no_differences,
+                "as one that begins with the state sees it"
+            );
         }
         let (now, after) = (leader.now(), &state);
         let grantable = Some(grantable(&model, now));
@@ -87,16 +91,16 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, max_shrink_iters: 5_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_core_does_what_the_model_says(steps in steps()) {
+    fn state_matches_the_reference_model(steps in steps()) {
         let mut log = Vec::new();
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run(&steps, &mut log))) {
-            return Err(TestCaseError::fail(story_of(&log, panic.as_ref())));
+            return Err(TestCaseError::fail(format_history(&log, panic.as_ref())));
         }
     }
 }
 
 /// Formats the commands of a failed history, for use in a regression test.
-fn story_of(log: &[(Stamp, Command)], panic: &(dyn std::any::Any + Send)) -> String {
+fn format_history(log: &[(Stamp, Command)], panic: &(dyn std::any::Any + Send)) -> String {
     let message = panic.downcast_ref::<String>().map(String::as_str);
     let message = message.or(panic.downcast_ref::<&str>().copied()).unwrap_or("panicked");
     let mut text = format!("{message}\nafter these commands:\n");
@@ -108,7 +112,7 @@ fn story_of(log: &[(Stamp, Command)], panic: &(dyn std::any::Any + Send)) -> Str
 
 /// Guards against a broken generator, which would make the property above vacuously true.
 #[test]
-fn random_histories_meet_every_event_and_most_of_their_commands_hold() {
+fn generator_covers_every_event_with_mostly_valid_commands() {
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
     let mut runner = TestRunner::deterministic();
     for _ in 0..60 {
@@ -116,14 +120,15 @@ fn random_histories_meet_every_event_and_most_of_their_commands_hold() {
         for (kind, seed) in steps().new_tree(&mut runner).expect("nothing is filtered out").current() {
             let (stamp, command) = leader.step(&state, kind, seed);
             let events = state.apply(stamp, command);
-            leader.note(&state, &events);
+            leader.on_event(&state, &events);
             for event in events {
                 let text = format!("{event:?}");
                 let name = text.split([' ', '{']).next().expect("a name comes first");
-                let refusal =
-                    text.strip_prefix("Refused { refusal: ").and_then(|refusal| refusal.split([' ', '}']).next());
-                *counts.entry(refusal.map_or(name.to_owned(), |refusal| format!("Refused {refusal}"))).or_default() +=
-                    1;
+                let rejection =
+                    text.strip_prefix("Refused { refusal: ").and_then(|rejection| rejection.split([' ', '}']).next());
+                *counts
+                    .entry(rejection.map_or(name.to_owned(), |rejection| format!("Refused {rejection}")))
+                    .or_default() += 1;
             }
         }
     }

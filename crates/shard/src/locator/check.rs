@@ -7,93 +7,93 @@ use std::{io, path::PathBuf};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{EXTENSION, RecordFile, Slot, Table, build::Window, open_table, read_slots, record, warn_unused};
+use super::{EXTENSION, RecordFile, Slot, Table, build::PeekReader, open_table, read_slots, record, warn_unused};
 use crate::Error;
 
 /// A checker for the tables of a shard. Holds one table in memory at a time.
 ///
 /// Uses about 11 bytes per key of one file. Costs 2 cache misses per key and a second read of the files from the page
 /// cache.
-pub struct Located {
+pub struct LocatorChecker {
     /// Tables ordered by smallest key. Empty if lookups do not use them.
-    tables: Vec<Unread>,
-    current: Option<(usize, Current)>,
+    tables: Vec<TableInfo>,
+    current: Option<(usize, LoadedTable)>,
 }
 
-struct Unread {
+struct TableInfo {
     records: PathBuf,
     bytes: u64,
     keys: u64,
-    smallest: Vec<u8>,
+    smallest_key: Vec<u8>,
 }
 
-struct Current {
+struct LoadedTable {
     table: Table,
-    window: Window,
+    reader: PeekReader,
     found: u64,
 }
 
 /// The result of a table lookup.
-enum Found<'a> {
-    Nothing,
+enum Lookup<'a> {
+    Missing,
     Record {
         offset: u64,
         value: &'a [u8],
     },
     /// The slot points to bytes that are not a record.
-    NoRecord {
+    InvalidRecord {
         offset: u64,
     },
 }
 
-impl Located {
+impl LocatorChecker {
     /// Creates a checker for all `files` of a shard. If any file lacks a table, lookups use no tables and nothing is
     /// checked.
-    pub(crate) fn of(files: &[RecordFile<'_>]) -> Self {
-        let mut tables: Vec<_> = files.iter().map(Unread::of).collect::<Option<_>>().unwrap_or_default();
-        tables.sort_by(|one, other| one.smallest.cmp(&other.smallest));
+    pub(crate) fn new(files: &[RecordFile<'_>]) -> Self {
+        let mut tables: Vec<_> = files.iter().map(TableInfo::new).collect::<Option<_>>().unwrap_or_default();
+        tables.sort_by(|a, b| a.smallest_key.cmp(&b.smallest_key));
         Self { tables, current: None }
     }
 
     /// Checks that a lookup of `key` returns `expected`. Pass keys in ascending order, so that each table is read once.
     ///
-    /// Fails with [`Error::Astray`] if the lookup returns anything else, or with [`Error::Surplus`] if the previous
+    /// Fails with [`Error::LocatorMismatch`] if the lookup returns anything else, or with [`Error::LocatorExtraEntries`] if the previous
     /// table has entries that were never checked.
     pub fn check(&mut self, key: &[u8], expected: Option<&[u8]>) -> Result<(), Error> {
-        let after = self.tables.partition_point(|table| table.smallest.as_slice() <= key);
+        let after = self.tables.partition_point(|table| table.smallest_key.as_slice() <= key);
         let Some(index) = after.checked_sub(1) else {
             return match (expected, self.tables.first()) {
-                (Some(_), Some(first)) => Err(first.astray(key, None, "it is taken for smaller than all there are")),
+                (Some(_), Some(first)) => Err(first.mismatch(key, None, "it is taken for smaller than all there are")),
                 _ => Ok(()),
             };
         };
         if self.current.as_ref().is_none_or(|(at, _)| *at != index) {
-            self.turn_to(index)?;
+            self.load_table(index)?;
         }
         let (Some((_, current)), Some(table)) = (&mut self.current, self.tables.get(index)) else { return Ok(()) };
         let failed = |source| Error::File { file: table.records.clone(), source };
         let found = current.look_up(key).map_err(failed)?;
-        let (offset, what) = match (found, expected) {
-            (Found::Nothing, None) => return Ok(()),
-            (Found::Record { value, .. }, Some(expected)) if value == expected => {
+        let (offset, reason) = match (found, expected) {
+            (Lookup::Missing, None) => return Ok(()),
+            (Lookup::Record { value, .. }, Some(expected)) if value == expected => {
                 current.found += 1;
                 return Ok(());
             }
-            (Found::Nothing, Some(_)) => (None, "it is there, and is not found"),
-            (Found::Record { offset, .. }, Some(_)) => (Some(offset), "another value is found"),
-            (Found::Record { offset, .. }, None) => (Some(offset), "it is found, and is not there"),
-            (Found::NoRecord { offset }, _) => (Some(offset), "no record is where it should be"),
+            (Lookup::Missing, Some(_)) => (None, "it is there, and is not found"),
+            (Lookup::Record { offset, .. }, Some(_)) => (Some(offset), "another value is found"),
+            (Lookup::Record { offset, .. }, None) => (Some(offset), "it is found, and is not there"),
+            (Lookup::InvalidRecord { offset }, _) => (Some(offset), "no record is where it should be"),
         };
-        Err(table.astray(key, offset, what))
+        Err(table.mismatch(key, offset, reason))
     }
 
-    /// Completes the check after the last key. Fails with [`Error::Surplus`] if the last table has unchecked entries.
+    /// Completes the check after the last key. Fails with [`Error::LocatorExtraEntries`] if the last table has unchecked entries.
     pub fn finish(mut self) -> Result<(), Error> {
-        self.leave()
+        self.finish_table()
     }
 
-    fn turn_to(&mut self, index: usize) -> Result<(), Error> {
-        self.leave()?;
+    fn load_table(&mut self, index: usize) -> Result<(), Error> {
+        self.finish_table()?;
         match self.tables[index].read() {
             Ok(current) => self.current = Some((index, current)),
             // Lookups also ignore all tables in this case.
@@ -105,24 +105,24 @@ impl Located {
         Ok(())
     }
 
-    fn leave(&mut self) -> Result<(), Error> {
+    fn finish_table(&mut self) -> Result<(), Error> {
         let Some((index, current)) = self.current.take() else { return Ok(()) };
         match (current.table.entries(), current.found) {
             (entries, records) if entries > records => {
-                Err(Error::Surplus { table: self.tables[index].path(), entries, records })
+                Err(Error::LocatorExtraEntries { table: self.tables[index].path(), entries, records })
             }
             _ => Ok(()),
         }
     }
 }
 
-impl Unread {
-    fn of(file: &RecordFile<'_>) -> Option<Self> {
+impl TableInfo {
+    fn new(file: &RecordFile<'_>) -> Option<Self> {
         let path = file.path.with_extension(EXTENSION);
         match open_table(&path, file) {
             Ok((_, header)) => {
                 let &RecordFile { path, bytes, keys } = file;
-                Some(Self { records: path.to_owned(), bytes, keys, smallest: header.smallest })
+                Some(Self { records: path.to_owned(), bytes, keys, smallest_key: header.smallest_key })
             }
             Err(error) => {
                 warn_unused(&path, &error);
@@ -131,46 +131,52 @@ impl Unread {
         }
     }
 
-    fn read(&self) -> io::Result<Current> {
+    fn read(&self) -> io::Result<LoadedTable> {
         let file = RecordFile { path: &self.records, bytes: self.bytes, keys: self.keys };
         let (table, header) = open_table(&self.path(), &file)?;
-        Ok(Current { table: read_slots(table, header, &file)?, window: Window::open(&self.records)?, found: 0 })
+        Ok(LoadedTable { table: read_slots(table, header, &file)?, reader: PeekReader::open(&self.records)?, found: 0 })
     }
 
     fn path(&self) -> PathBuf {
         self.records.with_extension(EXTENSION)
     }
 
-    fn astray(&self, key: &[u8], offset: Option<u64>, what: &'static str) -> Error {
-        Error::Astray { table: self.path(), key: key.to_owned(), offset, what }
+    fn mismatch(&self, key: &[u8], offset: Option<u64>, reason: &'static str) -> Error {
+        Error::LocatorMismatch { table: self.path(), key: key.to_owned(), offset, what: reason }
     }
 }
 
-impl Current {
+impl LoadedTable {
     /// Like [`Table::get`], but reads the file sequentially.
-    fn look_up(&mut self, key: &[u8]) -> io::Result<Found<'_>> {
+    fn look_up(&mut self, key: &[u8]) -> io::Result<Lookup<'_>> {
         let (hash, slots) = (xxh3_64(key), &self.table.slots);
-        let home = self.table.home(hash);
+        let home = self.table.home_slot(hash);
         // Bound the search, because a corrupt table may have no empty slot.
         let chain = slots[home..].iter().chain(&slots[..home]).take_while(|slot| !slot.is_empty());
-        for slot in chain.filter(|slot| slot.fits(hash)) {
+        for slot in chain.filter(|slot| slot.matches_hash(hash)) {
             let offset = slot.offset();
-            let Some(bytes) = length(*slot, &mut self.window)? else { return Ok(Found::NoRecord { offset }) };
-            let Some(parts) = record::parts(self.window.peek(bytes)?) else { return Ok(Found::NoRecord { offset }) };
+            let Some(bytes) = record_length(*slot, &mut self.reader)? else {
+                return Ok(Lookup::InvalidRecord { offset });
+            };
+            let Some(parts) = record::parse(self.reader.peek(bytes)?) else {
+                return Ok(Lookup::InvalidRecord { offset });
+            };
             // Peek again, which is free, because a borrow returned from a loop would last for the whole loop.
-            if self.window.peek(bytes)?[parts.key] == *key {
-                return Ok(Found::Record { offset, value: &self.window.peek(bytes)?[parts.value] });
+            if self.reader.peek(bytes)?[parts.key] == *key {
+                return Ok(Lookup::Record { offset, value: &self.reader.peek(bytes)?[parts.value] });
             }
         }
-        Ok(Found::Nothing)
+        Ok(Lookup::Missing)
     }
 }
 
 /// Seeks to a slot's offset and returns the length of the record there.
-fn length(slot: Slot, window: &mut Window) -> io::Result<Option<usize>> {
-    window.seek(slot.offset());
+fn record_length(slot: Slot, reader: &mut PeekReader) -> io::Result<Option<usize>> {
+    reader.seek(slot.offset());
     match slot.length() {
         Some(bytes) => Ok(Some(bytes)),
-        None => Ok(record::head(window.peek(record::MOST_HEAD)?).map(record::Head::record_bytes)),
+        None => {
+            Ok(record::parse_header(reader.peek(record::MAX_HEADER_BYTES)?).map(record::RecordHeader::record_bytes))
+        }
     }
 }

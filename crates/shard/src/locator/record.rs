@@ -6,20 +6,20 @@
 use std::ops::Range;
 
 /// Maximum size of a record header: 3 varints of up to 5 bytes.
-pub(super) const MOST_HEAD: usize = 15;
+pub(super) const MAX_HEADER_BYTES: usize = 15;
 /// Key suffix in files written for ingestion: sequence number 0, type 1 (value).
-pub(super) const KEY_TAIL: [u8; 8] = [1, 0, 0, 0, 0, 0, 0, 0];
+pub(super) const KEY_SUFFIX: [u8; 8] = [1, 0, 0, 0, 0, 0, 0, 0];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct RecordHeader {
     /// Size of the 3 varints in bytes.
     pub(super) bytes: usize,
-    /// Size of the key in bytes, including `KEY_TAIL`.
+    /// Size of the key in bytes, including `KEY_SUFFIX`.
     pub(super) key: usize,
     pub(super) value: usize,
 }
 
-impl Head {
+impl RecordHeader {
     pub(super) fn record_bytes(self) -> usize {
         self.bytes + self.key + self.value
     }
@@ -31,30 +31,30 @@ pub(super) struct Parts {
 }
 
 /// Parses a record header. Returns `None` unless `bytes` starts with the header of a record that has its full key.
-pub(super) fn head(bytes: &[u8]) -> Option<Head> {
+pub(super) fn parse_header(bytes: &[u8]) -> Option<RecordHeader> {
     if bytes.first() != Some(&0) {
         return None;
     }
     let (key, after_key) = varint(bytes, 1)?;
     let (value, end) = varint(bytes, after_key)?;
-    (key >= KEY_TAIL.len()).then_some(Head { bytes: end, key, value })
+    (key >= KEY_SUFFIX.len()).then_some(RecordHeader { bytes: end, key, value })
 }
 
 /// Returns the key and value ranges of a complete record.
-pub(super) fn parts(record: &[u8]) -> Option<Parts> {
-    let head = head(record)?;
-    let key_end = head.bytes + head.key;
-    (head.record_bytes() == record.len() && record[key_end - KEY_TAIL.len()..key_end] == KEY_TAIL)
-        .then(|| Parts { key: head.bytes..key_end - KEY_TAIL.len(), value: key_end..record.len() })
+pub(super) fn parse(record: &[u8]) -> Option<Parts> {
+    let header = parse_header(record)?;
+    let key_end = header.bytes + header.key;
+    (header.record_bytes() == record.len() && record[key_end - KEY_SUFFIX.len()..key_end] == KEY_SUFFIX)
+        .then(|| Parts { key: header.bytes..key_end - KEY_SUFFIX.len(), value: key_end..record.len() })
 }
 
 /// Decodes the varint at `at` and returns its value and end offset.
 fn varint(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
     let mut number = 0_u64;
-    for (place, &byte) in bytes.get(at..)?.iter().take(5).enumerate() {
-        number |= u64::from(byte & 0x7f) << (7 * place);
+    for (range, &byte) in bytes.get(at..)?.iter().take(5).enumerate() {
+        number |= u64::from(byte & 0x7f) << (7 * range);
         if byte < 0x80 {
-            return Some((usize::try_from(number).ok()?, at + place + 1));
+            return Some((usize::try_from(number).ok()?, at + range + 1));
         }
     }
     None
@@ -65,22 +65,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_whole_record_is_taken_apart() {
-        let record = [&[0, 8 + 3, 2][..], b"key", &KEY_TAIL, b"vv"].concat();
-        let parts = parts(&record).unwrap();
+    fn parses_key_and_value_of_a_record() {
+        let record = [&[0, 8 + 3, 2][..], b"key", &KEY_SUFFIX, b"vv"].concat();
+        let parts = parse(&record).unwrap();
         assert_eq!((&record[parts.key], &record[parts.value]), (&b"key"[..], &b"vv"[..]));
         assert_eq!(varint(&[0xac, 0x02], 0), Some((300, 2)));
     }
 
     #[test]
-    fn what_is_no_whole_record_is_none() {
-        let record = [&[0, 8 + 3, 2][..], b"key", &KEY_TAIL, b"vv"].concat();
-        assert!(parts(&record[..record.len() - 1]).is_none(), "cut off");
-        assert!(parts(&[&[1, 8 + 3, 2][..], &record[3..]].concat()).is_none(), "shares a byte with the key before");
-        assert!(parts(&[&[0, 7, 6][..], &record[3..]].concat()).is_none(), "a key without its tail");
+    fn rejects_incomplete_or_unsupported_records() {
+        let record = [&[0, 8 + 3, 2][..], b"key", &KEY_SUFFIX, b"vv"].concat();
+        assert!(parse(&record[..record.len() - 1]).is_none(), "cut off");
+        assert!(parse(&[&[1, 8 + 3, 2][..], &record[3..]].concat()).is_none(), "shares a byte with the key before");
+        assert!(parse(&[&[0, 7, 6][..], &record[3..]].concat()).is_none(), "a key without its tail");
         let mut deleted = record.clone();
         deleted[6] = 0;
-        assert!(parts(&deleted).is_none(), "a deletion is no value");
-        assert!(head(&[0, 0x80, 0x80, 0x80, 0x80, 0x80, 1]).is_none() && head(&[]).is_none());
+        assert!(parse(&deleted).is_none(), "a deletion is no value");
+        assert!(parse_header(&[0, 0x80, 0x80, 0x80, 0x80, 0x80, 1]).is_none() && parse_header(&[]).is_none());
     }
 }

@@ -2,14 +2,14 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail like tests")]
 
-mod damaged;
-mod foreign;
+mod corruption;
+mod external;
 mod locator;
 mod reads;
 
 use std::{collections::BTreeMap, fs, path::Path};
 
-use shard::{BlockCache, Layout, OpenOptions, Residence, Shard, WriteOptions, Writer};
+use shard::{BlockCache, Layout, OpenOptions, ReadMode, Shard, WriteOptions, Writer};
 
 type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -19,18 +19,18 @@ fn records(count: u32) -> Records {
     (0..count).map(|number| (format!("key-{number:07}").into_bytes(), value(number))).collect()
 }
 
-fn write(folder: &Path, records: &Records, layout: Layout) {
+fn write(dir: &Path, records: &Records, layout: Layout) {
     let options = WriteOptions::new(layout);
-    let mut writer = Writer::create(folder, &options).unwrap();
+    let mut writer = Writer::create(dir, &options).unwrap();
     records.iter().for_each(|(key, value)| writer.put(key, value).unwrap());
     let written = writer.finish().unwrap();
     assert_eq!(written.keys, records.len() as u64);
 }
 
-fn residences() -> [OpenOptions; 3] {
+fn read_modes() -> [OpenOptions; 3] {
     let mapped = OpenOptions::default();
     let checked = OpenOptions { verify_checksums: true, ..OpenOptions::default() };
-    let cached = OpenOptions { residence: Residence::Cached(BlockCache::new(1 << 20)), ..OpenOptions::default() };
+    let cached = OpenOptions { read_mode: ReadMode::Cached(BlockCache::new(1 << 20)), ..OpenOptions::default() };
     [mapped, checked, cached]
 }
 
@@ -38,9 +38,9 @@ fn value(shard: &Shard, key: &[u8]) -> Option<Vec<u8>> {
     shard.get(key, |value| value.map(<[u8]>::to_vec)).unwrap()
 }
 
-fn names(folder: &Path) -> Vec<String> {
+fn names(dir: &Path) -> Vec<String> {
     let mut names: Vec<_> =
-        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     names.sort_unstable();
     names
 }

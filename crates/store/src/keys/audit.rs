@@ -6,7 +6,7 @@ use types::Tenant;
 const CLUSTER: &str = "_cluster";
 
 /// Returns the folder with one tenant's archived audit records, or for `None` the folder with all records.
-pub fn audit_folder(archive: &str, tenant: Option<&Tenant>) -> String {
+pub fn audit_prefix(archive: &str, tenant: Option<&Tenant>) -> String {
     match tenant {
         Some(tenant) => format!("audit/{archive}/{tenant}"),
         None => format!("audit/{archive}"),
@@ -46,9 +46,9 @@ mod tests {
     #[test]
     fn audit_keys_round_trip() {
         assert!(CLUSTER.parse::<Tenant>().is_err());
-        for (tenant, folder) in [(None, "_cluster"), ("red".parse().ok(), "red")] {
+        for (tenant, dir) in [(None, "_cluster"), ("red".parse().ok(), "red")] {
             let object = AuditObject { first: 7, last: 12, tenant };
-            assert_eq!(object.key("a"), format!("audit/a/{folder}/00000000000000000007-00000000000000000012.jsonl"));
+            assert_eq!(object.key("a"), format!("audit/a/{dir}/00000000000000000007-00000000000000000012.jsonl"));
             assert_eq!(AuditObject::parse(&object.key("a")), Some(object));
         }
         assert_eq!(AuditObject::parse("audit/a/red/notes.jsonl"), None);

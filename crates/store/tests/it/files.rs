@@ -2,15 +2,15 @@
 
 use std::{fs, ops::ControlFlow, os::unix::fs::MetadataExt as _};
 
-use store::{Error, Listed};
+use store::{Error, ListedObject};
 use tempfile::TempDir;
 
 use crate::open;
 
 #[tokio::test]
-async fn a_range_is_read_and_ends_where_the_object_does() {
-    let folder = TempDir::new().unwrap();
-    let store = open(folder.path());
+async fn range_read_stops_at_the_end_of_the_object() {
+    let dir = TempDir::new().unwrap();
+    let store = open(dir.path());
     store.put("a/b", "0123456789".into()).await.unwrap();
     assert_eq!(store.get_range("a/b", 2..5).await.unwrap(), "234");
     assert_eq!(store.get_range("a/b", 8..99).await.unwrap(), "89");
@@ -19,35 +19,35 @@ async fn a_range_is_read_and_ends_where_the_object_does() {
 }
 
 #[tokio::test]
-async fn listings_show_what_is_whole() {
-    let folder = TempDir::new().unwrap();
-    let store = open(folder.path());
-    assert_eq!((store.list("a").await.unwrap(), store.list_folders("a").await.unwrap()), (vec![], vec![]));
+async fn listings_omit_partial_writes() {
+    let dir = TempDir::new().unwrap();
+    let store = open(dir.path());
+    assert_eq!((store.list("a").await.unwrap(), store.list_dirs("a").await.unwrap()), (vec![], vec![]));
     for key in ["a/y/2", "a/x/1", "a/x/z/3", "a/plain", "b/other"] {
         store.put(key, "12".into()).await.unwrap();
     }
-    fs::write(folder.path().join("a/x/1#7"), "left over by a crash").unwrap();
-    let listed = |key: &str| Listed { key: key.to_owned(), bytes: 2 };
+    fs::write(dir.path().join("a/x/1#7"), "left over by a crash").unwrap();
+    let listed = |key: &str| ListedObject { key: key.to_owned(), bytes: 2 };
     assert_eq!(store.list("a").await.unwrap(), ["a/plain", "a/x/1", "a/x/z/3", "a/y/2"].map(listed));
-    assert_eq!(store.list_folders("a").await.unwrap(), ["x", "y"]);
-    store.remove_folder("a/x").await.unwrap();
-    store.remove_folder("a/never").await.unwrap();
+    assert_eq!(store.list_dirs("a").await.unwrap(), ["x", "y"]);
+    store.remove_dir("a/x").await.unwrap();
+    store.remove_dir("a/never").await.unwrap();
     assert_eq!(store.list("a").await.unwrap(), ["a/plain", "a/y/2"].map(listed));
 }
 
 #[tokio::test]
-async fn a_local_file_becomes_an_object_without_a_copy_where_it_can() {
-    let folder = TempDir::new().unwrap();
-    let store = open(&folder.path().join("store"));
-    let file = folder.path().join("file");
+async fn put_file_links_instead_of_copying() {
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir.path().join("store"));
+    let file = dir.path().join("file");
     fs::write(&file, "content").unwrap();
-    let told = std::sync::atomic::AtomicU64::new(0);
+    let reported = std::sync::atomic::AtomicU64::new(0);
     let progress = |bytes| {
-        told.fetch_add(bytes, std::sync::atomic::Ordering::Relaxed);
+        reported.fetch_add(bytes, std::sync::atomic::Ordering::Relaxed);
         ControlFlow::Continue(())
     };
     assert_eq!(store.put_file("a/b/c", &file, progress).await.unwrap(), 7);
-    assert_eq!(told.into_inner(), 7);
+    assert_eq!(reported.into_inner(), 7);
     assert_eq!(store.get("a/b/c").await.unwrap(), "content");
     let object = store.local_path("a/b/c").unwrap();
     assert_eq!(fs::metadata(&object).unwrap().ino(), fs::metadata(&file).unwrap().ino());
@@ -55,8 +55,8 @@ async fn a_local_file_becomes_an_object_without_a_copy_where_it_can() {
     assert_eq!(fs::read(&object).unwrap(), b"content", "the object does not go with the file");
 
     store.put_file("a/b/c", &object, |_| ControlFlow::Continue(())).await.unwrap();
-    let there = fs::read_dir(object.parent().unwrap()).unwrap();
-    assert_eq!(there.count(), 1, "put there again, it leaves nothing beside it");
+    let siblings = fs::read_dir(object.parent().unwrap()).unwrap();
+    assert_eq!(siblings.count(), 1, "put there again, it leaves nothing beside it");
 
     fs::write(&file, "other").unwrap();
     store.put_file("a/b/c", &file, |_| ControlFlow::Continue(())).await.unwrap();
@@ -65,6 +65,6 @@ async fn a_local_file_becomes_an_object_without_a_copy_where_it_can() {
     assert_eq!(store.put_copy("a/copy", &file).await.unwrap(), 5);
     fs::write(&file, "later").unwrap();
     assert_eq!(store.get("a/copy").await.unwrap(), "other", "it does not change with the file");
-    assert!(store.put_file("a/b/d", &folder.path().join("none"), |_| ControlFlow::Continue(())).await.is_err());
+    assert!(store.put_file("a/b/d", &dir.path().join("none"), |_| ControlFlow::Continue(())).await.is_err());
     assert_eq!(store.size("a/b/d").await.unwrap(), None);
 }

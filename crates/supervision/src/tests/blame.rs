@@ -1,31 +1,35 @@
 use types::Exception;
 
-use crate::{Death, Fate, InFlight, after_death};
+use crate::{ExitCause, InFlight, RetryDecision, retry_decisions};
 
 fn files(sequences: [u64; 3], suspect: bool) -> Vec<InFlight> {
     sequences.into_iter().map(|sequence| InFlight { sequence, suspect }).collect()
 }
 
 #[test]
-fn only_the_file_last_begun_is_suspected() {
-    let fates = after_death(Death::Crashed, 8, &files([7, 8, 9], false));
-    assert_eq!(fates, [Fate::SendAgain, Fate::TryAlone, Fate::SendAgain]);
+fn only_last_started_file_is_suspected() {
+    let decisions = retry_decisions(ExitCause::Crashed, 8, &files([7, 8, 9], false));
+    assert_eq!(decisions, [RetryDecision::Resend, RetryDecision::RetryIsolated, RetryDecision::Resend]);
 }
 
 #[test]
-fn the_second_death_at_a_file_condemns_it() {
-    let fates = after_death(Death::Crashed, 7, &files([7, 8, 9], true));
-    assert_eq!(fates[0], Fate::Excepted(Exception::Crashed));
-    assert_eq!(fates[1], Fate::SendAgain, "a suspect that was not at hand keeps its second chance");
+fn second_crash_marks_file_as_crashed() {
+    let decisions = retry_decisions(ExitCause::Crashed, 7, &files([7, 8, 9], true));
+    assert_eq!(decisions[0], RetryDecision::Excepted(Exception::Crashed));
+    assert_eq!(decisions[1], RetryDecision::Resend, "a suspect that was not at hand keeps its second chance");
 }
 
 #[test]
-fn a_hang_is_the_files_own() {
-    let fates = after_death(Death::Hung, 9, &files([7, 8, 9], false));
-    assert_eq!(fates[2], Fate::Excepted(Exception::TimedOut));
+fn hang_marks_file_as_timed_out() {
+    let decisions = retry_decisions(ExitCause::Hung, 9, &files([7, 8, 9], false));
+    assert_eq!(decisions[2], RetryDecision::Excepted(Exception::TimedOut));
 }
 
 #[test]
-fn a_scanner_that_began_nothing_accuses_nobody() {
-    assert!(after_death(Death::Crashed, 0, &files([1, 2, 3], true)).iter().all(|fate| *fate == Fate::SendAgain));
+fn crash_before_first_file_blames_no_file() {
+    assert!(
+        retry_decisions(ExitCause::Crashed, 0, &files([1, 2, 3], true))
+            .iter()
+            .all(|decide| *decide == RetryDecision::Resend)
+    );
 }

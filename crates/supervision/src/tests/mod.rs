@@ -1,5 +1,5 @@
 //! Scanner lifecycle tests with a simulated clock.
 
 mod blame;
-mod life;
-mod story;
+mod harness;
+mod lifecycle;

@@ -19,7 +19,7 @@
 //! This module uses no clocks, disks or sockets. The caller observes the state again after each step, so a step may
 //! safely be lost or repeated.
 
-mod facts;
+mod model;
 #[cfg(test)]
 mod tests;
 
@@ -27,7 +27,7 @@ use std::collections::BTreeSet;
 
 use dataset::VersionId;
 
-pub use facts::{Announced, Failure, Local, Millis, Observed, Order, Policy, Rest, Step, SwitchMode};
+pub use model::{Announced, Failure, IdleReason, Local, ManualOverride, Millis, Observed, Policy, Step, SwitchMode};
 
 /// Returns the next step for one dataset.
 ///
@@ -35,8 +35,8 @@ pub use facts::{Announced, Failure, Local, Millis, Observed, Order, Policy, Rest
 /// Without failures, repeatedly applying the steps ends in [`Step::Rest`]. Runs in O(n log n) in the number of local
 /// versions.
 pub fn decide(observed: &Observed, announced: Option<&Announced>, local: &Local, policy: Policy) -> Step {
-    let facts = Facts { observed, announced, local, policy };
-    facts.step()
+    let inputs = Inputs { observed, announced, local, policy };
+    inputs.step()
 }
 
 /// Returns the version that should be served according to the pin, override or announcement, or `None` if none is
@@ -45,10 +45,10 @@ pub fn target(observed: &Observed, announced: Option<&Announced>) -> Option<Vers
     let Some(announced) = announced else {
         return observed.order.map(|order| order.version);
     };
-    let ordered = observed.order.filter(|order| order.epoch >= announced.epoch).map(|order| order.version);
+    let overridden = observed.order.filter(|order| order.epoch >= announced.epoch).map(|order| order.version);
     let good = |version: &VersionId| !is_bad(observed, Some(announced), *version);
     let chosen = announced.version.filter(good).or(announced.previous.filter(good));
-    announced.pin.or(ordered).or(chosen)
+    announced.pin.or(overridden).or(chosen)
 }
 
 /// Returns whether a version is marked bad or was rolled back, and so must not be chosen automatically.
@@ -56,31 +56,32 @@ pub fn is_bad(observed: &Observed, announced: Option<&Announced>, version: Versi
     observed.rolled_back.contains(&version) || announced.is_some_and(|announced| announced.bad.contains(&version))
 }
 
-struct Facts<'a> {
+struct Inputs<'a> {
     observed: &'a Observed,
     announced: Option<&'a Announced>,
     local: &'a Local,
     policy: Policy,
 }
 
-impl Facts<'_> {
+impl Inputs<'_> {
     fn step(&self) -> Step {
         let goal = self.goal();
         if let Some(working) = self.local.working {
-            let opens_way_back = goal.is_some() && goal == self.observed.serving && self.way_back() == Some(working);
-            return match goal == Some(working) || opens_way_back {
-                true => Step::Rest(Rest::Working(working)),
+            let opens_rollback =
+                goal.is_some() && goal == self.observed.serving && self.rollback_version() == Some(working);
+            return match goal == Some(working) || opens_rollback {
+                true => Step::Idle(IdleReason::Working(working)),
                 false => Step::Cancel(working),
             };
         }
-        let tidy = || self.tidy(goal).or_else(|| self.discard(goal));
+        let cleanup = || self.clean_up(goal).or_else(|| self.discard(goal));
         let Some(goal) = goal else {
-            return tidy().unwrap_or(Step::Rest(Rest::NothingAllowed));
+            return cleanup().unwrap_or(Step::Idle(IdleReason::NothingAllowed));
         };
-        match self.towards(goal) {
-            Step::Rest(why) => tidy().unwrap_or(Step::Rest(why)),
+        match self.step_towards(goal) {
+            Step::Idle(reason) => cleanup().unwrap_or(Step::Idle(reason)),
             // Free disk space before downloading.
-            step @ Step::Download(_) => tidy().unwrap_or(step),
+            step @ Step::Download(_) => cleanup().unwrap_or(step),
             step => step,
         }
     }
@@ -88,20 +89,24 @@ impl Facts<'_> {
     /// Returns the version to work towards now. If nothing is being served, this is the best local version.
     fn goal(&self) -> Option<VersionId> {
         let target = target(self.observed, self.announced);
-        let at_hand = match self.observed.serving {
+        let local_version = match self.observed.serving {
             Some(_) => None,
-            None => self.at_hand(target),
+            None => self.best_local(target),
         };
-        let refuge = || self.refuge(target?);
-        at_hand.or_else(refuge).or_else(|| self.overtaken(target?)).or_else(|| self.instead_of(target?)).or(target)
+        let escape = || self.escape_from_bad(target?);
+        local_version
+            .or_else(escape)
+            .or_else(|| self.superseded(target?))
+            .or_else(|| self.active_fallback(target?))
+            .or(target)
     }
 
     /// Returns a good open version to switch to if the current one is bad and the target is not open yet. Does not
     /// apply to a pinned or manually chosen target.
-    fn refuge(&self, target: VersionId) -> Option<VersionId> {
+    fn escape_from_bad(&self, target: VersionId) -> Option<VersionId> {
         let Observed { serving, opened, .. } = self.observed;
         let is_ready = opened.contains(&target) || *serving == Some(target);
-        let stays = is_ready || self.is_named(target) || self.policy.switch == SwitchMode::WhenTold;
+        let stays = is_ready || self.is_explicit(target) || self.policy.switch == SwitchMode::Manual;
         serving.filter(|serving| !stays && self.is_bad(*serving))?;
         opened.iter().rev().copied().find(|version| !self.is_bad(*version))
     }
@@ -110,30 +115,30 @@ impl Facts<'_> {
     ///
     /// A running job for the fallback is allowed to finish. Otherwise, each retry of the target would discard its
     /// progress.
-    fn instead_of(&self, target: VersionId) -> Option<VersionId> {
-        let stand_in = self.stand_in(target)?;
-        let is_under_way = self.local.working == Some(stand_in);
-        let is_its_turn = self.local.working != Some(target) && self.retry_at(target).is_some();
-        ((is_under_way || is_its_turn) && self.retry_at(stand_in).is_none()).then_some(stand_in)
+    fn active_fallback(&self, target: VersionId) -> Option<VersionId> {
+        let fallback = self.fallback(target)?;
+        let is_running = self.local.working == Some(fallback);
+        let target_backs_off = self.local.working != Some(target) && self.retry_at(target).is_some();
+        ((is_running || target_backs_off) && self.retry_at(fallback).is_none()).then_some(fallback)
     }
 
     /// Returns the previous version as a fallback if nothing is being served and the target is corrupt.
-    fn stand_in(&self, target: VersionId) -> Option<VersionId> {
+    fn fallback(&self, target: VersionId) -> Option<VersionId> {
         // With manual switching, nothing would move this server off the fallback later.
-        let waits_to_be_told = self.policy.switch == SwitchMode::WhenTold;
-        if self.observed.serving.is_some() || waits_to_be_told || self.is_named(target) || !self.is_damaged(target) {
+        let is_manual = self.policy.switch == SwitchMode::Manual;
+        if self.observed.serving.is_some() || is_manual || self.is_explicit(target) || !self.is_corrupt(target) {
             return None;
         }
         self.announced?.previous.filter(|previous| *previous != target && !self.is_bad(*previous))
     }
 
     /// Returns whether the version failed because its copy in storage is corrupt.
-    fn is_damaged(&self, version: VersionId) -> bool {
-        self.local.failures.get(&version).is_some_and(|failure| failure.is_damaged)
+    fn is_corrupt(&self, version: VersionId) -> bool {
+        self.local.failures.get(&version).is_some_and(|failure| failure.is_corrupt)
     }
 
     /// Returns whether the target was chosen explicitly, by a pin or an override.
-    fn is_named(&self, target: VersionId) -> bool {
+    fn is_explicit(&self, target: VersionId) -> bool {
         let is_pinned = self.announced.is_some_and(|announced| announced.pin.is_some());
         is_pinned || self.observed.order.is_some_and(|order| order.version == target)
     }
@@ -143,71 +148,71 @@ impl Facts<'_> {
     ///
     /// Without this, no version would ever be served if builds arrived faster than they can be downloaded, verified and
     /// opened. Does not apply to a pinned or manually chosen target.
-    fn overtaken(&self, target: VersionId) -> Option<VersionId> {
-        let Local { verified, begun, working, arrived, insisted, .. } = self.local;
+    fn superseded(&self, target: VersionId) -> Option<VersionId> {
+        let Local { verified, partial, working, is_downloaded, protected_download, .. } = self.local;
         let is_next = *working == Some(target) || verified.contains(&target);
-        if self.policy.switch == SwitchMode::WhenTold || self.is_named(target) || is_next {
+        if self.policy.switch == SwitchMode::Manual || self.is_explicit(target) || is_next {
             return None;
         }
         // Older versions have already been served and replaced.
         let newest = self.observed.serving.max(self.observed.previous);
         let is_progress = |version: &VersionId| Some(*version) > newest && *version < target;
         let may_be_served = |version: &VersionId| !self.is_bad(*version) && self.retry_at(*version).is_none();
-        let under_way = working.filter(|version| *arrived || *insisted == Some(*version));
-        let mut here = under_way.into_iter().chain(verified.iter().rev().copied());
+        let running = working.filter(|version| *is_downloaded || *protected_download == Some(*version));
+        let mut local_versions = running.into_iter().chain(verified.iter().rev().copied());
         // Wait out a transient storage failure, which would otherwise waste the partial download.
-        let goes_on =
-            |version: &VersionId| begun.contains(version) && !self.is_bad(*version) && !self.is_damaged(*version);
-        let held_up = || insisted.filter(|version| is_progress(version) && goes_on(version));
-        here.find(|version| is_progress(version) && may_be_served(version)).or_else(held_up)
+        let can_resume =
+            |version: &VersionId| partial.contains(version) && !self.is_bad(*version) && !self.is_corrupt(*version);
+        let stalled = || protected_download.filter(|version| is_progress(version) && can_resume(version));
+        local_versions.find(|version| is_progress(version) && may_be_served(version)).or_else(stalled)
     }
 
     /// Returns a local version to serve when nothing is being served, even if object storage is unreachable.
     ///
     /// Prefers the target, then the last served version, then (unless there is a pin) the newest. Verified versions
     /// come before unverified ones.
-    fn at_hand(&self, target: Option<VersionId>) -> Option<VersionId> {
+    fn best_local(&self, target: Option<VersionId>) -> Option<VersionId> {
         let pinned = self.announced.is_some_and(|announced| announced.pin.is_some());
-        let ordered = self.observed.order.map(|order| order.version);
+        let overridden = self.observed.order.map(|order| order.version);
         let last = self.observed.last_served;
         // With manual switching, a restart must not cause a switch.
-        let stays = self.policy.switch == SwitchMode::WhenTold && target != ordered && !pinned;
-        let named = if stays { [last, target] } else { [target, last] };
+        let stays = self.policy.switch == SwitchMode::Manual && target != overridden && !pinned;
+        let preferred = if stays { [last, target] } else { [target, last] };
 
         // The last served version may stand in for a pinned one that is not downloaded yet, as it would without a
         // restart.
-        let may_stand_in = |version| (!pinned || Some(version) == last) && !self.is_bad(version);
-        let allowed = |version: VersionId| Some(version) == target || may_stand_in(version);
+        let may_substitute = |version| (!pinned || Some(version) == last) && !self.is_bad(version);
+        let allowed = |version: VersionId| Some(version) == target || may_substitute(version);
         [&self.local.verified, &self.local.unverified].into_iter().find_map(|local| {
-            let mut candidates = named.into_iter().flatten().chain(local.iter().rev().copied());
+            let mut candidates = preferred.into_iter().flatten().chain(local.iter().rev().copied());
             candidates.find(|it| local.contains(it) && allowed(*it) && self.retry_at(*it).is_none())
         })
     }
 
-    fn towards(&self, goal: VersionId) -> Step {
+    fn step_towards(&self, goal: VersionId) -> Step {
         let Local { verified, unverified, reachable, .. } = self.local;
         if self.observed.serving == Some(goal) {
-            return self.way_back().map_or(Step::Rest(Rest::Serving), Step::Open);
+            return self.rollback_version().map_or(Step::Idle(IdleReason::Serving), Step::Open);
         }
         if self.observed.opened.contains(&goal) {
             return match self.may_switch(goal) {
                 true => Step::Switch(goal),
-                false => Step::Rest(Rest::Ready(goal)),
+                false => Step::Idle(IdleReason::Ready(goal)),
             };
         }
         if let Some(until) = self.retry_at(goal) {
-            return Step::Rest(Rest::BackingOff { version: goal, until });
+            return Step::Idle(IdleReason::BackingOff { version: goal, until });
         }
         match () {
             () if verified.contains(&goal) => Step::Open(goal),
             () if unverified.contains(&goal) => Step::Verify(goal),
             () if *reachable => Step::Download(goal),
-            () => Step::Rest(Rest::Unreachable(goal)),
+            () => Step::Idle(IdleReason::Unreachable(goal)),
         }
     }
 
     /// Returns the previous version if it should be opened, as after a restart, so that a rollback is immediate.
-    fn way_back(&self) -> Option<VersionId> {
+    fn rollback_version(&self) -> Option<VersionId> {
         let previous = self.observed.previous?;
         let useful = self.local.verified.contains(&previous) && !self.is_bad(previous);
         let idle = !self.observed.opened.contains(&previous) && self.retry_at(previous).is_none();
@@ -216,20 +221,21 @@ impl Facts<'_> {
 
     /// Returns whether the server may switch to `goal` now. A server that serves nothing always may.
     fn may_switch(&self, goal: VersionId) -> bool {
-        let told = || self.observed.order.is_some_and(|order| order.version == goal);
-        self.observed.serving.is_none() || self.policy.switch == SwitchMode::Auto || told()
+        let has_override = || self.observed.order.is_some_and(|order| order.version == goal);
+        self.observed.serving.is_none() || self.policy.switch == SwitchMode::Auto || has_override()
     }
 
     /// Returns the end of a version's backoff, or `None` if it may be tried now.
     fn retry_at(&self, version: VersionId) -> Option<Millis> {
         let failure = self.local.failures.get(&version)?;
-        let told_since = self.observed.order.is_some_and(|order| order.version == version && order.at > failure.at);
-        (failure.retry_at > self.local.now && !told_since).then_some(failure.retry_at)
+        let overridden_since =
+            self.observed.order.is_some_and(|order| order.version == version && order.at > failure.at);
+        (failure.retry_at > self.local.now && !overridden_since).then_some(failure.retry_at)
     }
 
     /// Returns a step that closes an unneeded version or else deletes an old one. Returns `None` while nothing is being
     /// served.
-    fn tidy(&self, goal: Option<VersionId>) -> Option<Step> {
+    fn clean_up(&self, goal: Option<VersionId>) -> Option<Step> {
         let observed = self.observed;
         let serving = observed.serving?;
         let needed =
@@ -239,8 +245,8 @@ impl Facts<'_> {
         }
         let held = |version: VersionId| needed(version) || observed.readers.contains(&version);
         let local: BTreeSet<VersionId> = self.local.verified.union(&self.local.unverified).copied().collect();
-        let kept_anyway = usize::from(observed.previous.is_some());
-        let spare = self.policy.keep.saturating_sub(kept_anyway);
+        let always_kept = usize::from(observed.previous.is_some());
+        let spare = self.policy.keep.saturating_sub(always_kept);
         let too_old = local.into_iter().rev().filter(|version| !held(*version)).nth(spare);
         too_old.map(Step::Remove)
     }
@@ -250,11 +256,11 @@ impl Facts<'_> {
     fn discard(&self, goal: Option<VersionId>) -> Option<Step> {
         self.announced?;
         let target = target(self.observed, self.announced);
-        let here =
+        let local_versions =
             |version: &VersionId| self.local.verified.contains(version) || self.local.unverified.contains(version);
-        let wanted = [target, goal, target.and_then(|target| self.stand_in(target))];
-        let unwanted = |version: &VersionId| !wanted.contains(&Some(*version)) || here(version);
-        self.local.begun.iter().copied().find(unwanted).map(Step::Discard)
+        let wanted = [target, goal, target.and_then(|target| self.fallback(target))];
+        let unwanted = |version: &VersionId| !wanted.contains(&Some(*version)) || local_versions(version);
+        self.local.partial.iter().copied().find(unwanted).map(Step::Discard)
     }
 
     fn is_bad(&self, version: VersionId) -> bool {

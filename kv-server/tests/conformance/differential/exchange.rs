@@ -12,7 +12,7 @@ use super::intended;
 use crate::wire::Reply;
 
 /// Timeout for a server to reply and close after the last request.
-const DEADLINE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The first pair of replies that differ unexpectedly.
 pub(crate) struct Difference {
@@ -40,17 +40,17 @@ impl fmt::Display for Difference {
 }
 
 /// Marker between the requests with a known number of replies and the `wild` ones.
-const MARK: &[u8] = b"*2\r\n$4\r\nECHO\r\n$23\r\neverything was answered\r\n";
-const MARK_ANSWERED: &[u8] = b"$23\r\neverything was answered\r\n";
+const MARKER: &[u8] = b"*2\r\n$4\r\nECHO\r\n$23\r\neverything was answered\r\n";
+const MARKER_REPLY: &[u8] = b"$23\r\neverything was answered\r\n";
 
 /// Placeholder for the rest of a reply that timed out.
-const SILENT: &[u8] = b"<neither answered nor closed>";
+const TIMED_OUT: &[u8] = b"<neither answered nor closed>";
 
 /// Sends the conversation to both servers. Returns the number of intended differences, or the first unintended one.
 pub(crate) fn exchange(conversation: &Conversation, redis: u16, ours: u16) -> Result<u64, Difference> {
     let (redis, ours) = thread::scope(|scope| {
-        let redis = scope.spawn(|| say(redis, conversation));
-        let ours = say(ours, conversation);
+        let redis = scope.spawn(|| send_conversation(redis, conversation));
+        let ours = send_conversation(ours, conversation);
         (redis.join().expect("does not panic"), ours)
     });
     if redis == ours { Ok(0) } else { compare(&conversation.requests, &redis, &ours) }
@@ -58,15 +58,15 @@ pub(crate) fn exchange(conversation: &Conversation, redis: u16, ours: u16) -> Re
 
 /// Sends the conversation and returns all output until the server closes. Shuts down the write side at the end, so that
 /// an incomplete request does not cause a wait.
-fn say(port: u16, conversation: &Conversation) -> Vec<u8> {
+fn send_conversation(port: u16, conversation: &Conversation) -> Vec<u8> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("the server is there");
     stream.set_nodelay(true).expect("a socket");
-    stream.set_read_timeout(Some(DEADLINE)).expect("a socket");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
     let mut reading = stream.try_clone().expect("a descriptor");
-    let (was_answered, marked) = mpsc::channel();
+    let (marker_sender, marker_received) = mpsc::channel();
     thread::scope(|scope| {
         // Read concurrently, because a server may stop reading until its replies are consumed.
-        let answers = scope.spawn(move || {
+        let responses = scope.spawn(move || {
             let mut received = Vec::new();
             loop {
                 let mut buffer = [0; 65_536];
@@ -77,35 +77,36 @@ fn say(port: u16, conversation: &Conversation) -> Vec<u8> {
                     Err(error) if error.kind() == ErrorKind::ConnectionReset => break,
                     Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                     Err(_timed_out) => {
-                        received.extend(SILENT);
+                        received.extend(TIMED_OUT);
                         break;
                     }
                 }
-                if received.ends_with(MARK_ANSWERED) {
-                    was_answered.send(()).ok();
+                if received.ends_with(MARKER_REPLY) {
+                    marker_sender.send(()).ok();
                 }
             }
             received
         });
         let bytes: Vec<u8> =
-            conversation.requests.iter().flat_map(|request| &request.bytes).chain(MARK).copied().collect();
+            conversation.requests.iter().flat_map(|request| &request.bytes).chain(MARKER).copied().collect();
         let mut from = 0;
         for cut in conversation.cuts.iter().copied().filter(|cut| *cut < bytes.len()).chain([bytes.len()]) {
             stream.write_all(&bytes[from..cut]).ok(); // if the server has closed, compare its output so far
             from = cut;
         }
-        marked.recv().ok(); // fails if the reader finished without seeing the marker
-        let wild: Vec<u8> = conversation.wild.iter().flat_map(|request| &request.bytes).copied().collect();
-        stream.write_all(&wild).ok();
+        marker_received.recv().ok(); // fails if the reader finished without seeing the marker
+        let unpredictable: Vec<u8> =
+            conversation.unpredictable.iter().flat_map(|request| &request.bytes).copied().collect();
+        stream.write_all(&unpredictable).ok();
         stream.shutdown(Shutdown::Write).ok();
-        answers.join().expect("does not panic")
+        responses.join().expect("does not panic")
     })
 }
 
 fn compare(requests: &[Request], redis: &[u8], ours: &[u8]) -> Result<u64, Difference> {
     let (redis_replies, our_replies) = (replies(redis), replies(ours));
     // Reply n belongs to the nth request that expects a reply.
-    let answered = requests.iter().enumerate().filter(|(_, request)| request.is_answered);
+    let answered = requests.iter().enumerate().filter(|(_, request)| request.expects_reply);
     let owners: Vec<usize> = answered.map(|(number, _)| number).collect();
     let mut count = 0;
     for at in 0..redis_replies.len().max(our_replies.len()) {

@@ -11,7 +11,7 @@ pub(crate) struct Request {
     pub(crate) bytes: Vec<u8>,
     /// The arguments of a well-formed request, with the command name in uppercase.
     pub(crate) parts: Vec<Vec<u8>>,
-    pub(crate) is_answered: bool,
+    pub(crate) expects_reply: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ pub(crate) struct Conversation {
     pub(crate) requests: Vec<Request>,
     /// Requests with an unpredictable number of replies. They are sent after all earlier replies have arrived, because
     /// Redis may drop unsent replies when a connection breaks.
-    pub(crate) wild: Vec<Request>,
+    pub(crate) unpredictable: Vec<Request>,
     /// Offsets at which the bytes are split into separate writes.
     pub(crate) cuts: Vec<usize>,
 }
@@ -28,7 +28,7 @@ pub(crate) struct Conversation {
 impl fmt::Display for Conversation {
     /// Formats the requests with escapes that `printf` and Rust accept.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (number, request) in self.requests.iter().chain(&self.wild).enumerate() {
+        for (number, request) in self.requests.iter().chain(&self.unpredictable).enumerate() {
             let shown = request.bytes.escape_ascii().to_string();
             let end = shown.len().min(2_000);
             writeln!(f, "  {number}: {}{}", &shown[..end], if end < shown.len() { "..." } else { "" })?;
@@ -73,7 +73,7 @@ const READS: &[&str] = &[
 ];
 
 /// Templates of connection and server commands.
-const TALK: &[&str] = &[
+const CONNECTION_COMMANDS: &[&str] = &[
     "PING",
     "PING w",
     "ECHO w",
@@ -209,7 +209,7 @@ const WRITES: &[&str] = &[
 ];
 
 /// Templates of commands that read other data types, or use strings as more than plain bytes.
-const READS_OF_OTHERS: &[&str] = &[
+const OTHER_TYPE_READS: &[&str] = &[
     "HGET k w",
     "HGETALL k",
     "HLEN k",
@@ -236,7 +236,7 @@ const IN_TRANSACTIONS: &[&str] =
 
 /// Invalid commands and protocol violations. Requests that only kv-server refuses belong in `LIMITS`. None of these may
 /// have side effects, because Redis executes whatever it can parse.
-const BROKEN: &[&[u8]] = &[
+const MALFORMED: &[&[u8]] = &[
     b"*abc\r\n",
     b"*1 \r\n",
     b"*+1\r\n$4\r\nPING\r\n",
@@ -392,37 +392,37 @@ impl Generator {
             match random.below(100) {
                 0..53 => requests.push(self.command(random, READS)),
                 53..56 => self.gets(random, &mut requests),
-                56..60 => requests.push(self.command(random, READS_OF_OTHERS)),
-                60..78 => requests.push(self.command(random, TALK)),
+                56..60 => requests.push(self.command(random, OTHER_TYPE_READS)),
+                60..78 => requests.push(self.command(random, CONNECTION_COMMANDS)),
                 78..91 => requests.push(self.command(random, WRITES)),
                 91..94 => requests.push(self.inline(random)),
                 94 | 95 => self.transaction(random, &mut requests),
                 96 => requests.push(self.without_replies(random)),
                 97 | 98 => requests.push(unknown(random)),
-                _ => requests.push(nothing(random)),
+                _ => requests.push(empty_request(random)),
             }
             if random.one_in(400) {
-                requests.push(whole(vec![b"GET".to_vec(), random.pick(&self.large).clone()]));
+                requests.push(well_formed(vec![b"GET".to_vec(), random.pick(&self.large).clone()]));
             }
         }
         let kind = random.below(6);
         let is_endless = kind == 1;
-        let mut wild = match kind {
-            0 => vec![wild(random.pick(BROKEN).to_vec())],
-            1 => vec![wild(endless_line(random))],
-            2 => vec![wild((0..random.below(300)).map(|_| random.byte()).collect())],
-            3 => vec![whole(vec![b"QUIT".to_vec()])],
+        let mut unpredictable = match kind {
+            0 => vec![raw_request(random.pick(MALFORMED).to_vec())],
+            1 => vec![raw_request(endless_line(random))],
+            2 => vec![raw_request((0..random.below(300)).map(|_| random.byte()).collect())],
+            3 => vec![well_formed(vec![b"QUIT".to_vec()])],
             4 => (0..1 + random.below(3)).map(|_| self.mutated(random)).collect(),
             _ => Vec::new(),
         };
         if !is_endless && random.one_in(2) {
             // This is consumed as an argument, executed, or ignored after a close.
-            wild.push(whole(vec![b"PING".to_vec(), b"after".to_vec()]));
+            unpredictable.push(well_formed(vec![b"PING".to_vec(), b"after".to_vec()]));
         }
         let length: usize = requests.iter().map(|request| request.bytes.len()).sum();
         let mut cuts: Vec<usize> = (0..random.below(6)).map(|_| random.below(length + 1)).collect();
         cuts.sort_unstable();
-        Conversation { requests, wild, cuts }
+        Conversation { requests, unpredictable, cuts }
     }
 
     /// Appends a run of GETs as client libraries pipeline them. The server batches such runs, and the last GET may be
@@ -430,22 +430,22 @@ impl Generator {
     fn gets(&self, random: &mut Random, requests: &mut Vec<Request>) {
         for _ in 0..4 + random.below(37) {
             let key = if random.one_in(200) { random.pick(&self.large) } else { random.pick(&self.keys) };
-            requests.push(whole(vec![random.pick(&[b"GET", b"get", b"Get"]).to_vec(), key.clone()]));
+            requests.push(well_formed(vec![random.pick(&[b"GET", b"get", b"Get"]).to_vec(), key.clone()]));
         }
         if random.one_in(4) {
             // Interrupt the batch with another command or a malformed GET.
             requests.push(self.command(random, &["GET", "GETRANGE k n n", "STRLEN k", "SET k w"]));
-            requests.push(whole(vec![b"GET".to_vec(), random.pick(&self.keys).clone()]));
+            requests.push(well_formed(vec![b"GET".to_vec(), random.pick(&self.keys).clone()]));
         }
     }
 
     fn command(&self, random: &mut Random, from: &[&str]) -> Request {
-        let mut parts = self.words(random, from);
+        let mut parts = self.fill_template(random, from);
         if random.one_in(25) {
             // Too few or too many arguments.
             if random.one_in(2) { parts.truncate(1 + random.below(parts.len())) } else { parts.push(b"extra".to_vec()) }
         }
-        let mut request = whole(parts);
+        let mut request = well_formed(parts);
         if random.one_in(3) {
             // Command names are case-insensitive. `parts` keeps the template's spelling.
             let mut spelled = request.parts.clone();
@@ -460,7 +460,7 @@ impl Generator {
     }
 
     /// Fills in a random template.
-    fn words(&self, random: &mut Random, templates: &[&str]) -> Vec<Vec<u8>> {
+    fn fill_template(&self, random: &mut Random, templates: &[&str]) -> Vec<Vec<u8>> {
         let template = *random.pick(templates);
         let mut parts: Vec<Vec<u8>> = Vec::new();
         for word in template.split(' ') {
@@ -471,7 +471,7 @@ impl Generator {
                     "n" => random.pick(NUMBERS).as_bytes().to_vec(),
                     "p" => random.pick(PATTERNS).as_bytes().to_vec(),
                     "w" => random.pick(WORDS).as_bytes().to_vec(),
-                    itself => itself.as_bytes().to_vec(),
+                    literal => literal.as_bytes().to_vec(),
                 });
             }
         }
@@ -480,7 +480,7 @@ impl Generator {
 
     /// Generates a read command in inline form.
     fn inline(&self, random: &mut Random) -> Request {
-        let parts = self.words(random, READS);
+        let parts = self.fill_template(random, READS);
         let mut bytes = Vec::new();
         for part in &parts {
             bytes.extend(b" ".repeat(random.below(3).max(usize::from(!bytes.is_empty()))));
@@ -496,19 +496,19 @@ impl Generator {
             }
         }
         bytes.extend(if random.one_in(3) { b"\n".as_slice() } else { b"\r\n" });
-        Request { bytes, parts, is_answered: true }
+        Request { bytes, parts, expects_reply: true }
     }
 
     /// Appends a transaction. It omits commands with intended differences, because their replies would be nested in the
     /// reply to EXEC.
     fn transaction(&self, random: &mut Random, requests: &mut Vec<Request>) {
-        let words = |text: &str| whole(text.split(' ').map(|word| word.as_bytes().to_vec()).collect());
+        let words = |text: &str| well_formed(text.split(' ').map(|word| word.as_bytes().to_vec()).collect());
         if random.one_in(3) {
             requests.push(words("WATCH plain"));
         }
         requests.push(words("MULTI"));
         for _ in 0..random.below(6) {
-            requests.push(whole(self.words(random, IN_TRANSACTIONS)));
+            requests.push(well_formed(self.fill_template(random, IN_TRANSACTIONS)));
         }
         match random.below(12) {
             0 => requests.push(words("MULTI")),
@@ -532,14 +532,14 @@ impl Generator {
             bytes.extend(self.command(random, READS).bytes);
         }
         let on = request(&["CLIENT", "REPLY", "ON"]);
-        let (end, is_answered) = match random.below(6) {
+        let (end, expects_reply) = match random.below(6) {
             0 => (request(&["RESET"]), is_all),
-            1 if !is_all => (nothing(random).bytes, false),
+            1 if !is_all => (empty_request(random).bytes, false),
             2..5 if !is_all => (self.command(random, READS).bytes, false),
             _ => (on, true),
         };
         bytes.extend(end);
-        Request { bytes, parts: Vec::new(), is_answered }
+        Request { bytes, parts: Vec::new(), expects_reply }
     }
 
     /// Generates a valid request and changes, removes or inserts bytes.
@@ -557,27 +557,27 @@ impl Generator {
     }
 }
 
-fn whole(parts: Vec<Vec<u8>>) -> Request {
-    Request { bytes: wire(&parts), parts, is_answered: true }
+fn well_formed(parts: Vec<Vec<u8>>) -> Request {
+    Request { bytes: wire(&parts), parts, expects_reply: true }
 }
 
 fn wire(parts: &[Vec<u8>]) -> Vec<u8> {
     request(parts)
 }
 
-fn wild(bytes: Vec<u8>) -> Request {
-    Request { bytes, parts: Vec::new(), is_answered: false }
+fn raw_request(bytes: Vec<u8>) -> Request {
+    Request { bytes, parts: Vec::new(), expects_reply: false }
 }
 
 fn unknown(random: &mut Random) -> Request {
     let name = *random.pick(&["FROBNICATE", "GETT", "GE", "get plain", "ÄÖ", "\u{0}", "x\r\ny", ""]);
     let arguments = (0..random.below(20)).map(|_| random.pick(WORDS).as_bytes().to_vec());
-    whole([name.as_bytes().to_vec()].into_iter().chain(arguments).collect())
+    well_formed([name.as_bytes().to_vec()].into_iter().chain(arguments).collect())
 }
 
-fn nothing(random: &mut Random) -> Request {
+fn empty_request(random: &mut Random) -> Request {
     let bytes = random.pick::<&str>(&["\r\n", "*0\r\n", "*-1\r\n", "\n", "  \r\n"]).as_bytes().to_vec();
-    Request { bytes, parts: Vec::new(), is_answered: false }
+    Request { bytes, parts: Vec::new(), expects_reply: false }
 }
 
 /// Generates a line that exceeds every length limit. It is unterminated, because the reply would otherwise depend on

@@ -39,7 +39,7 @@ impl Intended {
 
 const FEWER_COMMANDS: &str = "there are fewer commands";
 
-const ONE_IS_A_CLUSTER: &str = "one node alone answers as a cluster that has all slots";
+const SINGLE_NODE_CLUSTER: &str = "one node alone answers as a cluster that has all slots";
 
 const NO_CLUSTER: &str = "ERR This instance has cluster support disabled";
 
@@ -66,10 +66,10 @@ const INTENDED: &[Intended] = &[
     Intended::new("COMMAND", Agree::Fewer, FEWER_COMMANDS),
     Intended::new("COMMAND COUNT", Agree::Kind, FEWER_COMMANDS),
     Intended::new("COMMAND DOCS", Agree::Kind, "shorter texts"),
-    Intended::new("READONLY", Agree::EmulatedOk, ONE_IS_A_CLUSTER),
-    Intended::new("READWRITE", Agree::EmulatedOk, ONE_IS_A_CLUSTER),
-    Intended::new("ASKING", Agree::EmulatedOk, ONE_IS_A_CLUSTER),
-    Intended::new("CLUSTER", Agree::Emulated, ONE_IS_A_CLUSTER),
+    Intended::new("READONLY", Agree::EmulatedOk, SINGLE_NODE_CLUSTER),
+    Intended::new("READWRITE", Agree::EmulatedOk, SINGLE_NODE_CLUSTER),
+    Intended::new("ASKING", Agree::EmulatedOk, SINGLE_NODE_CLUSTER),
+    Intended::new("CLUSTER", Agree::Emulated, SINGLE_NODE_CLUSTER),
     Intended::new("ROLE", Agree::Kind, "redis is made a replica here, so that it refuses to write"),
     Intended::new("LOLWUT", Agree::Unknown, "art"),
     Intended::new("CLIENT HELP", Agree::Kind, OWN_HELP),
@@ -103,7 +103,7 @@ pub(crate) fn reason(request: &[Vec<u8>], redis: &Reply, ours: &Reply) -> Option
         let mut parts = request.iter();
         words.split(' ').all(|word| parts.next().is_some_and(|part| part.eq_ignore_ascii_case(word.as_bytes())))
     };
-    let of_this = INTENDED.iter().filter(|intended| begins_with(intended.request));
+    let candidates = INTENDED.iter().filter(|intended| begins_with(intended.request));
     let agrees = |intended: &&Intended| match intended.agree {
         Agree::Kind => !redis.is_error() && !ours.is_error() && redis.kind() == ours.kind(),
         Agree::Fewer => redis.kind() == ours.kind() && ours.items().len() < redis.items().len(),
@@ -115,7 +115,7 @@ pub(crate) fn reason(request: &[Vec<u8>], redis: &Reply, ours: &Reply) -> Option
         Agree::Refused => ours.text().starts_with("READONLY"),
         Agree::Unknown => ours.text().starts_with("ERR unknown"),
     };
-    of_this.into_iter().find(agrees).map(|intended| intended.why)
+    candidates.into_iter().find(agrees).map(|intended| intended.why)
 }
 
 fn sorted(reply: &Reply) -> Vec<String> {
@@ -187,25 +187,25 @@ pub(crate) const KEYS_LIMIT: Limit = Limit {
 };
 
 /// Commands whose metadata differs from Redis 7.0's, or that Redis 7.0 lacks, with the reasons.
-pub(crate) const TOLD_OTHERWISE: &[(&str, &str)] = &[
-    ("client|no-touch", OF_LATER_REDIS),
-    ("client|setinfo", OF_LATER_REDIS),
-    ("delex", OF_LATER_REDIS),
-    ("hexpire", OF_LATER_REDIS),
-    ("hexpireat", OF_LATER_REDIS),
-    ("hgetdel", OF_LATER_REDIS),
-    ("hgetex", OF_LATER_REDIS),
-    ("hpersist", OF_LATER_REDIS),
-    ("hpexpire", OF_LATER_REDIS),
-    ("hpexpireat", OF_LATER_REDIS),
-    ("hsetex", OF_LATER_REDIS),
-    ("kv.datasets", OUR_OWN),
-    ("kv.version", OUR_OWN),
-    ("msetex", OF_LATER_REDIS),
+pub(crate) const DIFFERENT_METADATA: &[(&str, &str)] = &[
+    ("client|no-touch", NEWER_REDIS),
+    ("client|setinfo", NEWER_REDIS),
+    ("delex", NEWER_REDIS),
+    ("hexpire", NEWER_REDIS),
+    ("hexpireat", NEWER_REDIS),
+    ("hgetdel", NEWER_REDIS),
+    ("hgetex", NEWER_REDIS),
+    ("hpersist", NEWER_REDIS),
+    ("hpexpire", NEWER_REDIS),
+    ("hpexpireat", NEWER_REDIS),
+    ("hsetex", NEWER_REDIS),
+    ("kv.datasets", KV_SERVER_ONLY),
+    ("kv.version", KV_SERVER_ONLY),
+    ("msetex", NEWER_REDIS),
 ];
 
 /// Redis 7.0 commands that kv-server lacks, including their subcommands, with the reasons.
-pub(crate) const NOT_HERE: &[(&str, &str)] = &[
+pub(crate) const UNSUPPORTED: &[(&str, &str)] = &[
     (
         "geodist geohash geopos georadius_ro georadiusbymember_ro geosearch hexists hget hgetall hkeys hlen hmget hrandfield hscan \
          hstrlen hvals lindex llen lpos lrange pfcount scard sdiff sinter sintercard sismember smembers smismember sort_ro \
@@ -227,6 +227,6 @@ pub(crate) const NOT_HERE: &[(&str, &str)] = &[
     ("lolwut", "art"),
 ];
 
-const OF_LATER_REDIS: &str = "Redis has it from 7.2 or later on, and clients use it or are to be told that it writes";
+const NEWER_REDIS: &str = "Redis has it from 7.2 or later on, and clients use it or are to be told that it writes";
 
-const OUR_OWN: &str = "ours: which version answers";
+const KV_SERVER_ONLY: &str = "ours: which version answers";

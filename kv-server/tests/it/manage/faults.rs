@@ -5,30 +5,30 @@ use std::fs::{self, File};
 use dataset::VersionId;
 use serde_json::Value;
 
-use super::world::{Server, World, now_ms};
+use super::fixture::{Fixture, Server, now_ms};
 
 const CHUNK: u64 = 4 << 20;
 
 /// A server of the first version, and a second version that is built but not announced.
-struct Scene {
-    world: World,
+struct Scenario {
+    fixture: Fixture,
     server: Server,
     first: VersionId,
     second: VersionId,
 }
 
-impl Scene {
+impl Scenario {
     fn new() -> Self {
-        let (world, first) = World::with_first_version();
-        let mut server = world.server(&["--retry-failed", "1h"]);
+        let (fixture, first) = Fixture::with_first_version();
+        let mut server = fixture.server(&["--retry-failed", "1h"]);
         server.wait_for_tag("v1");
-        let second = world.build_with("v2", 2, 60_000, false);
-        Self { world, server, first, second }
+        let second = fixture.build_with("v2", 2, 60_000, false);
+        Self { fixture, server, first, second }
     }
 
     fn announce(&self) {
         // Write the announcement directly, because the repository would validate the manifest first.
-        let path = self.world.storage().join("announced.json");
+        let path = self.fixture.storage().join("announced.json");
         let mut announced: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
         announced["epoch"] = (announced["epoch"].as_u64().unwrap() + 1).into();
         announced["previous"] = announced["version"].clone();
@@ -50,15 +50,15 @@ impl Scene {
         assert_eq!(self.server.metric("failures_total", "dataset=\"facts\",kind=\"verification\""), 1.0);
         assert!(self.server.metric("last_error_seconds", "dataset=\"facts\"") > 0.0);
         assert!(status["retry_at_ms"].as_u64().unwrap() > now_ms() + 1_000_000, "it is left alone");
-        assert!(!self.world.local().contains(&second), "nothing of it is taken for a version");
+        assert!(!self.fixture.local().contains(&second), "nothing of it is taken for a version");
         let error = status["last_error"].clone();
-        let told = self.server.redis(&["KV.DATASETS"]).expect("it answers");
-        assert!(told.contains(&error["error"].as_str().unwrap()[..30]), "{told}");
+        let reply = self.server.redis(&["KV.DATASETS"]).expect("it answers");
+        assert!(reply.contains(&error["error"].as_str().unwrap()[..30]), "{reply}");
         error
     }
 
     /// Requests a retry of the repaired second version and waits until it is served.
-    fn heal(&mut self) {
+    fn recover(&mut self) {
         let (code, status) =
             self.server.post("/datasets/facts/switch", &format!("{{\"version\":\"{}\"}}", self.second));
         assert!(code == 200 || code == 202, "{code} {status}");
@@ -66,157 +66,158 @@ impl Scene {
         let status = self.server.wait_for_status("it rests", |status| status["state"] == "serving");
         assert!(status["last_error"].is_null(), "{status}");
         assert!(
-            self.world.leftovers().is_empty() || self.world.leftovers().iter().all(|name| name.starts_with(".gone"))
+            self.fixture.leftovers().is_empty()
+                || self.fixture.leftovers().iter().all(|name| name.starts_with(".gone"))
         );
     }
 }
 
 #[test]
-fn a_flipped_bit() {
-    let mut scene = Scene::new();
-    let (name, size) = scene.world.records_of(scene.second, 1);
+fn detects_a_flipped_bit() {
+    let mut scenario = Scenario::new();
+    let (name, size) = scenario.fixture.largest_record_file(scenario.second, 1);
     assert!(size > CHUNK, "the flip is to be in the second chunk");
-    let path = scene.world.stored(scene.second, &name);
+    let path = scenario.fixture.stored(scenario.second, &name);
     let flip = |path: &std::path::Path| {
         let mut bytes = fs::read(path).unwrap();
         bytes[usize::try_from(CHUNK).unwrap() + 1000] ^= 4;
         fs::write(path, bytes).unwrap();
     };
     flip(&path);
-    let error = scene.fail();
+    let error = scenario.fail();
     assert!(error["file"].as_str().unwrap().ends_with(&name), "{error}");
     assert_eq!(error["offset"], CHUNK);
     flip(&path);
-    scene.heal();
+    scenario.recover();
 }
 
 #[test]
-fn a_truncated_file() {
-    let mut scene = Scene::new();
-    let (name, size) = scene.world.records_of(scene.second, 0);
-    let path = scene.world.stored(scene.second, &name);
-    let whole = fs::read(&path).unwrap();
+fn detects_a_truncated_file() {
+    let mut scenario = Scenario::new();
+    let (name, size) = scenario.fixture.largest_record_file(scenario.second, 0);
+    let path = scenario.fixture.stored(scenario.second, &name);
+    let intact = fs::read(&path).unwrap();
     File::options().write(true).open(&path).unwrap().set_len(size - 10).unwrap();
-    let error = scene.fail();
+    let error = scenario.fail();
     assert!(error["file"].as_str().unwrap().ends_with(&name), "{error}");
     assert_eq!(error["offset"], size - 10);
-    fs::write(&path, whole).unwrap();
-    scene.heal();
+    fs::write(&path, intact).unwrap();
+    scenario.recover();
 }
 
 #[test]
-fn a_missing_file() {
-    let mut scene = Scene::new();
-    let (name, _) = scene.world.records_of(scene.second, 0);
-    let path = scene.world.stored(scene.second, &name);
-    let aside = scene.world.folder.path().join("aside");
+fn detects_a_missing_file() {
+    let mut scenario = Scenario::new();
+    let (name, _) = scenario.fixture.largest_record_file(scenario.second, 0);
+    let path = scenario.fixture.stored(scenario.second, &name);
+    let aside = scenario.fixture.dir.path().join("aside");
     fs::rename(&path, &aside).unwrap();
-    let error = scene.fail();
+    let error = scenario.fail();
     assert!(error["file"].as_str().unwrap().ends_with(&name), "{error}");
     assert_eq!(error["offset"], 0);
     fs::rename(&aside, &path).unwrap();
-    scene.heal();
+    scenario.recover();
 }
 
 #[test]
-fn two_files_that_changed_places() {
-    let mut scene = Scene::new();
-    let names = [0, 1].map(|shard| scene.world.records_of(scene.second, shard).0);
-    let [one, other] = [0, 1].map(|shard: usize| scene.world.stored(scene.second, &names[shard]));
-    let aside = scene.world.folder.path().join("aside");
+fn detects_swapped_files() {
+    let mut scenario = Scenario::new();
+    let names = [0, 1].map(|shard| scenario.fixture.largest_record_file(scenario.second, shard).0);
+    let [one, other] = [0, 1].map(|shard: usize| scenario.fixture.stored(scenario.second, &names[shard]));
+    let aside = scenario.fixture.dir.path().join("aside");
     let swap = || {
         fs::rename(&one, &aside).unwrap();
         fs::rename(&other, &one).unwrap();
         fs::rename(&aside, &other).unwrap();
     };
     swap();
-    let error = scene.fail();
+    let error = scenario.fail();
     assert!(error["file"].as_str().unwrap().ends_with(&names[0]), "{error}");
     assert_eq!(error["offset"], 0);
     swap();
-    scene.heal();
+    scenario.recover();
 }
 
 /// Corrupts the second version's manifest, waits for the failure, then restores it and recovers. Returns the error.
-fn with_lie(lie: impl FnOnce(&mut Value)) -> Value {
-    let mut scene = Scene::new();
-    let path = scene.world.stored(scene.second, "manifest.json");
-    let truth = fs::read(&path).unwrap();
-    let mut manifest: Value = serde_json::from_slice(&truth).unwrap();
-    lie(&mut manifest);
+fn with_corrupt_manifest(corrupt: impl FnOnce(&mut Value)) -> Value {
+    let mut scenario = Scenario::new();
+    let path = scenario.fixture.stored(scenario.second, "manifest.json");
+    let original = fs::read(&path).unwrap();
+    let mut manifest: Value = serde_json::from_slice(&original).unwrap();
+    corrupt(&mut manifest);
     fs::write(&path, manifest.to_string()).unwrap();
-    let error = scene.fail();
-    fs::write(&path, truth).unwrap();
-    scene.heal();
+    let error = scenario.fail();
+    fs::write(&path, original).unwrap();
+    scenario.recover();
     error
 }
 
 #[test]
-fn a_manifest_that_contradicts_itself() {
-    let error = with_lie(|manifest| manifest["keys"] = 7.into());
+fn rejects_an_inconsistent_manifest() {
+    let error = with_corrupt_manifest(|manifest| manifest["keys"] = 7.into());
     assert!(error["file"].as_str().unwrap().ends_with("manifest.json"), "{error}");
-    let error = with_lie(|manifest| manifest["shards"][0]["slots"] = serde_json::json!([0, 100]));
+    let error = with_corrupt_manifest(|manifest| manifest["shards"][0]["slots"] = serde_json::json!([0, 100]));
     assert!(error["error"].as_str().unwrap().contains("slots"), "{error}");
 }
 
 #[test]
-fn a_manifest_that_leads_out_of_the_folder() {
-    let error = with_lie(|manifest| manifest["shards"][0]["files"][0]["name"] = "../../../escaped".into());
+fn rejects_path_traversal_in_a_manifest() {
+    let error = with_corrupt_manifest(|manifest| manifest["shards"][0]["files"][0]["name"] = "../../../escaped".into());
     assert!(error["file"].as_str().unwrap().ends_with("manifest.json"), "{error}");
 }
 
 #[test]
-fn a_manifest_that_lies_about_its_records() {
+fn detects_a_manifest_that_disagrees_with_the_records() {
     // The manifest stays self-consistent, so only reading every record detects the error.
-    let error = with_lie(|manifest| {
+    let error = with_corrupt_manifest(|manifest| {
         let bytes = manifest["bytes"].as_u64().unwrap();
-        let of_shard = manifest["shards"][0]["bytes"].as_u64().unwrap();
+        let shard_bytes = manifest["shards"][0]["bytes"].as_u64().unwrap();
         manifest["bytes"] = (bytes - 1).into();
-        manifest["shards"][0]["bytes"] = (of_shard - 1).into();
+        manifest["shards"][0]["bytes"] = (shard_bytes - 1).into();
     });
     assert!(error["file"].as_str().unwrap().ends_with("shard-0000"), "{error}");
     assert!(error["error"].as_str().unwrap().contains("bytes of records"), "{error}");
 }
 
 #[test]
-fn a_version_without_a_manifest() {
-    let mut scene = Scene::new();
-    let path = scene.world.stored(scene.second, "manifest.json");
-    let truth = fs::read(&path).unwrap();
+fn detects_a_missing_manifest() {
+    let mut scenario = Scenario::new();
+    let path = scenario.fixture.stored(scenario.second, "manifest.json");
+    let original = fs::read(&path).unwrap();
     fs::remove_file(&path).unwrap();
-    let error = scene.fail();
+    let error = scenario.fail();
     assert!(error["file"].as_str().unwrap().ends_with("manifest.json"), "{error}");
-    fs::write(&path, truth).unwrap();
-    scene.heal();
+    fs::write(&path, original).unwrap();
+    scenario.recover();
 }
 
 #[test]
-fn an_announcement_that_makes_no_sense() {
-    let (world, first) = World::with_first_version();
-    let mut server = world.server(&[]);
+fn keeps_serving_with_a_corrupt_announcement() {
+    let (fixture, first) = Fixture::with_first_version();
+    let mut server = fixture.server(&[]);
     server.wait_for_tag("v1");
-    let path = world.storage().join("announced.json");
-    let truth = fs::read(&path).unwrap();
+    let path = fixture.storage().join("announced.json");
+    let original = fs::read(&path).unwrap();
     fs::write(&path, "{\"format\": 1, \"epoch\": ").unwrap();
     let status = server.wait_for_status("it is told", |status| status["last_error"]["file"] == "announced.json");
     assert_eq!((&status["serving"], &status["announced"]), (&first.to_string().into(), &first.to_string().into()));
     assert_eq!(server.tag("key-3").unwrap(), "v1");
-    fs::write(&path, truth).unwrap();
+    fs::write(&path, original).unwrap();
     server.wait_for_status("the error is gone", |status| status["last_error"].is_null());
 }
 
 #[test]
-fn an_announcement_that_is_gone_is_an_error_and_what_it_said_holds() {
-    let (world, first) = World::with_first_version();
-    let mut server = world.server(&[]);
+fn missing_announcement_is_an_error_and_the_last_one_stays_in_effect() {
+    let (fixture, first) = Fixture::with_first_version();
+    let mut server = fixture.server(&[]);
     server.wait_for_tag("v1");
     server.wait_for_status("it rests", |status| status["state"] == "serving");
     let (code, status) = server.post("/datasets/facts/switch", &format!("{{\"version\":\"{first}\"}}"));
     assert_eq!((code, &status["order"]["epoch"]), (200, &1.into()));
-    let second = world.build("v2");
+    let second = fixture.build("v2");
     server.wait_for_tag("v2");
 
-    fs::remove_file(world.storage().join("announced.json")).unwrap();
+    fs::remove_file(fixture.storage().join("announced.json")).unwrap();
     let status = server.wait_for_status("it is told", |status| status["last_error"]["file"] == "announced.json");
     assert_eq!((&status["epoch"], &status["announced"]), (&2.into(), &second.to_string().into()));
     assert_eq!(status["last_error"]["kind"], "storage");
@@ -224,7 +225,7 @@ fn an_announcement_that_is_gone_is_an_error_and_what_it_said_holds() {
     assert_eq!(server.tag("key-3").unwrap(), "v2", "and not what it was told before");
 
     // A recreated announcement restarts at epoch 1, which is the epoch of the override.
-    world.build("v3");
+    fixture.build("v3");
     server.wait_for_tag("v3");
     let status = server.wait_for_status("it rests", |status| status["state"] == "serving");
     assert!(status["last_error"].is_null() && status["order"].is_null(), "{status}");
@@ -232,72 +233,72 @@ fn an_announcement_that_is_gone_is_an_error_and_what_it_said_holds() {
 }
 
 #[test]
-fn an_old_copy_of_the_announcement_brings_no_bad_version_back() {
-    let (world, first) = World::with_first_version();
-    let mut server = world.server(&[]);
+fn stale_announcement_does_not_restore_a_bad_version() {
+    let (fixture, first) = Fixture::with_first_version();
+    let mut server = fixture.server(&[]);
     server.wait_for_tag("v1");
-    world.build("v2");
+    fixture.build("v2");
     server.wait_for_tag("v2");
-    let path = world.storage().join("announced.json");
+    let path = fixture.storage().join("announced.json");
     let old = fs::read(&path).unwrap();
-    world.block_on(world.repository.rollback("wrong", types::Timestamp(1))).unwrap();
+    fixture.block_on(fixture.repository.rollback("wrong", types::Timestamp(1))).unwrap();
     server.wait_for_tag("v1");
-    let truth = fs::read(&path).unwrap();
+    let original = fs::read(&path).unwrap();
 
     fs::write(&path, old).unwrap();
     let status = server.wait_for_status("it is told", |status| status["last_error"]["file"] == "announced.json");
     assert_eq!((&status["epoch"], &status["announced"]), (&3.into(), &first.to_string().into()));
     assert_eq!((&status["serving"], &status["switches"]), (&first.to_string().into(), &3.into()));
-    fs::write(&path, truth).unwrap();
+    fs::write(&path, original).unwrap();
     let status = server.wait_for_status("the error is gone", |status| status["last_error"].is_null());
     assert_eq!(status["switches"], 3);
 }
 
 #[test]
-fn a_failure_is_remembered_over_a_restart() {
-    let mut scene = Scene::new();
-    let (name, _) = scene.world.records_of(scene.second, 0);
-    let path = scene.world.stored(scene.second, &name);
-    let whole = fs::read(&path).unwrap();
+fn failure_backoff_survives_a_restart() {
+    let mut scenario = Scenario::new();
+    let (name, _) = scenario.fixture.largest_record_file(scenario.second, 0);
+    let path = scenario.fixture.stored(scenario.second, &name);
+    let intact = fs::read(&path).unwrap();
     fs::write(&path, b"short").unwrap();
-    scene.fail();
-    scene.server.process.kill();
-    scene.server = scene.world.server(&["--retry-failed", "1h"]);
-    scene.server.wait_for_tag("v1");
-    let second = scene.second.to_string();
-    let status = scene.server.wait_for_status("it backs off", |status| status["state"] == "backing_off");
+    scenario.fail();
+    scenario.server.process.kill();
+    scenario.server = scenario.fixture.server(&["--retry-failed", "1h"]);
+    scenario.server.wait_for_tag("v1");
+    let second = scenario.second.to_string();
+    let status = scenario.server.wait_for_status("it backs off", |status| status["state"] == "backing_off");
     assert_eq!(status["last_error"]["version"], second);
-    assert_eq!(scene.server.metric("downloads_total", "dataset=\"facts\""), 0.0);
-    fs::write(&path, whole).unwrap();
-    scene.heal();
+    assert_eq!(scenario.server.metric("downloads_total", "dataset=\"facts\""), 0.0);
+    fs::write(&path, intact).unwrap();
+    scenario.recover();
 }
 
 #[test]
-fn storage_that_was_away_does_not_hide_why_a_version_failed() {
-    let mut scene = Scene::new();
-    let (name, _) = scene.world.records_of(scene.second, 0);
-    fs::write(scene.world.stored(scene.second, &name), b"short").unwrap();
-    let error = scene.fail();
-    let away = scene.world.folder.path().join("away");
-    fs::rename(scene.world.storage(), &away).unwrap();
-    fs::write(scene.world.storage(), "no folder").unwrap();
-    scene.server.wait_for_status("storage is away", |status| status["last_error"]["kind"] == "storage");
-    fs::remove_file(scene.world.storage()).unwrap();
-    fs::rename(&away, scene.world.storage()).unwrap();
-    scene.server.wait_for_status("the version's error is back", |status| status["last_error"] == error);
+fn storage_outage_does_not_hide_a_version_error() {
+    let mut scenario = Scenario::new();
+    let (name, _) = scenario.fixture.largest_record_file(scenario.second, 0);
+    fs::write(scenario.fixture.stored(scenario.second, &name), b"short").unwrap();
+    let error = scenario.fail();
+    let away = scenario.fixture.dir.path().join("away");
+    fs::rename(scenario.fixture.storage(), &away).unwrap();
+    fs::write(scenario.fixture.storage(), "no folder").unwrap();
+    scenario.server.wait_for_status("storage is away", |status| status["last_error"]["kind"] == "storage");
+    fs::remove_file(scenario.fixture.storage()).unwrap();
+    fs::rename(&away, scenario.fixture.storage()).unwrap();
+    scenario.server.wait_for_status("the version's error is back", |status| status["last_error"] == error);
 }
 
 #[test]
-fn an_empty_server_serves_the_version_before_a_damaged_one() {
-    let (world, _) = World::with_first_version();
-    let second = world.build("v2");
-    let (name, _) = world.records_of(second, 0);
-    let path = world.stored(second, &name);
-    let whole = fs::read(&path).unwrap();
+fn empty_server_falls_back_from_a_corrupt_version() {
+    let (fixture, _) = Fixture::with_first_version();
+    let second = fixture.build("v2");
+    let (name, _) = fixture.largest_record_file(second, 0);
+    let path = fixture.stored(second, &name);
+    let intact = fs::read(&path).unwrap();
     fs::write(&path, b"short").unwrap();
-    let mut server = world.server(&["--retry-failed", "300ms"]);
+    let mut server = fixture.server(&["--retry-failed", "300ms"]);
     server.wait_for_tag("v1");
-    fs::write(&path, whole).unwrap();
+    fs::write(&path, intact).unwrap();
     server.wait_for_tag("v2");
     let log = server.process.log();
     assert!(
@@ -307,17 +308,17 @@ fn an_empty_server_serves_the_version_before_a_damaged_one() {
 }
 
 #[test]
-fn a_failed_version_is_tried_again_by_itself_after_its_pause() {
-    let (world, _) = World::with_first_version();
-    let mut server = world.server(&["--retry-failed", "300ms"]);
+fn failed_version_is_retried_after_its_backoff() {
+    let (fixture, _) = Fixture::with_first_version();
+    let mut server = fixture.server(&["--retry-failed", "300ms"]);
     server.wait_for_tag("v1");
-    let second = world.build_with("v2", 2, 100, false);
-    let (name, _) = world.records_of(second, 0);
-    let path = world.stored(second, &name);
-    let whole = fs::read(&path).unwrap();
+    let second = fixture.build_with("v2", 2, 100, false);
+    let (name, _) = fixture.largest_record_file(second, 0);
+    let path = fixture.stored(second, &name);
+    let intact = fs::read(&path).unwrap();
     fs::write(&path, b"short").unwrap();
-    world.block_on(world.repository.announce(second)).unwrap();
+    fixture.block_on(fixture.repository.announce(second)).unwrap();
     server.wait_for_status("it failed twice", |status| status["counters"]["verification_failures"].as_u64() > Some(1));
-    fs::write(&path, whole).unwrap();
+    fs::write(&path, intact).unwrap();
     server.wait_for_tag("v2");
 }

@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use super::world::{Server, World};
+use super::fixture::{Fixture, Server};
 
 /// A small, dedicated file system. Mounting requires root; without it, these tests are skipped, or fail in CI.
 struct SmallDisk(PathBuf);
@@ -35,49 +35,49 @@ impl Drop for SmallDisk {
 }
 
 #[test]
-fn a_version_that_does_not_fit_is_not_begun() {
-    let (world, first) = World::with_first_version();
-    let Some(_disk) = SmallDisk::mount(&world.data_dir(), 8 << 20) else { return };
-    let mut server = world.server(&["--retry-failed", "1h"]);
+fn version_that_does_not_fit_is_not_downloaded() {
+    let (fixture, first) = Fixture::with_first_version();
+    let Some(_disk) = SmallDisk::mount(&fixture.data_dir(), 8 << 20) else { return };
+    let mut server = fixture.server(&["--retry-failed", "1h"]);
     server.wait_for_tag("v1");
-    let second = world.build_large("v2");
+    let second = fixture.build_large("v2");
     let status = server.wait_for_status("it says so", |status| status["last_error"]["kind"] == "no_space");
     assert_eq!(
         (&status["serving"], &status["last_error"]["version"]),
         (&first.to_string().into(), &second.to_string().into())
     );
     let error = status["last_error"]["error"].as_str().unwrap();
-    assert!(error.contains("make room") && error.contains(world.data_dir().to_str().unwrap()), "{error}");
-    assert_eq!(server.metric("downloaded_bytes_total", "dataset=\"facts\""), downloaded(&world, first));
+    assert!(error.contains("make room") && error.contains(fixture.data_dir().to_str().unwrap()), "{error}");
+    assert_eq!(server.metric("downloaded_bytes_total", "dataset=\"facts\""), downloaded(&fixture, first));
     assert_eq!(server.metric("failures_total", "dataset=\"facts\",kind=\"no_space\""), 1.0);
     assert_eq!(server.tag("key-9").unwrap(), "v1");
 }
 
-fn downloaded(world: &World, version: dataset::VersionId) -> f64 {
-    world.manifest(version).file_bytes() as f64
+fn downloaded(fixture: &Fixture, version: dataset::VersionId) -> f64 {
+    fixture.manifest(version).file_bytes() as f64
 }
 
 #[test]
-fn a_disk_that_fills_up_during_a_download_leaves_the_old_version_alone() {
-    let (world, first) = World::with_first_version();
-    let Some(_disk) = SmallDisk::mount(&world.data_dir(), 24 << 20) else { return };
+fn full_disk_during_a_download_keeps_the_old_version_in_service() {
+    let (fixture, first) = Fixture::with_first_version();
+    let Some(_disk) = SmallDisk::mount(&fixture.data_dir(), 24 << 20) else { return };
     // Back off long enough to observe the first failure, before the free space check fails the retry.
     let slow = ["--retry-failed", "10s", "--download-rate", "2MiB"];
-    let mut server = world.server(&slow);
+    let mut server = fixture.server(&slow);
     server.wait_for_tag("v1");
-    let second = world.build_large("v2");
+    let second = fixture.build_large("v2");
     // Bytes on disk show that the free space check has already passed.
     server.wait_for_status("its files arrive", |status| status["progress"]["bytes"].as_u64() > Some(0));
 
     // Another process fills the disk.
-    let hog = world.data_dir().join("hog");
+    let hog = fixture.data_dir().join("hog");
     let file = File::create(&hog).unwrap();
-    let mut piece = 16 << 20;
+    let mut chunk = 16 << 20;
     let mut taken = 0;
-    while piece >= 4096 {
-        match rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), taken, piece) {
-            Ok(()) => taken += piece,
-            Err(_) => piece /= 2,
+    while chunk >= 4096 {
+        match rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), taken, chunk) {
+            Ok(()) => taken += chunk,
+            Err(_) => chunk /= 2,
         }
     }
     let status =
@@ -87,7 +87,7 @@ fn a_disk_that_fills_up_during_a_download_leaves_the_old_version_alone() {
     let text = error["error"].as_str().unwrap();
     assert!(text.contains("No space left") && text.contains("at offset "), "{status}");
     let named = error["file"].as_str().unwrap();
-    assert!(named.starts_with(world.data_dir().to_str().unwrap()) && error["offset"].is_u64(), "{status}");
+    assert!(named.starts_with(fixture.data_dir().to_str().unwrap()) && error["offset"].is_u64(), "{status}");
     assert_eq!(server.tag("key-9").unwrap(), "v1");
 
     // A failed state file write does not block progress, and freeing space completes the update.
@@ -95,12 +95,12 @@ fn a_disk_that_fills_up_during_a_download_leaves_the_old_version_alone() {
     fs::remove_file(&hog).unwrap();
     server.wait_for_tag("v2");
     assert_eq!(server.status()["serving"], second.to_string());
-    restart(server, &world);
+    restart(server, &fixture);
 }
 
 /// Checks that files written while the disk was full do not prevent a restart.
-fn restart(server: Server, world: &World) {
+fn restart(server: Server, fixture: &Fixture) {
     drop(server);
-    let mut server = world.server(&[]);
+    let mut server = fixture.server(&[]);
     server.wait_for_tag("v2");
 }

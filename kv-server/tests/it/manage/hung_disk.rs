@@ -12,8 +12,8 @@ use rustix::{
 };
 
 use super::{
-    beside::manager,
-    world::{Client, Process, Server, World, http},
+    fixture::{Client, Fixture, Process, Server, http},
+    sidecar::manager,
 };
 
 /// Creates a FIFO. Opening it for writing blocks until there is a reader, and vice versa.
@@ -22,28 +22,28 @@ fn pipe(path: &Path) {
 }
 
 /// Makes the next write of this state file hang.
-fn hang(world: &World, note: &str) -> PathBuf {
-    let note = world.data_dir().join(format!("facts/{note}.new"));
-    pipe(&note);
-    note
+fn hang(fixture: &Fixture, state_file: &str) -> PathBuf {
+    let state_file = fixture.data_dir().join(format!("facts/{state_file}.new"));
+    pipe(&state_file);
+    state_file
 }
 
 /// Returns a server that has switched versions and is blocked writing its state file.
-fn server_whose_disk_hangs() -> (World, Server, PathBuf) {
-    let (world, _) = World::with_first_version();
-    let mut server = world.server(&[]);
+fn server_with_hung_disk() -> (Fixture, Server, PathBuf) {
+    let (fixture, _) = Fixture::with_first_version();
+    let mut server = fixture.server(&[]);
     server.wait_for_tag("v1");
     // Keys are served shortly before the state file is written.
     server.wait_for_status("it rests", |status| status["state"] == "serving");
-    let note = hang(&world, "serving.json");
-    world.build("v2");
+    let state_file = hang(&fixture, "serving.json");
+    fixture.build("v2");
     server.wait_for_tag("v2");
-    (world, server, note)
+    (fixture, server, state_file)
 }
 
 #[test]
-fn a_server_whose_disk_hangs_is_alive_and_serves_and_tells_its_metrics() {
-    let (_world, mut server, note) = server_whose_disk_hangs();
+fn hung_disk_does_not_block_liveness_reads_or_metrics() {
+    let (_fixture, mut server, state_file) = server_with_hung_disk();
     for _ in 0..3 {
         assert_eq!(http(&server.admin, "GET", "/healthz", "").unwrap(), (200, "ok\n".to_owned()));
     }
@@ -52,92 +52,92 @@ fn a_server_whose_disk_hangs_is_alive_and_serves_and_tells_its_metrics() {
     assert_eq!(status, 200);
     assert!(text.contains("\ndragnet_kv_hits_total ") && text.ends_with("# EOF\n"), "{text}");
     // A status request blocks, but other requests do not.
-    let mut asking = Client::connect(&server.kv);
-    asking.send(&["KV.DATASETS"]).unwrap();
+    let mut blocked_client = Client::connect(&server.kv);
+    blocked_client.send(&["KV.DATASETS"]).unwrap();
     assert!(server.redis(&["GET", "key-7"]).unwrap().starts_with("v2:"));
     assert_eq!(http(&server.admin, "GET", "/healthz", "").unwrap().0, 200);
 
     // Unblock the write, so that the pending requests complete.
-    let _reader = std::fs::File::open(&note).unwrap();
-    assert!(asking.reply().unwrap().contains("facts"));
+    let _reader = std::fs::File::open(&state_file).unwrap();
+    assert!(blocked_client.reply().unwrap().contains("facts"));
     server.process.wait_until("all metrics are back", || {
         http(&server.admin, "GET", "/metrics", "").is_some_and(|(_, text)| text.contains("dragnet_kv_dataset_up"))
     });
 }
 
 #[test]
-fn a_server_whose_disk_hangs_ends_when_it_is_told_to() {
-    let (_world, mut server, _note) = server_whose_disk_hangs();
+fn server_with_a_hung_disk_exits_on_sigterm() {
+    let (_fixture, mut server, _state_file) = server_with_hung_disk();
     assert_eq!(server.process.terminate(), Some(0), "{}", server.process.log());
 }
 
 #[test]
-fn a_manager_beside_whose_disk_hangs_ends_when_it_is_told_to() {
-    let (world, _) = World::with_first_version();
-    let mut server = world.server(&["--manager", "beside"]);
-    let mut beside = manager(&world, &server, &[]);
+fn sidecar_with_a_hung_disk_exits_on_sigterm() {
+    let (fixture, _) = Fixture::with_first_version();
+    let mut server = fixture.server(&["--manager", "beside"]);
+    let mut sidecar = manager(&fixture, &server, &[]);
     server.wait_for_tag("v1");
     server.wait_for_status("it rests", |status| status["state"] == "serving");
-    let _note = hang(&world, "announced.json");
-    world.build("v2");
-    let log = beside.log.clone();
+    let _state_file = hang(&fixture, "announced.json");
+    fixture.build("v2");
+    let log = sidecar.log.clone();
     let announced = || std::fs::read_to_string(&log).unwrap().matches("\"announced\"").count() == 2;
-    beside.wait_until("it begins to note down what was announced", announced);
-    assert_eq!(beside.terminate(), Some(0), "{}", beside.log());
+    sidecar.wait_until("it begins to note down what was announced", announced);
+    assert_eq!(sidecar.terminate(), Some(0), "{}", sidecar.log());
 }
 
 /// Waits until the process reads from a FIFO. The process stays blocked as long as the returned write end is open.
 fn until_read(process: &mut Process, pipe: &Path) -> OwnedFd {
-    let mut silent = None;
+    let mut writer = None;
     process.wait_until("it reads", || match open(pipe, OFlags::WRONLY | OFlags::NONBLOCK, Mode::empty()) {
         Err(Errno::NXIO) => false, // no reader yet
         opened => {
-            silent = Some(opened.unwrap());
+            writer = Some(opened.unwrap());
             true
         }
     });
-    silent.unwrap()
+    writer.unwrap()
 }
 
 /// Returns the command for a server on ephemeral ports.
-fn server(source: &str, of: &str) -> Command {
+fn server(source: &str, location: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kv-server"));
-    command.args(["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", source, of]);
+    command.args(["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", source, location]);
     command
 }
 
 #[test]
-fn a_server_that_waits_for_its_first_read_ends_when_it_is_told_to() {
-    let folder = tempfile::tempdir().unwrap();
-    let records = folder.path().join("records");
+fn server_blocked_opening_a_directory_exits_on_sigterm() {
+    let dir = tempfile::tempdir().unwrap();
+    let records = dir.path().join("records");
     std::fs::create_dir(&records).unwrap();
     let current = records.join("CURRENT"); // the first file that RocksDB reads
     pipe(&current);
-    let mut server = Process::start(server("--rocksdb", records.to_str().unwrap()), folder.path());
-    let _silent = until_read(&mut server, &current);
+    let mut server = Process::start(server("--rocksdb", records.to_str().unwrap()), dir.path());
+    let _writer = until_read(&mut server, &current);
     assert_eq!(server.terminate(), Some(0), "{}", server.log());
 }
 
 #[test]
-fn a_server_that_waits_for_its_notes_ends_when_it_is_told_to() {
-    let world = World::new();
-    let note = world.data_dir().join("facts/serving.json");
-    std::fs::create_dir_all(note.parent().unwrap()).unwrap();
-    pipe(&note);
-    let mut command = server("--dataset", &world.url);
-    command.arg("--data-dir").arg(world.data_dir());
-    let mut server = Process::start(command, world.folder.path());
-    let _silent = until_read(&mut server, &note);
+fn server_blocked_reading_its_state_exits_on_sigterm() {
+    let fixture = Fixture::new();
+    let state_file = fixture.data_dir().join("facts/serving.json");
+    std::fs::create_dir_all(state_file.parent().unwrap()).unwrap();
+    pipe(&state_file);
+    let mut command = server("--dataset", &fixture.url);
+    command.arg("--data-dir").arg(fixture.data_dir());
+    let mut server = Process::start(command, fixture.dir.path());
+    let _writer = until_read(&mut server, &state_file);
     assert_eq!(server.terminate(), Some(0), "{}", server.log());
 }
 
 #[test]
-fn a_manager_beside_that_waits_for_its_notes_ends_when_it_is_told_to() {
-    let world = World::new();
-    let server = world.server(&["--manager", "beside"]);
-    let note = world.data_dir().join("facts/announced.json");
-    pipe(&note);
-    let mut beside = manager(&world, &server, &[]);
-    let _silent = until_read(&mut beside, &note);
-    assert_eq!(beside.terminate(), Some(0), "{}", beside.log());
+fn sidecar_blocked_reading_its_state_exits_on_sigterm() {
+    let fixture = Fixture::new();
+    let server = fixture.server(&["--manager", "beside"]);
+    let state_file = fixture.data_dir().join("facts/announced.json");
+    pipe(&state_file);
+    let mut sidecar = manager(&fixture, &server, &[]);
+    let _writer = until_read(&mut sidecar, &state_file);
+    assert_eq!(sidecar.terminate(), Some(0), "{}", sidecar.log());
 }

@@ -4,169 +4,169 @@ use std::{fs, ops::ControlFlow, path::PathBuf};
 
 use dataset::VersionId;
 
-use super::world::{Client, KEYS, Server, World, http, names};
+use super::fixture::{Client, Fixture, KEYS, Server, http, names};
 
 /// Returns the served version, checking that all keys of one request agree. Returns `None` if nothing is served.
-fn whole_version(server: &Server) -> Option<String> {
+fn served_version(server: &Server) -> Option<String> {
     let keys: Vec<_> = (0..KEYS).map(|key| format!("key-{key}")).collect();
     let request: Vec<_> = ["MGET"].into_iter().chain(keys.iter().map(String::as_str)).collect();
-    let answer = server.redis(&request).ok()?;
-    let tags: Vec<_> = answer.split(' ').map(|value| value.split(':').next().unwrap()).collect();
+    let response = server.redis(&request).ok()?;
+    let tags: Vec<_> = response.split(' ').map(|value| value.split(':').next().unwrap()).collect();
     assert_eq!(tags.len(), KEYS);
     assert!(tags.iter().all(|tag| *tag == tags[0]), "values of several versions: {tags:?}");
     Some(tags[0].to_owned())
 }
 
-/// Repeatedly kills a server as soon as `moment` holds, and checks that it restarts with a complete version.
-fn killed_at(moment: impl Fn(&World, &dyn Fn() -> serde_json::Value) -> bool) {
-    let (world, _) = World::with_first_version();
-    let mut server = world.server(&[]);
+/// Repeatedly kills a server as soon as `condition` holds, and checks that it restarts with a complete version.
+fn killed_at(condition: impl Fn(&Fixture, &dyn Fn() -> serde_json::Value) -> bool) {
+    let (fixture, _) = Fixture::with_first_version();
+    let mut server = fixture.server(&[]);
     server.wait_for_tag("v1");
     drop(server);
-    let second = world.build_large("v2");
+    let second = fixture.build_large("v2");
     let mut killed = 0;
     for _ in 0..3 {
-        let mut server = world.server(&["--download-rate", "24MiB"]);
+        let mut server = fixture.server(&["--download-rate", "24MiB"]);
         let admin = server.admin.clone();
         let status = || {
-            let answer = http(&admin, "GET", "/datasets/facts", "");
-            answer.map_or(serde_json::Value::Null, |(_, body)| serde_json::from_str(&body).unwrap())
+            let response = http(&admin, "GET", "/datasets/facts", "");
+            response.map_or(serde_json::Value::Null, |(_, body)| serde_json::from_str(&body).unwrap())
         };
         server.process.wait_until("the moment has come, or it is over", || {
-            let mut now = moment(&world, &status);
-            let over = world.local().contains(&second.to_string()) && {
+            let mut now = condition(&fixture, &status);
+            let over = fixture.local().contains(&second.to_string()) && {
                 let status = status();
                 status["serving"] == second.to_string() && status["state"] == "serving"
             };
             // The condition may have become true between polls, so check it in the final state too.
-            now |= over && moment(&world, &status);
+            now |= over && condition(&fixture, &status);
             killed += u32::from(now);
             now || over
         });
         server.process.kill();
 
         // The rate limit keeps this server from getting beyond what is on disk.
-        let mut server = world.server(&["--download-rate", "10kB"]);
+        let mut server = fixture.server(&["--download-rate", "10kB"]);
         let (kv, mut served) = (server.kv.clone(), None);
         server.process.wait_until("a whole version is served", || {
-            served = Client::connect(&kv).ask(&["GET", "key-0"]).ok();
+            served = Client::connect(&kv).call(&["GET", "key-0"]).ok();
             served.is_some()
         });
-        assert!(whole_version(&server).is_some());
+        assert!(served_version(&server).is_some());
         server.process.kill();
         if killed == 0 {
             // The update finished before the condition was seen, so start again.
-            drop(std::fs::remove_dir_all(world.data_dir().join("facts").join(second.to_string())));
+            drop(std::fs::remove_dir_all(fixture.data_dir().join("facts").join(second.to_string())));
         }
     }
     assert!(killed > 0, "the moment was never met");
-    let mut server = world.server(&[]);
+    let mut server = fixture.server(&[]);
     server.wait_for_tag("v2");
-    server.process.wait_until("nothing is left of what was killed", || world.leftovers().is_empty());
-    assert!(world.local().contains(&second.to_string()));
+    server.process.wait_until("nothing is left of what was killed", || fixture.leftovers().is_empty());
+    assert!(fixture.local().contains(&second.to_string()));
 }
 
 #[test]
-fn while_a_download_begins() {
-    killed_at(|world, _| world.leftovers().iter().any(|name| name.starts_with(".tmp-")));
+fn recovers_from_a_kill_when_a_download_starts() {
+    killed_at(|fixture, _| fixture.leftovers().iter().any(|name| name.starts_with(".tmp-")));
 }
 
 #[test]
-fn while_files_arrive() {
+fn recovers_from_a_kill_during_a_download() {
     killed_at(|_, status| status()["progress"]["bytes"].as_u64() > Some(0));
 }
 
 #[test]
-fn while_it_is_verified() {
+fn recovers_from_a_kill_during_verification() {
     // The download is complete but not yet renamed into place.
-    killed_at(|world, _| {
-        let mut downloads = world.leftovers().into_iter().filter(|name| name.starts_with(".tmp-000002-"));
-        downloads.any(|name| world.data_dir().join("facts").join(name).join("manifest.json").is_file())
+    killed_at(|fixture, _| {
+        let mut downloads = fixture.leftovers().into_iter().filter(|name| name.starts_with(".tmp-000002-"));
+        downloads.any(|name| fixture.data_dir().join("facts").join(name).join("manifest.json").is_file())
     });
 }
 
 #[test]
-fn once_it_is_in_place() {
-    killed_at(|world, _| world.local().len() > 1);
+fn recovers_from_a_kill_after_the_rename() {
+    killed_at(|fixture, _| fixture.local().len() > 1);
 }
 
 #[test]
-fn while_it_is_opened() {
+fn recovers_from_a_kill_while_opening() {
     killed_at(|_, status| status()["state"] == "opening");
 }
 
 #[test]
-fn right_after_the_switch() {
+fn recovers_from_a_kill_after_the_switch() {
     killed_at(|_, status| status()["switches"].as_u64() > Some(1));
 }
 
 #[test]
-fn at_any_moment_of_a_busy_life() {
-    let (world, _) = World::with_first_version();
+fn recovers_from_kills_at_arbitrary_times() {
+    let (fixture, _) = Fixture::with_first_version();
     let mut last = "v1".to_owned();
     for round in 0..12_u64 {
-        let mut server = world.server(&["--download-rate", "48MiB", "--keep", "1"]);
+        let mut server = fixture.server(&["--download-rate", "48MiB", "--keep", "1"]);
         if round % 3 == 0 {
             last = format!("r{round}");
-            world.build_with(&last, 2, 8_000, true);
+            fixture.build_with(&last, 2, 8_000, true);
         }
         // Vary the kill time by waiting for a different number of polls in each round.
-        let mut answers = 0;
+        let mut polls = 0;
         server.process.wait_until("enough answers", || {
-            answers += 1;
-            answers > round * 7
+            polls += 1;
+            polls > round * 7
         });
-        let _ = whole_version(&server); // either no version or a complete one
+        let _ = served_version(&server); // either no version or a complete one
         server.process.kill();
         // State files are never partly written.
-        for name in names(&world.data_dir().join("facts")).iter().filter(|name| name.ends_with(".json")) {
-            let text = fs::read(world.data_dir().join("facts").join(name)).unwrap();
+        for name in names(&fixture.data_dir().join("facts")).iter().filter(|name| name.ends_with(".json")) {
+            let text = fs::read(fixture.data_dir().join("facts").join(name)).unwrap();
             serde_json::from_slice::<serde_json::Value>(&text).unwrap();
         }
     }
-    let mut server = world.server(&[]);
+    let mut server = fixture.server(&[]);
     server.wait_for_tag(&last);
-    server.process.wait_until("nothing is left over", || world.leftovers().is_empty());
+    server.process.wait_until("nothing is left over", || fixture.leftovers().is_empty());
 }
 
 const MIB: u64 = 1 << 20;
 
 /// A fixture whose server was killed while downloading the second version.
-struct OnTheWay {
-    world: World,
+struct InterruptedDownload {
+    fixture: Fixture,
     first: VersionId,
     second: VersionId,
     /// Lower bound on the bytes of the second version that are on disk.
-    here: u64,
+    bytes_on_disk: u64,
 }
 
-impl OnTheWay {
+impl InterruptedDownload {
     fn new() -> Self {
-        let (world, first) = World::with_first_version();
-        let mut server = world.server(&[]);
+        let (fixture, first) = Fixture::with_first_version();
+        let mut server = fixture.server(&[]);
         server.wait_for_tag("v1");
         drop(server);
-        let second = world.build_with("v2", 2, 200_000, true);
-        let mut server = world.server(&["--download-rate", "16MiB"]);
+        let second = fixture.build_with("v2", 2, 200_000, true);
+        let mut server = fixture.server(&["--download-rate", "16MiB"]);
         let bytes = |status: &serde_json::Value| status["progress"]["bytes"].as_u64().unwrap_or_default();
         let status = server.wait_for_status("a part has come", |status| bytes(status) > 10 * MIB);
         server.process.kill();
-        Self { world, first, second, here: bytes(&status) }
+        Self { fixture, first, second, bytes_on_disk: bytes(&status) }
     }
 
     fn download(&self) -> PathBuf {
-        self.world.data_dir().join(format!("facts/.tmp-{}", self.second))
+        self.fixture.data_dir().join(format!("facts/.tmp-{}", self.second))
     }
 
     /// Starts a server, waits until the second version is served, and returns the bytes that it fetched.
-    fn go_on(&self) -> u64 {
-        let mut server = self.world.server(&[]);
+    fn resume(&self) -> u64 {
+        let mut server = self.fixture.server(&[]);
         server.wait_for_tag("v2");
         server.wait_for_status("it rests", |status| status["state"] == "serving");
-        let manifest = self.world.manifest(self.second);
+        let manifest = self.fixture.manifest(self.second);
         for shard in &manifest.shards {
-            let folder = self.world.data_dir().join(format!("facts/{}/{}", self.second, shard.folder()));
-            dataset::verify::shard(&folder, &manifest, shard, &mut |_| ControlFlow::Continue(())).unwrap();
+            let dir = self.fixture.data_dir().join(format!("facts/{}/{}", self.second, shard.dir_name()));
+            dataset::verify::shard(&dir, &manifest, shard, &mut |_| ControlFlow::Continue(())).unwrap();
         }
         assert!(!self.download().exists());
         server.status()["counters"]["downloaded_bytes"].as_u64().unwrap()
@@ -174,48 +174,56 @@ impl OnTheWay {
 }
 
 #[test]
-fn a_download_goes_on_where_it_was_killed() {
-    let scene = OnTheWay::new();
-    let of = scene.world.manifest(scene.second).file_bytes();
-    let fetched = scene.go_on();
-    assert!(fetched + scene.here <= of, "{fetched} bytes were fetched, and {} of {of} were here", scene.here);
+fn download_resumes_after_a_kill() {
+    let scenario = InterruptedDownload::new();
+    let total = scenario.fixture.manifest(scenario.second).file_bytes();
+    let fetched = scenario.resume();
+    assert!(
+        fetched + scenario.bytes_on_disk <= total,
+        "{fetched} bytes were fetched, and {} of {total} were here",
+        scenario.bytes_on_disk
+    );
 }
 
 #[test]
-fn what_was_changed_in_a_download_while_no_server_ran_is_fetched_again() {
-    let scene = OnTheWay::new();
-    let of = scene.world.manifest(scene.second).file_bytes();
-    let (name, _) = scene.world.records_of(scene.second, 0);
-    let path = scene.download().join(name);
+fn corrupt_chunk_of_a_partial_download_is_fetched_again() {
+    let scenario = InterruptedDownload::new();
+    let total = scenario.fixture.manifest(scenario.second).file_bytes();
+    let (name, _) = scenario.fixture.largest_record_file(scenario.second, 0);
+    let path = scenario.download().join(name);
     let mut bytes = fs::read(&path).unwrap();
     bytes[100] ^= 1;
     fs::write(&path, bytes).unwrap();
-    let fetched = scene.go_on();
+    let fetched = scenario.resume();
     // One of the chunks on disk is corrupt.
-    assert!(fetched + scene.here <= of + 4 * MIB && fetched >= 4 * MIB, "{fetched} of {of}, {} here", scene.here);
+    assert!(
+        fetched + scenario.bytes_on_disk <= total + 4 * MIB && fetched >= 4 * MIB,
+        "{fetched} of {total}, {} here",
+        scenario.bytes_on_disk
+    );
 }
 
 #[test]
-fn what_came_of_a_version_that_is_wanted_no_longer_is_deleted() {
-    let scene = OnTheWay::new();
-    assert!(scene.download().is_dir());
-    scene.world.block_on(scene.world.repository.pin(scene.first)).unwrap();
-    let mut server = scene.world.server(&[]);
+fn unneeded_partial_download_is_deleted() {
+    let scenario = InterruptedDownload::new();
+    assert!(scenario.download().is_dir());
+    scenario.fixture.block_on(scenario.fixture.repository.pin(scenario.first)).unwrap();
+    let mut server = scenario.fixture.server(&[]);
     server.wait_for_tag("v1");
-    server.process.wait_until("it is gone", || scene.world.leftovers().is_empty());
-    assert_eq!(scene.world.local(), [scene.first.to_string()]);
+    server.process.wait_until("it is gone", || scenario.fixture.leftovers().is_empty());
+    assert_eq!(scenario.fixture.local(), [scenario.first.to_string()]);
 }
 
 #[test]
-fn a_server_that_was_killed_after_a_rollback_stays_rolled_back() {
-    let (world, _) = World::with_first_version();
-    let mut server = world.server(&[]);
+fn rollback_survives_a_kill() {
+    let (fixture, _) = Fixture::with_first_version();
+    let mut server = fixture.server(&[]);
     server.wait_for_tag("v1");
-    world.build("v2");
+    fixture.build("v2");
     server.wait_for_tag("v2");
     assert_eq!(server.post("/datasets/facts/rollback", "").0, 200);
     server.process.kill();
-    let mut server = world.server(&[]);
+    let mut server = fixture.server(&[]);
     server.wait_for_tag("v1");
     server.wait_for_status("it looked at storage", |status| {
         status["announcement_read_at_ms"].is_number() && status["state"] == "serving"

@@ -1,10 +1,10 @@
 //! Black-box tests of the version lifecycle, with real servers, real files and injected faults.
 
-mod beside;
 mod faults;
+mod fixture;
 mod full_disk;
 mod hung_disk;
 mod kill;
-mod life;
+mod lifecycle;
+mod sidecar;
 mod storage;
-mod world;

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use super::world::{Process, Server, World};
+use super::fixture::{Fixture, Process, Server};
 
 const USER: &str = "dragnet-test";
 const SECRET: &str = "dragnet-test-secret";
@@ -35,7 +35,7 @@ fn versitygw() -> Option<PathBuf> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 enum Mode {
-    Honest,
+    Healthy,
     /// Responds to every request with 503.
     Fails,
     /// Accepts requests and never responds.
@@ -43,67 +43,67 @@ enum Mode {
     /// Stalls in the middle of large responses and keeps the connection open.
     Stalls,
     /// Truncates large responses.
-    Cuts,
+    Truncates,
     /// Corrupts one byte of large responses.
-    Mangles,
+    Corrupts,
     /// Works until a given number of bytes has passed, and then closes every connection.
-    Goes,
+    DisconnectsAfterLimit,
 }
 
 /// A TCP proxy that injects faults.
 struct Proxy {
     address: String,
-    knobs: Arc<Knobs>,
+    controls: Arc<Controls>,
 }
 
-struct Knobs {
+struct Controls {
     mode: AtomicU8,
     /// Total response bytes forwarded.
     passed: AtomicU64,
-    /// Byte threshold for [`Mode::Goes`].
-    goes_at: AtomicU64,
+    /// Byte threshold for [`Mode::DisconnectsAfterLimit`].
+    disconnect_at: AtomicU64,
 }
 
 impl Proxy {
     fn start(to: String) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let mode = AtomicU8::new(Mode::Honest as u8);
-        let knobs = Arc::new(Knobs { mode, passed: AtomicU64::new(0), goes_at: AtomicU64::new(u64::MAX) });
-        let shared = knobs.clone();
+        let mode = AtomicU8::new(Mode::Healthy as u8);
+        let controls = Arc::new(Controls { mode, passed: AtomicU64::new(0), disconnect_at: AtomicU64::new(u64::MAX) });
+        let shared = controls.clone();
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
-                let (to, knobs) = (to.clone(), shared.clone());
-                thread::spawn(move || drop(pass(client, &to, &knobs)));
+                let (to, controls) = (to.clone(), shared.clone());
+                thread::spawn(move || drop(forward(client, &to, &controls)));
             }
         });
-        Self { address, knobs }
+        Self { address, controls }
     }
 
     fn set(&self, mode: Mode) {
-        self.knobs.mode.store(mode as u8, Ordering::SeqCst);
+        self.controls.mode.store(mode as u8, Ordering::SeqCst);
     }
 
     fn passed(&self) -> u64 {
-        self.knobs.passed.load(Ordering::SeqCst)
+        self.controls.passed.load(Ordering::SeqCst)
     }
 
     /// Starts closing connections after `bytes` more bytes.
-    fn go_after(&self, bytes: u64) {
-        self.knobs.goes_at.store(self.passed() + bytes, Ordering::SeqCst);
-        self.set(Mode::Goes);
+    fn disconnect_after(&self, bytes: u64) {
+        self.controls.disconnect_at.store(self.passed() + bytes, Ordering::SeqCst);
+        self.set(Mode::DisconnectsAfterLimit);
     }
 }
 
 /// Maximum size of responses that count as small, which covers announcements and manifests.
 const SMALL: usize = 256 << 10;
 
-fn pass(mut client: TcpStream, to: &str, knobs: &Knobs) -> std::io::Result<()> {
-    let is = |wanted: Mode| knobs.mode.load(Ordering::SeqCst) == wanted as u8;
+fn forward(mut client: TcpStream, to: &str, controls: &Controls) -> std::io::Result<()> {
+    let is = |wanted: Mode| controls.mode.load(Ordering::SeqCst) == wanted as u8;
     let mut server = TcpStream::connect(to)?;
     let (mut from_client, mut to_server) = (client.try_clone()?, server.try_clone()?);
-    let asked = Arc::new(std::sync::atomic::AtomicUsize::new(0));
-    let counted = asked.clone();
+    let request_bytes = Arc::new(std::sync::atomic::AtomicUsize::new(0));
+    let counted = request_bytes.clone();
     thread::spawn(move || {
         let mut buffer = [0; 16 << 10];
         while let Ok(read @ 1..) = from_client.read(&mut buffer) {
@@ -115,15 +115,15 @@ fn pass(mut client: TcpStream, to: &str, knobs: &Knobs) -> std::io::Result<()> {
         let _ = to_server.shutdown(Shutdown::Both);
     });
     let mut buffer = vec![0; 64 << 10];
-    let (mut passed, mut of_request) = (0, 0);
+    let (mut passed, mut last_request_bytes) = (0, 0);
     loop {
         let read = server.read(&mut buffer)?;
         if read == 0 {
             return client.shutdown(Shutdown::Both);
         }
-        let now = asked.load(Ordering::SeqCst);
-        if now != of_request {
-            (of_request, passed) = (now, 0); // a new request on this connection
+        let now = request_bytes.load(Ordering::SeqCst);
+        if now != last_request_bytes {
+            (last_request_bytes, passed) = (now, 0); // a new request on this connection
         }
         passed += read;
         let large = passed > SMALL;
@@ -134,56 +134,57 @@ fn pass(mut client: TcpStream, to: &str, knobs: &Knobs) -> std::io::Result<()> {
         while is(Mode::Silent) || (is(Mode::Stalls) && large) {
             thread::sleep(Duration::from_millis(10));
         }
-        let is_gone = is(Mode::Goes) && knobs.passed.load(Ordering::SeqCst) >= knobs.goes_at.load(Ordering::SeqCst);
-        if is_gone || (is(Mode::Cuts) && large) {
+        let is_disconnected = is(Mode::DisconnectsAfterLimit)
+            && controls.passed.load(Ordering::SeqCst) >= controls.disconnect_at.load(Ordering::SeqCst);
+        if is_disconnected || (is(Mode::Truncates) && large) {
             return client.shutdown(Shutdown::Both);
         }
-        if is(Mode::Mangles) && large {
+        if is(Mode::Corrupts) && large {
             buffer[read / 2] ^= 1;
         }
         client.write_all(&buffer[..read])?;
-        knobs.passed.fetch_add(read as u64, Ordering::SeqCst);
+        controls.passed.fetch_add(read as u64, Ordering::SeqCst);
     }
 }
 
 /// A server of the first version of a dataset in S3, connected through the proxy.
-struct Scene {
-    world: World,
+struct Scenario {
+    fixture: Fixture,
     proxy: Proxy,
     server: Server,
     _gateway: Process,
 }
 
-impl Scene {
+impl Scenario {
     fn new() -> Option<Self> {
         let program = versitygw()?;
-        let (world, _) = World::with_first_version();
+        let (fixture, _) = Fixture::with_first_version();
         // Buckets are directories, so files written there are immediately visible as objects.
-        let (root, internal) = (world.folder.path().join("buckets"), world.folder.path().join("versions"));
+        let (root, internal) = (fixture.dir.path().join("buckets"), fixture.dir.path().join("versions"));
         fs::create_dir_all(root.join("bucket")).unwrap();
         fs::create_dir_all(&internal).unwrap();
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let address = format!("127.0.0.1:{port}");
         let mut command = Command::new(program);
         command.args(["--access", USER, "--secret", SECRET, "--port", &address, "posix"]).arg(&root);
-        let mut gateway = Process::start(command, world.folder.path());
+        let mut gateway = Process::start(command, fixture.dir.path());
         gateway.wait_until("the gateway listens", || TcpStream::connect(&address).is_ok());
-        copy(&world.storage(), &root.join("bucket/facts"));
+        copy(&fixture.storage(), &root.join("bucket/facts"));
         let proxy = Proxy::start(address);
-        let mut server = start(&world, &proxy);
+        let mut server = start(&fixture, &proxy);
         server.wait_for_tag("v1");
-        Some(Self { world, proxy, server, _gateway: gateway })
+        Some(Self { fixture, proxy, server, _gateway: gateway })
     }
 
     /// Builds a version of about 12 MiB and announces it in S3.
     fn announce_second(&self) -> String {
-        let second = self.world.build_large("v2");
+        let second = self.fixture.build_large("v2");
         self.publish();
         second.to_string()
     }
 
     fn publish(&self) {
-        copy(&self.world.storage(), &self.world.folder.path().join("buckets/bucket/facts"));
+        copy(&self.fixture.storage(), &self.fixture.dir.path().join("buckets/bucket/facts"));
     }
 
     fn downloaded(&self) -> u64 {
@@ -191,7 +192,7 @@ impl Scene {
     }
 }
 
-fn start(world: &World, proxy: &Proxy) -> Server {
+fn start(fixture: &Fixture, proxy: &Proxy) -> Server {
     let endpoint = format!("http://{}", proxy.address);
     let environment = [
         ("AWS_ENDPOINT", endpoint.as_str()),
@@ -200,8 +201,8 @@ fn start(world: &World, proxy: &Proxy) -> Server {
         ("AWS_SECRET_ACCESS_KEY", SECRET),
         ("AWS_REGION", "us-east-1"),
     ];
-    let more = ["--storage-timeout", "2s", "--retry-failed", "500ms"];
-    Server::start("s3://bucket/facts", &world.data_dir(), &more, &environment)
+    let extra = ["--storage-timeout", "2s", "--retry-failed", "500ms"];
+    Server::start("s3://bucket/facts", &fixture.data_dir(), &extra, &environment)
 }
 
 /// Copies missing files, with announcements last.
@@ -226,105 +227,105 @@ fn copy(from: &Path, to: &Path) {
 /// Checks that the first version stays in service while storage is in `mode`, and that the second is served after
 /// recovery.
 fn survives(mode: Mode, kind: &str) {
-    let Some(mut scene) = Scene::new() else { return };
-    scene.proxy.set(mode);
-    let second = scene.announce_second();
+    let Some(mut scenario) = Scenario::new() else { return };
+    scenario.proxy.set(mode);
+    let second = scenario.announce_second();
     // Announcement errors are reported too. Ignore them in modes that break a file transfer.
-    let is_of_a_file = !matches!(mode, Mode::Fails | Mode::Silent);
-    let status = scene.server.wait_for_status("the failure is told", |status| {
+    let is_file_error = !matches!(mode, Mode::Fails | Mode::Silent);
+    let status = scenario.server.wait_for_status("the failure is told", |status| {
         let error = &status["last_error"];
-        error["kind"] == kind && (!is_of_a_file || error["offset"].is_u64())
+        error["kind"] == kind && (!is_file_error || error["offset"].is_u64())
     });
     assert_ne!(status["serving"], second, "{status}");
-    assert_eq!(scene.server.tag("key-5").unwrap(), "v1");
-    assert!(scene.server.metric("failures_total", &format!("dataset=\"facts\",kind=\"{kind}\"")) >= 1.0);
+    assert_eq!(scenario.server.tag("key-5").unwrap(), "v1");
+    assert!(scenario.server.metric("failures_total", &format!("dataset=\"facts\",kind=\"{kind}\"")) >= 1.0);
     let error = &status["last_error"];
-    if is_of_a_file {
+    if is_file_error {
         assert!(error["file"].as_str().unwrap().contains(&format!("versions/{second}/shard-000")), "{error}");
         assert!(error["offset"].is_u64(), "{error}");
     }
-    assert!(scene.world.local().iter().all(|name| *name != second));
-    scene.proxy.set(Mode::Honest);
-    scene.server.wait_for_tag("v2");
+    assert!(scenario.fixture.local().iter().all(|name| *name != second));
+    scenario.proxy.set(Mode::Healthy);
+    scenario.server.wait_for_tag("v2");
 }
 
 #[test]
-fn storage_that_fails() {
+fn survives_storage_errors() {
     survives(Mode::Fails, "storage");
 }
 
 #[test]
-fn storage_that_takes_requests_and_never_answers() {
+fn survives_unresponsive_storage() {
     survives(Mode::Silent, "storage");
 }
 
 #[test]
-fn storage_that_stalls_in_the_middle_of_a_file() {
+fn survives_a_stalled_transfer() {
     survives(Mode::Stalls, "storage");
 }
 
 #[test]
-fn storage_that_breaks_off_in_the_middle_of_a_file() {
-    survives(Mode::Cuts, "storage");
+fn survives_a_truncated_transfer() {
+    survives(Mode::Truncates, "storage");
 }
 
 #[test]
-fn storage_that_sends_other_bytes() {
-    survives(Mode::Mangles, "verification");
+fn survives_a_corrupted_transfer() {
+    survives(Mode::Corrupts, "verification");
 }
 
 #[test]
-fn a_download_goes_on_where_storage_left_it() {
+fn download_resumes_after_a_storage_outage() {
     const MIB: u64 = 1 << 20;
-    let Some(mut scene) = Scene::new() else { return };
-    let second = scene.world.build_with("v2", 2, 200_000, true);
-    let of = scene.world.manifest(second).file_bytes();
-    let (before, passed_before) = (scene.downloaded(), scene.proxy.passed());
-    scene.proxy.go_after(32 * MIB);
-    scene.publish();
-    let status = scene.server.wait_for_status("the download failed", |status| {
+    let Some(mut scenario) = Scenario::new() else { return };
+    let second = scenario.fixture.build_with("v2", 2, 200_000, true);
+    let total = scenario.fixture.manifest(second).file_bytes();
+    let (before, passed_before) = (scenario.downloaded(), scenario.proxy.passed());
+    scenario.proxy.disconnect_after(32 * MIB);
+    scenario.publish();
+    let status = scenario.server.wait_for_status("the download failed", |status| {
         (status["state"] == "backing_off" || status["state"] == "unreachable")
             && status["announced"] == second.to_string()
     });
-    let came = scene.downloaded() - before;
-    assert!(came >= 12 * MIB && came < of, "{came} of {of}: {status}");
-    assert_eq!(scene.server.tag("key-5").unwrap(), "v1");
+    let received = scenario.downloaded() - before;
+    assert!(received >= 12 * MIB && received < total, "{received} of {total}: {status}");
+    assert_eq!(scenario.server.tag("key-5").unwrap(), "v1");
 
-    scene.proxy.set(Mode::Honest);
-    scene.server.wait_for_tag("v2");
-    assert_eq!(scene.downloaded() - before, of, "what had come was not written again");
+    scenario.proxy.set(Mode::Healthy);
+    scenario.server.wait_for_tag("v2");
+    assert_eq!(scenario.downloaded() - before, total, "what had come was not written again");
     // At most 4 chunks were in flight at the failure. Restarting from the beginning would have cost 32 MiB.
-    let passed = scene.proxy.passed() - passed_before;
-    assert!(passed < of + 20 * MIB, "{passed} bytes were sent for {of}");
+    let passed = scenario.proxy.passed() - passed_before;
+    assert!(passed < total + 20 * MIB, "{passed} bytes were sent for {total}");
 }
 
 #[test]
-fn one_piece_that_is_late_fails_no_download() {
-    let Some(mut scene) = Scene::new() else { return };
-    scene.proxy.set(Mode::Stalls);
-    scene.announce_second();
-    let log = scene.server.process.log.clone();
-    scene.server.process.wait_until("a piece is asked for again", || {
+fn slow_chunk_is_retried_without_failing_the_download() {
+    let Some(mut scenario) = Scenario::new() else { return };
+    scenario.proxy.set(Mode::Stalls);
+    scenario.announce_second();
+    let log = scenario.server.process.log.clone();
+    scenario.server.process.wait_until("a piece is asked for again", || {
         fs::read_to_string(&log).is_ok_and(|text| text.contains("asking again"))
     });
-    scene.proxy.set(Mode::Honest);
-    scene.server.wait_for_tag("v2");
-    assert_eq!(scene.server.metric("failures_total", "dataset=\"facts\",kind=\"storage\""), 0.0);
-    assert_eq!(scene.server.metric("downloads_total", "dataset=\"facts\""), 2.0, "the first version's, and this");
+    scenario.proxy.set(Mode::Healthy);
+    scenario.server.wait_for_tag("v2");
+    assert_eq!(scenario.server.metric("failures_total", "dataset=\"facts\",kind=\"storage\""), 0.0);
+    assert_eq!(scenario.server.metric("downloads_total", "dataset=\"facts\""), 2.0, "the first version's, and this");
 }
 
 #[test]
 fn a_rollback_does_not_wait_for_storage_that_hangs() {
-    let Some(mut scene) = Scene::new() else { return };
-    let second = scene.announce_second();
-    scene.server.wait_for_tag("v2");
-    scene.server.wait_for_status("it rests", |status| status["state"] == "serving" && status["serving"] == second);
-    scene.proxy.set(Mode::Silent);
-    let (code, status) = scene.server.post("/datasets/facts/rollback", "");
+    let Some(mut scenario) = Scenario::new() else { return };
+    let second = scenario.announce_second();
+    scenario.server.wait_for_tag("v2");
+    scenario.server.wait_for_status("it rests", |status| status["state"] == "serving" && status["serving"] == second);
+    scenario.proxy.set(Mode::Silent);
+    let (code, status) = scenario.server.post("/datasets/facts/rollback", "");
     assert_eq!(code, 200, "{status}");
-    assert_eq!(scene.server.tag("key-5").unwrap(), "v1");
+    assert_eq!(scenario.server.tag("key-5").unwrap(), "v1");
     // Startup does not need storage either.
-    scene.server.process.kill();
-    scene.server = start(&scene.world, &scene.proxy);
-    scene.server.wait_for_tag("v1");
+    scenario.server.process.kill();
+    scenario.server = start(&scenario.fixture, &scenario.proxy);
+    scenario.server.wait_for_tag("v1");
 }

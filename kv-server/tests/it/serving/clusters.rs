@@ -1,6 +1,6 @@
 //! Tests for hash slots spread over several nodes.
 
-use super::world::{Connection, Server, request};
+use super::fixture::{Connection, Server, request};
 
 const FIRST: &str = "1111111111111111111111111111111111111111";
 const SECOND: &str = "2222222222222222222222222222222222222222";
@@ -13,33 +13,33 @@ fn topology(epoch: u64, first: &str) -> String {
 }
 
 fn node(topology: &str) -> (tempfile::TempDir, Server) {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("topology.json");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("topology.json");
     std::fs::write(&path, topology).unwrap();
-    let server = Server::of_a_thousand(&["--cluster-topology", path.to_str().unwrap(), "--cluster-node", FIRST]);
-    (folder, server)
+    let server = Server::with_1000_keys(&["--cluster-topology", path.to_str().unwrap(), "--cluster-node", FIRST]);
+    (dir, server)
 }
 
 #[test]
-fn a_node_alone_answers_for_all_slots() {
-    let server = Server::of_a_thousand(&[]);
+fn standalone_node_serves_all_slots() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     let port = server.address.port();
-    let slots = client.ask("CLUSTER SLOTS");
+    let slots = client.call("CLUSTER SLOTS");
     assert!(
         slots.starts_with(&format!("*1\r\n*3\r\n:0\r\n:16383\r\n*4\r\n$9\r\n127.0.0.1\r\n:{port}\r\n$40\r\n")),
         "{slots}"
     );
-    assert!(client.ask("CLUSTER INFO").contains("cluster_state:ok\r\ncluster_slots_assigned:16384\r\n"));
-    let nodes = client.ask("CLUSTER NODES");
+    assert!(client.call("CLUSTER INFO").contains("cluster_state:ok\r\ncluster_slots_assigned:16384\r\n"));
+    let nodes = client.call("CLUSTER NODES");
     assert!(nodes.contains(" myself,master - 0 0 0 connected 0-16383\n"), "{nodes}");
     client.expect("CLUSTER KEYSLOT foo", ":12182\r\n");
     client.expect("MGET key:00001 key:00002", "*2\r\n$10\r\nvalue of 1\r\n$10\r\nvalue of 2\r\n");
 }
 
 #[test]
-fn a_key_of_another_node_is_answered_with_its_name() {
-    let (_folder, server) = node(&topology(7, "[0,8191]"));
+fn key_of_another_node_gets_moved() {
+    let (_dir, server) = node(&topology(7, "[0,8191]"));
     let mut client = server.connect();
     client.expect("GET foo", "-MOVED 12182 kv-1.kv:6379\r\n");
     client.expect("GET bar", "$-1\r\n");
@@ -47,11 +47,11 @@ fn a_key_of_another_node_is_answered_with_its_name() {
     client.expect("SELECT 1", "-ERR SELECT is not allowed in cluster mode\r\n");
     client.expect("READONLY", "+OK\r\n");
     client.expect("GET foo", "-MOVED 12182 kv-1.kv:6379\r\n");
-    let slots = client.ask("CLUSTER SLOTS");
+    let slots = client.call("CLUSTER SLOTS");
     assert!(slots.starts_with("*2\r\n*3\r\n:0\r\n:8191\r\n*4\r\n$7\r\nkv-0.kv\r\n:6379\r\n"), "{slots}");
-    assert!(client.ask("CLUSTER SHARDS").starts_with("*2\r\n*4\r\n$5\r\nslots\r\n*2\r\n:0\r\n:8191\r\n"));
+    assert!(client.call("CLUSTER SHARDS").starts_with("*2\r\n*4\r\n$5\r\nslots\r\n*2\r\n:0\r\n:8191\r\n"));
     client.expect("CLUSTER MYID", &format!("$40\r\n{FIRST}\r\n"));
-    assert!(client.ask("HELLO").contains("cluster"));
+    assert!(client.call("HELLO").contains("cluster"));
     client.expect("ROLE", "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n");
 }
 
@@ -64,8 +64,8 @@ fn get_all(client: &mut Connection, keys: &[String], reply: impl Fn(&str) -> Str
 }
 
 #[test]
-fn pipelined_gets_are_each_answered_by_the_node_of_their_key() {
-    let (_folder, server) = node(&topology(7, "[0,8191]"));
+fn pipelined_gets_are_routed_per_key() {
+    let (_dir, server) = node(&topology(7, "[0,8191]"));
     let mut client = server.connect();
     let number = |key: &str| key[4..].parse::<usize>().unwrap();
     let value = |key: &str| match number(key) {
@@ -93,12 +93,12 @@ fn pipelined_gets_are_each_answered_by_the_node_of_their_key() {
 }
 
 #[test]
-fn a_replica_answers_who_asks_it_to() {
+fn replica_serves_reads_only_after_readonly() {
     let topology = format!(
         r#"{{"epoch":7,"nodes":[{{"id":"{FIRST}","host":"kv-0.kv","port":6379,"replica_of":"{SECOND}"}},
             {{"id":"{SECOND}","host":"kv-1.kv","port":6379,"slots":[[0,16383]]}}]}}"#
     );
-    let (_folder, server) = node(&topology);
+    let (_dir, server) = node(&topology);
     let mut client = server.connect();
     let keys: Vec<String> = (0..100).map(|number| format!("key:{number:05}")).collect();
     let moved = |key: &str| format!("-MOVED {} kv-1.kv:6379\r\n", resp::hash_slot(key.as_bytes()));
@@ -109,9 +109,9 @@ fn a_replica_answers_who_asks_it_to() {
     get_all(&mut client, &keys, moved);
     client.expect("READONLY", "+OK\r\n");
     get_all(&mut client, &keys, value);
-    let slots = client.ask("CLUSTER SLOTS");
+    let slots = client.call("CLUSTER SLOTS");
     assert!(slots.starts_with("*1\r\n*4\r\n:0\r\n:16383\r\n*4\r\n$7\r\nkv-1.kv\r\n"), "{slots}");
-    let nodes = client.ask("CLUSTER NODES");
+    let nodes = client.call("CLUSTER NODES");
     assert!(nodes.contains(&format!("{FIRST} kv-0.kv:6379@16379 myself,slave {SECOND} ")), "{nodes}");
     client.expect("READWRITE", "+OK\r\n");
     get_all(&mut client, &keys, moved);
@@ -119,15 +119,15 @@ fn a_replica_answers_who_asks_it_to() {
 }
 
 #[test]
-fn slots_of_nobody_are_down() {
-    let (_folder, server) = node(&topology(7, "[0,100]"));
+fn unassigned_slots_get_clusterdown() {
+    let (_dir, server) = node(&topology(7, "[0,100]"));
     server.connect().expect("GET bar", "-CLUSTERDOWN Hash slot not served\r\n");
-    assert!(server.connect().ask("CLUSTER INFO").contains("cluster_state:fail"));
+    assert!(server.connect().call("CLUSTER INFO").contains("cluster_state:fail"));
 }
 
 #[test]
-fn a_newer_topology_is_taken_and_an_older_is_not() {
-    let (folder, server) = node(&topology(7, "[0,100]"));
+fn applies_only_newer_topologies() {
+    let (dir, server) = node(&topology(7, "[0,100]"));
     let mut client = server.connect();
     client.expect("GET bar", "-CLUSTERDOWN Hash slot not served\r\n");
     let (status, body) = server.admin("PUT", "/topology", &topology(6, "[0,8191]"));
@@ -135,6 +135,8 @@ fn a_newer_topology_is_taken_and_an_older_is_not() {
     client.expect("GET bar", "-CLUSTERDOWN Hash slot not served\r\n");
     assert_eq!(server.admin("PUT", "/topology", &topology(8, "[0,8191]")).0, 200);
     client.expect("GET bar", "$-1\r\n");
-    std::fs::write(folder.path().join("topology.json"), topology(9, "[0,100]")).unwrap();
-    super::world::until("the file is read again", || (client.ask("GET bar").starts_with("-CLUSTERDOWN")).then_some(()));
+    std::fs::write(dir.path().join("topology.json"), topology(9, "[0,100]")).unwrap();
+    super::fixture::wait_for("the file is read again", || {
+        (client.call("GET bar").starts_with("-CLUSTERDOWN")).then_some(())
+    });
 }

@@ -1,10 +1,10 @@
 //! Tests that replies match those of Redis 7 byte for byte.
 
-use super::world::{Server, request};
+use super::fixture::{Server, request};
 
 #[test]
 fn values_are_read() {
-    let server = Server::of_a_thousand(&[]);
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     client.expect("GET key:00042", "$11\r\nvalue of 42\r\n");
     client.expect("GET nothing", "$-1\r\n");
@@ -28,8 +28,8 @@ fn values_are_read() {
 }
 
 #[test]
-fn what_writes_is_refused_and_counted_and_changes_nothing() {
-    let server = Server::of_a_thousand(&[]);
+fn writes_are_refused_and_counted() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     for line in
         ["SET key:00042 x", "DEL key:00042", "FLUSHALL", "EVAL x 0", "CONFIG SET save x", "CLUSTER RESET", "SHUTDOWN"]
@@ -39,25 +39,25 @@ fn what_writes_is_refused_and_counted_and_changes_nothing() {
     client.expect("SET", "-ERR wrong number of arguments for 'set' command\r\n");
     client.expect("GET key:00042", "$11\r\nvalue of 42\r\n");
     assert_eq!(server.metric("dragnet_kv_refused_mutations_total"), 7.0);
-    let told = client.ask("INFO commandstats");
-    let set = told.lines().find(|line| line.starts_with("cmdstat_set:calls=1,")).unwrap();
+    let info = client.call("INFO commandstats");
+    let set = info.lines().find(|line| line.starts_with("cmdstat_set:calls=1,")).unwrap();
     assert!(!set.contains("rejected_calls"), "that was not counted: {set}");
 
-    let server = Server::of_a_thousand(&["--mutation-error", "noperm"]);
+    let server = Server::with_1000_keys(&["--mutation-error", "noperm"]);
     server.connect().expect("SET a b", "-NOPERM this user has no permissions to run the 'set' command\r\n");
 }
 
 #[test]
-fn a_connection_says_which_protocol_it_speaks() {
-    let server = Server::of_a_thousand(&[]);
+fn hello_negotiates_the_protocol() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
-    let hello = client.ask("HELLO");
+    let hello = client.call("HELLO");
     assert!(
         hello
             .starts_with("*14\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.2\r\n$5\r\nproto\r\n:2\r\n"),
         "{hello}"
     );
-    let hello = client.ask("HELLO 3 SETNAME me");
+    let hello = client.call("HELLO 3 SETNAME me");
     assert!(hello.starts_with("%7\r\n") && hello.contains("$5\r\nproto\r\n:3\r\n"), "{hello}");
     client.expect("CLIENT GETNAME", "$2\r\nme\r\n");
     client.expect("GET nothing", "_\r\n");
@@ -71,8 +71,8 @@ fn a_connection_says_which_protocol_it_speaks() {
 }
 
 #[test]
-fn connections_are_told_apart_and_listed() {
-    let server = Server::of_a_thousand(&[]);
+fn client_list_shows_each_connection() {
+    let server = Server::with_1000_keys(&[]);
     let (mut first, mut second) = (server.connect(), server.connect());
     first.expect("CLIENT SETINFO lib-name tests", "+OK\r\n");
     first.expect("CLIENT SETNAME first", "+OK\r\n");
@@ -81,19 +81,19 @@ fn connections_are_told_apart_and_listed() {
         "-ERR Client names cannot contain spaces, newlines or special characters.\r\n",
     );
     assert_eq!(server.metric("dragnet_kv_waits_total"), 0.0);
-    let list = second.ask("CLIENT LIST");
+    let list = second.call("CLIENT LIST");
     assert_eq!(server.metric("dragnet_kv_waits_total"), 1.0, "others do not wait while thousands are listed");
     assert!(list.contains(" name=first "), "{list}");
     assert!(list.contains("lib-name=tests") && list.matches(" addr=127.0.0.1:").count() == 2, "{list}");
-    assert_ne!(first.ask("CLIENT ID"), second.ask("CLIENT ID"));
+    assert_ne!(first.call("CLIENT ID"), second.call("CLIENT ID"));
     first.expect("CLIENT KILL 1.2.3.4:5", "-READONLY You can't write against a read only replica.\r\n");
     first.expect("CLIENT FOO", "-ERR unknown subcommand 'FOO'. Try CLIENT HELP.\r\n");
     first.expect("CLIENT SETNAME", "-ERR wrong number of arguments for 'client|setname' command\r\n");
 }
 
 #[test]
-fn replies_can_be_left_out() {
-    let server = Server::of_a_thousand(&[]);
+fn client_reply_suppresses_replies() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     client.send("CLIENT REPLY SKIP\r\nPING lost\r\nPING kept\r\n");
     assert_eq!(client.reply(), "$4\r\nkept\r\n");
@@ -105,12 +105,12 @@ fn replies_can_be_left_out() {
     client.send("CLIENT REPLY SKIP\r\nCLIENT REPLY ON\r\n");
     assert_eq!(client.reply(), "+OK\r\n");
     client.send("CLIENT REPLY OFF\r\nQUIT\r\n");
-    assert_eq!(client.rest(), "");
+    assert_eq!(client.read_to_end(), "");
 }
 
 #[test]
-fn a_transaction_is_a_list_of_requests() {
-    let server = Server::of_a_thousand(&[]);
+fn transactions_queue_and_execute_requests() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     client.expect("MULTI", "+OK\r\n");
     client.expect("GET key:00001", "+QUEUED\r\n");
@@ -127,8 +127,8 @@ fn a_transaction_is_a_list_of_requests() {
 }
 
 #[test]
-fn what_clients_ask_about_commands_is_answered() {
-    let server = Server::of_a_thousand(&[]);
+fn command_introspection_matches_redis() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     client.expect(
         "COMMAND INFO get nothing",
@@ -140,16 +140,16 @@ fn what_clients_ask_about_commands_is_answered() {
     client.expect("COMMAND GETKEYS mget a b", "*2\r\n$1\r\na\r\n$1\r\nb\r\n");
     client.expect("COMMAND GETKEYS echo x", "-ERR The command has no key arguments\r\n");
     client.expect("COMMAND LIST FILTERBY PATTERN ?etrange", "*2\r\n$8\r\ngetrange\r\n$8\r\nsetrange\r\n");
-    let docs = client.ask("COMMAND DOCS get");
+    let docs = client.call("COMMAND DOCS get");
     assert!(docs.starts_with("*2\r\n$3\r\nget\r\n*6\r\n$7\r\nsummary\r\n"), "{docs}");
-    let whole = client.ask("COMMAND");
-    let count = client.ask("COMMAND COUNT");
-    assert_eq!(whole.split_once("\r\n").unwrap().0[1..], count.trim()[1..]);
+    let all = client.call("COMMAND");
+    let count = client.call("COMMAND COUNT");
+    assert_eq!(all.split_once("\r\n").unwrap().0[1..], count.trim()[1..]);
 }
 
 #[test]
-fn programs_are_asked_for_and_there_are_none() {
-    let server = Server::of_a_thousand(&[]);
+fn reports_no_modules_functions_or_scripts() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     client.expect("MODULE LIST", "*0\r\n");
     client.expect("FUNCTION LIST WITHCODE", "*0\r\n");
@@ -164,8 +164,8 @@ fn programs_are_asked_for_and_there_are_none() {
 }
 
 #[test]
-fn arguments_are_bytes_and_not_text() {
-    let server = Server::of_a_thousand(&[]);
+fn arguments_are_binary_safe() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     client.send(b"*2\r\n$4\r\nECHO\r\n$4\r\n\r\n\0\n\r\n");
     assert_eq!(client.reply(), "$4\r\n\r\n\0\n\r\n");

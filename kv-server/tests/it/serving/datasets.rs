@@ -1,14 +1,14 @@
 //! Tests for several datasets in one server.
 
-use super::world::{Server, directory};
+use super::fixture::{Server, write_shard};
 
 #[test]
 fn datasets_are_found_by_database_and_by_prefix() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for (name, value) in [("files", "a file"), ("domains", "a domain"), ("special", "a special file")] {
-        directory(&folder.path().join(name), [("1", value)]);
+        write_shard(&dir.path().join(name), [("1", value)]);
     }
-    let at = |name: &str, more: &str| format!("{}{more}", folder.path().join(name).display());
+    let at = |name: &str, extra: &str| format!("{}{extra}", dir.path().join(name).display());
     let (files, special, domains) = (at("files", ",prefix=f:"), at("special", ",prefix=f:s:"), at("domains", ",db=3"));
     let server = Server::start(&["--rocksdb", &files, "--rocksdb", &special, "--rocksdb", &domains]);
     let mut client = server.connect();
@@ -29,39 +29,39 @@ fn datasets_are_found_by_database_and_by_prefix() {
     client.expect("KV.VERSION", "-ERR several datasets are served: name one\r\n");
     client.expect("KV.VERSION files", "$9\r\ndirectory\r\n");
     client.expect("KV.VERSION nothing", "-ERR no such dataset\r\n");
-    assert!(client.ask("KV.DATASETS").starts_with("*3\r\n"));
+    assert!(client.call("KV.DATASETS").starts_with("*3\r\n"));
 }
 
 #[test]
-fn who_is_told_a_dataset_alone_keeps_its_versions_in_the_cache() {
-    let folder = tempfile::tempdir().unwrap();
-    let cache = folder.path().join("cache");
-    let url = format!("file://{}/facts", folder.path().display());
-    let server = Server::start_with(folder, &["--dataset", &url], &[("XDG_CACHE_HOME", cache.to_str().unwrap())]);
-    let kept = cache.join("dragnet/kv");
-    assert!(kept.join("facts").is_dir(), "{}", server.log());
-    assert!(server.log().contains(kept.to_str().unwrap()), "{}", server.log());
+fn data_dir_defaults_to_the_cache_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let cache = dir.path().join("cache");
+    let url = format!("file://{}/facts", dir.path().display());
+    let server = Server::start_with(dir, &["--dataset", &url], &[("XDG_CACHE_HOME", cache.to_str().unwrap())]);
+    let data_dir = cache.join("dragnet/kv");
+    assert!(data_dir.join("facts").is_dir(), "{}", server.log());
+    assert!(server.log().contains(data_dir.to_str().unwrap()), "{}", server.log());
     for line in ["GET key", "DBSIZE", "KEYS *"] {
         server.connect().expect(line, "-LOADING Redis is loading the dataset in memory\r\n");
     }
 }
 
 #[test]
-fn keys_that_a_longer_prefix_leads_elsewhere_are_not_told() {
-    let folder = tempfile::tempdir().unwrap();
-    let (all, some) = (folder.path().join("all"), folder.path().join("some"));
-    directory(&all, [("x:1", "hidden"), ("x:2", "hidden"), ("x:y:1", "hidden"), ("y", ""), ("z", "")]);
-    directory(&some, [("1", "told")]);
+fn keys_shadowed_by_a_longer_prefix_are_not_listed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (all, some) = (dir.path().join("all"), dir.path().join("some"));
+    write_shard(&all, [("x:1", "hidden"), ("x:2", "hidden"), ("x:y:1", "hidden"), ("y", ""), ("z", "")]);
+    write_shard(&some, [("1", "told")]);
     let (some, none) = (format!("{},prefix=x:", some.display()), format!("{},name=none,prefix=x:y:", some.display()));
     let server = Server::start(&["--rocksdb", all.to_str().unwrap(), "--rocksdb", &some, "--rocksdb", &none]);
     let mut client = server.connect();
     client.expect("MGET x:1 x:2", "*2\r\n$4\r\ntold\r\n$-1\r\n");
-    let told = "*4\r\n$5\r\nx:y:1\r\n$3\r\nx:1\r\n$1\r\ny\r\n$1\r\nz\r\n";
-    client.expect("KEYS *", told);
-    client.expect("SCAN 0", &format!("*2\r\n$1\r\n0\r\n{told}"));
+    let visible = "*4\r\n$5\r\nx:y:1\r\n$3\r\nx:1\r\n$1\r\ny\r\n$1\r\nz\r\n";
+    client.expect("KEYS *", visible);
+    client.expect("SCAN 0", &format!("*2\r\n$1\r\n0\r\n{visible}"));
     client.expect("INFO keyspace", "$44\r\n# Keyspace\r\ndb0:keys=4,expires=0,avg_ttl=0\r\n\r\n");
     client.expect("DBSIZE", ":4\r\n");
-    let random: std::collections::BTreeSet<_> = (0..200).map(|_| client.ask("RANDOMKEY")).collect();
+    let random: std::collections::BTreeSet<_> = (0..200).map(|_| client.call("RANDOMKEY")).collect();
     assert_eq!(
         random.into_iter().collect::<Vec<_>>(),
         ["$1\r\ny\r\n", "$1\r\nz\r\n", "$3\r\nx:1\r\n", "$5\r\nx:y:1\r\n"]
@@ -72,13 +72,13 @@ fn keys_that_a_longer_prefix_leads_elsewhere_are_not_told() {
 }
 
 #[test]
-fn a_random_key_is_told_as_long_as_there_is_any() {
-    let folder = tempfile::tempdir().unwrap();
-    let (hidden, told) = (folder.path().join("hidden"), folder.path().join("told"));
-    directory(&hidden, [("x:1", ""), ("x:2", ""), ("x:3", ""), ("x:4", ""), ("x:5", "")]);
-    directory(&told, [("1", "")]);
-    let told = format!("{},prefix=x:", told.display());
-    let server = Server::start(&["--rocksdb", hidden.to_str().unwrap(), "--rocksdb", &told]);
+fn randomkey_skips_shadowed_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let (hidden, visible) = (dir.path().join("hidden"), dir.path().join("told"));
+    write_shard(&hidden, [("x:1", ""), ("x:2", ""), ("x:3", ""), ("x:4", ""), ("x:5", "")]);
+    write_shard(&visible, [("1", "")]);
+    let visible = format!("{},prefix=x:", visible.display());
+    let server = Server::start(&["--rocksdb", hidden.to_str().unwrap(), "--rocksdb", &visible]);
     let mut client = server.connect();
     for _ in 0..20 {
         client.expect("RANDOMKEY", "$3\r\nx:1\r\n");
@@ -87,26 +87,26 @@ fn a_random_key_is_told_as_long_as_there_is_any() {
 }
 
 #[test]
-fn two_datasets_in_one_place_are_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let ended = std::process::Command::new(env!("CARGO_BIN_EXE_kv-server"))
+fn rejects_datasets_with_the_same_database_and_prefix() {
+    let dir = tempfile::tempdir().unwrap();
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_kv-server"))
         .args(["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"])
-        .args(["--rocksdb", &format!("{}/a", folder.path().display())])
-        .args(["--rocksdb", &format!("{}/b", folder.path().display())])
+        .args(["--rocksdb", &format!("{}/a", dir.path().display())])
+        .args(["--rocksdb", &format!("{}/b", dir.path().display())])
         .output()
         .unwrap();
-    assert_eq!(ended.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&ended.stderr).contains("the same database and prefix"));
+    assert_eq!(output.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("the same database and prefix"));
 }
 
 #[test]
-fn a_directory_that_is_none_is_named() {
-    let folder = tempfile::tempdir().unwrap();
-    let ended = std::process::Command::new(env!("CARGO_BIN_EXE_kv-server"))
+fn error_names_a_missing_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_kv-server"))
         .args(["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"])
-        .args(["--rocksdb", &format!("{}/missing", folder.path().display())])
+        .args(["--rocksdb", &format!("{}/missing", dir.path().display())])
         .output()
         .unwrap();
-    assert_eq!(ended.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&ended.stderr).contains("missing"));
+    assert_eq!(output.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("missing"));
 }

@@ -2,13 +2,13 @@
 
 use std::io::Write as _;
 
-use super::world::{Server, directory, request, until};
+use super::fixture::{Server, request, wait_for, write_shard};
 
 const TOO_LARGE: &str = "-ERR reply larger than --output-limit\r\n";
 
 #[test]
-fn requests_that_cannot_be_read_end_the_connection_with_a_reason() {
-    let server = Server::of_a_thousand(&[]);
+fn protocol_errors_close_the_connection_with_a_reason() {
+    let server = Server::with_1000_keys(&[]);
     let long = "x".repeat(70_000);
     for (bytes, reply) in [
         ("*x\r\n", "-ERR Protocol error: invalid multibulk length\r\n"),
@@ -23,15 +23,15 @@ fn requests_that_cannot_be_read_end_the_connection_with_a_reason() {
         let mut client = server.connect();
         client.send("PING\r\n");
         client.send(bytes);
-        assert_eq!(client.rest(), format!("+PONG\r\n{reply}"), "{:.40}", bytes);
+        assert_eq!(client.read_to_end(), format!("+PONG\r\n{reply}"), "{:.40}", bytes);
     }
     server.connect().expect("GET key:00001", "$10\r\nvalue of 1\r\n");
     assert_eq!(server.metric("dragnet_kv_closed_connections_total{reason=\"malformed\"}"), 8.0);
 }
 
 #[test]
-fn announcements_of_much_take_no_memory() {
-    let server = Server::of_a_thousand(&[]);
+fn declared_lengths_allocate_no_memory() {
+    let server = Server::with_1000_keys(&[]);
     server.connect().expect("PING", "+PONG\r\n");
     let before = server.resident_bytes();
     let clients: Vec<_> = (0..100)
@@ -47,17 +47,17 @@ fn announcements_of_much_take_no_memory() {
 }
 
 #[test]
-fn before_the_password_little_is_heard() {
-    let folder = tempfile::tempdir().unwrap();
-    let password = folder.path().join("password");
+fn unauthenticated_clients_are_restricted() {
+    let dir = tempfile::tempdir().unwrap();
+    let password = dir.path().join("password");
     std::fs::write(&password, "open sesame\n").unwrap();
-    let server = Server::of_a_thousand(&["--password-file", password.to_str().unwrap()]);
+    let server = Server::with_1000_keys(&["--password-file", password.to_str().unwrap()]);
     let mut client = server.connect();
     client.expect("GET key:00001", "-NOAUTH Authentication required.\r\n");
     client.expect("SET a b", "-NOAUTH Authentication required.\r\n");
     client.expect("HELLO 3 AUTH default wrong", "-WRONGPASS invalid username-password pair or user is disabled.\r\n");
     client.expect("AUTH wrong", "-WRONGPASS invalid username-password pair or user is disabled.\r\n");
-    assert!(client.ask("HELLO 3").starts_with("-NOAUTH HELLO must be called"));
+    assert!(client.call("HELLO 3").starts_with("-NOAUTH HELLO must be called"));
     client.expect("AUTH \"open sesame\"", "+OK\r\n");
     client.expect("GET key:00001", "$10\r\nvalue of 1\r\n");
     client.expect("RESET", "+RESET\r\n");
@@ -70,25 +70,25 @@ fn before_the_password_little_is_heard() {
     ] {
         let mut client = server.connect();
         client.send(bytes);
-        assert_eq!(client.rest(), reply);
+        assert_eq!(client.read_to_end(), reply);
     }
 }
 
 #[test]
-fn a_request_that_never_becomes_whole_is_given_up() {
-    let server = Server::of_a_thousand(&["--stall-timeout", "1s"]);
-    let mut patient = server.connect();
-    patient.expect("PING", "+PONG\r\n");
+fn incomplete_request_times_out() {
+    let server = Server::with_1000_keys(&["--stall-timeout", "1s"]);
+    let mut idle = server.connect();
+    idle.expect("PING", "+PONG\r\n");
     let mut half = server.connect();
     half.send("*2\r\n$3\r\nGET\r\n$9\r\nkey:0");
-    assert_eq!(half.rest(), "");
+    assert_eq!(half.read_to_end(), "");
     assert_eq!(server.metric("dragnet_kv_closed_connections_total{reason=\"stalled\"}"), 1.0);
-    patient.expect("PING", "+PONG\r\n"); // an idle connection is not stalled
+    idle.expect("PING", "+PONG\r\n"); // an idle connection is not stalled
 }
 
 #[test]
-fn a_hundred_thousand_requests_at_once_are_answered_in_order() {
-    let server = Server::of_a_thousand(&[]);
+fn long_pipeline_is_answered_in_order() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     let mut reader = server.connect();
     reader.stream = client.stream.try_clone().unwrap();
@@ -106,55 +106,55 @@ fn a_hundred_thousand_requests_at_once_are_answered_in_order() {
 }
 
 #[test]
-fn who_does_not_read_holds_little_and_disturbs_nobody() {
-    let folder = tempfile::tempdir().unwrap();
-    let records = folder.path().join("large");
-    directory(&records, [("large", vec![b'x'; 100_000])]);
+fn client_that_does_not_read_uses_bounded_memory() {
+    let dir = tempfile::tempdir().unwrap();
+    let records = dir.path().join("large");
+    write_shard(&records, [("large", vec![b'x'; 100_000])]);
     let server = Server::start(&["--rocksdb", records.to_str().unwrap(), "--stall-timeout", "2s"]);
     let before = server.resident_bytes();
-    let mut deaf = Vec::new();
+    let mut non_readers = Vec::new();
     for _ in 0..20 {
         let mut client = server.connect();
         client.send(request(&["GET", "large"]).repeat(2_000)); // 200 MB of replies each
-        deaf.push(client);
+        non_readers.push(client);
     }
     let mut client = server.connect();
     for _ in 0..100 {
-        assert_eq!(client.ask("STRLEN large"), ":100000\r\n");
+        assert_eq!(client.call("STRLEN large"), ":100000\r\n");
     }
     let grown = server.resident_bytes().saturating_sub(before);
     assert!(grown < 100 << 20, "{grown} bytes");
-    until("those who do not read are given up", || {
+    wait_for("those who do not read are given up", || {
         (server.metric("dragnet_kv_closed_connections_total{reason=\"stalled\"}") == 20.0).then_some(())
     });
 }
 
 #[test]
-fn a_reply_larger_than_may_wait_ends_the_connection_and_says_so() {
-    let folder = tempfile::tempdir().unwrap();
-    let records = folder.path().join("large");
-    directory(&records, [("large", vec![b'x'; 1_000_000])]);
+fn reply_over_the_output_limit_closes_the_connection() {
+    let dir = tempfile::tempdir().unwrap();
+    let records = dir.path().join("large");
+    write_shard(&records, [("large", vec![b'x'; 1_000_000])]);
     let server = Server::start(&["--rocksdb", records.to_str().unwrap(), "--output-limit", "2MiB"]);
     let mut client = server.connect();
     client.expect("MGET large", &format!("*1\r\n$1000000\r\n{}\r\n", "x".repeat(1_000_000)));
     client.send(request(&[&["MGET"][..], &["large"; 100]].concat()));
-    assert_eq!(client.rest(), TOO_LARGE);
+    assert_eq!(client.read_to_end(), TOO_LARGE);
     // The limit also applies to a transaction, and earlier replies are still sent.
     let mut client = server.connect();
     client.send("PING\r\nMULTI\r\nGET large\r\nGET large\r\nGET large\r\nGET large\r\nEXEC\r\nPING\r\n");
-    assert_eq!(client.rest(), format!("+PONG\r\n+OK\r\n{}{TOO_LARGE}", "+QUEUED\r\n".repeat(4)));
+    assert_eq!(client.read_to_end(), format!("+PONG\r\n+OK\r\n{}{TOO_LARGE}", "+QUEUED\r\n".repeat(4)));
     // With replies off, the error is suppressed too.
     let mut client = server.connect();
     client.send("CLIENT REPLY OFF\r\n");
     client.send(request(&[&["MGET"][..], &["large"; 100]].concat()));
-    assert_eq!(client.rest(), "");
+    assert_eq!(client.read_to_end(), "");
     assert_eq!(server.metric("dragnet_kv_closed_connections_total{reason=\"output\"}"), 3.0);
     server.connect().expect("STRLEN large", ":1000000\r\n");
 }
 
 #[test]
 fn one_request_may_hold_many_keys() {
-    let server = Server::of_a_thousand(&[]);
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     let keys: Vec<String> = (0..100_000).map(|number| format!("key:{:05}", number % 2000)).collect();
     let mut arguments = vec!["EXISTS"];
@@ -169,20 +169,20 @@ fn one_request_may_hold_many_keys() {
 }
 
 #[test]
-fn a_request_of_many_keys_does_not_hold_up_an_event_loop() {
-    let server = Server::of_a_thousand(&[]);
+fn request_with_many_keys_runs_in_the_read_pool() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     let waits = || server.metric("dragnet_kv_waits_total");
-    let mut ask = |command: &str, keys: usize| {
+    let mut call = |command: &str, keys: usize| {
         client.send(request(&[&[command][..], &vec!["key:00001"; keys]].concat()));
         client.reply()
     };
-    assert_eq!(ask("EXISTS", 1_000), ":1000\r\n");
-    assert!(ask("MGET", 1_000).starts_with("*1000\r\n"));
+    assert_eq!(call("EXISTS", 1_000), ":1000\r\n");
+    assert!(call("MGET", 1_000).starts_with("*1000\r\n"));
     assert_eq!(waits(), 0.0, "all of it is in memory");
-    assert_eq!(ask("EXISTS", 1_048_575), ":1048575\r\n");
+    assert_eq!(call("EXISTS", 1_048_575), ":1048575\r\n");
     assert_eq!(waits(), 1.0);
-    assert!(ask("MGET", 2_000).starts_with("*2000\r\n"));
+    assert!(call("MGET", 2_000).starts_with("*2000\r\n"));
     assert_eq!(waits(), 2.0);
     // The same number of keys, as separate requests in a transaction.
     let gets = "GET key:00001\r\n".repeat(2_000);
@@ -196,11 +196,11 @@ fn a_request_of_many_keys_does_not_hold_up_an_event_loop() {
 }
 
 #[test]
-fn a_reply_of_many_bytes_does_not_hold_up_an_event_loop() {
-    let folder = tempfile::tempdir().unwrap();
-    let records = folder.path().join("records");
+fn large_reply_is_built_in_the_read_pool() {
+    let dir = tempfile::tempdir().unwrap();
+    let records = dir.path().join("records");
     let value = "x".repeat(60_000);
-    directory(&records, [("a", value.as_str()), ("b", "")]);
+    write_shard(&records, [("a", value.as_str()), ("b", "")]);
     let server = Server::start(&["--rocksdb", records.to_str().unwrap()]);
     let mut client = server.connect();
     let waits = || server.metric("dragnet_kv_waits_total");
@@ -224,8 +224,8 @@ fn a_reply_of_many_bytes_does_not_hold_up_an_event_loop() {
 }
 
 #[test]
-fn the_largest_request_is_heard_and_a_larger_one_ends_the_connection() {
-    let server = Server::of_a_thousand(&[]);
+fn request_over_the_size_limit_closes_the_connection() {
+    let server = Server::with_1000_keys(&[]);
     let closed = || server.metric("dragnet_kv_closed_connections_total{reason=\"query\"}");
     let mut client = server.connect();
     let value = "x".repeat(60 << 20);
@@ -236,13 +236,13 @@ fn the_largest_request_is_heard_and_a_larger_one_ends_the_connection() {
     // The argument declares 500 MiB, and the server closes the connection after 64 MiB.
     let _ = client.stream.write_all(b"*2\r\n$4\r\nECHO\r\n$524288000\r\n");
     let _ = client.stream.write_all("x".repeat(70 << 20).as_bytes());
-    assert_eq!(client.rest(), "");
+    assert_eq!(client.read_to_end(), "");
     assert_eq!(closed(), 1.0);
 }
 
 #[test]
-fn patterns_longer_than_keys_are_worth_are_refused() {
-    let server = Server::of_a_thousand(&[]);
+fn rejects_overlong_patterns() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     let (longest, longer) = ("k*".repeat(512), "k*".repeat(513));
     client.expect(&format!("KEYS {longest}"), "*0\r\n");
@@ -254,50 +254,50 @@ fn patterns_longer_than_keys_are_worth_are_refused() {
 }
 
 #[test]
-fn a_text_asked_for_again_and_again_ends_the_connection() {
-    let server = Server::of_a_thousand(&["--output-limit", "2MiB"]);
+fn repeated_command_docs_hit_the_output_limit() {
+    let server = Server::with_1000_keys(&["--output-limit", "2MiB"]);
     for words in ["DOCS", "INFO"] {
         let mut client = server.connect();
         client.send(request(&[&["COMMAND", words][..], &["config|get"; 50_000]].concat()));
-        assert_eq!(client.rest(), TOO_LARGE, "COMMAND {words}");
+        assert_eq!(client.read_to_end(), TOO_LARGE, "COMMAND {words}");
     }
     assert_eq!(server.metric("dragnet_kv_closed_connections_total{reason=\"output\"}"), 2.0);
     let mut client = server.connect();
-    assert!(client.ask("COMMAND INFO get get").starts_with("*2\r\n"));
+    assert!(client.call("COMMAND INFO get get").starts_with("*2\r\n"));
 }
 
 #[test]
-fn what_waits_for_exec_counts_as_memory() {
+fn queued_transactions_count_towards_the_memory_budget() {
     // connections get 10% of this, split between 2 event loops
-    let server = Server::of_a_thousand(&["--memory", "80MiB"]);
+    let server = Server::with_1000_keys(&["--memory", "80MiB"]);
     let queue = |bytes: usize| {
         let mut client = server.connect();
         client.expect("MULTI", "+OK\r\n");
         // some connections are closed mid-request
         let _ = client.stream.write_all(&request(&["ECHO", &"x".repeat(bytes)]));
-        let reply = client.rest_or_reply();
+        let reply = client.reply_or_eof();
         assert!(reply.is_empty() || reply == "+QUEUED\r\n", "{reply}");
         client
     };
     let mut small = queue(1000);
     let large: Vec<_> = (0..8).map(|_| queue(3 << 20)).collect();
     let closed = || server.metric("dragnet_kv_closed_connections_total{reason=\"memory\"}");
-    until("all are closed but one beside what fits", || (closed() >= 4.0).then_some(()));
+    wait_for("all are closed but one beside what fits", || (closed() >= 4.0).then_some(()));
     small.expect("PING", "+QUEUED\r\n");
     drop(large);
 }
 
 #[test]
-fn who_never_says_the_password_is_let_go_however_much_it_says() {
-    let folder = tempfile::tempdir().unwrap();
-    let password = folder.path().join("password");
+fn unauthenticated_client_times_out_despite_activity() {
+    let dir = tempfile::tempdir().unwrap();
+    let password = dir.path().join("password");
     std::fs::write(&password, "open sesame\n").unwrap();
-    let server = Server::of_a_thousand(&["--password-file", password.to_str().unwrap(), "--stall-timeout", "1s"]);
+    let server = Server::with_1000_keys(&["--password-file", password.to_str().unwrap(), "--stall-timeout", "1s"]);
     let mut client = server.connect();
-    until("the server has heard enough", || {
+    wait_for("the server has heard enough", || {
         // the connection may be closed, which the next line detects
         let _ = client.stream.write_all(b"GET key:00001\r\n");
-        let reply = client.rest_or_reply();
+        let reply = client.reply_or_eof();
         assert!(reply.is_empty() || reply == "-NOAUTH Authentication required.\r\n", "{reply}");
         reply.is_empty().then_some(())
     });

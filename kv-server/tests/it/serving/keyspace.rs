@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::world::{Connection, Server, directory, numbered};
+use super::fixture::{Connection, Server, numbered, write_shard};
 
 /// Runs a full SCAN and returns the keys and the number of replies.
 fn scan(client: &mut Connection, options: &str) -> (Vec<String>, usize) {
     let (mut keys, mut cursor, mut replies) = (Vec::new(), "0".to_owned(), 0);
     loop {
-        let reply = client.ask(&format!("SCAN {cursor} {options}"));
+        let reply = client.call(&format!("SCAN {cursor} {options}"));
         let mut lines = reply.split("\r\n").filter(|line| !line.starts_with(['*', '$']) && !line.is_empty());
         cursor = lines.next().unwrap().to_owned();
         keys.extend(lines.map(str::to_owned));
@@ -20,8 +20,8 @@ fn scan(client: &mut Connection, options: &str) -> (Vec<String>, usize) {
 }
 
 #[test]
-fn scan_tells_every_key_once() {
-    let server = Server::of_a_thousand(&[]);
+fn scan_returns_every_key_once() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     let (keys, replies) = scan(&mut client, "");
     let expected: BTreeSet<String> = numbered(1000).map(|(key, _)| key).collect();
@@ -35,17 +35,17 @@ fn scan_tells_every_key_once() {
 }
 
 #[test]
-fn a_scan_goes_on_from_any_connection_and_over_datasets() {
-    let folder = tempfile::tempdir().unwrap();
-    let (first, second) = (folder.path().join("first"), folder.path().join("second"));
-    directory(&first, [("1", "a"), ("2", "b")]);
-    directory(&second, [("1", "c"), ("2", "d"), ("3", "e")]);
+fn scan_continues_across_connections_and_datasets() {
+    let dir = tempfile::tempdir().unwrap();
+    let (first, second) = (dir.path().join("first"), dir.path().join("second"));
+    write_shard(&first, [("1", "a"), ("2", "b")]);
+    write_shard(&second, [("1", "c"), ("2", "d"), ("3", "e")]);
     let first = format!("{},prefix=a:", first.display());
     let second = format!("{},prefix=b:", second.display());
     let server = Server::start(&["--rocksdb", &first, "--rocksdb", &second]);
     let (mut keys, mut cursor) = (Vec::new(), "0".to_owned());
     loop {
-        let reply = server.connect().ask(&format!("SCAN {cursor} COUNT 1"));
+        let reply = server.connect().call(&format!("SCAN {cursor} COUNT 1"));
         let mut lines = reply.split("\r\n").filter(|line| !line.starts_with(['*', '$']) && !line.is_empty());
         cursor = lines.next().unwrap().to_owned();
         keys.extend(lines.map(str::to_owned));
@@ -58,8 +58,8 @@ fn a_scan_goes_on_from_any_connection_and_over_datasets() {
 }
 
 #[test]
-fn cursors_made_up_are_refused() {
-    let server = Server::of_a_thousand(&[]);
+fn rejects_unknown_cursors() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     for cursor in ["1", "9223372036854775807", "18446744073709551615", "18446744073709551616", "-1", "x", "1x"] {
         client.expect(&format!("SCAN {cursor}"), "-ERR invalid cursor\r\n");
@@ -71,28 +71,28 @@ fn cursors_made_up_are_refused() {
 
 #[test]
 fn keys_are_found_by_pattern() {
-    let server = Server::of_a_thousand(&[]);
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     client.expect("KEYS key:0004[12]", "*2\r\n$9\r\nkey:00041\r\n$9\r\nkey:00042\r\n");
     client.expect("KEYS nothing*", "*0\r\n");
-    assert!(client.ask("KEYS *").starts_with("*1000\r\n"));
-    let key = client.ask("RANDOMKEY");
+    assert!(client.call("KEYS *").starts_with("*1000\r\n"));
+    let key = client.call("RANDOMKEY");
     assert!(key.starts_with("$9\r\nkey:00"), "{key}");
-    let several: BTreeSet<_> = (0..50).map(|_| client.ask("RANDOMKEY")).collect();
+    let several: BTreeSet<_> = (0..50).map(|_| client.call("RANDOMKEY")).collect();
     assert!(several.len() > 5, "{several:?}");
 }
 
 #[test]
-fn any_key_may_come_up_at_random() {
-    let folder = tempfile::tempdir().unwrap();
+fn randomkey_can_return_every_key() {
+    let dir = tempfile::tempdir().unwrap();
     let long = "x".repeat(100);
     let keys = ["a", "ab", "abc", "b", &long, &format!("{long}1"), &format!("{long}2")];
-    directory(folder.path(), keys.map(|key| (key, "")));
-    let server = Server::start(&["--rocksdb", &format!("{},name=facts", folder.path().display())]);
+    write_shard(dir.path(), keys.map(|key| (key, "")));
+    let server = Server::start(&["--rocksdb", &format!("{},name=facts", dir.path().display())]);
     let mut client = server.connect();
     let mut missing = BTreeSet::from(keys.map(|key| format!("${}\r\n{key}\r\n", key.len())));
     for _ in 0..10_000 {
-        missing.remove(&client.ask("RANDOMKEY"));
+        missing.remove(&client.call("RANDOMKEY"));
         if missing.is_empty() {
             return;
         }
@@ -101,22 +101,22 @@ fn any_key_may_come_up_at_random() {
 }
 
 #[test]
-fn keys_of_a_slot_are_counted_and_told() {
-    let server = Server::of_a_thousand(&[]);
+fn counts_and_lists_keys_in_a_slot() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     let slot = resp::hash_slot(b"key:00042");
     let expected = numbered(1000).filter(|(key, _)| resp::hash_slot(key.as_bytes()) == slot).count();
     client.expect(&format!("CLUSTER COUNTKEYSINSLOT {slot}"), &format!(":{expected}\r\n"));
-    assert!(client.ask(&format!("CLUSTER GETKEYSINSLOT {slot} 10")).contains("key:00042"));
+    assert!(client.call(&format!("CLUSTER GETKEYSINSLOT {slot} 10")).contains("key:00042"));
     client.expect("CLUSTER COUNTKEYSINSLOT 16384", "-ERR Invalid slot\r\n");
 }
 
 #[test]
-fn keys_of_a_slot_are_counted_however_many_there_are() {
-    let folder = tempfile::tempdir().unwrap();
+fn countkeysinslot_has_no_key_limit() {
+    let dir = tempfile::tempdir().unwrap();
     let keys = || (0..1_000_001).map(|number| format!("key:{number:07}"));
-    directory(folder.path(), keys().map(|key| (key, "")));
-    let server = Server::start(&["--rocksdb", &format!("{},name=facts", folder.path().display())]);
+    write_shard(dir.path(), keys().map(|key| (key, "")));
+    let server = Server::start(&["--rocksdb", &format!("{},name=facts", dir.path().display())]);
     let mut client = server.connect();
 
     for slot in [0, resp::hash_slot(b"key:1000000"), 16_383] {

@@ -1,10 +1,10 @@
 //! Tests for the Prometheus metrics.
 
-use super::world::{Server, until};
+use super::fixture::{Server, wait_for};
 
 #[test]
-fn bytes_and_times_are_told_by_command_and_by_batch() {
-    let server = Server::of_a_thousand(&[]);
+fn reports_bytes_and_latency_by_command_and_batch() {
+    let server = Server::with_1000_keys(&[]);
     let mut client = server.connect();
     let sent = "GET key:00042\r\nGET nothing\r\nSTRLEN key:00042\r\n";
     client.send(sent);
@@ -14,10 +14,10 @@ fn bytes_and_times_are_told_by_command_and_by_batch() {
         received += reply.len();
     }
     client.expect("PING", "+PONG\r\n"); // ensures that earlier requests are counted
-    let whole = |bytes: usize| f64::from(u32::try_from(bytes).unwrap());
-    until("its last batch is counted", || (server.metric("dragnet_kv_batch_seconds_count") == 2.0).then_some(()));
-    assert_eq!(server.metric("dragnet_kv_received_bytes_total"), whole(sent.len() + "PING\r\n".len()));
-    assert_eq!(server.metric("dragnet_kv_sent_bytes_total"), whole(received + "+PONG\r\n".len()));
+    let as_f64 = |bytes: usize| f64::from(u32::try_from(bytes).unwrap());
+    wait_for("its last batch is counted", || (server.metric("dragnet_kv_batch_seconds_count") == 2.0).then_some(()));
+    assert_eq!(server.metric("dragnet_kv_received_bytes_total"), as_f64(sent.len() + "PING\r\n".len()));
+    assert_eq!(server.metric("dragnet_kv_sent_bytes_total"), as_f64(received + "+PONG\r\n".len()));
     for (command, count) in [("get", 2.0), ("strlen", 1.0), ("ping", 1.0)] {
         let metric = |name: &str| server.metric(&format!("dragnet_kv_request_seconds_{name}"));
         assert_eq!(metric(&format!("count{{command=\"{command}\"}}")), count);

@@ -8,25 +8,25 @@ use kv_server::{
     server::Server,
 };
 
-use super::world::{Connection, Server as Process, directory, request};
+use super::fixture::{Connection, Server as Process, request, write_shard};
 
 /// Starts an in-process server, so that the test can switch versions directly.
-async fn server(folder: &std::path::Path) -> Server {
-    let source = format!("{},name=facts", folder.join("1").display());
+async fn server(dir: &std::path::Path) -> Server {
+    let source = format!("{},name=facts", dir.join("1").display());
     let arguments = ["kv-server", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--rocksdb", &source];
     Server::bind(Config::from_args(Args::try_parse_from(arguments).unwrap()).unwrap()).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_caches_is_told_of_a_switch_and_who_does_not_is_not() {
-    let folder = tempfile::tempdir().unwrap();
-    directory(&folder.path().join("1"), [("key", "old")]);
-    directory(&folder.path().join("2"), [("key", "new")]);
-    let server = server(folder.path()).await;
+async fn switch_invalidates_only_resp3_tracking_clients() {
+    let dir = tempfile::tempdir().unwrap();
+    write_shard(&dir.path().join("1"), [("key", "old")]);
+    write_shard(&dir.path().join("2"), [("key", "new")]);
+    let server = server(dir.path()).await;
     let connect = || Connection::to(server.kv_address());
     let (mut caching, mut plain, mut old) = (connect(), connect(), connect());
     let blocking = tokio::task::spawn_blocking(move || {
-        assert!(caching.ask("HELLO 3").starts_with("%7"));
+        assert!(caching.call("HELLO 3").starts_with("%7"));
         caching.expect("CLIENT TRACKING ON", "+OK\r\n");
         caching.expect("GET key", "$3\r\nold\r\n");
         plain.expect("GET key", "$3\r\nold\r\n");
@@ -36,7 +36,7 @@ async fn who_caches_is_told_of_a_switch_and_who_does_not_is_not() {
     let (mut caching, mut plain, mut old) = blocking.await.unwrap();
 
     let catalog = server.catalog().clone();
-    let path = folder.path().join("2");
+    let path = dir.path().join("2");
     let opened = Arc::new(catalog.open("facts", &path, None).unwrap());
     let before = catalog.switch("facts", opened).unwrap().unwrap();
     let blocking = tokio::task::spawn_blocking(move || {
@@ -61,20 +61,20 @@ async fn who_caches_is_told_of_a_switch_and_who_does_not_is_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_request_fails_while_versions_are_switched() {
-    let folder = tempfile::tempdir().unwrap();
-    directory(&folder.path().join("1"), [("key", "old")]);
-    directory(&folder.path().join("2"), [("key", "new")]);
-    let server = server(folder.path()).await;
+    let dir = tempfile::tempdir().unwrap();
+    write_shard(&dir.path().join("1"), [("key", "old")]);
+    write_shard(&dir.path().join("2"), [("key", "new")]);
+    let server = server(dir.path()).await;
     let address = server.kv_address();
     let stop = Arc::new(std::sync::atomic::AtomicBool::new(false));
-    let asking: Vec<_> = (0..4)
+    let readers: Vec<_> = (0..4)
         .map(|_| {
             let stop = stop.clone();
             tokio::task::spawn_blocking(move || {
                 let mut client = Connection::to(address);
                 let mut seen = std::collections::BTreeSet::new();
                 while !stop.load(std::sync::atomic::Ordering::Relaxed) {
-                    seen.insert(client.ask("GET key"));
+                    seen.insert(client.call("GET key"));
                 }
                 seen
             })
@@ -82,12 +82,12 @@ async fn no_request_fails_while_versions_are_switched() {
         .collect();
     let catalog = server.catalog().clone();
     for round in 0..50 {
-        let path = folder.path().join(if round % 2 == 0 { "2" } else { "1" });
+        let path = dir.path().join(if round % 2 == 0 { "2" } else { "1" });
         let opened = Arc::new(catalog.open("facts", &path, None).unwrap());
         catalog.switch("facts", opened).unwrap();
     }
     stop.store(true, std::sync::atomic::Ordering::Relaxed);
-    for client in asking {
+    for client in readers {
         for reply in client.await.unwrap() {
             assert!(reply == "$3\r\nold\r\n" || reply == "$3\r\nnew\r\n", "{reply}");
         }
@@ -96,8 +96,8 @@ async fn no_request_fails_while_versions_are_switched() {
 }
 
 #[test]
-fn prefixes_to_track_are_few_and_short() {
-    let server = Process::of_a_thousand(&[]);
+fn tracking_prefixes_are_limited() {
+    let server = Process::with_1000_keys(&[]);
     let mut client = server.connect();
     let track = |prefixes: &[&str]| {
         let mut arguments = vec!["CLIENT", "TRACKING", "ON", "BCAST"];

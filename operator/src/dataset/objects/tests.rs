@@ -4,7 +4,7 @@ use super::*;
 use crate::{dataset::topology::topology, golden};
 
 fn settings() -> Settings {
-    Settings { image: "dragnet:1".to_owned(), upgrades_at_a_time: 1, ..Settings::default() }
+    Settings { image: "dragnet:1".to_owned(), max_concurrent_upgrades: 1, ..Settings::default() }
 }
 
 fn dataset() -> BatchDataset {
@@ -24,7 +24,7 @@ fn args(container: &Container) -> String {
 }
 
 #[test]
-fn servers_hold_the_part_of_their_number_and_switch_when_told() {
+fn servers_hold_their_shard_and_switch_on_request() {
     let set = stateful_set(&settings(), &dataset()).spec.unwrap();
     assert_eq!(set.replicas, Some(6));
     let pod = set.template.spec.unwrap();
@@ -34,14 +34,14 @@ fn servers_hold_the_part_of_their_number_and_switch_when_told() {
          --admin-listen=[::]:9121 --admin-token-file=/etc/dragnet/admin/token --switch=when-told --keep=1 \
          --shards=part:$(POD_INDEX)/3 --cluster-node=name:$(POD_NAME) --cluster-topology=/etc/dragnet/topology/topology.json"
     );
-    let mut whole = dataset();
-    whole.spec.shards = 1;
-    let pod = stateful_set(&settings(), &whole).spec.unwrap().template.spec.unwrap();
+    let mut single_shard = dataset();
+    single_shard.spec.shards = 1;
+    let pod = stateful_set(&settings(), &single_shard).spec.unwrap().template.spec.unwrap();
     assert!(!args(&pod.containers[0]).contains("--cluster"), "one part needs no topology");
 }
 
 #[test]
-fn a_build_has_one_pod_for_each_shard_and_its_own_way_to_the_rows() {
+fn build_has_one_pod_per_shard_and_its_own_source_credentials() {
     let dataset = dataset();
     let source = dataset.spec.source.clone().unwrap();
     let job = build_job(&settings(), &dataset, &source, "0123456789");
@@ -62,25 +62,25 @@ fn a_build_has_one_pod_for_each_shard_and_its_own_way_to_the_rows() {
 }
 
 #[test]
-fn versions_that_servers_may_still_fetch_are_not_removed_after_a_build() {
+fn pruning_spares_versions_in_use() {
     let mut dataset = dataset();
     let source = dataset.spec.source.clone().unwrap();
     let serving = Some("000002-bbbbbbbb".to_owned());
     dataset.status = Some(BatchDatasetStatus { serving_version: serving, ..BatchDatasetStatus::default() });
     dataset.spec.version = "000001-aaaaaaaa".to_owned();
-    let told = |dataset: &BatchDataset| {
+    let build_variables = |dataset: &BatchDataset| {
         let finish = finish_job(&settings(), dataset, &source, "a").spec.unwrap().template.spec.unwrap();
         let variables = finish.containers[0].env.clone().unwrap().into_iter();
         let ours = variables.filter(|variable| variable.name.starts_with("DRAGNET_BUILD_"));
         ours.map(|variable| variable.value.unwrap()).collect::<Vec<_>>()
     };
-    assert_eq!(told(&dataset), [""; 0], "nobody asked for any to go");
+    assert_eq!(build_variables(&dataset), [""; 0], "nobody asked for any to go");
     dataset.spec.build.get_or_insert_default().keep = Some(10);
-    assert_eq!(told(&dataset), ["10", "000001-aaaaaaaa,000002-bbbbbbbb"]);
+    assert_eq!(build_variables(&dataset), ["10", "000001-aaaaaaaa,000002-bbbbbbbb"]);
 }
 
 #[test]
-fn every_pod_is_restricted_and_asks_for_what_it_takes() {
+fn every_pod_is_restricted_and_has_resource_requests() {
     let dataset = dataset();
     let source = dataset.spec.source.clone().unwrap();
     let templates = [
@@ -97,15 +97,15 @@ fn every_pod_is_restricted_and_asks_for_what_it_takes() {
             assert_eq!(context.read_only_root_filesystem, Some(true), "{}", container.name);
             // A namespace with a quota rejects containers without requests. A limit implies a request.
             let resources = container.resources.clone().unwrap_or_default();
-            let asks =
+            let requests_resource =
                 |what| [&resources.requests, &resources.limits].into_iter().flatten().any(|of| of.contains_key(what));
-            assert!(asks("cpu") && asks("memory"), "{}", container.name);
+            assert!(requests_resource("cpu") && requests_resource("memory"), "{}", container.name);
         }
     }
 }
 
 #[test]
-fn what_versions_are_built_from_names_the_build() {
+fn build_input_depends_only_on_the_source() {
     let mut dataset = dataset();
     let source = dataset.spec.source.clone().unwrap();
     let input = names::build_input(&dataset, &source);
@@ -118,7 +118,7 @@ fn what_versions_are_built_from_names_the_build() {
 }
 
 #[test]
-fn who_goes_back_to_an_earlier_source_has_it_built_again() {
+fn returning_to_an_earlier_source_rebuilds() {
     let mut dataset = dataset();
     let mut ids = Vec::new();
     for input in ["a", "b", "a"] {
@@ -129,17 +129,17 @@ fn who_goes_back_to_an_earlier_source_has_it_built_again() {
         assert_eq!(names::build_id(&dataset, input), id, "and after it");
         ids.push(id);
     }
-    let again = dataset.status.take();
+    let saved = dataset.status.take();
     dataset.metadata.generation = Some(9); // The source was removed and added again.
     ids.push(names::build_id(&dataset, "a"));
-    dataset.status = again;
+    dataset.status = saved;
     ids.sort();
     ids.dedup();
     assert_eq!(ids.len(), 4, "{ids:?}");
 }
 
 #[test]
-fn a_topology_is_told_as_a_file() {
+fn topology_is_stored_in_a_config_map() {
     let topology = topology(("team", "packages"), 3, 2, |_| true, None, 0);
     let map = topology_map(&dataset(), topology.as_ref());
     let json: Topology = serde_json::from_str(&map.data.unwrap()[TOPOLOGY_FILE]).unwrap();
@@ -148,30 +148,34 @@ fn a_topology_is_told_as_a_file() {
 }
 
 #[test]
-fn servers_say_what_they_were_made_from() {
-    let made = |image: &str, dataset: &BatchDataset| {
+fn annotations_record_the_template_inputs() {
+    let rendered = |image: &str, dataset: &BatchDataset| {
         let settings = Settings { image: image.to_owned(), ..settings() };
         stateful_set(&settings, dataset).metadata.annotations.unwrap()
     };
     let differ = |other: &BTreeMap<String, String>| {
-        let before = made("dragnet:1", &dataset());
+        let before = rendered("dragnet:1", &dataset());
         before.into_iter().filter(|(key, value)| other.get(key) != Some(value)).map(|(key, _)| key).collect::<Vec<_>>()
     };
-    assert_eq!(differ(&made("dragnet:2", &dataset())), ["dragnet.dev/template"], "another operator, and nobody asked");
-    let mut asked = dataset();
-    asked.spec.keep = 5;
-    asked.metadata.generation = Some(2);
+    assert_eq!(
+        differ(&rendered("dragnet:2", &dataset())),
+        ["dragnet.dev/template"],
+        "another operator, and nobody asked"
+    );
+    let mut changed = dataset();
+    changed.spec.keep = 5;
+    changed.metadata.generation = Some(2);
     let all = ["dragnet.dev/generation", "dragnet.dev/requested", "dragnet.dev/template"];
-    assert_eq!(differ(&made("dragnet:1", &asked)), all);
+    assert_eq!(differ(&rendered("dragnet:1", &changed)), all);
 }
 
 #[test]
-fn the_objects_of_a_dataset_are_as_written_down() {
+fn objects_match_the_golden_file() {
     let mut dataset = dataset();
     (dataset.metadata.uid, dataset.metadata.generation) = (Some("uid".to_owned()), Some(4));
     let source = dataset.spec.source.clone().unwrap();
     let topology = topology(("team", "packages"), 3, 2, |_| true, None, 0);
-    let made = serde_json::json!([
+    let rendered = serde_json::json!([
         service_account(&dataset),
         services(&dataset),
         disruption_budget(&dataset),
@@ -180,5 +184,5 @@ fn the_objects_of_a_dataset_are_as_written_down() {
         build_job(&settings(), &dataset, &source, "0123456789"),
         finish_job(&settings(), &dataset, &source, "0123456789"),
     ]);
-    golden::check("batch-dataset", &made);
+    golden::check("batch-dataset", &rendered);
 }

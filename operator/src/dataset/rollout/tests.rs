@@ -1,13 +1,13 @@
 //! Rollout scenarios with servers that follow or ignore instructions.
 
 use super::*;
-use crate::dataset::facts::{Seen, VersionError};
+use crate::dataset::observed::{ServerReport, VersionError};
 
 const A: &str = "000001-aaaaaaaa";
 const B: &str = "000002-bbbbbbbb";
 const C: &str = "000003-cccccccc";
 
-struct Story {
+struct Scenario {
     rules: Rollout,
     pin: Option<&'static str>,
     servers: Vec<Server>,
@@ -17,22 +17,22 @@ struct Story {
     paused: bool,
 }
 
-impl Story {
+impl Scenario {
     /// Creates servers that serve A and have seen the announcement of B.
-    fn of(count: u16) -> Self {
+    fn new(count: u16) -> Self {
         let server = |ordinal: u16| Server {
             pod: format!("kv-{ordinal}"),
             shard: 0,
             ready: true,
-            going: false,
+            terminating: false,
             restarts: 1,
-            resets: 0,
-            seen: Some(Seen {
+            node_reboots: 0,
+            report: Some(ServerReport {
                 serving: Some(A.into()),
                 announced: Some(B.into()),
                 prepared: Some(B.into()),
                 keys: 100,
-                ..Seen::default()
+                ..ServerReport::default()
             }),
         };
         Self {
@@ -46,25 +46,25 @@ impl Story {
         }
     }
 
-    /// Like [`Self::of`], with shards assigned as for a dataset's pods.
-    fn in_parts(shards: u16, replicas: u16) -> Self {
-        let mut story = Self::of(shards * replicas);
-        for (ordinal, server) in (0..).zip(&mut story.servers) {
+    /// Like [`Self::new`], with shards assigned as for a dataset's pods.
+    fn sharded(shards: u16, replicas: u16) -> Self {
+        let mut scenario = Self::new(shards * replicas);
+        for (ordinal, server) in (0..).zip(&mut scenario.servers) {
             server.shard = ordinal % shards;
         }
-        story
+        scenario
     }
 
-    fn seen(&mut self, ordinal: usize) -> &mut Seen {
-        self.servers[ordinal].seen.as_mut().unwrap()
+    fn report(&mut self, ordinal: usize) -> &mut ServerReport {
+        self.servers[ordinal].report.as_mut().unwrap()
     }
 
-    fn pass(&mut self, seconds: i64) {
+    fn advance(&mut self, seconds: i64) {
         self.now += SignedDuration::from_secs(seconds);
     }
 
     fn decide(&mut self) -> Decision {
-        let decision = decide(&Facts {
+        let decision = decide(&RolloutInputs {
             rules: &self.rules,
             wait: self.rules.wait.duration().unwrap(),
             deadline: self.rules.deadline.duration().unwrap(),
@@ -88,8 +88,8 @@ impl Story {
     fn step(&mut self) -> Vec<(String, String)> {
         let decision = self.decide();
         for server in &mut self.servers {
-            if let (Some(version), Some(seen)) = (decision.switch.get(&server.pod), server.seen.as_mut()) {
-                seen.serving = Some(version.clone());
+            if let (Some(version), Some(report)) = (decision.switch.get(&server.pod), server.report.as_mut()) {
+                report.serving = Some(version.clone());
             }
         }
         decision.switch.into_iter().collect()
@@ -100,201 +100,205 @@ impl Story {
     }
 }
 
-fn told(pods: &[&str], version: &str) -> Vec<(String, String)> {
+fn switches(pods: &[&str], version: &str) -> Vec<(String, String)> {
     pods.iter().map(|pod| ((*pod).to_owned(), version.to_owned())).collect()
 }
 
-fn refused(version: &str, text: &str) -> VersionError {
-    VersionError { version: Some(version.into()), is_final: true, text: text.into(), ..VersionError::default() }
+fn verification_error(version: &str, text: &str) -> VersionError {
+    VersionError { version: Some(version.into()), is_permanent: true, text: text.into(), ..VersionError::default() }
 }
 
 #[test]
-fn a_version_goes_to_the_first_servers_then_waits_then_goes_everywhere() {
-    let mut story = Story::of(4);
-    assert_eq!(story.step(), told(&["kv-3"], B));
-    assert_eq!(story.step(), []);
-    assert_eq!(story.phase(), Some(Phase::Waiting));
-    story.pass(59);
-    assert_eq!(story.step(), []);
-    story.pass(1);
-    assert_eq!(story.step(), told(&["kv-0", "kv-1", "kv-2"], B));
-    let done = story.decide();
+fn rollout_switches_canaries_then_waits_then_switches_all() {
+    let mut scenario = Scenario::new(4);
+    assert_eq!(scenario.step(), switches(&["kv-3"], B));
+    assert_eq!(scenario.step(), []);
+    assert_eq!(scenario.phase(), Some(Phase::Waiting));
+    scenario.advance(59);
+    assert_eq!(scenario.step(), []);
+    scenario.advance(1);
+    assert_eq!(scenario.step(), switches(&["kv-0", "kv-1", "kv-2"], B));
+    let done = scenario.decide();
     assert_eq!((done.serving.as_deref(), done.previous.as_deref(), done.rollout), (Some(B), Some(A), None));
     assert_eq!(done.finished.as_deref(), Some(B));
-    assert_eq!(story.step(), [], "and stays so");
+    assert_eq!(scenario.step(), [], "and stays so");
 }
 
 #[test]
-fn nobody_is_told_before_the_version_is_at_hand() {
-    let mut story = Story::of(2);
-    story.seen(1).prepared = None;
-    assert_eq!((story.step(), story.phase()), (vec![], Some(Phase::Preparing)));
-    story.seen(1).prepared = Some(B.into());
-    assert_eq!(story.step(), told(&["kv-1"], B));
+fn no_server_switches_before_the_version_is_prepared() {
+    let mut scenario = Scenario::new(2);
+    scenario.report(1).prepared = None;
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Preparing)));
+    scenario.report(1).prepared = Some(B.into());
+    assert_eq!(scenario.step(), switches(&["kv-1"], B));
 }
 
 #[test]
-fn a_version_that_does_not_verify_never_serves() {
-    let mut story = Story::of(2);
-    story.seen(1).prepared = None;
-    story.step();
-    let error = refused(B, "chunk 3 of 000009.sst is wrong");
-    story.seen(0).last_error = Some(error);
-    let decision = story.decide();
+fn version_that_fails_verification_is_never_served() {
+    let mut scenario = Scenario::new(2);
+    scenario.report(1).prepared = None;
+    scenario.step();
+    let error = verification_error(B, "chunk 3 of 000009.sst is wrong");
+    scenario.report(0).last_error = Some(error);
+    let decision = scenario.decide();
     assert_eq!(decision.switch, BTreeMap::new());
     assert_eq!(decision.failed.unwrap().reason, "VerificationFailed");
-    assert_eq!((story.status.serving_version.as_deref(), story.phase()), (Some(A), None));
-    assert_eq!(story.step(), [], "it is not tried again");
-    story.servers.iter_mut().for_each(|it| it.seen.as_mut().unwrap().announced = Some(C.into()));
-    story.decide();
-    assert_eq!(story.status.target_version.as_deref(), Some(C), "the next version is");
+    assert_eq!((scenario.status.serving_version.as_deref(), scenario.phase()), (Some(A), None));
+    assert_eq!(scenario.step(), [], "it is not tried again");
+    scenario.servers.iter_mut().for_each(|it| it.report.as_mut().unwrap().announced = Some(C.into()));
+    scenario.decide();
+    assert_eq!(scenario.status.target_version.as_deref(), Some(C), "the next version is");
 }
 
-fn waiting() -> Story {
-    let mut story = Story::of(4);
-    story.step();
-    story.step();
-    assert_eq!(story.phase(), Some(Phase::Waiting));
-    story
+fn waiting() -> Scenario {
+    let mut scenario = Scenario::new(4);
+    scenario.step();
+    scenario.step();
+    assert_eq!(scenario.phase(), Some(Phase::Waiting));
+    scenario
 }
 
-fn fails_with(story: &mut Story, reason: &str) {
-    let failed = story.step();
-    assert_eq!(story.status.bad_versions[0].reason, reason);
-    assert_eq!(failed, told(&["kv-3"], A));
-    assert_eq!((story.phase(), story.status.target_version.as_deref()), (Some(Phase::RollingBack), Some(A)));
-    assert_eq!(story.step(), []);
-    assert_eq!((story.phase(), story.status.serving_version.as_deref()), (None, Some(A)));
-    assert_eq!(story.step(), [], "it is not tried again");
-}
-
-#[test]
-fn it_goes_back_by_itself_when_a_server_is_not_ready() {
-    let mut story = waiting();
-    story.servers[3].ready = false;
-    assert_eq!(story.step(), [], "a probe that fails once is no fault of the version");
-    story.pass(29);
-    assert_eq!(story.step(), []);
-    story.pass(1);
-    fails_with(&mut story, "ServerNotReady");
+fn fails_with(scenario: &mut Scenario, reason: &str) {
+    let failed = scenario.step();
+    assert_eq!(scenario.status.bad_versions[0].reason, reason);
+    assert_eq!(failed, switches(&["kv-3"], A));
+    assert_eq!((scenario.phase(), scenario.status.target_version.as_deref()), (Some(Phase::RollingBack), Some(A)));
+    assert_eq!(scenario.step(), []);
+    assert_eq!((scenario.phase(), scenario.status.serving_version.as_deref()), (None, Some(A)));
+    assert_eq!(scenario.step(), [], "it is not tried again");
 }
 
 #[test]
-fn a_server_that_is_not_ready_for_a_moment_condemns_nothing() {
-    let mut story = waiting();
-    story.servers[3].ready = false;
-    assert_eq!(story.step(), []);
-    story.pass(20);
-    story.servers[3].ready = true;
-    assert_eq!(story.step(), []);
-    story.pass(20);
-    story.servers[3].ready = false;
-    assert_eq!((story.step(), story.phase()), (vec![], Some(Phase::Waiting)), "twenty seconds again, and not forty");
-    story.pass(20);
-    assert_eq!((story.step(), story.phase()), (vec![], Some(Phase::Waiting)), "the others wait for it");
-    story.servers[3].ready = true;
-    assert_eq!(story.step(), told(&["kv-0", "kv-1", "kv-2"], B));
+fn unready_server_causes_a_rollback() {
+    let mut scenario = waiting();
+    scenario.servers[3].ready = false;
+    assert_eq!(scenario.step(), [], "a probe that fails once is no fault of the version");
+    scenario.advance(29);
+    assert_eq!(scenario.step(), []);
+    scenario.advance(1);
+    fails_with(&mut scenario, "ServerNotReady");
 }
 
 #[test]
-fn a_server_that_is_evicted_holds_the_rollout_up_and_condemns_nothing() {
-    let mut story = waiting();
-    (story.servers[3].ready, story.servers[3].going) = (false, true); // It still responds while it terminates.
+fn briefly_unready_server_does_not_fail_the_rollout() {
+    let mut scenario = waiting();
+    scenario.servers[3].ready = false;
+    assert_eq!(scenario.step(), []);
+    scenario.advance(20);
+    scenario.servers[3].ready = true;
+    assert_eq!(scenario.step(), []);
+    scenario.advance(20);
+    scenario.servers[3].ready = false;
+    assert_eq!(
+        (scenario.step(), scenario.phase()),
+        (vec![], Some(Phase::Waiting)),
+        "twenty seconds again, and not forty"
+    );
+    scenario.advance(20);
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Waiting)), "the others wait for it");
+    scenario.servers[3].ready = true;
+    assert_eq!(scenario.step(), switches(&["kv-0", "kv-1", "kv-2"], B));
+}
+
+#[test]
+fn evicted_server_delays_the_rollout() {
+    let mut scenario = waiting();
+    (scenario.servers[3].ready, scenario.servers[3].terminating) = (false, true); // It still responds while it terminates.
     for _ in 0..10 {
-        assert_eq!((story.step(), story.phase()), (vec![], Some(Phase::Waiting)));
-        story.pass(1800);
+        assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Waiting)));
+        scenario.advance(1800);
     }
-    let seen = story.servers[3].seen.take();
-    assert_eq!((story.step(), story.phase()), (vec![], Some(Phase::Waiting)), "its place is empty");
-    (story.servers[3].ready, story.servers[3].going, story.servers[3].seen) = (true, false, seen);
-    assert_eq!(story.step(), told(&["kv-0", "kv-1", "kv-2"], B), "another pod is in its place");
+    let report = scenario.servers[3].report.take();
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Waiting)), "its place is empty");
+    (scenario.servers[3].ready, scenario.servers[3].terminating, scenario.servers[3].report) = (true, false, report);
+    assert_eq!(scenario.step(), switches(&["kv-0", "kv-1", "kv-2"], B), "another pod is in its place");
 }
 
 #[test]
-fn a_dead_node_holds_the_rollout_up_and_condemns_nothing() {
-    let mut story = waiting();
-    story.pass(60);
-    story.servers[1].ready = false;
-    let seen = story.servers[1].seen.take();
-    assert_eq!(story.step(), told(&["kv-0", "kv-2"], B));
-    story.pass(86_400);
-    assert_eq!((story.step(), story.phase()), (vec![], Some(Phase::Everywhere)));
-    assert_eq!(story.status.bad_versions, []);
-    (story.servers[1].ready, story.servers[1].seen) = (true, seen);
-    assert_eq!(story.step(), told(&["kv-1"], B), "it has its time like the others");
-    story.decide();
-    assert_eq!((story.phase(), story.status.serving_version.as_deref()), (None, Some(B)));
+fn dead_node_delays_the_rollout() {
+    let mut scenario = waiting();
+    scenario.advance(60);
+    scenario.servers[1].ready = false;
+    let report = scenario.servers[1].report.take();
+    assert_eq!(scenario.step(), switches(&["kv-0", "kv-2"], B));
+    scenario.advance(86_400);
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Everywhere)));
+    assert_eq!(scenario.status.bad_versions, []);
+    (scenario.servers[1].ready, scenario.servers[1].report) = (true, report);
+    assert_eq!(scenario.step(), switches(&["kv-1"], B), "it has its time like the others");
+    scenario.decide();
+    assert_eq!((scenario.phase(), scenario.status.serving_version.as_deref()), (None, Some(B)));
 }
 
 #[test]
-fn who_is_back_and_does_not_take_the_version_condemns_it_after_the_deadline() {
-    let mut story = Story::of(4);
-    let seen = story.servers[3].seen.take();
-    story.step();
-    story.pass(86_400);
-    story.step();
-    story.servers[3].seen = seen;
-    story.seen(3).prepared = None;
-    story.step();
-    story.pass(1800);
-    assert_eq!((story.step(), story.status.bad_versions.len()), (vec![], 0));
-    story.pass(1);
-    assert_eq!(story.decide().failed.unwrap().reason, "DeadlineExceeded");
+fn returned_server_that_misses_the_deadline_fails_the_rollout() {
+    let mut scenario = Scenario::new(4);
+    let report = scenario.servers[3].report.take();
+    scenario.step();
+    scenario.advance(86_400);
+    scenario.step();
+    scenario.servers[3].report = report;
+    scenario.report(3).prepared = None;
+    scenario.step();
+    scenario.advance(1800);
+    assert_eq!((scenario.step(), scenario.status.bad_versions.len()), (vec![], 0));
+    scenario.advance(1);
+    assert_eq!(scenario.decide().failed.unwrap().reason, "DeadlineExceeded");
 }
 
 #[test]
-fn a_canary_on_a_dead_node_is_waited_for() {
-    let mut story = Story::of(4);
-    story.servers[3].ready = false;
-    story.servers[3].seen = None;
-    story.step();
-    story.pass(86_400);
-    assert_eq!((story.step(), story.phase()), (vec![], Some(Phase::Preparing)));
-    assert_eq!(story.status.bad_versions, []);
+fn rollout_waits_for_a_canary_on_a_dead_node() {
+    let mut scenario = Scenario::new(4);
+    scenario.servers[3].ready = false;
+    scenario.servers[3].report = None;
+    scenario.step();
+    scenario.advance(86_400);
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Preparing)));
+    assert_eq!(scenario.status.bad_versions, []);
 }
 
 #[test]
-fn a_server_that_was_not_ready_before_proves_nothing_until_it_was() {
-    let mut story = Story::of(4);
-    story.servers[3].ready = false;
-    assert_eq!(story.step(), told(&["kv-3"], B));
-    story.servers[3].restarts = 7;
-    story.pass(86_400);
-    assert_eq!((story.step(), story.phase()), (vec![], Some(Phase::Canary)), "it is as ill as it was");
-    assert_eq!(story.status.bad_versions, []);
+fn previously_unready_server_counts_only_after_it_recovers() {
+    let mut scenario = Scenario::new(4);
+    scenario.servers[3].ready = false;
+    assert_eq!(scenario.step(), switches(&["kv-3"], B));
+    scenario.servers[3].restarts = 7;
+    scenario.advance(86_400);
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Canary)), "it is as ill as it was");
+    assert_eq!(scenario.status.bad_versions, []);
 
-    let mut story = Story::of(4);
-    story.seen(3).prepared = None;
-    story.servers[3].ready = false;
-    assert_eq!(story.step(), []);
-    story.servers[3].ready = true; // With the previous version.
-    story.step();
-    story.seen(3).prepared = Some(B.into());
-    assert_eq!(story.step(), told(&["kv-3"], B));
-    story.servers[3].ready = false;
-    story.step();
-    story.pass(30);
-    fails_with(&mut story, "ServerNotReady");
+    let mut scenario = Scenario::new(4);
+    scenario.report(3).prepared = None;
+    scenario.servers[3].ready = false;
+    assert_eq!(scenario.step(), []);
+    scenario.servers[3].ready = true; // With the previous version.
+    scenario.step();
+    scenario.report(3).prepared = Some(B.into());
+    assert_eq!(scenario.step(), switches(&["kv-3"], B));
+    scenario.servers[3].ready = false;
+    scenario.step();
+    scenario.advance(30);
+    fails_with(&mut scenario, "ServerNotReady");
 }
 
 #[test]
-fn a_restart_of_a_server_that_was_told_nothing_condemns_nothing() {
-    let mut story = waiting();
-    story.servers[0].restarts = 2;
-    let seen = story.servers[0].seen.take();
-    assert_eq!((story.step(), story.phase()), (vec![], Some(Phase::Waiting)));
-    story.servers[0].seen = seen;
-    story.pass(60);
-    assert_eq!(story.step(), told(&["kv-0", "kv-1", "kv-2"], B));
-    assert_eq!((story.decide().finished.as_deref(), story.status.bad_versions.len()), (Some(B), 0));
+fn restart_of_a_non_canary_does_not_fail_the_rollout() {
+    let mut scenario = waiting();
+    scenario.servers[0].restarts = 2;
+    let report = scenario.servers[0].report.take();
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Waiting)));
+    scenario.servers[0].report = report;
+    scenario.advance(60);
+    assert_eq!(scenario.step(), switches(&["kv-0", "kv-1", "kv-2"], B));
+    assert_eq!((scenario.decide().finished.as_deref(), scenario.status.bad_versions.len()), (Some(B), 0));
 }
 
 #[test]
-fn every_part_is_tried_by_a_server_of_its_own_if_it_has_several() {
+fn each_replicated_shard_has_a_canary() {
     let first = |shards, replicas, percent| {
-        let mut story = Story::in_parts(shards, replicas);
-        story.rules.canary_percent = percent;
-        story.step().into_iter().map(|(pod, _)| pod).collect::<Vec<_>>()
+        let mut scenario = Scenario::sharded(shards, replicas);
+        scenario.rules.canary_percent = percent;
+        scenario.step().into_iter().map(|(pod, _)| pod).collect::<Vec<_>>()
     };
     assert_eq!(first(2, 2, 25), ["kv-2", "kv-3"]);
     assert_eq!(first(3, 4, 50), ["kv-10", "kv-11", "kv-6", "kv-7", "kv-8", "kv-9"]);
@@ -304,246 +308,249 @@ fn every_part_is_tried_by_a_server_of_its_own_if_it_has_several() {
 }
 
 #[test]
-fn damage_to_any_part_shows_while_others_serve_the_version_before() {
+fn damage_in_any_shard_is_detected_by_a_canary() {
     for damaged in [2, 3] {
-        let mut story = Story::in_parts(2, 2);
-        story.step();
-        story.step();
-        assert_eq!(story.phase(), Some(Phase::Waiting));
-        (story.seen(damaged).requests, story.seen(damaged).errors) = (100, 100);
-        assert_eq!(story.step(), told(&["kv-2", "kv-3"], A));
-        assert_eq!(story.status.bad_versions[0].reason, "TooManyErrors");
+        let mut scenario = Scenario::sharded(2, 2);
+        scenario.step();
+        scenario.step();
+        assert_eq!(scenario.phase(), Some(Phase::Waiting));
+        (scenario.report(damaged).requests, scenario.report(damaged).errors) = (100, 100);
+        assert_eq!(scenario.step(), switches(&["kv-2", "kv-3"], A));
+        assert_eq!(scenario.status.bad_versions[0].reason, "TooManyErrors");
     }
 }
 
 #[test]
-fn it_goes_back_by_itself_when_a_server_was_restarted() {
-    let mut story = waiting();
-    story.servers[3].restarts = 2;
-    fails_with(&mut story, "ServerRestarted");
+fn server_restart_causes_a_rollback() {
+    let mut scenario = waiting();
+    scenario.servers[3].restarts = 2;
+    fails_with(&mut scenario, "ServerRestarted");
 }
 
 #[test]
-fn a_node_that_is_reset_condemns_nothing() {
-    let mut story = waiting();
+fn node_reboot_does_not_fail_the_rollout() {
+    let mut scenario = waiting();
     for restarts in [2, 3] {
-        (story.servers[3].restarts, story.servers[3].resets) = (restarts, 1);
-        assert_eq!((story.step(), story.phase()), (vec![], Some(Phase::Waiting)));
+        (scenario.servers[3].restarts, scenario.servers[3].node_reboots) = (restarts, 1);
+        assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Waiting)));
     }
-    (story.servers[3].restarts, story.servers[3].resets) = (4, 0);
-    story.step();
-    assert_eq!(story.status.bad_versions[0].reason, "ServerRestarted", "this one was the server's");
+    (scenario.servers[3].restarts, scenario.servers[3].node_reboots) = (4, 0);
+    scenario.step();
+    assert_eq!(scenario.status.bad_versions[0].reason, "ServerRestarted", "this one was the server's");
 }
 
 #[test]
-fn a_version_that_ends_the_only_server_is_condemned() {
-    let mut story = Story::of(1);
-    assert_eq!(story.step(), told(&["kv-0"], B));
-    let seen = story.servers[0].seen.take();
-    story.servers[0].ready = false;
-    assert_eq!((story.step(), story.phase()), (vec![], Some(Phase::Canary)), "it may be busy");
-    story.servers[0].restarts = 2;
-    assert_eq!(story.step(), [], "nobody is there to be told");
-    assert_eq!(story.status.bad_versions[0].reason, "ServerRestarted");
-    story.servers[0].seen = seen;
-    assert_eq!(story.step(), told(&["kv-0"], A));
+fn version_that_crashes_the_only_server_is_marked_bad() {
+    let mut scenario = Scenario::new(1);
+    assert_eq!(scenario.step(), switches(&["kv-0"], B));
+    let report = scenario.servers[0].report.take();
+    scenario.servers[0].ready = false;
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Canary)), "it may be busy");
+    scenario.servers[0].restarts = 2;
+    assert_eq!(scenario.step(), [], "nobody is there to be told");
+    assert_eq!(scenario.status.bad_versions[0].reason, "ServerRestarted");
+    scenario.servers[0].report = report;
+    assert_eq!(scenario.step(), switches(&["kv-0"], A));
 }
 
 #[test]
-fn it_goes_back_by_itself_when_keys_are_missing() {
-    let mut story = waiting();
-    story.seen(3).keys = 50;
-    assert_eq!(story.step(), [], "half of them may be");
-    story.seen(3).keys = 49;
-    fails_with(&mut story, "TooFewKeys");
-    assert!(story.status.bad_versions[0].message.contains("49 keys, but the previous version had 100"));
+fn key_loss_causes_a_rollback() {
+    let mut scenario = waiting();
+    scenario.report(3).keys = 50;
+    assert_eq!(scenario.step(), [], "half of them may be");
+    scenario.report(3).keys = 49;
+    fails_with(&mut scenario, "TooFewKeys");
+    assert!(scenario.status.bad_versions[0].message.contains("49 keys, but the previous version had 100"));
 }
 
 #[test]
-fn it_goes_back_by_itself_when_reads_fail() {
-    let mut story = waiting();
-    (story.seen(3).requests, story.seen(3).errors) = (10_000, 10);
-    assert_eq!(story.step(), [], "one in a thousand may");
-    story.seen(3).errors = 11;
-    fails_with(&mut story, "TooManyErrors");
+fn read_errors_cause_a_rollback() {
+    let mut scenario = waiting();
+    (scenario.report(3).requests, scenario.report(3).errors) = (10_000, 10);
+    assert_eq!(scenario.step(), [], "one in a thousand may");
+    scenario.report(3).errors = 11;
+    fails_with(&mut scenario, "TooManyErrors");
 }
 
 #[test]
-fn it_goes_back_by_itself_when_it_takes_too_long() {
-    let mut story = Story::of(4);
-    story.decide();
-    story.pass(1801);
-    let decision = story.decide();
+fn missed_deadline_causes_a_rollback() {
+    let mut scenario = Scenario::new(4);
+    scenario.decide();
+    scenario.advance(1801);
+    let decision = scenario.decide();
     assert_eq!(decision.failed.unwrap().reason, "DeadlineExceeded");
     assert_eq!(decision.rollout, None, "nobody serves it");
 }
 
 #[test]
-fn a_clock_that_is_set_back_costs_no_more_than_the_wait() {
-    let mut story = waiting();
-    story.pass(-86_400);
-    assert_eq!(story.step(), []);
-    story.pass(61);
-    assert_eq!(story.step(), told(&["kv-0", "kv-1", "kv-2"], B), "the day is not waited for");
+fn clock_set_back_does_not_extend_the_wait() {
+    let mut scenario = waiting();
+    scenario.advance(-86_400);
+    assert_eq!(scenario.step(), []);
+    scenario.advance(61);
+    assert_eq!(scenario.step(), switches(&["kv-0", "kv-1", "kv-2"], B), "the day is not waited for");
 }
 
 #[test]
-fn without_automatic_rollback_it_stops_until_somebody_decides() {
-    let mut story = waiting();
-    story.rules.automatic_rollback = false;
-    story.servers[3].ready = false;
-    story.step();
-    story.pass(30);
-    assert_eq!((story.step(), story.phase()), (vec![], Some(Phase::Stopped)));
-    story.servers[3].ready = true;
-    assert_eq!((story.step(), story.phase()), (vec![], Some(Phase::Stopped)));
-    (story.pin, story.spec_changed) = (Some(A), true);
-    assert_eq!(story.step(), told(&["kv-3"], A));
+fn failed_rollout_stops_without_automatic_rollback() {
+    let mut scenario = waiting();
+    scenario.rules.automatic_rollback = false;
+    scenario.servers[3].ready = false;
+    scenario.step();
+    scenario.advance(30);
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Stopped)));
+    scenario.servers[3].ready = true;
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Stopped)));
+    (scenario.pin, scenario.spec_changed) = (Some(A), true);
+    assert_eq!(scenario.step(), switches(&["kv-3"], A));
 }
 
 #[test]
-fn a_pin_goes_back_by_the_same_steps() {
-    let mut story = Story::of(2);
-    story.servers.iter_mut().for_each(|it| it.seen.as_mut().unwrap().serving = Some(B.into()));
-    (story.status.serving_version, story.pin) = (Some(B.into()), Some(A));
-    assert_eq!(story.step(), told(&["kv-1"], A));
-    story.step();
-    story.pass(60);
-    assert_eq!(story.step(), told(&["kv-0"], A));
-    story.step();
-    assert_eq!(story.status.serving_version.as_deref(), Some(A));
-    assert_eq!(story.step(), [], "and stays, whatever is announced");
+fn pinning_an_older_version_uses_a_canary_rollout() {
+    let mut scenario = Scenario::new(2);
+    scenario.servers.iter_mut().for_each(|it| it.report.as_mut().unwrap().serving = Some(B.into()));
+    (scenario.status.serving_version, scenario.pin) = (Some(B.into()), Some(A));
+    assert_eq!(scenario.step(), switches(&["kv-1"], A));
+    scenario.step();
+    scenario.advance(60);
+    assert_eq!(scenario.step(), switches(&["kv-0"], A));
+    scenario.step();
+    assert_eq!(scenario.status.serving_version.as_deref(), Some(A));
+    assert_eq!(scenario.step(), [], "and stays, whatever is announced");
 }
 
 #[test]
-fn a_rollout_that_is_called_off_goes_back_and_marks_nothing() {
-    let mut story = waiting();
-    story.pin = Some(A);
-    assert_eq!(story.step(), told(&["kv-3"], A));
-    story.step();
-    assert_eq!((story.phase(), story.status.bad_versions.len()), (None, 0));
+fn cancelled_rollout_rolls_back_without_marking_the_version() {
+    let mut scenario = waiting();
+    scenario.pin = Some(A);
+    assert_eq!(scenario.step(), switches(&["kv-3"], A));
+    scenario.step();
+    assert_eq!((scenario.phase(), scenario.status.bad_versions.len()), (None, 0));
 }
 
 #[test]
-fn who_names_a_bad_version_has_it_tried_again() {
-    let mut story = Story::of(1);
-    story.status.bad_versions = vec![BadVersion { version: B.into(), ..BadVersion::default() }];
-    assert_eq!(story.step(), []);
-    (story.pin, story.spec_changed) = (Some(B), true);
-    assert_eq!(story.step(), told(&["kv-0"], B));
+fn pinning_a_bad_version_retries_it() {
+    let mut scenario = Scenario::new(1);
+    scenario.status.bad_versions = vec![BadVersion { version: B.into(), ..BadVersion::default() }];
+    assert_eq!(scenario.step(), []);
+    (scenario.pin, scenario.spec_changed) = (Some(B), true);
+    assert_eq!(scenario.step(), switches(&["kv-0"], B));
 }
 
 #[test]
-fn what_serves_already_is_written_down_and_strays_are_brought_back() {
-    let mut story = Story::of(3);
-    story.status = BatchDatasetStatus::default();
-    story.pin = Some(A);
-    story.decide();
-    assert_eq!(story.status.serving_version.as_deref(), Some(A));
-    story.seen(2).serving = Some(B.into());
-    assert_eq!(story.step(), told(&["kv-2"], A), "a new server took what is announced");
-    story.servers[0].seen = None;
-    assert_eq!(story.step(), []);
+fn served_version_is_adopted_and_other_servers_are_switched_back() {
+    let mut scenario = Scenario::new(3);
+    scenario.status = BatchDatasetStatus::default();
+    scenario.pin = Some(A);
+    scenario.decide();
+    assert_eq!(scenario.status.serving_version.as_deref(), Some(A));
+    scenario.report(2).serving = Some(B.into());
+    assert_eq!(scenario.step(), switches(&["kv-2"], A), "a new server took what is announced");
+    scenario.servers[0].report = None;
+    assert_eq!(scenario.step(), []);
 }
 
 #[test]
-fn a_new_server_is_told_not_to_take_what_was_condemned() {
-    let mut story = Story::of(3);
-    story.status.bad_versions = vec![BadVersion { version: B.into(), ..BadVersion::default() }];
-    *story.seen(2) = Seen::default();
-    assert_eq!(story.step(), [], "it has not read yet what is announced");
-    story.seen(2).announced = Some(B.into());
-    assert_eq!(story.step(), told(&["kv-2"], A));
-    assert_eq!(story.step(), []);
+fn new_server_does_not_serve_a_bad_version() {
+    let mut scenario = Scenario::new(3);
+    scenario.status.bad_versions = vec![BadVersion { version: B.into(), ..BadVersion::default() }];
+    *scenario.report(2) = ServerReport::default();
+    assert_eq!(scenario.step(), [], "it has not read yet what is announced");
+    scenario.report(2).announced = Some(B.into());
+    assert_eq!(scenario.step(), switches(&["kv-2"], A));
+    assert_eq!(scenario.step(), []);
 
-    let mut story = Story::of(3);
-    story.servers.iter_mut().for_each(|it| it.seen.as_mut().unwrap().announced = Some(A.into()));
-    story.seen(2).serving = None;
-    assert_eq!(story.step(), [], "it takes the right one by itself");
+    let mut scenario = Scenario::new(3);
+    scenario.servers.iter_mut().for_each(|it| it.report.as_mut().unwrap().announced = Some(A.into()));
+    scenario.report(2).serving = None;
+    assert_eq!(scenario.step(), [], "it takes the right one by itself");
 }
 
 #[test]
-fn servers_of_a_dataset_that_was_made_again_in_the_middle_of_a_rollout_are_brought_together() {
-    let mut story = Story::of(3);
-    story.status = BatchDatasetStatus::default();
-    story.seen(2).serving = Some(B.into());
-    story.decide();
-    assert_eq!((story.status.serving_version.as_deref(), story.status.target_version.as_deref()), (Some(A), Some(B)));
-    assert!(story.phase().is_some(), "what is announced is rolled out from there");
-    let mut even = Story::of(2);
+fn dataset_recreated_during_a_rollout_converges() {
+    let mut scenario = Scenario::new(3);
+    scenario.status = BatchDatasetStatus::default();
+    scenario.report(2).serving = Some(B.into());
+    scenario.decide();
+    assert_eq!(
+        (scenario.status.serving_version.as_deref(), scenario.status.target_version.as_deref()),
+        (Some(A), Some(B))
+    );
+    assert!(scenario.phase().is_some(), "what is announced is rolled out from there");
+    let mut even = Scenario::new(2);
     even.status = BatchDatasetStatus::default();
-    even.seen(0).serving = Some(B.into());
+    even.report(0).serving = Some(B.into());
     assert_eq!(even.decide().serving.as_deref(), Some(A), "the older one of two");
 }
 
 #[test]
-fn a_new_server_takes_the_version_before_until_its_turn_comes() {
-    let mut story = waiting();
-    let mut new = story.servers[0].clone();
+fn new_server_serves_the_old_version_during_the_canary_phase() {
+    let mut scenario = waiting();
+    let mut new = scenario.servers[0].clone();
     new.pod = "kv-1".into();
-    new.seen = Some(Seen::default());
-    story.servers[1] = new;
-    assert_eq!(story.step(), [], "it has not read yet what is announced");
-    story.seen(1).announced = Some(B.into());
-    assert_eq!(story.step(), told(&["kv-1"], A));
-    story.pass(60);
-    assert_eq!(story.step(), told(&["kv-0", "kv-1", "kv-2"], B));
+    new.report = Some(ServerReport::default());
+    scenario.servers[1] = new;
+    assert_eq!(scenario.step(), [], "it has not read yet what is announced");
+    scenario.report(1).announced = Some(B.into());
+    assert_eq!(scenario.step(), switches(&["kv-1"], A));
+    scenario.advance(60);
+    assert_eq!(scenario.step(), switches(&["kv-0", "kv-1", "kv-2"], B));
 }
 
 #[test]
-fn who_was_told_to_serve_what_is_not_there_is_told_to_stay() {
-    let mut story = Story::of(2);
-    story.pin = Some(C);
-    assert_eq!(story.decide().switch, BTreeMap::from([("kv-1".to_owned(), C.to_owned())]));
-    let error = VersionError { is_missing: true, ..refused(C, "there is no version") };
-    (story.seen(1).last_error, story.seen(1).ordered) = (Some(error), Some(C.into()));
-    assert_eq!(story.decide().failed.unwrap().reason, "VersionNotFound");
-    assert_eq!(story.decide().switch, BTreeMap::from([("kv-1".to_owned(), A.to_owned())]));
-    story.seen(1).ordered = Some(A.into());
-    assert_eq!(story.step(), []);
+fn request_for_a_missing_version_is_withdrawn() {
+    let mut scenario = Scenario::new(2);
+    scenario.pin = Some(C);
+    assert_eq!(scenario.decide().switch, BTreeMap::from([("kv-1".to_owned(), C.to_owned())]));
+    let error = VersionError { is_missing: true, ..verification_error(C, "there is no version") };
+    (scenario.report(1).last_error, scenario.report(1).requested) = (Some(error), Some(C.into()));
+    assert_eq!(scenario.decide().failed.unwrap().reason, "VersionNotFound");
+    assert_eq!(scenario.decide().switch, BTreeMap::from([("kv-1".to_owned(), A.to_owned())]));
+    scenario.report(1).requested = Some(A.into());
+    assert_eq!(scenario.step(), []);
 }
 
 #[test]
 fn a_dataset_without_any_version_waits() {
-    let mut story = Story::of(1);
-    story.status = BatchDatasetStatus::default();
-    *story.seen(0) = Seen::default();
-    let decision = story.decide();
-    assert_eq!((decision.target, decision.serving, decision.look_again), (None, None, Some(SOON)));
+    let mut scenario = Scenario::new(1);
+    scenario.status = BatchDatasetStatus::default();
+    *scenario.report(0) = ServerReport::default();
+    let decision = scenario.decide();
+    assert_eq!((decision.target, decision.serving, decision.requeue_after), (None, None, Some(ACTIVE_POLL_INTERVAL)));
 }
 
 #[test]
-fn without_servers_no_version_counts_as_tried() {
-    let mut story = Story::of(2);
-    let servers = std::mem::take(&mut story.servers);
-    story.pin = Some(B);
+fn rollout_does_not_complete_without_servers() {
+    let mut scenario = Scenario::new(2);
+    let servers = std::mem::take(&mut scenario.servers);
+    scenario.pin = Some(B);
     for _ in 0..5 {
-        assert_eq!(story.decide().finished, None);
-        story.pass(60);
+        assert_eq!(scenario.decide().finished, None);
+        scenario.advance(60);
     }
-    assert_eq!((story.status.serving_version.as_deref(), story.phase()), (Some(A), None));
-    story.servers = servers;
-    assert_eq!(story.step(), told(&["kv-1"], B), "it is tried when there is somebody to try it");
+    assert_eq!((scenario.status.serving_version.as_deref(), scenario.phase()), (Some(A), None));
+    scenario.servers = servers;
+    assert_eq!(scenario.step(), switches(&["kv-1"], B), "it is tried when there is somebody to try it");
 }
 
 #[test]
-fn a_version_that_somebody_marked_bad_in_storage_is_left_alone() {
-    let mut story = Story::of(1);
-    story.seen(0).bad.insert(B.into());
-    assert_eq!((story.step(), story.phase()), (vec![], None));
+fn version_marked_bad_in_storage_is_skipped() {
+    let mut scenario = Scenario::new(1);
+    scenario.report(0).bad.insert(B.into());
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], None));
 }
 
 #[test]
-fn while_it_is_paused_nothing_moves_and_nothing_is_condemned() {
-    let mut story = Story::of(4);
-    story.seen(3).prepared = None;
-    story.step();
-    let before = story.status.clone();
-    (story.paused, story.spec_changed) = (true, true);
-    story.seen(3).prepared = Some(B.into());
-    story.pass(86_400);
-    assert_eq!((story.step(), &story.status), (vec![], &before));
-    (story.paused, story.spec_changed) = (false, true);
-    assert_eq!(story.step(), told(&["kv-3"], B), "the day does not count");
-    assert_eq!(story.status.bad_versions, []);
+fn pause_suspends_the_rollout_and_its_deadline() {
+    let mut scenario = Scenario::new(4);
+    scenario.report(3).prepared = None;
+    scenario.step();
+    let before = scenario.status.clone();
+    (scenario.paused, scenario.spec_changed) = (true, true);
+    scenario.report(3).prepared = Some(B.into());
+    scenario.advance(86_400);
+    assert_eq!((scenario.step(), &scenario.status), (vec![], &before));
+    (scenario.paused, scenario.spec_changed) = (false, true);
+    assert_eq!(scenario.step(), switches(&["kv-3"], B), "the day does not count");
+    assert_eq!(scenario.status.bad_versions, []);
 }

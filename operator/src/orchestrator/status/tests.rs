@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::{
     super::{
         observed::{Member, Set},
-        plan::{Roll, SetPlan},
+        plan::{RollProgress, SetPlan},
     },
     *,
 };
@@ -19,7 +19,7 @@ fn now() -> Timestamp {
 }
 
 /// Returns a healthy cluster of three members, led by the second.
-fn well() -> Observed {
+fn healthy_cluster() -> Observed {
     let spec = serde_json::json!({ "replicas": 3, "storage": { "url": "s3://bucket/x" } });
     let spec: OrchestratorSpec = serde_json::from_value(spec).unwrap();
     let mut resource = Orchestrator::new("x", spec);
@@ -30,7 +30,7 @@ fn well() -> Observed {
     resource.status = Some(status);
     let member = |node_id: u64| Member {
         node_id,
-        address: crate::frame::orchestrators::member_address("n", "x", i32::try_from(node_id).unwrap() - 1),
+        address: crate::runtime::orchestrators::member_address("n", "x", i32::try_from(node_id).unwrap() - 1),
         voter: true,
         lag: Some(0),
     };
@@ -38,9 +38,9 @@ fn well() -> Observed {
         uid: node_id.to_string(),
         template: "t".to_owned(),
         ready: true,
-        going: false,
+        terminating: false,
         created: None,
-        answer: Some(Answer {
+        report: Some(MemberReport {
             node_id,
             cluster_id: "x-1".to_owned(),
             ready: true,
@@ -48,7 +48,7 @@ fn well() -> Observed {
             term: 7,
             members: (1..=3).map(member).collect(),
             version: "0.1.0".to_owned(),
-            ..Answer::default()
+            ..MemberReport::default()
         }),
     };
     Observed {
@@ -62,31 +62,31 @@ fn well() -> Observed {
             generation: Some(4),
             claim_bytes: u128::MAX,
             recovery: None,
-            going: false,
+            terminating: false,
         }),
         pods: (0..3).map(|ordinal| (ordinal, pod(u64::try_from(ordinal).unwrap() + 1))).collect(),
         claims: BTreeMap::new(),
         template: "t".to_owned(),
         requested: "r".to_owned(),
         stage: Stage::default(),
-        turn: false,
+        may_upgrade: false,
         capacity: None,
-        too_small: None,
-        trouble: None,
-        lifeless_since: None,
+        resize_error: None,
+        problem: None,
+        no_quorum_since: None,
         now: now(),
     }
 }
 
-fn answer(observed: &mut Observed, ordinal: i32) -> &mut Answer {
-    observed.pods.get_mut(&ordinal).unwrap().answer.as_mut().unwrap()
+fn report_mut(observed: &mut Observed, ordinal: i32) -> &mut MemberReport {
+    observed.pods.get_mut(&ordinal).unwrap().report.as_mut().unwrap()
 }
 
-fn doing(step: Step) -> Plan {
-    Plan { set: SetPlan::Leave, grow: Vec::new(), step, roll: None }
+fn plan_with(step: Step) -> Plan {
+    Plan { set: SetPlan::Leave, resize: Vec::new(), step, roll: None }
 }
 
-fn told(observed: &Observed, plan: &Plan, failed: Option<&Error>) -> OrchestratorStatus {
+fn status_for(observed: &Observed, plan: &Plan, failed: Option<&Error>) -> OrchestratorStatus {
     status(observed, plan, None, failed)
 }
 
@@ -96,39 +96,39 @@ fn condition(status: &OrchestratorStatus, name: ConditionType) -> (&str, &str, &
     (&condition.status, &condition.reason, &condition.message)
 }
 
-fn is(status: &OrchestratorStatus, name: ConditionType, holds: &str, reason: &str, words: &str) {
-    let (status, said, message) = condition(status, name);
-    assert_eq!((status, said), (holds, reason), "{name}: {message}");
-    assert!(message.contains(words), "{name}: {message:?} lacks {words:?}");
+fn assert_condition(status: &OrchestratorStatus, name: ConditionType, is_true: &str, reason: &str, text: &str) {
+    let (status, summary, message) = condition(status, name);
+    assert_eq!((status, summary), (is_true, reason), "{name}: {message}");
+    assert!(message.contains(text), "{name}: {message:?} lacks {text:?}");
 }
 
 use ConditionType::{BackupHealthy, Degraded, Paused, Progressing, QuorumHealthy, Ready};
 
 #[test]
-fn a_cluster_that_is_well_says_so_in_every_condition() {
-    let told = told(&well(), &doing(Step::Nothing), None);
-    is(&told, Ready, "True", reason::AS_EXPECTED, "3 of 3 members");
-    is(&told, QuorumHealthy, "True", reason::AS_EXPECTED, "3 of 3 voters");
-    is(&told, Progressing, "False", reason::AS_EXPECTED, "");
-    is(&told, Degraded, "False", reason::AS_EXPECTED, "");
-    is(&told, Paused, "False", reason::AS_EXPECTED, "");
-    is(&told, BackupHealthy, "True", reason::NOT_CONFIGURED, "spec.backup is not set");
-    assert_eq!((told.leader.as_deref(), told.term), (Some("x-orchestrator-1"), Some(7)));
-    assert_eq!((told.voters, told.ready_replicas, told.observed_generation), (3, 3, Some(4)));
+fn healthy_cluster_has_healthy_conditions() {
+    let actual = status_for(&healthy_cluster(), &plan_with(Step::Nothing), None);
+    assert_condition(&actual, Ready, "True", reason::AS_EXPECTED, "3 of 3 members");
+    assert_condition(&actual, QuorumHealthy, "True", reason::AS_EXPECTED, "3 of 3 voters");
+    assert_condition(&actual, Progressing, "False", reason::AS_EXPECTED, "");
+    assert_condition(&actual, Degraded, "False", reason::AS_EXPECTED, "");
+    assert_condition(&actual, Paused, "False", reason::AS_EXPECTED, "");
+    assert_condition(&actual, BackupHealthy, "True", reason::NOT_CONFIGURED, "spec.backup is not set");
+    assert_eq!((actual.leader.as_deref(), actual.term), (Some("x-orchestrator-1"), Some(7)));
+    assert_eq!((actual.voters, actual.ready_replicas, actual.observed_generation), (3, 3, Some(4)));
 }
 
 #[test]
-fn members_are_told_with_role_and_lag() {
-    let mut observed = well();
-    let members = &mut answer(&mut observed, 1).members;
+fn members_report_role_and_lag() {
+    let mut observed = healthy_cluster();
+    let members = &mut report_mut(&mut observed, 1).members;
     (members[0].lag, members[2].voter, members[2].lag) = (Some(99), false, Some(12_345));
-    observed.pods.get_mut(&0).unwrap().answer.as_mut().unwrap().ready = false;
-    observed.pods.insert(3, Pod { answer: None, ready: false, ..observed.pods[&2].clone() });
-    let told = told(&observed, &doing(Step::Nothing), None);
-    let said = |member: &MemberStatus| (member.name.clone(), member.node_id, member.role, member.lag, member.ready);
+    observed.pods.get_mut(&0).unwrap().report.as_mut().unwrap().ready = false;
+    observed.pods.insert(3, Pod { report: None, ready: false, ..observed.pods[&2].clone() });
+    let actual = status_for(&observed, &plan_with(Step::Nothing), None);
+    let summary = |member: &MemberStatus| (member.name.clone(), member.node_id, member.role, member.lag, member.ready);
     let name = |ordinal: i32| format!("x-orchestrator-{ordinal}");
     assert_eq!(
-        told.members.iter().map(said).collect::<Vec<_>>(),
+        actual.members.iter().map(summary).collect::<Vec<_>>(),
         [
             (name(0), Some(1), MemberRole::Voter, Some(0), false),
             (name(1), Some(2), MemberRole::Leader, Some(0), true),
@@ -136,76 +136,100 @@ fn members_are_told_with_role_and_lag() {
             (name(3), None, MemberRole::None, None, false),
         ]
     );
-    assert_eq!(told.members[1].version.as_deref(), Some("0.1.0"));
-    assert_eq!(told.voters, 2, "a learner has no vote");
+    assert_eq!(actual.members[1].version.as_deref(), Some("0.1.0"));
+    assert_eq!(actual.voters, 2, "a learner has no vote");
 }
 
 #[test]
-fn the_backlog_is_told_by_class_and_roughly() {
-    let mut observed = well();
-    answer(&mut observed, 1).backlog = vec![("fresh".to_owned(), 7), ("sweep".to_owned(), 12_345)];
-    let told = told(&observed, &doing(Step::Nothing), None);
-    let classes: Vec<_> = told.backlog.iter().map(|part| (part.class.as_str(), part.segments)).collect();
+fn backlog_is_rounded_per_class() {
+    let mut observed = healthy_cluster();
+    report_mut(&mut observed, 1).backlog = vec![("fresh".to_owned(), 7), ("sweep".to_owned(), 12_345)];
+    let actual = status_for(&observed, &plan_with(Step::Nothing), None);
+    let classes: Vec<_> = actual.backlog.iter().map(|part| (part.class.as_str(), part.segments)).collect();
     assert_eq!(classes, [("fresh", 7), ("sweep", 12_000)]);
-    assert_eq!(told.backlog_segments, Some(12_000));
+    assert_eq!(actual.backlog_segments, Some(12_000));
 }
 
 #[test]
-fn what_was_known_of_the_members_stays_while_nobody_leads() {
-    let mut observed = well();
-    let before = told(&observed, &doing(Step::Nothing), None);
+fn last_known_membership_is_kept_without_a_leader() {
+    let mut observed = healthy_cluster();
+    let before = status_for(&observed, &plan_with(Step::Nothing), None);
     observed.resource.status = Some(before);
-    observed.pods.values_mut().for_each(|pod| (pod.answer, pod.ready) = (None, false));
+    observed.pods.values_mut().for_each(|pod| (pod.report, pod.ready) = (None, false));
     let wait = Step::Wait { reason: reason::WAITING_FOR_PODS, message: "waiting for pod x-orchestrator-0".to_owned() };
-    let told = told(&observed, &doing(wait), None);
-    assert_eq!((told.voters, told.term, told.leader.as_deref()), (3, Some(7), None));
-    assert_eq!(told.backlog_segments, None, "nobody says");
-    is(&told, QuorumHealthy, "Unknown", reason::WAITING_FOR_PODS, "waiting for pod x-orchestrator-0");
-    is(&told, Ready, "False", reason::WAITING_FOR_PODS, "waiting for pod x-orchestrator-0");
+    let actual = status_for(&observed, &plan_with(wait), None);
+    assert_eq!((actual.voters, actual.term, actual.leader.as_deref()), (3, Some(7), None));
+    assert_eq!(actual.backlog_segments, None, "nobody says");
+    assert_condition(&actual, QuorumHealthy, "Unknown", reason::WAITING_FOR_PODS, "waiting for pod x-orchestrator-0");
+    assert_condition(&actual, Ready, "False", reason::WAITING_FOR_PODS, "waiting for pod x-orchestrator-0");
 }
 
 #[test]
-fn a_member_that_is_away_degrades_and_one_that_is_replaced_does_not() {
-    let mut observed = well();
-    observed.pods.get_mut(&2).unwrap().answer = None;
+fn missing_member_degrades_unless_it_is_being_replaced() {
+    let mut observed = healthy_cluster();
+    observed.pods.get_mut(&2).unwrap().report = None;
     let wait = Step::Wait { reason: reason::MEMBER_UNHEALTHY, message: "waiting for x-orchestrator-2".to_owned() };
-    let away = told(&observed, &doing(wait.clone()), None);
-    is(&away, Degraded, "True", reason::MEMBER_UNHEALTHY, "x-orchestrator-2");
-    is(&away, Ready, "True", reason::MEMBER_UNHEALTHY, "2 of 3 members");
-    is(&away, QuorumHealthy, "True", reason::AS_EXPECTED, "2 of 3 voters");
-    let rolling = Plan { roll: Some(Roll { updated: 1, ..Roll::default() }), ..doing(wait) };
-    let rolled = told(&observed, &rolling, None);
-    is(&rolled, Degraded, "False", reason::AS_EXPECTED, "");
-    is(&rolled, Ready, "True", reason::ROLLING, "pods are being replaced");
+    let away = status_for(&observed, &plan_with(wait.clone()), None);
+    assert_condition(&away, Degraded, "True", reason::MEMBER_UNHEALTHY, "x-orchestrator-2");
+    assert_condition(&away, Ready, "True", reason::MEMBER_UNHEALTHY, "2 of 3 members");
+    assert_condition(&away, QuorumHealthy, "True", reason::AS_EXPECTED, "2 of 3 voters");
+    let rolling = Plan { roll: Some(RollProgress { updated: 1, ..RollProgress::default() }), ..plan_with(wait) };
+    let rolled = status_for(&observed, &rolling, None);
+    assert_condition(&rolled, Degraded, "False", reason::AS_EXPECTED, "");
+    assert_condition(&rolled, Ready, "True", reason::ROLLING, "pods are being replaced");
     assert_eq!(rolled.roll.map(|roll| (roll.template, roll.updated, roll.staged)), Some(("t".to_owned(), 1, false)));
-    observed.pods.get_mut(&0).unwrap().answer.as_mut().unwrap().ready = false;
-    let few = told(&observed, &doing(Step::Nothing), None);
-    is(&few, QuorumHealthy, "False", reason::MEMBER_UNHEALTHY, "1 of 3 voters");
+    observed.pods.get_mut(&0).unwrap().report.as_mut().unwrap().ready = false;
+    let few = status_for(&observed, &plan_with(Step::Nothing), None);
+    assert_condition(&few, QuorumHealthy, "False", reason::MEMBER_UNHEALTHY, "1 of 3 voters");
 }
 
 #[test]
-fn backups_are_judged_by_their_age_and_by_what_went_wrong() {
-    let mut observed = well();
+fn backup_health_depends_on_age_and_errors() {
+    let mut observed = healthy_cluster();
     observed.resource.metadata.annotations = Some([(BACKUP.to_owned(), "now".to_owned())].into());
-    is(&told(&observed, &doing(Step::Nothing), None), BackupHealthy, "True", reason::NOT_CONFIGURED, "has no effect");
+    assert_condition(
+        &status_for(&observed, &plan_with(Step::Nothing), None),
+        BackupHealthy,
+        "True",
+        reason::NOT_CONFIGURED,
+        "has no effect",
+    );
     let spec = serde_json::json!({ "url": "s3://bucket/b", "interval": "1h" });
     observed.resource.spec.backup = Some(serde_json::from_value(spec).unwrap());
-    let judged = |backup: Option<BackupStatus>| status(&observed, &doing(Step::Nothing), backup, None);
+    let with_backup = |backup: Option<BackupStatus>| status(&observed, &plan_with(Step::Nothing), backup, None);
     let written = |minutes_ago: i64| BackupStatus {
         last_time: Some(Time(now() - SignedDuration::from_mins(minutes_ago))),
         kept: 4,
         ..BackupStatus::default()
     };
-    is(&judged(None), BackupHealthy, "Unknown", reason::UNKNOWN, "no backup was due yet");
-    is(&judged(Some(BackupStatus::default())), BackupHealthy, "Unknown", reason::UNKNOWN, "there is no backup yet");
-    is(&judged(Some(written(119))), BackupHealthy, "True", reason::AS_EXPECTED, "there are 4 backups");
-    is(&judged(Some(written(121))), BackupHealthy, "False", reason::BACKUP_OVERDUE, "older than twice 1h");
+    assert_condition(&with_backup(None), BackupHealthy, "Unknown", reason::UNKNOWN, "no backup was due yet");
+    assert_condition(
+        &with_backup(Some(BackupStatus::default())),
+        BackupHealthy,
+        "Unknown",
+        reason::UNKNOWN,
+        "there is no backup yet",
+    );
+    assert_condition(
+        &with_backup(Some(written(119))),
+        BackupHealthy,
+        "True",
+        reason::AS_EXPECTED,
+        "there are 4 backups",
+    );
+    assert_condition(
+        &with_backup(Some(written(121))),
+        BackupHealthy,
+        "False",
+        reason::BACKUP_OVERDUE,
+        "older than twice 1h",
+    );
     let failed = BackupStatus { error: Some("no such bucket".to_owned()), ..written(1) };
-    is(&judged(Some(failed)), BackupHealthy, "False", reason::BACKUP_FAILED, "no such bucket");
+    assert_condition(&with_backup(Some(failed)), BackupHealthy, "False", reason::BACKUP_FAILED, "no such bucket");
 }
 
 #[test]
-fn what_went_wrong_is_told_by_what_it_was() {
+fn errors_map_to_condition_reasons() {
     let api = |what: &str, code: u16| {
         let refused =
             kube::core::Status { code, message: "forbidden here".to_owned(), ..kube::core::Status::default() };
@@ -213,12 +237,13 @@ fn what_went_wrong_is_told_by_what_it_was() {
     };
     let cluster = |code: tonic::Code| {
         let source = Box::new(tonic::Status::new(code, "so it said"));
-        Error::Cluster { what: "restore the backup".to_owned(), source }
+        Error::Cluster { operation: "restore the backup".to_owned(), source }
     };
     let taken = Error::NameTaken { kind: "Service".to_owned(), name: "x".to_owned(), by: "a person".to_owned() };
-    let restore = || Step::Restore { ordinal: 0, url: "s3://b/x".to_owned(), of: None, cluster_id: "x-2".to_owned() };
-    let seek = || Step::Seek {
-        ask: vec![2],
+    let restore =
+        || Step::Restore { ordinal: 0, url: "s3://b/x".to_owned(), source_cluster: None, cluster_id: "x-2".to_owned() };
+    let seek = || Step::FindBackup {
+        ordinals: vec![2],
         from: "yes".to_owned(),
         lost_cluster_id: "x-1".to_owned(),
         cluster_id: "x-2".to_owned(),
@@ -231,19 +256,25 @@ fn what_went_wrong_is_told_by_what_it_was() {
         (restore(), cluster(tonic::Code::NotFound), reason::RECOVERY_FAILED, "so it said"),
         (seek(), Error::Other("there is no backup at yes".to_owned()), reason::RECOVERY_FAILED, "no backup at yes"),
     ];
-    for (step, error, reason, words) in table {
-        let told = told(&well(), &doing(step), Some(&error));
-        is(&told, Degraded, "True", reason, words);
+    for (step, error, reason, text) in table {
+        let actual = status_for(&healthy_cluster(), &plan_with(step), Some(&error));
+        assert_condition(&actual, Degraded, "True", reason, text);
     }
     // A transient error appears in Progressing and does not make the cluster Degraded.
-    let told = told(&well(), &doing(restore()), Some(&cluster(tonic::Code::Unavailable)));
-    is(&told, Degraded, "False", reason::AS_EXPECTED, "");
-    is(&told, Progressing, "True", reason::RECOVERING, "last attempt: failed to restore the backup: so it said");
+    let actual = status_for(&healthy_cluster(), &plan_with(restore()), Some(&cluster(tonic::Code::Unavailable)));
+    assert_condition(&actual, Degraded, "False", reason::AS_EXPECTED, "");
+    assert_condition(
+        &actual,
+        Progressing,
+        "True",
+        reason::RECOVERING,
+        "last attempt: failed to restore the backup: so it said",
+    );
 }
 
 #[test]
-fn a_recovery_that_is_under_way_is_told_with_what_is_lost_and_what_comes() {
-    let mut observed = well();
+fn recovery_reports_the_lost_cluster_and_the_backup() {
+    let mut observed = healthy_cluster();
     observed.pods.clear();
     let state = observed.resource.status.as_mut().unwrap();
     (state.founded, state.cluster_id) = (false, Some("x-2".to_owned()));
@@ -252,17 +283,17 @@ fn a_recovery_that_is_under_way_is_told_with_what_is_lost_and_what_comes() {
         backup: "s3://b/x/1.backup".to_owned(),
         lost_cluster_id: "x-1".to_owned(),
     });
-    let deleting = doing(Step::DeleteClaim { ordinal: 1, cluster_id: "x-2".to_owned() });
-    let status = told(&observed, &deleting, None);
-    is(
+    let deleting = plan_with(Step::DeleteClaim { ordinal: 1, cluster_id: "x-2".to_owned() });
+    let status = status_for(&observed, &deleting, None);
+    assert_condition(
         &status,
         QuorumHealthy,
         "False",
         reason::RECOVERING,
         "cluster x-1 is lost; a new one is being restored from s3://b/x/1.backup",
     );
-    is(&status, Progressing, "True", reason::RECOVERING, "deleting the remains of the lost cluster");
-    is(&status, Ready, "False", reason::RECOVERING, "");
+    assert_condition(&status, Progressing, "True", reason::RECOVERING, "deleting the remains of the lost cluster");
+    assert_condition(&status, Ready, "False", reason::RECOVERING, "");
     assert_eq!(
         status.recovery,
         observed.resource.status.as_ref().unwrap().recovery,
@@ -271,23 +302,23 @@ fn a_recovery_that_is_under_way_is_told_with_what_is_lost_and_what_comes() {
 }
 
 #[test]
-fn an_instruction_is_remembered_as_long_as_it_is_there() {
-    let mut observed = well();
+fn completed_recovery_is_recorded_while_the_annotation_remains() {
+    let mut observed = healthy_cluster();
     observed.resource.status.as_mut().unwrap().recovered_from = Some("s3://b/x".to_owned());
     let annotations = [(RECOVER_FROM.to_owned(), "s3://b/y".to_owned())];
     observed.resource.metadata.annotations = Some(annotations.into());
-    let kept = told(&observed, &doing(Step::Nothing), None);
+    let kept = status_for(&observed, &plan_with(Step::Nothing), None);
     assert_eq!(kept.recovered_from.as_deref(), Some("s3://b/x"), "another one is no reason to follow the first again");
     observed.resource.metadata.annotations = None;
-    assert_eq!(told(&observed, &doing(Step::Nothing), None).recovered_from, None);
+    assert_eq!(status_for(&observed, &plan_with(Step::Nothing), None).recovered_from, None);
 }
 
 #[test]
-fn a_paused_cluster_says_so() {
-    let mut observed = well();
+fn pause_is_reported() {
+    let mut observed = healthy_cluster();
     observed.resource.spec.paused = true;
-    is(
-        &told(&observed, &doing(Step::Nothing), None),
+    assert_condition(
+        &status_for(&observed, &plan_with(Step::Nothing), None),
         Paused,
         "True",
         reason::PAUSED_BY_SPEC,
@@ -297,19 +328,19 @@ fn a_paused_cluster_says_so() {
 
 #[test]
 fn numbers_keep_two_digits() {
-    assert_eq!([0, 99, 100, 12_345, 999_999].map(rough), [0, 99, 100, 12_000, 990_000]);
+    assert_eq!([0, 99, 100, 12_345, 999_999].map(round_down), [0, 99, 100, 12_000, 990_000]);
 }
 
 #[test]
-fn storage_that_refuses_is_told_with_the_time_since_which_it_does() {
-    let mut observed = well();
-    let said = |observed: &Observed| told(observed, &doing(Step::Nothing), None);
-    is(&said(&observed), ConditionType::StorageHealthy, "Unknown", reason::UNKNOWN, "");
-    let healthy = |trouble: &str, observed: &mut Observed| {
-        answer(observed, 1).storage_trouble = Some(trouble.to_owned());
-        observed.resource.status = Some(said(observed));
+fn storage_errors_are_reported_with_their_start_time() {
+    let mut observed = healthy_cluster();
+    let summary = |observed: &Observed| status_for(observed, &plan_with(Step::Nothing), None);
+    assert_condition(&summary(&observed), ConditionType::StorageHealthy, "Unknown", reason::UNKNOWN, "");
+    let healthy = |problem: &str, observed: &mut Observed| {
+        report_mut(observed, 1).storage_error = Some(problem.to_owned());
+        observed.resource.status = Some(summary(observed));
         observed.now += SignedDuration::from_hours(1);
-        let status = said(observed);
+        let status = summary(observed);
         let condition = conditions::find(&status.conditions, ConditionType::StorageHealthy).unwrap();
         (
             condition.status.clone(),
@@ -327,51 +358,51 @@ fn storage_that_refuses_is_told_with_the_time_since_which_it_does() {
 }
 
 #[test]
-fn a_volume_that_did_not_become_larger_is_told_and_all_else_goes_on() {
-    let observed = Observed { too_small: Some("volume data-x cannot have 100Ti".to_owned()), ..well() };
-    let told = told(&observed, &doing(Step::Nothing), None);
-    is(&told, Degraded, "True", reason::RESIZE_REFUSED, "100Ti");
-    is(&told, Ready, "True", reason::AS_EXPECTED, "");
+fn failed_resize_degrades_but_stays_ready() {
+    let observed = Observed { resize_error: Some("volume data-x cannot have 100Ti".to_owned()), ..healthy_cluster() };
+    let actual = status_for(&observed, &plan_with(Step::Nothing), None);
+    assert_condition(&actual, Degraded, "True", reason::RESIZE_REFUSED, "100Ti");
+    assert_condition(&actual, Ready, "True", reason::AS_EXPECTED, "");
 }
 
 #[test]
-fn that_anybody_is_let_in_is_said_until_somebody_chooses() {
-    let secured = |asked: Option<Access>, stage: Stage| {
-        let mut observed = Observed { stage, ..well() };
-        observed.resource.spec.access = asked;
-        let judgement = secured(&observed);
-        (judgement.holds, judgement.reason, judgement.message)
+fn open_access_is_reported_until_a_mode_is_chosen() {
+    let secured = |requested: Option<Access>, stage: Stage| {
+        let mut observed = Observed { stage, ..healthy_cluster() };
+        observed.resource.spec.access = requested;
+        let update = secured(&observed);
+        (update.status, update.reason, update.message)
     };
     let all = |access| Stage {
         access: AccessStatus { wanted: access, members: access, signer: None },
         reached: true,
         ..Stage::default()
     };
-    let (holds, why, message) = secured(None, all(Access::Open));
-    assert_eq!((holds, why), (Some(false), reason::ACCESS_NOT_CHOSEN));
+    let (is_true, cause, message) = secured(None, all(Access::Open));
+    assert_eq!((is_true, cause), (Some(false), reason::ACCESS_NOT_CHOSEN));
     assert!(message.contains("spec.access to strict"), "{message}");
     assert_eq!(secured(Some(Access::Open), all(Access::Open)).1, reason::ACCESS_OPEN);
     assert_eq!(secured(None, all(Access::Strict)).0, Some(true));
     let access = AccessStatus { wanted: Access::Strict, members: Access::Both, signer: None };
     let waiting = Stage { access, awaited: Some("pool".to_owned()), ..Stage::default() };
-    let (holds, why, message) = secured(Some(Access::Strict), waiting);
-    assert_eq!((holds, why), (Some(false), reason::ACCESS_CHANGING));
+    let (is_true, cause, message) = secured(Some(Access::Strict), waiting);
+    assert_eq!((is_true, cause), (Some(false), reason::ACCESS_CHANGING));
     assert!(message.contains("ScanWorker pool"), "{message}");
 }
 
 #[test]
-fn argo_cd_sees_a_cluster_come_work_rest_and_fail() {
-    let sees = |observed: &Observed, step: Step, health| {
-        let told = told(observed, &doing(step), None);
-        crate::argo::sees_conditions(crd::Kind::Orchestrator, &told.conditions, health);
+fn argo_cd_reports_orchestrator_health() {
+    let assert_health = |observed: &Observed, step: Step, health| {
+        let actual = status_for(observed, &plan_with(step), None);
+        crate::argo::assert_conditions_health(crd::Kind::Orchestrator, &actual.conditions, health);
     };
-    sees(&well(), Step::Nothing, "Healthy");
-    let mut paused = well();
+    assert_health(&healthy_cluster(), Step::Nothing, "Healthy");
+    let mut paused = healthy_cluster();
     paused.resource.spec.paused = true;
-    sees(&paused, Step::Nothing, "Suspended");
+    assert_health(&paused, Step::Nothing, "Suspended");
     let lost = || Step::Stuck { reason: reason::QUORUM_LOST, message: "1 of 3".to_owned() };
-    sees(&well(), lost(), "Degraded");
-    let mut new = well();
+    assert_health(&healthy_cluster(), lost(), "Degraded");
+    let mut new = healthy_cluster();
     (new.pods, new.set, new.resource.status) = (BTreeMap::new(), None, None);
-    sees(&new, Step::Wait { reason: reason::WAITING_FOR_PODS, message: "for x-0".to_owned() }, "Progressing");
+    assert_health(&new, Step::Wait { reason: reason::WAITING_FOR_PODS, message: "for x-0".to_owned() }, "Progressing");
 }

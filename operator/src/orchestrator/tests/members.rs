@@ -4,18 +4,18 @@ use crd::{RetainPolicy, reason};
 
 use super::{
     super::plan::{Step, plan},
-    BACKUPS, World,
+    BACKUPS, Simulation,
 };
 
 const GIB: u128 = 1 << 30;
 const MIB: u128 = 1 << 20;
 
 #[test]
-fn three_members_come_up_from_nothing() {
-    let mut world = World::new(3);
-    let last = world.run();
+fn bootstraps_three_members() {
+    let mut sim = Simulation::new(3);
+    let last = sim.run();
     assert_eq!(
-        world.history,
+        sim.history,
         [
             "set 3",
             "choose",
@@ -30,276 +30,276 @@ fn three_members_come_up_from_nothing() {
         ]
     );
     assert_eq!(last.step, Step::Nothing);
-    assert_eq!(world.founded, 1);
+    assert_eq!(sim.bootstraps, 1);
 }
 
 #[test]
-fn one_member_is_a_cluster_too() {
-    let mut world = World::new(1);
-    assert_eq!(world.run().step, Step::Nothing);
-    assert_eq!(world.history, ["set 1", "choose", "found 0", "record"]);
+fn bootstraps_a_single_member() {
+    let mut sim = Simulation::new(1);
+    assert_eq!(sim.run().step, Step::Nothing);
+    assert_eq!(sim.history, ["set 1", "choose", "found 0", "record"]);
 }
 
 #[test]
-fn two_more_come_in_one_after_the_other() {
-    let mut world = World::settled(3);
-    world.resource.spec.replicas = 5;
-    assert_eq!(world.run().step, Step::Nothing);
-    assert_eq!(world.history, ["set 5", "join 3", "learner 3", "promote 3", "join 4", "learner 4", "promote 4"]);
+fn scale_out_adds_one_member_at_a_time() {
+    let mut sim = Simulation::settled(3);
+    sim.resource.spec.replicas = 5;
+    assert_eq!(sim.run().step, Step::Nothing);
+    assert_eq!(sim.history, ["set 5", "join 3", "learner 3", "promote 3", "join 4", "learner 4", "promote 4"]);
 }
 
 #[test]
-fn two_go_the_highest_first_and_their_pods_after_them() {
-    let mut world = World::settled(5);
-    world.resource.spec.replicas = 3;
-    assert_eq!(world.run().step, Step::Nothing);
-    assert_eq!(world.history, ["remove x-orchestrator-4", "set 4", "remove x-orchestrator-3", "set 3"]);
-    assert_eq!(world.voter_ordinals(), [0, 1, 2].into());
+fn scale_in_removes_members_before_their_pods() {
+    let mut sim = Simulation::settled(5);
+    sim.resource.spec.replicas = 3;
+    assert_eq!(sim.run().step, Step::Nothing);
+    assert_eq!(sim.history, ["remove x-orchestrator-4", "set 4", "remove x-orchestrator-3", "set 3"]);
+    assert_eq!(sim.voter_ordinals(), [0, 1, 2].into());
 }
 
 #[test]
-fn a_leader_that_has_to_go_hands_over_first() {
-    let mut world = World::settled(5);
-    world.leader = world.disks[&4].node_id;
-    world.resource.spec.replicas = 3;
-    assert_eq!(world.run().step, Step::Nothing);
-    assert_eq!(world.history[..2], ["transfer x-orchestrator-0", "remove x-orchestrator-4"]);
+fn scale_in_transfers_leadership_first() {
+    let mut sim = Simulation::settled(5);
+    sim.leader = sim.disks[&4].node_id;
+    sim.resource.spec.replicas = 3;
+    assert_eq!(sim.run().step, Step::Nothing);
+    assert_eq!(sim.history[..2], ["transfer x-orchestrator-0", "remove x-orchestrator-4"]);
 }
 
 #[test]
-fn a_change_is_told_as_under_way_by_the_first_status_that_knows_of_it() {
-    let changes: [fn(&mut World); 4] = [
-        |world| world.ask_for("t2"),
-        |world| world.resource.spec.replicas = 5,
-        |world| world.resource.spec.replicas = 1,
-        |world| world.resource.spec.volume.size.0 = "20Gi".to_owned(),
+fn change_is_progressing_from_the_first_reconcile() {
+    let changes: [fn(&mut Simulation); 4] = [
+        |sim| sim.change_template("t2"),
+        |sim| sim.resource.spec.replicas = 5,
+        |sim| sim.resource.spec.replicas = 1,
+        |sim| sim.resource.spec.volume.size.0 = "20Gi".to_owned(),
     ];
     for (what, change) in changes.into_iter().enumerate() {
-        let mut world = World::settled(3);
-        assert_eq!(world.condition("Progressing").0, "False", "{what}");
-        change(&mut world);
-        world.look();
-        assert_eq!(world.condition("Progressing").0, "True", "{what}");
+        let mut sim = Simulation::settled(3);
+        assert_eq!(sim.condition("Progressing").0, "False", "{what}");
+        change(&mut sim);
+        sim.reconcile();
+        assert_eq!(sim.condition("Progressing").0, "True", "{what}");
     }
 }
 
 #[test]
 fn a_lost_volume_comes_back_as_a_new_member() {
-    let mut world = World::settled(3);
-    let before = world.disks[&2].node_id;
-    world.lose_volume(2);
-    assert_eq!(world.run().step, Step::Nothing);
-    assert_eq!(world.history, ["remove x-orchestrator-2", "join 2", "learner 2", "promote 2"]);
-    assert_ne!(world.disks[&2].node_id, before);
+    let mut sim = Simulation::settled(3);
+    let before = sim.disks[&2].node_id;
+    sim.lose_volume(2);
+    assert_eq!(sim.run().step, Step::Nothing);
+    assert_eq!(sim.history, ["remove x-orchestrator-2", "join 2", "learner 2", "promote 2"]);
+    assert_ne!(sim.disks[&2].node_id, before);
 }
 
 #[test]
-fn a_lost_volume_of_the_leader_is_no_different() {
-    let mut world = World::settled(3);
-    world.lose_volume(0);
-    world.tick();
-    assert_eq!(world.run().step, Step::Nothing);
-    assert_eq!(world.history, ["remove x-orchestrator-0", "join 0", "learner 0", "promote 0"]);
+fn leader_with_a_lost_volume_is_replaced() {
+    let mut sim = Simulation::settled(3);
+    sim.lose_volume(0);
+    sim.tick();
+    assert_eq!(sim.run().step, Step::Nothing);
+    assert_eq!(sim.history, ["remove x-orchestrator-0", "join 0", "learner 0", "promote 0"]);
 }
 
 #[test]
-fn fewer_replicas_over_volumes_that_were_kept_are_reached_by_scaling() {
-    let mut before = World::settled(3);
-    let mut world = World::new(1);
-    (world.disks, world.members) = (std::mem::take(&mut before.disks), std::mem::take(&mut before.members));
-    world.next_id = 4;
-    assert_eq!(world.run().step, Step::Nothing, "{:?}", world.history);
+fn retained_volumes_are_adopted_before_scaling_in() {
+    let mut before = Simulation::settled(3);
+    let mut sim = Simulation::new(1);
+    (sim.disks, sim.members) = (std::mem::take(&mut before.disks), std::mem::take(&mut before.members));
+    sim.next_id = 4;
+    assert_eq!(sim.run().step, Step::Nothing, "{:?}", sim.history);
     let all = ["set 3", "record", "remove x-orchestrator-2", "set 2", "remove x-orchestrator-1", "set 1"];
-    assert_eq!((world.history, world.founded), (all.map(str::to_owned).to_vec(), 0));
+    assert_eq!((sim.history, sim.bootstraps), (all.map(str::to_owned).to_vec(), 0));
 }
 
 #[test]
-fn a_set_that_is_smaller_than_its_cluster_grows_until_a_majority_is_back() {
-    let mut world = World::settled(3);
-    let set = world.set.as_mut().unwrap();
+fn undersized_stateful_set_grows_to_regain_a_quorum() {
+    let mut sim = Simulation::settled(3);
+    let set = sim.set.as_mut().unwrap();
     set.replicas = 1;
-    world.resource.spec.replicas = 1;
-    world.pods.retain(|ordinal, _| *ordinal == 0);
-    world.leader = 0;
-    assert_eq!(world.run().step, Step::Nothing, "{:?}", world.history);
-    assert_eq!(world.voter_ordinals(), [0].into());
-    assert_eq!(world.history[0], "set 3");
+    sim.resource.spec.replicas = 1;
+    sim.pods.retain(|ordinal, _| *ordinal == 0);
+    sim.leader = 0;
+    assert_eq!(sim.run().step, Step::Nothing, "{:?}", sim.history);
+    assert_eq!(sim.voter_ordinals(), [0].into());
+    assert_eq!(sim.history[0], "set 3");
 }
 
 #[test]
-fn volumes_that_were_kept_bring_their_cluster_along() {
-    let mut before = World::settled(3);
-    let mut world = World::new(3);
-    world.resource.metadata.uid = Some("another".to_owned());
-    (world.disks, world.members) = (std::mem::take(&mut before.disks), std::mem::take(&mut before.members));
-    world.next_id = 4;
-    let last = world.run();
+fn retained_volumes_are_adopted() {
+    let mut before = Simulation::settled(3);
+    let mut sim = Simulation::new(3);
+    sim.resource.metadata.uid = Some("another".to_owned());
+    (sim.disks, sim.members) = (std::mem::take(&mut before.disks), std::mem::take(&mut before.members));
+    sim.next_id = 4;
+    let last = sim.run();
     assert_eq!(last.step, Step::Nothing);
-    assert_eq!(world.history, ["set 3", "record"]);
-    assert_eq!(world.founded, 0);
+    assert_eq!(sim.history, ["set 3", "record"]);
+    assert_eq!(sim.bootstraps, 0);
 }
 
 #[test]
-fn the_last_words_of_an_orchestrator_that_was_deleted_found_nothing() {
-    let world = World::settled(3);
-    let mut observed = world.observe();
+fn terminating_pods_of_a_deleted_orchestrator_are_not_adopted() {
+    let sim = Simulation::settled(3);
+    let mut observed = sim.observe();
     observed.resource.status = None;
-    observed.pods.values_mut().for_each(|pod| pod.going = true);
+    observed.pods.values_mut().for_each(|pod| pod.terminating = true);
     assert!(matches!(plan(&observed).step, Step::Wait { .. }), "its volumes may go with it");
-    observed.pods.values_mut().for_each(|pod| pod.going = false);
-    assert!(matches!(plan(&observed).step, Step::Record { adopted: true, .. }));
+    observed.pods.values_mut().for_each(|pod| pod.terminating = false);
+    assert!(matches!(plan(&observed).step, Step::RecordCluster { adopted: true, .. }));
 }
 
 #[test]
 fn volumes_grow_and_pods_stay() {
-    let mut world = World::settled(3);
-    world.resource.spec.volume.size = k8s_openapi::apimachinery::pkg::api::resource::Quantity("20Gi".to_owned());
-    assert_eq!(world.run().step, Step::Nothing);
-    assert_eq!(world.history, ["orphan", "grow 0", "grow 1", "grow 2", "set 3"]);
-    assert!(world.disks.values().all(|disk| disk.bytes == 20 * GIB));
-    assert_eq!(world.set.unwrap().claim_bytes, 20 * GIB);
+    let mut sim = Simulation::settled(3);
+    sim.resource.spec.volume.size = k8s_openapi::apimachinery::pkg::api::resource::Quantity("20Gi".to_owned());
+    assert_eq!(sim.run().step, Step::Nothing);
+    assert_eq!(sim.history, ["orphan", "grow 0", "grow 1", "grow 2", "set 3"]);
+    assert!(sim.disks.values().all(|disk| disk.bytes == 20 * GIB));
+    assert_eq!(sim.set.unwrap().claim_bytes, 20 * GIB);
 }
 
 #[test]
-fn a_size_that_no_volume_can_have_is_taken_back() {
-    let mut world = World::settled(3);
+fn unsatisfiable_size_can_be_reverted() {
+    let mut sim = Simulation::settled(3);
     let sized = |size: &str| k8s_openapi::apimachinery::pkg::api::resource::Quantity(size.to_owned());
-    world.resource.spec.volume.size = sized("100Ti");
-    world.run();
-    assert!(world.disks.values().all(|disk| (disk.bytes, disk.capacity) == (100 * 1024 * GIB, 10 * GIB)));
-    world.history.clear();
-    world.resource.spec.volume.size = sized("20Gi");
-    assert_eq!(world.run().step, Step::Nothing);
-    assert_eq!(world.history, ["grow 0", "grow 1", "grow 2", "orphan", "set 3"]);
-    assert!(world.disks.values().all(|disk| (disk.bytes, disk.capacity) == (20 * GIB, 20 * GIB)));
-    assert_eq!(world.set.unwrap().claim_bytes, 20 * GIB);
+    sim.resource.spec.volume.size = sized("100Ti");
+    sim.run();
+    assert!(sim.disks.values().all(|disk| (disk.bytes, disk.capacity) == (100 * 1024 * GIB, 10 * GIB)));
+    sim.history.clear();
+    sim.resource.spec.volume.size = sized("20Gi");
+    assert_eq!(sim.run().step, Step::Nothing);
+    assert_eq!(sim.history, ["grow 0", "grow 1", "grow 2", "orphan", "set 3"]);
+    assert!(sim.disks.values().all(|disk| (disk.bytes, disk.capacity) == (20 * GIB, 20 * GIB)));
+    assert_eq!(sim.set.unwrap().claim_bytes, 20 * GIB);
 }
 
 #[test]
-fn a_size_with_which_no_volume_ever_came_is_taken_back_too() {
-    let mut world = World::new(3);
+fn unprovisioned_volumes_are_recreated_with_a_corrected_size() {
+    let mut sim = Simulation::new(3);
     let sized = |size: &str| k8s_openapi::apimachinery::pkg::api::resource::Quantity(size.to_owned());
-    world.resource.spec.volume.size = sized("100Ti");
-    assert!(matches!(world.run().step, Step::Wait { .. }));
-    world.history.clear();
-    world.resource.spec.volume.size = sized("10Gi");
-    assert_eq!(world.run().step, Step::Nothing);
-    assert_eq!(world.history[..5], ["orphan", "set 3", "anew 0", "anew 1", "anew 2"]);
-    assert!(world.disks.values().all(|disk| (disk.bytes, disk.capacity) == (10 * GIB, 10 * GIB)));
-    assert_eq!(world.founded, 1);
+    sim.resource.spec.volume.size = sized("100Ti");
+    assert!(matches!(sim.run().step, Step::Wait { .. }));
+    sim.history.clear();
+    sim.resource.spec.volume.size = sized("10Gi");
+    assert_eq!(sim.run().step, Step::Nothing);
+    assert_eq!(sim.history[..5], ["orphan", "set 3", "anew 0", "anew 1", "anew 2"]);
+    assert!(sim.disks.values().all(|disk| (disk.bytes, disk.capacity) == (10 * GIB, 10 * GIB)));
+    assert_eq!(sim.bootstraps, 1);
 }
 
 #[test]
-fn a_size_that_no_volume_can_have_is_taken_back_as_far_as_the_size_from_before() {
-    let mut world = World::settled(3);
+fn size_can_be_reverted_to_the_current_capacity() {
+    let mut sim = Simulation::settled(3);
     let sized = |size: &str| k8s_openapi::apimachinery::pkg::api::resource::Quantity(size.to_owned());
-    world.resource.spec.volume.size = sized("100Ti");
-    world.run();
-    world.history.clear();
-    world.resource.spec.volume.size = sized("10Gi");
-    assert_eq!(world.run().step, Step::Nothing);
-    assert_eq!(world.history, ["grow 0", "grow 1", "grow 2", "orphan", "set 3"]);
-    assert!(world.disks.values().all(|disk| (disk.bytes, disk.capacity) == (10 * GIB + MIB, 10 * GIB + MIB)));
-    assert_eq!(world.set.unwrap().claim_bytes, 10 * GIB);
+    sim.resource.spec.volume.size = sized("100Ti");
+    sim.run();
+    sim.history.clear();
+    sim.resource.spec.volume.size = sized("10Gi");
+    assert_eq!(sim.run().step, Step::Nothing);
+    assert_eq!(sim.history, ["grow 0", "grow 1", "grow 2", "orphan", "set 3"]);
+    assert!(sim.disks.values().all(|disk| (disk.bytes, disk.capacity) == (10 * GIB + MIB, 10 * GIB + MIB)));
+    assert_eq!(sim.set.unwrap().claim_bytes, 10 * GIB);
 }
 
 #[test]
-fn volumes_that_were_kept_of_former_members_stay_as_they_are_when_others_grow() {
-    let mut world = World::settled(5);
-    world.resource.spec.volume.policy.when_scaled = RetainPolicy::Retain;
-    world.resource.spec.replicas = 3;
-    world.run();
-    assert_eq!((world.disks.len(), world.pods.len()), (5, 3));
-    world.history.clear();
-    world.resource.spec.volume.size = k8s_openapi::apimachinery::pkg::api::resource::Quantity("20Gi".to_owned());
-    world.run();
-    assert_eq!(world.history, ["orphan", "grow 0", "grow 1", "grow 2", "set 3"]);
+fn retained_volumes_of_removed_members_are_not_resized() {
+    let mut sim = Simulation::settled(5);
+    sim.resource.spec.volume.policy.when_scaled = RetainPolicy::Retain;
+    sim.resource.spec.replicas = 3;
+    sim.run();
+    assert_eq!((sim.disks.len(), sim.pods.len()), (5, 3));
+    sim.history.clear();
+    sim.resource.spec.volume.size = k8s_openapi::apimachinery::pkg::api::resource::Quantity("20Gi".to_owned());
+    sim.run();
+    assert_eq!(sim.history, ["orphan", "grow 0", "grow 1", "grow 2", "set 3"]);
 }
 
 #[test]
-fn nothing_is_founded_while_a_volume_may_hold_a_cluster() {
-    let mut world = World::new(3);
-    let planned = plan(&world.observe());
-    world.carry_out(&planned);
-    world.tick();
-    world.pods.get_mut(&2).unwrap().silent = true;
-    let last = world.run();
+fn bootstrap_waits_while_a_volume_may_hold_a_cluster() {
+    let mut sim = Simulation::new(3);
+    let planned = plan(&sim.observe());
+    sim.execute_plan(&planned);
+    sim.tick();
+    sim.pods.get_mut(&2).unwrap().unresponsive = true;
+    let last = sim.run();
     assert!(
         matches!(&last.step, Step::Wait { reason: reason::WAITING_FOR_PODS, message } if message.contains("x-orchestrator-2"))
     );
-    assert_eq!((world.history.as_slice(), world.founded), (["set 3".to_owned()].as_slice(), 0));
+    assert_eq!((sim.history.as_slice(), sim.bootstraps), (["set 3".to_owned()].as_slice(), 0));
 }
 
 /// Runs while pods of this template never respond, as with a missing image or Secret key.
-fn runs_with_pods_that_never_start(world: &mut World, template: &str) {
+fn run_with_broken_pods(sim: &mut Simulation, template: &str) {
     for _ in 0..20 {
-        world.look();
-        world.pods.values_mut().filter(|pod| pod.template == template).for_each(|pod| pod.silent = true);
+        sim.reconcile();
+        sim.pods.values_mut().filter(|pod| pod.template == template).for_each(|pod| pod.unresponsive = true);
     }
 }
 
 #[test]
-fn pods_that_never_started_are_made_anew_once_the_mistake_is_corrected() {
-    let mut world = World::new(3);
-    runs_with_pods_that_never_start(&mut world, "t1");
-    assert_eq!(world.history, ["set 3"], "as they are asked for they stay");
-    world.ask_for("t2");
-    assert_eq!(world.run().step, Step::Nothing, "{:?}", world.history);
-    assert_eq!(world.history[1..6], ["replace 0", "replace 1", "replace 2", "choose", "found 0"]);
-    assert_eq!((world.founded, world.voter_ordinals()), (1, [0, 1, 2].into()));
+fn broken_pods_are_replaced_after_the_spec_is_corrected() {
+    let mut sim = Simulation::new(3);
+    run_with_broken_pods(&mut sim, "t1");
+    assert_eq!(sim.history, ["set 3"], "as they are asked for they stay");
+    sim.change_template("t2");
+    assert_eq!(sim.run().step, Step::Nothing, "{:?}", sim.history);
+    assert_eq!(sim.history[1..6], ["replace 0", "replace 1", "replace 2", "choose", "found 0"]);
+    assert_eq!((sim.bootstraps, sim.voter_ordinals()), (1, [0, 1, 2].into()));
 }
 
 #[test]
-fn pods_that_never_started_are_made_anew_during_a_recovery_as_well() {
-    let mut world = World::lost();
-    world.annotate(Some(BACKUPS));
-    world.run_until("delete set");
-    world.ask_for("broken");
-    runs_with_pods_that_never_start(&mut world, "broken");
-    assert_eq!(world.history.last().unwrap(), "set 3");
-    world.ask_for("t3");
-    assert_eq!(world.run().step, Step::Nothing, "{:?}", world.history);
-    assert!(world.history.contains(&"restore 0".to_owned()), "{:?}", world.history);
-    assert_eq!((world.founded, world.voter_ordinals()), (2, [0, 1, 2].into()));
+fn broken_pods_are_replaced_during_a_recovery() {
+    let mut sim = Simulation::lost();
+    sim.annotate(Some(BACKUPS));
+    sim.run_until("delete set");
+    sim.change_template("broken");
+    run_with_broken_pods(&mut sim, "broken");
+    assert_eq!(sim.history.last().unwrap(), "set 3");
+    sim.change_template("t3");
+    assert_eq!(sim.run().step, Step::Nothing, "{:?}", sim.history);
+    assert!(sim.history.contains(&"restore 0".to_owned()), "{:?}", sim.history);
+    assert_eq!((sim.bootstraps, sim.voter_ordinals()), (2, [0, 1, 2].into()));
 }
 
 #[test]
-fn of_pods_without_a_cluster_only_those_that_are_silent_are_made_anew() {
-    let mut world = World::new(3);
+fn only_unresponsive_pods_are_replaced_before_bootstrap() {
+    let mut sim = Simulation::new(3);
     for _ in 0..2 {
-        world.look();
+        sim.reconcile();
     }
-    assert!((0..3).all(|ordinal| world.up(ordinal)), "they wait to be told what to be");
-    world.pods.get_mut(&2).unwrap().silent = true;
-    world.ask_for("t2");
-    world.run_until("record");
-    assert_eq!(world.history, ["set 3", "replace 2", "choose", "found 0", "record"]);
-    assert_eq!(world.run().step, Step::Nothing);
+    assert!((0..3).all(|ordinal| sim.up(ordinal)), "they wait to be told what to be");
+    sim.pods.get_mut(&2).unwrap().unresponsive = true;
+    sim.change_template("t2");
+    sim.run_until("record");
+    assert_eq!(sim.history, ["set 3", "replace 2", "choose", "found 0", "record"]);
+    assert_eq!(sim.run().step, Step::Nothing);
 }
 
 /// A new operator must reach the same result after a crash at any step.
 #[test]
-fn an_operator_that_dies_anywhere_is_replaced_by_one_that_goes_on() {
-    for forget_after in 0..12 {
-        let mut world = World::new(3);
-        for look in 0..40 {
-            let planned = plan(&world.observe());
-            let status = world.resource.status.clone();
-            world.carry_out(&planned);
+fn operator_crash_at_any_step_converges() {
+    for crash_at in 0..12 {
+        let mut sim = Simulation::new(3);
+        for round in 0..40 {
+            let planned = plan(&sim.observe());
+            let status = sim.resource.status.clone();
+            sim.execute_plan(&planned);
             // The crash loses the status update, but not the action.
-            if look == forget_after {
-                world.resource.status = status;
+            if round == crash_at {
+                sim.resource.status = status;
             }
-            world.tick();
+            sim.tick();
         }
-        world.resource.spec.replicas = 5;
-        for _ in 0..forget_after {
-            world.look();
+        sim.resource.spec.replicas = 5;
+        for _ in 0..crash_at {
+            sim.reconcile();
         }
-        world.resource.spec.replicas = 3;
-        world.ask_for("t2");
-        assert_eq!(world.run().step, Step::Nothing, "{:?}", world.history);
-        assert_eq!((world.founded, world.voter_ordinals()), (1, [0, 1, 2].into()), "{:?}", world.history);
-        assert_eq!(world.set.as_ref().unwrap().replicas, 3);
+        sim.resource.spec.replicas = 3;
+        sim.change_template("t2");
+        assert_eq!(sim.run().step, Step::Nothing, "{:?}", sim.history);
+        assert_eq!((sim.bootstraps, sim.voter_ordinals()), (1, [0, 1, 2].into()), "{:?}", sim.history);
+        assert_eq!(sim.set.as_ref().unwrap().replicas, 3);
     }
 }

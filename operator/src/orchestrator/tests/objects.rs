@@ -11,14 +11,14 @@ fn settings() -> Settings {
     Settings {
         image: "dragnet:1".to_owned(),
         image_pull_secrets: vec!["pull".to_owned()],
-        upgrades_at_a_time: 1,
+        max_concurrent_upgrades: 1,
         ..Settings::default()
     }
 }
 
 #[test]
-fn backups_may_have_a_way_of_their_own() {
-    let made = |backup: serde_json::Value| {
+fn backups_can_have_separate_credentials() {
+    let render = |backup: serde_json::Value| {
         let spec = serde_json::json!({
             "storage": { "url": "s3://bucket/x", "region": "eu", "credentialsSecret": { "name": "keys" } },
             "backup": backup
@@ -29,17 +29,17 @@ fn backups_may_have_a_way_of_their_own() {
         let env: BTreeMap<_, _> = env.into_iter().map(|variable| (variable.name.clone(), variable)).collect();
         (env, objects::requested(&orchestrator))
     };
-    let (env, without) = made(serde_json::json!({ "url": "s3://bucket/backups" }));
+    let (env, without) = render(serde_json::json!({ "url": "s3://bucket/backups" }));
     assert_eq!(env["DRAGNET_BACKUP_DEFAULT_URL"].value.as_deref(), Some("s3://bucket/backups"));
     assert!(!env.keys().any(|name| name.starts_with("DRAGNET_BACKUP_STORAGE")), "{env:?}");
-    let (_, elsewhere) = made(serde_json::json!({ "url": "s3://bucket/others" }));
+    let (_, elsewhere) = render(serde_json::json!({ "url": "s3://bucket/others" }));
     assert_ne!(without, elsewhere, "members are to know the new place");
     let (_, rarer) =
-        made(serde_json::json!({ "url": "s3://bucket/backups", "interval": "12h", "keep": 3, "logMib": 9 }));
+        render(serde_json::json!({ "url": "s3://bucket/backups", "interval": "12h", "keep": 3, "logMib": 9 }));
     assert_eq!(without, rarer, "when one is taken is the operator's business");
 
     let own = serde_json::json!({ "endpoint": "https://s3.elsewhere", "credentialsSecret": { "name": "others" } });
-    let (env, with) = made(serde_json::json!({ "url": "s3://other/backups", "credentials": own }));
+    let (env, with) = render(serde_json::json!({ "url": "s3://other/backups", "credentials": own }));
     let value = |name: &str| env[name].value.as_deref();
     let secret = |name: &str| env[name].value_from.clone().unwrap().secret_key_ref.unwrap();
     assert_eq!(value("DRAGNET_BACKUP_STORAGE_AWS_ENDPOINT"), Some("https://s3.elsewhere"));
@@ -52,21 +52,22 @@ fn backups_may_have_a_way_of_their_own() {
 }
 
 #[test]
-fn members_forget_after_the_time_that_the_resource_says_and_else_never() {
-    let made = |spec: serde_json::Value| {
+fn retention_is_set_only_if_the_spec_has_it() {
+    let render = |spec: serde_json::Value| {
         let orchestrator = Orchestrator::new("x", serde_json::from_value(spec).unwrap());
         let env = objects::template(&settings(), &orchestrator).spec.unwrap().containers.remove(0).env.unwrap();
-        let told = env.into_iter().find(|variable| variable.name == "DRAGNET_FORGET_AFTER_S");
-        (told.and_then(|variable| variable.value), objects::requested(&orchestrator))
+        let found = env.into_iter().find(|variable| variable.name == "DRAGNET_FORGET_AFTER_S");
+        (found.and_then(|variable| variable.value), objects::requested(&orchestrator))
     };
-    let (never, before) = made(serde_json::json!({ "storage": { "url": "s3://bucket/x" } }));
-    let (after, requested) = made(serde_json::json!({ "storage": { "url": "s3://bucket/x" }, "forgetAfter": "720h" }));
+    let (never, before) = render(serde_json::json!({ "storage": { "url": "s3://bucket/x" } }));
+    let (after, requested) =
+        render(serde_json::json!({ "storage": { "url": "s3://bucket/x" }, "forgetAfter": "720h" }));
     assert_eq!((never, after.as_deref()), (None, Some("2592000")));
     assert_ne!(before, requested, "a person asked for it, so pods are replaced");
 }
 
 #[test]
-fn the_objects_of_an_orchestrator_are_as_written_down() {
+fn objects_match_the_golden_file() {
     let spec: OrchestratorSpec = serde_json::from_value(serde_json::json!({
         "replicas": 3,
         "storage": {
@@ -84,10 +85,10 @@ fn the_objects_of_an_orchestrator_are_as_written_down() {
     orchestrator.metadata.uid = Some("uid".to_owned());
     orchestrator.metadata.generation = Some(4);
     let settings = settings();
-    let objects::Around { account, peers, clients, budget } = objects::around(&orchestrator);
+    let objects::SupportingObjects { account, peers, clients, budget } = objects::supporting_objects(&orchestrator);
     let set = objects::stateful_set(&settings, &orchestrator, 3, None);
-    let made = serde_json::json!([account, peers, clients, budget, set]);
-    golden::check("orchestrator", &made);
+    let render = serde_json::json!([account, peers, clients, budget, set]);
+    golden::check("orchestrator", &render);
 }
 
 fn orchestrator(more: serde_json::Value) -> Orchestrator {
@@ -97,25 +98,26 @@ fn orchestrator(more: serde_json::Value) -> Orchestrator {
 }
 
 #[test]
-fn nodes_can_be_drained_before_there_is_a_cluster() {
+fn nodes_can_be_drained_before_bootstrap() {
     let mut orchestrator = orchestrator(serde_json::json!({}));
-    let policy =
-        |orchestrator: &Orchestrator| objects::around(orchestrator).budget.spec.unwrap().unhealthy_pod_eviction_policy;
+    let policy = |orchestrator: &Orchestrator| {
+        objects::supporting_objects(orchestrator).budget.spec.unwrap().unhealthy_pod_eviction_policy
+    };
     assert_eq!(policy(&orchestrator).as_deref(), Some("AlwaysAllow"));
     orchestrator.status.get_or_insert_default().founded = true;
     assert_eq!(policy(&orchestrator), None, "who is not ready may be what a majority waits for");
 }
 
 #[test]
-fn pods_have_what_the_resource_adds_and_keep_what_is_ours() {
+fn pod_overrides_cannot_replace_operator_settings() {
     let pods = serde_json::json!({
         "serviceAccountName": "cloud",
         "env": [{ "name": "HTTPS_PROXY", "value": "http://proxy:3128" }, { "name": "POD_NAME", "value": "theirs" }],
         "volumes": [{ "name": "more", "emptyDir": {} }, { "name": "tmp", "hostPath": { "path": "/" } }],
         "volumeMounts": [{ "name": "more", "mountPath": "/more" }]
     });
-    let made = objects::template(&settings(), &orchestrator(serde_json::json!({ "pods": pods })));
-    let pod = serde_json::to_value(made.spec.unwrap()).unwrap();
+    let render = objects::template(&settings(), &orchestrator(serde_json::json!({ "pods": pods })));
+    let pod = serde_json::to_value(render.spec.unwrap()).unwrap();
     assert_eq!(pod["serviceAccountName"], "cloud");
     let named = |list: &serde_json::Value, name: &str| {
         let all = list.as_array().unwrap().iter().filter(|one| one["name"] == name).cloned();
@@ -133,7 +135,7 @@ fn pods_have_what_the_resource_adds_and_keep_what_is_ours() {
 }
 
 #[test]
-fn a_cluster_may_choose_as_whom_pods_run() {
+fn cluster_can_assign_user_ids() {
     let settings = Settings { assigned_users: true, ..settings() };
     let pod = objects::template(&settings, &orchestrator(serde_json::json!({}))).spec.unwrap();
     let context = pod.security_context.unwrap();

@@ -23,10 +23,10 @@ impl Log {
     }
 
     fn add(&mut self, tenant: &str, indexes: RangeInclusive<u64>) {
-        let deed = Deed::new("ada".to_owned(), "Scan/PutCorpus").with_change("created");
-        let deed = Deed { tenant: tenant.parse().ok(), archived_through: self.archived_through, ..deed };
+        let action = AuditAction::new("ada".to_owned(), "Scan/PutCorpus").with_change("created");
+        let action = AuditAction { tenant: tenant.parse().ok(), archived_through: self.archived_through, ..action };
         for index in indexes {
-            self.state.record(Stamp { index, at: Timestamp(index), first_slot: 0 }, deed.clone(), &[]);
+            self.state.record(Stamp { index, at: Timestamp(index), first_slot: 0 }, action.clone(), &[]);
             self.applied = index;
         }
     }
@@ -80,7 +80,7 @@ async fn evicted_records_are_read_from_the_archive() {
 }
 
 #[tokio::test]
-async fn overlapping_objects_and_shared_indexes_give_each_record_once() {
+async fn overlapping_objects_yield_each_record_once() {
     let mut log = Log::new();
     for _ in 0..3 {
         log.add("red", 1..=1);
@@ -110,7 +110,7 @@ async fn lost_and_damaged_objects_are_reported_as_gaps() {
 }
 
 #[tokio::test]
-async fn records_evicted_during_an_outage_are_a_gap_of_their_own_tenant() {
+async fn eviction_during_an_outage_is_a_gap_of_one_tenant() {
     let mut log = Log::new();
     log.add("blue", 1..=1);
     log.add("red", 2..=20_001);
@@ -129,7 +129,7 @@ async fn an_unreadable_archive_is_a_retryable_gap() {
 }
 
 #[tokio::test]
-async fn a_restored_cluster_reads_what_the_lost_one_archived_after_its_backup() {
+async fn restored_cluster_reads_records_archived_after_its_backup() {
     const RESTORED: u64 = 1 << 32;
     let mut log = Log::new();
     log.add("red", 1..=2);
@@ -147,7 +147,7 @@ async fn records_that_an_older_release_dropped_are_a_gap() {
     let mut log = Log::new();
     for index in 1..=10_005 {
         let stamp = Stamp { index, at: Timestamp(index), first_slot: 0 };
-        log.state.record(stamp, Deed::automatic("Scan/PutCorpus"), &[]);
+        log.state.record(stamp, AuditAction::automatic("Scan/PutCorpus"), &[]);
     }
     log.add("", 10_006..=10_006);
     assert_eq!(log.read("", 0).await, ((6..=10_006).collect(), vec![gap(0, 5, 0)]));

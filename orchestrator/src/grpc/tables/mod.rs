@@ -5,7 +5,7 @@ mod rows;
 
 use std::{ops::ControlFlow, pin::Pin, sync::Arc, time::Duration};
 
-use access::identity::Role;
+use auth::identity::Role;
 use futures::{Stream, StreamExt as _};
 use protocol::v1::{self, read_tables_response::Part, tables_server};
 use tokio::{
@@ -16,22 +16,22 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::views::{self, Wanted};
+use super::views::{self, HuntFilter};
 use crate::{door::admit, node::Node};
 use rows::{Frozen, TABLES};
 
 /// Maximum number of concurrent reads. Each holds a thread and an old copy of the state, possibly for minutes.
-const READS: usize = 4;
-static READING: Semaphore = Semaphore::const_new(READS);
+const MAX_CONCURRENT_READS: usize = 4;
+static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
 /// Rows per message, which gives messages of tens of kilobytes.
 const ROWS_PER_MESSAGE: usize = 256;
 /// Maximum number of messages buffered per client, which is under 1 MB in total.
-const MESSAGES_AHEAD: usize = 4;
+const QUEUE_CAPACITY: usize = 4;
 /// Timeout for the client to consume a message.
-const READER_PATIENCE: Duration = Duration::from_secs(30);
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for reaching the requested log index. A follower normally lags by a heartbeat, and by seconds after heavy
 /// load.
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(3);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
@@ -52,12 +52,12 @@ impl tables_server::Tables for Service {
                 return Err(Status::permission_denied("findings take the role analyst"));
             }
             // Reads of findings are audited, and only the leader can write to the log.
-            self.0.check_leads().await?;
-            self.0.note_reading(caller.deed("Tables/ReadTables"), &tenant, "", "").await?;
+            self.0.ensure_leader().await?;
+            self.0.record_read(caller.audit_action("Tables/ReadTables"), &tenant, "", "").await?;
         }
         let node = Arc::clone(&self.0);
         let mut applied = node.view.watch_applied();
-        let caught_up = timeout(CATCH_UP_PATIENCE, applied.wait_for(|index| *index >= from_index)).await;
+        let caught_up = timeout(CATCH_UP_TIMEOUT, applied.wait_for(|index| *index >= from_index)).await;
         if !caught_up.is_ok_and(|applied| applied.is_ok()) {
             let index = node.view.last_applied().map_or(0, |id| id.index);
             return Err(Status::unavailable(format!(
@@ -65,12 +65,12 @@ impl tables_server::Tables for Service {
             )));
         }
         let busy = || Status::resource_exhausted("others read this member's tables already; try again in a moment");
-        let reading = READING.try_acquire().map_err(|_| busy())?;
-        let (sender, messages) = mpsc::channel(MESSAGES_AHEAD);
+        let permit = READ_PERMITS.try_acquire().map_err(|_| busy())?;
+        let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
         self.0.tasks.spawn_blocking(move || {
-            let _reading = reading;
+            let _permit = permit;
             let (log_index, state) = node.view.freeze();
-            let mut to_reader = ToReader { sender, runtime: Handle::current() };
+            let mut writer = ResponseWriter { sender, runtime: Handle::current() };
             let head = v1::FrozenTables {
                 log_index,
                 node_id: node.identity.node_id,
@@ -80,28 +80,28 @@ impl tables_server::Tables for Service {
             let leader = node.leader().map_or(0, |(id, _)| id);
             let frozen = Frozen { tenant: &tenant, state: &state, members: node.members(), leader };
             // Stops early if the client has disconnected.
-            let _ = to_reader.answer(head, &frozen, &tables, findings.then(|| node.store.url()));
+            let _ = writer.write_all(head, &frozen, &tables, findings.then(|| node.store.url()));
         });
         let stop = self.0.stop.clone();
         Ok(Response::new(ReceiverStream::new(messages).map(Ok).take_until(stop.cancelled_owned()).boxed()))
     }
 }
 
-struct ToReader {
+struct ResponseWriter {
     sender: mpsc::Sender<v1::ReadTablesResponse>,
     runtime: Handle,
 }
 
-impl ToReader {
-    fn answer(
+impl ResponseWriter {
+    fn write_all(
         &mut self,
         head: v1::FrozenTables,
         frozen: &Frozen<'_>,
-        wanted: &[String],
+        requested: &[String],
         findings_in: Option<&str>,
     ) -> ControlFlow<()> {
         self.send(Part::Tables(head))?;
-        for table in TABLES.iter().filter(|table| wanted.iter().any(|name| table.name == *name)) {
+        for table in TABLES.iter().filter(|table| requested.iter().any(|name| table.name == *name)) {
             let message = |rows| Part::Rows(v1::TableRows { table: table.name.to_owned(), rows });
             let mut rows = Vec::new();
             (table.rows)(frozen, &mut |cells| {
@@ -114,9 +114,9 @@ impl ToReader {
             self.send(message(rows))?;
         }
         if let Some(storage_url) = findings_in {
-            let all = Wanted { tenant: frozen.tenant, ruleset: "", corpus: "" };
-            for place in all.with_findings(frozen.state) {
-                if let Some(object) = views::findings(frozen.state, storage_url, place) {
+            let all = HuntFilter { tenant: frozen.tenant, ruleset: "", corpus: "" };
+            for id in all.with_findings(frozen.state) {
+                if let Some(object) = views::findings(frozen.state, storage_url, id) {
                     self.send(Part::Findings(object))?;
                 }
             }
@@ -126,7 +126,7 @@ impl ToReader {
 
     fn send(&mut self, part: Part) -> ControlFlow<()> {
         let message = v1::ReadTablesResponse { part: Some(part) };
-        match self.runtime.block_on(timeout(READER_PATIENCE, self.sender.send(message))) {
+        match self.runtime.block_on(timeout(SEND_TIMEOUT, self.sender.send(message))) {
             Ok(Ok(())) => ControlFlow::Continue(()),
             Ok(Err(_)) | Err(_) => ControlFlow::Break(()),
         }

@@ -10,7 +10,7 @@ use scheduling::{Corpus, HuntState, Priority, State, Work};
 use serde_json::json;
 use types::{CorpusId, CorpusSelection, Name, SegmentOrdinal};
 
-use super::super::scan::of_tenant;
+use super::super::scan::matches_tenant;
 use crate::node::Member;
 
 /// The snapshot from which rows are generated.
@@ -185,7 +185,7 @@ impl Table {
 
 impl<'a> Frozen<'a> {
     fn corpora(&self) -> impl Iterator<Item = (CorpusId, &'a Corpus)> {
-        self.state.corpora().filter(|(_, corpus)| of_tenant(self.tenant, &corpus.key.tenant.0))
+        self.state.corpora().filter(|(_, corpus)| matches_tenant(self.tenant, &corpus.key.tenant.0))
     }
 }
 
@@ -208,7 +208,9 @@ fn tenants(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
         let [corpora, _, files, bytes] = tenants.entry(&corpus.key.tenant.0).or_default();
         (*corpora, *files, *bytes) = (*corpora + 1, *files + corpus.files, bytes.saturating_add(corpus.bytes));
     }
-    for (_, ruleset) in frozen.state.rulesets().filter(|(_, ruleset)| of_tenant(frozen.tenant, &ruleset.key.tenant.0)) {
+    for (_, ruleset) in
+        frozen.state.rulesets().filter(|(_, ruleset)| matches_tenant(frozen.tenant, &ruleset.key.tenant.0))
+    {
         tenants.entry(&ruleset.key.tenant.0).or_default()[1] += 1;
     }
     for (tenant, numbers) in tenants {
@@ -269,7 +271,8 @@ fn segments(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
 }
 
 fn rulesets(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for (id, ruleset) in frozen.state.rulesets().filter(|(_, ruleset)| of_tenant(frozen.tenant, &ruleset.key.tenant.0))
+    for (id, ruleset) in
+        frozen.state.rulesets().filter(|(_, ruleset)| matches_tenant(frozen.tenant, &ruleset.key.tenant.0))
     {
         let priority = match ruleset.priority {
             Priority::Urgent => "urgent",
@@ -295,7 +298,8 @@ fn rulesets(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
 }
 
 fn versions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for (id, ruleset) in frozen.state.rulesets().filter(|(_, ruleset)| of_tenant(frozen.tenant, &ruleset.key.tenant.0))
+    for (id, ruleset) in
+        frozen.state.rulesets().filter(|(_, ruleset)| matches_tenant(frozen.tenant, &ruleset.key.tenant.0))
     {
         for version in &ruleset.versions {
             emit(vec![
@@ -316,7 +320,7 @@ fn versions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
 }
 
 fn hunts(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for hunt in frozen.state.hunts().filter(|hunt| of_tenant(frozen.tenant, &hunt.ruleset.tenant.0)) {
+    for hunt in frozen.state.hunts().filter(|hunt| matches_tenant(frozen.tenant, &hunt.ruleset.tenant.0)) {
         let state = match hunt.state {
             HuntState::Running => "running",
             HuntState::CaughtUp => "caught_up",
@@ -358,7 +362,8 @@ fn leases(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             Work::Scan { corpus, segment, targets } => ("scan", corpus, Some(segment), Some(targets.len() as u64)),
             Work::List { corpus } => ("list", corpus, None, None),
         };
-        let Some(corpus) = frozen.state.corpus(*corpus).filter(|corpus| of_tenant(frozen.tenant, &corpus.key.tenant.0))
+        let Some(corpus) =
+            frozen.state.corpus(*corpus).filter(|corpus| matches_tenant(frozen.tenant, &corpus.key.tenant.0))
         else {
             continue;
         };
@@ -396,7 +401,7 @@ fn exceptions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             let Some(ruleset) = frozen.state.ruleset(ruleset) else { continue };
             for (segment, files) in coverage.excepted() {
                 for (file, exception) in files {
-                    let reason = coverage.reasons_of(segment).and_then(|reasons| reasons.of(*file));
+                    let reason = coverage.reasons_of(segment).and_then(|reasons| reasons.get(*file));
                     emit(vec![
                         text(&corpus.key.tenant),
                         text(&ruleset.key.name),
@@ -405,7 +410,7 @@ fn exceptions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
                         integer(segment.0),
                         integer(file.0),
                         text(exception),
-                        or_null(reason.or(coverage.abandoned_because(segment)), text),
+                        or_null(reason.or(coverage.abandon_reason(segment)), text),
                         or_null(corpus.segment(segment), |segment| text(segment.manifest)),
                     ])?;
                 }

@@ -4,7 +4,7 @@ use corpus::{FileEntry, Hashes, Manifest, Source};
 use types::{LeaseId, RulesetId, RulesetKey, RulesetVersion, Tenant};
 
 use super::*;
-use crate::job::{plan::Share, request::Version};
+use crate::job::{plan::PassTarget, request::Version};
 
 const OLD: Digest = Digest::from_bytes([1; 32]);
 const NEW: Digest = Digest::from_bytes([2; 32]);
@@ -18,11 +18,11 @@ fn artifact(rules: &[&str]) -> types::RulesetArtifact {
 /// Returns the parts for an update that adds the rule `added` to a version with the rule `kept`.
 fn parts() -> (TargetParts, Digest, Digest) {
     let (old, new) = (artifact(&["kept"]), artifact(&["kept", "added"]));
-    let whole = Part::new(String::new(), None, NEW, rules::program(&new, None));
+    let full = Part::new(String::new(), None, NEW, rules::program(&new, None));
     let delta = Part::new(String::new(), Some(OLD), NEW, rules::program(&new, Some(&old)));
-    let (kept, added) = (whole.owners.get("n", "kept").unwrap(), whole.owners.get("n", "added").unwrap());
+    let (kept, added) = (full.owners.get("n", "kept").unwrap(), full.owners.get("n", "added").unwrap());
     assert!(delta.failure.get().is_none() && OnceLock::<String>::new().get().is_none());
-    (TargetParts { delta: Arc::new(delta), whole: Arc::new(whole) }, kept, added)
+    (TargetParts { delta: Arc::new(delta), full: Arc::new(full) }, kept, added)
 }
 
 fn target(excepted: &[u32]) -> Target {
@@ -32,16 +32,16 @@ fn target(excepted: &[u32]) -> Target {
         from: Some(Version { number: RulesetVersion(1), digest: OLD }),
         to: Version { number: RulesetVersion(2), digest: NEW },
         prior: Some((RulesetVersion(1), LeaseId { index: 1, slot: 0 })),
-        prior_has_gaps: false,
+        prior_has_rule_failures: false,
         excepted: excepted.iter().copied().map(FileOrdinal).collect(),
     }
 }
 
-fn answer(file: u32, whole: bool, fate: FileFate) -> FileAnswer {
-    FileAnswer { file: FileOrdinal(file), shares: [Share { target: 0, whole }].into(), fate }
+fn file_result(file: u32, full: bool, outcome: FileOutcome) -> FileResult {
+    FileResult { file: FileOrdinal(file), pass_targets: [PassTarget { target: 0, full }].into(), outcome }
 }
 
-fn hits(rules: &[&str]) -> FileFate {
+fn hits(rules: &[&str]) -> FileOutcome {
     let hit = |rule: &&str| Hit {
         part: 0,
         namespace: "n".to_owned(),
@@ -51,33 +51,38 @@ fn hits(rules: &[&str]) -> FileFate {
         matches: Vec::new(),
         truncated: false,
     };
-    FileFate::Scanned { bytes: 10, sha256: Some(NEW), hits: rules.iter().map(hit).collect(), unanswered: Vec::new() }
+    FileOutcome::Scanned {
+        bytes: 10,
+        sha256: Some(NEW),
+        hits: rules.iter().map(hit).collect(),
+        rule_failures: Vec::new(),
+    }
 }
 
 fn merged(
     target: &Target,
     planned: &[u32],
     prior: Vec<Finding>,
-    answers: &mut [FileAnswer],
-) -> Result<Merged, LeftOut> {
+    results: &mut [FileResult],
+) -> Result<Merged, MissingResults> {
     let entry = |number: u8| FileEntry { key: vec![b'a' + number], size: 10, etag: String::new() };
-    let manifest = Manifest { files: (0..4).map(entry).collect(), again: 0 };
-    let segment = Segment {
+    let manifest = Manifest { files: (0..4).map(entry).collect(), discriminator: 0 };
+    let segment = SegmentContext {
         corpus: "c",
         ordinal: SegmentOrdinal(5),
         manifest: &manifest,
         hashes: &Hashes::unknown(4),
-        source: &crate::origin::Origin::Folder(Source::open("file:///").unwrap()),
-        facts: &Facts::default(),
+        source: &crate::origin::Origin::Directory(Source::open("file:///").unwrap()),
+        lookups: &LookupResults::default(),
         now: NOW,
     };
     let planned = planned.iter().copied().map(FileOrdinal).collect();
-    merge(&segment, 0, target, &parts().0, &planned, Prior { rows: prior, gaps: Vec::new() }, answers)
+    merge(&segment, 0, target, &parts().0, &planned, Prior { rows: prior, rule_failures: Vec::new() }, results)
 }
 
 /// Returns prior findings of the rule `kept` in each of `files`.
 fn prior(files: &[u32], unit: Digest) -> Vec<Finding> {
-    let mut scanned: Vec<_> = files.iter().map(|file| answer(*file, true, hits(&["kept"]))).collect();
+    let mut scanned: Vec<_> = files.iter().map(|file| file_result(*file, true, hits(&["kept"]))).collect();
     let mut rows = merged(&target(&[0, 1, 2, 3]), files, Vec::new(), &mut scanned).unwrap().rows;
     for row in &mut rows {
         (row.version, row.found_in, row.unit) = (1, 1, unit);
@@ -85,91 +90,91 @@ fn prior(files: &[u32], unit: Digest) -> Vec<Finding> {
     rows
 }
 
-fn told(merged: &Merged) -> Vec<(u32, &str, u32)> {
+fn summary(merged: &Merged) -> Vec<(u32, &str, u32)> {
     merged.rows.iter().map(|row| (row.file, row.rule.as_str(), row.found_in)).collect()
 }
 
 #[test]
-fn rows_of_kept_units_are_carried_over() {
+fn rows_of_unchanged_units_are_reused() {
     let (_, kept, _) = parts();
-    let mut answers = [answer(0, false, hits(&[])), answer(1, false, hits(&["added"]))];
-    let merged = merged(&target(&[]), &[0, 1], prior(&[0, 1], kept), &mut answers).unwrap();
-    assert_eq!(told(&merged), [(1, "added", 2), (0, "kept", 1), (1, "kept", 1)]);
+    let mut results = [file_result(0, false, hits(&[])), file_result(1, false, hits(&["added"]))];
+    let merged = merged(&target(&[]), &[0, 1], prior(&[0, 1], kept), &mut results).unwrap();
+    assert_eq!(summary(&merged), [(1, "added", 2), (0, "kept", 1), (1, "kept", 1)]);
     assert!(merged.rows.iter().all(|row| row.version == 2));
     assert_eq!((merged.done.matched, merged.done.findings, merged.done.scanned_bytes), (2, 3, 20));
 }
 
 #[test]
-fn rows_of_units_that_are_no_more_are_not() {
+fn rows_of_removed_units_are_dropped() {
     let gone = Digest::from_bytes([9; 32]);
     let merged = merged(&target(&[]), &[], prior(&[0], gone), &mut []).unwrap();
-    assert_eq!((told(&merged), merged.done.matched), (vec![], 0));
+    assert_eq!((summary(&merged), merged.done.matched), (vec![], 0));
 }
 
 #[test]
-fn a_hit_of_a_rule_that_others_only_depend_on_does_not_count() {
-    let merged = merged(&target(&[]), &[0], Vec::new(), &mut [answer(0, false, hits(&["kept"]))]).unwrap();
-    assert_eq!(told(&merged), []);
+fn hit_of_dependency_only_rule_is_ignored() {
+    let merged = merged(&target(&[]), &[0], Vec::new(), &mut [file_result(0, false, hits(&["kept"]))]).unwrap();
+    assert_eq!(summary(&merged), []);
 }
 
 #[test]
-fn a_file_scanned_whole_carries_nothing() {
+fn fully_rescanned_file_reuses_no_rows() {
     let (_, kept, _) = parts();
-    let merged = merged(&target(&[1]), &[1], prior(&[1], kept), &mut [answer(1, true, hits(&["kept"]))]).unwrap();
-    assert_eq!(told(&merged), [(1, "kept", 2)]);
+    let merged = merged(&target(&[1]), &[1], prior(&[1], kept), &mut [file_result(1, true, hits(&["kept"]))]).unwrap();
+    assert_eq!(summary(&merged), [(1, "kept", 2)]);
 }
 
 #[test]
-fn a_file_without_an_answer_keeps_no_rows() {
+fn excepted_file_loses_its_rows() {
     let (_, kept, _) = parts();
-    let mut answers = [answer(0, false, FileFate::Excepted(Exception::Gone)), answer(1, false, hits(&[]))];
-    let merged = merged(&target(&[]), &[0, 1], prior(&[0, 1], kept), &mut answers).unwrap();
-    assert_eq!(told(&merged), [(1, "kept", 1)]);
+    let mut results = [file_result(0, false, FileOutcome::Excepted(Exception::Gone)), file_result(1, false, hits(&[]))];
+    let merged = merged(&target(&[]), &[0, 1], prior(&[0, 1], kept), &mut results).unwrap();
+    assert_eq!(summary(&merged), [(1, "kept", 1)]);
     assert_eq!((merged.done.matched, merged.done.findings, merged.done.excepted.len()), (1, 1, 1));
 }
 
 #[test]
-fn a_rule_without_an_answer_is_named_and_costs_no_other_its_finding() {
-    let without = |rules: &[&str], exception| {
-        let FileFate::Scanned { bytes, sha256, hits, .. } = hits(rules) else { unreachable!() };
-        let (part, rule, why) = (0, "added".to_owned(), "slow".to_owned());
-        let unanswered = Unanswered { part, unit: parts().2, rule, why, exception };
-        FileFate::Scanned { bytes, sha256, hits, unanswered: vec![unanswered] }
+fn failed_rule_is_reported_and_other_findings_are_kept() {
+    let with_failure = |rules: &[&str], exception| {
+        let FileOutcome::Scanned { bytes, sha256, hits, .. } = hits(rules) else { unreachable!() };
+        let (part, rule, reason) = (0, "added".to_owned(), "slow".to_owned());
+        let unanswered = RuleFailure { part, unit: parts().2, rule, reason, exception };
+        FileOutcome::Scanned { bytes, sha256, hits, rule_failures: vec![unanswered] }
     };
-    let mut answers = [
-        answer(0, true, without(&["kept"], Exception::TimedOut)),
-        answer(1, true, without(&[], Exception::TimedOut)),
-        answer(2, true, without(&[], Exception::Crashed)),
-        answer(3, true, hits(&[])),
+    let mut results = [
+        file_result(0, true, with_failure(&["kept"], Exception::TimedOut)),
+        file_result(1, true, with_failure(&[], Exception::TimedOut)),
+        file_result(2, true, with_failure(&[], Exception::Crashed)),
+        file_result(3, true, hits(&[])),
     ];
-    let Merged { rows, gaps, done } = merged(&target(&[]), &[0, 1, 2, 3], Vec::new(), &mut answers).unwrap();
+    let Merged { rows, rule_failures, done } = merged(&target(&[]), &[0, 1, 2, 3], Vec::new(), &mut results).unwrap();
     assert_eq!(rows.iter().map(|row| (row.file, row.rule.as_str())).collect::<Vec<_>>(), [(0, "kept")]);
     assert_eq!(
-        gaps.iter().map(|gap| (gap.file, gap.rule.as_str())).collect::<Vec<_>>(),
+        rule_failures.iter().map(|gap| (gap.file, gap.rule.as_str())).collect::<Vec<_>>(),
         [0, 1, 2].map(|file| (file, "added"))
     );
-    let told = done.gaps.clone().unwrap();
-    assert_eq!((told.files, told.rules.len(), told.rules[0].why.as_str()), (3, 1, "slow"));
+    let summary = done.gaps.clone().unwrap();
+    assert_eq!((summary.files, summary.rules.len(), summary.rules[0].why.as_str()), (3, 1, "slow"));
     let excepted = [(FileOrdinal(1), Exception::TimedOut), (FileOrdinal(2), Exception::Crashed)];
     assert_eq!((done.matched, done.excepted), (1, excepted.into_iter().map(Into::into).collect()));
 }
 
 #[test]
-fn a_planned_file_that_nobody_answered_for_is_never_clean() {
-    let result = merged(&target(&[]), &[0, 1, 2], Vec::new(), &mut [answer(0, false, hits(&[]))]);
-    assert_eq!(result, Err(LeftOut { files: 2 }));
+fn planned_file_without_result_is_an_error() {
+    let result = merged(&target(&[]), &[0, 1, 2], Vec::new(), &mut [file_result(0, false, hits(&[]))]);
+    assert_eq!(result, Err(MissingResults { files: 2 }));
 }
 
 #[test]
-fn a_finding_keeps_its_first_time_when_it_is_carried_over_or_found_again() {
+fn first_found_survives_reuse_and_rescan() {
     let (_, kept, _) = parts();
     let then = Some(Timestamp(5));
     let mut before = prior(&[0, 1, 2, 3], kept);
     before.iter_mut().for_each(|row| row.first_found = then);
     // File 2 was found by a release that recorded no time. File 3 had different content.
     (before[2].first_found, before[3].sha256) = (None, OLD);
-    let mut answers = [1, 2, 3].map(|file| answer(file, true, hits(&["kept", "added"])));
-    let rows = merged(&target(&[1, 2, 3]), &[1, 2, 3], before, &mut answers).unwrap().rows;
+    let mut results = [1, 2, 3].map(|file| file_result(file, true, hits(&["kept", "added"])));
+    let rows = merged(&target(&[1, 2, 3]), &[1, 2, 3], before, &mut results).unwrap().rows;
     let times = |rule: &str| -> BTreeMap<_, _> {
         rows.iter().filter(|row| row.rule == rule).map(|row| (row.file, row.first_found)).collect()
     };

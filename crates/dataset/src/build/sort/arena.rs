@@ -23,7 +23,7 @@ struct Entry {
 
 /// A row in an arena.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stored<'a> {
+pub(super) struct ArenaRow<'a> {
     pub(super) shard: u16,
     pub(super) row: u64,
     pub(super) key: &'a [u8],
@@ -70,15 +70,15 @@ impl Arena {
         });
     }
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = Stored<'_>> {
-        self.entries.iter().map(|entry| entry.stored(&self.bytes))
+    pub(super) fn rows(&self) -> impl Iterator<Item = ArenaRow<'_>> {
+        self.entries.iter().map(|entry| entry.row(&self.bytes))
     }
 
     /// Returns the rows of one shard. The arena must be sorted.
-    pub(super) fn rows_of(&self, shard: u16) -> impl Iterator<Item = Stored<'_>> {
-        let begin = self.entries.partition_point(|entry| entry.shard.cmp(&shard) == Ordering::Less);
+    pub(super) fn shard_rows(&self, shard: u16) -> impl Iterator<Item = ArenaRow<'_>> {
+        let start = self.entries.partition_point(|entry| entry.shard.cmp(&shard) == Ordering::Less);
         let end = self.entries.partition_point(|entry| entry.shard <= shard);
-        self.entries[begin..end].iter().map(|entry| entry.stored(&self.bytes))
+        self.entries[start..end].iter().map(|entry| entry.row(&self.bytes))
     }
 
     pub(super) fn clear(&mut self) {
@@ -92,10 +92,10 @@ impl Entry {
         &bytes[self.offset..self.offset + self.key_bytes as usize]
     }
 
-    fn stored<'a>(&self, bytes: &'a [u8]) -> Stored<'a> {
+    fn row<'a>(&self, bytes: &'a [u8]) -> ArenaRow<'a> {
         let value = self.offset + self.key_bytes as usize;
         let value = &bytes[value..value + self.value_bytes as usize];
-        Stored { shard: self.shard, row: self.row, key: self.key(bytes), value }
+        ArenaRow { shard: self.shard, row: self.row, key: self.key(bytes), value }
     }
 }
 

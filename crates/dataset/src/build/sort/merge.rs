@@ -6,8 +6,8 @@ use std::{
 };
 
 use super::{
-    arena::{Stored, prefix},
-    run::{DiskRun, HEADER, Run},
+    arena::{ArenaRow, prefix},
+    run::{DiskRun, HEADER_BYTES, Run},
 };
 use crate::build::Error;
 
@@ -32,12 +32,12 @@ pub(super) fn merge(
     mut visit: impl FnMut(Row<'_>) -> Result<(), Error>,
 ) -> Result<(), Error> {
     if let [Run::Memory(arena)] = runs {
-        return arena.rows_of(shard).try_for_each(|Stored { row, key, value, .. }| visit(Row { key, value, row }));
+        return arena.shard_rows(shard).try_for_each(|ArenaRow { row, key, value, .. }| visit(Row { key, value, row }));
     }
     let buffer = (memory / 2 / runs.len().max(1)).clamp(MIN_BUFFER, MAX_BUFFER);
     let mut heads = BinaryHeap::with_capacity(runs.len());
     for run in runs {
-        let mut head = Head { cursor: Cursor::of(run, shard, buffer), prefix: 0, row: 0, key: 0..0, value: 0..0 };
+        let mut head = Head { cursor: Cursor::new(run, shard, buffer), prefix: 0, row: 0, key: 0..0, value: 0..0 };
         if head.advance()? {
             heads.push(Reverse(head));
         }
@@ -61,18 +61,18 @@ struct Head<'a> {
 }
 
 enum Cursor<'a> {
-    Memory { rows: Box<dyn Iterator<Item = Stored<'a>> + 'a>, current: Option<Stored<'a>> },
-    Disk { run: &'a DiskRun, buffer: Vec<u8>, at: usize, filled: usize, next: u64, end: u64, usual: usize },
+    Memory { rows: Box<dyn Iterator<Item = ArenaRow<'a>> + 'a>, current: Option<ArenaRow<'a>> },
+    Disk { run: &'a DiskRun, buffer: Vec<u8>, at: usize, filled: usize, next: u64, end: u64, capacity: usize },
 }
 
 impl<'a> Cursor<'a> {
-    fn of(run: &'a Run, shard: u16, buffer: usize) -> Self {
+    fn new(run: &'a Run, shard: u16, buffer: usize) -> Self {
         match run {
-            Run::Memory(arena) => Self::Memory { rows: Box::new(arena.rows_of(shard)), current: None },
+            Run::Memory(arena) => Self::Memory { rows: Box::new(arena.shard_rows(shard)), current: None },
             Run::Disk(run) => {
                 let range = run.range(shard);
                 let (next, end) = (range.start, range.end);
-                Self::Disk { run, buffer: Vec::new(), at: 0, filled: 0, next, end, usual: buffer }
+                Self::Disk { run, buffer: Vec::new(), at: 0, filled: 0, next, end, capacity: buffer }
             }
         }
     }
@@ -102,20 +102,20 @@ impl Head<'_> {
                 let Some(stored) = current else { return Ok(false) };
                 (self.row, self.prefix) = (stored.row, prefix(stored.key));
             }
-            Cursor::Disk { run, buffer, at, filled, next, end, usual } => {
-                let mut room = Room { run, buffer, at, filled, next, end: *end, usual: *usual };
-                if !room.ensure(HEADER)? {
+            Cursor::Disk { run, buffer, at, filled, next, end, capacity } => {
+                let mut window = ReadWindow { run, buffer, at, filled, next, end: *end, capacity: *capacity };
+                if !window.ensure(HEADER_BYTES)? {
                     return Ok(false);
                 }
-                let header = &room.buffer[*room.at..*room.at + HEADER];
+                let header = &window.buffer[*window.at..*window.at + HEADER_BYTES];
                 let number = |bytes: &[u8]| u32::from_le_bytes(bytes.try_into().expect("four bytes")) as usize;
                 let (key_bytes, value_bytes) = (number(&header[..4]), number(&header[4..8]));
                 self.row = u64::from_le_bytes(header[8..].try_into().expect("eight bytes"));
-                room.ensure(HEADER + key_bytes + value_bytes)?;
-                let begin = *room.at + HEADER;
-                self.key = begin..begin + key_bytes;
+                window.ensure(HEADER_BYTES + key_bytes + value_bytes)?;
+                let start = *window.at + HEADER_BYTES;
+                self.key = start..start + key_bytes;
                 self.value = self.key.end..self.key.end + value_bytes;
-                *room.at = self.value.end;
+                *window.at = self.value.end;
                 self.prefix = prefix(&buffer[self.key.clone()]);
             }
         }
@@ -124,35 +124,35 @@ impl Head<'_> {
 }
 
 /// A sliding read window over a run's file.
-struct Room<'r, 'a> {
+struct ReadWindow<'r, 'a> {
     run: &'r &'a DiskRun,
     buffer: &'r mut Vec<u8>,
     at: &'r mut usize,
     filled: &'r mut usize,
     next: &'r mut u64,
     end: u64,
-    usual: usize,
+    capacity: usize,
 }
 
-impl Room<'_, '_> {
-    /// Buffers at least `wanted` bytes starting at `at`. Returns `false` if the run ends first.
-    fn ensure(&mut self, wanted: usize) -> Result<bool, Error> {
-        let have = *self.filled - *self.at;
-        if have >= wanted {
+impl ReadWindow<'_, '_> {
+    /// Buffers at least `needed` bytes starting at `at`. Returns `false` if the run ends first.
+    fn ensure(&mut self, needed: usize) -> Result<bool, Error> {
+        let buffered = *self.filled - *self.at;
+        if buffered >= needed {
             return Ok(true);
         }
         self.buffer.copy_within(*self.at..*self.filled, 0);
-        (*self.at, *self.filled) = (0, have);
-        let size = wanted.max(self.usual);
+        (*self.at, *self.filled) = (0, buffered);
+        let size = needed.max(self.capacity);
         if self.buffer.len() < size {
             self.buffer.resize(size, 0);
         }
-        let left = usize::try_from(self.end - *self.next).unwrap_or(usize::MAX);
-        let more = (self.buffer.len() - have).min(left);
-        self.run.read_at(&mut self.buffer[have..have + more], *self.next)?;
-        *self.next += more as u64;
-        *self.filled += more;
-        Ok(*self.filled >= wanted)
+        let remaining = usize::try_from(self.end - *self.next).unwrap_or(usize::MAX);
+        let to_read = (self.buffer.len() - buffered).min(remaining);
+        self.run.read_at(&mut self.buffer[buffered..buffered + to_read], *self.next)?;
+        *self.next += to_read as u64;
+        *self.filled += to_read;
+        Ok(*self.filled >= needed)
     }
 }
 

@@ -20,8 +20,8 @@ use std::{
     thread,
 };
 
-use super::{Build, Error, MIN_MEMORY, OnStep, Place, source};
-use crate::{ContentDigest, MAX_SHARDS, SlotRange, Slotting};
+use super::{Build, Error, MIN_MEMORY, ProgressFn, RowLocation, source};
+use crate::{ContentDigest, MAX_SHARDS, SlotHasher, SlotRange};
 use arena::Arena;
 pub(super) use merge::Row;
 use run::Run;
@@ -43,12 +43,12 @@ pub(super) struct Sorted {
     first_rows: Vec<u64>,
 }
 
-/// Reads and sorts all rows, or `only` those of one shard. Spills runs to `folder`.
+/// Reads and sorts all rows, or `only` those of one shard. Spills runs to `dir`.
 pub(super) fn sort(
     build: &Build,
     only: Option<u16>,
-    folder: &Path,
-    on_step: &OnStep,
+    dir: &Path,
+    on_progress: &ProgressFn,
     stop: &AtomicBool,
 ) -> Result<Sorted, Error> {
     let memory = build.memory.max(MIN_MEMORY);
@@ -60,8 +60,8 @@ pub(super) fn sort(
         for _ in 0..2 {
             empty.send(Arena::new(arena_bytes)).expect("the other end is right here");
         }
-        let sorter = scope.spawn(move || sort_runs(&to_sort, &empty, folder));
-        let read = fill(build, only, on_step, stop, &full, &to_fill);
+        let sorter = scope.spawn(move || sort_runs(&to_sort, &empty, dir));
+        let read = fill(build, only, on_progress, stop, &full, &to_fill);
         drop(full); // tells the sorter to exit
         let sorted = sorter.join().map_err(|_| Error::Panicked)?;
         // A failed sorter closes its channels, which stops the reader, so report its error first.
@@ -77,7 +77,7 @@ pub(super) fn sort(
             runs.push(Run::in_memory(rest));
         }
         let mut sorted = Sorted { runs, memory, rows, source, first_rows };
-        sorted.reduce(folder)?;
+        sorted.reduce(dir)?;
         Ok(sorted)
     })
 }
@@ -95,38 +95,38 @@ struct Filled {
 fn fill(
     build: &Build,
     only: Option<u16>,
-    on_step: &OnStep,
+    on_progress: &ProgressFn,
     stop: &AtomicBool,
     full: &SyncSender<Arena>,
     to_fill: &Receiver<Arena>,
 ) -> Result<Option<Filled>, Error> {
-    let mut slotting = Slotting::new(&build.key_prefix);
+    let mut slots = SlotHasher::new(&build.key_prefix);
     let shard_of_slot = shard_of_slot(build.shards);
     let Ok(mut arena) = to_fill.recv() else { return Ok(None) };
     // Blank lines leave gaps in the row numbers, so rows are counted separately.
     let (mut rows, mut all_rows, mut number) = (0, 0, 0);
     let mut first_rows = Vec::with_capacity(build.sources.len());
     let mut digest = ContentDigest::default();
-    let mut is_alone = false;
-    let read = source::read(build, &**on_step, |source, row, key, value| {
+    let mut sorter_exited = false;
+    let read = source::read(build, &**on_progress, |source, row, key, value| {
         while first_rows.len() <= source {
             first_rows.push(number);
         }
         if stop.load(Ordering::Relaxed) {
-            return Err(Error::Stopped);
+            return Err(Error::Cancelled);
         }
         all_rows += 1;
         if only.is_some() {
             digest.add(key, value); // to check that all machines read the same source
         }
         number = first_rows[source] + row;
-        let shard = shard_of_slot[usize::from(slotting.slot(key))];
+        let shard = shard_of_slot[usize::from(slots.slot(key))];
         if only.is_some_and(|only| only != shard) {
             return Ok(());
         }
         if !arena.has_room(key, value) {
             let Ok(next) = swap(&mut arena, full, to_fill) else {
-                is_alone = true;
+                sorter_exited = true;
                 return Err(Error::Panicked);
             };
             arena = next;
@@ -135,7 +135,7 @@ fn fill(
         arena.push(shard, key, value, number);
         Ok(())
     });
-    if is_alone {
+    if sorter_exited {
         return Ok(None);
     }
     read?;
@@ -147,11 +147,11 @@ fn swap(arena: &mut Arena, full: &SyncSender<Arena>, to_fill: &Receiver<Arena>) 
     to_fill.recv().map_err(|_| ())
 }
 
-fn sort_runs(to_sort: &Receiver<Arena>, empty: &SyncSender<Arena>, folder: &Path) -> Result<Vec<Run>, Error> {
+fn sort_runs(to_sort: &Receiver<Arena>, empty: &SyncSender<Arena>, dir: &Path) -> Result<Vec<Run>, Error> {
     let mut runs = Vec::new();
     for mut arena in to_sort {
         arena.sort();
-        runs.push(Run::write_arena(&arena, folder)?);
+        runs.push(Run::write_arena(&arena, dir)?);
         arena.clear();
         if empty.send(arena).is_err() {
             break; // the reader failed
@@ -164,7 +164,7 @@ fn shard_of_slot(shards: u16) -> Vec<u16> {
     assert!((1..=MAX_SHARDS).contains(&shards), "{shards} shards");
     (0..shards)
         .flat_map(|shard| {
-            let SlotRange { first, last } = SlotRange::of_shard(shard, shards);
+            let SlotRange { first, last } = SlotRange::for_shard(shard, shards);
             (first..=last).map(move |_| shard)
         })
         .collect()
@@ -172,10 +172,10 @@ fn shard_of_slot(shards: u16) -> Vec<u16> {
 
 impl Sorted {
     /// Merges runs until few enough remain to be merged in one pass.
-    fn reduce(&mut self, folder: &Path) -> Result<(), Error> {
+    fn reduce(&mut self, dir: &Path) -> Result<(), Error> {
         while self.runs.len() > MAX_FAN_IN {
-            let some: Vec<Run> = self.runs.drain(..MAX_FAN_IN).collect();
-            let merged = Run::write_merged(&some, self.memory, folder)?;
+            let batch: Vec<Run> = self.runs.drain(..MAX_FAN_IN).collect();
+            let merged = Run::write_merged(&batch, self.memory, dir)?;
             self.runs.push(merged);
         }
         Ok(())
@@ -185,7 +185,7 @@ impl Sorted {
     ///
     /// Up to `threads` callers may run concurrently. Their buffers use 25% of the memory in total, which leaves another
     /// 25% for writing.
-    pub(super) fn rows_of(
+    pub(super) fn shard_rows(
         &self,
         shard: u16,
         threads: usize,
@@ -195,9 +195,9 @@ impl Sorted {
     }
 
     /// Returns the source file and position of a row.
-    pub(super) fn place(&self, build: &Build, row: u64) -> Place {
+    pub(super) fn locate(&self, build: &Build, row: u64) -> RowLocation {
         let source = self.first_rows.partition_point(|first| *first < row).max(1) - 1;
-        Place { file: build.sources[source].path.clone(), row: row - self.first_rows[source] }
+        RowLocation { file: build.sources[source].path.clone(), row: row - self.first_rows[source] }
     }
 }
 

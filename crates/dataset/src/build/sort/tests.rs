@@ -10,13 +10,13 @@ use super::{arena::Arena, *};
 type Owned = (u16, Vec<u8>, Vec<u8>, u64);
 
 /// Sorts with runs of at most `limit` bytes. The last run stays in memory.
-fn sort_externally(rows: &[Owned], limit: usize, folder: &Path) -> Sorted {
+fn sort_externally(rows: &[Owned], limit: usize, dir: &Path) -> Sorted {
     let mut runs = Vec::new();
     let mut arena = Arena::new(limit);
     for (shard, key, value, row) in rows {
         if !arena.has_room(key, value) {
             arena.sort();
-            runs.push(Run::write_arena(&arena, folder).unwrap());
+            runs.push(Run::write_arena(&arena, dir).unwrap());
             arena.clear();
         }
         arena.push(*shard, key, value, *row);
@@ -30,7 +30,7 @@ fn collect(sorted: &Sorted, shards: u16) -> Vec<Owned> {
     let mut rows = Vec::new();
     for shard in 0..shards {
         sorted
-            .rows_of(shard, 2, |Row { key, value, row }| {
+            .shard_rows(shard, 2, |Row { key, value, row }| {
                 rows.push((shard, key.to_vec(), value.to_vec(), row));
                 Ok(())
             })
@@ -55,19 +55,19 @@ fn rows() -> impl Strategy<Value = Vec<Owned>> {
 
 proptest! {
     #[test]
-    fn rows_come_out_by_shard_key_and_row(rows in rows(), limit in 1..20_000_usize) {
-        let folder = TempDir::new().unwrap();
-        let sorted = sort_externally(&rows, limit, folder.path());
+    fn sorts_by_shard_key_and_row(rows in rows(), limit in 1..20_000_usize) {
+        let dir = TempDir::new().unwrap();
+        let sorted = sort_externally(&rows, limit, dir.path());
         let mut expected = rows;
         expected.sort_by(|left, right| (left.0, &left.1, left.3).cmp(&(right.0, &right.1, right.3)));
         prop_assert_eq!(collect(&sorted, 3), expected);
     }
 
     #[test]
-    fn merging_runs_beforehand_changes_nothing(rows in rows(), limit in 1..2_000_usize) {
-        let folder = TempDir::new().unwrap();
-        let sorted = sort_externally(&rows, limit, folder.path());
-        let merged = Run::write_merged(&sorted.runs, MIN_MEMORY, folder.path()).unwrap();
+    fn intermediate_merge_preserves_order(rows in rows(), limit in 1..2_000_usize) {
+        let dir = TempDir::new().unwrap();
+        let sorted = sort_externally(&rows, limit, dir.path());
+        let merged = Run::write_merged(&sorted.runs, MIN_MEMORY, dir.path()).unwrap();
         let (source, first_rows) = (ContentDigest::default(), vec![0]);
         let merged = Sorted { runs: vec![merged], memory: MIN_MEMORY, rows: sorted.rows, source, first_rows };
         prop_assert_eq!(collect(&merged, 3), collect(&sorted, 3));
@@ -75,31 +75,31 @@ proptest! {
 }
 
 #[test]
-fn more_runs_than_can_be_merged_at_once_are_merged_in_steps() {
-    let folder = TempDir::new().unwrap();
+fn merges_in_several_passes_above_max_fan_in() {
+    let dir = TempDir::new().unwrap();
     let rows: Vec<Owned> =
         (1..=400).map(|row| (0, format!("{:04}", row * 7919 % 1000).into_bytes(), b"value".to_vec(), row)).collect();
-    let mut sorted = sort_externally(&rows, 1, folder.path()); // a run for each row
+    let mut sorted = sort_externally(&rows, 1, dir.path()); // a run for each row
     assert!(sorted.runs.len() > 3 * MAX_FAN_IN);
-    sorted.reduce(folder.path()).unwrap();
+    sorted.reduce(dir.path()).unwrap();
     assert!(sorted.runs.len() <= MAX_FAN_IN);
     let keys: Vec<_> = collect(&sorted, 1).into_iter().map(|row| row.1).collect();
     assert!(keys.len() == 400 && keys.is_sorted());
 }
 
 #[test]
-fn a_value_longer_than_any_buffer_is_read_back_whole() {
-    let folder = TempDir::new().unwrap();
+fn value_larger_than_the_buffer_round_trips() {
+    let dir = TempDir::new().unwrap();
     let long: Vec<u8> = (0..5_000_000_u32).map(|number| number.to_le_bytes()[0]).collect();
     let rows = vec![(0, b"b".to_vec(), long.clone(), 1), (0, b"a".to_vec(), vec![1], 2), (0, b"c".to_vec(), long, 3)];
-    let sorted = sort_externally(&rows, 1, folder.path());
+    let sorted = sort_externally(&rows, 1, dir.path());
     let mut expected = rows;
     expected.sort_by(|left, right| left.1.cmp(&right.1));
     assert!(collect(&sorted, 1) == expected);
 }
 
 #[test]
-fn a_row_is_found_again_in_its_file() {
+fn locates_a_row_in_its_source_file() {
     let build = Build {
         name: types::Name::new("d").unwrap(),
         sources: ["a.csv", "b.csv", "c.csv"]
@@ -126,6 +126,6 @@ fn a_row_is_found_again_in_its_file() {
         first_rows: vec![0, 10, 10],
     };
     for (row, file, expected) in [(1, "a.csv", 1), (10, "a.csv", 10), (11, "c.csv", 1), (15, "c.csv", 5)] {
-        assert_eq!(sorted.place(&build, row), Place { file: file.into(), row: expected });
+        assert_eq!(sorted.locate(&build, row), RowLocation { file: file.into(), row: expected });
     }
 }

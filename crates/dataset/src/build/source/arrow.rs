@@ -19,14 +19,14 @@ pub(super) enum Shape {
     List(Box<Shape>),
     /// A map. Keys are `Scalar`, `Uuid` or `Interval`.
     Map(Box<Shape>, Box<Shape>),
-    Struct(json::Order, Vec<Shape>),
+    Struct(json::FieldOrder, Vec<Shape>),
 }
 
 impl Shape {
     pub(super) fn is_key(&self, kind: &DataType) -> bool {
         use DataType::{Decimal128, Decimal256};
-        let is_whole = kind.is_integer() || matches!(kind, Decimal128(_, 0) | Decimal256(_, 0));
-        matches!(self, Self::Uuid) || (matches!(self, Self::Scalar) && (is_bytes(kind) || is_whole))
+        let is_integer = kind.is_integer() || matches!(kind, Decimal128(_, 0) | Decimal256(_, 0));
+        matches!(self, Self::Uuid) || (matches!(self, Self::Scalar) && (is_bytes(kind) || is_integer))
     }
 
     /// Returns whether the values can be used directly, as bytes or as text.
@@ -79,21 +79,21 @@ impl Shape {
 }
 
 /// A column whose values are used directly, as bytes or as text.
-pub(super) enum Plain<'a> {
+pub(super) enum PlainColumn<'a> {
     Text(&'a StringArray),
     Binary(&'a BinaryArray),
     Fixed(&'a FixedSizeBinaryArray),
     /// Formatted as in JSON, without quotes.
-    Written(&'a ArrayRef, &'a Shape),
+    Formatted(&'a ArrayRef, &'a Shape),
 }
 
-impl<'a> Plain<'a> {
-    pub(super) fn of(array: &'a ArrayRef, shape: &'a Shape) -> Self {
+impl<'a> PlainColumn<'a> {
+    pub(super) fn new(array: &'a ArrayRef, shape: &'a Shape) -> Self {
         match (shape, array.data_type()) {
             (Shape::Scalar, DataType::Utf8) => Self::Text(array.as_string()),
             (Shape::Scalar, DataType::Binary) => Self::Binary(array.as_binary()),
             (Shape::Scalar, DataType::FixedSizeBinary(_)) => Self::Fixed(array.as_fixed_size_binary()),
-            _ => Self::Written(array, shape),
+            _ => Self::Formatted(array, shape),
         }
     }
 
@@ -103,7 +103,7 @@ impl<'a> Plain<'a> {
             Self::Text(array) => (!array.is_null(row)).then(|| array.value(row).as_bytes()),
             Self::Binary(array) => (!array.is_null(row)).then(|| array.value(row)),
             Self::Fixed(array) => (!array.is_null(row)).then(|| array.value(row)),
-            Self::Written(array, shape) => {
+            Self::Formatted(array, shape) => {
                 if array.is_null(row) {
                     return None;
                 }

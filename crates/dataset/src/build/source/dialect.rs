@@ -134,16 +134,16 @@ fn header_with_key(lines: &[Line<'_>], separator: u8, key: &str, values: &[&str]
     let first_row = lines.iter().position(|line| !line.is_comment()).unwrap_or(lines.len());
     let row = lines.get(first_row);
     let key_in_row = row.and_then(|row| row.column(separator, key));
-    let fits = |line: Line<'_>| row.is_some_and(|row| row.width(separator) == line.width(separator));
+    let has_row_width = |line: Line<'_>| row.is_some_and(|row| row.width(separator) == line.width(separator));
     let has_key = |line: &Line<'_>| line.column(separator, key).is_some();
     let is_only_candidate =
         has_key(&first) && !lines[1..first_row.max(1)].iter().any(|line| has_key(&line.uncommented()));
-    if key_in_row.is_none() && is_only_candidate && is_named_with_hash(first, separator, key, values) {
+    if key_in_row.is_none() && is_only_candidate && hash_is_part_of_name(first, separator, key, values) {
         return Some(Header::Plain(0));
     }
     let in_comment = (0..first_row).rev().find_map(|index| {
         let comment = lines[index].uncommented();
-        Some((index, comment.column(separator, key).filter(|_| key_in_row.is_none() || fits(comment))?))
+        Some((index, comment.column(separator, key).filter(|_| key_in_row.is_none() || has_row_width(comment))?))
     });
     match (in_comment, key_in_row) {
         // A row may have the key's name as a value, such as an indicator of type `url`, but not in the key's column.
@@ -156,7 +156,7 @@ fn header_with_key(lines: &[Line<'_>], separator: u8, key: &str, values: &[&str]
 }
 
 /// Returns whether a leading `#` belongs to the name of the first column, as in `#`, `#id` and `# of files`.
-fn is_named_with_hash(line: Line<'_>, separator: u8, key: &str, values: &[&str]) -> bool {
+fn hash_is_part_of_name(line: Line<'_>, separator: u8, key: &str, values: &[&str]) -> bool {
     let is_named = |line: Line<'_>| values.iter().chain([&key]).any(|name| line.column(separator, name) == Some(0));
     let name = line.uncommented().fields(separator).next().unwrap_or_default().trim_ascii();
     let is_one_word = !name.is_empty() && !name.contains(&b' ');

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 /// The columns of a JSON object, sorted by name.
-pub(super) struct Order {
+pub(super) struct FieldOrder {
     /// Each column's index, and its name as a JSON string followed by a colon.
     columns: Vec<(usize, Vec<u8>)>,
 }
 
-impl Order {
-    pub(super) fn of(columns: &[String], is_in: impl Fn(usize) -> bool) -> Self {
-        let mut order: Vec<usize> = (0..columns.len()).filter(|index| is_in(*index)).collect();
+impl FieldOrder {
+    pub(super) fn new(columns: &[String], is_included: impl Fn(usize) -> bool) -> Self {
+        let mut order: Vec<usize> = (0..columns.len()).filter(|index| is_included(*index)).collect();
         order.sort_by_key(|index| &columns[*index]);
         let named = |index: usize| {
             let mut name = Vec::new();
@@ -78,15 +78,15 @@ fn characters(text: &[u8], out: &mut Vec<u8>) {
 pub(super) fn compact(json: &str, out: &mut Vec<u8>) {
     let mut rest = json;
     while let Some(quote) = rest.find('"') {
-        without_space(&rest[..quote], out);
+        strip_whitespace(&rest[..quote], out);
         out.push(b'"');
         rest = string(&rest[quote + 1..], out);
         out.push(b'"');
     }
-    without_space(rest, out);
+    strip_whitespace(rest, out);
 }
 
-fn without_space(json: &str, out: &mut Vec<u8>) {
+fn strip_whitespace(json: &str, out: &mut Vec<u8>) {
     out.extend(json.bytes().filter(|byte| !matches!(byte, b' ' | b'\t' | b'\n' | b'\r')));
 }
 
@@ -112,7 +112,7 @@ fn escape<'a>(json: &'a str, out: &mut Vec<u8>) -> &'a str {
         b'r' => b'\r',
         b't' => b'\t',
         b'u' => return unicode(&json[1..], out),
-        itself => itself, // a quote, a slash or a backslash
+        literal => literal, // a quote, a slash or a backslash
     };
     characters(&[character], out);
     &json[1..]
@@ -130,7 +130,7 @@ fn unicode<'a>(json: &'a str, out: &mut Vec<u8>) -> &'a str {
             characters(character.encode_utf8(&mut [0; 4]).as_bytes(), out);
             &json[if character.len_utf16() == 2 { 10 } else { 4 }..]
         }
-        _half => {
+        _unpaired => {
             out.extend_from_slice(format!("\\u{first:04x}").as_bytes());
             &json[4..]
         }
@@ -145,14 +145,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn text_reads_back(original in any::<String>()) {
+        fn text_round_trips(original in any::<String>()) {
             let mut json = Vec::new();
             text(original.as_bytes(), &mut json);
             prop_assert_eq!(serde_json::from_slice::<String>(&json).unwrap(), original);
         }
 
         #[test]
-        fn compacting_changes_no_value(texts in prop::collection::vec(any::<String>(), 0..5)) {
+        fn compacting_preserves_values(texts in prop::collection::vec(any::<String>(), 0..5)) {
             let value = serde_json::json!({ "a": texts, "b": { "c": [1, 2.5, null] } });
             let mut compacted = Vec::new();
             compact(&serde_json::to_string_pretty(&value).unwrap(), &mut compacted);
@@ -161,20 +161,20 @@ mod tests {
     }
 
     #[test]
-    fn a_string_is_the_same_whatever_its_writer_escaped() {
+    fn normalizes_string_escapes() {
         let written = [r#""Zo\u00EB \/ \ud83e\uDD80 \u0022\u005c\u000a\b\f""#, r#""Zoë / 🦀 \"\\\n\u0008\u000C""#];
         for json in written {
             let mut compacted = Vec::new();
             compact(json, &mut compacted);
             assert_eq!(String::from_utf8(compacted).unwrap(), r#""Zoë / 🦀 \"\\\n\u0008\u000c""#);
         }
-        let mut halves = Vec::new();
-        compact(r#"["\uDCE4x", "\ud83e", "\ud83e\u0041"]"#, &mut halves);
-        assert_eq!(String::from_utf8(halves).unwrap(), r#"["\udce4x","\ud83e","\ud83eA"]"#);
+        let mut unpaired = Vec::new();
+        compact(r#"["\uDCE4x", "\ud83e", "\ud83e\u0041"]"#, &mut unpaired);
+        assert_eq!(String::from_utf8(unpaired).unwrap(), r#"["\udce4x","\ud83e","\ud83eA"]"#);
     }
 
     #[test]
-    fn numbers_stay_as_they_were_written() {
+    fn preserves_number_formatting() {
         let mut compacted = Vec::new();
         compact(r#"[ 1.50, 123456789012345678901234567890 , "\" " ]"#, &mut compacted);
         assert_eq!(compacted, br#"[1.50,123456789012345678901234567890,"\" "]"#);

@@ -14,14 +14,14 @@ use serde::{
 use serde_json::value::RawValue;
 use tracing::warn;
 
-use super::{Reading, Sink, json};
-use crate::build::{Error, Format, MAX_VALUE_BYTES, Problem, Value};
+use super::{ReadContext, Sink, json};
+use crate::build::{Error, Format, MAX_VALUE_BYTES, RowError, Value};
 
 const BUFFER: usize = 1 << 20;
 /// Maximum line size: the largest value with worst-case escaping, plus its key.
 const MAX_LINE_BYTES: u64 = 6 * MAX_VALUE_BYTES as u64 + (1 << 20);
 /// Number of rows between progress reports.
-const ROWS_PER_STEP: u64 = 16_384;
+const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
 
 /// The raw values of one line, by field name.
 type Object<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
@@ -30,7 +30,7 @@ type Object<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
 struct Line<'a> {
     object: Object<'a>,
     /// A field name that occurs more than once.
-    twice: Option<String>,
+    duplicate: Option<String>,
 }
 
 impl<'de> Deserialize<'de> for Line<'de> {
@@ -45,11 +45,11 @@ impl<'de> Deserialize<'de> for Line<'de> {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self::Value, A::Error> {
-                let mut line = Line { object: Object::new(), twice: None };
+                let mut line = Line { object: Object::new(), duplicate: None };
                 while let Some((name, value)) = members.next_entry::<Cow<'de, str>, &'de RawValue>()? {
                     match line.object.entry(name) {
                         Entry::Vacant(entry) => _ = entry.insert(value),
-                        Entry::Occupied(entry) => line.twice = Some(entry.key().clone().into_owned()),
+                        Entry::Occupied(entry) => line.duplicate = Some(entry.key().clone().into_owned()),
                     }
                 }
                 Ok(line)
@@ -60,29 +60,31 @@ impl<'de> Deserialize<'de> for Line<'de> {
     }
 }
 
-pub(super) fn read(reading: &mut Reading<'_>, sink: Sink<'_>) -> Result<(), Error> {
-    let text = reading.text(Format::Jsonl)?;
-    let done = text.read.clone();
+pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), Error> {
+    let text = context.text(Format::Jsonl)?;
+    let bytes_read = text.bytes_read.clone();
     let mut reader = BufReader::with_capacity(BUFFER, text);
-    let folders = reading.folders.iter().map(|folder| {
-        let value = serde_json::value::to_raw_value(&folder.value).expect("text is JSON");
-        (folder.name.as_str(), value)
+    let partitions = context.partitions.iter().map(|partition| {
+        let value = serde_json::value::to_raw_value(&partition.value).expect("text is JSON");
+        (partition.name.as_str(), value)
     });
-    let folders: Vec<_> = folders.collect();
+    let partitions: Vec<_> = partitions.collect();
     // Reject a JSON array early, since it may be one huge line.
-    if reader.fill_buf().map_err(|error| failed(reading, 1, error))?.trim_ascii_start().starts_with(b"[") {
-        return Err(reading.row(1, Problem::Json("it begins with a list; `jq -c '.[]'` makes lines of it".to_owned())));
+    if reader.fill_buf().map_err(|error| convert_error(context, 1, error))?.trim_ascii_start().starts_with(b"[") {
+        return Err(
+            context.row_error(1, RowError::Json("it begins with a list; `jq -c '.[]'` makes lines of it".to_owned()))
+        );
     }
     // Writers often omit null fields, so a row may lack a selected column.
-    let mut missing: Vec<&str> = match reading.value {
-        Value::Columns(chosen) => chosen.iter().map(String::as_str).collect(),
+    let mut missing: Vec<&str> = match context.value {
+        Value::Columns(selected) => selected.iter().map(String::as_str).collect(),
         Value::Column(_) | Value::Json => Vec::new(),
     };
     let (mut line, mut key, mut value) = (Vec::new(), Vec::new(), Vec::new());
     for row in 1_u64.. {
         line.clear();
         let read = (&mut reader).take(MAX_LINE_BYTES).read_until(b'\n', &mut line);
-        if read.map_err(|error| failed(reading, row, error))? == 0 {
+        if read.map_err(|error| convert_error(context, row, error))? == 0 {
             break;
         }
         if line.trim_ascii().is_empty() {
@@ -90,49 +92,49 @@ pub(super) fn read(reading: &mut Reading<'_>, sink: Sink<'_>) -> Result<(), Erro
         }
         let text = std::str::from_utf8(&line).map_err(|error| {
             let problem = format!("it is no valid UTF-8 from byte {} of the line", error.valid_up_to());
-            reading.row(row, Problem::Other(problem))
+            context.row_error(row, RowError::Other(problem))
         })?;
-        let Line { mut object, twice } =
-            serde_json::from_str(text).map_err(|error| no_object(reading, row, text, &error))?;
-        if let Some(column) = twice {
-            return Err(reading.row(row, Problem::Twice { column }));
+        let Line { mut object, duplicate } =
+            serde_json::from_str(text).map_err(|error| invalid_line(context, row, text, &error))?;
+        if let Some(column) = duplicate {
+            return Err(context.row_error(row, RowError::DuplicateField { column }));
         }
-        for (name, value) in &folders {
+        for (name, value) in &partitions {
             object.entry(Cow::Borrowed(name)).or_insert(value);
         }
-        plain(reading, row, &object, reading.key, true, &mut key)?;
+        write_column(context, row, &object, context.key, true, &mut key)?;
         value.clear();
-        match reading.value {
-            Value::Column(column) => plain(reading, row, &object, column, false, &mut value)?,
+        match context.value {
+            Value::Column(column) => write_column(context, row, &object, column, false, &mut value)?,
             Value::Json | Value::Columns(_) => {
                 missing.retain(|column| !object.contains_key(*column));
-                rest(reading, &object, &mut value);
+                write_object(context, &object, &mut value);
             }
         }
-        reading.give(sink, row, &key, &value)?;
-        if row.is_multiple_of(ROWS_PER_STEP) {
-            (reading.progress)(done.get());
+        context.emit(sink, row, &key, &value)?;
+        if row.is_multiple_of(PROGRESS_INTERVAL_ROWS) {
+            (context.progress)(bytes_read.get());
         }
     }
     for column in missing {
-        if !key.is_empty() && reading.left_out.insert(column.to_owned()) {
-            warn!(file = %reading.file.display(), column, "no row has this column, so no value has it");
+        if !key.is_empty() && context.skipped_columns.insert(column.to_owned()) {
+            warn!(file = %context.file.display(), column, "no row has this column, so no value has it");
         }
     }
     Ok(())
 }
 
-fn failed(reading: &Reading<'_>, row: u64, error: io::Error) -> Error {
-    match error.downcast::<Problem>() {
-        Ok(problem) => reading.row(row, problem),
-        Err(source) => Error::Read { file: reading.file.to_owned(), source },
+fn convert_error(context: &ReadContext<'_>, row: u64, error: io::Error) -> Error {
+    match error.downcast::<RowError>() {
+        Ok(problem) => context.row_error(row, problem),
+        Err(source) => Error::Read { file: context.file.to_owned(), source },
     }
 }
 
 /// Builds the error for a line that is not a JSON object, with hints for pretty-printed JSON and non-finite numbers.
-fn no_object(reading: &Reading<'_>, row: u64, line: &str, error: &serde_json::Error) -> Error {
-    let behind = line.get(error.column().saturating_sub(1)..).unwrap_or_default();
-    let hint = match behind.trim_start_matches('-') {
+fn invalid_line(context: &ReadContext<'_>, row: u64, line: &str, error: &serde_json::Error) -> Error {
+    let rest = line.get(error.column().saturating_sub(1)..).unwrap_or_default();
+    let hint = match rest.trim_start_matches('-') {
         _ if error.is_eof() => "; if it goes on in the next line, `jq -c .` makes one of it",
         number if number.starts_with("NaN") || number.starts_with("Infinity") => {
             "; JSON has no such number, write null"
@@ -141,14 +143,14 @@ fn no_object(reading: &Reading<'_>, row: u64, line: &str, error: &serde_json::Er
     };
     // Drop serde's position, whose line number is relative to this line.
     let text = error.to_string();
-    let what = text.rsplit_once(" at line ").map_or(text.as_str(), |(what, _)| what);
-    let place = if error.is_eof() { String::new() } else { format!(" at byte {}", error.column()) };
-    reading.row(row, Problem::Json(format!("{what}{place}{hint}")))
+    let message = text.rsplit_once(" at line ").map_or(text.as_str(), |(message, _)| message);
+    let position = if error.is_eof() { String::new() } else { format!(" at byte {}", error.column()) };
+    context.row_error(row, RowError::Json(format!("{message}{position}{hint}")))
 }
 
 /// Writes one column to `out`: strings without quotes, other values as JSON. Keys must be strings or integers.
-fn plain(
-    reading: &Reading<'_>,
+fn write_column(
+    context: &ReadContext<'_>,
     row: u64,
     object: &Object<'_>,
     column: &str,
@@ -156,30 +158,30 @@ fn plain(
     out: &mut Vec<u8>,
 ) -> Result<(), Error> {
     out.clear();
-    let refused = |problem| Err(reading.row(row, problem));
+    let reject = |problem| Err(context.row_error(row, problem));
     let Some(raw) = object.get(column).map(|raw| raw.get()) else {
         let columns = object.keys().map(|name| name.clone().into_owned()).collect();
-        return refused(Problem::NoColumn { column: column.to_owned(), columns });
+        return reject(RowError::NoColumn { column: column.to_owned(), columns });
     };
     match raw.as_bytes()[0] {
         b'"' => match serde_json::from_str::<Cow<'_, str>>(raw) {
             Ok(text) => out.extend_from_slice(text.as_bytes()),
-            Err(error) => return refused(Problem::Json(error.to_string())),
+            Err(error) => return reject(RowError::Json(error.to_string())),
         },
-        b'n' if is_key => return refused(Problem::NullKey),
-        b'n' => return refused(Problem::NullValue),
+        b'n' if is_key => return reject(RowError::NullKey),
+        b'n' => return reject(RowError::NullValue),
         _ if is_key && !raw.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit()) => {
-            return refused(Problem::KeyType);
+            return reject(RowError::KeyType);
         }
         _ => json::compact(raw, out),
     }
     Ok(())
 }
 
-fn rest(reading: &Reading<'_>, object: &Object<'_>, out: &mut Vec<u8>) {
+fn write_object(context: &ReadContext<'_>, object: &Object<'_>, out: &mut Vec<u8>) {
     out.push(b'{');
     let mut is_first = true;
-    for (name, value) in object.iter().filter(|(name, _)| reading.is_in_json(name)) {
+    for (name, value) in object.iter().filter(|(name, _)| context.is_in_json(name)) {
         if !is_first {
             out.push(b',');
         }

@@ -20,11 +20,12 @@ use text::Text;
 use tracing::warn;
 
 use super::{
-    Build, Error, FolderColumn, MAX_KEY_BYTES, MAX_VALUE_BYTES, MIN_MEMORY, Place, Problem, SourceFile, Step, Value,
+    Build, BuildProgress, Error, MAX_KEY_BYTES, MAX_VALUE_BYTES, MIN_MEMORY, PartitionColumn, RowError, RowLocation,
+    SourceFile, Value,
 };
 
 /// Divisor of [`Build::memory`] that gives the budget for decoded rows (5%, half of what the arenas leave).
-const READING_PART: usize = 20;
+const READER_MEMORY_DIVISOR: usize = 20;
 
 /// The format of a source file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,12 +37,12 @@ pub enum Format {
 
 impl Format {
     /// Detects the format from the file extension, ignoring a `.gz` or `.zst` suffix.
-    pub fn of(path: &Path) -> Option<Self> {
+    pub fn from_path(path: &Path) -> Option<Self> {
         match path.extension()?.to_str()?.to_ascii_lowercase().as_str() {
             "parquet" => Some(Self::Parquet),
             "csv" | "md5" | "sha1" | "sha256" => Some(Self::Csv),
             "jsonl" | "ndjson" | "json" => Some(Self::Jsonl),
-            "gz" | "zst" => Self::of(Path::new(path.file_stem()?)),
+            "gz" | "zst" => Self::from_path(Path::new(path.file_stem()?)),
             _ => None,
         }
     }
@@ -61,26 +62,26 @@ impl fmt::Display for Format {
 pub(super) type Sink<'a> = &'a mut dyn FnMut(u64, &[u8], &[u8]) -> Result<(), Error>;
 
 /// The parameters for reading one source file.
-pub(super) struct Reading<'a> {
+pub(super) struct ReadContext<'a> {
     pub(super) file: &'a Path,
     pub(super) key: &'a str,
     pub(super) value: &'a Value,
     /// Partition columns. A column of the same name in the file takes precedence.
-    pub(super) folders: &'a [FolderColumn],
+    pub(super) partitions: &'a [PartitionColumn],
     /// Memory budget in bytes for rows that are decoded but not yet passed to the sink.
     pub(super) memory: usize,
     /// Columns omitted from JSON values so far. Used to warn only once per column across all files.
-    pub(super) left_out: &'a mut BTreeSet<String>,
+    pub(super) skipped_columns: &'a mut BTreeSet<String>,
     pub(super) progress: &'a mut dyn FnMut(u64),
 }
 
-impl<'a> Reading<'a> {
-    fn place(&self, row: u64) -> Place {
-        Place { file: self.file.to_owned(), row }
+impl<'a> ReadContext<'a> {
+    fn location(&self, row: u64) -> RowLocation {
+        RowLocation { file: self.file.to_owned(), row }
     }
 
-    fn row(&self, row: u64, problem: Problem) -> Error {
-        Error::Row { place: self.place(row), problem }
+    fn row_error(&self, row: u64, error: RowError) -> Error {
+        Error::Row { location: self.location(row), error }
     }
 
     fn open(&self) -> Result<File, Error> {
@@ -89,15 +90,15 @@ impl<'a> Reading<'a> {
 
     /// Opens the file as text. `format` is used in errors.
     fn text(&self, format: Format) -> Result<Text, Error> {
-        Text::open(self.open()?).map_err(|source| match source.downcast::<Problem>() {
-            Ok(problem) => Error::Broken { file: self.file.to_owned(), format, source: problem.into() },
+        Text::open(self.open()?).map_err(|source| match source.downcast::<RowError>() {
+            Ok(problem) => Error::InvalidFile { file: self.file.to_owned(), format, source: problem.into() },
             Err(source) => Error::Read { file: self.file.to_owned(), source },
         })
     }
 
     /// Returns the partition columns that the file itself does not have.
-    fn other_columns(&self, columns: &[String]) -> Vec<&'a FolderColumn> {
-        self.folders.iter().filter(|folder| !columns.contains(&folder.name)).collect()
+    fn partition_columns(&self, columns: &[String]) -> Vec<&'a PartitionColumn> {
+        self.partitions.iter().filter(|partition| !columns.contains(&partition.name)).collect()
     }
 
     /// Returns the index of `column`, which must occur exactly once.
@@ -106,7 +107,7 @@ impl<'a> Reading<'a> {
         let file = || self.file.to_owned();
         match (found.next(), found.next()) {
             (Some(index), None) => Ok(index),
-            (Some(_), Some(_)) => Err(Error::TwoColumns { file: file(), column: column.to_owned() }),
+            (Some(_), Some(_)) => Err(Error::DuplicateColumn { file: file(), column: column.to_owned() }),
             (None, _) => Err(Error::NoColumn { file: file(), column: column.to_owned(), columns: columns.to_vec() }),
         }
     }
@@ -116,32 +117,32 @@ impl<'a> Reading<'a> {
         match self.value {
             Value::Column(_) => false,
             Value::Json => column != self.key,
-            Value::Columns(chosen) => chosen.contains(column),
+            Value::Columns(selected) => selected.contains(column),
         }
     }
 
     /// Checks that the columns of a JSON value exist and have unique names.
     fn check_json(&self, columns: &[String]) -> Result<(), Error> {
-        if let Value::Columns(chosen) = self.value {
-            return chosen.iter().try_for_each(|column| self.column(column, columns).map(|_| ()));
+        if let Value::Columns(selected) = self.value {
+            return selected.iter().try_for_each(|column| self.column(column, columns).map(|_| ()));
         }
         let mut seen = BTreeSet::new();
         match columns.iter().find(|column| !seen.insert(column.as_str())) {
-            Some(column) => Err(Error::TwoColumns { file: self.file.to_owned(), column: column.clone() }),
+            Some(column) => Err(Error::DuplicateColumn { file: self.file.to_owned(), column: column.clone() }),
             None => Ok(()),
         }
     }
 
     /// Validates the key and value sizes, and passes the row to the sink.
-    fn give(&self, sink: Sink<'_>, row: u64, key: &[u8], value: &[u8]) -> Result<(), Error> {
+    fn emit(&self, sink: Sink<'_>, row: u64, key: &[u8], value: &[u8]) -> Result<(), Error> {
         if key.is_empty() {
-            return Err(self.row(row, Problem::EmptyKey));
+            return Err(self.row_error(row, RowError::EmptyKey));
         }
         if key.len() > MAX_KEY_BYTES {
-            return Err(self.row(row, Problem::LongKey { bytes: key.len() }));
+            return Err(self.row_error(row, RowError::KeyTooLong { bytes: key.len() }));
         }
         if value.len() > MAX_VALUE_BYTES {
-            return Err(self.row(row, Problem::LongValue { bytes: value.len() }));
+            return Err(self.row_error(row, RowError::ValueTooLong { bytes: value.len() }));
         }
         sink(row, key, value)
     }
@@ -150,7 +151,7 @@ impl<'a> Reading<'a> {
 /// Reads all sources of a build in order. `sink` also receives the index of the source.
 pub(super) fn read(
     build: &Build,
-    on_step: &dyn Fn(Step),
+    on_progress: &dyn Fn(BuildProgress),
     mut sink: impl FnMut(usize, u64, &[u8], &[u8]) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let size = |source: &SourceFile| {
@@ -158,40 +159,40 @@ pub(super) fn read(
         metadata.map_err(|error| Error::Read { file: source.path.clone(), source: error }).map(|found| found.len())
     };
     let sizes = build.sources.iter().map(size).collect::<Result<Vec<_>, _>>()?;
-    let of = sizes.iter().sum();
-    let (mut before, mut left_out, mut is_told) = (0, BTreeSet::new(), false);
+    let total = sizes.iter().sum();
+    let (mut before, mut skipped_columns, mut has_warned) = (0, BTreeSet::new(), false);
     for (index, source) in build.sources.iter().enumerate() {
-        let mut progress = |done| on_step(Step::Read { done: before + done, of });
-        let mut reading = Reading {
+        let mut progress = |done| on_progress(BuildProgress::Read { done: before + done, total });
+        let mut context = ReadContext {
             file: &source.path,
             key: &build.key,
             value: &build.value,
-            folders: &source.folders,
-            memory: build.memory.max(MIN_MEMORY) / READING_PART,
-            left_out: &mut left_out,
+            partitions: &source.partitions,
+            memory: build.memory.max(MIN_MEMORY) / READER_MEMORY_DIVISOR,
+            skipped_columns: &mut skipped_columns,
             progress: &mut progress,
         };
-        let mut one = |row: u64, key: &[u8], value: &[u8]| {
-            if !is_told && has_outer_space(key) {
-                is_told = true;
+        let mut emit_row = |row: u64, key: &[u8], value: &[u8]| {
+            if !has_warned && has_surrounding_whitespace(key) {
+                has_warned = true;
                 let (file, key) = (source.path.display(), String::from_utf8_lossy(key));
                 warn!(%file, row, ?key, "keys begin or end with white space; who asks for them must send it, too");
             }
             sink(index, row, key, value)
         };
         match source.format {
-            Format::Parquet => parquet::read(&mut reading, &mut one),
-            Format::Csv => csv::read(&mut reading, &mut one),
-            Format::Jsonl => jsonl::read(&mut reading, &mut one),
+            Format::Parquet => parquet::read(&mut context, &mut emit_row),
+            Format::Csv => csv::read(&mut context, &mut emit_row),
+            Format::Jsonl => jsonl::read(&mut context, &mut emit_row),
         }?;
         before += sizes[index];
-        on_step(Step::Read { done: before, of });
+        on_progress(BuildProgress::Read { done: before, total });
     }
     Ok(())
 }
 
 /// Returns whether a key is text with leading or trailing white space.
-fn has_outer_space(key: &[u8]) -> bool {
+fn has_surrounding_whitespace(key: &[u8]) -> bool {
     key.trim_ascii().len() < key.len() && std::str::from_utf8(key).is_ok()
 }
 
@@ -200,9 +201,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_space_around_a_key_is_noticed_and_a_byte_that_looks_like_one_is_not() {
-        let noticed = [&b" a"[..], b"a\t", "Zoë ".as_bytes()];
-        assert!(noticed.into_iter().all(has_outer_space));
-        assert!(![&b"a b"[..], b"a", b"\x00\xff\x20"].into_iter().any(has_outer_space));
+    fn detects_whitespace_around_text_keys_only() {
+        let padded = [&b" a"[..], b"a\t", "Zoë ".as_bytes()];
+        assert!(padded.into_iter().all(has_surrounding_whitespace));
+        assert!(![&b"a b"[..], b"a", b"\x00\xff\x20"].into_iter().any(has_surrounding_whitespace));
     }
 }

@@ -11,39 +11,40 @@ use parquet::{
 use tracing::warn;
 
 use super::{
-    Reading, Sink,
-    arrow::Plain,
-    json::{self, Order},
+    ReadContext, Sink,
+    arrow::PlainColumn,
+    json::{self, FieldOrder},
     schema::{Column, Columns},
-    text::{HEAD, Packing},
+    text::{FileKind, MAGIC_BYTES},
 };
-use crate::build::{Error, Format, Problem, Value};
+use crate::build::{Error, Format, RowError, Value};
 
 /// Maximum number of rows per batch, which is enough to amortize the per-call overhead.
-const MOST_ROWS: usize = 1024;
+const MAX_BATCH_ROWS: usize = 1024;
 /// Maximum batch size in bytes. Larger batches are no faster.
-const MOST_BYTES: u64 = 16 << 20;
+const MAX_BATCH_BYTES: u64 = 16 << 20;
 
-pub(super) fn read(reading: &mut Reading<'_>, sink: Sink<'_>) -> Result<(), Error> {
-    let file = reading.open()?;
-    let size = file.metadata().map_err(|source| Error::Read { file: reading.file.to_owned(), source })?.len();
-    let Columns { metadata, all } = Columns::of(&file).map_err(|error| broken(reading, error))?;
+pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), Error> {
+    let file = context.open()?;
+    let size = file.metadata().map_err(|source| Error::Read { file: context.file.to_owned(), source })?.len();
+    let Columns { metadata, all } = Columns::read(&file).map_err(|error| invalid_file(context, error))?;
     let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(file, metadata);
-    let rows = Rows::of(reading, all)?;
+    let rows = RowMapper::new(context, all)?;
     let all_rows = u64::try_from(builder.metadata().file_metadata().num_rows()).unwrap_or_default().max(1);
-    let mask = ProjectionMask::roots(builder.parquet_schema(), rows.wanted.iter().copied());
-    let limit = u64::try_from(reading.memory).unwrap_or(u64::MAX).min(MOST_BYTES);
-    let batch_rows = batch_rows(builder.metadata().row_groups().iter().map(|group| Group::of(group, &mask)), limit);
+    let mask = ProjectionMask::roots(builder.parquet_schema(), rows.selected.iter().copied());
+    let limit = u64::try_from(context.memory).unwrap_or(u64::MAX).min(MAX_BATCH_BYTES);
+    let batch_rows =
+        batch_rows(builder.metadata().row_groups().iter().map(|group| RowGroupSize::new(group, &mask)), limit);
     let batches = builder.with_projection(mask).with_batch_size(batch_rows).build();
     let mut row = 0;
-    for batch in batches.map_err(|error| broken(reading, error))? {
+    for batch in batches.map_err(|error| invalid_file(context, error))? {
         let batch = batch.map_err(|error| {
             let problem = format!("{error} (the file is cut off or changed)");
-            reading.row(row + 1, Problem::Other(problem))
+            context.row_error(row + 1, RowError::Other(problem))
         })?;
-        row = rows.give(reading, sink, &batch, row)?;
+        row = rows.emit(context, sink, &batch, row)?;
         // Estimate progress from the row count, because the reader seeks between columns.
-        (reading.progress)(
+        (context.progress)(
             u64::try_from(u128::from(size) * u128::from(row.min(all_rows)) / u128::from(all_rows)).unwrap_or(size),
         );
     }
@@ -51,17 +52,17 @@ pub(super) fn read(reading: &mut Reading<'_>, sink: Sink<'_>) -> Result<(), Erro
 }
 
 /// The size of a row group, according to its metadata.
-struct Group {
+struct RowGroupSize {
     rows: u64,
     /// Decoded size of the required columns.
     bytes: u64,
 }
 
-impl Group {
-    fn of(group: &RowGroupMetaData, wanted: &ProjectionMask) -> Self {
+impl RowGroupSize {
+    fn new(group: &RowGroupMetaData, selected: &ProjectionMask) -> Self {
         // a negative size is corrupt and fails later, on read
         let number = |number: i64| u64::try_from(number).unwrap_or_default();
-        let columns = group.columns().iter().enumerate().filter(|(leaf, _)| wanted.leaf_included(*leaf));
+        let columns = group.columns().iter().enumerate().filter(|(leaf, _)| selected.leaf_included(*leaf));
         let bytes = columns.map(|(_, column)| {
             // The uncompressed size counts each dictionary value once. Newer writers also record the decoded size.
             let decoded = column.unencoded_byte_array_data_bytes().unwrap_or_default();
@@ -71,117 +72,120 @@ impl Group {
     }
 }
 
-/// Returns the number of rows per batch, at most [`MOST_ROWS`]. A batch fits in `limit` bytes at the largest average
+/// Returns the number of rows per batch, at most [`MAX_BATCH_ROWS`]. A batch fits in `limit` bytes at the largest average
 /// row size of any group.
-fn batch_rows(groups: impl Iterator<Item = Group>, limit: u64) -> usize {
-    let row_bytes = groups.map(|Group { rows, bytes }| bytes.div_ceil(rows.max(1))).max().unwrap_or_default();
-    usize::try_from(limit / row_bytes.max(1)).map_or(MOST_ROWS, |rows| rows.clamp(1, MOST_ROWS))
+fn batch_rows(groups: impl Iterator<Item = RowGroupSize>, limit: u64) -> usize {
+    let row_bytes = groups.map(|RowGroupSize { rows, bytes }| bytes.div_ceil(rows.max(1))).max().unwrap_or_default();
+    usize::try_from(limit / row_bytes.max(1)).map_or(MAX_BATCH_ROWS, |rows| rows.clamp(1, MAX_BATCH_ROWS))
 }
 
 /// The mapping from Parquet columns to keys and values.
-struct Rows {
+struct RowMapper {
     /// The columns to read, in file order. `wanted` holds their indexes in the file.
     columns: Vec<Column>,
-    wanted: BTreeSet<usize>,
+    selected: BTreeSet<usize>,
     /// Index of the key in `columns`.
     key: usize,
-    value: Written,
+    value: ValueSource,
 }
 
-enum Written {
+enum ValueSource {
     /// A column, by its index among the columns that are read.
     Column(usize),
     /// The value of a partition column, or `None` for null.
-    Folder(Option<String>),
+    Partition(Option<String>),
     /// A JSON object over the columns that are read, followed by these partition values.
-    Json(Order, Vec<Option<String>>),
+    Json(FieldOrder, Vec<Option<String>>),
 }
 
-impl Rows {
-    fn of(reading: &mut Reading<'_>, all: Vec<Column>) -> Result<Self, Error> {
+impl RowMapper {
+    fn new(context: &mut ReadContext<'_>, all: Vec<Column>) -> Result<Self, Error> {
         let names: Vec<String> = all.iter().map(|column| column.name.clone()).collect();
-        let key = reading.column(reading.key, &names)?;
-        check(reading, &all[key], Column::is_key, "a key")?;
-        let folders = reading.other_columns(&names);
-        let folder = |name: &str| folders.iter().find(|folder| folder.name == name);
-        let mut wanted = BTreeSet::from([key]);
-        let value = match reading.value {
-            Value::Column(name) if folder(name).is_some() => None,
+        let key = context.column(context.key, &names)?;
+        check(context, &all[key], Column::is_key, "a key")?;
+        let partitions = context.partition_columns(&names);
+        let partition = |name: &str| partitions.iter().find(|partition| partition.name == name);
+        let mut selected = BTreeSet::from([key]);
+        let value = match context.value {
+            Value::Column(name) if partition(name).is_some() => None,
             Value::Column(name) => {
-                let value = reading.column(name, &names)?;
-                check(reading, &all[value], Column::is_plain, "a value; --value-json may")?;
-                wanted.insert(value);
+                let value = context.column(name, &names)?;
+                check(context, &all[value], Column::is_plain, "a value; --value-json may")?;
+                selected.insert(value);
                 Some(value)
             }
             Value::Columns(_) => {
-                let with_folders = names.iter().chain(folders.iter().map(|folder| &folder.name));
-                reading.check_json(&with_folders.cloned().collect::<Vec<_>>())?;
-                for (index, column) in all.iter().enumerate().filter(|(_, column)| reading.is_in_json(&column.name)) {
-                    check(reading, column, |column| column.shape.is_some(), "a value")?;
-                    wanted.insert(index);
+                let with_partitions = names.iter().chain(partitions.iter().map(|partition| &partition.name));
+                context.check_json(&with_partitions.cloned().collect::<Vec<_>>())?;
+                for (index, column) in all.iter().enumerate().filter(|(_, column)| context.is_in_json(&column.name)) {
+                    check(context, column, |column| column.shape.is_some(), "a value")?;
+                    selected.insert(index);
                 }
                 None
             }
             Value::Json => {
-                reading.check_json(&names)?;
+                context.check_json(&names)?;
                 for (index, column) in all.iter().enumerate() {
                     if column.shape.is_some() {
-                        wanted.insert(index);
-                    } else if reading.left_out.insert(column.name.clone()) {
-                        let (file, declared) = (reading.file.display(), &column.declared);
+                        selected.insert(index);
+                    } else if context.skipped_columns.insert(column.name.clone()) {
+                        let (file, declared) = (context.file.display(), &column.declared);
                         warn!(%file, declared, "a column is left out of all values, as nothing here can read its type");
                     }
                 }
                 None
             }
         };
-        let place = |index: usize| wanted.range(..index).count();
-        let read = all.into_iter().enumerate().filter(|(index, _)| wanted.contains(index));
+        let position = |index: usize| selected.range(..index).count();
+        let read = all.into_iter().enumerate().filter(|(index, _)| selected.contains(index));
         let columns: Vec<Column> = read.map(|(_, column)| column).collect();
-        let value = match (reading.value, value) {
-            (_, Some(value)) => Written::Column(place(value)),
-            (Value::Column(name), None) => Written::Folder(folder(name).and_then(|folder| folder.value.clone())),
+        let value = match (context.value, value) {
+            (_, Some(value)) => ValueSource::Column(position(value)),
+            (Value::Column(name), None) => {
+                ValueSource::Partition(partition(name).and_then(|partition| partition.value.clone()))
+            }
             (Value::Json | Value::Columns(_), None) => {
-                let names = columns.iter().map(|column| &column.name).chain(folders.iter().map(|folder| &folder.name));
+                let names =
+                    columns.iter().map(|column| &column.name).chain(partitions.iter().map(|partition| &partition.name));
                 let names: Vec<_> = names.cloned().collect();
-                let order = Order::of(&names, |index| reading.is_in_json(&names[index]));
-                Written::Json(order, folders.iter().map(|folder| folder.value.clone()).collect())
+                let order = FieldOrder::new(&names, |index| context.is_in_json(&names[index]));
+                ValueSource::Json(order, partitions.iter().map(|partition| partition.value.clone()).collect())
             }
         };
-        Ok(Self { key: place(key), columns, wanted, value })
+        Ok(Self { key: position(key), columns, selected, value })
     }
 
     /// Passes a batch to the sink. `row` is the number of earlier rows. Returns the new total.
-    fn give(&self, reading: &Reading<'_>, sink: Sink<'_>, batch: &RecordBatch, mut row: u64) -> Result<u64, Error> {
-        let plain = |index: usize| Some(Plain::of(batch.column(index), self.columns[index].shape.as_ref()?));
+    fn emit(&self, context: &ReadContext<'_>, sink: Sink<'_>, batch: &RecordBatch, mut row: u64) -> Result<u64, Error> {
+        let plain = |index: usize| Some(PlainColumn::new(batch.column(index), self.columns[index].shape.as_ref()?));
         let keys = plain(self.key).expect("its type was checked");
         let values = match self.value {
-            Written::Column(index) => plain(index),
-            Written::Folder(_) | Written::Json(..) => None,
+            ValueSource::Column(index) => plain(index),
+            ValueSource::Partition(_) | ValueSource::Json(..) => None,
         };
         let (mut key_text, mut text) = (Vec::new(), Vec::new());
         for index in 0..batch.num_rows() {
             row += 1;
-            let key = keys.get(index, &mut key_text).ok_or_else(|| reading.row(row, Problem::NullKey))?;
+            let key = keys.get(index, &mut key_text).ok_or_else(|| context.row_error(row, RowError::NullKey))?;
             let value = match &self.value {
-                Written::Column(_) => values.as_ref().and_then(|values| values.get(index, &mut text)),
-                Written::Folder(value) => value.as_deref().map(str::as_bytes),
-                Written::Json(order, folders) => {
+                ValueSource::Column(_) => values.as_ref().and_then(|values| values.get(index, &mut text)),
+                ValueSource::Partition(value) => value.as_deref().map(str::as_bytes),
+                ValueSource::Json(order, partitions) => {
                     text.clear();
-                    order.object(&mut text, |column, out| self.json(column, folders, batch, index, out));
+                    order.object(&mut text, |column, out| self.json(column, partitions, batch, index, out));
                     Some(text.as_slice())
                 }
             };
-            reading.give(sink, row, key, value.ok_or_else(|| reading.row(row, Problem::NullValue))?)?;
+            context.emit(sink, row, key, value.ok_or_else(|| context.row_error(row, RowError::NullValue))?)?;
         }
         Ok(row)
     }
 
-    fn json(&self, column: usize, folders: &[Option<String>], batch: &RecordBatch, row: usize, out: &mut Vec<u8>) {
+    fn json(&self, column: usize, partitions: &[Option<String>], batch: &RecordBatch, row: usize, out: &mut Vec<u8>) {
         match self.columns.get(column) {
             Some(Column { shape: Some(shape), .. }) => shape.json(batch.column(column), row, out),
             Some(Column { shape: None, .. }) => unreachable!("it was left out"),
-            None => match &folders[column - self.columns.len()] {
+            None => match &partitions[column - self.columns.len()] {
                 Some(value) => json::text(value.as_bytes(), out),
                 None => out.extend_from_slice(b"null"),
             },
@@ -190,28 +194,33 @@ impl Rows {
 }
 
 fn check(
-    reading: &Reading<'_>,
+    context: &ReadContext<'_>,
     column: &Column,
-    is_fine: fn(&Column) -> bool,
+    is_supported: fn(&Column) -> bool,
     role: &'static str,
 ) -> Result<(), Error> {
-    if is_fine(column) {
+    if is_supported(column) {
         return Ok(());
     }
-    let (file, name, kind) = (reading.file.to_owned(), column.name.clone(), column.declared.clone());
+    let (file, name, kind) = (context.file.to_owned(), column.name.clone(), column.declared.clone());
     Err(Error::Type { file, column: name, kind, role })
 }
 
-fn broken(reading: &Reading<'_>, error: ParquetError) -> Error {
+fn invalid_file(context: &ReadContext<'_>, error: ParquetError) -> Error {
     let mut head = Vec::new();
-    let read = reading.open().and_then(|file| {
-        file.take(HEAD).read_to_end(&mut head).map_err(|source| Error::Read { file: reading.file.to_owned(), source })
+    let read = context.open().and_then(|file| {
+        file.take(MAGIC_BYTES)
+            .read_to_end(&mut head)
+            .map_err(|source| Error::Read { file: context.file.to_owned(), source })
     });
     // Parquet compresses internally. A file that was compressed as a whole has no readable footer, so report that.
-    let problem =
-        read.ok().and_then(|_| Packing::of(&head)).filter(|packing| *packing != Packing::Parquet).map(Packing::problem);
+    let problem = read
+        .ok()
+        .and_then(|_| FileKind::detect(&head))
+        .filter(|compression| *compression != FileKind::Parquet)
+        .map(FileKind::to_error);
     let source = problem.map_or_else(|| error.into(), Into::into);
-    Error::Broken { file: reading.file.to_owned(), format: Format::Parquet, source }
+    Error::InvalidFile { file: context.file.to_owned(), format: Format::Parquet, source }
 }
 
 #[cfg(test)]
@@ -224,20 +233,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_has_fewer_rows_where_they_are_long() {
+    fn batches_shrink_for_large_rows() {
         let rows = |groups: &[(u64, u64)]| {
-            batch_rows(groups.iter().map(|(rows, bytes)| Group { rows: *rows, bytes: *bytes }), 16 << 20)
+            batch_rows(groups.iter().map(|(rows, bytes)| RowGroupSize { rows: *rows, bytes: *bytes }), 16 << 20)
         };
-        assert_eq!(rows(&[(1_000_000, 200_000_000)]), MOST_ROWS);
+        assert_eq!(rows(&[(1_000_000, 200_000_000)]), MAX_BATCH_ROWS);
         assert_eq!(rows(&[(100, 100 << 20)]), 16);
         assert_eq!(rows(&[(1_000_000, 200_000_000), (100, 100 << 20), (0, 0)]), 16, "the longest rows decide");
         assert_eq!(rows(&[(2, 1 << 30)]), 1, "one row is always read");
         assert_eq!(rows(&[(0, u64::MAX)]), 1);
-        assert_eq!(rows(&[]), MOST_ROWS);
+        assert_eq!(rows(&[]), MAX_BATCH_ROWS);
     }
 
     #[test]
-    fn a_value_that_a_dictionary_has_once_is_counted_for_each_row() {
+    fn dictionary_value_counts_once_per_row() {
         const ROWS: usize = 100;
         let value = "v".repeat(10_000);
         let long: ArrayRef = Arc::new(StringArray::from(vec![value.as_str(); ROWS]));
@@ -248,11 +257,11 @@ mod tests {
         writer.write(&batch).unwrap();
         writer.close().unwrap();
         let builder = ParquetRecordBatchReaderBuilder::try_new(file).unwrap();
-        let of = |columns: [usize; 1]| {
+        let group_size = |columns: [usize; 1]| {
             let mask = ProjectionMask::roots(builder.parquet_schema(), columns);
-            Group::of(builder.metadata().row_group(0), &mask)
+            RowGroupSize::new(builder.metadata().row_group(0), &mask)
         };
-        let (long, short) = (of([0]), of([1]));
+        let (long, short) = (group_size([0]), group_size([1]));
         assert_eq!((long.rows, short.rows), (100, 100));
         assert!(long.bytes >= 1_000_000 && short.bytes < 10_000, "{} {}", long.bytes, short.bytes);
     }

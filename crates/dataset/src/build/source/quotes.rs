@@ -6,11 +6,11 @@
 
 use std::io::{self, Read};
 
-use crate::build::Problem;
+use crate::build::RowError;
 
-/// A reader that fails with a [`Problem`] on invalid quoting. At that point, the parser is in the row where the value
+/// A reader that fails with a [`RowError`] on invalid quoting. At that point, the parser is in the row where the value
 /// began.
-pub(super) struct Quotes<R> {
+pub(super) struct QuoteValidator<R> {
     inner: R,
     /// The field separator.
     separator: u8,
@@ -19,7 +19,7 @@ pub(super) struct Quotes<R> {
     last: u8,
     /// Size of the current row so far. An escaped quote counts as one byte.
     row_bytes: usize,
-    most_row_bytes: usize,
+    max_row_bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,12 +28,12 @@ enum State {
     Inside,
     /// After a quote in a quoted value. The next byte determines whether it closes the value or is an escape.
     Quote,
-    Wrong,
+    Invalid,
 }
 
-impl<R> Quotes<R> {
-    pub(super) fn new(inner: R, separator: u8, most_row_bytes: usize) -> Self {
-        Self { inner, separator, state: State::Outside, last: b'\n', row_bytes: 0, most_row_bytes }
+impl<R> QuoteValidator<R> {
+    pub(super) fn new(inner: R, separator: u8, max_row_bytes: usize) -> Self {
+        Self { inner, separator, state: State::Outside, last: b'\n', row_bytes: 0, max_row_bytes }
     }
 
     fn count(&mut self, bytes: &[u8]) {
@@ -56,10 +56,10 @@ impl<R> Quotes<R> {
                     b'"' => State::Inside,
                     b'\r' | b'\n' => State::Outside,
                     byte if byte == self.separator => State::Outside,
-                    _ => State::Wrong,
+                    _ => State::Invalid,
                 };
                 match self.state {
-                    State::Wrong => return at,
+                    State::Invalid => return at,
                     State::Outside => self.count(&bytes[at..=at]),
                     State::Inside | State::Quote => {}
                 }
@@ -85,21 +85,21 @@ impl<R> Quotes<R> {
     }
 }
 
-impl<R: Read> Read for Quotes<R> {
+impl<R: Read> Read for QuoteValidator<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.state == State::Wrong {
-            return Err(io::Error::other(Problem::AfterQuote));
+        if self.state == State::Invalid {
+            return Err(io::Error::other(RowError::TextAfterQuote));
         }
         let read = self.inner.read(buffer)?;
         if read == 0 && self.state == State::Inside {
-            return Err(io::Error::other(Problem::OpenQuote));
+            return Err(io::Error::other(RowError::UnclosedQuote));
         }
         match self.check(&buffer[..read]) {
-            _ if self.row_bytes > self.most_row_bytes => {
-                Err(io::Error::other(Problem::LongRow { most: self.most_row_bytes }))
+            _ if self.row_bytes > self.max_row_bytes => {
+                Err(io::Error::other(RowError::RowTooLong { limit: self.max_row_bytes }))
             }
-            0 if read > 0 => Err(io::Error::other(Problem::AfterQuote)),
-            right => Ok(right),
+            0 if read > 0 => Err(io::Error::other(RowError::TextAfterQuote)),
+            valid => Ok(valid),
         }
     }
 }
@@ -110,17 +110,18 @@ mod tests {
 
     /// Returns the output and the error, and checks that they are the same for every read size.
     fn read(text: &str) -> (String, String) {
-        let all: Vec<_> = (1..=text.len()).map(|piece| read_by(piece, text)).collect();
+        let all: Vec<_> = (1..=text.len()).map(|read_size| read_by(read_size, text)).collect();
         assert!(all.iter().all(|one| *one == all[0]), "{all:?}");
         all[0].clone()
     }
 
-    fn read_by(piece: usize, text: &str) -> (String, String) {
-        read_rows(usize::MAX, piece, text)
+    fn read_by(read_size: usize, text: &str) -> (String, String) {
+        read_rows(usize::MAX, read_size, text)
     }
 
-    fn read_rows(most: usize, piece: usize, text: &str) -> (String, String) {
-        let (mut quotes, mut out, mut buffer) = (Quotes::new(text.as_bytes(), b',', most), Vec::new(), vec![0; piece]);
+    fn read_rows(limit: usize, read_size: usize, text: &str) -> (String, String) {
+        let (mut quotes, mut out, mut buffer) =
+            (QuoteValidator::new(text.as_bytes(), b',', limit), Vec::new(), vec![0; read_size]);
         let end = loop {
             match quotes.read(&mut buffer) {
                 Ok(0) => break String::new(),
@@ -132,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_as_they_should_be_are_handed_on() {
+    fn passes_valid_quoting_through() {
         for text in [
             "a,b\n1,2",
             "\"a\",\"b\"\r\n\"1\",\"2\"\r\n",
@@ -145,31 +146,31 @@ mod tests {
     }
 
     #[test]
-    fn a_row_without_an_end_is_given_up_and_any_number_of_short_ones_is_not() {
+    fn limits_row_size_but_not_row_count() {
         let end = |text: &str| {
-            let ends: Vec<_> = (1..=text.len()).map(|piece| read_rows(8, piece, text).1).collect();
+            let ends: Vec<_> = (1..=text.len()).map(|read_size| read_rows(8, read_size, text).1).collect();
             assert!(ends.iter().all(|end| *end == ends[0]), "{text:?}: {ends:?}");
             ends[0].clone()
         };
         for short in ["a,b\n1,2\r\n", "a,\"\n\n\"\n", "\"\"\"\",\"\"\"\"\n", "12345678\n", "1234567\"\n"] {
             assert_eq!(end(&short.repeat(5)), "", "{short:?}");
         }
-        let given_up = Problem::LongRow { most: 8 }.to_string();
+        let too_long = RowError::RowTooLong { limit: 8 }.to_string();
         for long in ["a,b\n1,\"2\n3,4\n5,6\n7,8\n", "a,b\n123456789", "a,b\n1,2,3,4,5,6", "\"a\",\"b\",\"c\""] {
-            assert_eq!(end(long), given_up, "{long:?}");
+            assert_eq!(end(long), too_long, "{long:?}");
         }
     }
 
     #[test]
-    fn a_missing_quote_is_noticed_at_the_next_one_or_at_the_end() {
-        for (right, rest, expected) in [
-            ("a,\"1\"\nb,\"oops\nc,\"", "3\"\nd,\"4\"\n", Problem::AfterQuote),
-            ("a,\"x \"", "y\" z\"\n", Problem::AfterQuote),
-            ("a,\"1\nb,2\n", "", Problem::OpenQuote),
-            ("a,\"", "", Problem::OpenQuote),
-            ("a,\"\"\"", "", Problem::OpenQuote),
+    fn detects_a_missing_quote() {
+        for (valid, rest, expected) in [
+            ("a,\"1\"\nb,\"oops\nc,\"", "3\"\nd,\"4\"\n", RowError::TextAfterQuote),
+            ("a,\"x \"", "y\" z\"\n", RowError::TextAfterQuote),
+            ("a,\"1\nb,2\n", "", RowError::UnclosedQuote),
+            ("a,\"", "", RowError::UnclosedQuote),
+            ("a,\"\"\"", "", RowError::UnclosedQuote),
         ] {
-            assert_eq!(read(&format!("{right}{rest}")), (right.to_owned(), expected.to_string()));
+            assert_eq!(read(&format!("{valid}{rest}")), (valid.to_owned(), expected.to_string()));
         }
     }
 }

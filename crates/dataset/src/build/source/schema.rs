@@ -23,7 +23,7 @@ use parquet::{
 
 use super::{
     arrow::{Shape, is_scalar},
-    json::Order,
+    json::FieldOrder,
     shredded::Variant,
 };
 
@@ -64,35 +64,36 @@ pub(super) enum Leaf {
     /// Text that Arrow reads as bytes.
     Enum,
     /// A 96-bit timestamp, as written by Spark and Hive.
-    WideTime,
+    Int96Timestamp,
     /// The dictionary of field names of a VARIANT.
-    VariantNames,
+    VariantMetadata,
 }
 
 impl Columns {
-    pub(super) fn of(file: &File) -> Result<Self> {
+    pub(super) fn read(file: &File) -> Result<Self> {
         let metadata = ParquetMetaDataReader::new().parse_and_finish(file)?;
         let declared = metadata.file_metadata().schema_descr().root_schema().get_fields().to_vec();
-        let seen = declared.iter().map(readable).collect::<Result<Vec<_>>>()?;
-        let metadata = Arc::new(with_columns(metadata, seen.iter().map(|(column, _)| Arc::clone(column)).collect())?);
+        let simplified = declared.iter().map(simplify).collect::<Result<Vec<_>>>()?;
+        let metadata =
+            Arc::new(with_columns(metadata, simplified.iter().map(|(column, _)| Arc::clone(column)).collect())?);
         // Ignore any embedded Arrow schema. It would only add equivalent types, such as dictionaries and views.
         let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
         let read = ArrowReaderMetadata::try_new(Arc::clone(&metadata), options.clone())?;
 
         let leaves: Vec<Vec<Leaf>> = declared.iter().map(|column| leaves(column)).collect();
         let fields = read.schema().fields().iter().zip(&leaves);
-        let fields: Vec<_> = fields.map(|(field, leaves)| meant(field, &mut leaves.iter())).collect();
+        let fields: Vec<_> = fields.map(|(field, leaves)| correct_field(field, &mut leaves.iter())).collect();
         let schema = Schema::new_with_metadata(fields, read.schema().metadata().clone());
         let metadata = match schema == **read.schema() {
             true => read,
             false => ArrowReaderMetadata::try_new(metadata, options.with_schema(Arc::new(schema)))?,
         };
-        let all = declared.iter().zip(&seen).zip(leaves).zip(metadata.schema().fields()).map(
-            |(((declared, (_, is_understood)), leaves), field)| Column {
+        let all = declared.iter().zip(&simplified).zip(leaves).zip(metadata.schema().fields()).map(
+            |(((declared, (_, is_supported)), leaves), field)| Column {
                 name: field.name().clone(),
-                declared: shown(declared),
+                declared: describe(declared),
                 kind: field.data_type().clone(),
-                shape: shape(field.data_type(), &mut leaves.iter()).filter(|_| *is_understood),
+                shape: shape(field.data_type(), &mut leaves.iter()).filter(|_| *is_supported),
             },
         );
         Ok(Self { all: all.collect(), metadata })
@@ -100,17 +101,17 @@ impl Columns {
 }
 
 /// Returns a version of the column that Arrow can read, and whether it preserves the meaning of the values.
-fn readable(column: &TypePtr) -> Result<(TypePtr, bool)> {
-    let is_interval = |of: &Type| of.get_basic_info().converted_type() == ConvertedType::INTERVAL;
-    let without_intervals = stripped(column, &is_interval)?;
+fn simplify(column: &TypePtr) -> Result<(TypePtr, bool)> {
+    let is_interval = |parquet_type: &Type| parquet_type.get_basic_info().converted_type() == ConvertedType::INTERVAL;
+    let without_intervals = strip_annotations(column, &is_interval)?;
     match parquet_to_arrow_schema(&SchemaDescriptor::new(root("alone", vec![Arc::clone(&without_intervals)])?), None) {
         Ok(_) => Ok((without_intervals, true)),
-        Err(_) => Ok((stripped(column, &|_| true)?, false)),
+        Err(_) => Ok((strip_annotations(column, &|_| true)?, false)),
     }
 }
 
 /// Removes the annotations from the types selected by `is_stripped`, leaving their physical types.
-fn stripped(column: &TypePtr, is_stripped: &dyn Fn(&Type) -> bool) -> Result<TypePtr> {
+fn strip_annotations(column: &TypePtr, is_stripped: &dyn Fn(&Type) -> bool) -> Result<TypePtr> {
     let info = column.get_basic_info();
     let id = info.has_id().then(|| info.id());
     let stripped = match column.as_ref() {
@@ -120,7 +121,7 @@ fn stripped(column: &TypePtr, is_stripped: &dyn Fn(&Type) -> bool) -> Result<Typ
             builder.with_repetition(info.repetition()).with_id(id).build()?
         }
         Type::GroupType { fields, .. } => {
-            let fields = fields.iter().map(|field| stripped(field, is_stripped)).collect::<Result<_>>()?;
+            let fields = fields.iter().map(|field| strip_annotations(field, is_stripped)).collect::<Result<_>>()?;
             let builder = Type::group_type_builder(column.name()).with_fields(fields).with_id(id);
             let builder = builder.with_repetition(info.repetition());
             if is_stripped(column) {
@@ -150,36 +151,36 @@ fn with_columns(metadata: ParquetMetaData, columns: Vec<TypePtr>) -> Result<Parq
 }
 
 /// Returns the leaves of a type in file order.
-fn leaves(of: &Type) -> Vec<Leaf> {
-    let info = of.get_basic_info();
+fn leaves(parquet_type: &Type) -> Vec<Leaf> {
+    let info = parquet_type.get_basic_info();
     let (logical, converted) = (info.logical_type_ref(), info.converted_type());
-    if of.is_group() {
+    if parquet_type.is_group() {
         let is_variant = matches!(logical, Some(LogicalType::Variant(_)));
-        let of_field = |field: &TypePtr| match is_variant && field.is_primitive() && field.name() == "metadata" {
-            true => vec![Leaf::VariantNames],
+        let field_leaves = |field: &TypePtr| match is_variant && field.is_primitive() && field.name() == "metadata" {
+            true => vec![Leaf::VariantMetadata],
             false => leaves(field),
         };
-        return of.get_fields().iter().flat_map(of_field).collect();
+        return parquet_type.get_fields().iter().flat_map(field_leaves).collect();
     }
     vec![match (logical, converted) {
         (Some(LogicalType::Uuid), _) => Leaf::Uuid,
         (Some(LogicalType::Enum), _) | (None, ConvertedType::ENUM) => Leaf::Enum,
         (_, ConvertedType::INTERVAL) => Leaf::Interval,
-        _ if of.get_physical_type() == PhysicalType::INT96 => Leaf::WideTime,
+        _ if parquet_type.get_physical_type() == PhysicalType::INT96 => Leaf::Int96Timestamp,
         _ => Leaf::Plain,
     }]
 }
 
 /// Corrects the types that Arrow infers for a field. 96-bit timestamps are read as microseconds, because nanoseconds
 /// would silently overflow for dates such as year 9999.
-fn meant(field: &Field, leaves: &mut Iter<'_, Leaf>) -> Arc<Field> {
+fn correct_field(field: &Field, leaves: &mut Iter<'_, Leaf>) -> Arc<Field> {
     let kind = match field.data_type() {
-        DataType::Struct(fields) => DataType::Struct(fields.iter().map(|field| meant(field, leaves)).collect()),
-        DataType::List(item) => DataType::List(meant(item, leaves)),
-        DataType::Map(entries, is_sorted) => DataType::Map(meant(entries, leaves), *is_sorted),
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(|field| correct_field(field, leaves)).collect()),
+        DataType::List(item) => DataType::List(correct_field(item, leaves)),
+        DataType::Map(entries, is_sorted) => DataType::Map(correct_field(entries, leaves), *is_sorted),
         kind => match (leaves.next(), kind) {
             // INT96 declares no zone, but Spark and Hive store instants in UTC.
-            (Some(Leaf::WideTime), DataType::Timestamp(..)) => {
+            (Some(Leaf::Int96Timestamp), DataType::Timestamp(..)) => {
                 DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()))
             }
             (Some(Leaf::Enum), DataType::Binary) => DataType::Utf8,
@@ -193,12 +194,12 @@ fn meant(field: &Field, leaves: &mut Iter<'_, Leaf>) -> Arc<Field> {
 pub(super) fn shape(kind: &DataType, leaves: &mut Iter<'_, Leaf>) -> Option<Shape> {
     match kind {
         DataType::Struct(fields) => {
-            if let Some(names) = names_of_variant(fields, leaves.as_slice()) {
-                return Variant::of(names, fields, leaves).map(Shape::Variant);
+            if let Some(names) = variant_metadata_index(fields, leaves.as_slice()) {
+                return Variant::new(names, fields, leaves).map(Shape::Variant);
             }
             let names: Vec<String> = fields.iter().map(|field| field.name().clone()).collect();
             let shapes: Vec<_> = fields.iter().map(|field| shape(field.data_type(), leaves)).collect();
-            Some(Shape::Struct(Order::of(&names, |_| true), shapes.into_iter().collect::<Option<_>>()?))
+            Some(Shape::Struct(FieldOrder::new(&names, |_| true), shapes.into_iter().collect::<Option<_>>()?))
         }
         DataType::List(item) => Some(Shape::List(Box::new(shape(item.data_type(), leaves)?))),
         DataType::Map(entries, _) => {
@@ -217,25 +218,25 @@ pub(super) fn shape(kind: &DataType, leaves: &mut Iter<'_, Leaf>) -> Option<Shap
 }
 
 /// Returns the index of the metadata field if the group is a VARIANT.
-fn names_of_variant(fields: &Fields, mut leaves: &[Leaf]) -> Option<usize> {
+fn variant_metadata_index(fields: &Fields, mut leaves: &[Leaf]) -> Option<usize> {
     fields.iter().position(|field| {
-        let (its, rest) = leaves.split_at(width(field.data_type()).min(leaves.len()));
+        let (own, rest) = leaves.split_at(leaf_count(field.data_type()).min(leaves.len()));
         leaves = rest;
-        its == [Leaf::VariantNames] && *field.data_type() == DataType::Binary
+        own == [Leaf::VariantMetadata] && *field.data_type() == DataType::Binary
     })
 }
 
 /// Returns the number of leaves in a type.
-fn width(kind: &DataType) -> usize {
+fn leaf_count(kind: &DataType) -> usize {
     match kind {
-        DataType::Struct(fields) => fields.iter().map(|field| width(field.data_type())).sum(),
-        DataType::List(item) | DataType::Map(item, _) => width(item.data_type()),
+        DataType::Struct(fields) => fields.iter().map(|field| leaf_count(field.data_type())).sum(),
+        DataType::List(item) | DataType::Map(item, _) => leaf_count(item.data_type()),
         _leaf => 1,
     }
 }
 
 /// Formats a column as Parquet tools do: `OPTIONAL INT64 opened (TIME(MICROS,true))`.
-fn shown(column: &Type) -> String {
+fn describe(column: &Type) -> String {
     let mut text = Vec::new();
     print_schema(&mut text, column);
     let text = String::from_utf8_lossy(&text).split_whitespace().collect::<Vec<_>>().join(" ");

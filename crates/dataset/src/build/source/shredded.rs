@@ -41,8 +41,8 @@ enum Typed {
 impl Variant {
     /// Returns the layout of a VARIANT whose metadata field is at index `names`. Consumes the leaves of all fields,
     /// even if it returns `None`.
-    pub(super) fn of(names: usize, fields: &Fields, leaves: &mut Iter<'_, Leaf>) -> Option<Self> {
-        Some(Self { names, value: Pair::of(fields, leaves)? })
+    pub(super) fn new(names: usize, fields: &Fields, leaves: &mut Iter<'_, Leaf>) -> Option<Self> {
+        Some(Self { names, value: Pair::new(fields, leaves)? })
     }
 
     pub(super) fn json(&self, column: &StructArray, row: usize, out: &mut Vec<u8>) {
@@ -52,24 +52,24 @@ impl Variant {
 }
 
 impl Pair {
-    fn of(fields: &Fields, leaves: &mut Iter<'_, Leaf>) -> Option<Self> {
+    fn new(fields: &Fields, leaves: &mut Iter<'_, Leaf>) -> Option<Self> {
         let mut pair = Self { value: None, typed: None };
-        let mut is_understood = true;
-        for (place, field) in fields.iter().enumerate() {
+        let mut is_supported = true;
+        for (position, field) in fields.iter().enumerate() {
             match (field.name().as_str(), field.data_type()) {
                 ("metadata", DataType::Binary) => _ = leaves.next(),
                 ("value", DataType::Binary) => {
                     leaves.next();
-                    pair.value = Some(place);
+                    pair.value = Some(position);
                 }
                 (name, kind) => {
-                    let typed = Typed::of(kind, leaves).filter(|_| name == "typed_value");
-                    is_understood &= typed.is_some();
-                    pair.typed = typed.map(|typed| (place, typed));
+                    let typed = Typed::new(kind, leaves).filter(|_| name == "typed_value");
+                    is_supported &= typed.is_some();
+                    pair.typed = typed.map(|typed| (position, typed));
                 }
             }
         }
-        Some(pair).filter(|pair| is_understood && (pair.value.is_some() || pair.typed.is_some()))
+        Some(pair).filter(|pair| is_supported && (pair.value.is_some() || pair.typed.is_some()))
     }
 
     fn json_or_null(&self, names: &[u8], group: &StructArray, row: usize, out: &mut Vec<u8>) {
@@ -83,9 +83,9 @@ impl Pair {
         if group.is_null(row) {
             return false;
         }
-        let present = |place: usize| Some(group.column(place)).filter(|column| !column.is_null(row));
+        let present = |position: usize| Some(group.column(position)).filter(|column| !column.is_null(row));
         let value = self.value.and_then(present).map(|column| column.as_binary::<i32>().value(row));
-        let typed = self.typed.as_ref().and_then(|(place, typed)| Some((present(*place)?, typed)));
+        let typed = self.typed.as_ref().and_then(|(position, typed)| Some((present(*position)?, typed)));
         match (typed, value) {
             (None, None) => return false,
             (None, Some(value)) => variant::json(names, value, out),
@@ -103,9 +103,9 @@ impl Pair {
             }
             (Some((column, Typed::Object(fields))), others) => {
                 let mut members = others.map_or_else(BTreeMap::new, |others| variant::members(names, others));
-                for (place, (name, field)) in fields.iter().enumerate() {
+                for (position, (name, field)) in fields.iter().enumerate() {
                     let mut member = Vec::new();
-                    if field.json(names, column.as_struct().column(place).as_struct(), row, &mut member) {
+                    if field.json(names, column.as_struct().column(position).as_struct(), row, &mut member) {
                         members.insert(name.clone().into_bytes(), member);
                     }
                 }
@@ -117,9 +117,9 @@ impl Pair {
 }
 
 impl Typed {
-    fn of(kind: &DataType, leaves: &mut Iter<'_, Leaf>) -> Option<Self> {
+    fn new(kind: &DataType, leaves: &mut Iter<'_, Leaf>) -> Option<Self> {
         let pair = |kind: &DataType, leaves: &mut Iter<'_, Leaf>| match kind {
-            DataType::Struct(fields) => Pair::of(fields, leaves),
+            DataType::Struct(fields) => Pair::new(fields, leaves),
             _ => shape(kind, leaves).and(None),
         };
         match kind {

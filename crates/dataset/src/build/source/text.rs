@@ -14,31 +14,31 @@ use std::{
 
 use flate2::bufread::MultiGzDecoder;
 
-use crate::build::Problem;
+use crate::build::RowError;
 
 /// Number of leading bytes needed to detect a file's type.
-pub(super) const HEAD: u64 = 10;
+pub(super) const MAGIC_BYTES: u64 = 10;
 const BUFFER: usize = 1 << 17;
 
 /// zstd's error message for files made with `zstd --long`, which need up to 2 GiB of memory to decompress.
-const WIDE_WINDOW: &str = "Frame requires too much memory";
+const ZSTD_WINDOW_ERROR: &str = "Frame requires too much memory";
 
 /// Decodes two bytes as a UTF-16 code unit.
-type Unit = fn([u8; 2]) -> u16;
+type DecodeUnit = fn([u8; 2]) -> u16;
 
-const BYTE_ORDER_MARKS: [(&[u8], Option<Unit>); 3] =
+const BYTE_ORDER_MARKS: [(&[u8], Option<DecodeUnit>); 3] =
     [(b"\xef\xbb\xbf", None), (b"\xff\xfe", Some(u16::from_le_bytes)), (b"\xfe\xff", Some(u16::from_be_bytes))];
 
 /// A reader of a file's decoded text, without a byte order mark. UTF-8 input is not validated here.
 pub(super) struct Text {
     inner: Box<dyn Read>,
     /// Number of bytes read from the underlying file so far.
-    pub(super) read: Rc<Cell<u64>>,
+    pub(super) bytes_read: Rc<Cell<u64>>,
 }
 
 /// The compression or container format of a whole file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Packing {
+pub(super) enum FileKind {
     Gzip,
     Zstd,
     /// A Parquet file, which is neither compressed as a whole nor text.
@@ -47,9 +47,9 @@ pub(super) enum Packing {
     Other(&'static str, &'static str),
 }
 
-impl Packing {
+impl FileKind {
     /// Detects the format from its magic number. Returns `None` for plain text and unknown formats.
-    pub(super) fn of(head: &[u8]) -> Option<Self> {
+    pub(super) fn detect(head: &[u8]) -> Option<Self> {
         let known: [(&[u8], Self); 7] = [
             (b"\x1f\x8b", Self::Gzip),
             (b"\x28\xb5\x2f\xfd", Self::Zstd),
@@ -60,44 +60,44 @@ impl Packing {
             (b"PAR1", Self::Parquet),
         ];
         let is_bzip2 = head.starts_with(b"BZh") && head.get(4..7) == Some(b"1AY"); // byte 3 is the compression level
-        let found = known.into_iter().find(|(magic, _)| head.starts_with(magic)).map(|(_, packing)| packing);
+        let found = known.into_iter().find(|(magic, _)| head.starts_with(magic)).map(|(_, compression)| compression);
         found.or(is_bzip2.then_some(Self::Other("bzip2", "bunzip2")))
     }
 
     /// Returns the problem to report when this format is not supported in context.
-    pub(super) fn problem(self) -> Problem {
+    pub(super) fn to_error(self) -> RowError {
         match self {
-            Self::Gzip => Problem::Packed { packing: "gzip", undo: "gunzip" },
-            Self::Zstd => Problem::Packed { packing: "zstd", undo: "zstd -d" },
-            Self::Parquet => Problem::Parquet,
-            Self::Other(packing, undo) => Problem::Packed { packing, undo },
+            Self::Gzip => RowError::Compressed { compression: "gzip", command: "gunzip" },
+            Self::Zstd => RowError::Compressed { compression: "zstd", command: "zstd -d" },
+            Self::Parquet => RowError::Parquet,
+            Self::Other(compression, command) => RowError::Compressed { compression, command },
         }
     }
 }
 
 impl Text {
-    /// Opens a file as text. Fails on an I/O error, or with a [`Problem`] if the compression is unsupported.
+    /// Opens a file as text. Fails on an I/O error, or with a [`RowError`] if the compression is unsupported.
     pub(super) fn open(file: File) -> io::Result<Self> {
-        let read = Rc::new(Cell::new(0));
-        let (head, file) = peek(Counted { inner: file, bytes: Rc::clone(&read) })?;
-        let unpacked: Box<dyn Read> = match Packing::of(&head) {
+        let bytes_read = Rc::new(Cell::new(0));
+        let (head, file) = peek(CountingReader { inner: file, bytes: Rc::clone(&bytes_read) })?;
+        let decompressed: Box<dyn Read> = match FileKind::detect(&head) {
             None => Box::new(file),
-            Some(Packing::Gzip) => {
+            Some(FileKind::Gzip) => {
                 let file = BufReader::with_capacity(BUFFER, file);
-                Box::new(Unpacked { inner: MultiGzDecoder::new(file), packing: "gzip" })
+                Box::new(Decompressor { inner: MultiGzDecoder::new(file), compression: "gzip" })
             }
-            Some(Packing::Zstd) => Box::new(Unpacked { inner: zstd::Decoder::new(file)?, packing: "zstd" }),
-            Some(other) => return Err(io::Error::other(other.problem())),
+            Some(FileKind::Zstd) => Box::new(Decompressor { inner: zstd::Decoder::new(file)?, compression: "zstd" }),
+            Some(other) => return Err(io::Error::other(other.to_error())),
         };
-        let (head, mut unpacked) = peek(unpacked)?;
+        let (head, mut decompressed) = peek(decompressed)?;
         let mark = BYTE_ORDER_MARKS.iter().find(|(mark, _)| head.starts_with(mark));
         let (mark, unit) = mark.map_or((&b""[..], None), |(mark, unit)| (*mark, *unit));
-        io::copy(&mut (&mut unpacked).take(mark.len() as u64), &mut io::sink())?;
+        io::copy(&mut (&mut decompressed).take(mark.len() as u64), &mut io::sink())?;
         let inner: Box<dyn Read> = match unit {
-            Some(unit) => Box::new(Utf16 { inner: unpacked, unit, rest: Vec::new(), text: Cursor::default() }),
-            None => Box::new(unpacked),
+            Some(unit) => Box::new(Utf16 { inner: decompressed, unit, rest: Vec::new(), text: Cursor::default() }),
+            None => Box::new(decompressed),
         };
-        Ok(Self { inner, read })
+        Ok(Self { inner, bytes_read })
     }
 }
 
@@ -107,22 +107,22 @@ impl Read for Text {
     }
 }
 
-type Whole<R> = Chain<Cursor<Vec<u8>>, R>;
+type Peeked<R> = Chain<Cursor<Vec<u8>>, R>;
 
 /// Returns the first bytes, and a reader that still yields them.
-fn peek<R: Read>(mut reader: R) -> io::Result<(Vec<u8>, Whole<R>)> {
+fn peek<R: Read>(mut reader: R) -> io::Result<(Vec<u8>, Peeked<R>)> {
     let mut head = Vec::new();
-    (&mut reader).take(HEAD).read_to_end(&mut head)?;
+    (&mut reader).take(MAGIC_BYTES).read_to_end(&mut head)?;
     Ok((head.clone(), Cursor::new(head).chain(reader)))
 }
 
 /// A reader that counts bytes.
-struct Counted<R> {
+struct CountingReader<R> {
     inner: R,
     bytes: Rc<Cell<u64>>,
 }
 
-impl<R: Read> Read for Counted<R> {
+impl<R: Read> Read for CountingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(buffer)?;
         self.bytes.set(self.bytes.get() + read as u64);
@@ -131,29 +131,29 @@ impl<R: Read> Read for Counted<R> {
 }
 
 /// A reader that adds context to decompression errors, which indicate a truncated or corrupt file.
-struct Unpacked<R> {
+struct Decompressor<R> {
     inner: R,
-    packing: &'static str,
+    compression: &'static str,
 }
 
-impl<R: Read> Read for Unpacked<R> {
+impl<R: Read> Read for Decompressor<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let failed = |error: io::Error| match error.kind() {
+        let to_error = |error: io::Error| match error.kind() {
             io::ErrorKind::Interrupted => error,
-            _ if error.to_string().contains(WIDE_WINDOW) => {
-                let packing = "zstd and a window of more than 128 MiB";
-                io::Error::other(Problem::Packed { packing, undo: "zstd -d --long=31" })
+            _ if error.to_string().contains(ZSTD_WINDOW_ERROR) => {
+                let compression = "zstd and a window of more than 128 MiB";
+                io::Error::other(RowError::Compressed { compression, command: "zstd -d --long=31" })
             }
-            kind => io::Error::new(kind, format!("its {} is cut off or damaged: {error}", self.packing)),
+            kind => io::Error::new(kind, format!("its {} is cut off or damaged: {error}", self.compression)),
         };
-        self.inner.read(buffer).map_err(failed)
+        self.inner.read(buffer).map_err(to_error)
     }
 }
 
 /// A reader that converts UTF-16 to UTF-8.
 struct Utf16<R> {
     inner: R,
-    unit: Unit,
+    unit: DecodeUnit,
     /// The bytes of an incomplete character.
     rest: Vec<u8>,
     /// Converted text that has not been read yet.
@@ -169,11 +169,11 @@ impl<R: Read> Utf16<R> {
         if read > 0 && units.last().is_some_and(|unit| (0xd800..0xdc00).contains(unit)) {
             units.pop();
         }
-        let broken = || io::Error::other(Problem::Utf16);
-        let text = char::decode_utf16(units.iter().copied()).collect::<Result<String, _>>().map_err(|_| broken())?;
+        let invalid = || io::Error::other(RowError::Utf16);
+        let text = char::decode_utf16(units.iter().copied()).collect::<Result<String, _>>().map_err(|_| invalid())?;
         self.rest.drain(..units.len() * 2);
         if read == 0 && !self.rest.is_empty() {
-            return Err(broken());
+            return Err(invalid());
         }
         self.text = Cursor::new(text.into_bytes());
         Ok(read > 0)
@@ -206,7 +206,7 @@ mod tests {
         let mut text = Vec::new();
         let mut opened = Text::open(file)?;
         opened.read_to_end(&mut text)?;
-        assert_eq!(opened.read.get(), bytes.len() as u64, "progress counts what lies on the disk");
+        assert_eq!(opened.bytes_read.get(), bytes.len() as u64, "progress counts what lies on the disk");
         Ok(String::from_utf8(text).unwrap())
     }
 
@@ -221,13 +221,13 @@ mod tests {
     }
 
     #[test]
-    fn text_is_the_same_however_it_was_saved() {
+    fn decodes_all_encodings_to_the_same_text() {
         let long = "id,name\n1,Zoë 🦀\n".repeat(20_000);
         for text in ["", "a", "id,name\n1,Zoë 🦀\n", &long] {
             let plain = text.as_bytes();
             let marked = format!("\u{feff}{text}");
             let in_parts = [gzip(&plain[..plain.len() / 2]), gzip(&plain[plain.len() / 2..])].concat();
-            let saved = [
+            let encodings = [
                 plain.to_vec(),
                 marked.clone().into_bytes(),
                 gzip(plain),
@@ -237,32 +237,32 @@ mod tests {
                 utf16(text, u16::to_be_bytes),
                 gzip(&utf16(text, u16::to_le_bytes)),
             ];
-            for (way, bytes) in saved.iter().enumerate() {
-                assert!(read(bytes).unwrap() == text, "way {way} of {} bytes", text.len());
+            for (variant, bytes) in encodings.iter().enumerate() {
+                assert!(read(bytes).unwrap() == text, "way {variant} of {} bytes", text.len());
             }
         }
     }
 
     #[test]
-    fn a_file_that_is_cut_off_or_packed_otherwise_says_so() {
-        let whole = gzip("id,name\n1,x\n".repeat(1000).as_bytes());
-        let halves = utf16("🦀", u16::to_le_bytes);
+    fn reports_truncated_and_unsupported_files() {
+        let compressed = gzip("id,name\n1,x\n".repeat(1000).as_bytes());
+        let surrogates = utf16("🦀", u16::to_le_bytes);
         let mut wide = zstd::Encoder::new(Vec::new(), 1).unwrap();
         wide.window_log(28).unwrap();
         wide.write_all(b"id,name").unwrap();
         let wide = wide.finish().unwrap();
         let cases: [(&[u8], &str); 7] = [
             (&wide, "unpack it first: zstd -d --long=31"),
-            (&whole[..whole.len() / 2], "its gzip is cut off or damaged"),
+            (&compressed[..compressed.len() / 2], "its gzip is cut off or damaged"),
             (&zstd::encode_all(&b"id,name"[..], 1).unwrap()[..10], "its zstd is cut off or damaged"),
             (b"BZh91AY&SY", "it is packed with bzip2"),
             (b"PK\x03\x04 and so on", "unzip"),
-            (&halves[..4], "no valid UTF-16"),
+            (&surrogates[..4], "no valid UTF-16"),
             (b"\xff\xfea", "no valid UTF-16"),
         ];
         for (bytes, expected) in cases {
-            let told = read(bytes).unwrap_err().to_string();
-            assert!(told.contains(expected), "{told}");
+            let message = read(bytes).unwrap_err().to_string();
+            assert!(message.contains(expected), "{message}");
         }
     }
 }

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn days_are_dates() {
+    fn formats_dates() {
         let cases = [(0, "1970-01-01"), (-1, "1969-12-31"), (11_016, "2000-02-29"), (20_779, "2026-11-22")];
         for (days, expected) in cases {
             assert_eq!(date(days), expected);
@@ -78,14 +78,14 @@ mod tests {
     }
 
     #[test]
-    fn a_time_of_day_has_a_fraction_where_there_is_one() {
+    fn time_of_day_omits_a_zero_fraction() {
         assert_eq!(time_of_day(30_600_000, TimeUnit::Millisecond), "08:30:00");
         assert_eq!(time_of_day(30_600_000_001, TimeUnit::Microsecond), "08:30:00.000001");
         assert_eq!(time_of_day(86_399_999_999_999, TimeUnit::Nanosecond), "23:59:59.999999999");
     }
 
     #[test]
-    fn an_interval_has_the_parts_that_are_not_nothing() {
+    fn interval_omits_zero_parts() {
         let cases = [(0, 0, 0, "PT0S"), (14, 0, 0, "P14M"), (0, 3, 500, "P3DT0.500S"), (1, 2, 90_000, "P1M2DT90S")];
         for (months, days, milliseconds, expected) in cases {
             assert_eq!(interval(months, days, milliseconds), expected);

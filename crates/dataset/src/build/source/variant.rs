@@ -19,39 +19,39 @@ use super::{
 use crate::build::MAX_VALUE_BYTES;
 
 /// Maximum nesting depth, as a guard against malicious input.
-const MOST_DEPTH: usize = 200;
+const MAX_DEPTH: usize = 200;
 
 /// Appends the value as JSON. A value that is invalid in version 1 becomes an object with `metadata` and `value` as hex
 /// strings.
 pub(super) fn json(metadata: &[u8], value: &[u8], out: &mut Vec<u8>) {
     let start = out.len();
-    if Names::of(metadata).and_then(|names| write(&names, value, 0, out)).is_none() {
+    if Names::new(metadata).and_then(|names| write(&names, value, 0, out)).is_none() {
         out.truncate(start);
-        json::members(&unread(metadata, value), out, |json, out| out.extend_from_slice(json));
+        json::members(&raw_members(metadata, value), out, |json, out| out.extend_from_slice(json));
     }
 }
 
 /// Returns the members of an object by name, each as JSON. Anything but a valid object yields `metadata` and `value` as
 /// hex strings.
 pub(super) fn members(metadata: &[u8], value: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
-    members_up_to(MAX_VALUE_BYTES, metadata, value).unwrap_or_else(|| unread(metadata, value))
+    members_up_to(MAX_VALUE_BYTES, metadata, value).unwrap_or_else(|| raw_members(metadata, value))
 }
 
-/// Decodes an object's members, up to `most` bytes in total. The limit is needed because members may share input bytes.
-fn members_up_to(most: usize, metadata: &[u8], value: &[u8]) -> Option<BTreeMap<Vec<u8>, Vec<u8>>> {
-    let (names, mut members, mut written) = (Names::of(metadata)?, BTreeMap::new(), 0);
+/// Decodes an object's members, up to `limit` bytes in total. The limit is needed because members may share input bytes.
+fn members_up_to(limit: usize, metadata: &[u8], value: &[u8]) -> Option<BTreeMap<Vec<u8>, Vec<u8>>> {
+    let (names, mut members, mut written) = (Names::new(metadata)?, BTreeMap::new(), 0);
     let (header, data) = value.split_first().filter(|(header, _)| *header & 0b11 == 2)?;
     each_member(&names, header >> 2, data, |_, name, value| {
         let mut json = Vec::new();
         write(&names, value, 1, &mut json)?;
         written += json.len();
         members.insert(name.to_owned(), json);
-        (written <= most).then_some(())
+        (written <= limit).then_some(())
     })?;
     Some(members)
 }
 
-fn unread(metadata: &[u8], value: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
+fn raw_members(metadata: &[u8], value: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let bytes = |bytes| format!("\"{}\"", hex::encode(bytes)).into_bytes();
     BTreeMap::from([(b"metadata".to_vec(), bytes(metadata)), (b"value".to_vec(), bytes(value))])
 }
@@ -64,7 +64,7 @@ struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
-    fn of(metadata: &'a [u8]) -> Option<Self> {
+    fn new(metadata: &'a [u8]) -> Option<Self> {
         let (header, bytes) = metadata.split_first()?;
         let size = usize::from(header >> 6) + 1;
         (header & 0x0f == 1).then_some(Self { size, count: number(bytes, 0, size)?, bytes })
@@ -83,7 +83,7 @@ fn write(names: &Names<'_>, value: &[u8], depth: usize, out: &mut Vec<u8>) -> Op
     let info = header >> 2;
     match header & 0b11 {
         // items may share input bytes, so the output must be bounded
-        _ if depth > MOST_DEPTH || out.len() > MAX_VALUE_BYTES => return None,
+        _ if depth > MAX_DEPTH || out.len() > MAX_VALUE_BYTES => return None,
         0 => primitive(info, data, out)?,
         1 => json::text(text(data.get(..usize::from(info))?)?, out),
         2 => {
@@ -99,7 +99,7 @@ fn write(names: &Names<'_>, value: &[u8], depth: usize, out: &mut Vec<u8>) -> Op
             out.push(b'}');
         }
         _list => {
-            let items = Items::of(data, info >> 2 & 1 == 1, 0, usize::from(info & 0b11) + 1)?;
+            let items = Items::new(data, info >> 2 & 1 == 1, 0, usize::from(info & 0b11) + 1)?;
             out.push(b'[');
             for index in 0..items.count {
                 if index > 0 {
@@ -113,17 +113,17 @@ fn write(names: &Names<'_>, value: &[u8], depth: usize, out: &mut Vec<u8>) -> Op
     Some(())
 }
 
-/// Calls `take` with the index, name and value of each member of an object, in name order.
+/// Calls `visit` with the index, name and value of each member of an object, in name order.
 fn each_member<'a>(
     names: &Names<'a>,
     info: u8,
     data: &'a [u8],
-    mut take: impl FnMut(usize, &'a [u8], &'a [u8]) -> Option<()>,
+    mut visit: impl FnMut(usize, &'a [u8], &'a [u8]) -> Option<()>,
 ) -> Option<()> {
     let ids = usize::from(info >> 2 & 0b11) + 1;
-    let items = Items::of(data, info >> 4 & 1 == 1, ids, usize::from(info & 0b11) + 1)?;
+    let items = Items::new(data, info >> 4 & 1 == 1, ids, usize::from(info & 0b11) + 1)?;
     (0..items.count)
-        .try_for_each(|index| take(index, names.get(number(items.ids, index * ids, ids)?)?, items.get(index)?))
+        .try_for_each(|index| visit(index, names.get(number(items.ids, index * ids, ids)?)?, items.get(index)?))
 }
 
 /// The elements of an object or a list.
@@ -137,7 +137,7 @@ struct Items<'a> {
 }
 
 impl<'a> Items<'a> {
-    fn of(data: &'a [u8], is_large: bool, id_size: usize, offset_size: usize) -> Option<Self> {
+    fn new(data: &'a [u8], is_large: bool, id_size: usize, offset_size: usize) -> Option<Self> {
         let count_size = if is_large { 4 } else { 1 };
         let count = number(data, 0, count_size)?;
         let (ids, rest) = data.get(count_size..)?.split_at_checked(count.checked_mul(id_size)?)?;
@@ -152,20 +152,20 @@ impl<'a> Items<'a> {
 }
 
 fn primitive(kind: u8, data: &[u8], out: &mut Vec<u8>) -> Option<()> {
-    let whole = |size: usize| integer(data.get(..size)?);
-    let ticks = || i64::try_from(whole(8)?).ok();
+    let int = |size: usize| integer(data.get(..size)?);
+    let ticks = || i64::try_from(int(8)?).ok();
     let sized = || data.get(4..)?.get(..number(data, 0, 4)?);
     match kind {
         0 => out.extend_from_slice(b"null"),
         1 => out.extend_from_slice(b"true"),
         2 => out.extend_from_slice(b"false"),
-        3..=6 => out.extend_from_slice(whole(1 << (kind - 3))?.to_string().as_bytes()),
+        3..=6 => out.extend_from_slice(int(1 << (kind - 3))?.to_string().as_bytes()),
         7 => float(f64::from_le_bytes(data.get(..8)?.try_into().ok()?), out),
         8..=10 => {
             let unscaled = integer(data.get(1..)?.get(..4 << (kind - 8))?)?;
             out.extend_from_slice(decimal(unscaled, usize::from(*data.first()?)).as_bytes());
         }
-        11 => json::text(time::date(i64::try_from(whole(4)?).ok()?).as_bytes(), out),
+        11 => json::text(time::date(i64::try_from(int(4)?).ok()?).as_bytes(), out),
         12 => json::text(time::timestamp(ticks()?, TimeUnit::Microsecond).as_bytes(), out),
         13 => json::text(time::local_timestamp(ticks()?, TimeUnit::Microsecond).as_bytes(), out),
         14 => float(f32::from_le_bytes(data.get(..4)?.try_into().ok()?), out),
@@ -175,7 +175,7 @@ fn primitive(kind: u8, data: &[u8], out: &mut Vec<u8>) -> Option<()> {
         18 => json::text(time::timestamp(ticks()?, TimeUnit::Nanosecond).as_bytes(), out),
         19 => json::text(time::local_timestamp(ticks()?, TimeUnit::Nanosecond).as_bytes(), out),
         20 => json::text(uuid(data.get(..16)?).as_bytes(), out),
-        _later => return None,
+        _unknown => return None,
     }
     Some(())
 }
@@ -184,8 +184,8 @@ fn primitive(kind: u8, data: &[u8], out: &mut Vec<u8>) -> Option<()> {
 fn decimal(unscaled: i128, scale: usize) -> String {
     let sign = if unscaled < 0 { "-" } else { "" };
     let digits = format!("{:0width$}", unscaled.unsigned_abs(), width = scale + 1);
-    let (whole, fraction) = digits.split_at(digits.len() - scale);
-    format!("{sign}{whole}{}{fraction}", if scale > 0 { "." } else { "" })
+    let (int, fraction) = digits.split_at(digits.len() - scale);
+    format!("{sign}{int}{}{fraction}", if scale > 0 { "." } else { "" })
 }
 
 /// Decodes a signed little-endian integer of 1 to 16 bytes.
@@ -214,14 +214,14 @@ mod tests {
     /// Two names: `a` and `é`.
     const NAMES: &[u8] = b"\x01\x02\x00\x01\x03a\xc3\xa9";
 
-    fn shown(value: &[u8]) -> String {
+    fn to_json(value: &[u8]) -> String {
         let mut out = Vec::new();
         json(NAMES, value, &mut out);
         String::from_utf8(out).unwrap()
     }
 
     #[test]
-    fn every_kind_of_value_is_written() {
+    fn converts_every_value_type() {
         let cases: [(&[u8], &str); 21] = [
             (b"\x00", "null"),
             (b"\x04", "true"),
@@ -249,12 +249,12 @@ mod tests {
             (b"\x03\x02\x00\x01\x02\x00\x04", "[null,true]"),
         ];
         for (value, expected) in cases {
-            assert_eq!(shown(value), expected, "{}", value.escape_ascii());
+            assert_eq!(to_json(value), expected, "{}", value.escape_ascii());
         }
     }
 
     #[test]
-    fn members_that_share_bytes_are_written_up_to_a_limit() {
+    fn limits_output_of_members_that_share_bytes() {
         let both = b"\x02\x02\x00\x01\x00\x00\x03\x09hi";
         let members = members_up_to(8, NAMES, both).unwrap();
         assert_eq!(members.into_values().collect::<Vec<_>>(), [b"\"hi\"", b"\"hi\""]);
@@ -262,11 +262,11 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_keeps_its_bytes() {
+    fn invalid_value_is_kept_as_hex() {
         let deep = [&b"\x03\x01\x00\xff"[..]; 300].concat();
         for value in [&b""[..], b"\xfc", b"\x09h", b"\x02\x01\x07\x00\x01\x00", b"\x03\xff", &deep] {
             let expected = format!(r#"{{"metadata":"0102000103{}","value":"{}"}}"#, "61c3a9", hex::encode(value));
-            assert_eq!(shown(value), expected);
+            assert_eq!(to_json(value), expected);
         }
     }
 }

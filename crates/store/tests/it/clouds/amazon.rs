@@ -7,31 +7,31 @@ use std::{collections::BTreeMap, sync::Mutex};
 
 use super::http::{Reply, Request, serve};
 
-pub(super) const OF_THE_CLUSTER: &str = "ey.of-the-cluster";
+pub(super) const SERVICE_ACCOUNT_TOKEN: &str = "ey.of-the-cluster";
 pub(super) const KEY: &str = "ASIAOFTHEPOD";
 pub(super) const TOKEN: &str = "session-of-the-pod";
-const UNTIL: &str = "2999-01-01T00:00:00Z";
+const EXPIRATION: &str = "2999-01-01T00:00:00Z";
 
 pub(super) fn start() -> String {
     let objects = Mutex::new(BTreeMap::new());
     serve(move |request| {
         if request.path == "/v1/credentials" {
-            return match request.header("authorization") == OF_THE_CLUSTER {
+            return match request.header("authorization") == SERVICE_ACCOUNT_TOKEN {
                 true => Reply::new(200, keys()),
                 false => Reply::new(400, "Access Denied"),
             };
         }
-        answer(&objects, request)
+        respond(&objects, request)
     })
 }
 
 fn keys() -> String {
-    let said = [("AccessKeyId", KEY), ("SecretAccessKey", "secret"), ("Token", TOKEN), ("Expiration", UNTIL)];
-    let said = said.map(|(name, value)| format!("\"{name}\":\"{value}\""));
-    format!("{{{}}}", said.join(","))
+    let fields = [("AccessKeyId", KEY), ("SecretAccessKey", "secret"), ("Token", TOKEN), ("Expiration", EXPIRATION)];
+    let fields = fields.map(|(name, value)| format!("\"{name}\":\"{value}\""));
+    format!("{{{}}}", fields.join(","))
 }
 
-fn answer(objects: &Mutex<BTreeMap<String, Vec<u8>>>, request: &Request) -> Reply {
+fn respond(objects: &Mutex<BTreeMap<String, Vec<u8>>>, request: &Request) -> Reply {
     let is_signed = request.header("authorization").contains(&format!("Credential={KEY}/"));
     if !is_signed || request.header("x-amz-security-token") != TOKEN {
         return Reply::error(403, "AccessDenied");

@@ -9,15 +9,15 @@ use std::{
 };
 
 use super::{
-    CONTENT, ODD_KEY,
+    CONTENT, UNUSUAL_KEY,
     http::{Reply, Request, serve},
 };
 
-pub(super) const OF_THE_CLUSTER: &str = "ey.of-the-cluster";
+pub(super) const SERVICE_ACCOUNT_TOKEN: &str = "ey.of-the-cluster";
 pub(super) const CLIENT: &str = "11111111-2222-3333-4444-555555555555";
 pub(super) const TENANT: &str = "66666666-7777-8888-9999-000000000000";
 const TOKEN: &str = "ey.of-the-pod";
-const WRITTEN: &str = "Wed, 23 Dec 2026 07:00:00 GMT";
+const LAST_MODIFIED: &str = "Wed, 23 Dec 2026 07:00:00 GMT";
 
 #[derive(Default)]
 struct Container {
@@ -29,12 +29,12 @@ struct Container {
 
 pub(super) fn start() -> String {
     let mut container = Container::default();
-    container.write(&format!("dragnet/{ODD_KEY}"), CONTENT.to_vec());
+    container.write(&format!("dragnet/{UNUSUAL_KEY}"), CONTENT.to_vec());
     let container = Mutex::new(container);
     serve(move |request| {
         if request.path == format!("/{TENANT}/oauth2/v2.0/token") {
             let form: BTreeMap<_, _> = url::form_urlencoded::parse(&request.body).into_owned().collect();
-            let is_pod = form["client_id"] == CLIENT && form["client_assertion"] == OF_THE_CLUSTER;
+            let is_pod = form["client_id"] == CLIENT && form["client_assertion"] == SERVICE_ACCOUNT_TOKEN;
             let is_for_storage = form["scope"] == "https://storage.azure.com/.default";
             return match is_pod && is_for_storage && form["grant_type"] == "client_credentials" {
                 true => {
@@ -46,7 +46,7 @@ pub(super) fn start() -> String {
         if request.header("authorization") != format!("Bearer {TOKEN}") || request.header("x-ms-version").is_empty() {
             return Reply::error(401, "NoAuthenticationInformation");
         }
-        container.lock().unwrap_or_else(PoisonError::into_inner).answer(request)
+        container.lock().unwrap_or_else(PoisonError::into_inner).respond(request)
     })
 }
 
@@ -55,25 +55,25 @@ impl Container {
         self.changes += 1;
         let tag = format!("0x8DE{:012X}", self.changes);
         self.blobs.insert(key.to_owned(), (content, tag.clone()));
-        Reply::new(201, "").with("ETag", format!("\"{tag}\"")).with("Last-Modified", WRITTEN)
+        Reply::new(201, "").with("ETag", format!("\"{tag}\"")).with("Last-Modified", LAST_MODIFIED)
     }
 
-    fn answer(&mut self, request: &Request) -> Reply {
-        match request.asks_for("comp") {
+    fn respond(&mut self, request: &Request) -> Reply {
+        match request.param("comp") {
             Some("list") => return self.list(request),
             Some("batch") => return self.delete(request),
             _ => {}
         }
         let key = request.path.strip_prefix("/container/").unwrap();
         let existing = self.blobs.get(key).map(|(_, tag)| format!("\"{tag}\""));
-        let wanted = request.header("if-match");
-        if !wanted.is_empty() && Some(wanted) != existing.as_deref() {
+        let expected = request.header("if-match");
+        if !expected.is_empty() && Some(expected) != existing.as_deref() {
             return Reply::error(412, "ConditionNotMet");
         }
         if request.header("if-none-match") == "*" && existing.is_some() {
             return Reply::error(409, "BlobAlreadyExists");
         }
-        match (&*request.method, request.asks_for("comp"), existing) {
+        match (&*request.method, request.param("comp"), existing) {
             ("PUT", Some("block"), _) => {
                 self.blocks.insert(request.query["blockid"].clone(), request.body.clone());
                 Reply::new(201, "")
@@ -81,8 +81,8 @@ impl Container {
             ("PUT", Some("blocklist"), _) => {
                 let list = String::from_utf8(request.body.clone()).unwrap();
                 let ids = list.split("<Uncommitted>").skip(1).map(|rest| rest.split('<').next().unwrap());
-                let whole = ids.map(|id| self.blocks[id].clone()).collect::<Vec<_>>().concat();
-                self.write(key, whole)
+                let content = ids.map(|id| self.blocks[id].clone()).collect::<Vec<_>>().concat();
+                self.write(key, content)
             }
             ("PUT", _, _) if request.header("x-ms-blob-type") != "BlockBlob" => {
                 Reply::error(400, "MissingRequiredHeader")
@@ -91,18 +91,18 @@ impl Container {
             (_, _, None) => Reply::error(404, "BlobNotFound"),
             (_, _, Some(tag)) => {
                 let reply = Reply::content(request, &self.blobs[key].0);
-                reply.with("ETag", tag).with("Last-Modified", WRITTEN).with("x-ms-blob-type", "BlockBlob")
+                reply.with("ETag", tag).with("Last-Modified", LAST_MODIFIED).with("x-ms-blob-type", "BlockBlob")
             }
         }
     }
 
     /// Lists blobs. ETags are unquoted in listings.
     fn list(&self, request: &Request) -> Reply {
-        assert_eq!((&*request.path, request.asks_for("restype")), ("/container", Some("container")));
-        let prefix = request.asks_for("prefix").unwrap_or_default();
+        assert_eq!((&*request.path, request.param("restype")), ("/container", Some("container")));
+        let prefix = request.param("prefix").unwrap_or_default();
         let blobs = self.blobs.iter().filter(|(key, _)| key.starts_with(prefix)).map(|(key, (content, tag))| {
             format!(
-                "<Blob><Name>{key}</Name><Properties><Creation-Time>{WRITTEN}</Creation-Time><Last-Modified>{WRITTEN}</Last-Modified>\
+                "<Blob><Name>{key}</Name><Properties><Creation-Time>{LAST_MODIFIED}</Creation-Time><Last-Modified>{LAST_MODIFIED}</Last-Modified>\
                  <Etag>{tag}</Etag><Content-Length>{}</Content-Length><Content-Type>application/octet-stream</Content-Type>\
                  <BlobType>BlockBlob</BlobType></Properties></Blob>",
                 content.len()
@@ -121,18 +121,18 @@ impl Container {
     /// Handles a batch delete, with one response per sub-request.
     fn delete(&mut self, request: &Request) -> Reply {
         let body = String::from_utf8(request.body.clone()).unwrap();
-        let mut answers = String::new();
+        let mut responses = String::new();
         for (number, line) in body.lines().filter(|line| line.starts_with("DELETE ")).enumerate() {
             let path = line.split(' ').nth(1).unwrap();
             let path = percent_encoding::percent_decode_str(path).decode_utf8().unwrap();
-            let is_there = self.blobs.remove(path.strip_prefix("/container/").unwrap()).is_some();
-            let status = if is_there { "202 Accepted" } else { "404 The specified blob does not exist." };
-            answers += &format!(
+            let existed = self.blobs.remove(path.strip_prefix("/container/").unwrap()).is_some();
+            let status = if existed { "202 Accepted" } else { "404 The specified blob does not exist." };
+            responses += &format!(
                 "--batchresponse_one\r\nContent-Type: application/http\r\nContent-ID: {number}\r\n\r\nHTTP/1.1 {status}\r\n\
                  x-ms-version: 2023-11-03\r\n\r\n\r\n"
             );
         }
-        let body = format!("{answers}--batchresponse_one--\r\n");
+        let body = format!("{responses}--batchresponse_one--\r\n");
         Reply::new(202, body).with("Content-Type", "multipart/mixed; boundary=batchresponse_one")
     }
 }

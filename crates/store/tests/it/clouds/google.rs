@@ -10,12 +10,12 @@ use std::{
 };
 
 use super::{
-    CONTENT, ODD_KEY,
+    CONTENT, UNUSUAL_KEY,
     http::{Reply, Request, serve},
 };
 
 const TOKEN: &str = "ya29.of-the-pod";
-const WRITTEN: &str = "Wed, 23 Dec 2026 07:00:00 GMT";
+const LAST_MODIFIED: &str = "Wed, 23 Dec 2026 07:00:00 GMT";
 
 #[derive(Default)]
 struct Bucket {
@@ -27,7 +27,7 @@ struct Bucket {
 
 pub(super) fn start() -> String {
     let mut bucket = Bucket { generation: 1_798_000_000_000_000, ..Bucket::default() };
-    bucket.write(&format!("dragnet/{ODD_KEY}"), CONTENT.to_vec());
+    bucket.write(&format!("dragnet/{UNUSUAL_KEY}"), CONTENT.to_vec());
     let bucket = Mutex::new(bucket);
     serve(move |request| {
         if request.path == "/computeMetadata/v1/instance/service-accounts/default/token" {
@@ -42,7 +42,7 @@ pub(super) fn start() -> String {
         if request.header("authorization") != format!("Bearer {TOKEN}") {
             return Reply::error(401, "AuthenticationRequired");
         }
-        bucket.lock().unwrap_or_else(PoisonError::into_inner).answer(request)
+        bucket.lock().unwrap_or_else(PoisonError::into_inner).respond(request)
     })
 }
 
@@ -50,22 +50,22 @@ impl Bucket {
     fn write(&mut self, key: &str, content: Vec<u8>) -> Reply {
         self.generation += 1;
         self.objects.insert(key.to_owned(), (content, self.generation));
-        self.told(200, self.generation, b"")
+        self.object_reply(200, self.generation, b"")
     }
 
-    fn told(&self, status: u16, generation: u64, body: &[u8]) -> Reply {
+    fn object_reply(&self, status: u16, generation: u64, body: &[u8]) -> Reply {
         let reply = Reply::new(status, body).with("ETag", format!("\"{generation:032x}\""));
-        reply.with("x-goog-generation", generation.to_string()).with("Last-Modified", WRITTEN)
+        reply.with("x-goog-generation", generation.to_string()).with("Last-Modified", LAST_MODIFIED)
     }
 
-    fn answer(&mut self, request: &Request) -> Reply {
+    fn respond(&mut self, request: &Request) -> Reply {
         let Some(key) = request.path.strip_prefix("/bucket/") else { return self.list(request) };
         let existing = self.objects.get(key).map(|(_, generation)| *generation);
-        let wanted = request.header("x-goog-if-generation-match");
-        if !wanted.is_empty() && wanted != existing.unwrap_or(0).to_string() {
+        let expected = request.header("x-goog-if-generation-match");
+        if !expected.is_empty() && expected != existing.unwrap_or(0).to_string() {
             return Reply::error(412, "PreconditionFailed");
         }
-        let part = request.asks_for("partNumber").map(|number| number.parse().unwrap());
+        let part = request.param("partNumber").map(|number| number.parse().unwrap());
         match (&*request.method, part, existing) {
             ("PUT", Some(part), _) => {
                 self.parts.insert(part, request.body.clone());
@@ -79,17 +79,17 @@ impl Bucket {
                     self.write(key, content)
                 }
             },
-            ("POST", _, _) if request.asks_for("uploads").is_some() => Reply::new(
+            ("POST", _, _) if request.param("uploads").is_some() => Reply::new(
                 200,
                 "<InitiateMultipartUploadResult><Bucket>bucket</Bucket><Key>-</Key><UploadId>one</UploadId>\
                  </InitiateMultipartUploadResult>",
             ),
             ("POST", _, _) => {
                 let whole = std::mem::take(&mut self.parts).into_values().collect::<Vec<_>>().concat();
-                let told = self.write(key, whole);
+                let response = self.write(key, whole);
                 let body = "<CompleteMultipartUploadResult><Location>-</Location><Bucket>bucket</Bucket><Key>-</Key>\
                             <ETag>\"whole\"</ETag></CompleteMultipartUploadResult>";
-                Reply { body: body.into(), ..told }
+                Reply { body: body.into(), ..response }
             }
             (_, _, None) => Reply::error(404, "NoSuchKey"),
             ("DELETE", _, Some(_)) => {
@@ -102,20 +102,21 @@ impl Bucket {
                     return Reply::error(412, "PreconditionFailed");
                 }
                 // This object is stored gzipped, and is decompressed unless the client accepts gzip.
-                if key.ends_with(ODD_KEY) && request.method == "GET" && request.header("accept-encoding") != "gzip" {
-                    return self.told(200, generation, b"unpacked");
+                if key.ends_with(UNUSUAL_KEY) && request.method == "GET" && request.header("accept-encoding") != "gzip"
+                {
+                    return self.object_reply(200, generation, b"unpacked");
                 }
                 let Reply { status, headers, body } = Reply::content(request, &self.objects[key].0);
-                let mut told = self.told(status, generation, &body);
-                told.headers.extend(headers);
-                told
+                let mut response = self.object_reply(status, generation, &body);
+                response.headers.extend(headers);
+                response
             }
         }
     }
 
     fn list(&self, request: &Request) -> Reply {
-        assert_eq!((&*request.path, request.asks_for("list-type")), ("/bucket", Some("2")));
-        let prefix = request.asks_for("prefix").unwrap_or_default();
+        assert_eq!((&*request.path, request.param("list-type")), ("/bucket", Some("2")));
+        let prefix = request.param("prefix").unwrap_or_default();
         let contents = self.objects.iter().filter(|(key, _)| key.starts_with(prefix)).map(|(key, (content, number))| {
             format!(
                 "<Contents><Key>{key}</Key><Generation>{number}</Generation><MetaGeneration>1</MetaGeneration>\

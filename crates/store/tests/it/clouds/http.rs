@@ -27,7 +27,7 @@ impl Request {
         self.headers.get(name).map_or("", String::as_str)
     }
 
-    pub(super) fn asks_for(&self, name: &str) -> Option<&str> {
+    pub(super) fn param(&self, name: &str) -> Option<&str> {
         self.query.get(name).map(String::as_str)
     }
 }
@@ -56,8 +56,8 @@ impl Reply {
     /// Returns a response with the content, or with the requested range.
     pub(super) fn content(request: &Request, content: &[u8]) -> Self {
         let Some(range) = range(request.header("range"), content.len()) else { return Self::new(200, content) };
-        let told = format!("bytes {}-{}/{}", range.start, range.end - 1, content.len());
-        Self::new(206, &content[range]).with("Content-Range", told)
+        let content_range = format!("bytes {}-{}/{}", range.start, range.end - 1, content.len());
+        Self::new(206, &content[range]).with("Content-Range", content_range)
     }
 }
 
@@ -67,22 +67,22 @@ fn range(header: &str, length: usize) -> Option<Range<usize>> {
 }
 
 /// Serves until the process exits. Returns the address.
-pub(super) fn serve(answer: impl Fn(&Request) -> Reply + Send + Sync + 'static) -> String {
+pub(super) fn serve(handler: impl Fn(&Request) -> Reply + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, answer) = (listener.local_addr().unwrap().to_string(), Arc::new(answer));
+    let (address, handler) = (listener.local_addr().unwrap().to_string(), Arc::new(handler));
     thread::spawn(move || {
         for connection in listener.incoming() {
-            let answer = Arc::clone(&answer);
-            thread::spawn(move || talk(&connection.unwrap(), &*answer));
+            let handler = Arc::clone(&handler);
+            thread::spawn(move || serve_connection(&connection.unwrap(), &*handler));
         }
     });
     address
 }
 
-fn talk(mut connection: &TcpStream, answer: &dyn Fn(&Request) -> Reply) {
+fn serve_connection(mut connection: &TcpStream, handler: &dyn Fn(&Request) -> Reply) {
     let mut reader = BufReader::new(connection);
     while let Some(request) = read(&mut reader) {
-        let Reply { status, headers, body } = answer(&request);
+        let Reply { status, headers, body } = handler(&request);
         let mut head = format!("HTTP/1.1 {status} -\r\nContent-Length: {}\r\n", body.len());
         for (name, value) in headers {
             head += &format!("{name}: {value}\r\n");
@@ -100,8 +100,8 @@ fn read(reader: &mut BufReader<&TcpStream>) -> Option<Request> {
         Some(line.trim_end().to_owned())
     };
     let first = next()?;
-    let mut words = first.split(' ');
-    let (method, target) = (words.next()?.to_owned(), words.next()?);
+    let mut parts = first.split(' ');
+    let (method, target) = (parts.next()?.to_owned(), parts.next()?);
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let mut headers = BTreeMap::new();
     while let Some((name, value)) = next()?.split_once(": ") {

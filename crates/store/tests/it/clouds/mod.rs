@@ -7,31 +7,31 @@ mod amazon;
 mod azure;
 mod google;
 mod http;
-mod refusals;
+mod read_errors;
 
 use std::{env, fs, process::Command};
 
 use futures::TryStreamExt as _;
-use store::{Read, Store, Swap};
+use store::{CasResult, Read, Store};
 use tempfile::TempDir;
 
 /// The key of a pre-existing object that can only be found by listing.
-const ODD_KEY: &str = "samples//packed";
+const UNUSUAL_KEY: &str = "samples//packed";
 const CONTENT: &[u8] = b"as it was stored";
 const URL: &str = "DRAGNET_TEST_URL";
 
-fn run_as_pod(url: &str, identity: &[(&str, &str)], program: &str) {
+fn run_as_pod(url: &str, identity: &[(&str, &str)], test: &str) {
     let home = TempDir::new().unwrap();
     let mut pod = Command::new(env::current_exe().unwrap());
-    pod.args(["--exact", &format!("clouds::{program}"), "--ignored", "--nocapture"]);
+    pod.args(["--exact", &format!("clouds::{test}"), "--ignored", "--nocapture"]);
     pod.env_clear().env("HOME", home.path()).env(URL, url).envs(identity.iter().copied());
     let output = pod.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && said.contains("1 passed"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && printed.contains("1 passed"), "{printed}");
 }
 
 #[test]
-fn google_lets_a_pod_in_by_its_service_account() {
+fn google_accepts_workload_identity() {
     let address = google::start();
     let base = format!("http://{address}");
     let metadata = [("GCE_METADATA_HOST", address.as_str()), ("GCE_METADATA_IP", address.as_str())];
@@ -41,45 +41,45 @@ fn google_lets_a_pod_in_by_its_service_account() {
 
 /// Covers only authentication. The dataset and cluster tests cover S3 itself with a real server.
 #[test]
-fn amazon_lets_a_pod_in_by_its_service_account() {
-    let folder = TempDir::new().unwrap();
-    let token = folder.path().join("token");
-    fs::write(&token, amazon::OF_THE_CLUSTER).unwrap();
+fn amazon_accepts_pod_identity() {
+    let dir = TempDir::new().unwrap();
+    let token = dir.path().join("token");
+    fs::write(&token, amazon::SERVICE_ACCOUNT_TOKEN).unwrap();
     let (token, base) = (token.to_str().unwrap(), format!("http://{}", amazon::start()));
-    let way = [("AWS_ENDPOINT", base.as_str()), ("AWS_REGION", "eu-north-1"), ("AWS_ALLOW_HTTP", "true")];
+    let settings = [("AWS_ENDPOINT", base.as_str()), ("AWS_REGION", "eu-north-1"), ("AWS_ALLOW_HTTP", "true")];
     let agent = format!("{base}/v1/credentials");
     let identity = [("AWS_CONTAINER_CREDENTIALS_FULL_URI", &*agent), ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", token)];
-    run_as_pod("s3://bucket/dragnet", &[&way[..], &identity].concat(), "a_pod_writes_and_reads");
+    run_as_pod("s3://bucket/dragnet", &[&settings[..], &identity].concat(), "a_pod_writes_and_reads");
 }
 
 #[test]
-fn a_pod_goes_through_the_proxy_that_it_is_told_of() {
-    let walled = format!("http://{}", http::serve(|_| http::Reply::error(403, "OnlyThroughTheProxy")));
+fn honors_http_proxy() {
+    let blocked = format!("http://{}", http::serve(|_| http::Reply::error(403, "OnlyThroughTheProxy")));
     let proxy = format!("http://{}", amazon::start());
-    let surroundings = [
+    let env = [
         ("HTTP_PROXY", proxy.as_str()),
-        ("AWS_ENDPOINT", walled.as_str()),
+        ("AWS_ENDPOINT", blocked.as_str()),
         ("AWS_ALLOW_HTTP", "true"),
         ("AWS_ACCESS_KEY_ID", amazon::KEY),
         ("AWS_SECRET_ACCESS_KEY", "secret"),
         ("AWS_SESSION_TOKEN", amazon::TOKEN),
     ];
-    run_as_pod("s3://bucket/dragnet", &surroundings, "a_pod_writes_and_reads");
+    run_as_pod("s3://bucket/dragnet", &env, "a_pod_writes_and_reads");
 }
 
 #[tokio::test]
 #[ignore = "the other tests start it, in the surroundings of a pod"]
-async fn a_pod_writes_and_reads() {
+async fn pod_writes_and_reads() {
     let store = Store::open(&env::var(URL).unwrap()).unwrap();
     store.put("file", "content".into()).await.unwrap();
     assert_eq!(store.get("file").await.unwrap(), "content");
 }
 
 #[test]
-fn azure_lets_a_pod_in_by_its_service_account() {
-    let folder = TempDir::new().unwrap();
-    let token = folder.path().join("azure-identity-token");
-    fs::write(&token, azure::OF_THE_CLUSTER).unwrap();
+fn azure_accepts_workload_identity() {
+    let dir = TempDir::new().unwrap();
+    let token = dir.path().join("azure-identity-token");
+    fs::write(&token, azure::SERVICE_ACCOUNT_TOKEN).unwrap();
     let base = format!("http://{}", azure::start());
     let identity = [
         ("AZURE_AUTHORITY_HOST", &*format!("{base}/")),
@@ -95,34 +95,34 @@ fn azure_lets_a_pod_in_by_its_service_account() {
 
 #[tokio::test]
 #[ignore = "the other tests start it, in the surroundings of a pod"]
-async fn a_pod_stores_what_dragnet_does() {
-    let store = Store::open(&env::var(URL).unwrap()).unwrap().heeding_conditions();
+async fn pod_runs_all_operations() {
+    let store = Store::open(&env::var(URL).unwrap()).unwrap().requiring_conditional_writes();
     assert_eq!(store.get_optional("manifests/a b").await.unwrap(), None);
     store.put("manifests/a b", "0123456789".into()).await.unwrap();
     assert_eq!(store.get("manifests/a b").await.unwrap(), "0123456789");
     assert_eq!(store.get_range("manifests/a b", 2..5).await.unwrap(), "234");
     assert_eq!(store.size("manifests/a b").await.unwrap(), Some(10));
     // Before deleting a listed object, the garbage collector checks that it has not been rewritten.
-    let listed: Vec<_> = store.aged("manifests").try_collect().await.unwrap();
-    let alone = store.look_at("manifests/a b").await.unwrap().unwrap();
-    assert_eq!((alone.written_at_ms, listed[0].written_at_ms / 1000), (1_798_009_200_000, 1_798_009_200));
+    let listed: Vec<_> = store.list_with_times("manifests").try_collect().await.unwrap();
+    let head = store.stat("manifests/a b").await.unwrap().unwrap();
+    assert_eq!((head.written_at_ms, listed[0].written_at_ms / 1000), (1_798_009_200_000, 1_798_009_200));
 
     assert!(store.put_new("names/one", "first".into()).await.unwrap());
     assert!(!store.put_new("names/one", "second".into()).await.unwrap());
-    let (content, tag) = store.get_tagged("names/one").await.unwrap().unwrap();
+    let (content, tag) = store.get_versioned("names/one").await.unwrap().unwrap();
     assert_eq!(content, "first");
-    assert_eq!(store.compare_and_swap("names/one", Some(&tag), "third".into()).await.unwrap(), Swap::Done);
-    assert_eq!(store.compare_and_swap("names/one", Some(&tag), "fourth".into()).await.unwrap(), Swap::Conflict);
+    assert_eq!(store.compare_and_swap("names/one", Some(&tag), "third".into()).await.unwrap(), CasResult::Done);
+    assert_eq!(store.compare_and_swap("names/one", Some(&tag), "fourth".into()).await.unwrap(), CasResult::Conflict);
     assert_eq!(store.get("names/one").await.unwrap(), "third");
 
-    let folder = TempDir::new().unwrap();
-    let (file, large) = (folder.path().join("file"), vec![7; 9 << 20]);
+    let dir = TempDir::new().unwrap();
+    let (file, large) = (dir.path().join("file"), vec![7; 9 << 20]);
     fs::write(&file, &large).unwrap();
     store.put_file("large/parts", &file, |_| std::ops::ControlFlow::Continue(())).await.unwrap();
     store.copy("large/parts", "large/copy").await.unwrap();
     assert!(store.get("large/copy").await.unwrap() == large, "it comes back as it was");
 
-    assert_eq!(store.list_folders("large").await.unwrap(), [""; 0]);
+    assert_eq!(store.list_dirs("large").await.unwrap(), [""; 0]);
     let listed: Vec<_> = store.list("large").await.unwrap().into_iter().map(|object| object.key).collect();
     assert_eq!(listed, ["large/copy", "large/parts"]);
     for key in listed {
@@ -130,13 +130,15 @@ async fn a_pod_stores_what_dragnet_does() {
         assert_eq!(store.size(&key).await.unwrap(), None);
         store.remove(&key).await.unwrap();
     }
-    a_corpus_is_read(&store).await;
+    read_corpus(&store).await;
 }
 
 /// Reads a user's objects, whose keys need escaping.
-async fn a_corpus_is_read(store: &Store) {
+async fn read_corpus(store: &Store) {
     let entries: Vec<_> = store.entries().try_collect().await.unwrap();
-    let odd = entries.iter().find(|entry| entry.key == ODD_KEY).expect("it is listed as it is called");
-    let Read::Content(pieces) = store.read_if_same(odd).await.unwrap() else { panic!("it is there, and the same") };
-    assert_eq!(pieces.try_collect::<Vec<_>>().await.unwrap().concat(), CONTENT);
+    let unusual = entries.iter().find(|entry| entry.key == UNUSUAL_KEY).expect("it is listed as it is called");
+    let Read::Content(chunks) = store.read_if_unchanged(unusual).await.unwrap() else {
+        panic!("it is there, and the same")
+    };
+    assert_eq!(chunks.try_collect::<Vec<_>>().await.unwrap().concat(), CONTENT);
 }

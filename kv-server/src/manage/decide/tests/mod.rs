@@ -1,5 +1,5 @@
 //! Scenario tests and property tests for the decision function.
 
 mod properties;
-mod stories;
-mod story;
+mod scenarios;
+mod simulation;

@@ -1,0 +1,118 @@
+//! `dragnet cluster forget`: garbage collection of old ruleset versions, ended hunts and unreferenced objects.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use protocol::v1::{self, retention_client::RetentionClient};
+use serde_json::json;
+
+use crate::{
+    commands::{Context, names::key_name},
+    parse,
+    render::{bytes, plural},
+    report::notify,
+};
+
+/// Request timeout. It is long because the leader lists the entire object store.
+const GC_TIMEOUT: Duration = Duration::from_secs(600);
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Deletes superseded ruleset versions that no result refers to, and the hunts and findings of retired rulesets. The \
+retention period of a hunt starts when it is first seen to have ended. Pushing a deleted ruleset again rescans \
+everything. Objects are deleted after they have been unreferenced for the same period, so that younger backups stay \
+complete. No object is deleted if another cluster has used the same storage in the last 7 days. With \
+--forget-after-s, orchestrators do this automatically.
+
+Examples:
+  dragnet cluster forget --after 30d --dry-run      show what would be deleted
+  dragnet cluster forget --after 30d")]
+pub struct Args {
+    /// Retention period: delete only data that has been obsolete for this long
+    #[arg(long, value_name = "TIME", value_parser = parse::duration)]
+    after: Duration,
+    /// Show what would be deleted, without changing anything
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
+    let Args { after, dry_run } = *args;
+    let request = v1::ForgetRequest { after_ms: u64::try_from(after.as_millis()).unwrap_or(u64::MAX), dry_run };
+    let response = ctx.cluster.leader().call(GC_TIMEOUT, |channel| async move {
+        Ok(RetentionClient::new(channel).forget(request).await?.into_inner())
+    });
+    let v1::ForgetResponse {
+        hunts,
+        versions,
+        objects,
+        bytes: size,
+        waiting_objects,
+        waiting_bytes,
+        shared_with,
+        unnoted_hunts,
+        young_hunts,
+        busy_hunts,
+    } = response.await.context("could not forget what ended long ago")?;
+    if ctx.out.is_json() {
+        for hunt in &hunts {
+            let (ruleset, corpus) = (key_name(hunt.ruleset.as_ref()), key_name(hunt.corpus.as_ref()));
+            let tenant = hunt.ruleset.as_ref().map(|key| &key.tenant);
+            ctx.out.object(&json!({ "hunt": { "tenant": tenant, "ruleset": ruleset, "corpus": corpus } }))?;
+        }
+        for version in &versions {
+            let (ruleset, tenant) =
+                (key_name(version.ruleset.as_ref()), version.ruleset.as_ref().map(|key| &key.tenant));
+            ctx.out
+                .object(&json!({ "version": { "tenant": tenant, "ruleset": ruleset, "version": version.version } }))?;
+        }
+        return ctx.out.object(&json!({
+            "objects": objects,
+            "bytes": size,
+            "waiting_objects": waiting_objects,
+            "waiting_bytes": waiting_bytes,
+            "unnoted_hunts": unnoted_hunts,
+            "young_hunts": young_hunts,
+            "busy_hunts": busy_hunts,
+            "shared_with": shared_with,
+            "dry_run": dry_run,
+        }));
+    }
+    for hunt in &hunts {
+        ctx.out.line(format!("hunt of {} in {}", key_name(hunt.ruleset.as_ref()), key_name(hunt.corpus.as_ref())))?;
+    }
+    for version in &versions {
+        ctx.out.line(format!("version {} of {}", version.version, key_name(version.ruleset.as_ref())))?;
+    }
+    let counts = [(hunts.len() as u64, "hunt"), (versions.len() as u64, "version"), (objects, "object")];
+    let counts = counts.map(|(count, noun)| plural(count, noun)).join(", ");
+    let verb = if dry_run { "would be forgotten" } else { "forgotten" };
+    ctx.out.line(format!("{verb}: {counts} of {}", bytes(size)))?;
+    let unnoted = if dry_run {
+        "the end is not noted yet; --after counts from the first run without --dry-run"
+    } else {
+        "this run noted the end; --after counts from now"
+    };
+    let waiting = [
+        (unnoted_hunts, unnoted),
+        (young_hunts, "the end was noted more recently than --after"),
+        (busy_hunts, "a worker has not finished its job yet"),
+    ];
+    for (number, reason) in waiting.into_iter().filter(|(number, _)| *number > 0) {
+        let waits = if number == 1 { "waits" } else { "wait" };
+        ctx.out.line(format!("{} {waits}: {reason}", plural(number, "ended hunt")))?;
+    }
+    if !shared_with.is_empty() {
+        let others = shared_with.join(", ");
+        notify(format!(
+            "note: no object is removed, because the object storage is also that of {others}. Of a cluster that is gone for good, remove the \
+             object clusters/NAME there"
+        ));
+    }
+    match waiting_objects {
+        0 => Ok(()),
+        waiting_count => {
+            ctx.out.line(format!("{} of {} go later", plural(waiting_count, "object"), bytes(waiting_bytes)))
+        }
+    }
+}

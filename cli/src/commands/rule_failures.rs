@@ -1,0 +1,34 @@
+//! Summarizes rules that have no result for some scanned files, for hunt lists and receipts.
+
+use protocol::v1;
+use serde::Serialize;
+
+use crate::render::plural;
+
+/// The summary as `--json` prints it.
+#[derive(Debug, Clone, Serialize)]
+pub struct RuleFailures<'a> {
+    pub files: u64,
+    /// A sample of the affected rules.
+    pub rules: Vec<RuleFailure<'a>>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct RuleFailure<'a> {
+    pub rule: &'a str,
+    pub why: &'a str,
+}
+
+impl<'a> RuleFailures<'a> {
+    pub fn from_proto(gaps: Option<&'a v1::Gaps>) -> Option<Self> {
+        let v1::Gaps { files, rules } = gaps?;
+        let rules = rules.iter().map(|v1::RuleWithoutAnswer { rule, why }| RuleFailure { rule, why });
+        Some(Self { files: *files, rules: rules.collect() })
+    }
+
+    /// Formats the summary as one line.
+    pub fn text(&self) -> String {
+        let rules: Vec<_> = self.rules.iter().map(|RuleFailure { rule, why }| format!("{rule}, {why}")).collect();
+        format!("some rules have no answer about {} ({})", plural(self.files, "file"), rules.join("; "))
+    }
+}

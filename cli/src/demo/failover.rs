@@ -1,0 +1,80 @@
+//! The failover step of the demo: kills the leader during a sweep.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use protocol::v1;
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    render::{Out, elapsed},
+    up::cluster::{LocalCluster, member_status, orchestrator_name, wait_other_leader},
+};
+
+/// Timeout for electing a new leader, which normally takes 1 to 2 s.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for the killed member to be restarted, including backoff, and to catch up with the log.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The record of a failover.
+#[derive(Debug)]
+pub(super) struct Failover {
+    /// The number of the killed member, counting from 1.
+    pub(super) killed: u16,
+    pub(super) election: Duration,
+    killed_at: Instant,
+}
+
+/// Kills the leader with SIGKILL and waits for a new one.
+pub(super) async fn kill_leader(local: &LocalCluster, out: &mut Out) -> Result<Failover> {
+    let killed = local.leader().await.context("there is no leader to kill")?;
+    let pid = local.kill_member(killed)?;
+    let killed_at = Instant::now();
+    out.line(format!("  kill -9 {pid}: {}, which leads", orchestrator_name(killed)))?;
+    out.flush()?;
+    let addresses = local.config().settings.addresses();
+    let (leader, election) = wait_other_leader(&addresses, killed, ELECTION_TIMEOUT).await?;
+    local.restart_member(killed);
+    out.line(format!("  {} leads after {}; the worker goes on", orchestrator_name(leader), elapsed(election)))?;
+    out.flush()?;
+    Ok(Failover { killed, election, killed_at })
+}
+
+/// Waits until the killed member is ready again and has caught up with the log.
+pub(super) async fn wait_for_rejoin(local: &LocalCluster, failover: &Failover, out: &mut Out) -> Result<()> {
+    let name = orchestrator_name(failover.killed);
+    let address = local.config().settings.addresses().swap_remove(usize::from(failover.killed) - 1);
+    let started = Instant::now();
+    while started.elapsed() < REJOIN_TIMEOUT {
+        let leader = crate::up::cluster::leader_status(&local.config().settings.addresses()).await;
+        if let (Ok(own), Some(leader)) = (member_status(&address).await, leader)
+            && has_rejoined(&own, &leader, &address)
+        {
+            let state = if own.applied_index == leader.applied_index {
+                "the same state as the leader"
+            } else {
+                "almost caught up"
+            };
+            out.line(format!(
+                "  {name} is back as node {}, seen {} after it was killed; log index {}, {state}",
+                own.node_id,
+                elapsed(failover.killed_at.elapsed()),
+                own.applied_index
+            ))?;
+            // A member omits its digest if it computed one very recently.
+            let have_digests = !own.state_digest.is_empty() && !leader.state_digest.is_empty();
+            let is_same_index = own.applied_index == leader.applied_index;
+            if have_digests && is_same_index && own.state_digest != leader.state_digest {
+                bail!("{name} has another state than the leader at log index {}", own.applied_index);
+            }
+            return Ok(());
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    bail!("{name} has not come back within {} s", REJOIN_TIMEOUT.as_secs());
+}
+
+fn has_rejoined(own: &v1::StatusResponse, leader: &v1::StatusResponse, address: &str) -> bool {
+    let is_voter = |member: &v1::Member| member.voter && member.address == address && member.node_id == own.node_id;
+    own.ready && leader.members.iter().any(is_voter) && own.applied_index + 8 >= leader.applied_index
+}

@@ -1,0 +1,147 @@
+//! The demo's inputs: example rules, samples and generated files.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, Result};
+
+use crate::{
+    examples::{self, masked, unmasked},
+    report::UsageError,
+};
+
+/// A directory of rulesets, their next versions, and samples.
+#[derive(Debug)]
+pub(super) struct Examples {
+    root: PathBuf,
+}
+
+/// The EICAR antivirus test file (eicar.org, "Anti Malware Testfile").
+///
+/// It is split in two so that scanners do not quarantine this source file. The parts are masked because the linker may
+/// place them next to each other in the binary.
+static EICAR: ([u8; 43], [u8; 25]) =
+    (masked(br"X5O!P%@AP[4\PZX54(P^)7CC)7}$EICAR-STANDARD-"), masked(b"ANTIVIRUS-TEST-FILE!$H+H*"));
+pub(super) const EICAR_FILE: &str = "eicar.com";
+
+/// The name of a program that belongs to no package, for the rule that uses the dataset to find.
+pub(super) const UNPACKAGED_FILE: &str = "program-of-nobody";
+/// An x86-64 ELF header without segments or sections, so it cannot be executed. See elf(5).
+const UNPACKAGED: [u8; 64] = {
+    let mut header = [0; 64];
+    let start = *b"\x7fELF\x02\x01\x01";
+    let mut at = 0;
+    while at < start.len() {
+        header[at] = start[at];
+        at += 1;
+    }
+    header[16] = 2; // e_type: an executable
+    header[18] = 62; // e_machine: x86-64
+    header[20] = 1; // e_version
+    header[52] = 64; // e_ehsize
+    header
+};
+
+impl Examples {
+    /// Uses a directory that is laid out like `examples` in the source tree.
+    pub(super) fn from_dir(root: &Path) -> Result<Self> {
+        let rules = root.join("rules");
+        if !rules.is_dir() {
+            return Err(
+                UsageError(format!("--examples {}: there is no folder {}", root.display(), rules.display())).into()
+            );
+        }
+        Ok(Self { root: fs::canonicalize(root).context("failed to reach the examples")? })
+    }
+
+    /// Writes the bundled examples to `root` and uses them.
+    pub(super) fn bundled(root: PathBuf) -> Result<Self> {
+        examples::write_all(&root)?;
+        Ok(Self { root })
+    }
+
+    /// Returns the ruleset directories, sorted by name.
+    pub(super) fn rulesets(&self) -> Result<Vec<PathBuf>> {
+        subdirs(&self.root.join("rules"))
+    }
+
+    /// Returns the directories with newer versions of some rulesets.
+    pub(super) fn next_versions(&self) -> Result<Vec<PathBuf>> {
+        subdirs(&self.root.join("rules-next"))
+    }
+
+    /// Returns the samples, which are harmless files that the rules match.
+    pub(super) fn samples(&self) -> Result<Vec<PathBuf>> {
+        let samples = entries(&self.root.join("samples"))?;
+        Ok(samples.into_iter().filter(|path| path.is_file()).collect())
+    }
+}
+
+fn subdirs(dir: &Path) -> Result<Vec<PathBuf>> {
+    Ok(entries(dir)?.into_iter().filter(|path| path.is_dir()).collect())
+}
+
+fn entries(dir: &Path) -> Result<Vec<PathBuf>> {
+    let failed = || format!("failed to list {}", dir.display());
+    let entries: std::io::Result<Vec<_>> =
+        fs::read_dir(dir).with_context(failed)?.map(|entry| entry.map(|entry| entry.path())).collect();
+    let mut entries = entries.with_context(failed)?;
+    entries.sort();
+    Ok(entries)
+}
+
+fn eicar_bytes() -> Vec<u8> {
+    [unmasked(&EICAR.0), unmasked(&EICAR.1)].concat()
+}
+
+/// Writes the samples, the EICAR file and the unpackaged program to a directory.
+pub(super) fn write_samples(incoming: &Path, samples: &[PathBuf]) -> Result<()> {
+    fs::create_dir_all(incoming).with_context(|| format!("failed to create {}", incoming.display()))?;
+    for sample in samples {
+        let name = sample.file_name().context("a sample has a name")?;
+        fs::copy(sample, incoming.join(name)).with_context(|| format!("failed to copy {}", sample.display()))?;
+    }
+    let eicar = incoming.join(EICAR_FILE);
+    fs::write(&eicar, eicar_bytes()).with_context(|| format!("failed to write {}", eicar.display()))?;
+    let program = incoming.join(UNPACKAGED_FILE);
+    fs::write(&program, UNPACKAGED).with_context(|| format!("failed to write {}", program.display()))
+}
+
+/// Adds new files to simulate arrivals. Returns their number.
+pub(super) fn add_new_files(incoming: &Path, samples: &[PathBuf]) -> Result<u64> {
+    let dir = incoming.join("later");
+    fs::create_dir_all(&dir).with_context(|| format!("failed to create {}", dir.display()))?;
+    let mut added = 0;
+    for (number, sample) in samples.iter().cycle().take(20).enumerate() {
+        let text = fs::read(sample).with_context(|| format!("failed to read {}", sample.display()))?;
+        // Make each file's content unique, so that no earlier result could apply to it.
+        let text = [text, format!("\n# arrived as number {number}\n").into_bytes()].concat();
+        let to = dir.join(format!("arrived-{number:02}.txt"));
+        fs::write(&to, text).with_context(|| format!("failed to write {}", to.display()))?;
+        added += 1;
+    }
+    Ok(added)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn eicar_file_has_the_published_hash() {
+        let expected = "275a021bbfb6489e54d471899f7db9d1663fc695ec2fe2a2c4538aabf651fd0f"; // published by eicar.org
+        assert_eq!(types::Digest::of(&eicar_bytes()).to_string(), expected);
+    }
+
+    #[test]
+    fn examples_come_from_the_bundle_or_a_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let bundled = Examples::bundled(dir.path().join("examples")).unwrap();
+        let given = Examples::from_dir(&dir.path().join("examples")).unwrap();
+        assert_eq!(given.rulesets().unwrap().len(), bundled.rulesets().unwrap().len());
+        assert!(!bundled.samples().unwrap().is_empty() && !bundled.next_versions().unwrap().is_empty());
+        assert!(Examples::from_dir("/nowhere".as_ref()).unwrap_err().to_string().contains("--examples /nowhere"));
+    }
+}

@@ -1,0 +1,108 @@
+//! Waits for hunts and shows their progress.
+
+use std::{pin::pin, sync::mpsc::Receiver, time::Duration};
+
+use anyhow::{Result, bail};
+use futures::StreamExt as _;
+use protocol::v1;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use crate::{
+    client::Cluster,
+    commands::receipt::is_caught_up,
+    render::{HuntBars, Out, Progress, Speed, plural},
+};
+
+/// Interval between progress lines when the output is not a terminal.
+const LINE_INTERVAL: Duration = Duration::from_secs(3);
+const TICK: Duration = Duration::from_millis(250);
+/// Timeout for one wait. Far longer than any demo step on a healthy machine.
+const TIMEOUT: Duration = Duration::from_secs(1200);
+
+/// Shows the progress of the `filter` hunts until `done` returns true, and returns their final state.
+pub(super) async fn follow(
+    cluster: &Cluster,
+    out: &mut Out,
+    notices: &Receiver<String>,
+    filter: impl Fn(&v1::Hunt) -> bool,
+    done: impl Fn(&[v1::Hunt]) -> bool,
+) -> Result<Vec<v1::Hunt>> {
+    let started = Instant::now();
+    let mut view = View::new(out.has_bars());
+    let mut watch = pin!(cluster.watch_hunts().changes());
+    let mut tick = interval(TICK);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let mut hunts: Vec<v1::Hunt> = Vec::new();
+    loop {
+        tokio::select! {
+            Some(update) = watch.next() => {
+                hunts = update?;
+                hunts.retain(&filter);
+                if !hunts.is_empty() && done(&hunts) {
+                    view.show(&hunts, started, out, true)?;
+                    view.clear();
+                    return Ok(hunts);
+                }
+            }
+            _ = tick.tick() => view.show(&hunts, started, out, false)?,
+        }
+        for notice in notices.try_iter() {
+            view.print(&format!("  ! {notice}"), out)?;
+        }
+        if started.elapsed() > TIMEOUT {
+            view.clear();
+            let left = hunts.iter().filter(|hunt| !is_caught_up(hunt)).count();
+            bail!("{left} of {} have not caught up within {} s", plural(hunts.len() as u64, "hunt"), TIMEOUT.as_secs());
+        }
+    }
+}
+
+enum View {
+    Bars(HuntBars),
+    Lines { last: Option<Instant>, speed: Speed },
+}
+
+impl View {
+    fn new(bars: bool) -> Self {
+        if bars { Self::Bars(HuntBars::new()) } else { Self::Lines { last: None, speed: Speed::default() } }
+    }
+
+    fn show(&mut self, hunts: &[v1::Hunt], started: Instant, out: &mut Out, force: bool) -> Result<()> {
+        if hunts.is_empty() {
+            return Ok(());
+        }
+        let now = Instant::now();
+        match self {
+            Self::Bars(bars) => bars.update(hunts, now),
+            Self::Lines { last, speed } => {
+                let progress = Progress::sum(hunts);
+                speed.sample(now, progress.bytes_done);
+                let due = last.is_none_or(|last| now.duration_since(last) >= LINE_INTERVAL);
+                if !due && !force {
+                    return Ok(());
+                }
+                *last = Some(now);
+                let caught_up = hunts.iter().filter(|hunt| is_caught_up(hunt)).count();
+                let (seconds, hunts) = (now.duration_since(started).as_secs(), plural(hunts.len() as u64, "hunt"));
+                let (amounts, speed) = (progress.amounts("answers"), speed.text(&progress));
+                out.line(format!("  [{seconds:>3} s] {hunts}, {caught_up} caught up: {amounts}  {speed}"))?;
+                out.flush()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn print(&self, line: &str, out: &mut Out) -> Result<()> {
+        if let Self::Bars(bars) = self {
+            bars.hide();
+        }
+        out.line(line)?;
+        out.flush()
+    }
+
+    fn clear(&self) {
+        if let Self::Bars(bars) = self {
+            bars.clear();
+        }
+    }
+}

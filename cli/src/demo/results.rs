@@ -1,0 +1,167 @@
+//! Prints findings and receipts for the demo.
+
+use std::{collections::BTreeMap, ops::ControlFlow};
+
+use ::findings::{Finding, LookupResult};
+use anyhow::{Result, bail};
+use protocol::v1;
+
+use crate::{
+    client::Cluster,
+    commands::{
+        findings::{self, Filter, ObjectReader},
+        receipt::Receipt,
+    },
+    render::{Align, Out, Table, count, elapsed, plural},
+};
+
+/// Maximum number of files shown per rule.
+const FILES_SHOWN: usize = 2;
+const RULES_SHOWN: usize = 12;
+
+#[derive(Debug, Default)]
+pub(super) struct FindingsSummary {
+    /// The number of matched files and the first findings, by ruleset and rule.
+    rules: BTreeMap<(String, String), (u64, Vec<Finding>)>,
+    /// Number of findings in the corpus `incoming`, by file name.
+    pub(super) incoming: BTreeMap<String, u64>,
+    /// Number of findings in files that a dataset has an entry for.
+    pub(super) in_dataset: u64,
+    pub(super) unavailable: u64,
+    /// Number of findings by the dataset version that was queried.
+    pub(super) versions: BTreeMap<String, u64>,
+}
+
+impl FindingsSummary {
+    pub(super) async fn read(cluster: &Cluster, selection: &Filter) -> Result<Self> {
+        let mut summary = Self::default();
+        let ended = findings::read(ObjectReader::new(cluster), selection, |rows| {
+            for row in rows {
+                let (files, first) = summary.rules.entry((row.ruleset.clone(), row.rule.clone())).or_default();
+                *files += 1;
+                if first.len() < FILES_SHOWN {
+                    first.push(row.clone());
+                }
+                let any_lookup = |predicate: fn(&LookupResult) -> bool| {
+                    row.enrichment.iter().any(|enrichment| predicate(&enrichment.result))
+                };
+                summary.in_dataset += u64::from(any_lookup(|result| matches!(result, LookupResult::Found(_))));
+                summary.unavailable += u64::from(any_lookup(|result| matches!(result, LookupResult::Unavailable(_))));
+                for enrichment in &row.enrichment {
+                    *summary.versions.entry(enrichment.version.clone()).or_default() += 1;
+                }
+                if row.corpus == "incoming" {
+                    *summary.incoming.entry(corpus::display_key(&row.key)).or_default() += 1;
+                }
+            }
+            Ok(ControlFlow::Continue(()))
+        })
+        .await?;
+        ended.skipped.check()?;
+        Ok(summary)
+    }
+
+    pub(super) fn findings(&self) -> u64 {
+        self.rules.values().map(|(files, _)| files).sum()
+    }
+
+    /// Prints the most severe rules, each with its first findings.
+    pub(super) fn print(&self, out: &mut Out) -> Result<()> {
+        let mut rules: Vec<_> = self.rules.iter().collect();
+        rules.sort_by_key(|(_, (files, first))| (first.first().map_or(u8::MAX, severity_rank), *files));
+        for ((ruleset, rule), (files, first)) in rules.iter().take(RULES_SHOWN) {
+            out.line(format!("  {ruleset}/{rule} fired on {}", plural(*files, "file")))?;
+            for finding in first {
+                for line in findings::format_finding(finding, &finding.rule, false).lines() {
+                    out.line(format!("    {line}"))?;
+                }
+            }
+        }
+        let hidden = rules.len().saturating_sub(RULES_SHOWN);
+        if hidden > 0 {
+            out.line(format!("  ... and {} more", plural(hidden as u64, "rule")))?;
+        }
+        out.line(format!("  {} by {}", plural(self.findings(), "finding"), plural(rules.len() as u64, "rule")))
+    }
+}
+
+/// Returns a sort key that puts the highest severity first.
+fn severity_rank(finding: &Finding) -> u8 {
+    let has_severity = |level: &str| finding.metadata.contains(&format!("[\"severity\",\"{level}\"]"));
+    ["critical", "high", "medium", "low", "info"]
+        .into_iter()
+        .position(has_severity)
+        .map_or(5, |index| u8::try_from(index).unwrap_or(5))
+}
+
+/// Prints one line per receipt, and checks that each adds up and has no pending files.
+pub(super) fn print_receipts(hunts: &[v1::Hunt], out: &mut Out) -> Result<()> {
+    let mut table = table(("  ruleset", Align::Left));
+    for hunt in hunts {
+        let receipt = Receipt::from_hunt(hunt)?;
+        let name = format!("  {} v{}", receipt.ruleset, receipt.version);
+        table.row(row(name, receipt.corpus, std::slice::from_ref(&receipt)));
+    }
+    out.line(table)?;
+    check(hunts)
+}
+
+/// Prints the totals of each corpus's receipts in one line, and checks each receipt.
+pub(super) fn print_corpus_totals(hunts: &[v1::Hunt], out: &mut Out) -> Result<()> {
+    let mut corpora: BTreeMap<&str, Vec<Receipt<'_>>> = BTreeMap::new();
+    for hunt in hunts {
+        let receipt = Receipt::from_hunt(hunt)?;
+        corpora.entry(receipt.corpus).or_default().push(receipt);
+    }
+    let mut table = table(("  receipts", Align::Right));
+    for (corpus, receipts) in corpora {
+        table.row(row(count(receipts.len() as u64), corpus, &receipts));
+    }
+    out.line(table)?;
+    check(hunts)
+}
+
+fn table(first: (&str, Align)) -> Table {
+    let (left, right) = (Align::Left, Align::Right);
+    Table::new(&[
+        first,
+        ("corpus", left),
+        ("stored", right),
+        ("= matched", right),
+        ("+ clean", right),
+        ("+ without answer", right),
+        ("+ pending", right),
+        ("adds up", left),
+        ("after", right),
+    ])
+}
+
+/// Returns a table row with the totals of `receipts`. Completeness is checked for each receipt separately.
+fn row(first: String, corpus: &str, receipts: &[Receipt<'_>]) -> [String; 9] {
+    let sum = |term: fn(&Receipt<'_>) -> u64| count(receipts.iter().map(term).sum());
+    [
+        first,
+        corpus.to_owned(),
+        sum(|receipt| receipt.stored_files),
+        sum(|receipt| receipt.outcomes.matched),
+        sum(|receipt| receipt.outcomes.clean),
+        sum(|receipt| receipt.exceptions()),
+        sum(|receipt| receipt.pending_files),
+        if receipts.iter().all(is_complete) { "yes".to_owned() } else { "NO".to_owned() },
+        receipts.iter().filter_map(Receipt::time).max().map_or("-".to_owned(), elapsed),
+    ]
+}
+
+fn is_complete(receipt: &Receipt<'_>) -> bool {
+    receipt.adds_up() && receipt.pending_files == 0
+}
+
+fn check(hunts: &[v1::Hunt]) -> Result<()> {
+    for hunt in hunts {
+        let receipt = Receipt::from_hunt(hunt)?;
+        if !is_complete(&receipt) {
+            bail!("a receipt does not add up, or is not complete:\n{}", receipt.text());
+        }
+    }
+    Ok(())
+}

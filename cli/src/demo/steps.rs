@@ -1,0 +1,586 @@
+//! The steps of the demo, in order.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::mpsc::Receiver,
+    time::Duration,
+};
+
+use ::dataset::VersionId;
+use anyhow::{Context as _, Result, bail};
+use futures::future::try_join_all;
+use protocol::v1;
+use tokio::time::Instant;
+use types::{Name, RulesetArtifact};
+
+use super::{
+    corpus_dirs::{self, CorpusDir, DirSelection},
+    failover::{self, Failover},
+    inputs::{self, EICAR_FILE, Examples, UNPACKAGED_FILE},
+    memory::MemoryTracker,
+    package_dataset::{self, Dataset, Lookups},
+    packages::{self, Packages},
+    progress::follow,
+    results::{self, FindingsSummary},
+    sweep,
+};
+use crate::{
+    client::Cluster,
+    commands::{
+        corpus,
+        findings::{Filter, Glob},
+        receipt::{Receipt, is_caught_up},
+        rules,
+    },
+    render::{Out, Progress, bytes, count, elapsed, plural, rate},
+    up::{cluster::LocalCluster, kv::KvConfig, layout::Layout},
+};
+
+const STEPS: usize = 9;
+const INCOMING: &str = "incoming";
+const SWEEP: &str = "demo-sweep";
+/// Sweep progress at which the leader is killed, in thousandths of the bytes. It is early because the last part may be
+/// assigned all at once.
+const KILL_AT_PER_MILLE: u64 = 250;
+/// Minimum size of a typical demo. With less data, the leader is killed as soon as the sweep starts.
+const TYPICAL_BYTES: u64 = 1 << 30;
+const TYPICAL_FILES: u64 = 5_000;
+
+/// The state that the steps share.
+pub(super) struct Demo<'a> {
+    pub(super) out: &'a mut Out,
+    pub(super) cluster: &'a Cluster,
+    pub(super) examples: &'a Examples,
+    pub(super) dir_selection: DirSelection,
+    pub(super) memory: &'a MemoryTracker,
+    /// Notices about processes that exited and were restarted.
+    pub(super) notices: Receiver<String>,
+    pub(super) started: Instant,
+}
+
+/// The figures for the final summary.
+#[derive(Debug)]
+pub(super) struct Summary {
+    files: u64,
+    bytes: u64,
+    rulesets: usize,
+    first_scan: Duration,
+    rescan: Option<(String, Duration)>,
+    arrival: Duration,
+    sweep: Duration,
+    dataset: Option<String>,
+    findings: u64,
+    election: Duration,
+    total: Duration,
+    memory: Vec<String>,
+}
+
+impl Demo<'_> {
+    pub(super) async fn run(&mut self, local: &mut LocalCluster) -> Result<Summary> {
+        let dir_selection = self.dir_selection.clone();
+        let dirs = tokio::task::spawn_blocking(move || dir_selection.resolve()).await;
+        let dirs = dirs.context("failed to look at the folders")?;
+        let dataset = self.build_dataset(local, &dirs).await?;
+        self.start(local, dataset.as_ref().map(|(_, version)| *version)).await?;
+        let dataset = dataset.map(|(dataset, _)| dataset);
+        let (memory, local) = (self.memory, &*local);
+        tokio::select! {
+            summary = Box::pin(self.run_hunts(local, &dirs, dataset.as_ref())) => summary,
+            () = memory.watch(local) => bail!("nobody watches the memory any more"),
+            error = local.failed() => Err(error),
+        }
+    }
+
+    async fn run_hunts(
+        &mut self,
+        local: &LocalCluster,
+        dirs: &[CorpusDir],
+        dataset: Option<&Dataset>,
+    ) -> Result<Summary> {
+        let layout = &local.config().layout;
+        let incoming = layout.root().join(INCOMING);
+        self.add_corpora(&incoming, dirs, dataset.is_some()).await?;
+        let rulesets = self.push_rules().await?;
+        let (first, first_scan) = self.first_scan().await?;
+        let found = self.show_results(&first, dataset.is_some()).await?;
+        let rescan = self.next_versions(&first).await?;
+        let arrival = self.new_files(&incoming).await?;
+        let (failover, sweep, switched) = Box::pin(self.sweep_with_failover(local, dirs, dataset)).await?;
+
+        let corpora = self.cluster.corpora().await?;
+        let kinds = self.memory.by_program().into_iter();
+        let memory = kinds.map(|(kind, (peak, processes))| format!("{kind} {} (x{processes})", bytes(peak)));
+        Ok(Summary {
+            files: corpora.iter().map(|corpus| corpus.files).sum(),
+            bytes: corpora.iter().map(|corpus| corpus.bytes).sum(),
+            rulesets: rulesets + 1,
+            first_scan,
+            rescan,
+            arrival,
+            sweep,
+            dataset: switched,
+            findings: found.findings(),
+            election: failover.election,
+            total: self.started.elapsed(),
+            memory: memory.chain([format!("all together at most {}", bytes(self.memory.total()))]).collect(),
+        })
+    }
+
+    fn heading(&mut self, step: usize, title: &str) -> Result<()> {
+        self.out.line(format!("\n━━ {step}/{STEPS}  {title}"))?;
+        self.out.flush()
+    }
+
+    fn print(&mut self, text: impl std::fmt::Display) -> Result<()> {
+        self.out.line(format!("  {text}"))?;
+        self.out.flush()
+    }
+
+    /// Builds the dataset and configures the cluster to serve it. Returns `None` if there is no package data.
+    async fn build_dataset(
+        &mut self,
+        local: &mut LocalCluster,
+        dirs: &[CorpusDir],
+    ) -> Result<Option<(Dataset, VersionId)>> {
+        self.heading(1, "What is known already: which package each file of this machine belongs to")?;
+        if !packages::has_dpkg() {
+            self.skip_dataset("this machine has no dpkg, whose records the dataset is made of")?;
+            return Ok(None);
+        }
+        let started = Instant::now();
+        let paths: Vec<_> = dirs.iter().map(|dir| dir.path.clone()).collect();
+        let read = tokio::task::spawn_blocking(move || Packages::read(&paths)).await;
+        let packages = read.context("failed to read the packages of this machine")??;
+        let (files, size, skipped) = (packages.files, packages.bytes, packages.skipped);
+        self.print(format!(
+            "{} of {}, {}, as their packages brought them; others, which changed, are gone or are links: {}",
+            plural(files, "file"),
+            plural(packages.packages as u64, "package"),
+            bytes(size),
+            count(skipped)
+        ))?;
+        if files == 0 {
+            self.skip_dataset("so there is nothing to make a dataset of")?;
+            return Ok(None);
+        }
+        let (read, started) = (started.elapsed(), Instant::now());
+        let dataset = Dataset::new(&local.config().layout, packages)?;
+        let version = dataset.build(false, true).await?;
+        self.print(format!(
+            "dataset {} {version}: {} in {} shards; {} to hash the files, {} to build it",
+            package_dataset::NAME,
+            plural(dataset.packages().unique_contents() as u64, "key"),
+            package_dataset::SHARDS,
+            elapsed(read),
+            elapsed(started.elapsed()),
+        ))?;
+        let mut settings = local.config().settings.clone();
+        settings =
+            settings.with_datasets(vec![dataset.url().to_owned()], Vec::new(), Some(package_dataset::SHARDS), false);
+        let kv = KvConfig::from_settings(&settings).await?.with_own_shards();
+        local.set_datasets(settings, kv);
+        Ok(Some((dataset, version)))
+    }
+
+    fn skip_dataset(&mut self, reason: &str) -> Result<()> {
+        self.print(format!("NOT SHOWN: {reason}. So the rest of the demo has"))?;
+        self.print("  no key-value servers, no packages beside findings, no rule that asks for them,")?;
+        self.print("  and no version of a dataset that is switched during a sweep")
+    }
+
+    async fn start(&mut self, local: &mut LocalCluster, version: Option<VersionId>) -> Result<()> {
+        let servers = match local.config().kv.servers() {
+            0 => String::new(),
+            servers => format!(", {}", plural(servers.into(), "key-value server")),
+        };
+        self.heading(2, &format!("A cluster on this machine: three orchestrators, one worker{servers}"))?;
+        let started = Instant::now();
+        local.start().await?;
+        let config = local.config();
+        let addresses = config.settings.addresses().join(", ");
+        let (scanners, root) = (plural(config.scanners as u64, "scanner"), config.layout.root().display().to_string());
+        self.print(format!("ready after {}: {addresses}; a worker with {scanners}", elapsed(started.elapsed())))?;
+        if let Some(version) = version {
+            let duration = package_dataset::wait_until_served(&local.config().kv, version).await?;
+            let slowest = duration.into_iter().max().unwrap_or_default();
+            self.print(format!(
+                "both key-value servers serve {} {version}, {} later",
+                package_dataset::NAME,
+                elapsed(slowest)
+            ))?;
+        }
+        self.print(format!("everything is kept in {root}"))
+    }
+
+    async fn add_corpora(&mut self, incoming: &Path, dirs: &[CorpusDir], has_dataset: bool) -> Result<()> {
+        self.heading(3, "Where to look: real programs and libraries of this machine, and a folder for what comes in")?;
+        inputs::write_samples(incoming, &self.examples.samples()?)?;
+        let (mut files, mut size) = (0, 0);
+        for (dir, name) in dirs.iter().zip(corpus_dirs::names(dirs, &[INCOMING])) {
+            self.add_corpus(&name, &dir.path, 30_000, has_dataset).await?;
+            self.print(format!("{:<28} {:>8} files  {:>9}", dir.path.display(), count(dir.files), bytes(dir.bytes)))?;
+            (files, size) = (files + dir.files, size + dir.bytes);
+        }
+        self.add_corpus(INCOMING, incoming, 1_000, has_dataset).await?;
+        self.print(format!("{:<28} {:>8}", incoming.display(), "samples, and the EICAR test file"))?;
+        self.print(format!("together {}, {}", plural(files, "file"), bytes(size)))?;
+        if has_dataset {
+            self.print(format!(
+                "all of them name the dataset {}: their files are looked up in it",
+                package_dataset::NAME
+            ))?;
+        }
+        if self.dir_selection == DirSelection::Automatic && !is_typical_size(dirs) {
+            self.print("this machine has little installed, so the demo is smaller than usual")?;
+        }
+        Ok(())
+    }
+
+    async fn add_corpus(&self, name: &str, dir: &Path, listing_interval_ms: u64, has_dataset: bool) -> Result<()> {
+        let name: Name = name.parse().with_context(|| format!("{} has no usable name", dir.display()))?;
+        let request = v1::PutCorpusRequest {
+            key: Some(self.cluster.key(&name)),
+            url: corpus::file_url(dir)?,
+            max_file_bytes: 0,
+            listing_interval_ms,
+            datasets: if has_dataset { vec![package_dataset::NAME.to_owned()] } else { Vec::new() },
+            ..v1::PutCorpusRequest::default()
+        };
+        self.cluster.put_corpus(request).await?;
+        Ok(())
+    }
+
+    async fn push_rules(&mut self) -> Result<usize> {
+        self.heading(4, "What to look for: the example rulesets")?;
+        let mut compiled: Vec<(Name, RulesetArtifact)> = Vec::new();
+        for dir in self.examples.rulesets()? {
+            compiled.push((rules::default_name(&dir)?, rules::compile(&dir, &rules::Options::default(), false)?));
+        }
+        if compiled.is_empty() {
+            bail!("there are no example rulesets");
+        }
+        // Push concurrently, so that the worker reads each file once for all rulesets.
+        try_join_all(
+            compiled
+                .iter()
+                .map(|(name, artifact)| rules::put(self.cluster, name, artifact, &[], rules::Priority::Sweep)),
+        )
+        .await?;
+        let names: Vec<_> = compiled.iter().map(|(name, _)| name.as_str()).collect();
+        let count: usize = compiled.iter().map(|(_, artifact)| artifact.units.len()).sum();
+        self.print(format!(
+            "{} with {}: {}",
+            plural(names.len() as u64, "ruleset"),
+            plural(count as u64, "rule"),
+            names.join(", ")
+        ))?;
+        Ok(names.len())
+    }
+
+    async fn first_scan(&mut self) -> Result<(Vec<v1::Hunt>, Duration)> {
+        self.heading(5, "The hunts: each ruleset in each corpus, every file read once for all rulesets")?;
+        let started = Instant::now();
+        let hunts = self.follow(|_| true, all_caught_up).await?;
+        let duration = started.elapsed();
+        let corpora = self.cluster.corpora().await?;
+        let size = corpora.iter().map(|corpus| corpus.bytes).sum();
+        let result_count = Progress::sum(&hunts).files;
+        self.print(format!(
+            "{} in {}: {} of files at {}, {} ({}/s)",
+            plural(hunts.len() as u64, "hunt"),
+            elapsed(duration),
+            bytes(size),
+            rate(size, duration),
+            plural(result_count, "answer"),
+            count(u64::try_from(u128::from(result_count) * 1000 / duration.as_millis().max(1)).unwrap_or(u64::MAX)),
+        ))?;
+        Ok((hunts, duration))
+    }
+
+    async fn show_results(&mut self, hunts: &[v1::Hunt], has_dataset: bool) -> Result<FindingsSummary> {
+        self.heading(6, "The answers: what was found, and a receipt for every file")?;
+        let found = FindingsSummary::read(self.cluster, &Filter::default()).await?;
+        found.print(self.out)?;
+        if !found.incoming.contains_key(EICAR_FILE) {
+            bail!("the EICAR test file in {INCOMING} was not found by any rule");
+        }
+        if has_dataset {
+            let (in_dataset, unavailable) = (found.in_dataset, found.unavailable);
+            self.print(format!("of these, {} are in files of a package as it brought them", count(in_dataset)))?;
+            // Directories chosen by the user may have no findings.
+            if (in_dataset == 0 && self.dir_selection == DirSelection::Automatic) || unavailable > 0 {
+                bail!("{in_dataset} findings name a package, {unavailable} had no answer from the dataset");
+            }
+        }
+        self.out.line("")?;
+        results::print_corpus_totals(hunts, self.out)?;
+        if let Some(example) = hunts.iter().max_by_key(|hunt| hunt.outcomes.unwrap_or_default().matched) {
+            self.print("one of them in full, as `dragnet receipt` prints it:")?;
+            for line in Receipt::from_hunt(example)?.text().lines() {
+                self.print(format!("  {line}"))?;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Pushes the next ruleset versions. Returns a description of the last one and its rescan time.
+    async fn next_versions(&mut self, first: &[v1::Hunt]) -> Result<Option<(String, Duration)>> {
+        self.heading(7, "Rules change: only what is new is scanned again")?;
+        let mut last = None;
+        for dir in self.examples.next_versions()? {
+            let name = rules::default_name(&dir)?;
+            let artifact = rules::compile(&dir, &rules::Options::default(), false)?;
+            let started = Instant::now();
+            let pushed = rules::put(self.cluster, &name, &artifact, &[], rules::Priority::Sweep).await?;
+            let number = pushed.version.as_ref().map_or(0, |version| version.number);
+            let (new, reused) = (pushed.units_new, pushed.units_carried);
+            self.print(format!(
+                "{name} version {number}: {} to scan with, {reused} carried over",
+                plural(new.into(), "new unit")
+            ))?;
+            if !pushed.created {
+                bail!("{} has the same sources as the version before", dir.display());
+            }
+            let hunts = self
+                .follow(
+                    |hunt| has_ruleset(hunt, name.as_str()),
+                    |hunts| all_caught_up(hunts) && all_at_version(hunts, number),
+                )
+                .await?;
+            let duration = started.elapsed();
+            let before: Vec<_> = first.iter().filter(|hunt| has_ruleset(hunt, name.as_str())).collect();
+            let scanned =
+                |hunts: &mut dyn Iterator<Item = &v1::Hunt>| bytes(hunts.map(|hunt| hunt.scanned_bytes).sum());
+            let slowest =
+                before.iter().filter_map(|hunt| Receipt::from_hunt(hunt).ok()?.time()).max().unwrap_or_default();
+            self.print(format!(
+                "version {number} took {} and read {}; version 1 took {} together with all other rulesets and read {}",
+                elapsed(duration),
+                scanned(&mut hunts.iter()),
+                elapsed(slowest),
+                scanned(&mut before.iter().copied()),
+            ))?;
+            results::print_receipts(&hunts, self.out)?;
+            last = Some((format!("{name} version {number}, {}", plural(new.into(), "new unit")), duration));
+        }
+        Ok(last)
+    }
+
+    async fn new_files(&mut self, incoming: &Path) -> Result<Duration> {
+        self.heading(8, "Files arrive: every hunt takes them as they come")?;
+        let corpora = self.cluster.corpora().await?;
+        let is_incoming = |corpus: &&v1::Corpus| corpus.key.as_ref().is_some_and(|key| key.name == INCOMING);
+        let before = corpora.iter().find(is_incoming).context("the corpus incoming is gone")?.files;
+        let samples: Vec<PathBuf> = self.examples.samples()?;
+        let added = inputs::add_new_files(incoming, &samples)?;
+        let started = Instant::now();
+        self.print(format!("{} dropped into {}", plural(added, "file"), incoming.display()))?;
+        let expected = before + added;
+        let all_scanned =
+            |hunts: &[v1::Hunt]| hunts.iter().all(|hunt| hunt.stored_files >= expected && hunt.pending_files == 0);
+        let hunts = self.follow(|hunt| in_corpus(hunt, INCOMING), all_scanned).await?;
+        let duration = started.elapsed();
+        let matched: u64 = hunts.iter().map(|hunt| hunt.outcomes.unwrap_or_default().matched).sum();
+        self.print(format!(
+            "{} after they arrived, {} had answered for all of them: incoming has {} matches now",
+            elapsed(duration),
+            plural(hunts.len() as u64, "hunt"),
+            count(matched),
+        ))?;
+        Ok(duration)
+    }
+
+    async fn sweep_with_failover(
+        &mut self,
+        local: &LocalCluster,
+        dirs: &[CorpusDir],
+        dataset: Option<&Dataset>,
+    ) -> Result<(Failover, Duration, Option<String>)> {
+        let also = if dataset.is_some() { " and the dataset replaced" } else { "" };
+        self.heading(9, &format!("A full sweep with new rules, and in the middle of it the leader is killed{also}"))?;
+        let next = match dataset {
+            Some(dataset) => Some((dataset, dataset.build(true, false).await?)),
+            None => None,
+        };
+        if let Some((_, version)) = next {
+            self.print(format!(
+                "{} {version} is built and not announced: it adds how often each content occurs",
+                package_dataset::NAME
+            ))?;
+        }
+        let dir = local.config().layout.root().join(SWEEP);
+        sweep::write(&dir, dataset.is_some())?;
+        let artifact = rules::compile(&dir, &rules::Options::default(), false)?;
+        let started = Instant::now();
+        let name: Name = SWEEP.parse().context("the sweep has a valid name")?;
+        rules::put(self.cluster, &name, &artifact, &[], rules::Priority::Sweep).await?;
+        self.print(format!("{SWEEP}: {} for every file", plural(artifact.units.len() as u64, "rule")))?;
+        let kill_at = if is_typical_size(dirs) { KILL_AT_PER_MILLE } else { 0 };
+        let far_enough = |hunts: &[v1::Hunt]| all_caught_up(hunts) || Progress::sum(hunts).per_mille() >= kill_at;
+        let hunts = self.follow(|hunt| has_ruleset(hunt, SWEEP), far_enough).await?;
+        if all_caught_up(&hunts) {
+            bail!("the sweep had ended before the leader could be killed; it takes more files than there are here");
+        }
+        let progress = Progress::sum(&hunts);
+        self.print(format!("under way: {}", progress.amounts("files")))?;
+        let before = match next {
+            Some((dataset, version)) => {
+                let before = package_dataset::lookups(&local.config().kv).await?;
+                dataset.announce(version).await?;
+                Some(before)
+            }
+            None => None,
+        };
+        let failover = failover::kill_leader(local, self.out).await?;
+        if let Some((_, version)) = next {
+            let duration = package_dataset::wait_until_served(&local.config().kv, version).await?;
+            let duration: Vec<_> = duration.into_iter().map(elapsed).collect();
+            let mut hunts = self.cluster.hunts(false).await?;
+            hunts.retain(|hunt| has_ruleset(hunt, SWEEP));
+            self.print(format!(
+                "{} {version} is served, by each server after: {}; the sweep is at {}",
+                package_dataset::NAME,
+                duration.join(", "),
+                Progress::sum(&hunts).amounts("files")
+            ))?;
+        }
+        let hunts = self.follow(|hunt| has_ruleset(hunt, SWEEP), all_caught_up).await?;
+        let duration = started.elapsed();
+        self.print(format!("the sweep ended after {}, nothing lost:", elapsed(duration)))?;
+        results::print_receipts(&hunts, self.out)?;
+        let switched = match before {
+            Some(before) => {
+                self.show_unpackaged().await?;
+                Some(self.check_lookups(local, before).await?)
+            }
+            None => None,
+        };
+        failover::wait_for_rejoin(local, &failover, self.out).await?;
+        Ok((failover, duration, switched))
+    }
+
+    /// Prints the findings of the rule that uses the dataset, and checks that it matched the unpackaged program and no
+    /// packaged file.
+    async fn show_unpackaged(&mut self) -> Result<()> {
+        let ruleset: Name = SWEEP.parse().context("the sweep has a valid name")?;
+        let rule: Glob = sweep::UNPACKAGED_RULE_NAME.parse()?;
+        let selection = Filter { ruleset: Some(ruleset), rule: Some(rule), ..Filter::default() };
+        let found = FindingsSummary::read(self.cluster, &selection).await?;
+        self.print(format!(
+            "one of its rules asks the dataset and not the file; it fired on {}, which no package brought:",
+            plural(found.findings(), "program")
+        ))?;
+        found.print(self.out)?;
+        let versions: Vec<_> =
+            found.versions.iter().map(|(version, findings)| format!("{version} for {}", count(*findings))).collect();
+        self.print(format!("the version of {} that said so: {}", package_dataset::NAME, versions.join(", ")))?;
+        if !found.incoming.contains_key(UNPACKAGED_FILE) {
+            bail!("{UNPACKAGED_FILE} in {INCOMING} is of no package, and {} missed it", sweep::UNPACKAGED_RULE_NAME);
+        }
+        if found.in_dataset > 0 || found.unavailable > 0 {
+            bail!(
+                "{} fired on {} files that the dataset knows, and on {} that it was not asked about",
+                sweep::UNPACKAGED_RULE_NAME,
+                found.in_dataset,
+                found.unavailable
+            );
+        }
+        Ok(())
+    }
+
+    /// Checks that no lookup failed before or after the version switch.
+    async fn check_lookups(&mut self, local: &LocalCluster, before: Lookups) -> Result<String> {
+        let Lookups { lookups, hits, unavailable } = package_dataset::lookups(&local.config().kv).await?;
+        let since = lookups - before.lookups;
+        self.print(format!(
+            "{} files were looked up since the switch began, {unavailable} lookups failed",
+            count(since)
+        ))?;
+        if unavailable > 0 || hits == 0 || since == 0 {
+            bail!(
+                "of {lookups} lookups {hits} found something and {unavailable} failed, {since} came since the switch"
+            );
+        }
+        Ok(format!(
+            "{} looked up, {} known; version 2 took over during the sweep, {unavailable} lookups failed",
+            plural(lookups, "file"),
+            count(hits)
+        ))
+    }
+
+    async fn follow(
+        &mut self,
+        filter: impl Fn(&v1::Hunt) -> bool,
+        done: impl Fn(&[v1::Hunt]) -> bool,
+    ) -> Result<Vec<v1::Hunt>> {
+        follow(self.cluster, self.out, &self.notices, filter, done).await
+    }
+}
+
+/// Returns whether the directories hold as much data as those of a typical machine.
+fn is_typical_size(dirs: &[CorpusDir]) -> bool {
+    let sum = |field: fn(&CorpusDir) -> u64| dirs.iter().map(field).sum::<u64>();
+    sum(|dir| dir.bytes) >= TYPICAL_BYTES && sum(|dir| dir.files) >= TYPICAL_FILES
+}
+
+fn all_caught_up(hunts: &[v1::Hunt]) -> bool {
+    hunts.iter().all(is_caught_up)
+}
+
+fn all_at_version(hunts: &[v1::Hunt], number: u32) -> bool {
+    let version = |hunt: &v1::Hunt| Some(hunt.version.as_ref()?.version.as_ref()?.number);
+    hunts.iter().all(|hunt| version(hunt) == Some(number))
+}
+
+fn has_ruleset(hunt: &v1::Hunt, name: &str) -> bool {
+    hunt.ruleset.as_ref().is_some_and(|key| key.name == name)
+}
+
+fn in_corpus(hunt: &v1::Hunt, name: &str) -> bool {
+    hunt.corpus.as_ref().is_some_and(|key| key.name == name)
+}
+
+impl Summary {
+    pub(super) fn print(self, out: &mut Out, layout: &Layout) -> Result<()> {
+        let Self {
+            files,
+            bytes: size,
+            rulesets,
+            first_scan,
+            rescan,
+            arrival,
+            sweep,
+            dataset,
+            findings,
+            election,
+            total,
+            memory,
+        } = self;
+        let rescan = rescan.map_or("-".to_owned(), |(label, duration)| format!("{} ({label})", elapsed(duration)));
+        out.line("\n━━ Summary")?;
+        for (label, value) in [
+            ("files", format!("{}, {}", count(files), bytes(size))),
+            (
+                "first scan",
+                format!(
+                    "{} with {}, {}",
+                    elapsed(first_scan),
+                    plural(rulesets as u64 - 1, "ruleset"),
+                    rate(size, first_scan)
+                ),
+            ),
+            ("findings", count(findings)),
+            ("rescan", rescan),
+            ("new files", format!("answered {} after they arrived", elapsed(arrival))),
+            ("sweep", format!("{} with the leader killed in the middle of it", elapsed(sweep))),
+            ("dataset", dataset.unwrap_or_else(|| "NOT SHOWN: there was nothing to make one of".to_owned())),
+            ("failover", format!("{} until another orchestrator led", elapsed(election))),
+            ("peak memory", memory.join(", ")),
+            ("total time", elapsed(total)),
+        ] {
+            out.line(format!("  {label:<12} {value}"))?;
+        }
+        out.line("\nA cluster to keep, on this machine:    dragnet up")?;
+        out.line(format!("This one, as the demo left it:         dragnet up --dir '{}'", layout.root().display()))
+    }
+}

@@ -1,0 +1,73 @@
+//! Uses the parent-death signal to ensure that child processes never outlive `up`.
+//!
+//! A process can request a signal on its parent's death, and the setting survives `exec`. A parent cannot set it for a
+//! child without unsafe code. Each child therefore starts as this executable under a special `argv[0]`, sets the signal
+//! itself, and then executes the real program with the same process ID.
+
+use std::{
+    ffi::OsString,
+    os::unix::process::CommandExt as _,
+    process::{Command, ExitCode},
+};
+
+use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
+
+use crate::render::eprint_line;
+
+/// The `argv[0]` of a child that will execute a program of this multi-call binary.
+const NAME: &str = "dragnet-child";
+/// The `argv[0]` of a child that will execute an external program from `PATH`.
+const EXTERNAL_NAME: &str = "dragnet-external";
+/// The exit code that shells use for a program that cannot be started.
+const NOT_STARTED: u8 = 127;
+
+/// The path of the running executable. It stays valid if the file is replaced.
+const EXECUTABLE: &str = "/proc/self/exe";
+
+/// Returns a command that runs this executable as `program`. The child gets SIGTERM when this process exits, so it can
+/// drain.
+///
+/// Spawn it from a thread that lives as long as the process, because the kernel tracks the parent thread.
+pub fn command(program: &str, args: &[OsString]) -> tokio::process::Command {
+    let mut command = tokio::process::Command::new(EXECUTABLE);
+    let parent_pid = std::process::id().to_string();
+    command.arg0(NAME).arg(parent_pid).arg(program).args(args);
+    command
+}
+
+/// Returns a command that runs the executable `program`, which is killed when the spawning thread ends.
+///
+/// The signal is SIGKILL because the child may inherit a blocked SIGTERM.
+pub fn external(program: &str) -> Command {
+    let mut command = Command::new(EXECUTABLE);
+    command.arg0(EXTERNAL_NAME).arg(std::process::id().to_string()).arg(program);
+    command
+}
+
+/// Sets the parent-death signal and executes the real program if this process is such a child. Returns `None`
+/// otherwise.
+pub fn exec_if_child() -> Option<ExitCode> {
+    let mut args = std::env::args_os();
+    let is_external = match args.next()?.to_str()? {
+        NAME => false,
+        EXTERNAL_NAME => true,
+        _ => return None,
+    };
+    let parent = args.next()?.to_str()?.parse().ok().and_then(Pid::from_raw)?;
+    let program = args.next()?;
+    let failed = |what: &str, error: &dyn std::fmt::Display| {
+        eprint_line(format!("{what} {}: {error}", program.display()));
+        Some(ExitCode::from(NOT_STARTED))
+    };
+    let (executable, signal) =
+        if is_external { (program.clone(), Signal::KILL) } else { (EXECUTABLE.into(), Signal::TERM) };
+    if let Err(error) = set_parent_process_death_signal(Some(signal)) {
+        return failed("could not tie to its parent", &error);
+    }
+    // The parent may have exited before the signal was set.
+    if getppid() != Some(parent) {
+        return failed("not started", &"its parent has ended");
+    }
+    let error = Command::new(executable).arg0(&program).args(args).exec();
+    failed("could not start", &error)
+}

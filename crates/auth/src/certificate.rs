@@ -1,0 +1,87 @@
+//! Extracts the identity and expiry time from X.509 certificates.
+
+use std::collections::HashSet;
+
+use jiff::Timestamp;
+use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject as _};
+use x509_parser::{certificate::X509Certificate, extensions::GeneralName};
+
+use crate::identity::{self, Identity};
+
+/// A certificate's identity and expiry time.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CertificateInfo {
+    pub identity: Identity,
+    pub expires_at: Timestamp,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the certificate cannot be read")]
+    Unreadable,
+    #[error("the certificate names nobody: it has no URI that begins with spiffe://")]
+    NoIdentity,
+    /// A certificate with several identities is rejected.
+    #[error("the certificate names several identities")]
+    MultipleIdentities,
+    #[error(transparent)]
+    Identity(#[from] identity::Error),
+}
+
+impl CertificateInfo {
+    /// Reads the first certificate of a PEM file.
+    pub fn from_pem(pem: &[u8]) -> Result<Self, Error> {
+        let certificate = CertificateDer::from_pem_slice(pem).map_err(|_| Error::Unreadable)?;
+        Self::from_der(&certificate)
+    }
+
+    /// Parses a certificate without verifying it. Verification is left to rustls.
+    pub fn from_der(certificate: &CertificateDer<'_>) -> Result<Self, Error> {
+        let expires_at = expiry(certificate)?;
+        match &spiffe_uris(certificate)?[..] {
+            [] => Err(Error::NoIdentity),
+            [uri] => Ok(Self { identity: uri.parse()?, expires_at }),
+            _ => Err(Error::MultipleIdentities),
+        }
+    }
+}
+
+/// Returns the expiry time of the first certificate in a PEM file. It need not have an identity.
+pub fn expiry_from_pem(pem: &[u8]) -> Result<Timestamp, Error> {
+    expiry(&CertificateDer::from_pem_slice(pem).map_err(|_| Error::Unreadable)?)
+}
+
+/// Returns the SPIFFE URIs of a certificate.
+pub(crate) fn spiffe_uris(certificate: &CertificateDer<'_>) -> Result<Vec<String>, Error> {
+    let certificate = parse(certificate)?;
+    let names = certificate.subject_alternative_name().map_err(|_| Error::Unreadable)?;
+    let names = names.iter().flat_map(|names| &names.value.general_names);
+    let uris = names.filter_map(|name| match name {
+        GeneralName::URI(uri) if uri.starts_with("spiffe://") => Some((*uri).to_owned()),
+        _other => None,
+    });
+    Ok(uris.collect())
+}
+
+/// Returns the subject as text if it cannot be copied into the issuer field of another certificate.
+///
+/// rcgen keeps one value for each attribute type, and one attribute for each component of the name.
+pub(crate) fn unsupported_subject(certificate: &CertificateDer<'_>) -> Result<Option<String>, Error> {
+    let certificate = parse(certificate)?;
+    let subject = certificate.subject();
+    let types: HashSet<_> = subject.iter_attributes().map(|attribute| attribute.attr_type().as_bytes()).collect();
+    let attributes = subject.iter_attributes().count();
+    let is_supported = types.len() == attributes && subject.iter_rdn().count() == attributes;
+    Ok((!is_supported).then(|| subject.to_string()))
+}
+
+fn expiry(certificate: &CertificateDer<'_>) -> Result<Timestamp, Error> {
+    Timestamp::from_second(parse(certificate)?.validity().not_after.timestamp()).map_err(|_| Error::Unreadable)
+}
+
+fn parse<'c>(certificate: &'c CertificateDer<'_>) -> Result<X509Certificate<'c>, Error> {
+    match x509_parser::parse_x509_certificate(certificate) {
+        Ok(([], certificate)) => Ok(certificate),
+        Ok(_) | Err(_) => Err(Error::Unreadable),
+    }
+}

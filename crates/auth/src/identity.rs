@@ -1,0 +1,133 @@
+//! Identities, as SPIFFE URIs in certificates: `spiffe://DOMAIN/ns/TENANT/ROLE/NAME`, or `spiffe://DOMAIN/ROLE/NAME`
+//! for all tenants.
+
+use std::{fmt, str::FromStr};
+
+use types::{Name, Tenant};
+
+/// A set of permissions. See [`crate::rbac`] for the table.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Role {
+    /// Views hunt progress and receipts.
+    Viewer,
+    /// Pushes rules, reads findings, and adds corpora in locations that a curator approved.
+    Analyst,
+    /// Approves the directories and buckets that may be scanned.
+    Curator,
+    /// Administers the cluster.
+    Admin,
+    /// A scan worker.
+    Worker,
+    /// An orchestrator.
+    Member,
+}
+
+impl Role {
+    pub const ALL: [Self; 6] = [Self::Viewer, Self::Analyst, Self::Curator, Self::Admin, Self::Worker, Self::Member];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Analyst => "analyst",
+            Self::Curator => "curator",
+            Self::Admin => "admin",
+            Self::Worker => "worker",
+            Self::Member => "member",
+        }
+    }
+
+    /// Returns whether this is the role of a Dragnet program and not of a person.
+    pub fn is_program(self) -> bool {
+        matches!(self, Self::Worker | Self::Member)
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.pad(self.as_str())
+    }
+}
+
+impl FromStr for Role {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        Self::ALL.into_iter().find(|role| role.as_str() == text).ok_or_else(|| Error::Role { role: text.to_owned() })
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Identity {
+    /// The trust domain, which distinguishes clusters that share a CA.
+    pub domain: Name,
+    /// `None` means all tenants.
+    pub tenant: Option<Tenant>,
+    pub role: Role,
+    pub name: Name,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{role:?} is no role; there are viewer, analyst, curator, admin, worker and member")]
+    Role { role: String },
+    #[error("{uri:?} is no identity of the form spiffe://DOMAIN/ns/TENANT/ROLE/NAME or spiffe://DOMAIN/ROLE/NAME")]
+    Malformed { uri: String },
+}
+
+impl fmt::Display for Identity {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { domain, tenant, role, name } = self;
+        write!(formatter, "spiffe://{domain}")?;
+        if let Some(Tenant(tenant)) = tenant {
+            write!(formatter, "/ns/{tenant}")?;
+        }
+        write!(formatter, "/{role}/{name}")
+    }
+}
+
+impl FromStr for Identity {
+    type Err = Error;
+
+    fn from_str(uri: &str) -> Result<Self, Error> {
+        let malformed = || Error::Malformed { uri: uri.chars().take(200).collect() };
+        let name = |text: &str| Name::new(text).map_err(|_| malformed());
+        let parts: Vec<_> = uri.strip_prefix("spiffe://").ok_or_else(malformed)?.split('/').collect();
+        let (domain, tenant, role, subject) = match parts[..] {
+            [domain, "ns", tenant, role, subject] => (domain, Some(Tenant(name(tenant)?)), role, subject),
+            [domain, role, subject] => (domain, None, role, subject),
+            _ => return Err(malformed()),
+        };
+        Ok(Self { domain: name(domain)?, tenant, role: role.parse()?, name: name(subject)? })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn identity_round_trips() {
+        for uri in ["spiffe://dragnet.local/ns/red/worker/main", "spiffe://dragnet.local/admin/ada"] {
+            assert_eq!(uri.parse::<Identity>().unwrap().to_string(), uri);
+        }
+        let ada: Identity = "spiffe://dragnet.local/ns/red/analyst/ada".parse().unwrap();
+        assert_eq!((ada.role, ada.tenant.unwrap().0.as_str(), ada.name.as_str()), (Role::Analyst, "red", "ada"));
+    }
+
+    #[test]
+    fn rejects_malformed_identities() {
+        for uri in [
+            "https://dragnet.local/admin/ada",
+            "spiffe://dragnet.local",
+            "spiffe://dragnet.local/ada",
+            "spiffe://dragnet.local/root/ada",
+            "spiffe://dragnet.local/ns/red/admin/ada/more",
+            "spiffe://dragnet.local/ns//admin/ada",
+            "spiffe://dragnet.local/ns/Red/admin/ada",
+            "spiffe://dragnet.local/sa/red/admin/ada",
+            "spiffe:///admin/ada",
+        ] {
+            assert!(uri.parse::<Identity>().is_err(), "{uri}");
+        }
+    }
+}

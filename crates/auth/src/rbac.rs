@@ -1,0 +1,173 @@
+//! Role-based access control (RBAC): the roles that may call each RPC. A test checks the table against
+//! `docs/security.md`.
+
+use crate::identity::{Identity, Role};
+
+use Role::{Admin, Analyst, Curator, Member, Viewer, Worker};
+
+/// The access rule for one orchestrator RPC.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RpcRule {
+    /// The gRPC request path without the package, such as `Scan/ListHunts`.
+    pub name: &'static str,
+    pub roles: &'static [Role],
+    /// Whether the call affects all tenants. Users scoped to one tenant are denied, whatever their role.
+    pub cluster_scoped: bool,
+}
+
+const fn tenant_scoped(name: &'static str, roles: &'static [Role]) -> RpcRule {
+    RpcRule { name, roles, cluster_scoped: false }
+}
+
+const fn cluster_scoped(name: &'static str, roles: &'static [Role]) -> RpcRule {
+    RpcRule { name, roles, cluster_scoped: true }
+}
+
+const ALL_ROLES: &[Role] = &Role::ALL;
+const USER_ROLES: &[Role] = &[Viewer, Analyst, Curator, Admin];
+const ANALYST_ROLES: &[Role] = &[Analyst, Curator, Admin];
+
+pub const RPC_RULES: &[RpcRule] = &[
+    tenant_scoped("Cluster/Status", ALL_ROLES),
+    tenant_scoped("Scan/ListCorpora", USER_ROLES),
+    tenant_scoped("Scan/ListRulesets", USER_ROLES),
+    tenant_scoped("Scan/ListHunts", USER_ROLES),
+    tenant_scoped("Scan/WatchHunts", USER_ROLES),
+    tenant_scoped("Scan/ListExceptions", USER_ROLES),
+    tenant_scoped("Receipts/ReadExceptions", USER_ROLES),
+    tenant_scoped("Scan/ListSegments", &[Viewer, Analyst, Curator, Admin, Worker]),
+    tenant_scoped("Scan/PutRuleset", ANALYST_ROLES),
+    tenant_scoped("Scan/SetRulesetState", ANALYST_ROLES),
+    tenant_scoped("Scan/ReadRuleset", ANALYST_ROLES),
+    tenant_scoped("Scan/HuntAgain", &[Analyst, Curator, Admin, Worker]),
+    tenant_scoped("Scan/ListFindings", ANALYST_ROLES),
+    tenant_scoped("Scan/ReadFindings", ANALYST_ROLES),
+    tenant_scoped("Scan/PutCorpus", ANALYST_ROLES),
+    tenant_scoped("Scan/DeleteCorpus", ANALYST_ROLES),
+    tenant_scoped("Scan/ListAudit", &[Admin]),
+    tenant_scoped("Approvals/ListApprovals", ANALYST_ROLES),
+    tenant_scoped("Approvals/Approve", &[Curator, Admin]),
+    tenant_scoped("Approvals/Revoke", &[Curator, Admin]),
+    tenant_scoped("Tables/ReadTables", USER_ROLES),
+    tenant_scoped("OnDemand/ScanFile", ANALYST_ROLES),
+    cluster_scoped("OnDemand/ServeScans", &[Worker]),
+    cluster_scoped("Retention/Forget", &[Admin]),
+    tenant_scoped("Storage/ListDamage", &[Viewer, Analyst, Curator, Admin, Worker]),
+    tenant_scoped("Storage/VerifySegment", &[Viewer, Analyst, Curator, Admin, Worker]),
+    cluster_scoped("Storage/AdoptStorage", &[Admin]),
+    cluster_scoped("Cluster/Found", &[Admin]),
+    cluster_scoped("Cluster/Join", &[Admin]),
+    cluster_scoped("Cluster/Restore", &[Admin]),
+    cluster_scoped("Cluster/AllocateNode", &[Admin, Member]),
+    cluster_scoped("Cluster/AddMember", &[Admin, Member]),
+    cluster_scoped("Cluster/PromoteMember", &[Admin, Member]),
+    cluster_scoped("Cluster/RemoveMember", &[Admin]),
+    cluster_scoped("Cluster/TransferLeader", &[Admin]),
+    cluster_scoped("Cluster/TakeSnapshot", &[Admin]),
+    cluster_scoped("Cluster/Check", &[Admin]),
+    cluster_scoped("Cluster/Backup", &[Admin]),
+    cluster_scoped("Cluster/ListBackups", &[Admin]),
+    cluster_scoped("Cluster/SetShare", &[Admin]),
+    cluster_scoped("Cluster/ListShares", &[Admin]),
+    cluster_scoped("Worker/Work", &[Worker]),
+    cluster_scoped("Raft/Append", &[Member]),
+    cluster_scoped("Raft/StreamAppend", &[Member]),
+    cluster_scoped("Raft/Vote", &[Member]),
+    cluster_scoped("Raft/PreVote", &[Member]),
+    cluster_scoped("Raft/TransferLeader", &[Member]),
+    cluster_scoped("Raft/InstallSnapshot", &[Member]),
+    cluster_scoped("Raft/RecordAudit", &[Member]),
+];
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Denied {
+    /// Calls that are not in the table are denied.
+    #[error("there is no call {name:?}")]
+    UnknownRpc { name: String },
+    #[error("{caller} may not call {call}, which takes the role {roles}")]
+    Role { caller: Identity, call: &'static str, roles: String },
+    #[error("{caller} belongs to one tenant, and {call} concerns all of them")]
+    ClusterScoped { caller: Identity, call: &'static str },
+}
+
+/// Checks that `caller` may make the call at a gRPC `path`, such as `/dragnet.v1.Scan/ListHunts`.
+pub fn check(caller: &Identity, path: &str) -> Result<&'static RpcRule, Denied> {
+    let name = path.strip_prefix("/dragnet.v1.").unwrap_or(path);
+    let call = RPC_RULES.iter().find(|call| call.name == name);
+    let call = call.ok_or_else(|| Denied::UnknownRpc { name: name.chars().take(100).collect() })?;
+    if !call.roles.contains(&caller.role) {
+        let roles: Vec<_> = call.roles.iter().map(|role| role.as_str()).collect();
+        return Err(Denied::Role { caller: caller.clone(), call: call.name, roles: roles.join(" or ") });
+    }
+    if call.cluster_scoped && caller.tenant.is_some() && !caller.role.is_program() {
+        return Err(Denied::ClusterScoped { caller: caller.clone(), call: call.name });
+    }
+    Ok(call)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn table_lists_every_rpc_exactly_once() {
+        let protos = [
+            include_str!("../../protocol/proto/dragnet/v1/approvals.proto"),
+            include_str!("../../protocol/proto/dragnet/v1/cluster.proto"),
+            include_str!("../../protocol/proto/dragnet/v1/on_demand.proto"),
+            include_str!("../../protocol/proto/dragnet/v1/raft.proto"),
+            include_str!("../../protocol/proto/dragnet/v1/receipts.proto"),
+            include_str!("../../protocol/proto/dragnet/v1/retention.proto"),
+            include_str!("../../protocol/proto/dragnet/v1/scan.proto"),
+            include_str!("../../protocol/proto/dragnet/v1/storage.proto"),
+            include_str!("../../protocol/proto/dragnet/v1/tables.proto"),
+            include_str!("../../protocol/proto/dragnet/v1/worker.proto"),
+        ];
+        let mut declared = BTreeSet::new();
+        for proto in protos {
+            let mut service = "";
+            for line in proto.lines() {
+                if let Some(rest) = line.strip_prefix("service ") {
+                    service = rest.trim_end_matches(" {");
+                }
+                if let Some(rest) = line.trim_start().strip_prefix("rpc ") {
+                    declared.insert(format!("{service}/{}", rest.split('(').next().unwrap()));
+                }
+            }
+        }
+        let listed: BTreeSet<_> = RPC_RULES.iter().map(|call| call.name.to_owned()).collect();
+        assert_eq!((listed.len(), &listed), (RPC_RULES.len(), &declared));
+    }
+
+    #[test]
+    fn documentation_contains_the_table() {
+        let needs_all_tenants = |call: &RpcRule, role: &Role| call.cluster_scoped && *role == Admin;
+        let row = |call: &RpcRule| {
+            let role = |role| {
+                if needs_all_tenants(call, role) { format!("{role} (of all tenants)") } else { role.to_string() }
+            };
+            format!("| `{}` | {} |\n", call.name, call.roles.iter().map(role).collect::<Vec<_>>().join(", "))
+        };
+        let table: String = RPC_RULES.iter().map(row).collect();
+        let docs = include_str!("../../../docs/security.md");
+        assert!(docs.contains(&table), "docs/security.md lacks this table:\n{table}");
+    }
+
+    #[test]
+    fn tenant_admin_cannot_make_cluster_scoped_calls() {
+        let check = |caller: &str, path| check(&caller.parse().unwrap(), path).map(|_| ());
+        assert_eq!(check("spiffe://d/admin/ada", "/dragnet.v1.Cluster/Backup"), Ok(()));
+        assert!(matches!(
+            check("spiffe://d/ns/red/admin/ada", "/dragnet.v1.Cluster/Backup"),
+            Err(Denied::ClusterScoped { .. })
+        ));
+        assert_eq!(check("spiffe://d/ns/red/admin/ada", "/dragnet.v1.Scan/PutRuleset"), Ok(()));
+        assert_eq!(check("spiffe://d/ns/red/worker/main", "/dragnet.v1.Worker/Work"), Ok(()));
+        // Workers request rescans after a prefilter false negative.
+        assert_eq!(check("spiffe://d/ns/red/worker/main", "/dragnet.v1.Scan/HuntAgain"), Ok(()));
+        assert!(matches!(check("spiffe://d/viewer/v", "/dragnet.v1.Scan/ListFindings"), Err(Denied::Role { .. })));
+        assert!(matches!(check("spiffe://d/admin/ada", "/dragnet.v1.Scan/New"), Err(Denied::UnknownRpc { .. })));
+    }
+}

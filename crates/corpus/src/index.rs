@@ -1,0 +1,236 @@
+//! Compares a listing with the stored segments to find new, changed and deleted files.
+
+use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
+
+use types::{Digest, FileOrdinal, SegmentOrdinal};
+
+use crate::{Ctime, FileEntry, ListingSummary, Manifest, ctimes};
+
+/// An index of the files in a corpus's stored segments, excluding those that are gone.
+///
+/// Keys are concatenated in one buffer, so each file takes its key length plus 48 bytes.
+#[derive(Debug, Default)]
+pub struct FileIndex {
+    keys: Vec<u8>,
+    /// Grouped by segment, and sorted by ordinal within a segment.
+    rows: Vec<Row>,
+    /// The range of rows for each segment.
+    segments: BTreeMap<SegmentOrdinal, Range<usize>>,
+    gone: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Row {
+    key_start: usize,
+    key_len: u16,
+    gone: bool,
+    segment: SegmentOrdinal,
+    file: FileOrdinal,
+    etag: EtagHash,
+    /// The latest change time at which the content is known to be the stored one.
+    ctime: i64,
+}
+
+/// A stored file whose etag is the same, but whose change time is not known to belong to the stored content.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TouchedFile {
+    pub file: FileOrdinal,
+    pub ctime: Ctime,
+}
+
+/// The first 128 bits of the etag's digest. Collisions are negligible.
+type EtagHash = [u8; 16];
+
+/// The status of a listed file relative to the index.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Change {
+    /// Already stored with the same content.
+    Unchanged,
+    New,
+    /// Stored with different content. It counts as a new file, and the old one is gone.
+    Changed,
+}
+
+/// An ongoing comparison of a listing with the index. Takes 5 bytes per known file.
+#[derive(Debug)]
+pub struct Diff<'a> {
+    index: &'a FileIndex,
+    /// Indexes of the live rows, sorted by key.
+    by_key: Vec<u32>,
+    /// The status of each row in `by_key`.
+    statuses: Vec<RowStatus>,
+    touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum RowStatus {
+    Unseen,
+    Seen,
+    Replaced,
+}
+
+impl FileIndex {
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Adds a stored segment. Idempotent. A file may appear in several segments.
+    pub fn add(&mut self, segment: SegmentOrdinal, manifest: &Manifest) {
+        let start = self.rows.len();
+        let rows = start..start + manifest.files.len();
+        if self.segments.contains_key(&segment) {
+            return;
+        }
+        self.segments.insert(segment, rows);
+        for (file, entry) in (0..).map(FileOrdinal).zip(&manifest.files) {
+            let key_len = u16::try_from(entry.key.len()).expect("bounded by FileEntry::MAX_KEY_BYTES");
+            let key_start = self.keys.len();
+            self.keys.extend_from_slice(&entry.key);
+            let (etag, ctime) = (etag_hash(&entry.etag), ctimes::UNKNOWN);
+            self.rows.push(Row { key_start, key_len, gone: false, segment, file, etag, ctime });
+        }
+    }
+
+    /// Records that a file had its stored content at this change time. Unknown files are ignored.
+    pub fn record_verified(&mut self, segment: SegmentOrdinal, file: FileOrdinal, ctime_ns: i64) {
+        let Some(range) = self.segments.get(&segment) else { return };
+        let rows = &mut self.rows[range.clone()];
+        if let Ok(position) = rows.binary_search_by_key(&file, |row| row.file) {
+            rows[position].ctime = ctime_ns;
+        }
+    }
+
+    /// Removes files that the orchestrator has recorded as gone. Unknown files are ignored.
+    pub fn remove_gone(&mut self, segment: SegmentOrdinal, files: &[FileOrdinal]) {
+        let Some(range) = self.segments.get(&segment) else { return };
+        let rows = &mut self.rows[range.clone()];
+        for file in files {
+            if let Ok(position) = rows.binary_search_by_key(file, |row| row.file) {
+                self.gone += usize::from(!rows[position].gone);
+                rows[position].gone = true;
+            }
+        }
+        if self.gone > self.rows.len() / 2 {
+            self.compact();
+        }
+    }
+
+    /// Returns the number of known files that are not gone.
+    pub fn len(&self) -> usize {
+        self.rows.len() - self.gone
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Starts a comparison with a listing. Sorts by key, which takes 0.2 s for 1 million files.
+    pub fn diff(&self) -> Diff<'_> {
+        let count = u32::try_from(self.rows.len()).expect("a corpus has far less than 4 billion known files");
+        let mut by_key: Vec<u32> = (0..count).filter(|&row| !self.row(row).gone).collect();
+        by_key.sort_by(|&a, &b| self.key(a).cmp(self.key(b)));
+        let statuses = vec![RowStatus::Unseen; by_key.len()];
+        Diff { index: self, by_key, statuses, touched: BTreeMap::new() }
+    }
+
+    fn row(&self, row: u32) -> &Row {
+        &self.rows[row as usize]
+    }
+
+    fn key(&self, row: u32) -> &[u8] {
+        self.row_key(self.row(row))
+    }
+
+    fn row_key(&self, row: &Row) -> &[u8] {
+        &self.keys[row.key_start..][..usize::from(row.key_len)]
+    }
+
+    /// Frees the memory of files that are gone.
+    fn compact(&mut self) {
+        let mut compacted = Self::default();
+        for (&segment, range) in &self.segments {
+            let start = compacted.rows.len();
+            for row in self.rows[range.clone()].iter().filter(|row| !row.gone) {
+                let key_start = compacted.keys.len();
+                compacted.keys.extend_from_slice(self.row_key(row));
+                compacted.rows.push(Row { key_start, ..*row });
+            }
+            // Keep empty segments, so that adding one again does not bring its files back.
+            compacted.segments.insert(segment, start..compacted.rows.len());
+        }
+        *self = compacted;
+    }
+}
+
+impl Diff<'_> {
+    /// Classifies a listed file. Call it once for each file of the listing.
+    pub fn classify(&mut self, entry: &FileEntry) -> Change {
+        self.classify_with_ctime(entry, None)
+    }
+
+    /// Like [`Diff::classify`], but also records known files with an unverified change time for [`Diff::take_touched`].
+    pub fn classify_with_ctime(&mut self, entry: &FileEntry, ctime: Option<Ctime>) -> Change {
+        let index = self.index;
+        let first = self.by_key.partition_point(|&row| index.key(row) < entry.key.as_slice());
+        let stored = self.by_key[first..].iter().take_while(|&&row| index.key(row) == entry.key).count();
+        let positions = first..first + stored;
+        // A key has several rows if its file changed and the old one has not been reported as gone yet. After a rewrite
+        // that kept the etag, only their order distinguishes them.
+        let etag = etag_hash(&entry.etag);
+        let current = positions.clone().rfind(|position| index.row(self.by_key[*position]).etag == etag);
+        self.statuses[positions].fill(RowStatus::Replaced);
+        let Some(current) = current else { return if stored == 0 { Change::New } else { Change::Changed } };
+        self.statuses[current] = RowStatus::Seen;
+        let row = index.row(self.by_key[current]);
+        if let Some(ctime) = ctime.filter(|ctime| ctime.ns != row.ctime) {
+            self.touched.entry(row.segment).or_default().push(TouchedFile { file: row.file, ctime });
+        }
+        Change::Unchanged
+    }
+
+    /// Returns the known files seen so far whose content may have changed although their etag has not.
+    pub fn take_touched(&mut self) -> BTreeMap<SegmentOrdinal, Vec<TouchedFile>> {
+        std::mem::take(&mut self.touched)
+    }
+
+    /// Returns the number of known files below a directory. The root is the empty key.
+    pub fn files_below(&self, directory: &[u8]) -> usize {
+        let prefix = if directory.is_empty() { Vec::new() } else { [directory, b"/"].concat() };
+        let first = self.by_key.partition_point(|&row| self.index.key(row) < prefix.as_slice());
+        self.by_key[first..].partition_point(|&row| self.index.key(row).starts_with(&prefix))
+    }
+
+    /// Returns the files that are gone, sorted by segment and ordinal: those not seen, and the old versions of changed
+    /// ones. Unseen files below unreadable or unmounted directories are excluded.
+    ///
+    /// It requires a [`ListingSummary`], so that an interrupted listing cannot report the remaining files as gone.
+    pub fn finish(self, listed: &ListingSummary) -> Vec<(SegmentOrdinal, Vec<FileOrdinal>)> {
+        let unreadable: HashSet<&[u8]> = listed.unreadable.iter().chain(&listed.unmounted).map(Vec::as_slice).collect();
+        let mut gone: BTreeMap<SegmentOrdinal, Vec<FileOrdinal>> = BTreeMap::new();
+        for (&row, &status) in self.by_key.iter().zip(&self.statuses) {
+            let is_gone = match status {
+                RowStatus::Seen => false,
+                RowStatus::Replaced => true,
+                RowStatus::Unseen => !ancestors(self.index.key(row)).any(|dir| unreadable.contains(dir)),
+            };
+            if is_gone {
+                let row = self.index.row(row);
+                gone.entry(row.segment).or_default().push(row.file);
+            }
+        }
+        gone.values_mut().for_each(|files| files.sort_unstable());
+        gone.into_iter().collect()
+    }
+}
+
+/// Returns the keys of a key's ancestor directories, starting with the root (the empty key).
+fn ancestors(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let inner = key.iter().enumerate().filter(|&(_, &byte)| byte == b'/').map(|(end, _)| &key[..end]);
+    std::iter::once(&[][..]).chain(inner)
+}
+
+fn etag_hash(etag: &str) -> EtagHash {
+    let digest = Digest::of(etag.as_bytes());
+    *digest.as_bytes().first_chunk().expect("a digest has 32 bytes")
+}

@@ -1,0 +1,122 @@
+//! Runs background work on a low-priority thread so that it does not delay request handling.
+
+use std::{cell::Cell, convert::Infallible, io, sync::mpsc, thread, time::Duration};
+
+use tokio::sync::oneshot;
+
+/// Niceness of a low-priority thread.
+///
+/// At 10, a competing thread gets 90% of the core. At 19 it would get nearly all of it, and a new version could take an
+/// hour to arrive on a machine that is busy scanning.
+#[cfg(target_os = "linux")]
+const NICE: i32 = 10;
+
+/// Bytes that a low-priority thread processes between sleeps: about 0.2 ms of hashing or copying.
+///
+/// Regardless of niceness, a running thread keeps its core for several milliseconds unless it sleeps.
+const SLICE_BYTES: usize = 256 << 10;
+/// The shortest possible sleep, used to yield the core.
+const YIELD_SLEEP: Duration = Duration::from_nanos(1);
+
+thread_local! {
+    static IS_LOW_PRIORITY: Cell<bool> = const { Cell::new(false) };
+}
+
+type Task = Box<dyn FnOnce() + Send>;
+
+/// A background thread that runs tasks in order. It exits after this handle is dropped and its queue is empty.
+pub struct BackgroundThread {
+    /// The task queue. It needs no bound, because each caller waits for its task.
+    tasks: mpsc::Sender<Task>,
+}
+
+impl BackgroundThread {
+    /// Starts the thread. If `low_priority` is set, it runs at low priority.
+    pub fn start(name: &str, low_priority: bool) -> io::Result<Self> {
+        let (tasks, queue) = mpsc::channel::<Task>();
+        thread::Builder::new().name(name.to_owned()).spawn(move || {
+            if low_priority {
+                lower_priority();
+            }
+            queue.iter().for_each(|work| work());
+        })?;
+        Ok(Self { tasks })
+    }
+
+    /// Runs `work` on the thread. The task runs even if the future is dropped. Fails if this task or an earlier one
+    /// panicked.
+    pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+        let panicked = || io::Error::other("a thread ended in the middle of its work");
+        let (done, result) = oneshot::channel();
+        self.tasks.send(Box::new(move || drop(done.send(work())))).map_err(|_| panicked())?;
+        result.await.map_err(|_| panicked())
+    }
+}
+
+/// Calls `work` on consecutive pieces of `bytes`. A low-priority thread yields after each piece.
+pub(crate) fn in_slices(bytes: &[u8], mut work: impl FnMut(&[u8])) {
+    let Ok(()) = try_in_slices(bytes, |slice| {
+        work(slice);
+        Ok::<_, Infallible>(())
+    });
+}
+
+/// Like `in_pieces`, but stops at the first error.
+pub(crate) fn try_in_slices<E>(bytes: &[u8], mut work: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
+    if !IS_LOW_PRIORITY.get() {
+        return work(bytes);
+    }
+    bytes.chunks(SLICE_BYTES).try_for_each(|slice| {
+        work(slice)?;
+        thread::sleep(YIELD_SLEEP);
+        Ok(())
+    })
+}
+
+/// Lowers the CPU priority, and with it the I/O priority, of the calling thread. Failure is ignored.
+fn lower_priority() {
+    IS_LOW_PRIORITY.set(true);
+    // Niceness is per thread on Linux. Elsewhere this call would affect the whole process.
+    #[cfg(target_os = "linux")]
+    if rustix::process::getpriority_process(None).is_ok_and(|nice| nice < NICE) {
+        let _ = rustix::process::setpriority_process(None, NICE);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn runs_tasks_in_order_and_reports_panics() {
+        let worker = BackgroundThread::start("test", true).unwrap();
+        assert_eq!(worker.run(|| 7).await.unwrap(), 7);
+        assert!(worker.run(|| panic!("as it should")).await.is_err());
+        assert!(worker.run(|| ()).await.is_err(), "nobody is there any more");
+    }
+
+    #[tokio::test]
+    async fn low_priority_thread_processes_bytes_in_slices() {
+        let lengths = || {
+            let (bytes, mut lengths) = (vec![0; SLICE_BYTES * 2 + 1], Vec::new());
+            in_slices(&bytes, |slice| lengths.push(slice.len()));
+            lengths
+        };
+        assert_eq!(lengths(), [SLICE_BYTES * 2 + 1], "nobody asked this one to step back");
+        assert_eq!(
+            BackgroundThread::start("test", true).unwrap().run(lengths).await.unwrap(),
+            [SLICE_BYTES, SLICE_BYTES, 1]
+        );
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn only_the_low_priority_thread_is_niced() {
+        let niceness = || rustix::process::getpriority_process(None).unwrap();
+        let before = niceness();
+        let worker = BackgroundThread::start("test", true).unwrap();
+        assert_eq!(worker.run(niceness).await.unwrap(), before.max(NICE));
+        assert_eq!(BackgroundThread::start("test", false).unwrap().run(niceness).await.unwrap(), before);
+        assert_eq!(niceness(), before);
+    }
+}

@@ -1,0 +1,54 @@
+//! Adds hints for rules that are referenced in one file but defined in another.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Component, Path, PathBuf},
+};
+
+use rules::{LoadedSource, Problem};
+
+/// Prefix of the error message for an undefined identifier. The quoted name follows it.
+pub(crate) const UNDEFINED_PREFIX: &str = "nothing is called ";
+
+/// Adds an `include` hint to each undefined identifier that names a rule in another file.
+///
+/// If any identifier is undefined, this makes one pass over all sources.
+pub(crate) fn add_include_hints(sources: &[LoadedSource], problems: &mut [Vec<Problem>]) {
+    let unknown: BTreeSet<String> = problems.iter().flatten().filter_map(unknown_name).map(str::to_owned).collect();
+    if unknown.is_empty() {
+        return;
+    }
+    // Maps each name to the first file that defines it, and to all sources that do.
+    let mut definitions: BTreeMap<&str, (&str, Vec<&LoadedSource>)> = BTreeMap::new();
+    for source in sources {
+        for (name, file) in source.rules().filter(|(name, _)| unknown.contains(*name)) {
+            definitions.entry(name).or_insert((file, Vec::new())).1.push(source);
+        }
+    }
+    for problem in problems.iter_mut().flatten() {
+        let Some((file, defining_sources)) = unknown_name(problem).and_then(|name| definitions.get(name)) else {
+            continue;
+        };
+        // A rule in the same source is defined too late, which already has its own hint.
+        if !defining_sources.iter().any(|source| source.files().any(|file| file == problem.file)) {
+            let include = relative_path(&problem.file, file);
+            problem.hint = Some(format!(
+                "{file} has a rule of that name; to use it here, add a line at the top of this file: include {include:?}"
+            ));
+        }
+    }
+}
+
+fn unknown_name(problem: &Problem) -> Option<&str> {
+    problem.message.strip_prefix(UNDEFINED_PREFIX)?.split('"').nth(1)
+}
+
+/// Returns the path of `to` relative to the directory of `from`.
+fn relative_path(from: &str, to: &str) -> String {
+    let dir: Vec<Component<'_>> = Path::new(from).parent().unwrap_or(Path::new("")).components().collect();
+    let target: Vec<Component<'_>> = Path::new(to).components().collect();
+    let common = dir.iter().zip(&target).take_while(|(one, other)| one == other).count();
+    let up = dir[common..].iter().map(|_| Component::ParentDir);
+    let path: PathBuf = up.chain(target[common..].iter().copied()).collect();
+    path.display().to_string()
+}

@@ -1,0 +1,285 @@
+//! Scans each file with the units that pass the prefilter.
+
+use std::{fs::File, rc::Rc, time::Duration};
+
+use prefilter::{Prefilter, Search};
+use types::FileKind;
+
+use crate::{
+    FalseNegative, FileVars, Hit, PrefilterMode, Program, Reporting, RuleFailure, ScanError, Scanner, UnitCost, bytes,
+    cost::Costs, deadline::Deadline, groups::Group, scan::Hits,
+};
+
+/// File size from which all candidates are compiled into one program. Each libyara pass takes at least 1 ms per MiB,
+/// whatever the program.
+const LARGE_FILE_BYTES: usize = 1 << 20;
+
+/// Scans files sequentially with one program and its prefilter.
+#[derive(Debug)]
+pub struct ProgramScanner<'p> {
+    program: &'p Program,
+    reporting: Reporting,
+    search: Option<Search<'p>>,
+    /// Scanner for the full program, created on first use.
+    full: Option<Scanner<'p>>,
+    candidates: Vec<usize>,
+    false_negatives: Vec<FalseNegative>,
+    rule_failures: Vec<RuleFailure>,
+    costs: Costs,
+    /// Buffer for files that are read instead of mapped.
+    buffer: Vec<u8>,
+}
+
+impl<'p> ProgramScanner<'p> {
+    pub(crate) fn new(program: &'p Program) -> Self {
+        let search = program.prefilter.as_ref().map(Prefilter::search);
+        Self {
+            program,
+            reporting: Reporting::default(),
+            search,
+            full: None,
+            candidates: Vec::new(),
+            false_negatives: Vec::new(),
+            rule_failures: Vec::new(),
+            costs: Costs::default(),
+            buffer: Vec::new(),
+        }
+    }
+
+    /// Sets the reporting options. The list of non-matching rules is complete only if the prefilter is off.
+    #[must_use]
+    pub fn reporting(mut self, reporting: Reporting) -> Self {
+        self.reporting = reporting;
+        self
+    }
+
+    /// Returns the numbers of the units that passed the prefilter for the last file. Empty if the prefilter is off.
+    pub fn last_candidates(&self) -> &[usize] {
+        &self.candidates
+    }
+
+    /// Returns the prefilter false negatives found since the last call. Their hits were included in the scan results.
+    pub fn take_false_negatives(&mut self) -> Vec<FalseNegative> {
+        std::mem::take(&mut self.false_negatives)
+    }
+
+    /// Returns the units that failed on the last file. The results of the other units are valid.
+    pub fn take_rule_failures(&mut self) -> Vec<RuleFailure> {
+        std::mem::take(&mut self.rule_failures)
+    }
+
+    /// Returns the cost of each unit since the last call. Costs are not recorded if the prefilter is off.
+    pub fn take_costs(&mut self) -> Vec<UnitCost> {
+        self.program.unit_costs(self.costs.take())
+    }
+
+    /// Scans bytes in memory; see [`Scanner::scan_mem`].
+    ///
+    /// The timeout covers all work on the file. A unit that times out or fails does not affect the results of other
+    /// units; see [`ProgramScanner::take_rule_failures`].
+    pub fn scan_mem(&mut self, bytes: &[u8], vars: &FileVars, timeout: Duration) -> Result<Vec<Hit>, ScanError> {
+        let self_check = self.program.is_self_check_due();
+        self.scan(bytes, vars, Deadline::after(timeout), self_check)
+    }
+
+    /// Scans an open file; see [`Scanner::scan_mem`].
+    pub fn scan_fd(&mut self, file: &File, vars: &FileVars, timeout: Duration) -> Result<Vec<Hit>, ScanError> {
+        let deadline = Deadline::after(timeout);
+        let self_check = self.program.is_self_check_due();
+        self.candidates.clear();
+        self.rule_failures.clear();
+        let mut buffer = std::mem::take(&mut self.buffer);
+        let result = if self_check || self.may_match(file, &mut buffer, deadline)? {
+            bytes::with_contents(file, &mut buffer, |bytes| self.scan(bytes, vars, deadline, self_check))?
+        } else {
+            Ok(Vec::new())
+        };
+        self.buffer = buffer;
+        result
+    }
+
+    /// Returns `false` if the fast literal search rules out every unit. For small programs, it does so for most files.
+    fn may_match(&self, file: &File, buffer: &mut Vec<u8>, deadline: Deadline) -> Result<bool, ScanError> {
+        let Some(prefilter) = &self.program.prefilter else { return Ok(true) };
+        let Some(fast) = prefilter.small_set(bytes::kind_of(file)?) else { return Ok(true) };
+        bytes::any_chunk(file, buffer, fast.overlap(), |chunk| {
+            deadline.remaining()?;
+            Ok(fast.may_match(chunk))
+        })
+    }
+
+    fn scan(
+        &mut self,
+        bytes: &[u8],
+        vars: &FileVars,
+        deadline: Deadline,
+        self_check: bool,
+    ) -> Result<Vec<Hit>, ScanError> {
+        self.rule_failures.clear();
+        self.costs.next_file();
+        let found = self.scan_prefiltered(bytes, vars, deadline)?;
+        if !self_check || !self.rule_failures.is_empty() {
+            return Ok(found);
+        }
+        // If the self-check fails or times out, keep the prefiltered result.
+        let Ok(all) = self.scan_full(bytes, vars, deadline) else { return Ok(found) };
+        self.false_negatives.extend(self.program.false_negatives(&all, &found));
+        Ok(all)
+    }
+
+    fn scan_prefiltered(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<Vec<Hit>, ScanError> {
+        let program = self.program;
+        let kind = FileKind::detect(bytes);
+        self.candidates.clear();
+        let (Some(search), Some(prefilter)) = (&mut self.search, &program.prefilter) else {
+            let all: Vec<usize> = (0..program.units()).collect();
+            return self.scan_full_or_split(&all, bytes, vars, deadline);
+        };
+        if prefilter.small_set(kind).is_some_and(|fast| !fast.may_match(bytes)) {
+            return Ok(Vec::new());
+        }
+        search.candidates(bytes, vars.texts(), &mut self.candidates);
+        let candidates = std::mem::take(&mut self.candidates);
+        let found = self.scan_candidates(kind, &candidates, bytes, vars, deadline);
+        self.candidates = candidates;
+        found
+    }
+
+    fn scan_candidates(
+        &mut self,
+        kind: FileKind,
+        candidates: &[usize],
+        bytes: &[u8],
+        vars: &FileVars,
+        deadline: Deadline,
+    ) -> Result<Vec<Hit>, ScanError> {
+        let program = self.program;
+        if bytes.len() >= LARGE_FILE_BYTES && candidates.len() * 2 < program.units() {
+            return self.scan_groups(vec![Group::new(candidates)], candidates, bytes, vars, deadline);
+        }
+        let hot = match program.mode {
+            // The hot set also runs units that are not candidates, which would hide false negatives.
+            PrefilterMode::Strict => Rc::default(),
+            PrefilterMode::On { .. } | PrefilterMode::Off => {
+                program.hot[kind as usize].record(candidates, program.units())
+            }
+        };
+        let cold: Vec<_> = candidates.iter().copied().filter(|unit| hot.binary_search(unit).is_err()).collect();
+        if program.prefers_full_program(cold.len()) {
+            return self.scan_full_or_split(candidates, bytes, vars, deadline);
+        }
+        let mut groups = match program.mode {
+            PrefilterMode::Strict => cold.chunks(1).map(Group::new).collect(),
+            PrefilterMode::On { .. } | PrefilterMode::Off => program.groups.assign(&cold),
+        };
+        if cold.len() < candidates.len() {
+            groups.insert(0, Group::new(&hot));
+        }
+        self.scan_groups(groups, candidates, bytes, vars, deadline)
+    }
+
+    /// Scans with the full program. If that fails, retries the candidates in smaller groups to isolate the failing
+    /// unit.
+    fn scan_full_or_split(
+        &mut self,
+        candidates: &[usize],
+        bytes: &[u8],
+        vars: &FileVars,
+        deadline: Deadline,
+    ) -> Result<Vec<Hit>, ScanError> {
+        let for_all = if self.program.units() == 1 { deadline } else { deadline.half()? };
+        let started = Costs::start();
+        let result = self.scan_full(bytes, vars, for_all);
+        if self.program.prefilter.is_some() {
+            self.costs.add(candidates, started);
+        }
+        match result {
+            Ok(_) | Err(ScanError::Unreadable) => result,
+            Err(error) => {
+                deadline.remaining()?;
+                self.scan_groups(split_failed(candidates, &error).collect(), candidates, bytes, vars, deadline)
+            }
+        }
+    }
+
+    /// Scans with one program per group.
+    fn scan_groups(
+        &mut self,
+        groups: Vec<Group>,
+        candidates: &[usize],
+        bytes: &[u8],
+        vars: &FileVars,
+        deadline: Deadline,
+    ) -> Result<Vec<Hit>, ScanError> {
+        let mut hits = Hits::new(self.reporting);
+        let mut todo: Vec<_> = groups.into_iter().rev().collect();
+        while let Some(mut group) = todo.pop() {
+            if group.units.is_empty() {
+                continue;
+            }
+            let is_last = group.units.len() == 1 && todo.is_empty();
+            match (self.scan_group(&group, bytes, vars, deadline, is_last, &mut hits), &group.units[..]) {
+                (Ok(()), _) => {}
+                (Err(ScanError::Unreadable), _) => return Err(ScanError::Unreadable),
+                (Err(error), [unit]) => self.rule_failures.push(self.program.rule_failure(*unit, error)),
+                // Split the group to isolate the failing unit and get results for the others.
+                (Err(error), units) => {
+                    self.program.groups.split(units);
+                    group.wanted.retain(|unit| candidates.binary_search(unit).is_ok());
+                    todo.extend(split_failed(&group.wanted, &error).rev());
+                }
+            }
+        }
+        Ok(hits.into_sorted())
+    }
+
+    /// Scans with one group and appends its hits, or none if a unit fails. Uses at most half of the remaining time
+    /// unless `is_last` is set.
+    fn scan_group(
+        &self,
+        Group { units, wanted }: &Group,
+        bytes: &[u8],
+        vars: &FileVars,
+        deadline: Deadline,
+        is_last: bool,
+        hits: &mut Hits,
+    ) -> Result<(), ScanError> {
+        deadline.remaining()?;
+        let compiled = self.program.program_for(units)?;
+        let owns = |rule: &yara::Rule<'_>| self.program.owns(wanted, rule);
+        let before = hits.len();
+        let mut scanner = compiled.scanner()?.reporting(self.reporting);
+        let deadline = if is_last { deadline } else { deadline.half()? };
+        let started = Costs::start();
+        let scanned = scanner.scan_into(bytes, vars, deadline, hits, owns);
+        self.costs.add(wanted, started);
+        // A disabled pattern does not matter if the group has only one rule and it matched.
+        let matches = (hits.len() > before) != self.reporting.unmatched;
+        let has_disabled_pattern = hits.take_disabled_pattern() && !(matches && self.program.is_one_rule(units));
+        // A single unit cannot be split further, so keep its hits.
+        let counts = scanned.is_ok() && (!has_disabled_pattern || (units.len() == 1 && !self.reporting.unmatched));
+        if !counts {
+            hits.truncate(before);
+        }
+        if has_disabled_pattern { scanned.and(Err(ScanError::TooManyMatches)) } else { scanned }
+    }
+
+    fn scan_full(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<Vec<Hit>, ScanError> {
+        let scanner = match &mut self.full {
+            Some(scanner) => scanner,
+            none => none.insert(self.program.full.scanner()?.reporting(self.reporting)),
+        };
+        let mut hits = Hits::new(self.reporting);
+        scanner.scan_into(bytes, vars, deadline, &mut hits, |_| true)?;
+        if hits.take_disabled_pattern() {
+            return Err(ScanError::TooManyMatches);
+        }
+        Ok(hits.into_sorted())
+    }
+}
+
+/// Splits units of which one failed. Normally bisects, but after a timeout it runs each unit separately, because every
+/// bisection step would time out again.
+fn split_failed(units: &[usize], error: &ScanError) -> impl DoubleEndedIterator<Item = Group> {
+    units.chunks(if *error == ScanError::TimedOut { 1 } else { units.len().div_ceil(2).max(1) }).map(Group::new)
+}

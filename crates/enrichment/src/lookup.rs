@@ -1,0 +1,66 @@
+//! Results of key lookups.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+/// The dataset version that a result came from, or `None` if the server does not report versions.
+pub type Version = Option<Arc<str>>;
+
+/// The result of looking up one key.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Lookup {
+    Found { value: Vec<u8>, version: Version },
+    Missing { version: Version },
+    Unavailable(Reason),
+}
+
+/// The reason a lookup has no result.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Reason {
+    /// No server is configured for the dataset.
+    NotConfigured,
+    /// The server's circuit breaker is open after repeated failures.
+    CircuitOpen { server: Arc<str> },
+    /// The complete response did not arrive within the deadline.
+    TimedOut { server: Arc<str>, deadline: Duration },
+    /// The connection failed or was lost.
+    Disconnected { server: Arc<str>, message: String },
+    /// The server returned an error.
+    Rejected { server: Arc<str>, message: String },
+    /// The dataset's version changed during every attempt, so the result cannot be attributed to a version.
+    Switching { server: Arc<str> },
+    /// No cluster node serves the key's slot.
+    NotServed { slot: u16 },
+    /// The value is too large to store in a finding.
+    TooLarge { bytes: usize },
+}
+
+impl Reason {
+    /// Returns the metric label for this reason.
+    pub fn label(&self) -> &'static str {
+        match self {
+            Self::NotConfigured => "not_configured",
+            Self::CircuitOpen { .. } => "left_alone",
+            Self::TimedOut { .. } => "timed_out",
+            Self::Disconnected { .. } => "disconnected",
+            Self::Rejected { .. } => "refused",
+            Self::Switching { .. } => "switching",
+            Self::NotServed { .. } => "not_served",
+            Self::TooLarge { .. } => "too_large",
+        }
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotConfigured => f.write_str("the worker was not told where the dataset is served"),
+            Self::CircuitOpen { server } => write!(f, "{server} failed several times and is left alone for a while"),
+            Self::TimedOut { server, deadline } => write!(f, "{server} did not answer within {deadline:?}"),
+            Self::Disconnected { server, message } => write!(f, "no connection to {server}: {message}"),
+            Self::Rejected { server, message } => write!(f, "{server} refused: {message}"),
+            Self::Switching { server } => write!(f, "{server} went from version to version while it was asked"),
+            Self::NotServed { slot } => write!(f, "no server has hash slot {slot}"),
+            Self::TooLarge { bytes } => write!(f, "the value has {bytes} bytes, too many to keep"),
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Records of rules that failed on individual files.
+
+use serde::{Deserialize, Serialize};
+use types::Digest;
+
+/// A rule that has no result for a file, because the engine failed on it. Other rules' results are unaffected.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct RuleFailureRecord {
+    /// Ordinal of the file in its segment.
+    pub file: u32,
+    pub path: String,
+    pub rule: String,
+    /// Digest of the rule's unit.
+    pub unit: Digest,
+    /// A human-readable reason.
+    #[serde(rename = "why")]
+    pub reason: String,
+}
+
+impl RuleFailureRecord {
+    /// Encodes gaps as JSON Lines.
+    pub fn encode(failures: &[Self]) -> Vec<u8> {
+        let line = |failure| serde_json::to_string(failure).expect("texts and numbers are always JSON") + "\n";
+        failures.iter().map(line).collect::<String>().into_bytes()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Vec<Self>, serde_json::Error> {
+        bytes.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()).map(serde_json::from_slice).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rule_failures_round_trip() {
+        let failure = |rule: &str| RuleFailureRecord {
+            file: 3,
+            path: "/a \"b\"\n".to_owned(),
+            rule: rule.to_owned(),
+            unit: Digest::of(b"unit"),
+            reason: "slow".to_owned(),
+        };
+        let failures = [failure("one"), failure("other")];
+        assert_eq!(RuleFailureRecord::decode(&RuleFailureRecord::encode(&failures)).unwrap(), failures);
+        assert_eq!(RuleFailureRecord::decode(b"").unwrap(), []);
+    }
+}

@@ -1,0 +1,192 @@
+//! Evaluates unit preconditions against one file.
+
+use std::{cell::OnceCell, sync::LazyLock};
+
+use rules::{Comparison, Literal, Operator, Precondition, Test, TextVariable, Value};
+use types::FileKind;
+
+use crate::{
+    TextVariables,
+    bit_set::BitSet,
+    find::Finder,
+    pe::{self, Imphash},
+};
+
+/// A file and the cached results of evaluating preconditions against it.
+pub(crate) struct Evaluation<'l> {
+    pub(crate) literals: &'l [Literal],
+    /// For each literal, whether the filter covers it, so that `found` is conclusive.
+    pub(crate) in_filter: &'l [bool],
+    pub(crate) found: &'l BitSet,
+    pub(crate) file: &'l [u8],
+    pub(crate) texts: TextVariables<'l>,
+    /// Literals that were searched for separately. `held` contains those that were found.
+    pub(crate) probed: &'l mut BitSet,
+    pub(crate) present: &'l mut BitSet,
+    /// See [`FileSample::single_searches`](crate::stats::FileSample::single_searches).
+    pub(crate) single_searches: &'l mut Vec<(u32, usize)>,
+    pub(crate) finder: Finder,
+    pub(crate) imphash: OnceCell<Imphash>,
+    /// Names of exported functions.
+    pub(crate) exports: OnceCell<Vec<&'l [u8]>>,
+    pub(crate) overlay: OnceCell<Option<(usize, usize)>>,
+    /// The earliest offset at which version information may start.
+    pub(crate) version: OnceCell<Option<usize>>,
+}
+
+impl Evaluation<'_> {
+    /// Returns `false` if the file certainly does not satisfy `precondition`.
+    pub(crate) fn may_hold(&mut self, precondition: &Precondition) -> bool {
+        match precondition {
+            Precondition::Always => true,
+            Precondition::Never => false,
+            Precondition::Contains(literal) => self.contains(*literal),
+            Precondition::Pieces(pieces) => self.finder.contains_pieces(pieces, self.file),
+            Precondition::At(at, literal) => self.matches_at(at, *literal, self.file),
+            Precondition::Test(test) => self.test(test, self.file),
+            Precondition::VersionInfo(literal) => self.is_in_version(*literal),
+            Precondition::FileType(gate) => gate.allows(FileKind::detect(self.file)),
+            Precondition::Imphash(wanted) => match self.imphash.get_or_init(|| pe::imphash(self.file)) {
+                Imphash::Undefined => false,
+                Imphash::Known(imphash) => imphash == wanted,
+                Imphash::Unknown => true,
+            },
+            Precondition::Exports(name) => {
+                let (name, exports) =
+                    (&self.literals[*name as usize], self.exports.get_or_init(|| pe::exports(self.file)));
+                exports.iter().any(|export| export.len() == name.len() && name.matches_at(export, 0))
+            }
+            Precondition::Text(text, precondition) => {
+                let text = match text {
+                    TextVariable::FileName => self.texts.file_name,
+                    TextVariable::FilePath => self.texts.file_path,
+                    TextVariable::Extension => self.texts.extension,
+                    TextVariable::Owner => self.texts.owner,
+                };
+                self.text_may_hold(precondition, text)
+            }
+            Precondition::All(all) => all.iter().all(|precondition| self.may_hold(precondition)),
+            Precondition::AtLeast(count, all) => at_least(*count, all, |precondition| self.may_hold(precondition)),
+        }
+    }
+
+    /// Like `may_hold`, but evaluates `precondition` against a string variable.
+    fn text_may_hold(&self, precondition: &Precondition, text: &[u8]) -> bool {
+        match precondition {
+            Precondition::Never => false,
+            Precondition::Contains(literal) => {
+                let literal = &self.literals[*literal as usize];
+                (0..=text.len()).any(|at| literal.matches_at(text, at))
+            }
+            Precondition::At(at, literal) => self.matches_at(at, *literal, text),
+            Precondition::Test(test) => self.test(test, text),
+            Precondition::All(all) => all.iter().all(|precondition| self.text_may_hold(precondition, text)),
+            Precondition::AtLeast(count, all) => {
+                at_least(*count, all, |precondition| self.text_may_hold(precondition, text))
+            }
+            // These do not apply to strings.
+            Precondition::Always
+            | Precondition::Pieces(_)
+            | Precondition::VersionInfo(_)
+            | Precondition::FileType(_)
+            | Precondition::Imphash(_)
+            | Precondition::Exports(_)
+            | Precondition::Text(..) => true,
+        }
+    }
+
+    fn contains(&mut self, literal: u32) -> bool {
+        if self.in_filter[literal as usize] {
+            return self.found.contains(literal);
+        }
+        if self.probed.insert(literal) {
+            let first = self.finder.lower_bound(&self.literals[literal as usize], self.file);
+            self.single_searches.push((literal, first.unwrap_or(self.file.len())));
+            if first.is_some() {
+                self.present.insert(literal);
+            }
+        }
+        self.present.contains(literal)
+    }
+
+    /// Returns whether the literal may occur in the version information, which libyara reads only after this key.
+    fn is_in_version(&mut self, literal: u32) -> bool {
+        const KEY: &[u8] = b"V\0S\0_\0V\0E\0R\0S\0I\0O\0N\0_\0I\0N\0F\0O\0";
+        static AS_LITERAL: LazyLock<Literal> =
+            LazyLock::new(|| Literal { bytes: KEY.to_vec(), mask: vec![0xff; KEY.len()] });
+        let start = *self.version.get_or_init(|| self.finder.lower_bound(&AS_LITERAL, self.file));
+        let literal = &self.literals[literal as usize];
+        start.is_some_and(|start| self.finder.contains(literal, &self.file[start..]))
+    }
+
+    fn matches_at(&self, at: &Value, literal: u32, file: &[u8]) -> bool {
+        let at = self.value(at, file).and_then(|at| usize::try_from(at).ok());
+        at.is_some_and(|at| self.literals[literal as usize].matches_at(file, at))
+    }
+
+    fn test(&self, test: &Test, file: &[u8]) -> bool {
+        let Test { left, comparison, right } = test;
+        let (Some(left), Some(right)) = (self.value(left, file), self.value(right, file)) else { return false };
+        match comparison {
+            Comparison::Equal => left == right,
+            Comparison::NotEqual => left != right,
+            Comparison::Less => left < right,
+            Comparison::LessOrEqual => left <= right,
+            Comparison::Greater => left > right,
+            Comparison::GreaterOrEqual => left >= right,
+        }
+    }
+
+    /// Evaluates `value`. `None` is YARA's `undefined`.
+    fn value(&self, value: &Value, file: &[u8]) -> Option<i64> {
+        match value {
+            Value::Number(number) => Some(*number),
+            Value::FileSize => i64::try_from(file.len()).ok(),
+            Value::OverlayOffset => i64::try_from(self.overlay()?.0).ok(),
+            Value::OverlaySize => i64::try_from(self.overlay()?.1).ok(),
+            Value::Certificates => pe::certificates(self.file),
+            Value::Read { bytes, signed, big_endian, at } => {
+                let at = usize::try_from(self.value(at, file)?).ok()?;
+                let actual = file.get(at..)?.get(..*bytes)?;
+                let add = |sum: i64, byte: &u8| sum << 8 | i64::from(*byte);
+                let value = if *big_endian { actual.iter().fold(0, add) } else { actual.iter().rev().fold(0, add) };
+                let unused = 64 - 8 * u32::try_from(*bytes).ok()?;
+                Some(if *signed { value << unused >> unused } else { value })
+            }
+            Value::Binary(operator, left, right) => {
+                let (left, right) = (self.value(left, file)?, self.value(right, file)?);
+                Some(match operator {
+                    Operator::Or => left | right,
+                    Operator::Xor => left ^ right,
+                    Operator::And => left & right,
+                    Operator::Add => left.wrapping_add(right),
+                    Operator::Subtract => left.wrapping_sub(right),
+                    Operator::Multiply => left.wrapping_mul(right),
+                    Operator::ShiftLeft => match right {
+                        ..0 => return None,
+                        0..64 => left << right,
+                        64.. => 0,
+                    },
+                })
+            }
+        }
+    }
+
+    fn overlay(&self) -> Option<(usize, usize)> {
+        *self.overlay.get_or_init(|| pe::overlay(self.file))
+    }
+}
+
+fn at_least(count: usize, all: &[Precondition], mut may_hold: impl FnMut(&Precondition) -> bool) -> bool {
+    let mut found = 0;
+    for (index, precondition) in all.iter().enumerate() {
+        if found + (all.len() - index) < count {
+            return false;
+        }
+        found += usize::from(may_hold(precondition));
+        if found >= count {
+            return true;
+        }
+    }
+    false
+}

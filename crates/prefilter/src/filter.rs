@@ -1,0 +1,330 @@
+//! Searches a file for tens of thousands of literals at once by sampling windows of it (see `window`).
+//!
+//! A bitmap of the literals' windows rejects most positions. The rest are looked up in a hash table, which yields the
+//! literals to verify. Windows are case-folded, but verification uses the exact literal.
+
+use rules::Literal;
+
+use crate::{
+    bit_set::BitSet,
+    byte_frequency::{fold_byte, unknown_bits},
+    simd::{InstructionSet, Lanes, SimdTask},
+    stats::SAMPLE_INTERVAL,
+    window::{self, Anchor, SHAPES},
+    window_bitmap::{self, CHUNK_BYTES, Folded, LANE_BYTES, OVERREAD_BYTES, ROW_BYTES, WindowBitmap},
+};
+
+/// Scratch buffers, reused between files because zeroing them takes as long as searching a small file.
+#[derive(Debug)]
+#[repr(C, align(64))] // keeps each vector within one cache line
+pub(crate) struct Scratch {
+    folded: Folded,
+    candidates: Candidates,
+    /// Number of pieces searched, across all files.
+    chunks: u32,
+    /// Sampled filter hits in the last file. See [`FileSample::hits`](crate::stats::FileSample::hits).
+    pub(crate) hits: Vec<u32>,
+}
+
+/// Maximum number of filter hits recorded per file.
+const MAX_HITS: usize = 1 << 16;
+
+/// The position of a window, and the start and end of its entries in the table.
+type Candidate = (usize, u32, u32);
+type Candidates = [Candidate; CHUNK_BYTES / 2];
+
+impl Scratch {
+    pub(crate) fn new() -> Box<Self> {
+        Box::new(Self {
+            folded: [0; CHUNK_BYTES + OVERREAD_BYTES],
+            candidates: [(0, 0, 0); CHUNK_BYTES / 2],
+            chunks: 0,
+            hits: Vec::new(),
+        })
+    }
+}
+
+/// A chunk of a file, and the literals to search it for.
+struct Chunk<'p> {
+    file: &'p [u8],
+    literals: &'p [Literal],
+    /// Offset in the file.
+    start: usize,
+    length: usize,
+    folded: &'p Folded,
+}
+
+/// Multiplier for hashing windows into the table.
+const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    /// The literal's folded bytes from the window onwards. They reject most candidates without a cache miss on the
+    /// literal.
+    bytes: u64,
+    literal: u32,
+    /// Offset of the window in the literal.
+    offset: u16,
+    /// One bit per byte of `bytes`, set if that byte is known.
+    known: u8,
+}
+
+/// Expands [`Entry::known`] to a mask that covers the known bytes.
+static MASKS: [u64; 256] = {
+    let mut masks = [0; 256];
+    let mut known = 0;
+    while known < 256 {
+        let mut byte = 0;
+        while byte < 8 {
+            if known >> byte & 1 == 1 {
+                masks[known] |= 0xff << (8 * byte);
+            }
+            byte += 1;
+        }
+        known += 1;
+    }
+    masks
+};
+
+impl Entry {
+    fn new(literal: u32, offset: u32, source: &Literal) -> Self {
+        let (mut bytes, mut known) = ([0; 8], 0);
+        for (at, (byte, mask)) in source.bytes.iter().zip(&source.mask).skip(offset as usize).take(8).enumerate() {
+            // Folding removes the case bit. Any other unknown bit excludes the whole byte.
+            if unknown_bits(*byte, *mask) == 0 {
+                bytes[at] = fold_byte(*byte);
+                known |= 1 << at;
+            }
+        }
+        let offset = u16::try_from(offset).expect("literals are short");
+        Self { bytes: u64::from_le_bytes(bytes), literal, offset, known }
+    }
+
+    /// Returns the byte that follows a short window.
+    fn fourth(&self) -> u8 {
+        if self.known >> 3 & 1 == 1 { self.bytes.to_le_bytes()[3] } else { window_bitmap::WILDCARD }
+    }
+}
+
+/// The bitmap and hash table for one window shape.
+#[derive(Debug)]
+struct Table {
+    bitmap: WindowBitmap,
+    /// Index of the first entry for each window hash.
+    heads: Vec<u32>,
+    entries: Vec<Entry>,
+}
+
+impl Table {
+    /// Builds a table from pairs of window and entry.
+    fn new<const SHAPE: usize>(entries: &[(u64, Entry)]) -> Self {
+        let marked = |(window, entry): &(u64, Entry)| {
+            if SHAPE == window::LONG { *window } else { window | u64::from(entry.fourth()) << 24 }
+        };
+        let bitmap = WindowBitmap::new::<SHAPE>(entries.iter().map(marked));
+        let heads = vec![0; entries.len().next_power_of_two().max(64) + 1];
+        let mut table = Self { bitmap, heads, entries: Vec::new() };
+        // Counting sort by bucket.
+        for (window, _) in entries {
+            let head = table.head(*window);
+            table.heads[head + 1] += 1;
+        }
+        for at in 1..table.heads.len() {
+            table.heads[at] += table.heads[at - 1];
+        }
+        let mut next = table.heads.clone();
+        table.entries = entries.iter().map(|(_, entry)| *entry).collect();
+        for (window, entry) in entries {
+            let next = &mut next[table.head(*window)];
+            table.entries[*next as usize] = *entry;
+            *next += 1;
+        }
+        table
+    }
+
+    #[inline(always)]
+    fn head(&self, window: u64) -> usize {
+        let hash = window.wrapping_mul(HASH_MULTIPLIER) >> 32;
+        usize::try_from(hash).unwrap_or_default() & (self.heads.len() - 2)
+    }
+
+    /// Returns the positions whose window passes the bitmap and has table entries.
+    ///
+    /// All positions are collected before any entry is read. Entries are rarely cached, and the CPU can overlap the
+    /// misses as long as no branch depends on them.
+    #[inline(always)]
+    fn candidates<'p, const SHAPE: usize, L: Lanes>(
+        &self,
+        lanes: L,
+        chunk: &Chunk<'_>,
+        candidates: &'p mut Candidates,
+    ) -> &'p [Candidate] {
+        if self.entries.is_empty() {
+            return &[];
+        }
+        let (stride, mask) = (SHAPES[SHAPE].stride, SHAPES[SHAPE].mask());
+        // Few rows contain a marked position.
+        let (mut rows, mut marked_rows) = ([(0, 0); CHUNK_BYTES / ROW_BYTES * 2], 0);
+        for row in 0..chunk.length.div_ceil(ROW_BYTES) {
+            for shifted in 0..LANE_BYTES / stride {
+                let start = row * ROW_BYTES + shifted * stride;
+                let marked = self.bitmap.test_row::<SHAPE, L>(lanes, &chunk.folded[start..]);
+                rows[marked_rows % rows.len()] = (start, marked);
+                marked_rows += usize::from(marked != 0);
+            }
+        }
+        let mut count = 0;
+        for &(start, mut left) in &rows[..marked_rows] {
+            while left != 0 {
+                let at = start + left.trailing_zeros() as usize * LANE_BYTES;
+                left &= left - 1;
+                let head = self.head(window_bitmap::load_u64(chunk.folded, at) & mask);
+                let (first, end) = (self.heads[head], self.heads[head + 1]);
+                candidates[count % candidates.len()] = (at, first, end);
+                count += usize::from(first < end);
+            }
+        }
+        &candidates[..count]
+    }
+
+    /// Verifies the candidates at `candidates` and adds the matching literals to `found`.
+    ///
+    /// If given, `hits` holds a list that records each literal whose window matched, and the window's bit mask.
+    fn verify(
+        &self,
+        chunk: &Chunk<'_>,
+        candidates: &[Candidate],
+        found: &mut BitSet,
+        mut hits: Option<(&mut Vec<u32>, u64)>,
+    ) {
+        for (at, first, end) in candidates {
+            let actual = window_bitmap::load_u64(chunk.folded, *at);
+            for entry in &self.entries[*first as usize..*end as usize] {
+                let differs = actual & MASKS[usize::from(entry.known)] ^ entry.bytes;
+                if let Some((hits, window)) = &mut hits
+                    && differs & (*window | 0xff << 24) == 0
+                    && hits.len() < MAX_HITS
+                {
+                    hits.push(entry.literal);
+                }
+                if differs == 0
+                    && !found.contains(entry.literal)
+                    && let Some(start) = (chunk.start + at).checked_sub(usize::from(entry.offset))
+                    && chunk.literals[entry.literal as usize].matches_at(chunk.file, start)
+                {
+                    found.insert(entry.literal);
+                }
+            }
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Filter {
+    /// Indexed by shape.
+    tables: [Table; SHAPES.len()],
+}
+
+impl Filter {
+    /// Builds a filter for the literals in `anchors`.
+    pub(crate) fn new(literals: &[Literal], anchors: impl Iterator<Item = (u32, Anchor)>) -> Self {
+        let mut entries = [const { Vec::new() }; SHAPES.len()];
+        for (literal, anchor) in anchors {
+            let source = &literals[literal as usize];
+            let windows = window::windows(source, anchor.shape, anchor.start).into_iter();
+            entries[anchor.shape].extend(windows.map(|(window, offset)| (window, Entry::new(literal, offset, source))));
+        }
+        let [long, short] = entries;
+        Self { tables: [Table::new::<{ window::LONG }>(&long), Table::new::<{ window::SHORT }>(&short)] }
+    }
+
+    /// Adds the literals that occur in the file to `found`.
+    pub(crate) fn search(
+        &self,
+        file: &[u8],
+        literals: &[Literal],
+        simd: InstructionSet,
+        scratch: &mut Scratch,
+        found: &mut BitSet,
+    ) {
+        simd.run(Search { filter: self, file, literals, scratch, found });
+    }
+}
+
+struct Search<'s> {
+    filter: &'s Filter,
+    file: &'s [u8],
+    literals: &'s [Literal],
+    scratch: &'s mut Scratch,
+    found: &'s mut BitSet,
+}
+
+impl SimdTask for Search<'_> {
+    type Output = ();
+
+    #[inline(always)]
+    fn run<L: Lanes>(self, lanes: L) {
+        let Self { filter, file, literals, scratch: Scratch { folded, candidates, chunks, hits }, found } = self;
+        let [long, short] = &filter.tables;
+        hits.clear();
+        for start in (0..file.len()).step_by(CHUNK_BYTES) {
+            let rest = &file[start..file.len().min(start + CHUNK_BYTES + OVERREAD_BYTES)];
+            for (folded, byte) in folded.iter_mut().zip(rest) {
+                *folded = fold_byte(*byte);
+            }
+            // Pad with zeros. A window may match the padding, but verification rejects it.
+            folded[rest.len()..].fill(0);
+            let chunk = Chunk { file, literals, start, length: rest.len().min(CHUNK_BYTES), folded };
+            *chunks = chunks.wrapping_add(1);
+            let is_sampled = *chunks % SAMPLE_INTERVAL == 0;
+            let marked = long.candidates::<{ window::LONG }, L>(lanes, &chunk, candidates);
+            long.verify(&chunk, marked, found, is_sampled.then_some((hits, SHAPES[window::LONG].mask())));
+            let marked = short.candidates::<{ window::SHORT }, L>(lanes, &chunk, candidates);
+            short.verify(&chunk, marked, found, is_sampled.then_some((hits, SHAPES[window::SHORT].mask())));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_literals_at_every_offset_without_false_matches() {
+        let known = |bytes: &[u8]| Literal { bytes: bytes.to_vec(), mask: vec![0xff; bytes.len()] };
+        let any_case = Literal {
+            bytes: b"ANY CASE".to_vec(),
+            mask: b"ANY CASE".map(|byte| if byte == b' ' { 0xff } else { 0xdf }).to_vec(),
+        };
+        let mut half_known = known(b"half of this\x10is known");
+        half_known.mask[12] = 0xf0;
+        let texts: [&[u8]; 6] =
+            [b"abc", b"four", b"seven b", b"ten bytes.", b"eleven here", b"rather long, as most of them are"];
+        let literals: Vec<_> = texts.into_iter().map(known).chain([any_case, half_known]).collect();
+        let anchors = literals.iter().zip(0..).map(|(literal, number)| (number, window::cheapest(literal).unwrap()));
+        let filter = Filter::new(&literals, anchors);
+        let (mut scratch, mut found) = (Scratch::new(), BitSet::new(literals.len()));
+        let mut find = |file: &[u8]| {
+            let mut with = |simd| {
+                found.clear();
+                filter.search(file, &literals, simd, &mut scratch, &mut found);
+                found.members().to_vec()
+            };
+            let widest = with(InstructionSet::widest());
+            InstructionSet::all().for_each(|simd| assert_eq!(with(simd), widest, "{simd:?}"));
+            widest
+        };
+        for (literal, number) in literals.iter().zip(0..) {
+            let mut text = literal.bytes.clone();
+            let actual =
+                |text: &[u8], start: usize, behind: usize| [&vec![b'-'; start][..], text, &vec![b'-'; behind]].concat();
+            for start in (0..20).chain(CHUNK_BYTES - 40..CHUNK_BYTES + 10).chain([2 * CHUNK_BYTES - 1]) {
+                for behind in [0, 1, 9, CHUNK_BYTES] {
+                    assert_eq!(find(&actual(&text, start, behind)), [number], "{text:?} at {start}, {behind} behind");
+                }
+            }
+            *text.last_mut().unwrap() ^= 0x81;
+            assert!(find(&actual(&text, 5, 5)).is_empty());
+        }
+    }
+}

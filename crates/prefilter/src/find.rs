@@ -1,0 +1,243 @@
+//! Searches for a single literal that a unit requires and the multi-literal filter does not cover.
+
+use rules::{Literal, Piece};
+
+use crate::simd::{InstructionSet, Lanes, SimdTask};
+
+/// The remaining search budget for one file, shared by all units. Once it is spent, every search reports a possible
+/// match.
+#[derive(Debug)]
+struct StepBudget(usize);
+
+impl StepBudget {
+    /// Spends `count` steps. Returns `None` if too few are left.
+    fn spend(&mut self, count: usize) -> Option<()> {
+        let left = self.0.checked_sub(count);
+        self.0 = left.unwrap_or(0);
+        left.map(|_| ())
+    }
+}
+
+/// Steps charged for verifying a candidate position. Skipping a byte costs 1.
+const VERIFY_STEPS: usize = 16;
+
+/// Runs single-literal searches in one file.
+#[derive(Debug)]
+pub(crate) struct Finder {
+    steps: StepBudget,
+    simd: InstructionSet,
+}
+
+impl Finder {
+    /// Creates a finder with a budget for a few dozen searches, which costs less than running one rule in libyara.
+    pub(crate) fn for_file(bytes: usize, simd: InstructionSet) -> Self {
+        Self { steps: StepBudget(bytes.saturating_mul(64).saturating_add(1 << 16)), simd }
+    }
+
+    /// Returns whether the literal may occur in the file.
+    pub(crate) fn contains(&mut self, literal: &Literal, file: &[u8]) -> bool {
+        self.lower_bound(literal, file).is_some()
+    }
+
+    /// Returns a lower bound for the literal's first offset, or `None` if it does not occur. The bound is exact until
+    /// the budget is spent.
+    pub(crate) fn lower_bound(&mut self, literal: &Literal, file: &[u8]) -> Option<usize> {
+        self.first(literal, file, |_, _| true)
+    }
+
+    /// Returns whether the pieces may occur in the file at the required distances.
+    pub(crate) fn contains_pieces(&mut self, pieces: &[Piece], file: &[u8]) -> bool {
+        // Search for the most selective piece, then check the others around it.
+        let known = |index: &usize| {
+            let Literal { bytes, mask } = &pieces[*index].literal;
+            bytes.iter().zip(mask).map(|(byte, mask)| selectivity(*byte, *mask)).sum::<u32>()
+        };
+        let Some(index) = (0..pieces.len()).max_by_key(known) else { return true };
+        let accept = |at, steps: &mut StepBudget| {
+            let mut matcher = PieceMatcher { pieces, file, steps };
+            matcher.matches_forward(index, at + pieces[index].literal.len()) && matcher.matches_backward(index, at)
+        };
+        self.first(&pieces[index].literal, file, accept).is_some()
+    }
+
+    /// Calls `accept` at each occurrence of the literal until it returns `true` or the budget is spent.
+    fn first(
+        &mut self,
+        literal: &Literal,
+        file: &[u8],
+        mut accept: impl FnMut(usize, &mut StepBudget) -> bool,
+    ) -> Option<usize> {
+        let Self { steps, simd } = self;
+        if steps.spend(file.len()).is_none() {
+            return Some(0);
+        }
+        let last = file.len().checked_sub(literal.len())?;
+        let probes = Probes::new(literal);
+        let verify = |at| steps.spend(VERIFY_STEPS).is_none() || literal.matches_at(file, at) && accept(at, steps);
+        simd.run(Search { probes, file, last, verify })
+    }
+}
+
+struct PieceMatcher<'a> {
+    pieces: &'a [Piece],
+    file: &'a [u8],
+    steps: &'a mut StepBudget,
+}
+
+impl PieceMatcher<'_> {
+    /// Returns whether a piece occurs at `at`, or `None` if the budget is spent.
+    fn matches_at(&mut self, index: usize, at: usize) -> Option<bool> {
+        self.steps.spend(VERIFY_STEPS)?;
+        Some(self.pieces[index].literal.matches_at(self.file, at))
+    }
+
+    fn matches_forward(&mut self, index: usize, end: usize) -> bool {
+        let Some(Piece { min_gap: min, max_gap: max, literal }) = self.pieces.get(index + 1) else { return true };
+        let last = end.saturating_add(*max).min(self.file.len());
+        (end.saturating_add(*min)..=last).any(|at| match self.matches_at(index + 1, at) {
+            Some(matches) => matches && self.matches_forward(index + 1, at + literal.len()),
+            None => true,
+        })
+    }
+
+    fn matches_backward(&mut self, index: usize, start: usize) -> bool {
+        let Some(before) = index.checked_sub(1) else { return true };
+        let Piece { min_gap: min, max_gap: max, .. } = self.pieces[index];
+        let length = self.pieces[before].literal.len();
+        let Some(last) = start.checked_sub(min.saturating_add(length)) else { return false };
+        let first = start.saturating_sub(max.saturating_add(length));
+        (first..=last).rev().any(|at| match self.matches_at(before, at) {
+            Some(matches) => matches && self.matches_backward(before, at),
+            None => true,
+        })
+    }
+}
+
+/// Bytes in roughly descending order of frequency in programs and text.
+const COMMON: &[u8] = b"\0\xff \x01e\x48t\x8b\x89aoin\x02srhl\x04dcumfpgwybvk./_-ETAOINSRLDCU";
+
+/// Scores how selective a masked byte is. Rarer bytes score higher.
+fn selectivity(byte: u8, mask: u8) -> u32 {
+    static RARITY: [u8; 256] = {
+        let mut rarity = [64; 256];
+        let mut rank = 0;
+        while (rank as usize) < COMMON.len() {
+            rarity[COMMON[rank as usize] as usize] = 8 + rank;
+            rank += 1;
+        }
+        rarity
+    };
+    // A case-insensitive letter usually matches in lower case.
+    let rarity = RARITY[usize::from(byte)].min(RARITY[usize::from(byte | !mask & 0x20)]);
+    u32::from(rarity) * mask.count_ones().pow(2) / 64
+}
+
+/// One masked byte of a literal, and its offset.
+#[derive(Clone, Copy, Default)]
+struct Probe {
+    at: usize,
+    byte: u8,
+    mask: u8,
+}
+
+impl Probe {
+    /// Returns a vector with a zero byte wherever the input matches this probe.
+    #[inline(always)]
+    fn differs<L: Lanes>(self, lanes: L, bytes: &[u8]) -> L::Words {
+        let known = lanes.and(lanes.load(bytes), lanes.splat(u32::from_le_bytes([self.mask; 4])));
+        lanes.xor(known, lanes.splat(u32::from_le_bytes([self.byte; 4])))
+    }
+}
+
+/// The rarest bytes of a literal. Where all of them match, the literal usually does.
+struct Probes([Probe; 4]);
+
+impl Probes {
+    fn new(literal: &Literal) -> Self {
+        let mut probes = [Probe::default(); 4];
+        for chosen in 0..probes.len() {
+            let all = literal.bytes.iter().zip(&literal.mask).enumerate();
+            let all = all.map(|(at, (byte, mask))| Probe { at, byte: *byte, mask: *mask });
+            let new = all.filter(|probe| probes[..chosen].iter().all(|other| other.at != probe.at));
+            // Equal bytes tend to occur in runs, so a repeated byte is less selective.
+            let score = |probe: &Probe| {
+                let is_repeated = probes[..chosen].iter().any(|other| other.byte == probe.byte);
+                selectivity(probe.byte, probe.mask) >> u32::from(is_repeated)
+            };
+            probes[chosen] = new.max_by_key(score).unwrap_or_default();
+        }
+        Self(probes)
+    }
+}
+
+/// Finds the first position in `0..=last` where all probes match and `is_it` returns `true`.
+struct Search<'s, F> {
+    probes: Probes,
+    file: &'s [u8],
+    last: usize,
+    verify: F,
+}
+
+impl<F: FnMut(usize) -> bool> SimdTask for Search<'_, F> {
+    type Output = Option<usize>;
+
+    #[inline(always)]
+    fn run<L: Lanes>(self, lanes: L) -> Option<usize> {
+        let Self { probes: Probes(probes), file, last, mut verify } = self;
+        // The scalar loop below handles the last position, where an empty literal has no byte.
+        let whole = last / L::BYTES * L::BYTES;
+        let [a, b, c, d] = probes.map(|probe| file[probe.at..][..whole].chunks_exact(L::BYTES));
+        for ((((a, b), c), d), start) in a.zip(b).zip(c).zip(d).zip((0..).step_by(L::BYTES)) {
+            let first = lanes.or(probes[0].differs(lanes, a), probes[1].differs(lanes, b));
+            let second = lanes.or(probes[2].differs(lanes, c), probes[3].differs(lanes, d));
+            let mut left = lanes.zero_bytes(lanes.or(first, second));
+            while left != 0 {
+                let at = start + left.trailing_zeros() as usize;
+                if verify(at) {
+                    return Some(at);
+                }
+                left &= left - 1;
+            }
+        }
+        let matches =
+            |position: usize, probe: &Probe| file.get(position + probe.at).unwrap_or(&0) & probe.mask == probe.byte;
+        (whole..=last).find(|position| probes.iter().all(|probe| matches(*position, probe)) && verify(*position))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_first_occurrence_with_every_instruction_set() {
+        let mut state = 7_u64;
+        let mut random = |below: usize| {
+            state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
+            usize::from(u16::from_le_bytes([state.to_le_bytes()[6], state.to_le_bytes()[7]])) % below
+        };
+        let mut found = 0;
+        for _ in 0..20_000 {
+            // Use a small alphabet, so that most positions match the literal partially.
+            let file: Vec<u8> = (0..random(300)).map(|_| b"\0\x01aA\xff"[random(5)]).collect();
+            let mask: Vec<u8> = (0..random(8)).map(|_| [0xff, 0xff, 0xdf, 0xf0, 0][random(5)]).collect();
+            let bytes = mask.iter().map(|mask| b"\0\x01aA\xff"[random(5)] & mask).collect();
+            let literal = Literal { bytes, mask };
+            let first = (0..=file.len()).find(|at| literal.matches_at(&file, *at));
+            found += usize::from(first.is_some());
+            for simd in InstructionSet::all() {
+                let found_at = Finder::for_file(file.len(), simd).lower_bound(&literal, &file);
+                assert_eq!(found_at, first, "{simd:?}: {literal:?} in {file:?}");
+            }
+        }
+        assert!((5_000..19_000).contains(&found), "{found}");
+    }
+
+    #[test]
+    fn exhausted_budget_reports_a_possible_match() {
+        let (file, literal) = ([0; 1000], Literal { bytes: b"ab".to_vec(), mask: vec![0xff; 2] });
+        let mut finder = Finder::for_file(file.len(), InstructionSet::widest());
+        let bounds: Vec<_> = (0..200).map(|_| finder.lower_bound(&literal, &file)).collect();
+        assert_eq!((bounds[0], bounds[199]), (None, Some(0)));
+    }
+}

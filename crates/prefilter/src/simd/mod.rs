@@ -1,0 +1,175 @@
+//! SIMD operations for the searches, dispatched to the widest instruction set that the CPU supports.
+//!
+//! Each search is written once against [`Lanes`] and compiled for every width. Optional CPU features, vector loads and
+//! gathers require `unsafe`, which is confined to `x86`. No load reads past its slice, so a file may end next to an
+//! unreadable page.
+
+#[cfg(target_arch = "x86_64")]
+mod x86;
+
+use std::array::from_fn;
+
+/// Operations on vectors of 32-bit words. A value of the implementing type proves that the CPU supports them.
+pub(crate) trait Lanes: Copy {
+    type Words: Copy;
+    /// Vector size in bytes, at most 64.
+    const BYTES: usize;
+
+    /// Loads a vector from the start of `bytes`. Panics if the slice is too short.
+    fn load(self, bytes: &[u8]) -> Self::Words;
+    fn splat(self, word: u32) -> Self::Words;
+    fn and(self, one: Self::Words, other: Self::Words) -> Self::Words;
+    fn or(self, one: Self::Words, other: Self::Words) -> Self::Words;
+    fn xor(self, one: Self::Words, other: Self::Words) -> Self::Words;
+    /// Multiplies with wrapping.
+    fn multiply(self, one: Self::Words, other: Self::Words) -> Self::Words;
+    /// Shifts each word right. `by` must be less than 32.
+    fn shift_right(self, words: Self::Words, by: u32) -> Self::Words;
+    /// Rotates `bits` left by the low 5 bits of each word of `by`.
+    fn rotate_left(self, bits: u32, by: Self::Words) -> Self::Words;
+    /// Gathers the table word selected by the high bits of each hash.
+    fn gather(self, table: &Table, hashes: Self::Words) -> Self::Words;
+    /// Returns one bit per word, set if the word contains all of `bits`.
+    fn contains_bits(self, words: Self::Words, bits: Self::Words) -> u32;
+    /// Returns one bit per byte, set if the byte is zero.
+    fn zero_bytes(self, words: Self::Words) -> u64;
+}
+
+/// A computation that is generic over the vector width.
+///
+/// Target features apply only to inlined code, so `run` and every function that it passes vectors to must be
+/// `#[inline(always)]`.
+pub(crate) trait SimdTask {
+    type Output;
+
+    fn run<L: Lanes>(self, lanes: L) -> Self::Output;
+}
+
+/// A table of words, indexed by the high bits of a hash.
+#[derive(Debug)]
+pub(crate) struct Table {
+    words: Box<[u32]>,
+    /// Number of low hash bits to discard.
+    shift: u32,
+}
+
+impl Table {
+    /// Creates a zeroed table. Panics unless `bits` is in `1..=24`.
+    pub(crate) fn new(bits: u32) -> Self {
+        assert!((1..=24).contains(&bits));
+        Self { words: vec![0; 1 << bits].into(), shift: 32 - bits }
+    }
+
+    pub(crate) fn word(&mut self, hash: u32) -> &mut u32 {
+        &mut self.words[(hash >> self.shift) as usize]
+    }
+}
+
+/// An instruction set that this CPU supports.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum InstructionSet {
+    Portable,
+    #[cfg(target_arch = "x86_64")]
+    Avx2(x86::Avx2),
+    #[cfg(target_arch = "x86_64")]
+    Avx512(x86::Avx512),
+}
+
+impl InstructionSet {
+    /// Returns the supported instruction sets, from narrowest to widest.
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        let all = [
+            Some(Self::Portable),
+            #[cfg(target_arch = "x86_64")]
+            x86::Avx2::detect().map(Self::Avx2),
+            #[cfg(target_arch = "x86_64")]
+            x86::Avx512::detect().map(Self::Avx512),
+        ];
+        all.into_iter().flatten()
+    }
+
+    pub(crate) fn widest() -> Self {
+        Self::all().last().unwrap_or(Self::Portable)
+    }
+
+    pub(crate) fn run<W: SimdTask>(self, work: W) -> W::Output {
+        match self {
+            Self::Portable => work.run(Portable),
+            #[cfg(target_arch = "x86_64")]
+            Self::Avx2(lanes) => lanes.run(work),
+            #[cfg(target_arch = "x86_64")]
+            Self::Avx512(lanes) => lanes.run(work),
+        }
+    }
+}
+
+/// Portable implementation on arrays, which the compiler vectorises for the baseline target (NEON on ARM).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Portable;
+
+impl Lanes for Portable {
+    type Words = [u32; 4];
+    const BYTES: usize = 16;
+
+    #[inline(always)]
+    fn load(self, bytes: &[u8]) -> Self::Words {
+        let (words, _) = bytes[..Self::BYTES].as_chunks();
+        from_fn(|at| u32::from_le_bytes(words[at]))
+    }
+
+    #[inline(always)]
+    fn splat(self, word: u32) -> Self::Words {
+        [word; 4]
+    }
+
+    #[inline(always)]
+    fn and(self, one: Self::Words, other: Self::Words) -> Self::Words {
+        from_fn(|at| one[at] & other[at])
+    }
+
+    #[inline(always)]
+    fn or(self, one: Self::Words, other: Self::Words) -> Self::Words {
+        from_fn(|at| one[at] | other[at])
+    }
+
+    #[inline(always)]
+    fn xor(self, one: Self::Words, other: Self::Words) -> Self::Words {
+        from_fn(|at| one[at] ^ other[at])
+    }
+
+    #[inline(always)]
+    fn multiply(self, one: Self::Words, other: Self::Words) -> Self::Words {
+        from_fn(|at| one[at].wrapping_mul(other[at]))
+    }
+
+    #[inline(always)]
+    fn shift_right(self, words: Self::Words, by: u32) -> Self::Words {
+        from_fn(|at| words[at].wrapping_shr(by))
+    }
+
+    #[inline(always)]
+    fn rotate_left(self, bits: u32, by: Self::Words) -> Self::Words {
+        from_fn(|at| bits.rotate_left(by[at]))
+    }
+
+    #[inline(always)]
+    fn gather(self, table: &Table, hashes: Self::Words) -> Self::Words {
+        from_fn(|at| table.words[hashes[at].wrapping_shr(table.shift) as usize])
+    }
+
+    #[inline(always)]
+    fn contains_bits(self, words: Self::Words, bits: Self::Words) -> u32 {
+        let has = |at: usize| u32::from(words[at] & bits[at] == bits[at]) << at;
+        has(0) | has(1) | has(2) | has(3)
+    }
+
+    #[inline(always)]
+    fn zero_bytes(self, words: Self::Words) -> u64 {
+        let some: [u32; 4] = from_fn(|at| words[at].wrapping_sub(0x0101_0101) & !words[at] & 0x8080_8080);
+        if some == [0; 4] {
+            return 0;
+        }
+        let bytes = words.into_iter().flat_map(u32::to_le_bytes);
+        bytes.zip(0..).fold(0, |zeros, (byte, at)| zeros | u64::from(byte == 0) << at)
+    }
+}

@@ -1,0 +1,163 @@
+//! AVX2 and AVX-512 implementations, which contain all of this crate's unsafe code. See `docs/performance.md` for the
+//! speedup.
+//!
+//! The unsafe blocks rely on 3 invariants:
+//!
+//! - An `Avx2` or `Avx512` value is created only if the CPU supports those instructions.
+//! - Every load first slices its input to the vector length.
+//! - A table has a word for every hash shifted right by its `shift`.
+#![expect(unsafe_code, reason = "see above")]
+
+use std::arch::x86_64::*;
+
+use super::{Lanes, SimdTask, Table};
+
+/// Defines [`Lanes`] methods that consist of one intrinsic expression.
+macro_rules! instructions {
+    ($($name:ident($($argument:ident: $kind:ty),*) -> $result:ty = $body:expr;)*) => {$(
+        #[inline(always)]
+        fn $name(self, $($argument: $kind),*) -> $result {
+            // SAFETY: the invariants in the module comment hold.
+            unsafe { $body }
+        }
+    )*};
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Avx2(());
+
+impl Avx2 {
+    pub(super) fn detect() -> Option<Self> {
+        (is_x86_feature_detected!("avx2") && is_x86_feature_detected!("bmi1")).then_some(Self(()))
+    }
+
+    pub(super) fn run<W: SimdTask>(self, work: W) -> W::Output {
+        #[target_feature(enable = "avx2,bmi1")]
+        fn run<W: SimdTask>(lanes: Avx2, work: W) -> W::Output {
+            work.run(lanes)
+        }
+        // SAFETY: `self` exists only if the CPU supports these features.
+        unsafe { run(self, work) }
+    }
+}
+
+impl Lanes for Avx2 {
+    type Words = __m256i;
+    const BYTES: usize = 32;
+
+    instructions! {
+        load(bytes: &[u8]) -> __m256i = _mm256_loadu_si256(bytes[..Self::BYTES].as_ptr().cast());
+        splat(word: u32) -> __m256i = _mm256_set1_epi32(word.cast_signed());
+        and(one: __m256i, other: __m256i) -> __m256i = _mm256_and_si256(one, other);
+        or(one: __m256i, other: __m256i) -> __m256i = _mm256_or_si256(one, other);
+        xor(one: __m256i, other: __m256i) -> __m256i = _mm256_xor_si256(one, other);
+        multiply(one: __m256i, other: __m256i) -> __m256i = _mm256_mullo_epi32(one, other);
+        shift_right(words: __m256i, by: u32) -> __m256i = _mm256_srl_epi32(words, _mm_cvtsi32_si128(by.cast_signed()));
+        rotate_left(bits: u32, by: __m256i) -> __m256i = {
+            let (bits, by) = (_mm256_set1_epi32(bits.cast_signed()), _mm256_and_si256(by, _mm256_set1_epi32(31)));
+            _mm256_or_si256(_mm256_sllv_epi32(bits, by), _mm256_srlv_epi32(bits, _mm256_sub_epi32(_mm256_set1_epi32(32), by)))
+        };
+        gather(table: &Table, hashes: __m256i) -> __m256i = {
+            let places = _mm256_srl_epi32(hashes, _mm_cvtsi32_si128(table.shift.cast_signed()));
+            _mm256_i32gather_epi32::<4>(table.words.as_ptr().cast(), places)
+        };
+        contains_bits(words: __m256i, bits: __m256i) -> u32 = {
+            let matched = _mm256_cmpeq_epi32(_mm256_and_si256(words, bits), bits);
+            _mm256_movemask_ps(_mm256_castsi256_ps(matched)).cast_unsigned()
+        };
+        zero_bytes(words: __m256i) -> u64 =
+            _mm256_movemask_epi8(_mm256_cmpeq_epi8(words, _mm256_setzero_si256())).cast_unsigned().into();
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Avx512(());
+
+impl Avx512 {
+    pub(super) fn detect() -> Option<Self> {
+        let is_supported = is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512bw");
+        // Early AVX-512 CPUs throttle when they use it. They can be recognised by their lack of VBMI2.
+        let is_fast = is_x86_feature_detected!("avx512vbmi2");
+        (is_supported && is_fast && Avx2::detect().is_some()).then_some(Self(()))
+    }
+
+    pub(super) fn run<W: SimdTask>(self, work: W) -> W::Output {
+        #[target_feature(enable = "avx512f,avx512bw,bmi1")]
+        fn run<W: SimdTask>(lanes: Avx512, work: W) -> W::Output {
+            work.run(lanes)
+        }
+        // SAFETY: `self` exists only if the CPU supports these features.
+        unsafe { run(self, work) }
+    }
+}
+
+impl Lanes for Avx512 {
+    type Words = __m512i;
+    const BYTES: usize = 64;
+
+    instructions! {
+        load(bytes: &[u8]) -> __m512i = _mm512_loadu_si512(bytes[..Self::BYTES].as_ptr().cast());
+        splat(word: u32) -> __m512i = _mm512_set1_epi32(word.cast_signed());
+        and(one: __m512i, other: __m512i) -> __m512i = _mm512_and_si512(one, other);
+        or(one: __m512i, other: __m512i) -> __m512i = _mm512_or_si512(one, other);
+        xor(one: __m512i, other: __m512i) -> __m512i = _mm512_xor_si512(one, other);
+        multiply(one: __m512i, other: __m512i) -> __m512i = _mm512_mullo_epi32(one, other);
+        shift_right(words: __m512i, by: u32) -> __m512i = _mm512_srl_epi32(words, _mm_cvtsi32_si128(by.cast_signed()));
+        rotate_left(bits: u32, by: __m512i) -> __m512i = _mm512_rolv_epi32(_mm512_set1_epi32(bits.cast_signed()), by);
+        gather(table: &Table, hashes: __m512i) -> __m512i = {
+            let places = _mm512_srl_epi32(hashes, _mm_cvtsi32_si128(table.shift.cast_signed()));
+            _mm512_i32gather_epi32::<4>(places, table.words.as_ptr().cast())
+        };
+        contains_bits(words: __m512i, bits: __m512i) -> u32 = _mm512_cmpeq_epi32_mask(_mm512_and_si512(words, bits), bits).into();
+        zero_bytes(words: __m512i) -> u64 = _mm512_testn_epi8_mask(words, words);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rules::Literal;
+    use rustix::mm::{MapFlags, MprotectFlags, ProtFlags, mmap_anonymous, mprotect};
+
+    use crate::{
+        bit_set::BitSet,
+        filter::{Filter, Scratch},
+        find::Finder,
+        simd::InstructionSet,
+        window,
+    };
+
+    /// Maps whole pages between 2 unreadable guard pages.
+    fn guarded_pages(bytes: usize) -> &'static mut [u8] {
+        const PAGE: usize = 4096;
+        // SAFETY: the kernel chooses an unused address range, and it is never unmapped.
+        unsafe {
+            let all = mmap_anonymous(std::ptr::null_mut(), bytes + 2 * PAGE, ProtFlags::empty(), MapFlags::PRIVATE);
+            let inner = all.unwrap().byte_add(PAGE);
+            mprotect(inner, bytes, MprotectFlags::READ | MprotectFlags::WRITE).unwrap();
+            std::slice::from_raw_parts_mut(inner.cast(), bytes)
+        }
+    }
+
+    #[test]
+    fn never_reads_past_the_end_of_a_file() {
+        const TEXT: &[u8] = b"the very last bytes";
+        let pages = guarded_pages(8192);
+        pages[8192 - TEXT.len()..].copy_from_slice(TEXT);
+        let texts: [&[u8]; 4] = [TEXT, b"ytes", b"tes", b"last bytes and more"];
+        let literals = texts.map(|text| Literal { bytes: text.to_vec(), mask: vec![0xff; text.len()] });
+        let anchors = literals.iter().zip(0..).map(|(literal, number)| (number, window::cheapest(literal).unwrap()));
+        let filter = Filter::new(&literals, anchors);
+        for simd in InstructionSet::all() {
+            for length in (0..200).chain(4000..4200).chain([8192]) {
+                let file = &pages[8192 - length..];
+                let mut found = BitSet::new(literals.len());
+                filter.search(file, &literals, simd, &mut Scratch::new(), &mut found);
+                for ((literal, text), number) in literals.iter().zip(texts).zip(0..) {
+                    let is_present = file.ends_with(text);
+                    assert_eq!(found.contains(number), is_present, "{simd:?}, {length} bytes");
+                    assert_eq!(Finder::for_file(length, simd).contains(literal, file), is_present);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! SIMD search for a few literals, for small programs such as a single changed rule. It is 10 times as fast as the
+//! filter, which is designed for thousands.
+
+use std::collections::BTreeSet;
+
+use aho_corasick::packed::Searcher;
+use rules::Literal;
+
+use crate::byte_frequency::{fold_byte, frequency};
+
+/// Maximum number of patterns in one searcher.
+const MAX_PATTERNS: usize = 64;
+const MIN_BYTES: usize = 3;
+/// Maximum pattern length. Longer patterns are no more selective and need more overlap between chunks.
+const MAX_BYTES: usize = 16;
+/// Maximum number of case-insensitive letters per pattern, which gives 16 variants.
+const MAX_LETTERS: usize = 4;
+
+/// A search for patterns of which a file must contain at least one for any unit to match.
+#[derive(Debug)]
+pub struct SmallSetSearcher {
+    searcher: Searcher,
+    longest: usize,
+}
+
+impl SmallSetSearcher {
+    /// Builds a searcher. Returns `None` if there are too many patterns or the CPU lacks the required instructions.
+    pub(crate) fn new<'l>(literals: impl Iterator<Item = &'l Literal>) -> Option<Self> {
+        let mut texts = BTreeSet::new();
+        for literal in literals {
+            texts.extend(rarest_substring(literal)?);
+            if texts.len() > MAX_PATTERNS {
+                return None;
+            }
+        }
+        let longest = texts.iter().map(Vec::len).max()?;
+        Some(Self { searcher: Searcher::new(texts)?, longest })
+    }
+
+    /// Returns whether `bytes` contains any pattern. No unit matches a file that contains none.
+    pub fn may_match(&self, bytes: &[u8]) -> bool {
+        self.searcher.find(bytes).is_some()
+    }
+
+    /// Returns how many bytes consecutive chunks must overlap so that no match is split.
+    pub fn overlap(&self) -> usize {
+        self.longest - 1
+    }
+}
+
+/// Returns all case variants of the substring of `literal` that is cheapest to search for.
+fn rarest_substring(literal: &Literal) -> Option<Vec<Vec<u8>>> {
+    let starts = 0..(literal.len() + 1).saturating_sub(MIN_BYTES);
+    let pieces = starts.flat_map(|start| {
+        let longest = literal.len().min(start + MAX_BYTES);
+        (start + MIN_BYTES..=longest).map(move |end| start..end)
+    });
+    let cost = |piece: &std::ops::Range<usize>| {
+        let mask = &literal.mask[piece.clone()];
+        let letters = mask.iter().filter(|mask| **mask == 0xdf).count();
+        if letters > MAX_LETTERS || mask.iter().any(|mask| mask | 0x20 != 0xff) {
+            return None;
+        }
+        let folded: Vec<_> = literal.bytes[piece.clone()].iter().map(|byte| fold_byte(*byte)).collect();
+        // Each additional pattern slows down the whole search.
+        Some(frequency(&folded) + 1e-7 * f64::from(1_u32 << letters))
+    };
+    let costs = pieces.filter_map(|piece| Some((cost(&piece)?, piece)));
+    let (_, piece) = costs.min_by(|one, other| one.0.total_cmp(&other.0))?;
+    Some(case_variants(&literal.bytes[piece.clone()], &literal.mask[piece]))
+}
+
+fn case_variants(bytes: &[u8], mask: &[u8]) -> Vec<Vec<u8>> {
+    let mut all = vec![Vec::with_capacity(bytes.len())];
+    for (byte, mask) in bytes.iter().zip(mask) {
+        if *mask == 0xff {
+            all.iter_mut().for_each(|variant| variant.push(*byte));
+        } else {
+            let mut other = all.clone();
+            other.iter_mut().for_each(|variant| variant.push(byte | 0x20));
+            all.iter_mut().for_each(|variant| variant.push(*byte));
+            all.append(&mut other);
+        }
+    }
+    all
+}

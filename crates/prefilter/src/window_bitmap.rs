@@ -1,0 +1,181 @@
+//! A blocked Bloom filter that marks the positions where a literal's window may start. This is the prefilter's hot
+//! loop.
+//!
+//! Each window sets a few bits in one word of the bitmap. Lookups are branchless, because a misprediction would cost
+//! more than the lookup itself.
+
+use crate::{
+    simd::{Lanes, Portable, Table},
+    window::LONG,
+};
+
+/// Number of bytes folded and searched at a time. Small enough to stay in the L1 cache.
+pub(crate) const CHUNK_BYTES: usize = 4096;
+/// Number of bytes past the end of a piece that its last windows may read.
+pub(crate) const OVERREAD_BYTES: usize = 8;
+pub(crate) type Folded = [u8; CHUNK_BYTES + OVERREAD_BYTES];
+
+/// Distance in bytes between positions that are tested together.
+pub(crate) const LANE_BYTES: usize = 4;
+/// Size in bytes of a row of 64 positions.
+pub(crate) const ROW_BYTES: usize = 64 * LANE_BYTES;
+
+/// Bitmap bits per window, by shape. Rounding may double it. More bits cause cache misses, and fewer cause false
+/// positives.
+const BITS_PER_WINDOW: [usize; 2] = [16, 24];
+/// Minimum bitmap size in words. The size is a power of 2.
+const MIN_WORDS: usize = 1 << 10;
+const MAX_WORDS: usize = 1 << 20;
+/// Multipliers that mix a window's bytes into the high bits of its hashes.
+const HASH_MULTIPLIER: [u32; 2] = [0x9e37_79b1, 0x85eb_ca77];
+/// Bit pairs, of which each window sets 2, rotated by its hash. Half the work of 4 single bits, and almost as
+/// selective.
+const PAIRS: [u32; 3] = [1 | 1 << 5, 1 | 1 << 11, 1 | 1 << 14];
+const THREE_BYTES: u32 = 0x00ff_ffff;
+/// Wildcard for the byte after a short window. It cannot occur in folded input.
+pub(crate) const WILDCARD: u8 = b'A';
+
+/// Common padding bytes. If a run of one were a false positive, the search would stop at every position in the run.
+const PADDING_BYTES: [u8; 3] = [0, 0xff, b' '];
+/// Number of seeds to try for one that marks no padding run. All fail if a literal really contains such a window.
+const SEEDS: u32 = 3;
+
+#[derive(Debug)]
+pub(crate) struct WindowBitmap {
+    table: Table,
+    seed: u32,
+}
+
+impl WindowBitmap {
+    /// Builds the bitmap. A short window also includes the following byte, unless that is [`WILDCARD`].
+    pub(crate) fn new<const SHAPE: usize>(windows: impl ExactSizeIterator<Item = u64> + Clone) -> Self {
+        let with = |seed: u32| Self::with_seed::<SHAPE>(windows.clone(), seed.wrapping_mul(HASH_MULTIPLIER[1]));
+        let rejects_padding = |bitmap: &Self| {
+            PADDING_BYTES
+                .iter()
+                .all(|padding| bitmap.test_row::<SHAPE, _>(Portable, &[*padding; ROW_BYTES + LANE_BYTES]) == 0)
+        };
+        (1..SEEDS).map(with).find(rejects_padding).unwrap_or_else(|| with(SEEDS))
+    }
+
+    fn with_seed<const SHAPE: usize>(windows: impl ExactSizeIterator<Item = u64>, seed: u32) -> Self {
+        let words = (windows.len() * BITS_PER_WINDOW[SHAPE] / 32).next_power_of_two().clamp(MIN_WORDS, MAX_WORDS);
+        let mut bitmap = Self { table: Table::new(words.trailing_zeros()), seed };
+        for window in windows {
+            let [low, high] = halves(window).map(|half| Portable.splat(half));
+            let (hash, bits) = if SHAPE == LONG {
+                bitmap.long(Portable, low, high)
+            } else {
+                let (hash, of_three, of_four) = bitmap.short(Portable, low);
+                (hash, if window.to_le_bytes()[3] == WILDCARD { of_three } else { of_four })
+            };
+            *bitmap.table.word(hash[0]) |= bits[0];
+        }
+        bitmap
+    }
+
+    /// Tests the row at the start of `folded`. Returns one bit per position, set if a window may start there.
+    #[inline(always)]
+    pub(crate) fn test_row<const SHAPE: usize, L: Lanes>(&self, lanes: L, folded: &[u8]) -> u64 {
+        let row = &folded[..ROW_BYTES + LANE_BYTES];
+        let mut marked = 0;
+        for vector in 0..ROW_BYTES / L::BYTES {
+            let at = vector * L::BYTES;
+            let low = lanes.load(&row[at..]);
+            let matched = if SHAPE == LONG {
+                let (hashes, bits) = self.long(lanes, low, lanes.load(&row[at + LANE_BYTES..]));
+                lanes.contains_bits(lanes.gather(&self.table, hashes), bits)
+            } else {
+                let (hashes, of_three, of_four) = self.short(lanes, low);
+                let words = lanes.gather(&self.table, hashes);
+                lanes.contains_bits(words, of_three) | lanes.contains_bits(words, of_four)
+            };
+            marked |= u64::from(matched) << (at / LANE_BYTES);
+        }
+        marked
+    }
+
+    /// Hashes long windows, given as halves. Returns the hashes that select bitmap words, and the bits to test.
+    #[inline(always)]
+    fn long<L: Lanes>(&self, lanes: L, low: L::Words, high: L::Words) -> (L::Words, L::Words) {
+        let low = lanes.multiply(lanes.xor(low, lanes.splat(self.seed)), lanes.splat(HASH_MULTIPLIER[0]));
+        let high = lanes.multiply(high, lanes.splat(HASH_MULTIPLIER[1]));
+        let hashes = lanes.xor(low, high);
+        (
+            hashes,
+            lanes.or(
+                lanes.rotate_left(PAIRS[0], lanes.shift_right(low, 27)),
+                lanes.rotate_left(PAIRS[1], lanes.shift_right(hashes, 7)),
+            ),
+        )
+    }
+
+    /// Hashes short windows. Returns the word hashes (of 3 bytes), the bits for 3 bytes, and the bits for 4 bytes.
+    #[inline(always)]
+    fn short<L: Lanes>(&self, lanes: L, fours: L::Words) -> (L::Words, L::Words, L::Words) {
+        let fours = lanes.xor(fours, lanes.splat(self.seed));
+        let hashes = lanes.multiply(lanes.and(fours, lanes.splat(THREE_BYTES)), lanes.splat(HASH_MULTIPLIER[0]));
+        let of_four = lanes.shift_right(lanes.multiply(fours, lanes.splat(HASH_MULTIPLIER[1])), 27);
+        let shared = lanes.rotate_left(PAIRS[0], lanes.shift_right(hashes, 12));
+        let of_three = lanes.rotate_left(PAIRS[1], lanes.shift_right(hashes, 7));
+        (hashes, lanes.or(shared, of_three), lanes.or(shared, lanes.rotate_left(PAIRS[2], of_four)))
+    }
+}
+
+/// Returns the 8 bytes at offset `at` of a piece.
+#[inline(always)]
+pub(crate) fn load_u64(folded: &Folded, at: usize) -> u64 {
+    folded[at..].first_chunk().map_or(0, |eight| u64::from_le_bytes(*eight))
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "half of it")]
+const fn halves(window: u64) -> [u32; 2] {
+    [window as u32, (window >> 32) as u32]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        byte_frequency::fold_byte,
+        simd::{InstructionSet, SimdTask},
+        window::SHORT,
+    };
+
+    struct Rows<'r, const SHAPE: usize>(&'r WindowBitmap, &'r Folded);
+
+    impl<const SHAPE: usize> SimdTask for Rows<'_, SHAPE> {
+        type Output = Vec<u64>;
+
+        #[inline(always)]
+        fn run<L: Lanes>(self, lanes: L) -> Vec<u64> {
+            (0..CHUNK_BYTES)
+                .step_by(ROW_BYTES)
+                .map(|start| self.0.test_row::<SHAPE, L>(lanes, &self.1[start..]))
+                .collect()
+        }
+    }
+
+    #[test]
+    fn marks_every_window_with_few_false_positives() {
+        fn check<const SHAPE: usize>(folded: &Folded, window: impl Fn(u64) -> u64) {
+            let places = (0..CHUNK_BYTES / LANE_BYTES).step_by(7);
+            let bitmap =
+                WindowBitmap::new::<SHAPE>(places.clone().map(|place| window(load_u64(folded, place * LANE_BYTES))));
+            let plain = InstructionSet::Portable.run(Rows::<SHAPE>(&bitmap, folded));
+            assert!(places.clone().all(|place| plain[place / 64] >> (place % 64) & 1 == 1));
+            assert!(plain.iter().map(|row| row.count_ones() as usize).sum::<usize>() < places.len() + 10);
+            for simd in InstructionSet::all() {
+                assert_eq!(simd.run(Rows::<SHAPE>(&bitmap, folded)), plain, "{simd:?}");
+            }
+        }
+        let mut random = 1_u64;
+        let folded = std::array::from_fn(|_| {
+            random = random.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
+            fold_byte(random.to_le_bytes()[7])
+        });
+        check::<LONG>(&folded, |eight| eight);
+        check::<SHORT>(&folded, |eight| eight & 0xffff_ffff);
+        check::<SHORT>(&folded, |eight| eight & 0xff_ffff | u64::from(WILDCARD) << 24);
+    }
+}

@@ -1,0 +1,99 @@
+//! Deduplicates the rules of a file that several sources include, so that each is reported once.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::{Digest, RulesetArtifact, UnitSource};
+
+use crate::{
+    Definition, LoadedSource, Origin,
+    lexer::{Lexer, rule_name_spans},
+    split, substitute_variables,
+};
+
+/// Builds an artifact from loaded sources, substituting variables as [`substitute_variables`] does. Also returns the names
+/// of unused variables.
+///
+/// Unlike with [`split`], a rule from a shared include becomes a unit of only one source, the first by namespace. It
+/// remains a unit of any other source that changes its meaning, for example with a global rule. The extra cost is one
+/// more pass over the rules of shared files.
+pub fn split_loaded<'d>(sources: &[LoadedSource], definitions: &'d [Definition]) -> (RulesetArtifact, Vec<&'d str>) {
+    let mut files: BTreeMap<&str, usize> = BTreeMap::new();
+    for file in sources.iter().flat_map(|source| source.files().collect::<BTreeSet<_>>()) {
+        *files.entry(file).or_default() += 1;
+    }
+    let shared: BTreeSet<&str> = files.into_iter().filter(|(_, sources)| *sources > 1).map(|(file, _)| file).collect();
+    let origins: BTreeMap<(&str, &str), Origin<'_>> = if shared.is_empty() {
+        BTreeMap::new()
+    } else {
+        sources.iter().flat_map(|source| rule_origins(source, &shared)).collect()
+    };
+    let mut texts: Vec<_> = sources.iter().cloned().map(LoadedSource::into_source).collect();
+    let unused = substitute_variables(&mut texts, definitions);
+    let mut artifact = split(texts);
+    let mut by_source: Vec<&UnitSource> = artifact.units.iter().collect();
+    by_source.sort_by_key(|unit| unit.source);
+    let mut seen = BTreeSet::new();
+    let repeats = |unit: &&UnitSource| {
+        let source = &artifact.sources[unit.source as usize];
+        let [rule] = &unit.rules[..] else { return false };
+        let Some(Origin { file, line }) = origins.get(&(source.namespace.as_str(), rule.as_str())) else {
+            return false;
+        };
+        !seen.insert((*file, *line, rule.clone(), content_digest(&source.text, unit)))
+    };
+    let repeated: BTreeSet<Digest> = by_source.into_iter().filter(repeats).map(|unit| unit.digest).collect();
+    artifact.units.retain(|unit| !repeated.contains(&unit.digest));
+    (artifact, unused)
+}
+
+/// Recomputes the units of an untrusted artifact from its sources.
+///
+/// A forged unit could hide findings by pointing at another rule's text or reusing a digest from an older version. A
+/// unit that the input omits stays omitted only if it duplicates one that is present, as after [`split_loaded`]. Costs
+/// as much as [`split`].
+#[must_use]
+pub fn recompute_units(artifact: RulesetArtifact) -> RulesetArtifact {
+    let claimed: BTreeSet<Digest> = artifact.units.iter().map(|unit| unit.digest).collect();
+    let mut artifact = split(artifact.sources);
+    if artifact.units.iter().all(|unit| claimed.contains(&unit.digest)) {
+        return artifact;
+    }
+    let identity = |unit: &UnitSource| match &unit.rules[..] {
+        [rule] => Some((rule.clone(), content_digest(&artifact.sources[unit.source as usize].text, unit))),
+        _ => None,
+    };
+    let kept = artifact.units.iter().filter(|unit| claimed.contains(&unit.digest));
+    let present: BTreeSet<_> = kept.filter_map(identity).collect();
+    let is_repeated = |unit: &UnitSource| identity(unit).is_some_and(|identity| present.contains(&identity));
+    let repeated: BTreeSet<Digest> = artifact
+        .units
+        .iter()
+        .filter(|unit| !claimed.contains(&unit.digest) && is_repeated(unit))
+        .map(|unit| unit.digest)
+        .collect();
+    artifact.units.retain(|unit| !repeated.contains(&unit.digest));
+    artifact
+}
+
+/// Returns the origin of each rule from a shared file, keyed by namespace and rule name.
+fn rule_origins<'a>(
+    source: &'a LoadedSource,
+    shared: &BTreeSet<&str>,
+) -> impl Iterator<Item = ((&'a str, &'a str), Origin<'a>)> {
+    let is_relevant = source.files().any(|file| shared.contains(file));
+    let text = if is_relevant { source.text.as_str() } else { "" };
+    let locate = move |locate: std::ops::Range<usize>| {
+        let origin = source.origin(source.line_at(locate.start).0);
+        ((source.namespace.as_str(), &text[locate]), origin)
+    };
+    rule_name_spans(text).map(locate).filter(move |(_, origin)| shared.contains(origin.file))
+}
+
+/// Returns a digest of everything that the unit's result depends on, excluding its namespace.
+fn content_digest(text: &str, unit: &UnitSource) -> Digest {
+    let pieces: Vec<&str> = match &unit.ranges[..] {
+        [] => vec![text],
+        ranges => ranges.iter().map(|(start, end)| &text[*start as usize..*end as usize]).collect(),
+    };
+    Digest::of_parts(pieces.iter().flat_map(|piece| Lexer::new(piece).map(|lexeme| &piece.as_bytes()[lexeme.range])))
+}

@@ -1,0 +1,191 @@
+//! Selects the rule files in a directory, and reports skipped files that the user may have meant to load.
+//!
+//! The extensions `.yar` and `.yara` match case-insensitively. Hidden files and directories are skipped, such as `.git`
+//! and the `..data` of a mounted ConfigMap. Symbolic links within the directory are followed, as ConfigMaps require,
+//! and a file with several paths is loaded once.
+//!
+//! Links that leave the directory are only reported unless the user opts in. Otherwise an untrusted repository could
+//! expose any local file.
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    ffi::OsStr,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use crate::{LoadError, Problem, Severity, encoding, lexer::rule_names};
+
+/// Extensions that other tools use for rules.
+const OTHER_EXTENSIONS: [&str; 3] = ["yr", "rule", "rules"];
+/// Maximum number of other files inspected if a directory has no rule files.
+const MAX_INSPECTED_FILES: usize = 100;
+/// Number of bytes read from each inspected file.
+const INSPECTED_BYTES: u64 = 64 << 10;
+
+/// How to handle symbolic links that point outside the directory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SymlinkPolicy {
+    Report,
+    Follow,
+}
+
+#[derive(Default)]
+pub(crate) struct Listing {
+    /// Canonical paths of the directories that may be read: the root, then the targets of followed links.
+    pub(crate) roots: Vec<PathBuf>,
+    /// Rule files, sorted by path and without duplicates.
+    pub(crate) files: Vec<RuleFile>,
+    /// Skipped files that the user may have meant to load, with the reason.
+    pub(crate) skipped: Vec<SkippedFile>,
+}
+
+pub(crate) struct RuleFile {
+    /// The path shown to the user.
+    pub(crate) path: PathBuf,
+    pub(crate) canonical: PathBuf,
+}
+
+pub(crate) struct SkippedFile {
+    pub(crate) path: PathBuf,
+    pub(crate) reason: String,
+    pub(crate) hint: &'static str,
+}
+
+impl SkippedFile {
+    pub(crate) fn problem(&self) -> Problem {
+        let path = display_path(&self.path);
+        let message = format!("{path} is left out: {}", self.reason);
+        Problem::for_file(&path, Severity::Warning, message).with_hint(Some(self.hint.to_owned()))
+    }
+}
+
+/// Walks a directory. `root` is its canonical path.
+pub(crate) fn walk(dir: &Path, root: PathBuf, links: SymlinkPolicy) -> Result<Listing, LoadError> {
+    let found = Listing { roots: vec![root.clone()], ..Listing::default() };
+    let mut walk =
+        Walk { policy: links, found, other_files: Vec::new(), links: VecDeque::new(), visited: BTreeSet::new() };
+    walk.visit_dir(dir, &root)?;
+    // Follow links last, so that a file is listed under its real name.
+    while let Some(link) = walk.links.pop_front() {
+        walk.visit_link(link)?;
+    }
+    let Walk { mut found, other_files, .. } = walk;
+    if found.files.is_empty() {
+        found.skipped.extend(other_files.iter().take(MAX_INSPECTED_FILES).filter_map(|path| inspect(path)));
+    } else {
+        found
+            .skipped
+            .extend(other_files.into_iter().filter(|path| has_extension(path, &OTHER_EXTENSIONS)).map(wrong_extension));
+    }
+    found.files.sort_by(|a, b| a.path.cmp(&b.path));
+    found.skipped.sort_by(|a, b| a.path.cmp(&b.path));
+    Ok(found)
+}
+
+struct Walk {
+    policy: SymlinkPolicy,
+    found: Listing,
+    /// Files without a rule extension.
+    other_files: Vec<PathBuf>,
+    /// Links that have not been followed yet.
+    links: VecDeque<PathBuf>,
+    /// Canonical paths of visited files and directories.
+    visited: BTreeSet<PathBuf>,
+}
+
+impl Walk {
+    /// Visits a directory recursively. Links are only queued, so the recursion is bounded by the directory's depth.
+    fn visit_dir(&mut self, dir: &Path, canonical: &Path) -> Result<(), LoadError> {
+        if !self.visited.insert(canonical.to_owned()) {
+            return Ok(());
+        }
+        let failed = |source| LoadError::Read { path: display_path(dir), source };
+        let mut entries = fs::read_dir(dir).map_err(failed)?.collect::<Result<Vec<_>, _>>().map_err(failed)?;
+        entries.sort_by_key(fs::DirEntry::file_name);
+        for entry in entries {
+            let name = entry.file_name();
+            if name.as_encoded_bytes().starts_with(b".") {
+                continue;
+            }
+            let (path, kind) = (entry.path(), entry.file_type().map_err(failed)?);
+            if kind.is_dir() {
+                self.visit_dir(&path, &canonical.join(&name))?;
+            } else if kind.is_symlink() {
+                self.links.push_back(path);
+            } else {
+                self.visit_file(path, canonical.join(&name), kind.is_file());
+            }
+        }
+        Ok(())
+    }
+
+    fn visit_file(&mut self, path: PathBuf, canonical: PathBuf, is_regular: bool) {
+        match (is_rule_file(&path), is_regular) {
+            (true, true) if self.visited.insert(canonical.clone()) => {
+                self.found.files.push(RuleFile { path, canonical })
+            }
+            (true, false) => self.skip(path, "it is no regular file", "copy what it yields into a file"),
+            (false, true) => self.other_files.push(path),
+            (true, true) | (false, false) => {}
+        }
+    }
+
+    fn visit_link(&mut self, path: PathBuf) -> Result<(), LoadError> {
+        let Some((target, metadata)) = path.canonicalize().ok().zip(fs::metadata(&path).ok()) else {
+            self.skip(path, "it links to nothing that can be reached", "mend the link, or remove it");
+            return Ok(());
+        };
+        let is_relevant = metadata.is_dir() || is_rule_file(&path);
+        let is_inside = self.found.roots.iter().any(|root| target.starts_with(root));
+        if is_relevant && !is_inside && self.policy == SymlinkPolicy::Report {
+            let reason = format!("it links to {}, outside of the folder", display_path(&target));
+            self.skip(path, &reason, "give --follow-links to load it, or copy what it links to into the folder");
+            return Ok(());
+        }
+        if is_relevant && !is_inside {
+            // Allow the linked file's directory, where its includes are resolved.
+            let dir = if metadata.is_dir() { Some(target.as_path()) } else { target.parent() };
+            self.found.roots.extend(dir.map(Path::to_owned));
+        }
+        if metadata.is_dir() {
+            return self.visit_dir(&path, &target);
+        }
+        self.visit_file(path, target, metadata.is_file());
+        Ok(())
+    }
+
+    fn skip(&mut self, path: PathBuf, reason: &str, hint: &'static str) {
+        self.found.skipped.push(SkippedFile { path, reason: reason.to_owned(), hint });
+    }
+}
+
+fn is_rule_file(path: &Path) -> bool {
+    has_extension(path, &["yar", "yara"])
+}
+
+fn has_extension(path: &Path, extensions: &[&str]) -> bool {
+    path.extension()
+        .and_then(OsStr::to_str)
+        .is_some_and(|actual| extensions.iter().any(|extension| actual.eq_ignore_ascii_case(extension)))
+}
+
+fn wrong_extension(path: PathBuf) -> SkippedFile {
+    let reason = "only files that end in .yar or .yara are loaded".to_owned();
+    SkippedFile { path, reason, hint: "rename it, or include it in a file that is loaded" }
+}
+
+/// Inspects a file in a directory without rule files, and reports it if the user may have meant to load it.
+fn inspect(path: &Path) -> Option<SkippedFile> {
+    use std::io::Read as _;
+    let mut start = Vec::new();
+    fs::File::open(path).ok()?.take(INSPECTED_BYTES).read_to_end(&mut start).ok()?;
+    if let Some(format) = encoding::detect_non_text(&start) {
+        return Some(SkippedFile { path: path.to_owned(), reason: format.description.to_owned(), hint: format.hint });
+    }
+    (!rule_names(&String::from_utf8_lossy(&start)).is_empty()).then(|| wrong_extension(path.to_owned()))
+}
+
+pub(crate) fn display_path(path: &Path) -> String {
+    path.display().to_string()
+}

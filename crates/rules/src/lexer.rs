@@ -1,0 +1,343 @@
+//! A small YARA lexer that never fails, recurses or allocates.
+//!
+//! It recognises words, strings and brackets, and skips over comments, regular expressions and numbers. It supports
+//! tasks that must work without a parser: finding includes and rule names, and rejecting text that would crash a parser
+//! or libyara's bindings.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use crate::SyntaxProblem;
+
+/// Maximum bracket nesting depth, which bounds parser recursion. Handwritten rules stay below 20.
+pub const MAX_NESTING: usize = 200;
+
+/// Maximum length in bytes of a string or regular expression in libyara, after resolving escapes. libyara's own error
+/// reports only a full buffer.
+pub const MAX_TEXT_BYTES: usize = 8190;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    /// A keyword or an identifier without `$`, `#`, `@` or `!`.
+    Word,
+    /// A string with its quotes. The closing quote may be missing.
+    Quoted,
+    /// One byte of punctuation.
+    Punct(u8),
+    /// Numbers, pattern identifiers, regular expressions, bytes outside ASCII.
+    Other,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Lexeme {
+    pub(crate) kind: Kind,
+    pub(crate) range: Range<usize>,
+}
+
+/// An iterator over the lexemes of a text, skipping whitespace and comments.
+#[derive(Clone)]
+pub(crate) struct Lexer<'a> {
+    bytes: &'a [u8],
+    at: usize,
+    /// The opening delimiter of an unclosed construct. Set when the lexer reaches the end of the text.
+    open: Option<Range<usize>>,
+    /// Offset from which `/*` is an ordinary token instead of opening a comment.
+    comments_end: usize,
+}
+
+impl<'a> Lexer<'a> {
+    pub(crate) fn new(text: &'a str) -> Self {
+        Self::without_comments_from(text, usize::MAX)
+    }
+
+    /// Creates a lexer that also reads the contents of an unclosed block comment that opens at `start`.
+    pub(crate) fn without_comments_from(text: &'a str, start: usize) -> Self {
+        Self { bytes: text.as_bytes(), at: 0, open: None, comments_end: start }
+    }
+
+    fn peek(&self, ahead: usize) -> Option<u8> {
+        self.bytes.get(self.at + ahead).copied()
+    }
+
+    fn skip_while(&mut self, wanted: impl Fn(u8) -> bool) {
+        while self.peek(0).is_some_and(&wanted) {
+            self.at += 1;
+        }
+    }
+
+    fn skip_block_comment(&mut self) {
+        let inside = self.at + 2;
+        let end = self.bytes[inside..].windows(2).position(|pair| pair == b"*/");
+        if end.is_none() {
+            self.open = Some(self.at..inside);
+        }
+        self.at = end.map_or(self.bytes.len(), |end| inside + end + 2);
+    }
+
+    /// Skips a string or regular expression, stopping at the end of the line if it is not closed.
+    fn skip_quoted(&mut self, quote: u8) {
+        let start = self.at;
+        self.at += 1;
+        while let Some(byte) = self.peek(0) {
+            match byte {
+                b'\n' => return,
+                b'\\' if self.peek(1).is_some_and(|next| next != b'\n') => self.at += 2,
+                _ => self.at += 1,
+            }
+            if byte == quote {
+                return;
+            }
+        }
+        self.open = Some(start..start + 1);
+    }
+}
+
+fn is_word(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || byte == b'_'
+}
+
+impl Iterator for Lexer<'_> {
+    type Item = Lexeme;
+
+    fn next(&mut self) -> Option<Lexeme> {
+        loop {
+            self.skip_while(|byte| byte.is_ascii_whitespace() || byte == 0x0b);
+            let start = self.at;
+            let kind = match self.peek(0)? {
+                b'/' if self.peek(1) == Some(b'/') => {
+                    self.skip_while(|byte| byte != b'\n');
+                    continue;
+                }
+                b'/' if self.peek(1) == Some(b'*') && start >= self.comments_end => {
+                    self.at += 2;
+                    Kind::Other
+                }
+                b'/' if self.peek(1) == Some(b'*') => {
+                    self.skip_block_comment();
+                    continue;
+                }
+                // YARA divides with a backslash, so a slash always opens a regular expression.
+                b'/' => {
+                    self.skip_quoted(b'/');
+                    Kind::Other
+                }
+                b'"' => {
+                    self.skip_quoted(b'"');
+                    Kind::Quoted
+                }
+                b'$' | b'#' | b'@' | b'!' => {
+                    self.at += 1;
+                    self.skip_while(is_word);
+                    Kind::Other
+                }
+                byte if byte.is_ascii_digit() => {
+                    self.skip_while(is_word);
+                    Kind::Other
+                }
+                byte if is_word(byte) => {
+                    self.skip_while(is_word);
+                    Kind::Word
+                }
+                byte if byte.is_ascii() => {
+                    self.at += 1;
+                    Kind::Punct(byte)
+                }
+                _ => {
+                    self.skip_while(|byte| !byte.is_ascii());
+                    Kind::Other
+                }
+            };
+            return Some(Lexeme { kind, range: start..self.at });
+        }
+    }
+}
+
+/// Strips the quotes from a string literal.
+pub(crate) fn strip_quotes(quoted: &str) -> &str {
+    let inner = quoted.strip_prefix('"').unwrap_or(quoted);
+    inner.strip_suffix('"').unwrap_or(inner)
+}
+
+/// Returns the distinct rule names that can be found without parsing, in source order.
+pub fn rule_names(text: &str) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    rule_name_spans(text).filter(|span| seen.insert(&text[span.clone()])).map(|span| text[span].to_owned()).collect()
+}
+
+/// Returns the spans of all rule names that can be found without parsing.
+pub(crate) fn rule_name_spans(text: &str) -> impl Iterator<Item = Range<usize>> {
+    let mut after_rule = false;
+    Lexer::new(text).filter_map(move |Lexeme { kind, range }| {
+        let is_name = after_rule && kind == Kind::Word;
+        after_rule = kind == Kind::Word && &text[range.clone()] == "rule";
+        is_name.then_some(range)
+    })
+}
+
+/// Returns whether any of `words` occurs as a whole token, outside comments and strings.
+pub fn mentions(text: &str, words: &[&str]) -> bool {
+    words.iter().any(|word| text.contains(word))
+        && Lexer::new(text).any(|lexeme| lexeme.kind == Kind::Word && words.contains(&&text[lexeme.range]))
+}
+
+/// Returns the rule and pattern names of all patterns with the `xor` modifier. Anonymous patterns are included only if
+/// all those in the rule have it.
+pub fn xor_patterns(text: &str) -> BTreeSet<(&str, &str)> {
+    let (mut with, mut without) = (BTreeSet::new(), BTreeSet::new());
+    if !text.contains("xor") {
+        return with;
+    }
+    // The current rule and pattern, and whether `xor` has been seen.
+    let (mut rule, mut pattern, mut is_xored) = ("", None, false);
+    let mut before = "";
+    for Lexeme { kind, range } in Lexer::new(text) {
+        let token = &text[range];
+        let begins = token == "=" && before.starts_with('$');
+        let ends = kind == Kind::Word && token == "condition";
+        if (begins || ends)
+            && let Some(name) = pattern.take()
+        {
+            (if is_xored { &mut with } else { &mut without }).insert((rule, name));
+        }
+        if begins {
+            (pattern, is_xored) = (Some(before), false);
+        }
+        is_xored |= kind == Kind::Word && token == "xor";
+        if before == "rule" && kind == Kind::Word {
+            rule = token;
+        }
+        before = token;
+    }
+    &with - &without
+}
+
+/// Returns the opening delimiter of a comment, string or regular expression that is still open at the end of the text.
+///
+/// libyara silently ignores everything from there on.
+pub fn unclosed(text: &str) -> Option<Range<usize>> {
+    let mut lexer = Lexer::new(text);
+    lexer.by_ref().for_each(drop);
+    lexer.open
+}
+
+/// Returns the problems that make a text unsafe to pass to a parser or to libyara.
+///
+/// libyara's bindings abort the process on a NUL byte, and on a module name or metadata value that is not UTF-8 after
+/// resolving escapes. Parsers recurse on nested brackets. Takes about 1 ms per MiB.
+pub fn unsafe_syntax(text: &str) -> Vec<SyntaxProblem> {
+    let mut problems = Vec::new();
+    let mut reject = |message: &str, span: Range<usize>| {
+        problems.push(SyntaxProblem { message: message.to_owned(), span, hint: None });
+    };
+    for span in invalid_metadata(text) {
+        reject("a metadata value must be UTF-8 once its escapes are resolved", span);
+    }
+    if let Some(at) = text.bytes().position(|byte| byte == 0) {
+        reject("a NUL byte cannot stand in a rule", at..at + 1);
+    }
+    for span in invalid_imports(text) {
+        reject("a module's name consists of letters, digits and underscores", span);
+    }
+    let mut depth = 0_usize;
+    let mut reported = false;
+    for Lexeme { kind, range } in Lexer::new(text) {
+        match kind {
+            Kind::Punct(b'(' | b'[' | b'{') => {
+                depth += 1;
+                if depth > MAX_NESTING && !reported {
+                    reported = true;
+                    reject(&format!("nested too deeply: more than {MAX_NESTING} open brackets"), range);
+                }
+            }
+            Kind::Punct(b')' | b']' | b'}') => depth = depth.saturating_sub(1),
+            Kind::Quoted | Kind::Other if range.len() > MAX_TEXT_BYTES && is_too_long(&text[range.clone()]) => {
+                reject(&format!("this text is longer than {MAX_TEXT_BYTES} bytes, the limit of libyara"), range);
+            }
+            Kind::Word | Kind::Quoted | Kind::Punct(_) | Kind::Other => {}
+        }
+    }
+    problems
+}
+
+/// Returns whether a closed string or regular expression exceeds libyara's buffer.
+fn is_too_long(quoted: &str) -> bool {
+    let is_regex = quoted.starts_with('/');
+    let quote = if is_regex { '/' } else { '"' };
+    let Some(inner) = quoted.strip_prefix(quote).and_then(|rest| rest.strip_suffix(quote)) else { return false };
+    let mut bytes = inner.bytes();
+    let mut length = 0;
+    while let Some(byte) = bytes.next() {
+        length += 1;
+        // In a regular expression, libyara's lexer resolves only the escaped slash.
+        match (byte == b'\\').then(|| bytes.next()).flatten() {
+            Some(b'x') if !is_regex => bytes.by_ref().take(2).for_each(drop),
+            Some(escaped) if is_regex && escaped != b'/' => length += 1,
+            Some(_) | None => {}
+        }
+    }
+    length > MAX_TEXT_BYTES
+}
+
+/// Returns the spans of metadata strings that are not UTF-8 after resolving escapes.
+pub(crate) fn invalid_metadata(text: &str) -> Vec<Range<usize>> {
+    // Only an escape can produce invalid UTF-8.
+    if !text.contains("\\x") {
+        return Vec::new();
+    }
+    let mut found = Vec::new();
+    let mut in_meta = false;
+    let mut previous = "";
+    for Lexeme { kind, range } in Lexer::new(text) {
+        let token = &text[range.clone()];
+        if kind == Kind::Punct(b':') {
+            in_meta = previous == "meta" || (in_meta && previous != "strings" && previous != "condition");
+        } else if kind == Kind::Quoted && in_meta && std::str::from_utf8(&unescape(strip_quotes(token))).is_err() {
+            found.push(range);
+        }
+        previous = token;
+    }
+    found
+}
+
+/// Finds strings after any occurrence of `import` that would make libyara's "unknown module" message invalid UTF-8.
+/// That message resolves escapes and is truncated at 255 bytes.
+///
+/// This searches the raw text. After a syntax error, libyara's lexer and ours may disagree on what is quoted, so lexing
+/// could miss an import. Text that only resembles such an import is also rejected, but no real rule contains any.
+fn invalid_imports(text: &str) -> Vec<Range<usize>> {
+    // Bound the lookahead, or a text full of unclosed comments would take quadratic time.
+    const WINDOW: usize = 1024;
+    let check_import = |(at, keyword): (usize, &str)| {
+        let start = at + keyword.len();
+        let rest = &text[start..text.floor_char_boundary(start + WINDOW)];
+        let Some(Lexeme { kind, range }) = Lexer::new(rest).next() else {
+            // The window holds only whitespace and comments. Reject the import if unchecked text follows.
+            return (start + rest.len() < text.len()).then_some(at..start);
+        };
+        let name = unescape(strip_quotes(&rest[range.clone()]));
+        let is_valid = name.is_ascii() || (name.len() < 200 && std::str::from_utf8(&name).is_ok());
+        (kind == Kind::Quoted && !is_valid).then_some(start + range.start..start + range.end)
+    };
+    text.match_indices("import").filter_map(check_import).collect()
+}
+
+/// Resolves the `\x` escapes in a string. Other escapes are left as they are.
+fn unescape(text: &str) -> Vec<u8> {
+    let mut bytes = text.bytes();
+    let mut value = Vec::with_capacity(text.len());
+    while let Some(byte) = bytes.next() {
+        if byte != b'\\' {
+            value.push(byte);
+            continue;
+        }
+        match bytes.next() {
+            Some(b'x') => {
+                let digits: Vec<u8> = bytes.by_ref().take(2).collect();
+                let digits = std::str::from_utf8(&digits).unwrap_or_default();
+                value.push(u8::from_str_radix(digits, 16).unwrap_or(b'x'));
+            }
+            Some(other) => value.extend([b'\\', other]),
+            None => value.push(b'\\'),
+        }
+    }
+    value
+}

@@ -1,0 +1,124 @@
+//! Derives preconditions from uses of the PE module that require certain bytes in the file.
+//!
+//! Based on `modules/pe/pe.c`, `pe_utils.c` and `authenticode-parser/certificate.c` in libyara 4.5.5.
+
+use yara_x_parser::cst::SyntaxKind;
+
+use super::{
+    budget::Analysis,
+    tree::{Literal, Precondition},
+    value::{Comparison, Test, Value},
+};
+use crate::{lexer::strip_quotes, syntax::Word};
+
+/// Minimum length of a useful string. Shorter ones occur in every executable.
+const MIN_TEXT: usize = 4;
+
+/// Returns the precondition of an operand that uses the PE module, or `None` if it is not recognised.
+pub(super) fn analyze_operand(operand: &[Word<'_>], analysis: &Analysis<'_>) -> Option<Precondition> {
+    // Before `of` the field is a quantifier, and an undefined quantifier means `all`.
+    if operand.first()?.text != "pe" || operand.iter().any(|word| word.kind == SyntaxKind::OF_KW) {
+        return None;
+    }
+    let texts: Vec<_> = operand.iter().map(|word| word.text).collect();
+    if texts.starts_with(&["pe", ".", "signatures", "["]) {
+        return Some(Precondition::all([signed(analysis)?, serial(operand, analysis).unwrap_or_default()]));
+    }
+    imphash(&texts).or_else(|| text(&texts, analysis)).or_else(|| name(&texts, analysis))
+}
+
+/// Requires a certificate table. Without one, all signature fields are undefined.
+fn signed(analysis: &Analysis<'_>) -> Option<Precondition> {
+    analysis.spend_nodes(1)?;
+    let (left, right) = (Value::Certificates, Value::Number(0));
+    Some(Precondition::Test(Box::new(Test { left, comparison: Comparison::NotEqual, right })))
+}
+
+/// Handles `pe.signatures[i].serial == "01:ab:.."`, whose bytes must occur in the file. libyara re-encodes the number,
+/// so leading zeros are ignored.
+fn serial(operand: &[Word<'_>], analysis: &Analysis<'_>) -> Option<Precondition> {
+    let [_pe, _, signatures, open, .., close, _, serial, equal, text] = operand else { return None };
+    let words = [signatures.text, open.text, close.text, serial.text, equal.text];
+    if words != ["signatures", "[", "]", "serial", "=="] || text.kind != SyntaxKind::STRING_LIT {
+        return None;
+    }
+    let mut literal = Literal::default();
+    for digits in strip_quotes(text.text).split(':') {
+        let byte = u8::from_str_radix(digits, 16).ok()?;
+        if byte != 0 || !literal.is_empty() {
+            literal.push(byte, 0xff);
+        }
+    }
+    Some(analysis.contains(&literal))
+}
+
+/// Handles `pe.imphash() == ".."`. The hash is compared as a string and is always lower-case.
+fn imphash(texts: &[&str]) -> Option<Precondition> {
+    let ["pe", ".", "imphash", "(", ")", "==", hash] = texts else { return None };
+    let hash = quoted(hash)?;
+    if hash.len() != 32 || hash.bytes().any(|digit| !matches!(digit, b'0'..=b'9' | b'a'..=b'f')) {
+        return Some(Precondition::Never);
+    }
+    let mut bytes = [0; 16];
+    for (index, byte) in bytes.iter_mut().enumerate() {
+        *byte = u8::from_str_radix(&hash[2 * index..2 * index + 2], 16).ok()?;
+    }
+    Some(Precondition::Imphash(bytes))
+}
+
+/// Handles `pe.exports("name")` and `pe.imports`, whose names must occur in the file in any case.
+///
+/// Functions may be imported by ordinal, so `pe.imports("library", "function")` requires only the library name.
+fn name(texts: &[&str], analysis: &Analysis<'_>) -> Option<Precondition> {
+    let name = match texts {
+        ["pe", ".", "exports" | "imports", "(", name, ")"] => name,
+        ["pe", ".", "imports", "(", library, ",", _, ")"] => library,
+        _ => return None,
+    };
+    let text = quoted(name).filter(|text| text.is_ascii())?;
+    analysis.spend(text.len())?;
+    let mut literal = Literal::default();
+    text.bytes().for_each(|byte| literal.push(byte, if byte.is_ascii_alphabetic() { 0xdf } else { 0xff }));
+    let contains = analysis.contains(&literal);
+    let exports =
+        if texts[2] == "exports" { Precondition::Exports(analysis.intern(literal)) } else { Precondition::Always };
+    Some(Precondition::all([contains, exports]))
+}
+
+/// Handles strings whose bytes must occur in the file, possibly interleaved with others.
+///
+/// A certificate's `subject` and `issuer` do not qualify: BER can split a name into pieces, which OpenSSL joins.
+fn text(texts: &[&str], analysis: &Analysis<'_>) -> Option<Precondition> {
+    match texts {
+        ["pe", ".", "version_info", "[", _, "]", "==" | "contains" | "startswith" | "endswith", text] => {
+            let text = plain(text)?;
+            analysis.spend(text.len())?;
+            // libyara's `strlcpy_w` keeps only the first byte of each pair.
+            let mut literal = Literal::default();
+            for (index, byte) in text.bytes().enumerate() {
+                if index > 0 {
+                    literal.push(0, 0);
+                }
+                literal.push(byte, 0xff);
+            }
+            Some(Precondition::VersionInfo(analysis.intern(literal)))
+        }
+        ["pe", ".", "section_index", "(", text, ")", ">=", "0"] => {
+            let mut literal = Literal::default();
+            plain(text)?.bytes().for_each(|byte| literal.push(byte, 0xff));
+            Some(analysis.contains(&literal))
+        }
+        _ => None,
+    }
+}
+
+/// Returns a string literal's content if it is long enough and uses only characters common to all encodings.
+fn plain(text: &str) -> Option<&str> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b" .,-_".contains(&byte);
+    quoted(text).filter(|text| text.len() >= MIN_TEXT && text.bytes().all(is_plain))
+}
+
+/// Returns a string literal's content, or `None` if it contains escapes.
+fn quoted(word: &str) -> Option<&str> {
+    word.strip_prefix('"')?.strip_suffix('"').filter(|text| !text.contains('\\'))
+}

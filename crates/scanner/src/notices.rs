@@ -1,0 +1,20 @@
+//! Logs notices about missing sandbox features once, although every scanner prints them at startup.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+pub(crate) const NO_NAMESPACES: &str = "this machine gives scanners no network and process numbers of their own (unprivileged user namespaces are off); the list of \
+     system calls alone keeps them from both";
+pub(crate) const NO_LANDLOCK: &str =
+    "this kernel has no Landlock; the list of system calls alone keeps scanners from files and ports";
+
+static LOGGED: [(&str, AtomicBool); 2] =
+    [(NO_NAMESPACES, AtomicBool::new(false)), (NO_LANDLOCK, AtomicBool::new(false))];
+
+/// Returns whether `line` is a known notice, and logs it the first time.
+pub(crate) fn log_once(line: &str) -> bool {
+    let notice = LOGGED.iter().find(|(notice, _)| *notice == line);
+    if notice.is_some_and(|(_, is_logged)| !is_logged.swap(true, Ordering::Relaxed)) {
+        tracing::info!("{line}");
+    }
+    notice.is_some()
+}

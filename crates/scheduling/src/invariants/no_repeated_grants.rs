@@ -1,0 +1,20 @@
+//! Invariant: a segment is not granted again for a version at which it is done, except for a rescan.
+
+use super::Step;
+use crate::{Event, Work};
+
+pub(super) fn check(step: &Step<'_>) {
+    for event in step.events {
+        let Event::LeaseGranted { lease, .. } = event else { continue };
+        let Work::Scan { corpus, segment, targets } = &step.after.lease(*lease).expect("just granted").work else {
+            continue;
+        };
+        for target in targets {
+            let coverage = step.before.coverage(*corpus, target.ruleset).expect("what is granted is hunted");
+            let done = coverage.done_version(*segment);
+            let is_new = done.is_none_or(|done| done < target.to) || coverage.is_marked_for_rescan(*segment);
+            assert!(is_new, "{segment} was done at {done:?}, granted {target:?}");
+            assert_eq!(done, target.from, "a delta starts from what is done");
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Initializes the reference model from a state, because the log before a snapshot is truncated.
+
+use types::{FileOrdinal, LeaseId, RuleFailures, RulesetVersion, SegmentOrdinal};
+
+use super::{
+    CorpusRow, HuntRow, LeaseRow, Model, ResultRow, RulesetRow, SessionRow, Totals, Validity, VersionRow,
+    hunts::outcomes_of,
+};
+use crate::{Clearance, Corpus, Coverage, Hunt, ScanDone, State};
+
+impl Model {
+    /// Returns the number of result rows that a model of `state` needs. Each takes about 200 bytes.
+    pub fn result_count(state: &State) -> u64 {
+        let coverage = state.corpora().flat_map(|(corpus, _)| state.coverage_of(corpus));
+        coverage.flat_map(|(_, coverage)| coverage.done_bitmaps()).map(roaring::RoaringBitmap::len).sum()
+    }
+
+    /// Builds a model that is equivalent to `state`. For superseded versions it has totals, and rows only for results
+    /// that have not been replaced.
+    pub fn from_state(state: &State) -> Self {
+        let (last_node, corpora_created) = state.last_ids();
+        let mut model = Self { now: state.now(), nodes: last_node.max(1) - 1, corpora_created, ..Self::default() };
+        for (id, ruleset) in state.rulesets() {
+            let row = RulesetRow { key: ruleset.key.clone(), state: ruleset.state, corpora: ruleset.corpora.clone() };
+            model.rulesets.insert(id, row);
+            for version in &ruleset.versions {
+                let is_current = version.number == ruleset.current().number;
+                let units = if is_current { ruleset.units().to_vec() } else { Vec::new() };
+                model.versions.insert((id, version.number), VersionRow { version: version.clone(), units });
+            }
+        }
+        for (id, corpus) in state.corpora() {
+            for (ordinal, segment) in (0..).map(SegmentOrdinal).zip(corpus.segments()) {
+                model.segments.insert((id, ordinal), *segment);
+                model.manifests.insert((id, segment.manifest));
+            }
+            let gone = corpus.gone().flat_map(|(segment, files)| files.iter().map(move |file| (segment, file)));
+            model.gone.extend(gone.map(|(segment, file)| (id, segment, FileOrdinal(file))));
+            model.corpora.insert(id, corpus_row(corpus));
+            model.is_curated.extend(state.clearance(id).map(|clearance| (id, *clearance == Clearance::Curated)));
+            model.suspended.extend(state.is_suspended(id).then_some(id));
+            for (ruleset, coverage) in state.coverage_of(id) {
+                let current = model.current(ruleset);
+                for (version, hunt) in coverage.hunts() {
+                    let row = hunt_row(corpus, coverage, version, hunt, version == current);
+                    model.hunts.insert((id, ruleset, version), row);
+                }
+                if let Some(first) = coverage.first_started_at() {
+                    let row = HuntRow { is_deleted: true, ..HuntRow::new(first) };
+                    model.hunts.insert((id, ruleset, RulesetVersion(0)), row);
+                }
+                model.reset_at.insert((id, ruleset), coverage.reset_at());
+                for segment in (0..corpus.next_ordinal().0).map(SegmentOrdinal) {
+                    let segment_key = (id, ruleset, segment);
+                    model.results.extend(result_row(coverage, segment).map(|row| (segment_key, vec![row])));
+                }
+                let attempts = coverage.attempts().map(|(segment, attempts)| ((id, ruleset, segment), attempts));
+                model.attempts.extend(attempts);
+            }
+        }
+        let sessions = state.sessions();
+        model.sessions = sessions
+            .map(|(id, session)| (id, SessionRow { worker: session.worker.clone(), opened_at: session.opened_at }))
+            .collect();
+        for (id, lease) in state.leases() {
+            let (session, work, attempt, granted_at) =
+                (lease.session, lease.work.clone(), lease.attempt, lease.granted_at);
+            model.leases.insert(id, LeaseRow { session, work, attempt, granted_at });
+        }
+        model.shares = state.shares().map(|(tenant, share)| (tenant.clone(), share)).collect();
+        model.approvals = state.approvals().map(|(key, approval)| (key.clone(), approval.clone())).collect();
+        model.ended = state.ended().collect();
+        model
+    }
+}
+
+fn corpus_row(corpus: &Corpus) -> CorpusRow {
+    let listing = &corpus.listing;
+    CorpusRow {
+        key: corpus.key.clone(),
+        spec: corpus.spec.clone(),
+        created_at: corpus.created_at,
+        due_at: listing.due_at,
+        last_done_at: listing.last_done_at,
+        skipped: listing.skipped,
+        failed: listing.failed,
+        last_error: listing.last_error.clone(),
+        mounts: listing.mounts.clone(),
+    }
+}
+
+/// Returns a segment's result or, during a full rescan, the findings that remain visible.
+fn result_row(coverage: &Coverage, segment: SegmentOrdinal) -> Option<ResultRow> {
+    let found = coverage.findings_of(segment);
+    let (version, validity) = match (coverage.done_version(segment), found) {
+        (Some(version), _) if coverage.is_marked_for_rescan(segment) => (version, Validity::PendingRescan),
+        (Some(version), _) => (version, Validity::Valid),
+        (None, Some(found)) => (found.version, Validity::Discarded { counts: false }),
+        (None, None) => return None,
+    };
+    let done = ScanDone {
+        matched: found.map_or(0, |found| found.files),
+        findings: found.map_or(0, |found| found.findings),
+        excepted: coverage.excepted_of(segment).collect(),
+        scanned_bytes: 0,
+        reasons: coverage.reasons_of(segment).cloned().unwrap_or_default(),
+        rule_failures: RuleFailures { files: coverage.rule_failures_of(segment), ..RuleFailures::default() },
+    };
+    let lease = found.map_or(LeaseId { index: 0, slot: 0 }, |found| found.lease);
+    Some(ResultRow { version, lease, done, validity })
+}
+
+fn hunt_row(corpus: &Corpus, coverage: &Coverage, version: RulesetVersion, hunt: &Hunt, is_current: bool) -> HuntRow {
+    let mut before = Totals { scanned_bytes: hunt.scanned_bytes, ..Totals::default() };
+    if !is_current {
+        (before.outcomes, before.bytes) = (hunt.outcomes, hunt.bytes);
+        (before.findings, before.rule_failures) = (hunt.findings, hunt.rule_failures.files);
+        // Subtract the segments that have a row, so that they are not counted twice.
+        for segment in coverage.done_at(version).into_iter().flatten().map(SegmentOrdinal) {
+            let rows = result_row(coverage, segment).filter(|row| row.validity == Validity::Valid);
+            let (Some(row), Some(descriptor)) = (rows, corpus.segment(segment)) else { continue };
+            let outcomes = outcomes_of(&row.done, descriptor.files);
+            outcomes.for_each(|(outcome, files)| before.outcomes.subtract(outcome, files));
+            before.bytes = before.bytes.saturating_sub(descriptor.bytes);
+            before.findings -= u64::from(row.done.findings);
+            before.rule_failures -= row.done.rule_failures.files;
+        }
+    }
+    HuntRow { caught_up_at: hunt.caught_up_at, before, ..HuntRow::new(hunt.started_at) }
+}

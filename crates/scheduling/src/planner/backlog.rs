@@ -1,0 +1,236 @@
+//! Pending segments by corpus and work class.
+//!
+//! Computing them requires every ruleset's coverage of every segment, so they are cached between plans for as long as
+//! jobs are only granted and completed.
+
+use std::cmp::Reverse;
+
+use roaring::RoaringBitmap;
+use types::{CorpusId, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
+
+use super::Reservations;
+use crate::{Corpus, Coverage, Priority, State, Target, Work, WorkClass};
+
+/// Number of a corpus's first segments that a sweep scans last, largest first. These segments are small, so no worker
+/// is left with a large one while the others are idle.
+const SWEEP_TAIL_SEGMENTS: u32 = 1_024;
+
+const CLASSES: usize = WorkClass::ALL.len();
+
+/// The pending work of all corpora.
+#[derive(Clone, Debug)]
+pub(super) struct BacklogCache {
+    pub(super) corpora: Vec<CorpusBacklog>,
+    /// When it was computed.
+    since: Timestamp,
+    /// When the earliest backoff ends.
+    until: Timestamp,
+}
+
+impl BacklogCache {
+    pub(super) fn new(state: &State, now: Timestamp) -> Self {
+        let mut corpora: Vec<_> =
+            state.corpora().map(|(id, corpus)| CorpusBacklog::new(state, now, id, corpus)).collect();
+        let until = corpora.iter().map(|pending| pending.until).min().unwrap_or(Timestamp(u64::MAX));
+        corpora.retain(|pending| !pending.rulesets.is_empty());
+        Self { corpora, since: now, until }
+    }
+
+    /// Returns whether the cache is valid at `now`, that is, no backoff has ended since it was computed.
+    pub(super) fn is_valid_at(&self, now: Timestamp) -> bool {
+        self.since <= now && now < self.until
+    }
+}
+
+/// The pending work of one corpus.
+#[derive(Clone, Debug)]
+pub(crate) struct CorpusBacklog {
+    corpus: CorpusId,
+    /// The rulesets with pending segments and their current versions, sorted.
+    rulesets: Vec<(RulesetId, RulesetVersion)>,
+    /// Pending segments by class. A segment that qualifies for several classes is only in the first. Segments that were
+    /// since granted or completed are removed lazily.
+    pub(crate) classes: [RoaringBitmap; CLASSES],
+    /// The segments that the sweep scans last, in order.
+    last: Vec<u32>,
+    /// When the earliest backoff ends.
+    until: Timestamp,
+}
+
+impl CorpusBacklog {
+    /// Computes a corpus's pending work, excluding segments that are leased or in backoff at `now`.
+    pub(crate) fn new(state: &State, now: Timestamp, id: CorpusId, corpus: &Corpus) -> Self {
+        let mut pending = Self {
+            corpus: id,
+            rulesets: Vec::new(),
+            classes: Default::default(),
+            last: Vec::new(),
+            until: Timestamp(u64::MAX),
+        };
+        if state.is_suspended(id) {
+            return pending;
+        }
+        for (ruleset_id, coverage) in state.coverage_of(id) {
+            let Some(ruleset) = state.ruleset(ruleset_id).filter(|ruleset| state.hunts_in(ruleset, corpus)) else {
+                continue;
+            };
+            let version = ruleset.current().number;
+            let stored = corpus.next_ordinal();
+            if coverage.has_no_pending(version, stored) {
+                continue; // most hunts are caught up, and a count shows that without building a bitmap
+            }
+            let mut segments = coverage.pending(version, stored);
+            segments -= &corpus.leased;
+            for (waiting, end) in coverage.attempts.backing_off(now) {
+                segments.remove(waiting.0);
+                pending.until = pending.until.min(end);
+            }
+            if segments.is_empty() {
+                continue;
+            }
+            match ruleset.priority {
+                Priority::Urgent => *pending.class_mut(WorkClass::Urgent) |= &segments,
+                Priority::Background => *pending.class_mut(WorkClass::Background) |= &segments,
+                Priority::Sweep => {
+                    *pending.class_mut(WorkClass::Fresh) |= fresh(coverage, &segments, stored);
+                    *pending.class_mut(WorkClass::Sweep) |= &segments;
+                }
+            }
+            pending.rulesets.push((ruleset_id, version));
+        }
+        let mut before = RoaringBitmap::new();
+        for class in &mut pending.classes {
+            *class -= &before;
+            before |= &*class;
+        }
+        let bytes = |ordinal: &u32| corpus.segment(SegmentOrdinal(*ordinal)).map_or(0, |segment| segment.bytes);
+        pending.last = pending.classes[WorkClass::Sweep as usize].range(..SWEEP_TAIL_SEGMENTS).collect();
+        pending.last.sort_by_key(|ordinal| Reverse(bytes(ordinal))); // stable, so equal sizes stay oldest first
+        pending
+    }
+
+    fn class_mut(&mut self, class: WorkClass) -> &mut RoaringBitmap {
+        &mut self.classes[class as usize]
+    }
+
+    /// Returns the class's next segment in grant order, and advances `cursor`.
+    fn next_segment(&self, class: usize, cursor: &mut Cursor) -> Option<u32> {
+        let segments = &self.classes[class];
+        let last = if class == WorkClass::Sweep as usize { &self.last[..] } else { &[] };
+        let first = if last.is_empty() { 0 } else { SWEEP_TAIL_SEGMENTS };
+        if let Some(ordinal) = segments.range(cursor.ordinal.max(first)..).next() {
+            cursor.ordinal = ordinal.saturating_add(1);
+            return Some(ordinal);
+        }
+        while let Some(ordinal) = last.get(cursor.last) {
+            cursor.last += 1;
+            if segments.contains(*ordinal) {
+                return Some(*ordinal);
+            }
+        }
+        None
+    }
+
+    /// Returns the pending targets of one segment.
+    fn targets(&self, state: &State, segment: SegmentOrdinal, now: Timestamp) -> impl Iterator<Item = Target> {
+        self.rulesets.iter().filter_map(move |(ruleset, to)| {
+            let coverage = state.coverage(self.corpus, *ruleset)?;
+            let from = coverage.done_version(segment);
+            let is_pending = from != Some(*to) || coverage.is_marked_for_rescan(segment);
+            (is_pending && !coverage.attempts.is_backing_off(segment, now)).then_some(Target {
+                ruleset: *ruleset,
+                from,
+                to: *to,
+            })
+        })
+    }
+}
+
+/// A plan's cursor within a work class.
+#[derive(Clone, Copy, Debug, Default)]
+struct Cursor {
+    /// The next ordinal to examine among the regular segments.
+    ordinal: u32,
+    /// The next index to examine among the segments that go last.
+    last: usize,
+}
+
+/// A corpus's candidate segments during one plan. Excludes those that are leased, reserved or already chosen.
+pub(super) struct Candidates<'a> {
+    state: &'a State,
+    now: Timestamp,
+    corpus: &'a Corpus,
+    reserved: Option<&'a RoaringBitmap>,
+    backlog: &'a mut CorpusBacklog,
+    cursors: [Cursor; CLASSES],
+    next: [Option<SegmentOrdinal>; CLASSES],
+    /// Whether to hide the corpus from the worker whose slot is being filled.
+    pub(super) is_hidden: bool,
+}
+
+impl<'a> Candidates<'a> {
+    /// Returns `None` if the corpus was deleted.
+    pub(super) fn new(
+        state: &'a State,
+        reservations: &'a Reservations,
+        now: Timestamp,
+        pending: &'a mut CorpusBacklog,
+    ) -> Option<Self> {
+        let (corpus, reserved) = (state.corpus(pending.corpus)?, reservations.segments(pending.corpus));
+        let (cursors, next) = Default::default();
+        let mut candidates = Self { state, now, corpus, reserved, backlog: pending, cursors, next, is_hidden: false };
+        (0..CLASSES).for_each(|class| candidates.advance(class));
+        Some(candidates)
+    }
+
+    pub(super) fn corpus(&self) -> (CorpusId, &'a Corpus) {
+        (self.backlog.corpus, self.corpus)
+    }
+
+    /// Returns whether the class has a grantable segment.
+    pub(super) fn has(&self, class: usize) -> bool {
+        !self.is_hidden && self.next[class].is_some()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.is_hidden || self.next.iter().all(Option::is_none)
+    }
+
+    pub(super) fn take(&mut self, class: usize) -> Option<Work> {
+        let segment = self.next[class]?;
+        let targets = self.backlog.targets(self.state, segment, self.now).collect();
+        self.advance(class);
+        Some(Work::Scan { corpus: self.backlog.corpus, segment, targets })
+    }
+
+    fn advance(&mut self, class: usize) {
+        self.next[class] = None;
+        while let Some(ordinal) = self.backlog.next_segment(class, &mut self.cursors[class]) {
+            if self.reserved.is_some_and(|reserved| reserved.contains(ordinal)) {
+                continue; // keep it cached: the grant may be rejected
+            }
+            let segment = SegmentOrdinal(ordinal);
+            if !self.corpus.leased.contains(ordinal)
+                && self.backlog.targets(self.state, segment, self.now).next().is_some()
+            {
+                self.next[class] = Some(segment);
+                return;
+            }
+            self.backlog.classes[class].remove(ordinal); // an event invalidates the cache if it is pending again
+        }
+    }
+}
+
+/// Returns the `segments` that arrived after the hunt started and that the ruleset has never scanned. A new version
+/// does not move them back into the sweep.
+fn fresh(coverage: &Coverage, segments: &RoaringBitmap, stored: SegmentOrdinal) -> RoaringBitmap {
+    if coverage.first_fresh >= stored {
+        return RoaringBitmap::new();
+    }
+    let mut fresh = segments.clone();
+    fresh.remove_range(0..coverage.first_fresh.0);
+    for done in coverage.done_bitmaps() {
+        fresh -= done;
+    }
+    fresh
+}

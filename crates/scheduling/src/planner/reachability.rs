@@ -1,0 +1,121 @@
+//! Steers the jobs of a corpus away from workers that cannot reach its files.
+//!
+//! Such a worker fails quickly, so it always has a free slot. Without this it would get most retries of the jobs that
+//! it failed.
+
+use std::collections::BTreeMap;
+
+use types::{CorpusId, Exception, LeaseId, SessionId, Tenant, Timestamp};
+
+use super::FreeSlots;
+use crate::{AttemptResult, Command, ListingResult, State, Work};
+
+/// How long a worker gets no job of a corpus after its first failure. It doubles up to 64 s.
+const PAUSE_MS: u64 = 1_000;
+const MAX_DOUBLINGS: u32 = 6;
+
+/// The workers whose last job in a corpus did not reach its files.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Reachability {
+    suspects: BTreeMap<CorpusId, BTreeMap<SessionId, Suspect>>,
+    /// Sequence number for results, which orders those within the same millisecond.
+    sequence: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Suspect {
+    last_failure: u64,
+    pauses: u32,
+    paused_until: Timestamp,
+}
+
+/// The evidence that a job's result gives about its worker's access to the corpus.
+enum Evidence {
+    Reached,
+    /// The corpus may really be empty, or the worker may have listed an empty mount point.
+    Empty,
+    Failed,
+}
+
+impl Reachability {
+    /// Records a worker's result before it is applied.
+    pub(super) fn observe(&mut self, state: &State, lease: LeaseId, command: &Command) {
+        let Some(lease) = state.lease(lease) else { return };
+        let Some(evidence) = evidence(state, &lease.work, command) else { return };
+        let (Work::Scan { corpus, .. } | Work::List { corpus }) = &lease.work;
+        if matches!(evidence, Evidence::Reached) {
+            if let Some(suspects) = self.suspects.get_mut(corpus) {
+                suspects.remove(&lease.session);
+            }
+            return;
+        }
+        self.sequence += 1;
+        let suspect = self.suspects.entry(*corpus).or_default().entry(lease.session).or_default();
+        suspect.last_failure = self.sequence;
+        // Jobs that fail together count once.
+        if matches!(evidence, Evidence::Failed) && state.now() >= suspect.paused_until {
+            suspect.paused_until = state.now().plus_ms(PAUSE_MS << suspect.pauses.min(MAX_DOUBLINGS));
+            suspect.pauses = suspect.pauses.saturating_add(1);
+        }
+    }
+
+    /// Drops the records of ended sessions and deleted corpora.
+    pub(super) fn prune(&mut self, state: &State) {
+        self.suspects.retain(|corpus, suspects| {
+            suspects.retain(|session, _| state.session(*session).is_some());
+            !suspects.is_empty() && state.corpus(*corpus).is_some()
+        });
+    }
+
+    /// Returns whether the jobs of a corpus should go to a worker other than `session`.
+    ///
+    /// They should while a worker that failed less recently, or not at all, has a free slot. During its pause, a worker
+    /// also yields to busy workers that have not failed. A worker without such a peer is never held back.
+    pub(super) fn avoids(
+        &self,
+        state: &State,
+        now: Timestamp,
+        free: &[FreeSlots],
+        dedicated: &BTreeMap<SessionId, Tenant>,
+        session: SessionId,
+        corpus: CorpusId,
+    ) -> bool {
+        let Some(suspects) = self.suspects.get(&corpus) else { return false };
+        let Some(own) = suspects.get(&session) else { return false };
+        let tenant = state.corpus(corpus).map(|corpus| &corpus.key.tenant);
+        let is_peer = |other: SessionId| {
+            state.session(other).is_some() && dedicated.get(&other).is_none_or(|own| Some(own) == tenant)
+        };
+        let is_better = |other| suspects.get(&other).is_none_or(|other| other.last_failure < own.last_failure);
+        let is_healthy = |other| is_peer(other) && !suspects.contains_key(&other);
+        free.iter().any(|other| other.slots > 0 && is_peer(other.session) && is_better(other.session))
+            || (now < own.paused_until && state.sessions().any(|(other, _)| is_healthy(other)))
+    }
+}
+
+fn evidence(state: &State, work: &Work, command: &Command) -> Option<Evidence> {
+    match (work, command) {
+        (Work::List { .. }, Command::SettleListing { result: ListingResult::Failed { .. }, .. }) => {
+            Some(Evidence::Failed)
+        }
+        (Work::List { corpus }, Command::SettleListing { .. }) => {
+            let corpus = state.corpus(*corpus)?;
+            Some(if corpus.files == corpus.gone_files { Evidence::Empty } else { Evidence::Reached })
+        }
+        (Work::Scan { corpus: id, segment, .. }, Command::SettleAttempt { results, .. }) if !results.is_empty() => {
+            let corpus = state.corpus(*id)?;
+            let failed = results.iter().any(|result| match &result.outcome {
+                AttemptResult::TransientFailure { .. } => true,
+                AttemptResult::Failed { .. } => false,
+                // Files vanish on healthy workers too, so only a retry that misses them again counts.
+                AttemptResult::Done(done) => {
+                    let mut not_found = done.excepted.iter().filter(|(_, exception)| *exception == Exception::Gone);
+                    not_found.any(|(file, _)| !corpus.is_gone(*segment, *file))
+                        && state.coverage(*id, result.ruleset).is_some_and(|coverage| coverage.has_missing(*segment))
+                }
+            });
+            Some(if failed { Evidence::Failed } else { Evidence::Reached })
+        }
+        _ => None,
+    }
+}

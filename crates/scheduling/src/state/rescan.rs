@@ -1,0 +1,105 @@
+//! Rescans, and automatic retries of files that failed for a possibly transient reason.
+
+use std::sync::Arc;
+
+use types::{CorpusId, Exception, RulesetId, SegmentOrdinal, Timestamp};
+
+use super::State;
+use crate::{Event, Lease, RescanScope, Target, Work};
+
+/// The exceptions that are retried automatically. The others depend on the file and the rules, so they would recur.
+const TRANSIENT_EXCEPTIONS: [Exception; 2] = [Exception::Unreadable, Exception::Abandoned];
+/// Maximum number of times that the retry delay doubles.
+const MAX_DOUBLINGS: u32 = 5;
+
+impl State {
+    /// Returns the caught-up hunts whose automatic retry is due, and the scope of that retry.
+    ///
+    /// `wait_ms` is the delay between catching up and the first retry. It doubles with each consecutive retry. Runs in
+    /// O(hunts).
+    pub fn due_retries(&self, now: Timestamp, wait_ms: u64) -> (Vec<(CorpusId, RulesetId)>, RescanScope) {
+        let mut due = Vec::new();
+        for (corpus_id, corpus) in self.corpora() {
+            for (ruleset_id, coverage) in self.coverage_of(corpus_id) {
+                let Some(ruleset) = self.ruleset(ruleset_id).filter(|ruleset| self.hunts_in(ruleset, corpus)) else {
+                    continue;
+                };
+                let Some(hunt) = coverage.hunt(ruleset.current().number) else { continue };
+                let is_retryable = TRANSIENT_EXCEPTIONS.iter().any(|exception| hunt.outcomes.count(*exception) > 0);
+                let wait = wait_ms.saturating_mul(1 << coverage.automatic_retries().min(MAX_DOUBLINGS));
+                if is_retryable && hunt.caught_up_at.is_some_and(|at| at.plus_ms(wait) <= now) {
+                    due.push((corpus_id, ruleset_id));
+                }
+            }
+        }
+        (due, RescanScope::Exceptions { kinds: TRANSIENT_EXCEPTIONS.to_vec(), automatic: true })
+    }
+
+    pub(super) fn rescan(&mut self, hunts: &[(CorpusId, RulesetId)], scope: &RescanScope, events: &mut Vec<Event>) {
+        for (corpus, ruleset) in hunts.iter().copied() {
+            let Some(coverage) = self.coverage(corpus, ruleset) else { continue };
+            if let RescanScope::Everything { before } = scope {
+                if coverage.results_since() >= *before {
+                    continue;
+                }
+                self.end_scans(corpus, ruleset, events);
+            }
+            let now = self.now;
+            let (Some(stored), Some(version)) =
+                (self.corpora.get(&corpus), self.rulesets.get(&ruleset).map(|ruleset| ruleset.current().number))
+            else {
+                continue;
+            };
+            let Some(coverage) = self.coverage.get_mut(&(corpus, ruleset)).map(Arc::make_mut) else { continue };
+            let segments = match scope {
+                // Remember a future `before`, so that a repeated request from a fast clock is still a duplicate.
+                RescanScope::Everything { before: Timestamp(u64::MAX) } => {
+                    coverage.discard_results(version, stored, now, now)
+                }
+                RescanScope::Everything { before } => coverage.discard_results(version, stored, now, now.max(*before)),
+                RescanScope::Exceptions { kinds, automatic } => {
+                    coverage.record_rescan(*automatic);
+                    coverage.rescan_excepted(version, stored, kinds)
+                }
+                RescanScope::Missing => coverage.rescan_missing(version, stored),
+                RescanScope::Incomplete => {
+                    coverage.record_rescan(false);
+                    coverage.rescan_incomplete(version, stored)
+                }
+            };
+            coverage.update_progress(version, stored, now);
+            events.push(Event::RescanScheduled { corpus, ruleset, segments });
+        }
+    }
+
+    /// Ends the hunt's running scans, because their results may build on discarded ones.
+    fn end_scans(&mut self, wanted: CorpusId, ruleset: RulesetId, events: &mut Vec<Event>) {
+        let is_affected = |lease: &Lease| match &lease.work {
+            Work::Scan { corpus, targets, .. } => {
+                *corpus == wanted && targets.iter().any(|target| target.ruleset == ruleset)
+            }
+            Work::List { .. } => false,
+        };
+        let leases: Vec<_> = self.leases.iter().filter(|(_, lease)| is_affected(lease)).map(|(id, _)| *id).collect();
+        for lease in leases {
+            self.take_lease(lease, events);
+        }
+    }
+
+    /// Restores the result that a segment had before its rescan. Returns `false` if it has none at this version.
+    pub(super) fn cancel_rescan(&mut self, corpus: CorpusId, segment: SegmentOrdinal, target: Target) -> bool {
+        let now = self.now;
+        let (Some(stored), Some(coverage)) =
+            (self.corpora.get(&corpus), self.coverage.get_mut(&(corpus, target.ruleset)))
+        else {
+            return false;
+        };
+        if !coverage.is_marked_for_rescan(segment) || coverage.done_version(segment) != Some(target.to) {
+            return false;
+        }
+        let coverage = Arc::make_mut(coverage);
+        coverage.cancel_rescan(segment, target.to, stored);
+        coverage.update_progress(target.to, stored, now);
+        true
+    }
+}

@@ -1,0 +1,135 @@
+//! Retention: deletes old superseded versions and ended hunts.
+//!
+//! Anything that a result, findings or a lease still refers to is kept.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use types::{CorpusId, RulesetId, RulesetVersion, Timestamp};
+
+use super::{State, selects};
+use crate::{Command, Corpus, Event, Lease, Ruleset, RulesetState, Target, Work};
+
+impl State {
+    /// Returns the next command needed to delete everything that ended at least `after_ms` ago, or `None` if there is
+    /// nothing to do.
+    ///
+    /// Newly ended hunts get their end time recorded first, because nothing else records it. Takes one pass over the
+    /// hunts, findings, leases and versions.
+    pub fn next_retention_command(&self, now: Timestamp, after_ms: u64) -> Option<Command> {
+        let is_old = |at: Timestamp| at.plus_ms(after_ms) <= now;
+        let ended =
+            self.coverage.keys().copied().filter(|hunt| self.has_ended(*hunt) && !self.ended.contains_key(hunt));
+        let ended: Vec<_> = ended.collect();
+        if !ended.is_empty() {
+            return Some(Command::RecordEnded { hunts: ended });
+        }
+        let running = self.running_hunts();
+        let old = self.ended.iter().filter(|(hunt, at)| is_old(**at) && !running.contains(hunt));
+        let hunts: Vec<_> = old.map(|(hunt, _)| *hunt).collect();
+        let referenced = self.referenced_versions();
+        let mut versions = Vec::new();
+        for (id, ruleset) in &self.rulesets {
+            let superseded =
+                ruleset.versions.windows(2).filter(|pair| is_old(pair[1].put_at)).map(|pair| (*id, pair[0].number));
+            versions.extend(superseded.filter(|version| !referenced.contains(version)));
+        }
+        (!hunts.is_empty() || !versions.is_empty()).then_some(Command::DeleteExpired { hunts, versions })
+    }
+
+    pub(super) fn record_ended(&mut self, hunts: Vec<(CorpusId, RulesetId)>) {
+        for hunt in hunts {
+            if self.coverage.contains_key(&hunt) && self.has_ended(hunt) {
+                self.ended.entry(hunt).or_insert(self.now);
+            }
+        }
+    }
+
+    /// Clears the recorded end time of hunts that have resumed.
+    pub(super) fn clear_resumed(&mut self) {
+        let resumed: Vec<_> = self.ended.keys().copied().filter(|hunt| !self.has_ended(*hunt)).collect();
+        for hunt in resumed {
+            self.ended.remove(&hunt);
+        }
+    }
+
+    pub(super) fn delete_expired(
+        &mut self,
+        hunts: &[(CorpusId, RulesetId)],
+        versions: &[(RulesetId, RulesetVersion)],
+        events: &mut Vec<Event>,
+    ) {
+        let running = self.running_hunts();
+        for (corpus, ruleset) in hunts.iter().copied() {
+            if !running.contains(&(corpus, ruleset)) && self.ended.remove(&(corpus, ruleset)).is_some() {
+                self.coverage.remove(&(corpus, ruleset));
+                events.push(Event::HuntDeleted { corpus, ruleset });
+            }
+        }
+        let referenced = self.referenced_versions();
+        let mut deleted: BTreeMap<RulesetId, BTreeSet<RulesetVersion>> = BTreeMap::new();
+        for (id, version) in versions.iter().copied() {
+            let exists = self.ruleset(id).is_some_and(|ruleset| ruleset.version(version).is_some());
+            if exists && !referenced.contains(&(id, version)) && deleted.entry(id).or_default().insert(version) {
+                events.push(Event::VersionDeleted { ruleset: id, version });
+            }
+        }
+        for (id, versions) in &deleted {
+            if let Some(ruleset) = self.rulesets.get_mut(id) {
+                Arc::make_mut(ruleset).versions.retain(|stored| !versions.contains(&stored.number));
+            }
+        }
+        for ((_, ruleset), coverage) in &mut self.coverage {
+            for version in deleted.get(ruleset).into_iter().flatten() {
+                if coverage.hunt(*version).is_some() {
+                    Arc::make_mut(coverage).delete_hunt(*version);
+                }
+            }
+        }
+    }
+
+    /// Returns the recorded end times of hunts.
+    pub fn ended(&self) -> impl Iterator<Item = ((CorpusId, RulesetId), Timestamp)> {
+        self.ended.iter().map(|(hunt, at)| (*hunt, *at))
+    }
+
+    /// Returns whether the ruleset is retired or no longer selects the corpus.
+    pub fn has_ended(&self, (corpus, ruleset): (CorpusId, RulesetId)) -> bool {
+        let ended = |ruleset: &Ruleset, corpus: &Corpus| match ruleset.state {
+            RulesetState::Retired => true,
+            RulesetState::Paused => false,
+            RulesetState::Active => !selects(ruleset, corpus),
+        };
+        self.ruleset(ruleset).zip(self.corpus(corpus)).is_some_and(|(ruleset, corpus)| ended(ruleset, corpus))
+    }
+
+    /// Returns the hunts that have a running scan.
+    fn running_hunts(&self) -> BTreeSet<(CorpusId, RulesetId)> {
+        self.scans().map(|(corpus, target)| (corpus, target.ruleset)).collect()
+    }
+
+    /// Returns the current versions, and those that a result, findings or a lease refer to.
+    fn referenced_versions(&self) -> BTreeSet<(RulesetId, RulesetVersion)> {
+        let mut referenced: BTreeSet<_> = self.rulesets().map(|(id, ruleset)| (id, ruleset.current().number)).collect();
+        for ((_, ruleset), coverage) in &self.coverage {
+            referenced.extend(coverage.referenced_versions().map(|version| (*ruleset, version)));
+        }
+        for (_, Target { ruleset, from, to }) in self.scans() {
+            referenced.extend([Some(to), from].into_iter().flatten().map(|version| (ruleset, version)));
+        }
+        referenced
+    }
+
+    /// Returns the targets of all running scans, each with its corpus.
+    fn scans(&self) -> impl Iterator<Item = (CorpusId, Target)> {
+        self.leases.values().flat_map(|lease: &Lease| {
+            let (corpus, targets) = match &lease.work {
+                Work::Scan { corpus, targets, .. } => (*corpus, targets.as_slice()),
+                Work::List { corpus } => (*corpus, &[][..]),
+            };
+            targets.iter().map(move |target| (corpus, *target))
+        })
+    }
+}

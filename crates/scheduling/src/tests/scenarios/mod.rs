@@ -1,0 +1,19 @@
+//! Scenario tests, one file per topic.
+
+mod approvals;
+mod attempts;
+mod compact;
+mod fair_share;
+mod hunts;
+mod invalid_input;
+mod leases;
+mod listings;
+mod missing;
+mod order;
+mod reachability;
+mod replicas;
+mod rescans;
+mod results;
+mod retention;
+mod tenants;
+mod versions;

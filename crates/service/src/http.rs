@@ -1,0 +1,285 @@
+//! A small HTTP server for metrics, health checks and administration.
+//!
+//! Limits the number of connections, the size of headers and the time to send them. Metrics have their own
+//! authentication.
+
+use std::{convert::Infallible, io, time::Duration};
+
+use axum::{Router, http::StatusCode, response::IntoResponse as _};
+use hyper::{
+    Request,
+    body::Incoming,
+    server::conn::http1,
+    service::{Service as _, service_fn},
+};
+use hyper_util::{
+    rt::{TokioIo, TokioTimer},
+    service::TowerToHyperService,
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::{TcpListener, TcpStream},
+    task::{JoinSet, yield_now},
+    time::timeout,
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+
+use crate::{
+    ConnectionLimiter, ConnectionPermit,
+    metrics_auth::{Connection, MetricsAuth, Transport},
+};
+
+/// Maximum number of connections: enough for scrapers, probes, a manager and a few users.
+///
+/// At the limit, the connection that has been idle longest is evicted. Otherwise any client could block liveness probes
+/// and so cause a restart.
+const MAX_CONNECTIONS: usize = 64;
+
+/// Timeout for reading a request's headers, measured from the start of the connection or the end of the previous
+/// request.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(15);
+
+const MAX_HEADER_BYTES: usize = 16 << 10;
+
+/// Delay after a failed `accept`, which usually means that file descriptors ran out. Prevents a busy loop.
+const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(100);
+
+/// Serves HTTP until `stop` is cancelled. Errors on individual connections are logged at `debug` and are not fatal.
+pub async fn serve(listener: TcpListener, router: Router, metrics_auth: MetricsAuth, stop: CancellationToken) {
+    let mut connections = JoinSet::new();
+    let mut limiter = ConnectionLimiter::new(MAX_CONNECTIONS);
+    loop {
+        let accepted = tokio::select! {
+            () = stop.cancelled() => break,
+            Some(_) = connections.join_next() => continue,
+            accepted = listener.accept() => accepted,
+        };
+        match accepted {
+            Ok((stream, _)) => {
+                connections.spawn(connection(stream, router.clone(), metrics_auth.clone(), limiter.admit()));
+                // Let the new connection read a request that has already arrived, before the next one can evict it.
+                yield_now().await;
+            }
+            Err(error) => pause(&error).await,
+        }
+    }
+    connections.shutdown().await;
+}
+
+/// Logs a failed `accept` and sleeps briefly.
+pub async fn pause(error: &io::Error) {
+    warn!(%error, "failed to accept a connection");
+    tokio::time::sleep(PAUSE_AFTER_ERROR).await;
+}
+
+async fn connection(stream: TcpStream, router: Router, metrics_auth: MetricsAuth, permit: ConnectionPermit) {
+    let leave = permit.evicted();
+    let serving = async {
+        let opening = async {
+            let rejection = metrics_auth.account_rejection(&stream).await?;
+            io::Result::Ok((metrics_auth.open(stream).await?, rejection))
+        };
+        let Ok(opened) = timeout(HEADER_TIMEOUT, opening).await else {
+            return debug!("a connection said nothing");
+        };
+        match opened {
+            Ok((opened, rejection)) => {
+                let transport = opened.transport();
+                match opened {
+                    Connection::Plaintext(stream) => {
+                        serve_requests(stream, transport, rejection, router, metrics_auth, permit).await
+                    }
+                    Connection::Tls(stream) => {
+                        serve_requests(stream, transport, rejection, router, metrics_auth, permit).await
+                    }
+                }
+            }
+            Err(error) => debug!(%error, "a connection was not opened"),
+        }
+    };
+    tokio::select! {
+        () = serving => {}
+        () = leave => debug!("a connection made room for another one"),
+    }
+}
+
+async fn serve_requests(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    transport: Transport,
+    rejection: Option<String>,
+    router: Router,
+    metrics_auth: MetricsAuth,
+    permit: ConnectionPermit,
+) {
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(MAX_HEADER_BYTES);
+    let router = TowerToHyperService::new(router);
+    let service = service_fn(move |request: Request<Incoming>| {
+        let path = request.uri().path();
+        let refusal = match rejection.as_ref().filter(|_| !matches!(path, "/healthz" | "/readyz")) {
+            Some(reason) => Some((StatusCode::FORBIDDEN, format!("{reason}\n")).into_response()),
+            None => metrics_auth.rejection(path, request.headers(), transport),
+        };
+        let (response, busy) = (router.call(request), permit.start_request());
+        async move {
+            let response = match refusal {
+                Some(refusal) => Ok(refusal),
+                None => response.await,
+            };
+            drop(busy);
+            response as Result<_, Infallible>
+        }
+    });
+    if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
+        debug!(%error, "a connection ended");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{net::SocketAddr, path::Path, sync::Arc};
+
+    use auth::{authority::Authority, credentials::Credentials, tls};
+    use axum::routing::get;
+    use jiff::{SignedDuration, Timestamp};
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        sync::Notify,
+    };
+    use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
+
+    use super::*;
+    use crate::MetricsAuthArgs;
+
+    async fn send_get(address: SocketAddr, path: &str) -> TcpStream {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        stream
+    }
+
+    async fn read_response(mut stream: TcpStream) -> String {
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        response
+    }
+
+    #[tokio::test]
+    async fn idle_connections_are_evicted_and_busy_ones_are_not() {
+        let (received, done) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+        let slow = {
+            let (received, done) = (received.clone(), done.clone());
+            get(async move || {
+                received.notify_one();
+                done.notified().await;
+                "done"
+            })
+        };
+        let routes = Router::new().route("/healthz", get(async || "alive")).route("/order", slow);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut serving = JoinSet::new();
+        serving.spawn(serve(listener, routes, MetricsAuth::default(), CancellationToken::new()));
+
+        let slow = send_get(address, "/order").await;
+        received.notified().await;
+        let mut idle = Vec::new();
+        for _ in 0..2 * MAX_CONNECTIONS {
+            idle.push(TcpStream::connect(address).await.unwrap());
+        }
+        // Must finish before the idle connections time out.
+        let probed =
+            timeout(HEADER_TIMEOUT / 2, async { read_response(send_get(address, "/healthz").await).await }).await;
+        assert!(probed.unwrap().ends_with("alive"));
+        done.notify_one();
+        assert!(read_response(slow).await.ends_with("done"));
+    }
+
+    /// Returns the status of `GET path` over TLS, optionally with a client certificate.
+    async fn status_over_tls(
+        address: SocketAddr,
+        ca_file: &Path,
+        client_cert: Option<&Path>,
+        path: &str,
+    ) -> Option<String> {
+        let config = match client_cert {
+            Some(client_cert) => Credentials::read(client_cert).unwrap().client_config(),
+            None => tls::client_config(ca_file).unwrap(),
+        };
+        let mut config = Arc::unwrap_or_clone(config);
+        config.alpn_protocols.clear();
+        let name = ServerName::try_from("metrics.dragnet").unwrap();
+        let stream = TcpStream::connect(address).await.unwrap();
+        let mut stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.ok()?;
+        stream
+            .write_all(format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").as_bytes())
+            .await
+            .ok()?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.ok()?;
+        response.split(' ').nth(1).map(str::to_owned)
+    }
+
+    async fn status(address: SocketAddr, request: &str) -> String {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(format!("GET {request}\r\nHost: x\r\nConnection: close\r\n\r\n").as_bytes()).await.unwrap();
+        read_response(stream).await.split(' ').nth(1).unwrap().to_owned()
+    }
+
+    #[tokio::test]
+    async fn metrics_require_credentials_and_health_checks_do_not() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
+        let authority = |domain: &str| Authority::new(domain.parse().unwrap(), Timestamp::now()).unwrap();
+        let (ours, others, hour) = (authority("ours"), authority("others"), SignedDuration::from_hours(1));
+        ours.issue_host(&["metrics.dragnet".to_owned()], Timestamp::now(), hour).unwrap().write(&at("port")).unwrap();
+        for (authority, name) in [(&ours, "scraper"), (&others, "stranger")] {
+            let identity = format!("spiffe://{name}/viewer/{name}").parse().unwrap();
+            let mut issued = authority.issue(&identity, Timestamp::now(), hour).unwrap();
+            issued.ca_bundle = ours.certificates().to_owned();
+            issued.write(&at(name)).unwrap();
+        }
+        std::fs::write(at("token"), "a-token-for-metrics\n").unwrap();
+
+        let mut serving = JoinSet::new();
+        let mut start = async |token: bool, tls: bool| {
+            let args = MetricsAuthArgs {
+                metrics_token_file: token.then(|| at("token")),
+                metrics_tls: tls.then(|| at("port")),
+            };
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = listener.local_addr().unwrap();
+            let routes = Router::new().route("/healthz", get(async || "alive")).route("/metrics", get(async || "1"));
+            serving.spawn(serve(listener, routes, MetricsAuth::new(&args).unwrap(), CancellationToken::new()));
+            address
+        };
+        let (open, with_token, with_tls) =
+            (start(false, false).await, start(true, false).await, start(true, true).await);
+        let right = "/metrics HTTP/1.1\r\nAuthorization: Bearer a-token-for-metrics";
+        let wrong = "/metrics HTTP/1.1\r\nAuthorization: Bearer a-token-for-metricS";
+        for (address, request, expected) in [
+            (open, "/metrics HTTP/1.1", "200"),
+            (with_token, "/metrics HTTP/1.1", "401"),
+            (with_token, wrong, "401"),
+            (with_token, right, "200"),
+            (with_token, "/healthz HTTP/1.1", "200"),
+            (with_tls, right, "403"),
+            (with_tls, "/healthz HTTP/1.1", "200"),
+        ] {
+            assert_eq!(status(address, request).await, expected, "{request}");
+        }
+        let trusted = at("port").join("ca.crt");
+        let tls_status = async |client_cert: Option<&str>, path: &str| {
+            status_over_tls(with_tls, &trusted, client_cert.map(at).as_deref(), path).await.unwrap_or_default()
+        };
+        assert_eq!(tls_status(None, "/metrics").await, "401");
+        assert_eq!(
+            tls_status(None, "/metrics HTTP/1.1\r\nAuthorization: Bearer a-token-for-metrics\r\nX: ").await,
+            "200"
+        );
+        assert_eq!(tls_status(None, "/healthz").await, "200");
+        assert_eq!(tls_status(Some("scraper"), "/metrics").await, "200");
+        assert_eq!(tls_status(Some("stranger"), "/metrics").await, "", "of another authority");
+    }
+}

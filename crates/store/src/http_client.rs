@@ -1,0 +1,175 @@
+//! An HTTP client that applies timeouts and repairs response headers for `object_store`.
+//!
+//! Reads have an idle timeout but no total timeout, so a download may take hours if it makes progress. Writes have a
+//! total timeout, because the server is silent until they finish. `AWS_READ_TIMEOUT` overrides the idle timeout, and
+//! `AWS_TIMEOUT` sets a timeout for whole responses.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use jiff::fmt::rfc2822::{DateTimeParser, DateTimePrinter};
+use object_store::{
+    ClientOptions,
+    client::{
+        HttpClient, HttpConnector as _, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+        ReqwestConnector,
+    },
+};
+use tokio::time::{error::Elapsed, timeout};
+
+/// Idle timeout for reads, and the base timeout for writes.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for server-side copies and for completing multipart uploads. It allows for 5 GB at 3 MB/s.
+const COPY_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// Minimum expected upload rate per connection, in bytes per second. Upload timeouts are derived from it.
+const MIN_UPLOAD_RATE: u64 = 16 << 10;
+
+/// An object's size as known to the caller, for responses without `Content-Length`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KnownSize(pub(crate) u64);
+
+/// Returns the default client options, which the environment may override.
+pub(crate) fn options() -> ClientOptions {
+    ClientOptions::new().with_timeout_disabled().with_read_timeout(READ_TIMEOUT)
+}
+
+pub(crate) fn connect(options: &ClientOptions) -> Result<HttpClient, object_store::Error> {
+    let reader = ReqwestConnector::default().connect(options)?;
+    let writer = ReqwestConnector::default().connect(&options.clone().with_read_timeout_disabled())?;
+    Ok(HttpClient::new(TimeoutClient { reader, writer }))
+}
+
+#[derive(Debug)]
+struct TimeoutClient {
+    reader: HttpClient,
+    writer: HttpClient,
+}
+
+impl HttpService for TimeoutClient {
+    fn call<'s, 'f>(&'s self, request: HttpRequest) -> BoxFuture<'f, Result<HttpResponse, HttpError>>
+    where
+        's: 'f,
+        Self: 'f,
+    {
+        Box::pin(async move {
+            let is_head = request.method() == "HEAD";
+            let known_size = request.extensions().get().copied();
+            let response = match write_timeout(&request) {
+                None => self.reader.execute(request).await?,
+                Some(limit) => {
+                    let exchange = async {
+                        let (head, body) = self.writer.execute(request).await?.into_parts();
+                        Ok::<_, HttpError>(HttpResponse::from_parts(head, body.bytes().await?.into()))
+                    };
+                    let timed_out = |error: Elapsed| HttpError::new(HttpErrorKind::Timeout, error);
+                    timeout(limit, exchange).await.map_err(timed_out)??
+                }
+            };
+            let response = sanitize_headers(response);
+            if is_head || !response.status().is_success() {
+                Ok(response)
+            } else {
+                ensure_content_length(response, known_size).await
+            }
+        })
+    }
+}
+
+/// Returns the timeout for a write request, or `None` for a read.
+fn write_timeout(request: &HttpRequest) -> Option<Duration> {
+    let completes_multipart =
+        request.method() == "POST" && request.uri().query().is_some_and(|query| query.contains("uploadId="));
+    let copies = ["x-amz-copy-source", "x-goog-copy-source"];
+    if completes_multipart || copies.iter().any(|header| request.headers().contains_key(*header)) {
+        return Some(COPY_TIMEOUT);
+    }
+    let writes = request.method() == "PUT" || request.method() == "POST";
+    writes.then(|| READ_TIMEOUT + Duration::from_secs(request.body().content_length() as u64 / MIN_UPLOAD_RATE))
+}
+
+/// Removes non-ASCII headers, which `object_store` rejects but user metadata may contain, and normalizes
+/// `Last-Modified`.
+fn sanitize_headers(mut response: HttpResponse) -> HttpResponse {
+    let headers = response.headers_mut();
+    let non_ascii: Vec<_> =
+        headers.iter().filter(|(_, value)| value.to_str().is_err()).map(|(name, _)| name.clone()).collect();
+    for name in non_ascii {
+        headers.remove(name);
+    }
+    // Date formats vary between servers. The date is optional if there is an ETag, so drop it if it cannot be parsed.
+    if headers.contains_key("etag")
+        && let Some(date) = headers.remove("last-modified")
+        && let Some(date) = normalize_date(date.as_bytes()).and_then(|date| date.parse().ok())
+    {
+        headers.insert("last-modified", date);
+    }
+    response
+}
+
+/// Normalizes a date to the RFC 9110 format. Returns `None` if it cannot be parsed.
+fn normalize_date(date: &[u8]) -> Option<String> {
+    let date = DateTimeParser::new().relaxed_weekday(true).parse_timestamp(date).ok()?;
+    DateTimePrinter::new().timestamp_to_rfc9110_string(&date).ok()
+}
+
+/// Adds `Content-Length` if it is missing, as in chunked responses from a proxy.
+async fn ensure_content_length(
+    mut response: HttpResponse,
+    known_size: Option<KnownSize>,
+) -> Result<HttpResponse, HttpError> {
+    let text = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
+    if text("content-length").is_some_and(|length| length.parse::<u64>().is_ok()) {
+        return Ok(response);
+    }
+    if let Some(KnownSize(bytes)) = text("content-range").and_then(range_length).or(known_size) {
+        response.headers_mut().insert("content-length", bytes.into());
+        return Ok(response);
+    }
+    // Callers that do not know the size read the whole body into memory anyway.
+    let (mut head, body) = response.into_parts();
+    let body = body.bytes().await?;
+    head.headers.insert("content-length", body.len().into());
+    Ok(HttpResponse::from_parts(head, body.into()))
+}
+
+/// Returns the length of a `Content-Range` such as `bytes 5-9/100`.
+fn range_length(range: &str) -> Option<KnownSize> {
+    let (first, last) = range.strip_prefix("bytes ")?.split_once('/')?.0.split_once('-')?;
+    let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+    last.checked_sub(first)?.checked_add(1).map(KnownSize)
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::{ClientConfigKey, PutPayload};
+
+    use super::*;
+
+    #[test]
+    fn reads_have_an_idle_timeout_but_no_total_timeout() {
+        assert!(options().get_config_value(&ClientConfigKey::ReadTimeout).is_some());
+        assert_eq!(options().get_config_value(&ClientConfigKey::Timeout), None);
+    }
+
+    #[test]
+    fn write_timeout_depends_on_the_request() {
+        let request = |method: &str, uri: &str, bytes: usize| {
+            let mut request = HttpRequest::new(PutPayload::from(vec![0; bytes]).into());
+            *request.method_mut() = method.parse().unwrap();
+            *request.uri_mut() = uri.parse().unwrap();
+            request
+        };
+        assert_eq!(write_timeout(&request("GET", "http://s3/b/k?uploadId=1", 0)), None);
+        assert_eq!(write_timeout(&request("DELETE", "http://s3/b/k", 0)), None);
+        assert_eq!(write_timeout(&request("PUT", "http://s3/b/k", 0)), Some(READ_TIMEOUT));
+        assert_eq!(
+            write_timeout(&request("PUT", "http://s3/b/k", 16 << 20)),
+            Some(READ_TIMEOUT + Duration::from_secs(1024))
+        );
+        assert_eq!(write_timeout(&request("POST", "http://s3/b/k?uploads", 0)), Some(READ_TIMEOUT));
+        assert_eq!(write_timeout(&request("POST", "http://s3/b/k?uploadId=1", 100)), Some(COPY_TIMEOUT));
+        let mut copy = request("PUT", "http://s3/b/k", 0);
+        copy.headers_mut().insert("x-amz-copy-source", 1.into());
+        assert_eq!(write_timeout(&copy), Some(COPY_TIMEOUT));
+    }
+}

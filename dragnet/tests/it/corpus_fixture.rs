@@ -1,0 +1,126 @@
+//! An orchestrator with separately started workers and one corpus, `files`, for tests of files that change or vanish.
+
+use std::{
+    fs::{self, File},
+    path::PathBuf,
+    process::{Child, Command, Stdio},
+};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::cluster::{PROGRAM, dragnet, free_port, poll_until, stderr, stdout, wait_for};
+
+pub(crate) struct ChildGuard(Child);
+
+impl Drop for ChildGuard {
+    fn drop(&mut self) {
+        // SIGTERM lets a worker end its session, so that its jobs need not wait for the timeout.
+        let _ = rustix::process::kill_process(rustix::process::Pid::from_child(&self.0), rustix::process::Signal::TERM);
+        let _ = self.0.wait();
+    }
+}
+
+pub(crate) struct CorpusFixture {
+    _orchestrator: ChildGuard,
+    address: String,
+    dir: TempDir,
+}
+
+impl CorpusFixture {
+    pub(crate) fn start() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let address = format!("127.0.0.1:{}", free_port(1));
+        let storage = format!("file://{}/objects", dir.path().display());
+        let mut command =
+            dragnet(&["orchestrator", "--bootstrap", "--dir", "node", "--listen", &address, "--storage", &storage]);
+        let orchestrator = ChildGuard(command.current_dir(dir.path()).stdin(Stdio::null()).spawn().unwrap());
+        let fixture = Self { _orchestrator: orchestrator, address, dir };
+        fs::create_dir(fixture.path("files")).unwrap();
+        fixture
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    pub(crate) fn write(&self, name: &str, content: &str) {
+        fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+        fs::write(self.path(name), content).unwrap();
+    }
+
+    pub(crate) fn rename(&self, from: &str, to: &str) {
+        fs::rename(self.path(from), self.path(to)).unwrap();
+    }
+
+    /// Starts a worker that logs to `<name>.log`, and waits for its session.
+    pub(crate) fn worker(&self, name: &str) -> ChildGuard {
+        self.start_worker(name, Command::new(PROGRAM))
+    }
+
+    /// Starts a worker that alone sees the directory `volume` mounted at `mount_point`.
+    pub(crate) fn worker_with_mount(&self, name: &str, mount_point: &str) -> ChildGuard {
+        let mut command = Command::new("unshare");
+        let script = r#"mount --bind volume "$0" && exec "$@""#;
+        command.args(["--map-root-user", "--mount", "sh", "-c", script, mount_point, PROGRAM]);
+        self.start_worker(name, command)
+    }
+
+    fn start_worker(&self, name: &str, mut command: Command) -> ChildGuard {
+        let log = File::create(self.path(&format!("{name}.log"))).unwrap();
+        command.args(["scan-worker", "--orchestrators", &self.address, "--scanners", "1", "--name", name]);
+        command.current_dir(self.dir.path()).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        let worker = ChildGuard(command.spawn().unwrap());
+        wait_for("the worker has a session", || {
+            stdout(&dragnet(&["status", "--json", "--cluster", &self.address]).output().unwrap()).contains(name)
+        });
+        worker
+    }
+
+    /// Runs a command that must succeed, and returns its output.
+    pub(crate) fn ok(&self, args: &[&str]) -> String {
+        let output = dragnet(args).args(["--cluster", &self.address]).current_dir(self.dir.path()).output().unwrap();
+        assert!(output.status.success(), "{args:?}: {}", stderr(&output));
+        stdout(&output)
+    }
+
+    pub(crate) fn objects(&self, args: &[&str]) -> Vec<Value> {
+        self.ok(&[args, &["--json"]].concat()).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    pub(crate) fn list_every(&self, interval: &str) {
+        self.ok(&["corpus", "add", "files", "files", "--list-every", interval]);
+    }
+
+    /// Pushes a ruleset that matches the text `needle`, and waits until its hunt has caught up.
+    pub(crate) fn hunt(&self, ruleset: &str) {
+        let file = format!("{ruleset}.yar");
+        self.write(&file, r#"rule needle { strings: $a = "needle" condition: $a }"#);
+        self.ok(&["rules", "push", &file]);
+        self.catch_up();
+    }
+
+    pub(crate) fn catch_up(&self) {
+        let hunts = || self.objects(&["receipt"]);
+        let has_caught_up = poll_until(|| hunts().iter().all(|hunt| hunt["state"] == "caught_up"));
+        assert!(has_caught_up, "{:#?}", hunts());
+    }
+
+    pub(crate) fn corpus(&self) -> Value {
+        self.objects(&["corpus", "show", "files"]).remove(0)
+    }
+
+    /// Waits until a listing that started after this call is complete.
+    pub(crate) fn next_listing(&self) {
+        for _ in 0..2 {
+            let before = self.corpus()["last_listed_at_ms"].clone();
+            wait_for("a listing", || self.corpus()["last_listed_at_ms"] != before);
+        }
+    }
+
+    /// Returns the numbers of stored, matched and gone files of a ruleset's hunt.
+    pub(crate) fn counts(&self, ruleset: &str) -> [u64; 3] {
+        let receipt = self.objects(&["receipt"]).into_iter().find(|receipt| receipt["ruleset"] == ruleset).unwrap();
+        ["stored_files", "matched", "gone"].map(|field| receipt[field].as_u64().unwrap())
+    }
+}

@@ -1,0 +1,82 @@
+//! Tests work stealing at the end of a sweep, with a real orchestrator and real workers.
+
+use std::{
+    fs,
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    process::{Child, Stdio},
+};
+
+use serde_json::Value;
+
+use crate::cluster::{dragnet, free_port, stderr, stdout, wait_for};
+
+/// Rules that take a few milliseconds per file, so that one segment takes seconds.
+const SLOW: &str = r#"rule seven { strings: $a = "7" condition: $a }
+rule slow { condition: for any i in (1..500000) : (i == 0) }"#;
+
+struct ChildGuard(Child);
+
+impl Drop for ChildGuard {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn lent_files(metrics: &str) -> u64 {
+    let mut stream = TcpStream::connect(metrics).unwrap();
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    let mut text = String::new();
+    stream.read_to_string(&mut text).unwrap();
+    text.lines().find_map(|line| line.strip_prefix("dragnet_worker_lent_files_total ")?.parse().ok()).unwrap()
+}
+
+#[test]
+fn idle_worker_steals_work_from_the_only_segment() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let port = free_port(3);
+    let [leader, first, second] = [0, 1, 2].map(|number| format!("127.0.0.1:{}", port + number));
+    let start = |args: &[&str]| ChildGuard(dragnet(args).stdin(Stdio::null()).spawn().unwrap());
+    let storage = format!("file://{}", path("objects"));
+    let _leader =
+        start(&["orchestrator", "--bootstrap", "--dir", &path("node"), "--listen", &leader, "--storage", &storage]);
+    let _workers = [&first, &second].map(|metrics| {
+        start(&[
+            "scan-worker",
+            "--orchestrators",
+            &leader,
+            "--scanners",
+            "1",
+            "--name",
+            metrics,
+            "--metrics-listen",
+            metrics,
+        ])
+    });
+    let run = |args: &[&str]| dragnet(args).args(["--json", "--cluster", &leader]).output().unwrap();
+    let objects = |args: &[&str]| -> Vec<Value> {
+        let output = run(args);
+        assert!(output.status.success(), "{args:?}: {}", stderr(&output));
+        stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    };
+    wait_for("both workers have a session", || {
+        let status = stdout(&run(&["status"]));
+        status.contains(&first) && status.contains(&second)
+    });
+
+    fs::create_dir(path("files")).unwrap();
+    for number in 0..500 {
+        fs::write(path(&format!("files/{number}")), number.to_string()).unwrap();
+    }
+    fs::write(path("slow.yar"), SLOW).unwrap();
+    objects(&["corpus", "add", "files", &path("files"), "--list-every", "24h"]);
+    objects(&["rules", "push", &path("slow.yar")]);
+    objects(&["hunt", "watch", "slow", "--until-caught-up", "--timeout", "5m"]);
+
+    let receipt = &objects(&["receipt", "slow"])[0];
+    assert_eq!((&receipt["matched"], &receipt["clean"]), (&95.into(), &405.into()), "{receipt}");
+    assert_eq!(objects(&["findings", "--ruleset", "slow"]).len(), 95);
+    assert!(lent_files(&first) + lent_files(&second) > 0);
+}

@@ -1,0 +1,261 @@
+//! The context of one test: a namespace with restricted pod security, and helpers to query, wait and clean up.
+
+use std::error::Error;
+use std::fmt;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
+use testcluster::fixtures::{credentials, restricted_namespace};
+use testcluster::{Deadline, Installation, Kubectl, SYSTEM_NAMESPACE, eventually, has_condition};
+
+use crate::setup::print_diagnostics;
+
+pub(crate) const fn secs(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+/// Multiplier for all timeouts, which are written for an idle machine. Sharing 2 cores with other tests makes steps 3
+/// times slower. Longer timeouts do not slow down passing tests.
+const TIMEOUT_FACTOR: u32 = 3;
+
+pub(crate) struct TestContext<'w> {
+    installation: &'w Installation,
+    namespace: String,
+    deadline: Deadline,
+    /// Cleanup actions, run in reverse order when the test ends, even if it fails.
+    cleanups: Vec<Cleanup>,
+}
+
+/// An error that marks the test as skipped, with the reason.
+#[derive(Debug)]
+pub(crate) struct Skip(pub(crate) &'static str);
+
+impl fmt::Display for Skip {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+}
+
+impl Error for Skip {}
+
+enum Cleanup {
+    Heal(String),
+    Boot(String),
+    DeleteNamespace(String),
+    Reinstall,
+    /// Like `Reinstall`, but first removes the installation that the test made.
+    ReplaceInstallation,
+}
+
+impl<'w> TestContext<'w> {
+    pub(crate) fn open(installation: &'w Installation, test_name: &str, timeout: Duration) -> Result<Self> {
+        let deadline = Deadline::after(timeout * TIMEOUT_FACTOR);
+        let namespace: String = test_name.replace('_', "-").chars().take(40).collect();
+        let namespace = namespace.trim_end_matches('-').to_owned();
+        let ctx = Self {
+            installation,
+            namespace: namespace.clone(),
+            deadline,
+            cleanups: vec![Cleanup::DeleteNamespace(namespace)],
+        };
+        ctx.delete_namespace(&ctx.namespace)?;
+        ctx.installation.kubectl().apply(&restricted_namespace(&ctx.namespace))?;
+        ctx.kubectl().apply(&credentials())?;
+        Ok(ctx)
+    }
+
+    /// Returns a context for another namespace. It has no cleanup actions of its own.
+    pub(crate) fn in_namespace(&self, namespace: &str) -> TestContext<'w> {
+        TestContext {
+            installation: self.installation,
+            namespace: namespace.to_owned(),
+            deadline: self.deadline,
+            cleanups: Vec::new(),
+        }
+    }
+
+    pub(crate) fn delete_on_close(&mut self, namespace: &str) {
+        self.cleanups.push(Cleanup::DeleteNamespace(namespace.to_owned()));
+    }
+
+    /// Returns the kind and name of every Dragnet resource in the namespace.
+    pub(crate) fn all_resources(&self) -> Result<Vec<(String, String)>> {
+        let all = self.kubectl().list("dragnet", None)?;
+        let named =
+            all.iter().map(|object| (text(object, "/kind").to_lowercase(), text(object, "/metadata/name").to_owned()));
+        Ok(named.collect())
+    }
+
+    pub(crate) fn installation(&self) -> &'w Installation {
+        self.installation
+    }
+
+    pub(crate) fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
+    /// Returns a kubectl client for the test's namespace.
+    pub(crate) fn kubectl(&self) -> Kubectl {
+        self.installation.kubectl().in_namespace(&self.namespace)
+    }
+
+    pub(crate) fn apply(&self, documents: &str) -> Result<()> {
+        self.kubectl().apply(documents).map(drop)
+    }
+
+    /// Polls `poll` until it returns a value. `seconds` is the timeout on an idle machine, and the test's deadline also
+    /// applies.
+    pub(crate) fn wait_for<T>(
+        &self,
+        description: &str,
+        seconds: u64,
+        poll: impl FnMut() -> Result<Option<T>>,
+    ) -> Result<T> {
+        eventually(description, Deadline::after(secs(seconds) * TIMEOUT_FACTOR).min(self.deadline), poll)
+    }
+
+    /// Waits for a condition on a resource's latest generation, and returns the resource.
+    pub(crate) fn wait_for_condition(
+        &self,
+        kind: &str,
+        name: &str,
+        condition: &str,
+        status: &str,
+        seconds: u64,
+    ) -> Result<Value> {
+        self.wait_for(&format!("{kind} {name} is {condition}={status}"), seconds, || {
+            let object = self.kubectl().get(kind, name)?;
+            Ok(has_condition(&object, condition, status).then_some(object))
+        })
+    }
+
+    pub(crate) fn wait_until_ready(&self, kind: &str, name: &str, seconds: u64) -> Result<Value> {
+        self.wait_for_condition(kind, name, "Ready", "True", seconds)
+    }
+
+    /// Runs `dragnet` in an orchestrator pod as the test's tenant, and returns the JSON lines it prints. Retries if
+    /// there is no leader or the pod terminates.
+    pub(crate) fn dragnet(&self, arguments: &[&str]) -> Result<Vec<Value>> {
+        let description = format!("dragnet {} answers", arguments.join(" "));
+        self.wait_for(&description, 20, || self.installation.dragnet(&self.namespace, arguments).map(Some))
+    }
+
+    /// Uploads a local directory to the test's prefix in the bucket.
+    pub(crate) fn upload(&self, dir: &Path) -> Result<()> {
+        self.installation.upload(dir, &format!("{}/files", self.namespace))
+    }
+
+    /// Disconnects a node from the network until [`TestContext::heal`] or the end of the test.
+    pub(crate) fn partition(&mut self, node: &str) -> Result<()> {
+        self.cleanups.push(Cleanup::Heal(node.to_owned()));
+        self.installation.cluster().partition(node)
+    }
+
+    pub(crate) fn heal(&mut self, node: &str) -> Result<()> {
+        self.installation.cluster().heal(node)
+    }
+
+    /// Crashes a node. It stays down until [`TestContext::boot`] or the end of the test.
+    pub(crate) fn crash(&mut self, node: &str) -> Result<()> {
+        self.cleanups.push(Cleanup::Boot(node.to_owned()));
+        self.installation.cluster().crash(node)
+    }
+
+    pub(crate) fn boot(&mut self, node: &str) -> Result<()> {
+        self.cleanups.retain(|cleanup| !matches!(cleanup, Cleanup::Boot(crashed) if crashed == node));
+        self.installation.cluster().boot(node)
+    }
+
+    /// Restores the default installation when the test ends.
+    pub(crate) fn reinstall_on_close(&mut self) {
+        self.cleanups.push(Cleanup::Reinstall);
+    }
+
+    /// Uninstalls Dragnet so that the test can install it. The default installation is restored when the test ends.
+    pub(crate) fn uninstall_dragnet(&mut self) -> Result<()> {
+        self.cleanups.push(Cleanup::ReplaceInstallation);
+        self.installation.uninstall()
+    }
+
+    /// Skips the test unless the default storage class supports volume expansion.
+    pub(crate) fn require_volume_expansion(&self) -> Result<()> {
+        let classes = self.installation.kubectl().list("storageclasses", None)?;
+        let is_default =
+            |class: &&Value| class["metadata"]["annotations"]["storageclass.kubernetes.io/is-default-class"] == "true";
+        if classes.iter().find(is_default).is_some_and(|class| class["allowVolumeExpansion"] == true) {
+            return Ok(());
+        }
+        bail!(Skip("the default storage class lets no volume grow: it does not say allowVolumeExpansion"));
+    }
+
+    /// Prints diagnostics for the test's namespaces and the operator's.
+    pub(crate) fn print_diagnostics(&self) {
+        for cleanup in &self.cleanups {
+            if let Cleanup::DeleteNamespace(namespace) = cleanup {
+                print_diagnostics(self.installation, namespace);
+            }
+        }
+        print_diagnostics(self.installation, SYSTEM_NAMESPACE);
+    }
+
+    /// Deletes a namespace and waits until it is gone.
+    ///
+    /// Workloads are deleted first. Kubernetes rechecks a namespace that still has pods only after half their grace
+    /// period, even if they exit sooner.
+    fn delete_namespace(&self, name: &str) -> Result<()> {
+        let (cluster_wide, namespaced) = (self.installation.kubectl(), self.installation.kubectl().in_namespace(name));
+        if cluster_wide.try_get("namespace", name)?.is_none() {
+            return Ok(());
+        }
+        // Ignore errors here. They only slow down the namespace deletion, which fails if anything is stuck.
+        drop(namespaced.run(&["delete", "dragnet", "--all", "--wait", "--timeout=30s"]));
+        drop(namespaced.run(&["delete", "deployments,jobs", "--all", "--wait=false"]));
+        drop(namespaced.run(&["wait", "--for=delete", "pods", "--all", "--timeout=30s"]));
+        cluster_wide.run(&["delete", "namespace", name, "--ignore-not-found", "--wait", "--timeout=300s"]).map(drop)
+    }
+
+    fn install(&self) -> Result<()> {
+        self.installation.install(&self.installation.charts(), self.installation.image(), &[])
+    }
+
+    pub(crate) fn close(mut self) -> Result<()> {
+        let mut first = Ok(());
+        while let Some(cleanup) = self.cleanups.pop() {
+            let result = match cleanup {
+                Cleanup::Heal(node) => self.installation.cluster().heal(&node),
+                Cleanup::Boot(node) => self.installation.cluster().boot(&node),
+                Cleanup::Reinstall => self.install(),
+                Cleanup::ReplaceInstallation => self.installation.uninstall().and_then(|()| self.install()),
+                Cleanup::DeleteNamespace(name) => self.delete_namespace(&name),
+            };
+            first = first.and(result);
+        }
+        first
+    }
+}
+
+/// Returns the string at a JSON pointer, or an empty string.
+pub(crate) fn text<'a>(object: &'a Value, path: &str) -> &'a str {
+    object.pointer(path).and_then(Value::as_str).unwrap_or_default()
+}
+
+pub(crate) fn number(object: &Value, path: &str) -> u64 {
+    object.pointer(path).and_then(Value::as_u64).unwrap_or_default()
+}
+
+/// Checks that every receipt adds up, that nothing is pending, and that the receipts cover `files` files.
+pub(crate) fn check_receipts(receipts: &[Value], files: u64) -> Result<()> {
+    let mut stored = 0;
+    for receipt in receipts {
+        let part = |name: &str| receipt[name].as_u64().with_context(|| format!("no {name} in {receipt}"));
+        let parts = ["matched", "clean", "timed_out", "crashed", "too_large", "unreadable", "gone", "abandoned"];
+        let accounted = parts.iter().map(|name| part(name)).sum::<Result<u64>>()?;
+        ensure!(part("pending_files")? == 0, "some files are pending: {receipt}");
+        ensure!(accounted == part("stored_files")?, "the receipt does not add up: {receipt}");
+        stored += accounted;
+    }
+    ensure!(stored == files, "{files} files were put there, the receipts have {stored}: {receipts:?}");
+    Ok(())
+}

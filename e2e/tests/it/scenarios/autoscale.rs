@@ -1,0 +1,59 @@
+//! Tests that workers scale with the backlog, including to and from zero.
+
+use anyhow::Result;
+use serde_json::json;
+use testcluster::fixtures::{CLUSTER, EDITED_RULES, RULES, corpora, orchestrator, ruleset, workers, write_corpus};
+
+use super::hunt::{Hunt, Size};
+use crate::context::{TestContext, check_receipts, number, secs};
+use crate::runner::{ClusterUse, Scenario};
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    name: "workers_come_when_there_is_work_and_go_when_there_is_none",
+    timeout: secs(420),
+    cluster: ClusterUse::Shared,
+    run,
+};
+
+const SIZE: Size = Size { members: 1, workers: 0, files: 400, kilobytes: 8 };
+const AUTOSCALING: &str = "  autoscaling: {minReplicas: 0, maxReplicas: 2, targetBacklog: 2, stabilization: 15s}\n";
+
+fn run(ctx: &mut TestContext<'_>) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    write_corpus(dir.path(), SIZE.files, SIZE.kilobytes)?;
+    ctx.upload(dir.path())?;
+    // A due listing also counts as work, so make sure that only the first one runs.
+    let corpora = corpora(ctx.namespace()).replace("listingInterval: 5s", "listingInterval: 1h");
+    let members = orchestrator(ctx.namespace(), SIZE.members, "");
+    ctx.apply(&[members, workers(0) + AUTOSCALING, corpora, ruleset("marks", RULES)].join("---\n"))?;
+
+    ctx.wait_for("as many workers as allowed have come", 120, || Ok((desired_replicas(ctx)? == 2).then_some(())))?;
+    let hunt = Hunt::expected(&SIZE);
+    hunt.wait_until_complete(ctx, 120)?;
+    wait_for_scale_to_zero(ctx)?;
+
+    ctx.apply(&ruleset("marks", EDITED_RULES))?;
+    ctx.wait_for_condition("yararuleset", "marks", "Complete", "True", 120)?;
+    check_receipts(&ctx.dragnet(&["receipt", "marks"])?, hunt.files)?;
+    wait_for_scale_to_zero(ctx)?;
+
+    // Manual scaling lasts for the stabilization window. Make it long enough for a pod to start on a busy node.
+    let long_window = json!({ "spec": { "autoscaling": { "stabilization": "10m" } } });
+    ctx.kubectl().patch("scanworker", CLUSTER, &long_window)?;
+    ctx.kubectl().run(&["scale", "scanworker", CLUSTER, "--replicas=1"])?;
+    ctx.wait_for("the worker that was asked for is there", 60, || {
+        let worker = ctx.kubectl().get("scanworker", CLUSTER)?;
+        Ok((number(&worker, "/status/readyReplicas") == 1).then_some(()))
+    })
+}
+
+fn wait_for_scale_to_zero(ctx: &TestContext<'_>) -> Result<()> {
+    ctx.wait_for("all workers have gone", 120, || {
+        let pods = ctx.kubectl().list("pods", Some("app.kubernetes.io/component=scan-worker"))?;
+        Ok((desired_replicas(ctx)? == 0 && pods.is_empty()).then_some(()))
+    })
+}
+
+fn desired_replicas(ctx: &TestContext<'_>) -> Result<u64> {
+    Ok(number(&ctx.kubectl().get("scanworker", CLUSTER)?, "/spec/replicas"))
+}

@@ -1,0 +1,47 @@
+//! The end-to-end tests in execution order: common workflows, then failures, then cluster-wide changes.
+
+mod autoscale;
+mod bad_input;
+mod dataset;
+mod deletion;
+mod fail_points;
+mod faults;
+mod hunt;
+mod invalid;
+mod lifecycle;
+mod nodes;
+mod plugin;
+mod quickstart;
+mod quorum;
+mod reinstall;
+mod rescan;
+mod scale;
+mod upgrade;
+mod volume;
+
+use crate::runner::{Preparation, Scenario};
+
+pub(crate) const ALL: &[Scenario] = &[
+    quickstart::SCENARIO,
+    rescan::SCENARIO,
+    lifecycle::SCENARIO,
+    plugin::SCENARIO,
+    scale::SCENARIO,
+    autoscale::SCENARIO,
+    fail_points::SPEC_CHANGES,
+    fail_points::REPAIRS,
+    faults::SCENARIO,
+    nodes::CRASHED,
+    nodes::PARTITIONED,
+    volume::SCENARIO,
+    quorum::SCENARIO,
+    dataset::SCENARIO,
+    invalid::SCENARIO,
+    bad_input::SCENARIO,
+    deletion::SCENARIO,
+    upgrade::SCENARIO,
+    reinstall::SCENARIO,
+];
+
+/// Preparation tasks that can run before their tests, by test name.
+pub(crate) const PREPARATIONS: &[(&str, Preparation)] = &[(upgrade::SCENARIO.name, upgrade::prebuild)];

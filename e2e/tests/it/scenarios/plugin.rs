@@ -1,0 +1,155 @@
+//! Every cluster command of the CLI, run as `kubectl dragnet` by a user who reaches only the API server.
+
+mod user;
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use testcluster::fixtures::{CLUSTER, EDITED_RULES};
+
+use super::hunt::{self, Size};
+use crate::context::{TestContext, number, secs, text};
+use crate::runner::{ClusterUse, Scenario};
+use user::User;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    name: "every_cluster_command_works_through_kubectl",
+    timeout: secs(420),
+    cluster: ClusterUse::Shared,
+    run,
+};
+
+fn run(ctx: &mut TestContext<'_>) -> Result<()> {
+    hunt::start(ctx, &Size { members: 3, workers: 1, files: 16, kilobytes: 2 })?.wait_until_complete(ctx, 120)?;
+    let user = User::new(ctx)?;
+    user.expect_output("login", "admin")?;
+    user.expect_output("status", "3 of 3 voters answer")?;
+    check_hunt_commands(&user, ctx.namespace())?;
+    check_admin_commands(&user, ctx.namespace())?;
+    check_ctrl_c(&user)?;
+    // Pause the operator, which would otherwise undo membership changes. The leader in its status goes stale while it
+    // is paused.
+    ctx.kubectl().patch("orchestrator", CLUSTER, &json!({ "spec": { "paused": true } }))?;
+    check_membership_commands(&user, ctx.namespace())?;
+    check_leader_failover(&user, ctx)?;
+    ctx.kubectl().patch("orchestrator", CLUSTER, &json!({ "spec": { "paused": false } }))?;
+    ctx.wait_for("no port forward outlives its command", 20, || Ok((!has_port_forward(ctx)?).then_some(())))?;
+    let missing = user.commands_not_run()?;
+    ensure!(missing.is_empty(), "run these commands in this test, or add them to LOCAL: {missing:?}");
+    Ok(())
+}
+
+fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
+    fs::create_dir(user.home().join("samples"))?;
+    fs::write(user.home().join("samples/marked.txt"), "dragnet-e2e-mark")?;
+    fs::write(user.home().join("own.yar"), EDITED_RULES)?;
+    let upload = format!("corpus upload samples file://{}/copy", user.home().display());
+    // The files in directory 0 are 000000.txt, which is marked, and 000008.txt.
+    let add = format!("corpus add small s3://dragnet/{namespace}/files/0 --max-file-size 1KiB");
+    for (line, expected) in [
+        (upload.as_str(), "1 file copied"),
+        (&add, "small"),
+        ("corpus list", "files-7"),
+        ("corpus show small", "/files/0"),
+        ("rules push own.yar --corpus small --corpus files-0", "own"),
+        ("hunt watch own --until-caught-up --timeout 2m", "own"),
+        ("hunt list", "caught up"),
+        ("rules list", "marks"),
+        ("rules show own", "files-0"),
+        ("rules explain own", "numbered"),
+        ("findings --ruleset own", "3 findings by 2 rules"),
+        ("receipt own --corpus files-0", "the sum adds up"),
+        ("receipt own --exceptions", "too_large   small/000008.txt"),
+        ("receipt own --corpus files-0 --exceptions", "every file that was scanned has an answer"),
+        ("sql 'select name from exceptions'", "000008.txt"),
+        ("sql 'select distinct rule from findings'", "numbered"),
+        ("scan --on-cluster samples/marked.txt", "marked"),
+        ("hunt again own --corpus files-0", "1 segment"),
+        ("rules pause own", "own"),
+        ("rules resume own", "own"),
+        ("rules retire own", "own"),
+        ("corpus remove small", "small"),
+        ("approval add s3://dragnet/shared", "is approved"),
+        ("approval list", "s3://dragnet/shared"),
+        ("approval revoke s3://dragnet/shared", "is revoked"),
+        ("audit", "Scan/DeleteCorpus"),
+    ] {
+        user.expect_output(line, expected)?;
+    }
+    Ok(())
+}
+
+fn check_admin_commands(user: &User<'_>, namespace: &str) -> Result<()> {
+    let backups = format!("s3://dragnet/{namespace}/backups");
+    user.expect_output(&format!("cluster backup --to {backups}"), ".backup")?;
+    user.expect_output(&format!("cluster backups --at {backups}"), ".backup")?;
+    user.expect_output(&format!("cluster share {namespace} --weight 250"), "250")?;
+    user.expect_output("cluster forget --after 30d --dry-run", "would be forgotten")?;
+    user.expect_output("cluster storage", "no damaged object")?;
+    // These two commands connect to followers.
+    user.expect_output("cluster check", "0 disagreements")?;
+    let snapshots = user.objects("cluster snapshot")?;
+    ensure!(snapshots.len() == 3, "not every member wrote a snapshot: {snapshots:?}");
+    Ok(())
+}
+
+/// Interrupts a query at a terminal, which sends SIGINT to the whole foreground process group.
+fn check_ctrl_c(user: &User<'_>) -> Result<()> {
+    let mut shell =
+        user.start(&format!("script --quiet --flush --command 'exec {}' /dev/null", user.command_line("sql")))?;
+    shell.wait_for_output("Ctrl-D")?;
+    let endless = "with recursive n(i) as (select 1 union all select i + 1 from n) select count(*) from n";
+    shell.send(&format!("select 'be' || 'fore' as word; {endless};\n"))?;
+    shell.wait_for_output("log index")?;
+    shell.send("\x03")?;
+    shell.wait_for_output("the query was interrupted")?;
+    shell.send("select count(*) || ' members' as word from members;\n")?;
+    shell.wait_for_output("3 members")
+}
+
+fn check_membership_commands(user: &User<'_>, namespace: &str) -> Result<()> {
+    let follower = member(user, "voter")?;
+    let (id, address) = (number(&follower, "/node_id"), text(&follower, "/address"));
+    user.expect_error(&format!("cluster found {address} --name other"), "already")?;
+    user.expect_error(
+        &format!("cluster restore {address} --from s3://dragnet/{namespace}/backups --name other"),
+        "already",
+    )?;
+    user.expect_output(&format!("cluster remove {id}"), "no member any more")?;
+    user.expect_output(&format!("cluster add {address} --learner"), "a learner")?;
+    user.expect_output(&format!("cluster promote {id}"), "votes")?;
+    Ok(())
+}
+
+/// Checks that an SQL session survives a leadership transfer and the loss of the leader's pod.
+fn check_leader_failover(user: &User<'_>, ctx: &TestContext<'_>) -> Result<()> {
+    let mut shell = user.start(&user.command_line("sql --csv"))?;
+    // Only the leader serves `findings`.
+    let mut query = |word: &str| {
+        shell.send(&format!("select '{word} ' || count(*) from findings where ruleset = 'marks';\n"))?;
+        shell.wait_for_output(&format!("{word} 2"))
+    };
+    query("first")?;
+    let successor = number(&member(user, "voter")?, "/node_id");
+    user.expect_output(&format!("cluster transfer --to {successor}"), &format!("node {successor} leads"))?;
+    query("transferred")?;
+    user.expect_output("status", &format!("leader   node {successor} "))?;
+    let leader = member(user, "leader")?;
+    let pod = text(&leader, "/address").split('.').next().unwrap_or_default();
+    ctx.kubectl().run(&["delete", "pod", pod, "--wait"])?;
+    ctx.wait_for("the member is back", 60, || user.expect_output("status", "3 of 3 voters answer").map(Some))?;
+    user.expect_output(&format!("cluster transfer --to {successor}"), &format!("node {successor} leads"))?;
+    query("restarted")
+}
+
+fn member(user: &User<'_>, role: &str) -> Result<Value> {
+    let members = user.objects("cluster members")?;
+    members.into_iter().find(|member| member["role"] == role).with_context(|| format!("no member is a {role}"))
+}
+
+fn has_port_forward(ctx: &TestContext<'_>) -> Result<bool> {
+    let expected = format!("\0{}\0port-forward\0", ctx.namespace());
+    let mut lines = fs::read_dir("/proc")?.filter_map(|entry| fs::read(entry.ok()?.path().join("cmdline")).ok());
+    Ok(lines.any(|line| String::from_utf8_lossy(&line).contains(&expected)))
+}

@@ -1,0 +1,141 @@
+//! A user with `kubectl dragnet` installed, and a record of which commands they have run.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::{Child, Command, Output, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::context::TestContext;
+
+/// Commands that need no cluster, with all their subcommands.
+const LOCAL: &[&str] =
+    &["completions", "dataset", "identity", "lint", "manual", "rules check", "rules examples", "up", "yara", "yarac"];
+
+pub(super) struct User<'s> {
+    ctx: &'s TestContext<'s>,
+    home: TempDir,
+    lines: RefCell<BTreeSet<String>>,
+}
+
+impl<'s> User<'s> {
+    pub(super) fn new(ctx: &'s TestContext<'s>) -> Result<Self> {
+        let home = tempfile::tempdir()?;
+        symlink(ctx.installation().program("dragnet"), home.path().join("kubectl-dragnet"))?;
+        Ok(Self { ctx, home, lines: RefCell::default() })
+    }
+
+    /// Returns the working directory of all commands.
+    pub(super) fn home(&self) -> &Path {
+        self.home.path()
+    }
+
+    /// Returns the shell command that runs `line` through the plugin.
+    pub(super) fn command_line(&self, line: &str) -> String {
+        self.lines.borrow_mut().insert(line.to_owned());
+        format!("kubectl dragnet --namespace {} {line}", self.ctx.namespace())
+    }
+
+    fn shell(&self, script: &str) -> Command {
+        let mut command = self.ctx.installation().cluster().command("bash".as_ref());
+        // Set the variables in the inner shell, because the script that enters the cluster's network uses its own
+        // cache. The missing CA bundle makes any direct bucket access fail with an error.
+        let settings = "export PATH=$PWD:$PATH XDG_CACHE_HOME=$PWD AWS_CA_BUNDLE=$PWD/none.pem";
+        command.args(["-c", &format!("{settings}; exec {script}")]).current_dir(self.home());
+        command
+    }
+
+    pub(super) fn run(&self, line: &str) -> Result<Output> {
+        println!("$ kubectl dragnet {line}");
+        testcluster::output(self.shell(&format!("timeout 300 {}", self.command_line(line))), None)
+    }
+
+    /// Runs a command that must succeed, print `expected`, and report no storage or connection errors.
+    pub(super) fn expect_output(&self, line: &str, expected: &str) -> Result<String> {
+        let output = self.run(line)?;
+        let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        let is_quiet = !["storage", "error", "does not answer"].iter().any(|word| stderr.contains(word));
+        ensure!(
+            output.status.success() && stdout.contains(expected) && is_quiet,
+            "`{line}` should print {expected:?}, but ended with {}:\n{stdout}{stderr}",
+            output.status
+        );
+        Ok(stdout.into_owned())
+    }
+
+    /// Runs a command that the cluster must reject with `reason`.
+    pub(super) fn expect_error(&self, line: &str, reason: &str) -> Result<()> {
+        let output = self.run(line)?;
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.code() == Some(1) && stderr.contains(reason), "`{line}` was not refused: {output:?}");
+        Ok(())
+    }
+
+    pub(super) fn objects(&self, line: &str) -> Result<Vec<Value>> {
+        let stdout = self.expect_output(&format!("{line} --json"), "{")?;
+        stdout.lines().map(|line| serde_json::from_str(line).with_context(|| format!("not JSON: {line}"))).collect()
+    }
+
+    /// Starts an interactive shell command to which the test can send input.
+    pub(super) fn start(&self, script: &str) -> Result<Session<'s>> {
+        let output = tempfile::NamedTempFile::new()?;
+        let file = File::options().append(true).open(output.path())?;
+        let child = self.shell(script).stdin(Stdio::piped()).stdout(file.try_clone()?).stderr(file).spawn()?;
+        Ok(Session { ctx: self.ctx, child, output })
+    }
+
+    /// Returns the commands in the program's help that need a cluster and have not been run.
+    pub(super) fn commands_not_run(&self) -> Result<Vec<String>> {
+        let (mut pending, mut missing) = (vec![String::new()], Vec::new());
+        while let Some(name) = pending.pop() {
+            let mut help = Command::new(self.ctx.installation().program("dragnet"));
+            help.args(name.split_whitespace()).arg("-h");
+            let help = testcluster::run(help, None)?;
+            let section = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|it| !it.is_empty());
+            // Continuation lines are indented further, so their first word is empty.
+            let names = section.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+            let names: Vec<_> = names.filter(|word| !word.is_empty() && *word != "help").collect();
+            let was_run = self.lines.borrow().iter().any(|line| format!("{line} ").starts_with(&format!("{name} ")));
+            if names.is_empty() && !was_run {
+                missing.push(name.clone());
+            }
+            let below = names.into_iter().map(|word| format!("{name} {word}").trim_start().to_owned());
+            pending.extend(below.filter(|name| !LOCAL.contains(&name.as_str())));
+        }
+        Ok(missing)
+    }
+}
+
+/// A running command. It is killed when dropped.
+pub(super) struct Session<'s> {
+    ctx: &'s TestContext<'s>,
+    child: Child,
+    output: tempfile::NamedTempFile,
+}
+
+impl Session<'_> {
+    pub(super) fn send(&mut self, text: &str) -> Result<()> {
+        Ok(self.child.stdin.as_mut().context("its input is piped")?.write_all(text.as_bytes())?)
+    }
+
+    pub(super) fn wait_for_output(&self, text: &str) -> Result<()> {
+        self.ctx.wait_for(&format!("the session shows {text:?}"), 30, || {
+            let output = String::from_utf8_lossy(&fs::read(self.output.path())?).into_owned();
+            ensure!(output.contains(text), "it shows:\n{output}");
+            Ok(Some(()))
+        })
+    }
+}
+
+impl Drop for Session<'_> {
+    fn drop(&mut self) {
+        drop(self.child.kill());
+        drop(self.child.wait());
+    }
+}

@@ -1,0 +1,159 @@
+//! Tests an upgrade from the previous commit's charts and image during a hunt.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
+use std::process::Command;
+
+use anyhow::{Context, Result, bail, ensure};
+use testcluster::fixtures::{CLUSTER, EDITED_RULES, RULES, credentials, orchestrator, restricted_namespace, ruleset};
+use testcluster::{Checkout, Image, output};
+
+use super::hunt::{self, Size};
+use crate::context::{Skip, TestContext, check_receipts, secs, text};
+use crate::runner::{ClusterUse, Scenario};
+use crate::setup;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    name: "an_upgrade_from_the_commit_before_keeps_everything",
+    timeout: secs(3600),
+    cluster: ClusterUse::ExclusiveLocal,
+    run,
+};
+
+/// Additional idle Orchestrators. The upgrade must restart them one at a time.
+const OTHERS: [&str; 2] = ["second", "third"];
+
+/// Exit code of `previous.sh` when no earlier commit has charts.
+const NO_SUCH_COMMIT: i32 = 3;
+
+/// Builds the previous version while other tests run. The upgrade test itself reports a failed build.
+pub(crate) fn prebuild(checkout: &Checkout) -> Result<()> {
+    output(previous(checkout, "--build".as_ref())?, None).map(drop)
+}
+
+/// Returns a command for `previous.sh` with the argument `first` and this checkout's cargo target directory.
+fn previous(checkout: &Checkout, first: &OsStr) -> Result<Command> {
+    let built = setup::build_dir()?;
+    let target = built.parent().context("programs are in a target folder")?;
+    let mut command = Command::new("bash");
+    command.arg(checkout.script("previous.sh")).arg(first).arg(target);
+    Ok(command)
+}
+
+fn run(ctx: &mut TestContext<'_>) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let previous = output(previous(ctx.installation().checkout(), dir.path().as_os_str())?, None)?;
+    if previous.status.code() == Some(NO_SUCH_COMMIT) {
+        bail!(Skip("this history has no commit with charts before this one, so there is nothing to upgrade from"));
+    }
+    if !previous.status.success() {
+        bail!("previous.sh: {}", String::from_utf8_lossy(&previous.stderr));
+    }
+    let image = Image::parse(String::from_utf8_lossy(&previous.stdout).trim()).context("previous.sh names an image")?;
+    ctx.installation().cluster().load(&dir.path().join("image.tar"))?;
+
+    ctx.reinstall_on_close();
+    ctx.installation().install(&dir.path().join("charts"), &image, &[])?;
+    let hunt = hunt::start(ctx, &Size { members: 3, workers: 2, files: 1000, kilobytes: 8 })?;
+    let others = create_others(ctx)?;
+    hunt.wait_until_complete(ctx, 120)?;
+    ensure!(images(ctx)? == [image.name()], "pods run {:?} and not the image of before", images(ctx)?);
+
+    hunt::start_sweep(ctx, RULES)?;
+    ctx.installation().install(&ctx.installation().charts(), ctx.installation().image(), &[])?;
+    let (new, mut max_concurrent) = (ctx.installation().image().name(), BTreeSet::new());
+    let (mut is_under_load, mut has_agreed) = (false, false);
+    ctx.wait_for("every pod runs the new image", 240, || {
+        let has_pending_files = hunt::keep_sweeping(ctx, RULES).unwrap_or(false);
+        let mut changing = changing(ctx, &[(CLUSTER, 3)], &new)?;
+        changing.extend(self::changing(&others, &[(OTHERS[0], 1), (OTHERS[1], 1)], &new)?);
+        is_under_load |= has_pending_files && changing.contains(CLUSTER);
+        has_agreed |= members_agree(ctx, &new)?;
+        if changing.len() > max_concurrent.len() {
+            max_concurrent = changing;
+        }
+        let is_done = images(ctx)? == [new.clone()] && images(&others)? == [new.clone()];
+        Ok((is_done || max_concurrent.len() > 1).then_some(()))
+    })?;
+    ensure!(max_concurrent.len() == 1, "clusters that changed at a time: {max_concurrent:?}");
+    ensure!(is_under_load, "no hunt ran while members were replaced");
+    ensure!(has_agreed, "no member of before and none of now were met at one log index");
+    for name in OTHERS {
+        others.wait_until_ready("orchestrator", name, 60)?;
+    }
+    ctx.wait_until_ready("orchestrator", CLUSTER, 120)?;
+    hunt.wait_until_complete(ctx, 120)?;
+    ctx.apply(&ruleset("marks", EDITED_RULES))?;
+    ctx.wait_for_condition("yararuleset", "marks", "Complete", "True", 120)?;
+    check_receipts(&ctx.dragnet(&["receipt", "marks"])?, hunt.files)?;
+
+    let mut command = Command::new("bash");
+    command.arg(ctx.installation().checkout().script("previous.sh")).arg("--keep").arg(setup::build_dir()?);
+    testcluster::run(command, None).map(drop)
+}
+
+/// Creates [`OTHERS`] in their own namespace and waits until they are ready.
+fn create_others<'w>(ctx: &mut TestContext<'w>) -> Result<TestContext<'w>> {
+    let namespace = format!("{}-others", ctx.namespace());
+    ctx.delete_on_close(&namespace);
+    let others = ctx.in_namespace(&namespace);
+    ctx.installation().kubectl().apply(&restricted_namespace(&namespace))?;
+    others.apply(&credentials())?;
+    for name in OTHERS {
+        let other = orchestrator(&namespace, 1, "").replace("name: main", &format!("name: {name}"));
+        others.apply(&other.replace("/cell'", &format!("/cell-{name}'")))?;
+    }
+    for name in OTHERS {
+        others.wait_until_ready("orchestrator", name, 90)?;
+    }
+    Ok(others)
+}
+
+/// Returns the Orchestrators that are mid-upgrade, meaning that a pod is missing or their images are mixed. Pod
+/// readiness is ignored because the operator probes members directly and sees changes before the kubelet.
+fn changing(ctx: &TestContext<'_>, clusters: &[(&str, usize)], new: &str) -> Result<BTreeSet<String>> {
+    let pods = ctx.kubectl().list("pods", Some("app.kubernetes.io/component=orchestrator"))?;
+    let upgraded_pods = |name: &str| -> Vec<bool> {
+        let own_pods = pods.iter().filter(|pod| pod["metadata"]["labels"]["app.kubernetes.io/instance"] == name);
+        own_pods.map(|pod| text(pod, "/spec/containers/0/image") == new).collect()
+    };
+    let is_changing = |(name, replicas): &(&str, usize)| {
+        let upgraded = upgraded_pods(name);
+        upgraded.len() < *replicas || (upgraded.contains(&true) && upgraded.contains(&false))
+    };
+    Ok(clusters.iter().filter(|one| is_changing(one)).map(|(name, _)| (*name).to_owned()).collect())
+}
+
+/// Returns whether an old and a new member were observed at the same log index. If the versions interpreted the log
+/// differently, their states would differ there.
+fn members_agree(ctx: &TestContext<'_>, new: &str) -> Result<bool> {
+    let pods = ctx.kubectl().list("pods", Some("app.kubernetes.io/component=orchestrator"))?;
+    let is_new = |address: &str| {
+        let pod = pods.iter().find(|pod| address.split('.').next() == Some(text(pod, "/metadata/name")))?;
+        Some(text(pod, "/spec/containers/0/image") == new)
+    };
+    // This fails briefly when there is no leader or the queried pod is terminating.
+    let Ok(status) = ctx.installation().dragnet(ctx.namespace(), &["status", "--json"]) else { return Ok(false) };
+    let mut by_index: BTreeMap<u64, Vec<(bool, &str)>> = BTreeMap::new();
+    for member in status.iter().map(|line| &line["member"]) {
+        let is_new = member["address"].as_str().and_then(is_new);
+        let state = member["applied_index"].as_u64().zip(member["state_digest"].as_str());
+        if let Some((is_new, (index, digest))) = is_new.zip(state) {
+            by_index.entry(index).or_default().push((is_new, digest));
+        }
+    }
+    for (index, members) in &by_index {
+        let all_equal = members.iter().all(|(_, digest)| *digest == members[0].1);
+        ensure!(all_equal, "members hold different states at log index {index}: {status:?}");
+    }
+    Ok(by_index.values().any(|members| members.iter().any(|(is_new, _)| *is_new != members[0].0)))
+}
+
+/// Returns the distinct images of all Dragnet pods in the namespace.
+fn images(ctx: &TestContext<'_>) -> Result<Vec<String>> {
+    let pods = ctx.kubectl().list("pods", Some("app.kubernetes.io/part-of=dragnet"))?;
+    let mut images: Vec<String> = pods.iter().map(|pod| text(pod, "/spec/containers/0/image").to_owned()).collect();
+    images.sort();
+    images.dedup();
+    Ok(images)
+}

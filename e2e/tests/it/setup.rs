@@ -1,0 +1,102 @@
+//! Sets up and tears down the cluster and the Dragnet installation that tests share.
+
+use std::env;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use tempfile::TempDir;
+use testcluster::{Checkout, Cluster, Image, Installation, IpFamily, SYSTEM_NAMESPACE};
+
+/// Name prefix for local clusters and their network namespaces, cgroups and directories.
+const NAME: &str = "dragnet-e2e";
+
+/// Returns whether `KUBECONFIG` names an external cluster.
+pub(crate) fn is_external() -> bool {
+    env::var_os("KUBECONFIG").is_some_and(|path| !path.is_empty())
+}
+
+/// Returns the directory in which cargo built this checkout's binaries.
+pub(crate) fn build_dir() -> Result<PathBuf> {
+    let program = env::current_exe().context("failed to find our own program")?;
+    program.ancestors().nth(2).map(Path::to_owned).context("our own program has no folder")
+}
+
+/// Links the binaries into a temporary directory, because building the previous commit for the upgrade test replaces
+/// the originals.
+pub(crate) fn link_programs() -> Result<TempDir> {
+    let built = build_dir()?;
+    let dir = tempfile::Builder::new().prefix("e2e-programs.").tempdir_in(&built)?;
+    for name in ["orchestrator", "scan-worker", "kv-server", "dragnet", "operator", "statsd-filter"] {
+        let program = built.join(name);
+        fs::hard_link(&program, dir.path().join(name))
+            .with_context(|| format!("failed to link {}; build the workspace first", program.display()))?;
+    }
+    Ok(dir)
+}
+
+/// Starts a cluster and installs Dragnet. The inner error is a reason to skip the tests on this machine.
+pub(crate) fn start(checkout: &Checkout, number: usize, programs: &Path) -> Result<Result<Installation, String>> {
+    let installation = match Cluster::external(checkout) {
+        Some(cluster) => {
+            let image = env::var("DRAGNET_E2E_IMAGE").ok().and_then(|name| Image::parse(&name));
+            let Some(image) = image else {
+                return Ok(
+                    Err("KUBECONFIG is set, and DRAGNET_E2E_IMAGE names no image its nodes can pull".to_owned()),
+                );
+            };
+            // Teardown deletes the CRDs, which would also delete any existing resources.
+            let crds = cluster.kubectl().list("crd", Some("app.kubernetes.io/part-of=dragnet"))?;
+            if !crds.is_empty() && !keep_cluster() {
+                return Ok(Err(
+                    "the cluster of KUBECONFIG has Dragnet already, and all of it would be deleted in the end; \
+                               uninstall it with its kinds first, or say DRAGNET_E2E_KEEP=1 to use it and keep it"
+                        .to_owned(),
+                ));
+            }
+            Installation::on_cluster(cluster, checkout, image, programs)?
+        }
+        None => {
+            if let Some(reason) = checkout.cluster_skip_reason() {
+                return Ok(Err(reason));
+            }
+            let (name, keep) = (format!("{NAME}-{number}"), keep_cluster());
+            let family = family(number);
+            Installation::on_local_cluster(checkout, &name, family, keep, programs)?
+        }
+    };
+    installation
+        .install(&installation.charts(), &installation.image().clone(), &[])
+        .inspect_err(|_| print_diagnostics(&installation, SYSTEM_NAMESPACE))?;
+    Ok(Ok(installation))
+}
+
+/// Returns the IP family for a cluster. Every second cluster is IPv6-only if the machine supports it, which exposes
+/// code that assumes IPv4 addresses.
+fn family(number: usize) -> IpFamily {
+    let ipv6_only = env::var_os("DRAGNET_E2E_IPV6").is_some();
+    if ipv6_only || (number.is_multiple_of(2) && Path::new("/proc/net/if_inet6").exists()) {
+        IpFamily::Ipv6
+    } else {
+        IpFamily::Ipv4
+    }
+}
+
+/// Cleans up an external cluster, unless it is kept for reuse. Local clusters shut down on drop.
+pub(crate) fn tear_down(installation: &Installation) {
+    if installation.cluster().is_local() || keep_cluster() {
+        return;
+    }
+    if let Err(error) = installation.tear_down() {
+        eprintln!("something of Dragnet stays in the cluster: {error:#}");
+    }
+}
+
+fn keep_cluster() -> bool {
+    env::var_os("DRAGNET_E2E_KEEP").is_some()
+}
+
+/// Prints diagnostics for a namespace.
+pub(crate) fn print_diagnostics(installation: &Installation, namespace: &str) {
+    println!("=== what went on in {namespace}\n{}", installation.kubectl().in_namespace(namespace).diagnostics());
+}

@@ -1,0 +1,71 @@
+//! The status of all of a server's datasets, including unmanaged RocksDB directories.
+
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::UNIX_EPOCH};
+
+use super::{
+    disk,
+    open_versions::{OpenVersions, VersionError},
+    status::{Report, State, Status},
+};
+use crate::catalog::{Catalog, Source};
+
+pub struct Datasets {
+    catalog: Arc<Catalog>,
+    managed: BTreeMap<String, Arc<OpenVersions>>,
+}
+
+impl Datasets {
+    /// Creates a `OpenVersions` for each versioned dataset in `catalog`, with its directory in `data_dir`.
+    pub fn new(catalog: Arc<Catalog>, data_dir: &Path) -> Result<Self, disk::Error> {
+        let mut managed = BTreeMap::new();
+        for spec in catalog.specs() {
+            if let Source::Repository(url) = &spec.source {
+                let versions = OpenVersions::new(data_dir, &spec.name, url.as_str(), catalog.clone())?;
+                managed.insert(spec.name.clone(), Arc::new(versions));
+            }
+        }
+        Ok(Self { catalog, managed })
+    }
+
+    /// Returns the versioned datasets.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<OpenVersions>> {
+        self.managed.values()
+    }
+
+    pub fn versions(&self, name: &str) -> Result<Arc<OpenVersions>, VersionError> {
+        match self.managed.get(name) {
+            Some(versions) => Ok(versions.clone()),
+            None if self.catalog.specs().iter().any(|spec| spec.name == name) => {
+                Err(VersionError::Unversioned { name: name.to_owned() })
+            }
+            None => Err(VersionError::UnknownDataset { name: name.to_owned() }),
+        }
+    }
+
+    pub fn status(&self, name: &str) -> Result<Status, VersionError> {
+        let status = self.statuses().into_iter().find(|status| status.name == name);
+        status.ok_or_else(|| VersionError::UnknownDataset { name: name.to_owned() })
+    }
+
+    /// Returns the status of every dataset, in command-line order.
+    pub fn statuses(&self) -> Vec<Status> {
+        let serving = self.catalog.serving();
+        let datasets = self.catalog.specs().iter().zip(serving.slots());
+        let statuses = datasets.map(|(spec, slot)| match self.managed.get(&spec.name) {
+            Some(versions) => versions.status(),
+            None => Status {
+                name: spec.name.clone(),
+                report: Report { state: State::Fixed, ..Report::default() },
+                keys: slot.current.as_ref().map_or(0, |version| version.keys()),
+                bytes: slot.current.as_ref().map_or(0, |version| version.bytes()),
+                serving_created_at_ms: None,
+                serving_since_ms: slot
+                    .since
+                    .and_then(|at| at.duration_since(UNIX_EPOCH).ok())
+                    .and_then(|at| at.as_millis().try_into().ok()),
+                ..Status::default()
+            },
+        });
+        statuses.collect()
+    }
+}

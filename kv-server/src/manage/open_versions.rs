@@ -1,0 +1,453 @@
+//! The server's side of version management: a dataset's open versions, its current version, and manual overrides.
+//!
+//! A `OpenVersions` executes instructions from a manager, which runs in this process or as a sidecar and chooses the versions.
+//! A manual switch or rollback to an open version takes effect immediately, even without a manager.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    path::Path,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use dataset::{Manifest, VersionId};
+use serde::{Deserialize, Serialize};
+use shard::Shard;
+use telemetry::chain;
+use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info};
+
+use super::{
+    decide::{ManualOverride, Millis, Observed},
+    disk::{self, DatasetDir, read_json, write_json},
+    status::{Report, Status, now_ms},
+    throttle::{Throttle, limit},
+};
+use crate::catalog::{Catalog, OpenError, Version};
+
+const MAX_WARM_UP_TIME: Duration = Duration::from_secs(20 * 60);
+
+#[derive(Debug, thiserror::Error)]
+pub enum VersionError {
+    #[error("there is no dataset {name}")]
+    UnknownDataset { name: String },
+    #[error("dataset {name} is a directory that is served as it is: it has no versions")]
+    Unversioned { name: String },
+    #[error("version {pin} is pinned: unpin it first (dragnet dataset unpin)")]
+    Pinned { pin: VersionId },
+    #[error("no version is ready, and none is announced that is not marked bad: say which one")]
+    NothingReady,
+    #[error("there is no good version on this machine to go back to")]
+    NoPreviousVersion,
+    #[error("version {version} is not open")]
+    NotOpen { version: VersionId },
+    #[error("version {version} on this machine has no manifest that can be read")]
+    Manifest { version: VersionId, source: Box<dyn std::error::Error + Send + Sync> },
+    #[error("failed to open version {version}")]
+    Open { version: VersionId, source: OpenError },
+    #[error("failed to warm version {version}")]
+    Warm { version: VersionId, source: shard::Error },
+    #[error("opening version {version} did not end well: {what}")]
+    Panicked { version: VersionId, what: String },
+}
+
+/// An instruction from a sidecar manager.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "snake_case")]
+pub enum Instruction {
+    Open { version: VersionId, warm: WarmUp },
+    Switch { version: VersionId },
+    Close { version: VersionId },
+    Report { report: Box<Report> },
+}
+
+/// Whether and how fast to load a version into memory when it is opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum WarmUp {
+    /// Whether to warm the version, without a rate limit.
+    Unthrottled(bool),
+    /// Warm at this many bytes per second while another version is served. 0 means no limit.
+    AtRate(u64),
+}
+
+/// State that survives restarts, stored in `serving.json`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct ServingState {
+    last_served: Option<VersionId>,
+    previous: Option<VersionId>,
+    order: Option<ManualOverride>,
+    rolled_back: BTreeSet<VersionId>,
+}
+
+/// The serving state of one versioned dataset.
+pub struct OpenVersions {
+    name: String,
+    url: String,
+    dataset_dir: DatasetDir,
+    catalog: Arc<Catalog>,
+    state: Mutex<Inner>,
+    served: watch::Sender<Option<VersionId>>,
+    /// Notified on each manual switch or rollback.
+    override_set: Notify,
+    /// Held while a version is opened, so that concurrent requests open it only once.
+    opening: tokio::sync::Mutex<()>,
+}
+
+struct Inner {
+    serving: Option<VersionId>,
+    since: Option<Millis>,
+    opened: BTreeMap<VersionId, Arc<Version>>,
+    /// Closed versions that readers may still hold. They are kept here so that request threads never free them.
+    closing: Vec<(VersionId, Arc<Version>)>,
+    persisted: ServingState,
+    report: Report,
+    switches: u64,
+    rollbacks: u64,
+}
+
+impl OpenVersions {
+    /// Opens the directory of dataset `name` in `data_dir` and restores the persisted state. Opens no versions.
+    pub fn new(data_dir: &Path, name: &str, url: &str, catalog: Arc<Catalog>) -> Result<Self, disk::Error> {
+        let dataset_dir = DatasetDir::open(data_dir, name)?;
+        let persisted = read_json(&dataset_dir.path().join("serving.json"));
+        let inner = Inner {
+            serving: None,
+            since: None,
+            opened: BTreeMap::new(),
+            closing: Vec::new(),
+            persisted,
+            report: Report { managed_since_ms: Some(now_ms()), ..Report::default() },
+            switches: 0,
+            rollbacks: 0,
+        };
+        let (name, url) = (name.to_owned(), url.to_owned());
+        let (state, served, override_set) = (Mutex::new(inner), watch::Sender::new(None), Notify::new());
+        Ok(Self {
+            name,
+            url,
+            dataset_dir,
+            catalog,
+            state,
+            served,
+            override_set,
+            opening: tokio::sync::Mutex::default(),
+        })
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    pub(crate) fn dataset_dir(&self) -> &DatasetDir {
+        &self.dataset_dir
+    }
+
+    pub fn observed(&self) -> Observed {
+        self.reap();
+        self.lock().observed()
+    }
+
+    pub fn status(&self) -> Status {
+        self.reap(); // a sidecar manager calls only `status`, never `observed`
+        let state = self.lock();
+        let served = state.serving.and_then(|version| state.opened.get(&version));
+        Status {
+            name: self.name.clone(),
+            url: self.url.clone(),
+            observed: state.observed(),
+            report: state.report.clone(),
+            serving_created_at_ms: served
+                .and_then(|version| version.manifest())
+                .map(|manifest| manifest.created_at_ms.0),
+            serving_since_ms: state.since,
+            keys: served.map_or(0, |version| version.keys()),
+            bytes: served.map_or(0, |version| record_bytes(version)),
+            locator_bytes: state.open().flat_map(|version| version.shards()).map(Shard::locator_bytes).sum(),
+            switches: state.switches,
+            rollbacks: state.rollbacks,
+        }
+    }
+
+    /// Stores the manager's latest report.
+    pub fn report(&self, report: Report) {
+        let mut state = self.lock();
+        // A recreated announcement restarts at epoch 1, which would revive an expired override.
+        if report.announcement.is_recreated(&state.report.announcement) && state.persisted.order.take().is_some() {
+            self.persist(&state.persisted);
+        }
+        state.report = report;
+    }
+
+    /// Waits until there has been a manual switch or rollback since the last call.
+    pub async fn wait_for_override(&self) {
+        self.override_set.notified().await;
+    }
+
+    /// Waits until `version` is served.
+    pub async fn until_served(&self, version: VersionId) {
+        let mut served = self.served.subscribe();
+        // This cannot fail, because the sender lives as long as `self`.
+        let _ = served.wait_for(|serving| *serving == Some(version)).await;
+    }
+
+    /// Switches to the previous version and excludes the current one from automatic selection.
+    ///
+    /// Returns the version to be served. If it is not open, the switch happens once the manager has opened it.
+    pub fn roll_back(&self) -> Result<VersionId, VersionError> {
+        let mut state = self.lock();
+        state.check_pin(None)?;
+        let Some(current) = state.serving else { return Err(VersionError::NoPreviousVersion) };
+        let is_good = |version: &VersionId| !state.is_bad(*version);
+        // Check the disk only for versions that are not open, because it may hang.
+        let is_local =
+            |version: &VersionId| state.opened.contains_key(version) || self.dataset_dir.version(*version).is_dir();
+        let older = || {
+            let local = self.dataset_dir.versions().unwrap_or_default();
+            let all = state.opened.keys().copied().chain(local);
+            all.filter(|version| *version < current).filter(is_good).max()
+        };
+        let before = state.persisted.previous.filter(|version| is_good(version) && is_local(version));
+        let target = before.or_else(older).ok_or(VersionError::NoPreviousVersion)?;
+        info!(dataset = %self.name, from = %current, to = %target, "rolled back as told");
+        state.persisted.rolled_back.insert(current);
+        state.rollbacks += 1;
+        self.set_override(state, target);
+        Ok(target)
+    }
+
+    /// Sets an override to serve `version`, even if it is marked bad, was rolled back or has failed.
+    ///
+    /// `None` selects the pinned version, or else the ready or announced one if it is not bad. Returns the selected
+    /// version, which is served now or as soon as a manager has opened it.
+    pub fn switch_manually(&self, version: Option<VersionId>) -> Result<VersionId, VersionError> {
+        let mut state = self.lock();
+        let (ready, announced) = (state.report.ready, &state.report.announcement);
+        let good = |version: &VersionId| !state.is_bad(*version);
+        let default_version = || announced.pinned.or(ready.filter(good)).or(announced.announced.filter(good));
+        let version = version.or_else(default_version);
+        let version = version.ok_or(VersionError::NothingReady)?;
+        state.check_pin(Some(version))?;
+        state.persisted.rolled_back.remove(&version);
+        self.set_override(state, version);
+        Ok(version)
+    }
+
+    fn set_override(&self, mut state: MutexGuard<'_, Inner>, version: VersionId) {
+        let epoch = state.report.announcement.epoch;
+        state.persisted.order = Some(ManualOverride { version, epoch, at: now_ms() });
+        match state.opened.contains_key(&version) {
+            true => self.switch_locked(&mut state, version),
+            false => self.persist(&state.persisted),
+        }
+        drop(state);
+        self.override_set.notify_one();
+    }
+
+    /// Opens `version` from disk alongside the current one and warms it as `warm` specifies. Runs at low priority if
+    /// any dataset is being served.
+    pub async fn open(self: &Arc<Self>, version: VersionId, warm: WarmUp) -> Result<(), VersionError> {
+        let versions = self.clone();
+        // If this dataset serves nothing, its clients are waiting, so warm without a rate limit. Other datasets are
+        // protected by the low priority.
+        let warm = match warm {
+            WarmUp::AtRate(_) if self.lock().serving.is_none() => WarmUp::Unthrottled(true),
+            warm => warm,
+        };
+        let is_idle = self.catalog.serving().slots().iter().all(|slot| slot.current.is_none());
+        let throttle = if is_idle { Throttle::unlimited() } else { Throttle::background(limit(0)) };
+        // Stop warming if the caller goes away, so that other callers do not wait for the lock.
+        let abandoned = CancellationToken::new();
+        let _waiting = abandoned.clone().drop_guard();
+        let opening = throttle.run("kv-open", move || {
+            let _guard = versions.opening.blocking_lock();
+            if versions.lock().opened.contains_key(&version) {
+                return Ok(());
+            }
+            let opened = versions.open_blocking(version, warm, &abandoned)?;
+            let mut state = versions.lock();
+            state.opened.insert(version, Arc::new(opened));
+            Ok(())
+        });
+        let panicked = |error: std::io::Error| Err(VersionError::Panicked { version, what: error.to_string() });
+        opening.await.unwrap_or_else(panicked)
+    }
+
+    fn open_blocking(
+        &self,
+        version: VersionId,
+        warm: WarmUp,
+        abandoned: &CancellationToken,
+    ) -> Result<Version, VersionError> {
+        let dir = self.dataset_dir.version(version);
+        let manifest = read_manifest(&dir, version).map_err(|source| VersionError::Manifest { version, source })?;
+        let opened = self.catalog.open(&self.name, &dir, Some(Arc::new(manifest)));
+        let opened = opened.map_err(|source| VersionError::Open { version, source })?;
+        if warm != WarmUp::Unthrottled(false) {
+            let throttle = Throttle::background(limit(warming_rate(warm, opened.bytes())));
+            for shard in opened.shards().filter(|shard| shard.is_mapped()) {
+                let throttled = |bytes| throttle.wait_after(bytes, || abandoned.is_cancelled());
+                shard.warm(throttled).map_err(|source| VersionError::Warm { version, source })?;
+            }
+            if abandoned.is_cancelled() {
+                let reason = "nobody waits for it any more".to_owned();
+                return Err(VersionError::Panicked { version, what: reason });
+            }
+            opened.check_residency(|| ControlFlow::Continue(()));
+        }
+        Ok(opened)
+    }
+
+    /// Starts serving `version`, which must be open.
+    pub fn switch(&self, version: VersionId) -> Result<(), VersionError> {
+        let mut state = self.lock();
+        if !state.opened.contains_key(&version) {
+            return Err(VersionError::NotOpen { version });
+        }
+        self.switch_locked(&mut state, version);
+        Ok(())
+    }
+
+    fn switch_locked(&self, state: &mut Inner, version: VersionId) {
+        if state.serving != Some(version) {
+            let switched = self.catalog.switch(&self.name, state.opened[&version].clone());
+            switched.expect("a desk is made for a dataset of the catalog");
+            let from = state.serving.replace(version);
+            info!(dataset = %self.name, %version, from = from.map(|from| from.to_string()), "switched");
+            state.switches += 1;
+            state.since = Some(now_ms());
+            let before = state.persisted.last_served.replace(version);
+            if before != Some(version) {
+                state.persisted.previous = before;
+            }
+        }
+        self.persist(&state.persisted);
+        self.served.send_replace(Some(version));
+    }
+
+    /// Closes `version`, unless it is being served.
+    pub fn close(&self, version: VersionId) {
+        let mut state = self.lock();
+        if state.serving != Some(version)
+            && let Some(closed) = state.opened.remove(&version)
+        {
+            state.closing.push((version, closed));
+        }
+        drop(state);
+        self.reap();
+    }
+
+    /// Frees closed versions that have no readers. Unmapping files is slow, so it happens on a separate thread.
+    fn reap(&self) {
+        let (unused, in_use) = std::mem::take(&mut self.lock().closing)
+            .into_iter()
+            .partition::<Vec<_>, _>(|(_, version)| Arc::strong_count(version) == 1);
+        self.lock().closing.extend(in_use);
+        if !unused.is_empty() {
+            std::thread::spawn(move || drop(unused));
+        }
+    }
+
+    /// Persists `persisted`. A failure is only logged, because the file matters only after a restart and must not prevent a
+    /// switch.
+    fn persist(&self, persisted: &ServingState) {
+        if let Err(error) = write_json(&self.dataset_dir.path().join("serving.json"), persisted) {
+            error!(dataset = %self.name, error = chain(&error), "a restart will not know what is served now");
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        // Poisoning is harmless, because every update completes before anything can panic.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Inner {
+    /// Returns all versions that use memory, including closed ones that are not freed yet.
+    fn open(&self) -> impl Iterator<Item = &Version> {
+        self.opened.values().chain(self.closing.iter().map(|(_, version)| version)).map(|version| &**version)
+    }
+
+    fn observed(&self) -> Observed {
+        Observed {
+            serving: self.serving,
+            previous: self.persisted.previous,
+            opened: self.opened.keys().copied().collect(),
+            readers: self.closing.iter().map(|(version, _)| *version).collect(),
+            last_served: self.persisted.last_served,
+            order: self.persisted.order,
+            rolled_back: self.persisted.rolled_back.clone(),
+        }
+    }
+
+    fn check_pin(&self, to: Option<VersionId>) -> Result<(), VersionError> {
+        match self.report.announcement.pinned {
+            Some(pin) if to != Some(pin) => Err(VersionError::Pinned { pin }),
+            _ => Ok(()),
+        }
+    }
+
+    fn is_bad(&self, version: VersionId) -> bool {
+        self.persisted.rolled_back.contains(&version) || self.report.announcement.bad.contains(&version)
+    }
+}
+
+/// Returns the warming rate in bytes per second, or 0 for no limit. Raises the rate if necessary to finish before the
+/// 30-minute timeout for opening.
+fn warming_rate(warm: WarmUp, bytes: u64) -> u64 {
+    match warm {
+        WarmUp::Unthrottled(_) | WarmUp::AtRate(0) => 0,
+        WarmUp::AtRate(rate) => rate.max(bytes / MAX_WARM_UP_TIME.as_secs()),
+    }
+}
+
+/// Returns the size of the keys and values in the open shards, according to the manifest.
+fn record_bytes(version: &Version) -> u64 {
+    let Some(manifest) = version.manifest() else { return version.bytes() };
+    let held = version.parts().iter().zip(&manifest.shards).filter(|(part, _)| part.shard().is_some());
+    held.map(|(_, shard)| shard.bytes).sum()
+}
+
+/// Reads and validates the manifest of a downloaded version.
+pub(crate) fn read_manifest(
+    dir: &Path,
+    version: VersionId,
+) -> Result<Manifest, Box<dyn std::error::Error + Send + Sync>> {
+    let text = std::fs::read(dir.join("manifest.json"))?;
+    Ok(Manifest::parse(&text, version)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warm_up_rate_is_raised_to_meet_the_timeout() {
+        let rate = 128 << 20;
+        assert_eq!(warming_rate(WarmUp::AtRate(rate), 10 << 30), rate);
+        assert_eq!(warming_rate(WarmUp::AtRate(rate), 1200 << 30), 1 << 30, "a GiB each second");
+        assert_eq!(warming_rate(WarmUp::AtRate(0), 1 << 40), 0);
+        assert_eq!(warming_rate(WarmUp::Unthrottled(true), 1 << 40), 0);
+    }
+
+    #[test]
+    fn accepts_boolean_warm_from_older_managers() {
+        let instruction = |text: &str| serde_json::from_str::<Instruction>(text).unwrap();
+        let warm =
+            |text: &str| match instruction(&format!(r#"{{"do":"open","version":"000001-00000000","warm":{text}}}"#)) {
+                Instruction::Open { warm, .. } => warm,
+                other => panic!("{other:?}"),
+            };
+        assert_eq!(
+            [warm("true"), warm("false"), warm("7")],
+            [WarmUp::Unthrottled(true), WarmUp::Unthrottled(false), WarmUp::AtRate(7)]
+        );
+    }
+}

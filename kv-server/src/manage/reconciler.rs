@@ -1,0 +1,543 @@
+//! The reconcile loop of one dataset on one server: observes, decides, acts and reports after every change.
+//!
+//! ```text
+//!      every --poll ─► announcement ─┐
+//!      an override, or a job's end ──┼─► decide ─► switch · close · remove · cancel       immediately
+//!                disk, server ───────┘         └─► download · verify · open               one background job at a time
+//! ```
+//!
+//! The loop never waits for storage or a job, so a rollback works even while a download is running or hung. Failures
+//! are recorded, counted, reported and retried later. The loop exits only when it is stopped.
+
+use std::{
+    collections::BTreeSet,
+    num::NonZeroU64,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use dataset::{RateLimit, VersionId};
+use telemetry::chain;
+use tokio::{
+    task::JoinSet,
+    time::{MissedTickBehavior, interval, timeout},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, error, field::display, info, warn};
+
+use super::{
+    decide::{Announced, IdleReason, Local, Observed, Policy, Step, decide, target},
+    disk::{DatasetDir, remove_slowly},
+    download::Download,
+    error::Error,
+    job::{Job, TaskResult, Work, transfer_complete},
+    open_versions::WarmUp,
+    persisted::PersistedState,
+    retry::BackoffPolicy,
+    server::Server,
+    status::{Announcement, Kind, LastError, Report, State, now_ms},
+    storage::Storage,
+    throttle::{Throttle, limit},
+    verify,
+};
+use crate::catalog::ShardSelection;
+
+/// Interval between status reports while a job is running.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Time to wait at shutdown for a job to stop. Jobs that read files check for cancellation every 50 ms.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub policy: Policy,
+    /// Interval between polls of the announcement in object storage.
+    pub poll: Duration,
+    /// The shards that this server holds.
+    pub shards: ShardSelection,
+    /// Download rate limit per dataset, in bytes per second. If `None`, `prepare_rate` applies while another version is
+    /// served.
+    pub download_rate: Option<u64>,
+    /// Rate limit for verifying and warming while another version is served, in bytes per second. 0 means no limit.
+    pub prepare_rate: u64,
+    /// Timeout for one object storage request of at most 4 MiB.
+    pub storage_timeout: Duration,
+    /// Disk space that downloads must leave free, in bytes.
+    pub reserve: u64,
+    pub backoff: BackoffPolicy,
+}
+
+pub(crate) struct DatasetReconciler {
+    name: String,
+    storage: Storage,
+    dataset_dir: DatasetDir,
+    server: Server,
+    config: Arc<Config>,
+    persisted: PersistedState,
+    local: Local,
+    /// Versions verified by this process whose verification record could not be written to disk.
+    unrecorded: BTreeSet<VersionId>,
+    /// Whether a download has been abandoned for a later version since the last switch.
+    abandoned_download: bool,
+    report: Report,
+    tasks: JoinSet<TaskResult>,
+    polling: bool,
+    job: Option<Job>,
+    rate: RateLimit,
+    prepare_rate: RateLimit,
+    /// Cancelled jobs that are still running. Their files must not be touched.
+    cancelled_jobs: BTreeSet<u64>,
+    jobs_started: u64,
+    removals: JoinSet<()>,
+    /// Total bytes fetched by all downloads since startup.
+    downloaded_bytes: Arc<AtomicU64>,
+}
+
+impl DatasetReconciler {
+    pub(crate) fn new(
+        name: &str,
+        storage: Storage,
+        dataset_dir: DatasetDir,
+        server: Server,
+        config: Arc<Config>,
+    ) -> Result<Self, Error> {
+        let persisted = PersistedState::read(&dataset_dir);
+        let mut report = Report { last_error: persisted.failures.latest().cloned(), ..Report::default() };
+        report.announcement = persisted.announcement.clone().unwrap_or_default();
+        report.managed_since_ms = Some(now_ms());
+        let rate = RateLimit::new(config.download_rate.and_then(NonZeroU64::new));
+        let prepare_rate = limit(config.prepare_rate);
+        let mut reconciler = Self {
+            name: name.to_owned(),
+            storage,
+            dataset_dir,
+            server,
+            config,
+            persisted,
+            local: Local::default(),
+            unrecorded: BTreeSet::new(),
+            abandoned_download: false,
+            report,
+            tasks: JoinSet::new(),
+            polling: false,
+            job: None,
+            rate,
+            prepare_rate,
+            cancelled_jobs: BTreeSet::new(),
+            jobs_started: 0,
+            removals: JoinSet::new(),
+            downloaded_bytes: Arc::default(),
+        };
+        reconciler.scan_disk()?;
+        for dir in reconciler.dataset_dir.leftovers()? {
+            info!(dataset = %reconciler.name, folder = %dir.display(), "deleting what a killed process left");
+            reconciler.removals.spawn(remove_slowly(dir));
+        }
+        Ok(reconciler)
+    }
+
+    /// Runs the reconcile loop until `stop` is cancelled.
+    pub(crate) async fn run(mut self, stop: CancellationToken) {
+        let mut poll = interval(self.config.poll);
+        poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut report_tick = interval(REPORT_INTERVAL);
+        report_tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            self.reconcile().await;
+            tokio::select! {
+                () = stop.cancelled() => break,
+                _ = poll.tick() => self.poll(),
+                _ = report_tick.tick(), if self.job.is_some() || self.report.retry_at_ms.is_some() => {}
+                Some(result_of_task) = self.tasks.join_next() => self.on_task_finished(result_of_task).await,
+                Some(_) = self.removals.join_next() => {}
+                () = self.server.wait_for_override() => {}
+                () = transfer_complete(&self.job, self.report.state) => {}
+            }
+        }
+        if let Some(job) = self.job.take() {
+            job.cancel.cancel();
+            let is_other = |result_of_task: Result<TaskResult, _>| !matches!(result_of_task, Ok(TaskResult::Job { number, .. }) if number == job.number);
+            let job_finished = async { while self.tasks.join_next().await.is_some_and(is_other) {} };
+            let _ = timeout(SHUTDOWN_TIMEOUT, job_finished).await; // on timeout, the job ends with the process
+        }
+    }
+
+    /// Starts a poll of the announcement, unless one is in flight.
+    fn poll(&mut self) {
+        if self.polling {
+            return;
+        }
+        self.polling = true;
+        let (storage, max_wait) = (self.storage.clone(), self.config.storage_timeout);
+        self.tasks.spawn(async move {
+            let stalled = |_| Error::StorageTimeout { what: "the announcement".to_owned(), within: max_wait };
+            let request = async {
+                let read = storage.repository().await?.announcement().await;
+                read.map(|read| Announcement::from(&read)).map_err(|source| Error::Announcement { source })
+            };
+            TaskResult::Poll(timeout(max_wait, request).await.map_err(stalled).flatten())
+        });
+    }
+
+    /// Executes steps until it has to wait, then reports the status.
+    async fn reconcile(&mut self) {
+        let mut server_reachable = true;
+        loop {
+            let observed = match self.server.observed().await {
+                Ok(observed) => observed,
+                Err(error) => {
+                    debug!(dataset = %self.name, error = chain(&error), "the server does not answer");
+                    server_reachable = false;
+                    break;
+                }
+            };
+            self.local.now = now_ms();
+            self.local.failures = self.persisted.failures.to_model();
+            self.local.working = self.job.as_ref().map(|job| job.version);
+            self.local.is_downloaded = self.job.as_ref().is_some_and(|job| job.state() != State::Downloading);
+            let announced = self.persisted.announcement.as_ref().map(Announced::from);
+            let step = decide(&observed, announced.as_ref(), &self.local, self.config.policy);
+            self.report.ready = self.ready(&observed);
+            if !self.execute(step, &observed).await {
+                break;
+            }
+        }
+        self.report.counters.downloaded_bytes = self.downloaded_bytes.load(Ordering::Relaxed);
+        if server_reachable {
+            self.send_report().await;
+        }
+    }
+
+    async fn send_report(&self) {
+        if let Err(error) = self.server.report(self.report.clone()).await {
+            debug!(dataset = %self.name, error = chain(&error), "the server takes no report");
+        }
+    }
+
+    /// Executes or starts a step. Returns whether another step may follow immediately.
+    async fn execute(&mut self, step: Step, observed: &Observed) -> bool {
+        match step {
+            Step::Download(version) => self.start_job(version, Work::Download, observed),
+            Step::Verify(version) => self.start_job(version, Work::Verify, observed),
+            Step::Open(version) => self.start_job(version, Work::Open, observed),
+            Step::Cancel(version) => {
+                info!(dataset = %self.name, %version, "stopped working on a version that is wanted no longer");
+                let job = self.job.take().expect("there is one to cancel");
+                self.abandoned_download |= job.state() == State::Downloading;
+                job.cancel.cancel();
+                self.cancelled_jobs.insert(job.number);
+                return true;
+            }
+            Step::Switch(version) => {
+                let switched = self.server.switch(version).await;
+                if switched.is_ok() {
+                    (self.abandoned_download, self.local.protected_download) = (false, None);
+                }
+                let is_resolved = |error: &LastError| error.version.is_none_or(|failed| failed <= version);
+                if switched.is_ok() && self.report.last_error.as_ref().is_some_and(is_resolved) {
+                    self.report.last_error = None;
+                }
+                return self.record_result(version, switched);
+            }
+            Step::Close(version) => {
+                let closed = self.server.close(version).await;
+                return self.record_result(version, closed);
+            }
+            Step::Remove(version) => {
+                let removed = self.remove(version);
+                return self.record_result(version, removed);
+            }
+            Step::Discard(version) => {
+                if !self.cancelled_jobs.is_empty() {
+                    return false; // the loop wakes when the cancelled job ends
+                }
+                info!(dataset = %self.name, %version, "deleting what came of a version that is wanted no longer");
+                let discarded = self.discard_download(version);
+                return self.record_result(version, discarded);
+            }
+            Step::Idle(reason) => self.report_idle(reason),
+        }
+        false
+    }
+
+    /// Records a failure and returns whether the step succeeded, so that a failing step is not retried in a tight loop.
+    fn record_result(&mut self, version: VersionId, result: Result<(), Error>) -> bool {
+        result.map_err(|error| self.fail(Some(version), &error)).is_ok()
+    }
+
+    fn report_idle(&mut self, reason: IdleReason) {
+        self.report.retry_at_ms = None;
+        self.report.progress = None;
+        (self.report.state, self.report.version) = match reason {
+            IdleReason::Serving => (State::Serving, None),
+            IdleReason::Ready(version) => (State::Ready, Some(version)),
+            IdleReason::Unreachable(version) => (State::Unreachable, Some(version)),
+            IdleReason::NothingAllowed => (State::NothingAllowed, None),
+            IdleReason::BackingOff { version, until } => {
+                self.report.retry_at_ms = Some(until);
+                // A storage error that has since cleared may have replaced this version's error.
+                if self.report.last_error.is_none() {
+                    self.report.last_error = self.persisted.failures.error(version).cloned();
+                }
+                (State::BackingOff, Some(version))
+            }
+            IdleReason::Working(version) => {
+                let job = self.job.as_ref().expect("it is this job that is waited for");
+                self.report.progress = job.progress();
+                (job.state(), Some(version))
+            }
+        };
+    }
+
+    fn start_job(&mut self, version: VersionId, work: Work, observed: &Observed) {
+        if !self.cancelled_jobs.is_empty() {
+            return; // the loop wakes when the cancelled job ends
+        }
+        self.jobs_started += 1;
+        let number = self.jobs_started;
+        let job = Job::new(number, version, work);
+        info!(dataset = %self.name, %version, work = ?work, "begun");
+        self.report.retry_at_ms = None;
+        (self.report.state, self.report.version) = (job.state(), Some(version));
+        let cancel = job.cancel.clone();
+        let throttle = match observed.serving {
+            Some(_) => Throttle::background(self.prepare_rate.clone()),
+            None => Throttle::unlimited(),
+        };
+        match work {
+            Work::Download => {
+                self.report.counters.downloads += 1;
+                if self.abandoned_download {
+                    self.local.protected_download.get_or_insert(version);
+                }
+                let download = Download {
+                    storage: self.storage.clone(),
+                    dataset_dir: self.dataset_dir.clone(),
+                    version,
+                    served: observed.serving,
+                    config: self.config.clone(),
+                    // Throttle by default, because downloads are hashed and written on the cores that serve requests.
+                    rate: match self.config.download_rate {
+                        None if observed.serving.is_some() => self.prepare_rate.clone(),
+                        _configured => self.rate.clone(),
+                    },
+                    throttle,
+                    cancel,
+                    done_bytes: job.done_bytes.clone(),
+                    total_bytes: job.total_bytes.clone(),
+                    fetched_bytes: self.downloaded_bytes.clone(),
+                    verifying: job.verifying.clone(),
+                };
+                self.tasks.spawn(async move { TaskResult::Job { number, result: download.run().await } });
+            }
+            Work::Verify => {
+                let dir = self.dataset_dir.version(version);
+                let shards = self.config.shards.clone();
+                let verifying = verify::files_and_records(dir, version, shards, cancel, throttle);
+                self.tasks.spawn(async move { TaskResult::Job { number, result: verifying.await } });
+            }
+            Work::Open => {
+                let server = self.server.clone();
+                // Do not warm a version that is opened only in case of a rollback.
+                let warm = match observed.previous == Some(version) && observed.serving.is_some() {
+                    true => WarmUp::Unthrottled(false),
+                    false => WarmUp::AtRate(self.config.prepare_rate),
+                };
+                let opening = async move {
+                    tokio::select! {
+                        () = cancel.cancelled() => Err(Error::Cancelled),
+                        opened = server.open(version, warm) => opened,
+                    }
+                };
+                self.tasks.spawn(async move { TaskResult::Job { number, result: opening.await } });
+            }
+        }
+        self.job = Some(job);
+    }
+
+    async fn on_task_finished(&mut self, result_of_task: Result<TaskResult, tokio::task::JoinError>) {
+        match result_of_task {
+            Ok(TaskResult::Poll(result)) => self.on_poll(result).await,
+            Ok(TaskResult::Job { number, result }) => self.on_job_finished(number, result),
+            // Assume that the job panicked, since polls run little code. Its files are in the same state as after a
+            // kill.
+            Err(error) => {
+                self.polling = false;
+                self.cancelled_jobs.clear();
+                if let Some(job) = &self.job {
+                    let number = job.number;
+                    self.on_job_finished(number, Err(Error::Panicked { what: error.to_string() }));
+                }
+            }
+        }
+    }
+
+    async fn on_poll(&mut self, result: Result<Announcement, Error>) {
+        self.polling = false;
+        let last_known = self.persisted.announcement.clone().unwrap_or_default();
+        match result.and_then(|read| self.reject_stale(read, &last_known)) {
+            Ok(announcement) => {
+                if !self.local.reachable {
+                    self.local.reachable = true;
+                    self.persisted.failures.clear_storage_failures();
+                    self.report.last_error.take_if(|error| error.version.is_none());
+                }
+                self.report.announcement_read_at_ms = Some(now_ms());
+                if self.persisted.announcement.as_ref() != Some(&announcement) {
+                    info!(
+                        dataset = %self.name, epoch = announcement.epoch, version = announcement.announced.map(display),
+                        pinned = announcement.pinned.map(display), "announced"
+                    );
+                    let is_recreated = announcement.is_recreated(&last_known);
+                    self.persisted.announcement = Some(announcement.clone());
+                    self.report.announcement = announcement;
+                    self.save_state();
+                    if is_recreated {
+                        self.send_report().await; // report before deciding, because this clears the server's override
+                    }
+                }
+            }
+            Err(error) => {
+                self.local.reachable = false;
+                self.fail(None, &error);
+            }
+        }
+    }
+
+    /// Returns `read`, or an error if it is older than `last_known`. Announcements never go backwards.
+    fn reject_stale(&self, read: Announcement, last_known: &Announcement) -> Result<Announcement, Error> {
+        let url = || self.storage.url().to_owned();
+        match read.epoch {
+            epoch if epoch >= last_known.epoch || read.is_recreated(last_known) => Ok(read),
+            // Typically an unmounted directory or an emptied bucket.
+            0 => Err(Error::AnnouncementMissing { url: url(), epoch: last_known.epoch }),
+            epoch => Err(Error::AnnouncementStale { url: url(), epoch, known: last_known.epoch }),
+        }
+    }
+
+    fn on_job_finished(&mut self, number: u64, result: Result<(), Error>) {
+        if self.cancelled_jobs.remove(&number) {
+            self.refresh();
+            return;
+        }
+        let Some(job) = self.job.take_if(|job| job.number == number) else { return };
+        let version = job.version;
+        match result {
+            Ok(()) => {
+                info!(dataset = %self.name, %version, work = ?job.work, "done");
+                if job.work != Work::Open {
+                    self.report.counters.verifications += 1;
+                    if !self.has_verified_marker(version) {
+                        self.unrecorded.insert(version);
+                    }
+                }
+                if self.persisted.failures.remove(version) {
+                    self.save_state();
+                }
+            }
+            Err(error) => self.on_job_failed(&job, &error),
+        }
+        self.report.progress = None;
+        self.refresh();
+    }
+
+    fn on_job_failed(&mut self, job: &Job, error: &Error) {
+        let version = job.version;
+        let failure = self.fail(Some(version), error);
+        let mut backoff = self.config.backoff;
+        let cleanup = match job.work {
+            Work::Download if error.keeps_download() => Ok(()),
+            Work::Download => self.discard_download(version),
+            // Remove the corrupt copy and download it again without backoff, since the one in storage may be good.
+            Work::Verify if failure.kind == Kind::Verification => match self.remove(version) {
+                Ok(()) => return,
+                failed => failed,
+            },
+            // Keep the files, because a read error does not imply corruption.
+            Work::Verify => Ok(()),
+            // The server is down, which is not the version's fault. It should return soon, so use the short backoff.
+            Work::Open if matches!(error, Error::ServerUnreachable { .. }) => {
+                backoff.other = backoff.storage;
+                Ok(())
+            }
+            // The files may be at fault, so verify them again.
+            Work::Open => {
+                self.unrecorded.remove(&version);
+                verify::remove_marker(&self.dataset_dir.version(version))
+            }
+        };
+        if let Err(error) = cleanup {
+            warn!(dataset = %self.name, %version, error = chain(&error), "failed to clean up");
+        }
+        self.persisted.failures.add(version, failure, &backoff);
+        self.save_state();
+    }
+
+    /// Logs and counts a failure and records it in the status. All failures go through here.
+    fn fail(&mut self, version: Option<VersionId>, error: &Error) -> LastError {
+        let failure = error.to_last_error(version);
+        let LastError { kind, error, file, offset, .. } = &failure;
+        // An unreachable store fails on every poll. Log the error only when it changes, but count it every time.
+        if self.report.last_error.as_ref().is_none_or(|last| last.error != failure.error) {
+            let version = version.map(display);
+            warn!(dataset = %self.name, version, kind = kind.as_str(), error, file, offset, "failed; what is served stays");
+        }
+        self.report.counters.count_failure(*kind);
+        self.report.last_error = Some(failure.clone());
+        failure
+    }
+
+    fn discard_download(&mut self, version: VersionId) -> Result<(), Error> {
+        if let Some(dir) = self.dataset_dir.set_download_aside(version)? {
+            self.removals.spawn(remove_slowly(dir));
+        }
+        self.local.partial.remove(&version);
+        Ok(())
+    }
+
+    fn remove(&mut self, version: VersionId) -> Result<(), Error> {
+        info!(dataset = %self.name, %version, "removing");
+        let dir = self.dataset_dir.set_aside(version)?;
+        self.removals.spawn(remove_slowly(dir));
+        self.local.verified.remove(&version);
+        self.local.unverified.remove(&version);
+        self.unrecorded.remove(&version);
+        Ok(())
+    }
+
+    fn refresh(&mut self) {
+        if let Err(error) = self.scan_disk() {
+            self.fail(None, &error);
+        }
+    }
+
+    /// Lists the local versions and checks whether each is unchanged since verification. Compares only file metadata.
+    fn scan_disk(&mut self) -> Result<(), Error> {
+        let versions = self.dataset_dir.versions()?.into_iter();
+        let (verified, unverified) =
+            versions.partition(|version| self.has_verified_marker(*version) || self.unrecorded.contains(version));
+        self.local.verified = verified;
+        self.local.unverified = unverified;
+        self.local.partial = self.dataset_dir.downloads()?.into_iter().collect();
+        Ok(())
+    }
+
+    fn has_verified_marker(&self, version: VersionId) -> bool {
+        verify::is_verified(&self.dataset_dir.version(version), version, &self.config.shards)
+    }
+
+    fn save_state(&self) {
+        if let Err(error) = self.persisted.save(&self.dataset_dir) {
+            error!(dataset = %self.name, error = chain(&error), "a restart will not know what was announced or failed");
+        }
+    }
+
+    fn ready(&self, observed: &Observed) -> Option<VersionId> {
+        let announced = self.persisted.announcement.as_ref().map(Announced::from);
+        let target = target(observed, announced.as_ref())?;
+        (observed.serving != Some(target) && observed.opened.contains(&target)).then_some(target)
+    }
+}

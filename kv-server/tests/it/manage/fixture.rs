@@ -1,0 +1,367 @@
+//! Fixtures: a dataset in a directory, and real server processes that serve it.
+
+use std::{
+    fs::{self, File},
+    io::{BufRead as _, BufReader, Read as _, Write as _},
+    net::TcpStream,
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    sync::Arc,
+    thread::sleep,
+    time::{Duration, SystemTime},
+};
+
+use dataset::{
+    Manifest, Repository, VersionId,
+    build::{Build, Format, OnDuplicate, SourceFile, Value},
+    manifest::Builder,
+};
+use tempfile::TempDir;
+use tokio::time::Instant;
+use types::{Name, Timestamp};
+
+/// Timeout for all waits. Generous enough for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(super) const KEYS: usize = 200;
+
+pub(super) struct Fixture {
+    pub(super) dir: TempDir,
+    runtime: tokio::runtime::Runtime,
+    pub(super) repository: Repository,
+    pub(super) url: String,
+}
+
+impl Fixture {
+    pub(super) fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let url = format!("file://{}/facts", dir.path().display());
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let repository = Repository::open(&url).unwrap();
+        Self { dir, runtime, repository, url }
+    }
+
+    /// Creates a fixture with an announced version whose values start with `v1`.
+    pub(super) fn with_first_version() -> (Self, VersionId) {
+        let fixture = Self::new();
+        let version = fixture.build("v1");
+        (fixture, version)
+    }
+
+    /// Returns the dataset's storage directory.
+    pub(super) fn storage(&self) -> PathBuf {
+        self.dir.path().join("facts")
+    }
+
+    /// Returns the path of a version's file in storage.
+    pub(super) fn stored(&self, version: VersionId, file: &str) -> PathBuf {
+        self.storage().join(format!("versions/{version}/{file}"))
+    }
+
+    /// Returns the name and size of a shard's largest record file.
+    pub(super) fn largest_record_file(&self, version: VersionId, shard: usize) -> (String, u64) {
+        let manifest = self.manifest(version);
+        let shard = &manifest.shards[shard];
+        let file = shard.files.iter().max_by_key(|file| file.size).unwrap();
+        (format!("{}/{}", shard.dir_name(), file.name), file.size)
+    }
+
+    pub(super) fn manifest(&self, version: VersionId) -> Manifest {
+        self.block_on(self.repository.manifest(&version)).unwrap()
+    }
+
+    /// Builds and announces a version whose values all begin with `tag`.
+    pub(super) fn build(&self, tag: &str) -> VersionId {
+        self.build_with(tag, 2, 100, true)
+    }
+
+    /// Builds a version of about 6 MiB per shard, so that each record file has 2 chunks.
+    pub(super) fn build_large(&self, tag: &str) -> VersionId {
+        self.build_with(tag, 2, 60_000, true)
+    }
+
+    pub(super) fn build_with(&self, tag: &str, shards: u16, value_bytes: usize, announce: bool) -> VersionId {
+        let source = self.dir.path().join(format!("{tag}.csv"));
+        let mut rows = String::from("key,value\n");
+        for key in 0..KEYS {
+            rows.push_str(&format!("key-{key},{tag}:{}\n", noise(key, value_bytes)));
+        }
+        fs::write(&source, rows).unwrap();
+        let build = Build {
+            name: Name::new("facts").unwrap(),
+            sources: vec![SourceFile::new(source, Format::Csv)],
+            key: "key".to_owned(),
+            value: Value::Column("value".to_owned()),
+            shards,
+            key_prefix: String::new(),
+            on_duplicate: OnDuplicate::Error,
+            memory: 64 << 20,
+            temp_dir: None,
+            announce,
+            builder: Builder { program: "test".to_owned(), host: "here".to_owned() },
+            now: Timestamp(now_ms() - 5_000),
+        };
+        self.block_on(build.run(&self.repository, Arc::new(|_| {}))).unwrap().manifest().version
+    }
+
+    pub(super) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        self.runtime.block_on(future)
+    }
+
+    pub(super) fn data_dir(&self) -> PathBuf {
+        self.dir.path().join("data")
+    }
+
+    /// Starts a server with a short poll interval and waits until it responds to HTTP.
+    pub(super) fn server(&self, extra: &[&str]) -> Server {
+        Server::start(&self.url, &self.data_dir(), extra, &[])
+    }
+
+    /// Returns the versions on the server's disk.
+    pub(super) fn local(&self) -> Vec<String> {
+        names(&self.data_dir().join("facts")).into_iter().filter(|name| name.parse::<VersionId>().is_ok()).collect()
+    }
+
+    /// Returns the partial downloads and deletions on the server's disk.
+    pub(super) fn leftovers(&self) -> Vec<String> {
+        let names = names(&self.data_dir().join("facts")).into_iter();
+        names.filter(|name| name.starts_with('.')).collect()
+    }
+}
+
+pub(super) fn names(dir: &Path) -> Vec<String> {
+    let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
+    let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+/// Returns deterministic, incompressible text.
+fn noise(seed: usize, bytes: usize) -> String {
+    let mut state = seed as u64 + 1;
+    let mut next = || {
+        state ^= state << 13;
+        state ^= state >> 7;
+        state ^= state << 17;
+        char::from(b'a' + u8::try_from(state % 26).unwrap())
+    };
+    (0..bytes).map(|_| next()).collect()
+}
+
+pub(super) fn now_ms() -> u64 {
+    u64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap()
+}
+
+/// A server process; killed when dropped.
+pub(super) struct Server {
+    pub(super) process: Process,
+    pub(super) kv: String,
+    pub(super) admin: String,
+}
+
+impl Server {
+    pub(super) fn start(url: &str, data_dir: &Path, extra: &[&str], environment: &[(&str, &str)]) -> Self {
+        let dir = data_dir.parent().unwrap();
+        let port_file = dir.join("ports");
+        let _ = fs::remove_file(&port_file);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kv-server"));
+        command.args(["--dataset", url, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--poll", "50ms"]);
+        command.arg("--data-dir").arg(data_dir).arg("--port-file").arg(&port_file).args(extra);
+        command.args(["--threads", "1", "--disk-reserve", "1"]).envs(environment.iter().copied());
+        let mut process = Process::start(command, dir);
+        let mut ports = String::new();
+        process.wait_until("it holds its ports", || {
+            ports = fs::read_to_string(&port_file).unwrap_or_default();
+            ports.lines().count() == 2
+        });
+        let port = |name: &str| {
+            let line = ports.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+            line.trim().to_owned()
+        };
+        Self { kv: port("kv "), admin: port("admin "), process }
+    }
+
+    /// Returns the version tag in the value of `key`, which ends at the colon, or `None` on an error reply.
+    pub(super) fn tag(&self, key: &str) -> Option<String> {
+        let response = self.redis(&["GET", key]).ok()?;
+        Some(response.split(':').next().unwrap().to_owned())
+    }
+
+    /// Sends one request on a new connection. `Err` contains the error message.
+    pub(super) fn redis(&self, request: &[&str]) -> Result<String, String> {
+        let mut client = Client::connect(&self.kv);
+        client.call(request)
+    }
+
+    /// Waits until every key is served from the version with this tag.
+    pub(super) fn wait_for_tag(&mut self, tag: &str) {
+        let kv = self.kv.clone();
+        self.process.wait_until(&format!("{tag} is served"), || {
+            let mut client = Client::connect(&kv);
+            client.call(&["GET", "key-0"]).is_ok_and(|value| value.starts_with(&format!("{tag}:")))
+        });
+        let mut client = Client::connect(&kv);
+        for key in 0..KEYS {
+            let value = client.call(&["GET", &format!("key-{key}")]).unwrap();
+            assert!(value.starts_with(&format!("{tag}:")), "key {key} is of another version: {}", &value[..20]);
+        }
+    }
+
+    pub(super) fn status(&self) -> serde_json::Value {
+        let (code, body) = http(&self.admin, "GET", "/datasets/facts", "").expect("the server answers");
+        assert_eq!(code, 200, "{body}");
+        serde_json::from_str(&body).unwrap()
+    }
+
+    pub(super) fn post(&self, path: &str, body: &str) -> (u16, serde_json::Value) {
+        let (code, body) = http(&self.admin, "POST", path, body).expect("the server answers");
+        (code, serde_json::from_str(&body).unwrap_or(serde_json::Value::Null))
+    }
+
+    /// Waits until the status satisfies `wanted`, and returns it.
+    pub(super) fn wait_for_status(
+        &mut self,
+        what: &str,
+        wanted: impl Fn(&serde_json::Value) -> bool,
+    ) -> serde_json::Value {
+        let admin = self.admin.clone();
+        let mut last = serde_json::Value::Null;
+        self.process.wait_until(what, || {
+            let Some((200, body)) = http(&admin, "GET", "/datasets/facts", "") else { return false };
+            last = serde_json::from_str(&body).unwrap();
+            wanted(&last)
+        });
+        last
+    }
+
+    /// Returns the value of a metric. `labels` must match the exposition text exactly.
+    pub(super) fn metric(&self, name: &str, labels: &str) -> f64 {
+        let (_, text) = http(&self.admin, "GET", "/metrics", "").unwrap();
+        let line = format!("dragnet_kv_dataset_{name}{{{labels}}} ");
+        let value = text.lines().find_map(|text| text.strip_prefix(&line));
+        value.unwrap_or_else(|| panic!("no {line} in\n{text}")).trim().parse().unwrap()
+    }
+}
+
+/// A connection to the server's Redis port.
+pub(super) struct Client(BufReader<TcpStream>);
+
+impl Client {
+    pub(super) fn connect(address: &str) -> Self {
+        let stream = TcpStream::connect(address).expect("the server listens");
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        Self(BufReader::new(stream))
+    }
+
+    pub(super) fn call(&mut self, request: &[&str]) -> Result<String, String> {
+        self.send(request)?;
+        self.reply()
+    }
+
+    pub(super) fn send(&mut self, request: &[&str]) -> Result<(), String> {
+        let mut bytes = format!("*{}\r\n", request.len());
+        request.iter().for_each(|part| bytes.push_str(&format!("${}\r\n{part}\r\n", part.len())));
+        self.0.get_mut().write_all(bytes.as_bytes()).map_err(|error| error.to_string())
+    }
+
+    /// Reads a reply as text, with the elements of lists concatenated.
+    pub(super) fn reply(&mut self) -> Result<String, String> {
+        let mut line = String::new();
+        self.0.read_line(&mut line).map_err(|error| error.to_string())?;
+        let rest = line[1..].trim();
+        match line.as_bytes()[0] {
+            b'$' if rest != "-1" => {
+                let mut value = vec![0; rest.parse::<usize>().unwrap() + 2];
+                self.0.read_exact(&mut value).map_err(|error| error.to_string())?;
+                Ok(String::from_utf8_lossy(&value[..value.len() - 2]).into_owned())
+            }
+            b'*' => {
+                let parts = (0..rest.parse::<usize>().unwrap()).map(|_| self.reply().unwrap_or_default());
+                Ok(parts.collect::<Vec<_>>().join(" "))
+            }
+            b'+' | b':' => Ok(rest.to_owned()),
+            _ => Err(line),
+        }
+    }
+}
+
+/// A child process that is killed on drop. Its log is printed when a wait fails.
+pub(super) struct Process {
+    pub(super) child: Child,
+    pub(super) log: PathBuf,
+}
+
+impl Process {
+    pub(super) fn start(mut command: Command, dir: &Path) -> Self {
+        let number = names(dir).iter().filter(|name| name.ends_with(".log")).count();
+        let log = dir.join(format!("{number}.log"));
+        let file = File::create(&log).unwrap();
+        command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file);
+        Self { child: command.spawn().expect("the program starts"), log }
+    }
+
+    pub(super) fn log(&self) -> String {
+        fs::read_to_string(&self.log).unwrap_or_default()
+    }
+
+    pub(super) fn wait_until(&mut self, what: &str, mut condition: impl FnMut() -> bool) {
+        let started = Instant::now();
+        while !condition() {
+            if let Some(status) = self.child.try_wait().unwrap() {
+                panic!("waiting until {what}: it ended with {status}:\n{}", self.log());
+            }
+            assert!(started.elapsed() < TIMEOUT, "waited in vain until {what}:\n{}", self.log());
+            sleep(Duration::from_millis(2));
+        }
+    }
+
+    /// Sends SIGKILL and waits for the process to exit.
+    pub(super) fn kill(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+
+    /// Sends SIGTERM and returns the exit code.
+    pub(super) fn terminate(&mut self) -> Option<i32> {
+        let status = Command::new("kill").arg(self.child.id().to_string()).status().unwrap();
+        assert!(status.success());
+        self.exit_code()
+    }
+
+    /// Waits for the process to exit and returns its exit code.
+    pub(super) fn exit_code(&mut self) -> Option<i32> {
+        let started = Instant::now();
+        loop {
+            if let Some(status) = self.child.try_wait().unwrap() {
+                return status.code();
+            }
+            assert!(started.elapsed() < TIMEOUT, "it does not end:\n{}", self.log());
+            sleep(Duration::from_millis(2));
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// Sends an HTTP request and returns the status and body, or `None` if it fails.
+pub(super) fn http(address: &str, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
+    http_with(address, method, path, body, "")
+}
+
+pub(super) fn http_with(address: &str, method: &str, path: &str, body: &str, headers: &str) -> Option<(u16, String)> {
+    let mut stream = TcpStream::connect(address).ok()?;
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let length = body.len();
+    let request = format!(
+        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}\r\n{body}"
+    );
+    stream.write_all(request.as_bytes()).ok()?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    let (head, body) = response.split_once("\r\n\r\n")?;
+    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
+}

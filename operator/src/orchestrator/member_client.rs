@@ -1,0 +1,233 @@
+//! gRPC client for individual members, addressed by pod IP.
+
+use std::time::Duration;
+
+use protocol::{
+    dialer::Dialer,
+    v1::{self, cluster_client::ClusterClient},
+};
+use tonic::{Code, Request, Status, transport::Channel};
+
+use super::observed::{Member, MemberReport};
+use crate::runtime::{Error, orchestrators::GRPC_PORT};
+
+/// Timeout for status requests. A slower member counts as unresponsive.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for changes that need a quorum. `LONG` is the timeout for uploading a backup.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Client for one member.
+pub(crate) struct MemberClient {
+    client: ClusterClient<Channel>,
+}
+
+/// Workers and pending work, as the leader reports them.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Load {
+    pub(crate) sessions: Vec<Session>,
+    /// Number of pending segments that are not leased.
+    pub(crate) waiting: u64,
+    /// Number of due listings. They need a worker too, and unlisted files are not in the backlog.
+    pub(crate) listings: u64,
+    /// Number of leased segments and running listings.
+    pub(crate) working: u64,
+}
+
+/// A worker's session, as the leader reports it.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Session {
+    pub(crate) worker: String,
+    /// Number of running jobs.
+    pub(crate) leases: u32,
+    pub(crate) files_per_second: f64,
+}
+
+/// Returns the pod name of a worker. The name of a worker with a certificate is prefixed with its tenant.
+fn pod_name(worker: &str) -> &str {
+    worker.rsplit('/').next().unwrap_or(worker)
+}
+
+/// A stored backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct StoredBackup {
+    pub(crate) url: String,
+    /// ID of the cluster that wrote it. Several clusters may share a directory.
+    pub(crate) cluster_id: String,
+    pub(crate) index: u64,
+    pub(crate) taken_at_ms: u64,
+}
+
+impl MemberClient {
+    /// Connects to the pod IP `host`. DNS names are avoided because they lag behind pod changes.
+    pub(crate) fn new(host: &str, dialer: &Dialer) -> Result<Self, Error> {
+        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+        Self::at(&format!("{host}:{GRPC_PORT}"), dialer)
+    }
+
+    /// Connects to the member at `HOST:PORT`.
+    pub(super) fn at(address: &str, dialer: &Dialer) -> Result<Self, Error> {
+        let channel = dialer
+            .channel(address)
+            .map_err(|error| Error::Other(format!("{address} is not a valid pod address: {error}")))?;
+        Ok(Self { client: ClusterClient::new(channel) })
+    }
+
+    /// Fetches the status of the member that advertises `address`.
+    ///
+    /// Fails if another member responds: a pod on a failed node may be listed for minutes with an IP that has been
+    /// reassigned.
+    pub(crate) async fn status(&mut self, address: &str, brief: bool) -> Result<MemberReport, Status> {
+        let response =
+            self.client.status(with_timeout(STATUS_TIMEOUT, v1::StatusRequest { brief })).await?.into_inner();
+        if response.advertised_address != address {
+            return Err(Status::not_found(format!("{} responded instead", response.advertised_address)));
+        }
+        Ok(to_member_report(response))
+    }
+
+    /// Fetches sessions and pending work from the leader.
+    pub(crate) async fn load(&mut self) -> Result<Load, Status> {
+        let response =
+            self.client.status(with_timeout(STATUS_TIMEOUT, v1::StatusRequest { brief: false })).await?.into_inner();
+        let sessions = response.open_sessions.iter().map(|session| Session {
+            worker: pod_name(&session.worker).to_owned(),
+            leases: session.leases,
+            files_per_second: session.files_per_second,
+        });
+        Ok(Load {
+            sessions: sessions.collect(),
+            waiting: response.backlog.iter().fold(0, |sum, part| sum.saturating_add(part.segments)),
+            listings: response.listings_due,
+            working: response.leased_segments.saturating_add(response.listings),
+        })
+    }
+
+    pub(crate) async fn bootstrap(&mut self, cluster_id: &str) -> Result<(), Error> {
+        let request = v1::FoundRequest { cluster_id: cluster_id.to_owned() };
+        check("bootstrap the cluster", self.client.found(with_timeout(CHANGE_TIMEOUT, request)).await)
+    }
+
+    /// Restores the single backup at `url`.
+    pub(crate) async fn restore(&mut self, url: &str, cluster_id: &str) -> Result<(), Error> {
+        let request = v1::RestoreRequest {
+            url: url.to_owned(),
+            cluster_id: cluster_id.to_owned(),
+            from_cluster_id: String::new(),
+        };
+        // The restore continues after the timeout, and the next reconcile sees its result.
+        let response =
+            self.client.restore(with_timeout(CHANGE_TIMEOUT, request)).await.map_err(|status| match status.code() {
+                Code::Cancelled | Code::DeadlineExceeded => {
+                    Status::deadline_exceeded("restore request timed out; the restore continues in the background")
+                }
+                _rejected => status,
+            });
+        check("restore the backup", response)
+    }
+
+    pub(crate) async fn join(&mut self, addresses: Vec<String>, cluster_id: &str) -> Result<(), Error> {
+        let request = v1::JoinRequest { addresses, cluster_id: cluster_id.to_owned() };
+        check("join the cluster", self.client.join(with_timeout(CHANGE_TIMEOUT, request)).await)
+    }
+
+    pub(crate) async fn add_learner(&mut self, node_id: u64, address: String, cluster_id: &str) -> Result<(), Error> {
+        let request = v1::AddMemberRequest { node_id, address, cluster_id: cluster_id.to_owned(), learner_only: true };
+        check("add a learner", self.client.add_member(with_timeout(CHANGE_TIMEOUT, request)).await)
+    }
+
+    pub(crate) async fn promote(&mut self, node_id: u64) -> Result<(), Error> {
+        let request = v1::PromoteMemberRequest { node_id, wait_ms: 10_000 };
+        check("promote a learner", self.client.promote_member(with_timeout(CHANGE_TIMEOUT, request)).await)
+    }
+
+    pub(crate) async fn remove(&mut self, node_id: u64) -> Result<(), Error> {
+        let request = v1::RemoveMemberRequest { node_id, force: false };
+        check("remove a member", self.client.remove_member(with_timeout(CHANGE_TIMEOUT, request)).await)
+    }
+
+    pub(crate) async fn transfer(&mut self, to: u64) -> Result<(), Error> {
+        let request = v1::TransferLeaderRequest { to };
+        check("transfer leadership", self.client.transfer_leader(with_timeout(CHANGE_TIMEOUT, request)).await)
+    }
+
+    /// Writes a backup and deletes all but the newest `keep`.
+    pub(crate) async fn backup(&mut self, url: &str, keep: u32) -> Result<(), Error> {
+        let request = v1::BackupRequest { url: url.to_owned(), keep };
+        check("write a backup", self.client.backup(with_timeout(BACKUP_TIMEOUT, request)).await)
+    }
+
+    /// Lists the backups of all clusters in the directory `url`, newest first.
+    pub(crate) async fn list_backups(&mut self, url: &str) -> Result<Vec<StoredBackup>, Error> {
+        let request = v1::ListBackupsRequest { url: url.to_owned() };
+        let response = self.client.list_backups(with_timeout(CHANGE_TIMEOUT, request)).await;
+        let response = response.map_err(|status| failed("list backups", status))?.into_inner();
+        let stored = |backup: v1::BackupInfo| StoredBackup {
+            url: backup.url,
+            cluster_id: backup.cluster_id,
+            index: backup.index,
+            taken_at_ms: backup.taken_at_ms,
+        };
+        Ok(response.backups.into_iter().map(stored).collect())
+    }
+}
+
+fn with_timeout<T>(deadline: Duration, message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.set_timeout(deadline);
+    request
+}
+
+fn check<T>(operation: &str, response: Result<T, Status>) -> Result<(), Error> {
+    response.map(drop).map_err(|status| failed(operation, status))
+}
+
+fn failed(operation: &str, status: Status) -> Error {
+    Error::Cluster { operation: operation.to_owned(), source: Box::new(status) }
+}
+
+fn to_member_report(response: v1::StatusResponse) -> MemberReport {
+    let member = |member: v1::Member| Member {
+        node_id: member.node_id,
+        address: member.address,
+        voter: member.voter,
+        lag: member.lag,
+    };
+    let mut backlog: Vec<(String, u64)> = Vec::new();
+    for part in &response.backlog {
+        let class = match part.class() {
+            v1::WorkClass::Fresh => "fresh",
+            v1::WorkClass::Sweep => "sweep",
+            v1::WorkClass::Urgent => "urgent",
+            v1::WorkClass::Background => "background",
+            v1::WorkClass::Unspecified => "other",
+        };
+        match backlog.iter_mut().find(|(known, _)| known == class) {
+            Some((_, segments)) => *segments = segments.saturating_add(part.segments),
+            None => backlog.push((class.to_owned(), part.segments)),
+        }
+    }
+    backlog.sort();
+    MemberReport {
+        node_id: response.node_id,
+        cluster_id: response.cluster_id,
+        ready: response.ready,
+        leader_id: response.leader_id,
+        term: response.term,
+        members: response.members.into_iter().map(member).collect(),
+        version: response.program_version,
+        log_bytes: response.log_appended_bytes,
+        storage_error: response.storage_trouble,
+        backlog,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn worker_name_maps_to_its_pod() {
+        assert_eq!(["red/main-scan-worker-1", "main-scan-worker-1"].map(pod_name), ["main-scan-worker-1"; 2]);
+    }
+}

@@ -1,0 +1,169 @@
+//! Limits how many clusters restart at once after an operator upgrade.
+//!
+//! A cluster that was healthy when its update started keeps its slot until it is healthy again, so that a broken
+//! template does not reach the others. A cluster that already lacked members, or whose update a user caused, does not
+//! count towards the limit.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+};
+
+use crd::{RollStatus, reason};
+use jiff::{SignedDuration, Timestamp};
+
+use super::{
+    observed::Observed,
+    plan::{Plan, Step, is_fully_healthy, plan},
+};
+
+/// Namespace and name of an Orchestrator.
+type Key = (String, String);
+
+/// Time for which an unhealthy cluster waits before it is updated anyway. The new template may fix it.
+const UNHEALTHY_GRACE: SignedDuration = SignedDuration::from_secs(60);
+
+/// Returns whether an update is complete: every pod is up to date and healthy. Until then no other cluster starts,
+/// least of all if the new pods fail.
+pub(crate) fn is_update_complete(plan: &Plan) -> bool {
+    plan.roll.is_none() && plan.step == Step::Nothing
+}
+
+/// Returns whether the only problem is a leftover recovery annotation, which may stay indefinitely.
+fn only_annotation_remains(plan: &Plan, observed: &Observed) -> bool {
+    let is_left = matches!(plan.step, Step::Stuck { reason: reason::RECOVERY_FAILED, .. });
+    is_left && plan.roll.is_none() && is_fully_healthy(observed)
+}
+
+/// Tracks running updates in memory. After a restart, updates that had already started continue first.
+#[derive(Debug, Default)]
+pub(crate) struct UpgradeLimiter(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// Clusters that are being updated, and whether each counts towards the limit.
+    updating: BTreeMap<Key, bool>,
+    /// Queued clusters that are unhealthy, and since when.
+    unhealthy: BTreeMap<Key, Timestamp>,
+}
+
+impl UpgradeLimiter {
+    /// Computes the plan for `key`, acquiring or releasing its slot. `limit` is the number of slots.
+    pub(crate) fn plan(&self, key: &Key, observed: &mut Observed, limit: usize) -> Plan {
+        let mut planned = plan(observed);
+        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if observed.resource.spec.paused || is_update_complete(&planned) || only_annotation_remains(&planned, observed)
+        {
+            // A pause may last for weeks and must not block others. A started update continues after the pause.
+            state.release(key);
+            return planned;
+        }
+        let Some(is_staged) = planned.roll.as_ref().map(|roll| roll.staged) else { return planned };
+        let before = observed.resource.status.as_ref().and_then(|status| status.roll.as_ref());
+        let started = before.filter(|roll| !roll.staged);
+        if is_staged {
+            observed.may_upgrade = state.acquire(key, started, is_fully_healthy(observed), observed.now, limit);
+            planned = plan(observed);
+        } else {
+            // An earlier process started this update, or a user caused it, in which case it is exempt.
+            state.updating.entry(key.clone()).or_insert(started.is_some_and(|roll| !roll.aside));
+        }
+        if let Some(roll) = &mut planned.roll {
+            roll.exempt = state.updating.get(key) == Some(&false);
+            roll.waiting_for = if roll.staged { state.slot_holders() } else { Vec::new() };
+        }
+        planned
+    }
+
+    /// Releases the slots of deleted clusters, which are never reconciled again.
+    pub(crate) fn retain(&self, exists: impl Fn(&Key) -> bool) {
+        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        state.updating.retain(|key, _| exists(key));
+        state.unhealthy.retain(|key, _| exists(key));
+    }
+}
+
+impl State {
+    /// Returns whether `key` may be updated now. An update that has `started` continues regardless of the limit.
+    fn acquire(
+        &mut self,
+        key: &Key,
+        started: Option<&RollStatus>,
+        is_healthy: bool,
+        now: Timestamp,
+        limit: usize,
+    ) -> bool {
+        if self.updating.contains_key(key) {
+            return true;
+        }
+        if let Some(started) = started {
+            self.updating.insert(key.clone(), !started.aside);
+            return true;
+        }
+        if is_healthy {
+            self.unhealthy.remove(key);
+        } else {
+            let since = *self.unhealthy.entry(key.clone()).or_insert(now);
+            if now.duration_since(since) < UNHEALTHY_GRACE {
+                return false;
+            }
+        }
+        let has_slot = self.slot_holders().len() < limit;
+        if has_slot {
+            self.updating.insert(key.clone(), is_healthy);
+        }
+        has_slot
+    }
+
+    /// Returns the clusters that count towards the limit.
+    fn slot_holders(&self) -> Vec<String> {
+        let awaited = self.updating.iter().filter(|(_, counts)| **counts);
+        awaited.map(|((namespace, name), _)| format!("{namespace}/{name}")).collect()
+    }
+
+    /// Releases the slot of `key`.
+    fn release(&mut self, key: &Key) {
+        self.updating.remove(key);
+        self.unhealthy.remove(key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clusters_are_updated_one_at_a_time() {
+        let (limiter, key) = (UpgradeLimiter::default(), |name: &str| ("n".to_owned(), name.to_owned()));
+        let take = |name: &str, started: Option<&RollStatus>| {
+            limiter.0.lock().unwrap().acquire(&key(name), started, true, Timestamp::UNIX_EPOCH, 1)
+        };
+        assert!(take("a", None));
+        assert!(!take("b", None));
+        assert!(take("a", None), "a goes on");
+        limiter.0.lock().unwrap().release(&key("a"));
+        assert!(take("b", None));
+        assert!(take("c", Some(&RollStatus::default())), "what was begun is not left half done");
+        assert!(!take("d", None));
+        limiter.retain(|(_, name)| name == "d");
+        assert!(take("d", None), "the others were deleted");
+    }
+
+    #[test]
+    fn unhealthy_cluster_is_updated_later_and_blocks_no_others() {
+        let (mut state, key) = (State::default(), |name: &str| ("n".to_owned(), name.to_owned()));
+        let at = |second| Timestamp::from_second(second).unwrap();
+        assert!(!state.acquire(&key("broken"), None, false, at(0), 1), "perhaps it is for a moment only");
+        assert!(state.acquire(&key("a"), None, true, at(0), 1), "who is whole comes first");
+        assert!(!state.acquire(&key("broken"), None, false, at(60), 1));
+        state.release(&key("a"));
+        assert!(state.acquire(&key("broken"), None, false, at(61), 1));
+        assert!(state.acquire(&key("b"), None, true, at(62), 1));
+        assert_eq!(state.slot_holders(), ["n/b"]);
+        assert!(!state.acquire(&key("c"), None, true, at(9999), 1), "b may have been broken by its turn");
+
+        let (mut after_a_restart, exempt) = (State::default(), RollStatus { aside: true, ..RollStatus::default() });
+        assert!(after_a_restart.acquire(&key("broken"), Some(&exempt), false, at(0), 1));
+        assert!(after_a_restart.acquire(&key("a"), None, true, at(0), 1));
+    }
+}

@@ -1,0 +1,145 @@
+//! Issues the mTLS certificates of a cluster's programs, from a CA whose key stays in the operator's namespace.
+//!
+//! ```text
+//! Secret dragnet-operator-authority ──► Authority ──► Secret dragnet-identities of each namespace ──► files in pods
+//!                                          └────────► the operator's own certificates, in memory
+//! ```
+//!
+//! One Secret serves all pods of a namespace. Its name is the same everywhere, so that RBAC can limit the operator to
+//! that Secret. Certificates are renewed long before they expire, and programs reload them without a restart.
+
+mod ca;
+mod workload_certs;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use ::auth::{authority::Authority, credentials::Credentials, identity::Role};
+use crd::Access;
+use jiff::{SignedDuration, Timestamp};
+use kube::Client;
+use protocol::dialer::Dialer;
+use types::{Name, Tenant};
+
+use crate::{
+    metrics::Metrics,
+    runtime::{Error, pods::digest_of},
+};
+
+pub(crate) use ::auth::identity::Identity;
+pub use ca::CaLocation;
+pub use workload_certs::METRICS_NAME;
+pub(crate) use workload_certs::{EntryGroup, SECRET, SecretEntry, Subject, files, secure_metrics, volume};
+
+/// Lifetime of a certificate. Without an operator, a cluster keeps working for this long minus [`RENEW_AFTER`].
+const LIFETIME: SignedDuration = SignedDuration::from_hours(14 * 24);
+/// Age at which a certificate is renewed.
+const RENEW_AFTER: SignedDuration = SignedDuration::from_hours(2 * 24);
+
+/// Issues certificates and caches the operator's own.
+pub struct Pki {
+    client: Client,
+    metrics: Metrics,
+    /// Location of the CA.
+    location: CaLocation,
+    authority: tokio::sync::Mutex<Option<ca::CachedCa>>,
+    /// The operator's certificates, by trust domain.
+    own: Mutex<BTreeMap<Name, OwnCredentials>>,
+    verified: workload_certs::VerifiedEntries,
+}
+
+struct OwnCredentials {
+    credentials: Credentials,
+    /// CA bundle with which the certificate was issued.
+    ca_bundle: String,
+    renew_at: Timestamp,
+}
+
+impl Pki {
+    pub fn new(client: Client, metrics: Metrics, location: CaLocation) -> Self {
+        let (authority, own, verified) = Default::default();
+        Self { client, metrics, location, authority, own, verified }
+    }
+
+    /// Returns a dialer for the members of an Orchestrator with the authentication mode `access`.
+    pub(crate) async fn dialer(&self, namespace: &str, orchestrator: &str, access: Access) -> Result<Dialer, Error> {
+        if access == Access::Open {
+            return Ok(Dialer::default());
+        }
+        let authority = self.authority().await?;
+        let credentials = self.own_credentials(&authority, trust_domain(namespace, orchestrator), Timestamp::now())?;
+        let dialer = Dialer::mtls(credentials);
+        // During a mode change, some members may have no certificate.
+        Ok(if access == Access::Both { dialer.with_plaintext_fallback() } else { dialer })
+    }
+
+    /// Returns the operator's credentials for a cluster. A renewal also updates credentials that were returned earlier.
+    fn own_credentials(&self, authority: &Authority, domain: Name, now: Timestamp) -> Result<Credentials, Error> {
+        let mut all = self.own.lock().unwrap_or_else(PoisonError::into_inner);
+        let existing = all.get_mut(&domain);
+        if let Some(own) = &existing
+            && now < own.renew_at
+            && own.ca_bundle == authority.certificates()
+        {
+            return Ok(own.credentials.clone());
+        }
+        let failed = |error: &dyn std::error::Error| Error::Other(format!("failed to issue a certificate: {error}"));
+        let name = Name::new("operator").expect("it is a name");
+        let identity = Identity { domain: domain.clone(), tenant: None, role: Role::Admin, name };
+        let issued = authority.issue(&identity, now, LIFETIME).map_err(|error| failed(&error))?;
+        let credentials = match existing {
+            Some(own) => {
+                own.credentials.rotate(&issued).map_err(|error| failed(&error))?;
+                own.credentials.clone()
+            }
+            None => Credentials::in_memory(&issued).map_err(|error| failed(&error))?,
+        };
+        // Drop the certificates of clusters that no longer exist.
+        all.retain(|_, own| now < own.renew_at + LIFETIME);
+        let renew_at = now + RENEW_AFTER;
+        let own = OwnCredentials { credentials: credentials.clone(), ca_bundle: issued.ca_bundle, renew_at };
+        all.insert(domain, own);
+        Ok(credentials)
+    }
+
+    /// Returns the CA, creating it if needed.
+    pub(crate) async fn authority(&self) -> Result<Arc<Authority>, Error> {
+        let mut cache = self.authority.lock().await;
+        ca::get_cached(&self.client, &self.location, &mut cache).await
+    }
+}
+
+/// Returns the trust domain of an Orchestrator. One CA signs for all clusters, so separate domains keep an identity
+/// from being valid in another cluster. Neither name contains a dot.
+pub(crate) fn trust_domain(namespace: &str, orchestrator: &str) -> Name {
+    let readable = Name::new(format!("{orchestrator}.{namespace}"));
+    let short = || Name::new(format!("{orchestrator}.{}.ns", digest_of(namespace)));
+    readable.or_else(|_| short()).expect("an Orchestrator's name has 39 characters at most")
+}
+
+/// Returns a program's identity in the cluster of an Orchestrator.
+///
+/// Workers have no tenant: a cluster's administrators may add other tenants than the namespace, such as `default`.
+pub(crate) fn program_identity(namespace: &str, orchestrator: &str, role: Role, name: &str) -> Result<Identity, Error> {
+    let named = |name: &str| Name::new(name).map_err(|error| Error::Other(error.to_string()));
+    let tenant = Some(Tenant(named(namespace)?)).filter(|_| role != Role::Worker);
+    Ok(Identity { domain: trust_domain(namespace, orchestrator), tenant, role, name: named(name)? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_cluster_has_its_own_trust_domain() {
+        assert_eq!(trust_domain("red", "main").as_str(), "main.red");
+        let (longest, other) = ("n".repeat(63), "m".repeat(63));
+        let name = "x".repeat(39);
+        assert!(trust_domain(&longest, &name).as_str().ends_with(".ns"));
+        assert_ne!(trust_domain(&longest, &name), trust_domain(&other, &name));
+        let worker = program_identity("red", "main", Role::Worker, "pool").unwrap();
+        assert_eq!(worker.to_string(), "spiffe://main.red/worker/pool");
+    }
+}

@@ -1,0 +1,379 @@
+//! Maintains the per-namespace Secret with the certificates and tokens of managed pods.
+//!
+//! Each resource owns its entries through its own field manager, so that updates do not affect other resources.
+//! Kubernetes deletes the Secret with its last owner.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use ::auth::{
+    authority::Authority,
+    certificate::{self, CertificateInfo},
+    identity::Identity,
+};
+use jiff::Timestamp;
+use k8s_openapi::{
+    ByteString,
+    api::core::v1::{Container, KeyToPath, Secret, SecretVolumeSource, Volume},
+};
+use kube::{
+    Api, Resource, ResourceExt as _,
+    api::{ObjectMeta, Patch, PatchParams},
+};
+use tokio::time::Instant;
+use tracing::info;
+
+use super::{LIFETIME, Pki, RENEW_AFTER};
+use crate::{
+    config::Settings,
+    runtime::{Error, apply::FIELD_MANAGER, labels, pods},
+};
+
+/// Name of the Secret in every namespace. The operator's Role grants access to it by name.
+pub(crate) const SECRET: &str = "dragnet-identities";
+/// Key of the metrics bearer token.
+const METRICS_TOKEN: &str = "metrics.token";
+/// DNS name in the certificate of every metrics endpoint. The chart's PodMonitors expect it.
+pub const METRICS_NAME: &str = "metrics.dragnet";
+
+/// Key of the trusted CA certificates.
+pub(super) const CA_BUNDLE: &str = "ca.crt";
+
+/// Interval for checking whether the Secret was deleted or changed.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Minimum length of a token that the operator generated.
+const MIN_TOKEN_LEN: usize = 32;
+
+/// Time at which each owner's entries were last verified, by Secret and by owner and field manager.
+pub(super) type VerifiedEntries = Mutex<BTreeMap<(String, String), (Instant, Vec<SecretEntry>)>>;
+
+/// A certificate or token in the Secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SecretEntry {
+    /// Prefix of its keys, such as `main.member`.
+    pub(crate) key: String,
+    pub(crate) subject: Subject,
+}
+
+/// The subject of an entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Subject {
+    /// A certificate for a Dragnet program or user.
+    Identity(Identity),
+    /// A server certificate for these host names, for clients that do not use Dragnet identities.
+    Host(Vec<String>),
+    /// A token, stored under the key itself.
+    Token(Vec<u8>),
+}
+
+/// A group of entries that are written together. Each has its own field manager, so that one write does not remove
+/// another's entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EntryGroup {
+    /// Identity certificates, or a BatchDataset's admin token.
+    Own,
+    /// The server certificate of a dataset.
+    Host,
+    /// The scan workers' password for a dataset.
+    WorkerPassword,
+    /// The token and certificate of metrics endpoints.
+    Metrics,
+}
+
+impl SecretEntry {
+    fn certificate(&self) -> String {
+        format!("{}.crt", self.key)
+    }
+
+    fn private_key(&self) -> String {
+        format!("{}.key", self.key)
+    }
+
+    /// Returns whether the stored entry is valid and not yet due for renewal. The stored CA bundle proves nothing,
+    /// because another owner may have updated it.
+    fn is_valid(&self, authority: &Authority, data: &BTreeMap<String, ByteString>, now: Timestamp) -> bool {
+        if let Subject::Token(token) = &self.subject {
+            return data.get(&self.key).is_some_and(|found| found.0 == *token);
+        }
+        let certificate = data.get(&self.certificate()).filter(|pem| authority.is_trusted(&pem.0, now));
+        let until = certificate.and_then(|pem| match &self.subject {
+            Subject::Identity(identity) => CertificateInfo::from_pem(&pem.0)
+                .ok()
+                .filter(|found| found.identity == *identity)
+                .map(|found| found.expires_at),
+            // Host names derive from the owner's name, so they never change.
+            Subject::Host(_) | Subject::Token(_) => certificate::expiry_from_pem(&pem.0).ok(),
+        });
+        data.contains_key(&self.private_key()) && until.is_some_and(|until| until > now + LIFETIME - RENEW_AFTER)
+    }
+}
+
+/// Returns a volume with each certificate in its own directory, as the programs expect. `dirs` maps keys to
+/// directories.
+pub(crate) fn volume(name: &str, dirs: &[(&str, &str)]) -> Volume {
+    let items = dirs.iter().flat_map(|(key, dir)| {
+        let path = |file: &str| if dir.is_empty() { file.to_owned() } else { format!("{dir}/{file}") };
+        [
+            (format!("{key}.crt"), path("tls.crt")),
+            (format!("{key}.key"), path("tls.key")),
+            (CA_BUNDLE.to_owned(), path(CA_BUNDLE)),
+        ]
+    });
+    files(name, items)
+}
+
+/// Returns a volume that maps keys of the Secret to files.
+pub(crate) fn files(name: &str, items: impl IntoIterator<Item = (String, String)>) -> Volume {
+    let items = items.into_iter().map(|(key, path)| KeyToPath { key, path, mode: None });
+    let secret = SecretVolumeSource {
+        secret_name: Some(SECRET.to_owned()),
+        items: Some(items.collect()),
+        ..SecretVolumeSource::default()
+    };
+    Volume { name: name.to_owned(), secret: Some(secret), ..Volume::default() }
+}
+
+/// Gives a container the same metrics authentication as the operator has, and returns the volume that its pod needs.
+///
+/// It uses environment variables, so that an older image serves metrics without authentication instead of failing.
+pub(crate) fn secure_metrics<K: Resource<DynamicType = ()>>(
+    settings: &Settings,
+    container: &mut Container,
+    owner: &K,
+) -> Option<Volume> {
+    const DIR: &str = "/etc/dragnet/metrics";
+    let (mut items, mut variables) = (Vec::new(), Vec::new());
+    if settings.metrics_token.is_some() {
+        items.push((METRICS_TOKEN.to_owned(), "token".to_owned()));
+        variables.push(pods::variable("DRAGNET_METRICS_TOKEN_FILE", &format!("{DIR}/token")));
+    }
+    if settings.metrics_tls {
+        let key = metrics_certificate(K::kind(&()).as_ref(), &owner.name_any());
+        items.extend([(format!("{key}.crt"), "tls.crt".to_owned()), (format!("{key}.key"), "tls.key".to_owned())]);
+        variables.push(pods::variable("DRAGNET_METRICS_TLS", DIR));
+    }
+    if items.is_empty() {
+        return None;
+    }
+    container.env.get_or_insert_default().extend(variables);
+    container.volume_mounts.get_or_insert_default().push(pods::mount("metrics", DIR));
+    Some(files("metrics", items))
+}
+
+fn metrics_certificate(kind: &str, name: &str) -> String {
+    format!("{name}.{}.metrics", kind.to_lowercase())
+}
+
+impl Pki {
+    /// Ensures that the certificates of `owner` exist in its namespace and are not due for renewal.
+    pub(crate) async fn ensure<K: Resource<DynamicType = ()>>(
+        &self,
+        owner: &K,
+        entries: &[SecretEntry],
+    ) -> Result<(), Error> {
+        self.ensure_in(SECRET, EntryGroup::Own, owner, entries).await
+    }
+
+    /// Like [`Self::ensure`], for a given Secret and part.
+    pub(crate) async fn ensure_in<K: Resource<DynamicType = ()>>(
+        &self,
+        secret: &str,
+        group: EntryGroup,
+        owner: &K,
+        entries: &[SecretEntry],
+    ) -> Result<(), Error> {
+        let namespace = owner.namespace().unwrap_or_default();
+        // Include the UID, because the Secret may have been deleted along with an earlier resource of the same name.
+        let owner_id = owner.meta().uid.as_deref().unwrap_or_default();
+        let cache_key = (format!("{namespace}/{secret}"), format!("{owner_id} {}", field_manager(owner, group)));
+        let authority = self.authority().await?;
+        {
+            let verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+            if verified.get(&cache_key).is_some_and(|(at, all)| at.elapsed() < RECHECK_INTERVAL && all == entries) {
+                return Ok(());
+            }
+        }
+        let (found, is_owned) = self.read(secret, owner).await?;
+        // Rewrite entries that lost their owner reference, as after a restore. They would otherwise never be garbage
+        // collected.
+        let found = if is_owned { found } else { BTreeMap::new() };
+        if let Some(data) = renew(&authority, entries, &found, Timestamp::now())? {
+            self.write(secret, group, owner, data).await?;
+            info!(namespace, owner = owner.name_any(), "issued certificates");
+        }
+        let mut verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        verified.retain(|_, (at, _)| at.elapsed() < RECHECK_INTERVAL);
+        verified.insert(cache_key, (Instant::now(), entries.to_vec()));
+        Ok(())
+    }
+
+    /// Stores the metrics token and certificate that [`secure_metrics`] mounts into the pods of `owner`.
+    pub(crate) async fn ensure_metrics<K: Resource<DynamicType = ()>>(
+        &self,
+        settings: &Settings,
+        owner: &K,
+    ) -> Result<(), Error> {
+        let mut entries = Vec::new();
+        if let Some(file) = &settings.metrics_token {
+            let failed =
+                |error| Error::Other(format!("failed to read the token for metrics in {}: {error}", file.display()));
+            entries.push(SecretEntry {
+                key: METRICS_TOKEN.to_owned(),
+                subject: Subject::Token(std::fs::read(file).map_err(failed)?),
+            });
+        }
+        if settings.metrics_tls {
+            let subject = Subject::Host(vec![METRICS_NAME.to_owned()]);
+            entries.push(SecretEntry { key: metrics_certificate(K::kind(&()).as_ref(), &owner.name_any()), subject });
+        }
+        if entries.is_empty() { Ok(()) } else { self.ensure_in(SECRET, EntryGroup::Metrics, owner, &entries).await }
+    }
+
+    /// Returns the token under `key` that the operator shares with the pods of `owner`, creating it once.
+    pub(crate) async fn ensure_token<K: Resource<DynamicType = ()>>(
+        &self,
+        group: EntryGroup,
+        owner: &K,
+        key: &str,
+        make: impl FnOnce() -> Result<String, Error>,
+    ) -> Result<String, Error> {
+        let (mut found, is_owned) = self.read(SECRET, owner).await?;
+        let existing = found.remove(key).and_then(|token| String::from_utf8(token.0).ok());
+        let existing = existing.filter(|token| token.len() >= MIN_TOKEN_LEN);
+        if let Some(token) = existing.as_ref().filter(|_| is_owned) {
+            return Ok(token.clone());
+        }
+        let token = existing.map_or_else(make, Ok)?;
+        let data = BTreeMap::from([(key.to_owned(), ByteString(token.clone().into_bytes()))]);
+        self.write(SECRET, group, owner, data).await?;
+        Ok(token)
+    }
+
+    /// Returns the data of a Secret in the owner's namespace, and whether it has an owner reference to `owner`.
+    async fn read<K: Resource<DynamicType = ()>>(
+        &self,
+        name: &str,
+        owner: &K,
+    ) -> Result<(BTreeMap<String, ByteString>, bool), Error> {
+        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &owner.namespace().unwrap_or_default());
+        self.metrics.request("get");
+        let found = secrets.get_opt(name).await.map_err(Error::api(format!("read Secret {name}")))?;
+        let Some(secret) = found else { return Ok(Default::default()) };
+        let is_owned =
+            secret.owner_references().iter().any(|reference| Some(&reference.uid) == owner.meta().uid.as_ref());
+        Ok((secret.data.unwrap_or_default(), is_owned))
+    }
+
+    /// Writes the entries of `owner` and leaves the others unchanged.
+    async fn write<K: Resource<DynamicType = ()>>(
+        &self,
+        name: &str,
+        group: EntryGroup,
+        owner: &K,
+        data: BTreeMap<String, ByteString>,
+    ) -> Result<(), Error> {
+        let secret = Secret {
+            metadata: ObjectMeta {
+                name: Some(name.to_owned()),
+                labels: Some(labels()),
+                owner_references: owner.owner_ref(&()).map(|reference| vec![reference]),
+                ..ObjectMeta::default()
+            },
+            data: Some(data),
+            ..Secret::default()
+        };
+        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &owner.namespace().unwrap_or_default());
+        self.metrics.request("apply");
+        let written = secrets
+            .patch(name, &PatchParams::apply(&field_manager(owner, group)).force(), &Patch::Apply(&secret))
+            .await;
+        written.map(drop).map_err(Error::api(format!("write Secret {name}")))
+    }
+}
+
+/// Returns the field manager of an owner's entries.
+fn field_manager<K: Resource<DynamicType = ()>>(owner: &K, group: EntryGroup) -> String {
+    let own = format!("{FIELD_MANAGER}-{}-{}", K::kind(&()).to_lowercase(), owner.name_any());
+    match group {
+        EntryGroup::Own => own,
+        EntryGroup::Host => own + "-host",
+        EntryGroup::WorkerPassword => own + "-lookups",
+        EntryGroup::Metrics => own + "-metrics",
+    }
+}
+
+fn labels() -> BTreeMap<String, String> {
+    [(labels::NAME, "dragnet"), (labels::PART_OF, "dragnet")]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .into()
+}
+
+/// Returns new entries, or `None` if the stored ones are valid. A change of the CAs reissues all certificates.
+fn renew(
+    authority: &Authority,
+    entries: &[SecretEntry],
+    found: &BTreeMap<String, ByteString>,
+    now: Timestamp,
+) -> Result<Option<BTreeMap<String, ByteString>>, Error> {
+    let authorities = ByteString(authority.certificates().as_bytes().to_vec());
+    let is_trusted = found.get(CA_BUNDLE) == Some(&authorities);
+    if is_trusted && entries.iter().all(|entry| entry.is_valid(authority, found, now)) {
+        return Ok(None);
+    }
+    let mut data = BTreeMap::from([(CA_BUNDLE.to_owned(), authorities)]);
+    for entry in entries {
+        let issued = match &entry.subject {
+            Subject::Identity(identity) => authority.issue(identity, now, LIFETIME),
+            Subject::Host(names) => authority.issue_host(names, now, LIFETIME),
+            Subject::Token(token) => {
+                data.insert(entry.key.clone(), ByteString(token.clone()));
+                continue;
+            }
+        };
+        let issued = issued.map_err(|error| Error::Other(format!("failed to issue a certificate: {error}")))?;
+        data.insert(entry.certificate(), ByteString(issued.certificate.into_bytes()));
+        data.insert(entry.private_key(), ByteString(issued.key.into_bytes()));
+    }
+    Ok(Some(data))
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::SignedDuration;
+
+    use super::*;
+
+    fn member(name: &str) -> SecretEntry {
+        let identity = format!("spiffe://x.n/ns/n/member/{name}").parse().unwrap();
+        SecretEntry { key: format!("{name}.member"), subject: Subject::Identity(identity) }
+    }
+
+    #[test]
+    fn certificates_are_renewed_when_due_and_not_sooner() {
+        let now = Timestamp::now();
+        let authority = Authority::new("test".parse().unwrap(), now).unwrap();
+        let entries = [member("x")];
+        let first = renew(&authority, &entries, &BTreeMap::new(), now).unwrap().unwrap();
+        let keys: Vec<_> = first.keys().map(String::as_str).collect();
+        assert_eq!(keys, ["ca.crt", "x.member.crt", "x.member.key"]);
+        let later = |hours| now + SignedDuration::from_hours(hours);
+        assert_eq!(renew(&authority, &entries, &first, later(47)).unwrap(), None);
+        let second = renew(&authority, &entries, &first, later(49)).unwrap().unwrap();
+        assert_ne!(second["x.member.key"], first["x.member.key"]);
+        assert!(renew(&authority, &[member("y")], &first, now).unwrap().is_some(), "another one needs its own");
+        let host =
+            [SecretEntry { key: "known.host".to_owned(), subject: Subject::Host(vec!["known-kv.n.svc".to_owned()]) }];
+        let host_data = renew(&authority, &host, &BTreeMap::new(), now).unwrap().unwrap();
+        assert_eq!(renew(&authority, &host, &host_data, later(47)).unwrap(), None);
+        assert!(renew(&authority, &host, &host_data, later(49)).unwrap().is_some());
+        let next = Authority::new("test".parse().unwrap(), now).unwrap();
+        assert!(renew(&next, &entries, &first, now).unwrap().is_some(), "another authority signs");
+        let mut shared = renew(&next, &[member("y")], &first, now).unwrap().unwrap();
+        shared.extend(first.into_iter().filter(|(key, _)| key != CA_BUNDLE));
+        assert!(renew(&next, &entries, &shared, now).unwrap().is_some(), "somebody else wrote that it is trusted");
+    }
+}

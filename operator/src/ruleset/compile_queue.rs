@@ -1,0 +1,87 @@
+//! Limits each namespace to compiling one ruleset at a time.
+//!
+//! Compiling can take minutes, and there are few compilers. One tenant's slow rulesets therefore wait for each other,
+//! and delay other tenants by at most one.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use tokio::{
+    sync::{Mutex as AsyncMutex, OwnedMutexGuard},
+    time::{Instant, timeout},
+};
+
+#[derive(Debug)]
+pub(super) struct CompileQueue {
+    max_wait: Duration,
+    /// One slot for each namespace that is compiling or did so most recently.
+    slots: Mutex<BTreeMap<String, Arc<Slot>>>,
+}
+
+/// Guard of a namespace's slot.
+pub(crate) type SlotGuard = OwnedMutexGuard<()>;
+
+#[derive(Debug)]
+struct Slot {
+    lock: Arc<AsyncMutex<()>>,
+    /// Time at which the slot was last acquired.
+    acquired_at: Mutex<Instant>,
+}
+
+impl CompileQueue {
+    pub(super) fn new(max_wait: Duration) -> Self {
+        Self { max_wait, slots: Mutex::default() }
+    }
+
+    /// Acquires the namespace's slot, waiting briefly unless its holder has already had it for longer than that.
+    /// Returns `None` if the caller should requeue.
+    pub(super) async fn acquire(&self, namespace: &str) -> Option<SlotGuard> {
+        let slot = self.slot(namespace);
+        let acquired_at = || slot.acquired_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let time_limit = if acquired_at().elapsed() < self.max_wait { self.max_wait } else { Duration::ZERO };
+        let guard = timeout(time_limit, Arc::clone(&slot.lock).lock_owned()).await.ok()?;
+        *acquired_at() = Instant::now();
+        Some(guard)
+    }
+
+    fn slot(&self, namespace: &str) -> Arc<Slot> {
+        let new = || Slot { lock: Arc::default(), acquired_at: Mutex::new(Instant::now()) };
+        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        // Holders and waiters keep a reference to their slot.
+        slots.retain(|_, slot| Arc::strong_count(slot) > 1 || Arc::strong_count(&slot.lock) > 1);
+        Arc::clone(slots.entry(namespace.to_owned()).or_insert_with(|| Arc::new(new())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::poll;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn recent_holder_is_awaited_and_namespaces_are_independent() {
+        let slots = CompileQueue::new(Duration::from_secs(3600));
+        let first = slots.acquire("red").await.unwrap();
+        let mut second = pin!(slots.acquire("red"));
+        assert!(poll!(&mut second).is_pending());
+        assert!(slots.acquire("blue").await.is_some());
+        drop(first);
+        assert!(second.await.is_some());
+    }
+
+    #[tokio::test]
+    async fn slow_holder_is_not_awaited() {
+        let slots = CompileQueue::new(Duration::ZERO);
+        let first = slots.acquire("red").await.unwrap();
+        assert!(slots.acquire("red").await.is_none());
+        assert!(slots.acquire("blue").await.is_some());
+        drop(first);
+        assert!(slots.acquire("red").await.is_some());
+    }
+}

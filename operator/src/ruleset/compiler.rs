@@ -1,0 +1,440 @@
+//! Compiles and splits rules in sandboxed child processes.
+//!
+//! libyara is written in C, and any user who can create a YaraRuleset controls its input. A crash, an endless loop or
+//! excessive memory use must end only the child. Kubernetes kills a whole container that runs out of memory, so each
+//! child gets a share of the limit; one that dies is retried once with all of it. A child is sandboxed like a scanner
+//! and cannot open files, such as the operator's token. Without the sandbox, no rules are compiled.
+
+use std::{
+    collections::BTreeMap,
+    io::{Read as _, Write as _, stdin, stdout},
+    path::PathBuf,
+    process::{ExitCode, Stdio},
+    time::Duration,
+};
+
+use clap::ValueEnum;
+use rules::{Definition, Dropped, LoadedSource, Problem, Severity};
+use serde::{Deserialize, Serialize};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    process::Command,
+    sync::{Semaphore, SemaphorePermit},
+    time::timeout,
+};
+use types::{Digest, RulesetArtifact, RulesetSource};
+
+use super::{
+    compile_queue::{CompileQueue, SlotGuard},
+    options::CompileOptions,
+};
+
+/// Subcommand that runs the child, followed by the [`Task`] and the memory limit in MiB.
+pub const CHILD_ARGUMENT: &str = "check-rules";
+/// Timeout of a child. 10,000 rules take seconds.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Maximum number of concurrent children. Each uses up to two cores, and several hundred MB for very large rulesets.
+const MAX_CHILDREN: u32 = 2;
+/// Part of the container's memory that is reserved for the operator itself.
+const RESERVED_MIB: u64 = 128;
+/// Maximum size of a child's output: the gRPC message limit minus 64 KiB for other fields. The largest valid rulesets
+/// are smaller.
+const MAX_OUTPUT_BYTES: usize = protocol::MAX_MESSAGE_BYTES - (64 << 10);
+/// Time for which a reconcile waits for its namespace's compile slot before it yields to other namespaces.
+const SLOT_WAIT: Duration = Duration::from_secs(3);
+/// Exit code of a child that rejected the rules. It writes the reason to stdout.
+const EXIT_REJECTED: u8 = 3;
+/// Exit code of a child that could not be sandboxed. It writes the reason to stdout.
+const EXIT_NO_SANDBOX: u8 = 4;
+
+/// The work of a child process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Task {
+    /// Check whether the rules compile
+    Compile,
+    /// Split the rules into independently scannable units
+    Split,
+}
+
+/// The compiler's result. Rules with `problems` must not be used.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CompileReport {
+    pub(crate) warnings: Vec<Problem>,
+    pub(crate) problems: Vec<Problem>,
+    /// Why each rule or other statement is left out, for the status.
+    pub(crate) skipped: Vec<Problem>,
+    /// The same parts by namespace, for [`remove_dropped`].
+    pub(crate) dropped: BTreeMap<String, Vec<Dropped>>,
+    /// Variables in the spec that no rule uses.
+    pub(crate) unused: Vec<String>,
+    /// Digest of the rules as they will be pushed, or `None` if they are invalid.
+    pub(crate) digest: Option<Digest>,
+}
+
+/// The input of a child.
+#[derive(Debug, Serialize, Deserialize)]
+struct Request<S> {
+    sources: S,
+    #[serde(rename = "wishes")]
+    options: CompileOptions,
+}
+
+/// A failure to get a result from the compiler.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("failed to start the rule compiler")]
+    Start(#[source] std::io::Error),
+    #[error("failed to communicate with the rule compiler")]
+    Io(#[source] std::io::Error),
+    #[error("the compiler sent an invalid response")]
+    InvalidResponse(#[source] serde_json::Error),
+    /// The compiler crashed, most likely because of these rules.
+    #[error("the compiler died on these rules ({status}){}", memory_hint(*.memory_mib))]
+    Crashed { status: String, memory_mib: Option<u64> },
+    #[error("{cause}")]
+    Rejected { cause: String },
+    #[error("rules cannot be compiled without the sandbox: {cause}")]
+    NoSandbox { cause: String },
+    #[error("compiling these rules timed out after {} s", .after.as_secs())]
+    Timeout { after: Duration },
+}
+
+impl Error {
+    /// Returns whether the compiler crashed.
+    pub(crate) fn is_crash(&self) -> bool {
+        matches!(self, Self::Crashed { .. })
+    }
+
+    /// Returns whether the rules caused the error, so that a retry cannot help.
+    pub(crate) fn is_caused_by_rules(&self) -> bool {
+        match self {
+            Self::Crashed { .. } | Self::Rejected { .. } | Self::Timeout { .. } => true,
+            Self::Start(_) | Self::Io(_) | Self::InvalidResponse(_) | Self::NoSandbox { .. } => false,
+        }
+    }
+}
+
+fn memory_hint(memory_mib: Option<u64>) -> String {
+    let send = |mib| {
+        format!(
+            ", perhaps because they need more than {mib} MiB of memory: divide them among several YaraRulesets, or \
+             raise resources.limits.memory in the operator's chart"
+        )
+    };
+    memory_mib.map(send).unwrap_or_default()
+}
+
+/// A child's output. It holds the child's permits, which limits how many outputs are in memory.
+#[derive(Debug)]
+pub(crate) struct Output<'a> {
+    pub(crate) bytes: Vec<u8>,
+    _permits: SemaphorePermit<'a>,
+}
+
+/// Runs compiler child processes with limited concurrency.
+#[derive(Debug)]
+pub struct Compiler {
+    program: PathBuf,
+    permits: Semaphore,
+    queue: CompileQueue,
+    /// Memory limit for all children together. `None` means unlimited.
+    memory_mib: Option<u64>,
+}
+
+impl Compiler {
+    /// Creates a checker that runs `program`, the operator's own executable, with [`CHILD_ARGUMENT`]. `container_mib`
+    /// is the container's memory limit.
+    pub fn new(program: PathBuf, container_mib: Option<u64>) -> Self {
+        let memory_mib = container_mib.map(|all| all.saturating_sub(RESERVED_MIB).max(RESERVED_MIB));
+        Self {
+            program,
+            permits: Semaphore::new(MAX_CHILDREN as usize),
+            queue: CompileQueue::new(SLOT_WAIT),
+            memory_mib,
+        }
+    }
+
+    /// Acquires the namespace's compile slot. Returns `None` if other rules of the namespace hold it for too long, in
+    /// which case the caller should requeue.
+    pub(crate) async fn acquire_slot(&self, namespace: &str) -> Option<SlotGuard> {
+        self.queue.acquire(namespace).await
+    }
+
+    pub(crate) async fn check(
+        &self,
+        sources: &[RulesetSource],
+        options: &CompileOptions,
+    ) -> Result<CompileReport, Error> {
+        let output = self.run(Task::Compile, sources, options).await?;
+        serde_json::from_slice(&output.bytes).map_err(Error::InvalidResponse)
+    }
+
+    /// Checks the rules with a timeout that includes the wait for other checks.
+    pub(crate) async fn check_with_timeout(
+        &self,
+        time_limit: Duration,
+        sources: &[RulesetSource],
+        options: &CompileOptions,
+    ) -> Result<CompileReport, Error> {
+        timeout(time_limit, self.check(sources, options)).await.unwrap_or(Err(Error::Timeout { after: time_limit }))
+    }
+
+    /// Returns the ruleset artifact as JSON. The sources must compile; see [`remove_dropped`].
+    pub(crate) async fn split(&self, sources: &[RulesetSource], options: &CompileOptions) -> Result<Output<'_>, Error> {
+        self.run(Task::Split, sources, options).await
+    }
+
+    async fn run(&self, task: Task, sources: &[RulesetSource], options: &CompileOptions) -> Result<Output<'_>, Error> {
+        let request = Request { sources, options: options.clone() };
+        let request = serde_json::to_vec(&request).expect("strings are always JSON");
+        let shared = self.memory_mib.map(|all| all / u64::from(MAX_CHILDREN));
+        match self.run_limited(1, task, &request, shared).await {
+            Err(Error::Crashed { .. }) if self.memory_mib.is_some() => {
+                self.run_limited(MAX_CHILDREN, task, &request, self.memory_mib).await
+            }
+            result => result,
+        }
+    }
+
+    /// Runs one child. The timeout excludes the wait for permits, which these rules did not cause.
+    async fn run_limited(
+        &self,
+        permits: u32,
+        task: Task,
+        request: &[u8],
+        memory_mib: Option<u64>,
+    ) -> Result<Output<'_>, Error> {
+        let permits = self.permits.acquire_many(permits).await.expect("the semaphore is never closed");
+        let result = timeout(COMPILE_TIMEOUT, self.child(task, request, memory_mib)).await;
+        let bytes = result.unwrap_or(Err(Error::Timeout { after: COMPILE_TIMEOUT }))?;
+        Ok(Output { bytes, _permits: permits })
+    }
+
+    async fn child(&self, task: Task, request: &[u8], memory_mib: Option<u64>) -> Result<Vec<u8>, Error> {
+        let task = task.to_possible_value().expect("no task is hidden");
+        let mut child = Command::new(&self.program)
+            .args([CHILD_ARGUMENT, task.get_name()])
+            .args(memory_mib.map(|mib| mib.to_string()))
+            .env_clear()
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()
+            .map_err(Error::Start)?;
+        let mut to_child = child.stdin.take().expect("stdin was piped");
+        let from_child = child.stdout.take().expect("stdout was piped");
+        let mut output = Vec::new();
+        // If the child dies early, its exit status is more useful than the broken pipe.
+        let send = async {
+            let _ = to_child.write_all(request).await;
+            drop(to_child);
+        };
+        let received = async { from_child.take(MAX_OUTPUT_BYTES as u64 + 1).read_to_end(&mut output).await };
+        let ((), received) = tokio::join!(send, received);
+        let status = child.wait().await.map_err(Error::Io)?;
+        if received.map_err(Error::Io)? > MAX_OUTPUT_BYTES {
+            let cause = "the split rules exceed the Orchestrator's size limit; divide them among several YaraRulesets";
+            return Err(Error::Rejected { cause: cause.to_owned() });
+        }
+        match status.code() {
+            Some(0) => Ok(output),
+            Some(code) if code == i32::from(EXIT_REJECTED) => {
+                Err(Error::Rejected { cause: String::from_utf8_lossy(&output).into_owned() })
+            }
+            Some(code) if code == i32::from(EXIT_NO_SANDBOX) => {
+                Err(Error::NoSandbox { cause: String::from_utf8_lossy(&output).into_owned() })
+            }
+            _ => Err(Error::Crashed { status: status.to_string(), memory_mib }),
+        }
+    }
+}
+
+/// Runs the child: reads the sources as JSON from stdin, and writes the result as JSON to stdout.
+pub fn child(task: Task, memory_mib: Option<u64>) -> ExitCode {
+    if let Err(error) = scanner::compiler::enter_sandbox(memory_mib.map_or(u64::MAX, |mib| mib << 20)) {
+        let _ = stdout().write_all(error.to_string().as_bytes());
+        return ExitCode::from(EXIT_NO_SANDBOX);
+    }
+    let mut request = Vec::new();
+    if stdin().read_to_end(&mut request).is_err() {
+        return ExitCode::FAILURE;
+    }
+    let Ok(parsed) = serde_json::from_slice::<Request<Vec<RulesetSource>>>(&request) else { return ExitCode::FAILURE };
+    drop(request);
+    let Request { sources, options } = parsed;
+    let Ok(definitions) = options.definitions() else { return ExitCode::FAILURE };
+    let (code, output) = match task {
+        Task::Compile => {
+            let report = compile(sources, &definitions, options.skip_invalid);
+            // libyara reports running out of memory as a rule error, but the rules may compile with more.
+            let is_out_of_memory = |problem: &Problem| problem.message.to_lowercase().contains("enough memory");
+            if report.problems.iter().chain(&report.skipped).any(is_out_of_memory) {
+                return ExitCode::FAILURE;
+            }
+            (0, serde_json::to_vec(&report).expect("strings and numbers are always JSON"))
+        }
+        Task::Split => split(sources, &definitions),
+    };
+    match stdout().write_all(&output) {
+        Ok(()) => ExitCode::from(code),
+        Err(_) => ExitCode::FAILURE,
+    }
+}
+
+fn split(mut sources: Vec<RulesetSource>, definitions: &[Definition]) -> (u8, Vec<u8>) {
+    rules::substitute_variables(&mut sources, definitions);
+    let artifact = rules::split(sources);
+    match artifact.validate() {
+        Ok(()) => (0, serde_json::to_vec(&artifact).expect("strings and numbers are always JSON")),
+        Err(error) => (EXIT_REJECTED, error.to_string().into_bytes()),
+    }
+}
+
+fn compile(mut sources: Vec<RulesetSource>, definitions: &[Definition], skip_invalid: bool) -> CompileReport {
+    let loaded: Vec<_> = sources.iter().map(LoadedSource::from_source).collect();
+    let skipped = if skip_invalid { engine::skip_invalid(&loaded, definitions) } else { Vec::new() };
+    let mut dropped = BTreeMap::new();
+    let found = if loaded.iter().zip(&skipped).any(|(source, skipped)| skipped.keeps_any_rule(source)) {
+        let (parts, warnings): (Vec<_>, Vec<_>) = skipped.into_iter().map(|it| (it.dropped, it.warnings)).unzip();
+        let namespaces = sources.iter().map(|source| source.namespace.clone());
+        dropped.extend(namespaces.zip(parts).filter(|(_, parts)| !parts.is_empty()));
+        warnings
+    } else {
+        engine::check_each(&loaded, definitions)
+    };
+    drop(loaded);
+    match engine::summarize(found) {
+        Ok(warnings) => {
+            remove_dropped(&mut sources, &dropped);
+            let unused =
+                rules::substitute_variables(&mut sources, definitions).into_iter().map(str::to_owned).collect();
+            let artifact = RulesetArtifact { format: RulesetArtifact::FORMAT, sources, units: Vec::new() };
+            let skipped_problems = dropped.values().flatten().map(with_rule_name).collect();
+            CompileReport {
+                warnings,
+                problems: Vec::new(),
+                skipped: skipped_problems,
+                dropped,
+                unused,
+                digest: Some(artifact.digest()),
+            }
+        }
+        Err(all) => {
+            let (problems, warnings) = all.into_iter().partition(|problem| problem.severity == Severity::Error);
+            CompileReport { warnings, problems, ..CompileReport::default() }
+        }
+    }
+}
+
+fn with_rule_name(Dropped { rule, problem, .. }: &Dropped) -> Problem {
+    match rule {
+        Some(rule) => Problem { message: format!("rule {rule}: {}", problem.message), ..problem.clone() },
+        None => problem.clone(),
+    }
+}
+
+/// Removes the dropped parts, given by namespace, from the sources and records them there.
+pub(crate) fn remove_dropped(sources: &mut [RulesetSource], dropped: &BTreeMap<String, Vec<Dropped>>) {
+    for source in sources {
+        if let Some(dropped) = dropped.get(&source.namespace) {
+            *source = LoadedSource::from_source(source).without(dropped, str::to_owned).into_source();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn source(text: &str) -> RulesetSource {
+        RulesetSource { namespace: "web".into(), text: text.into() }
+    }
+
+    fn compile_plain(sources: &[RulesetSource], skip_invalid: bool) -> CompileReport {
+        compile(sources.to_vec(), &[], skip_invalid)
+    }
+
+    #[test]
+    fn error_has_line_and_column() {
+        let report = compile_plain(&[source("rule a {\n  condition: nonsense\n}")], false);
+        let problem = &report.problems[0];
+        assert_eq!((problem.file.as_str(), problem.line, problem.column), ("web.yar", 2, 14), "{problem:?}");
+    }
+
+    #[test]
+    fn good_rules_have_no_problems() {
+        assert_eq!(compile_plain(&[source("rule a { condition: true }")], false).problems, []);
+    }
+
+    #[test]
+    fn skip_invalid_keeps_the_rules_that_compile() {
+        let good = source("rule a { condition: true }");
+        let bad =
+            |namespace: &str| RulesetSource { namespace: namespace.into(), ..source("rule b { condition: nope }") };
+        let mut all = [good.clone(), bad("x"), bad("y")];
+        let rejected = compile_plain(&all, false);
+        assert_eq!((rejected.problems.len(), rejected.skipped.len(), rejected.digest), (2, 0, None));
+        let accepted = compile_plain(&all, true);
+        let files: Vec<_> = accepted.skipped.iter().map(|it| it.file.as_str()).collect();
+        assert_eq!((accepted.problems.len(), files), (0, vec!["x.yar", "y.yar"]));
+        remove_dropped(&mut all, &accepted.dropped);
+        let pushed = rules::split(all.into());
+        assert_eq!((Some(pushed.digest()), pushed.units.len()), (accepted.digest, 1));
+        assert_eq!(types::SkippedSource::from_sources(&pushed.sources).len(), 2);
+        assert_eq!(compile_plain(&[bad("x")], true).problems.len(), 1, "nothing is left");
+    }
+
+    #[test]
+    fn only_the_invalid_rule_and_its_dependants_are_skipped() {
+        let mut sources = [source("rule a { condition: true }\nrule b { condition: ( }\nrule c { condition: not b }")];
+        let report = compile_plain(&sources, true);
+        let named: Vec<_> = report.skipped.iter().map(|problem| (problem.line, &problem.message[..7])).collect();
+        assert_eq!((named, report.problems.len()), (vec![(2, "rule b:"), (3, "rule c:")], 0));
+        remove_dropped(&mut sources, &report.dropped);
+        let pushed = rules::split(sources.into());
+        assert_eq!((Some(pushed.digest()), pushed.units.len()), (report.digest, 1));
+        assert_eq!(pushed.units[0].rules, ["a"]);
+    }
+
+    #[test]
+    fn variables_of_the_spec_are_part_of_the_rules() {
+        let definition = |text: &str| text.parse::<Definition>().unwrap();
+        let rules = vec![source("rule a { condition: level > 3 }")];
+        assert_eq!(compile(rules.clone(), &[], false).problems.len(), 1);
+        let compile_with = |level| compile(rules.clone(), &[definition(level), definition("other=x")], false);
+        assert_eq!(
+            (compile_with("level=4").problems.len(), compile_with("level=4").unused),
+            (0, vec!["other".to_owned()])
+        );
+        assert_ne!(compile_with("level=4").digest, compile_with("level=5").digest);
+    }
+
+    #[tokio::test]
+    async fn oversized_output_is_rejected() {
+        // `yes` writes endless output, whatever its arguments.
+        let rejected = Compiler::new("/usr/bin/yes".into(), None)
+            .split(&[source("x")], &CompileOptions::default())
+            .await
+            .unwrap_err();
+        assert!(matches!(rejected, Error::Rejected { .. }) && rejected.is_caused_by_rules(), "{rejected}");
+    }
+
+    #[tokio::test]
+    async fn crash_is_distinguished_from_a_missing_compiler() {
+        let crashed = Compiler::new("/bin/false".into(), Some(512))
+            .check(&[source("x")], &CompileOptions::default())
+            .await
+            .unwrap_err();
+        assert!(
+            matches!(crashed, Error::Crashed { memory_mib: Some(384), .. }) && crashed.is_caused_by_rules(),
+            "{crashed}"
+        );
+        assert!(crashed.to_string().contains("more than 384 MiB of memory"), "{crashed}");
+        let missing = Compiler::new("/no/such/program".into(), None)
+            .check(&[source("x")], &CompileOptions::default())
+            .await
+            .unwrap_err();
+        assert!(matches!(missing, Error::Start(_)) && !missing.is_caused_by_rules(), "{missing}");
+    }
+}

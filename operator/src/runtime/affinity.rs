@@ -1,0 +1,180 @@
+//! Pod placement: spreading across hosts and zones, and matching the image's architecture.
+
+use k8s_openapi::{
+    api::core::v1::{
+        Affinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm, PodAntiAffinity,
+        TopologySpreadConstraint, WeightedPodAffinityTerm,
+    },
+    apimachinery::pkg::apis::meta::v1::LabelSelector,
+};
+
+use crd::PodOverrides;
+
+use super::labels::{self, Component};
+use crate::config::Settings;
+
+const HOST: &str = "kubernetes.io/hostname";
+const ZONE: &str = "topology.kubernetes.io/zone";
+const ARCHITECTURE: &str = "kubernetes.io/arch";
+
+/// Returns this program's architecture as a node label value. It is the only one that its image is known to support.
+///
+/// The value is recorded in the status of a new resource, so that operator replicas on different architectures agree. A
+/// resource without it keeps its nodes, because its image may be multi-arch and its volumes may be on any node.
+pub(crate) fn own_architecture() -> String {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
+    .to_owned()
+}
+
+/// Returns the settings for one resource's pods. `architecture` comes from its status, and applies if neither the chart
+/// nor the spec sets one.
+pub(crate) fn settings_for(settings: &Settings, overrides: &PodOverrides, architecture: Option<&String>) -> Settings {
+    let nodes = overrides.affinity.iter().filter_map(|affinity| affinity.node_affinity.as_ref());
+    let required = nodes.filter_map(|nodes| nodes.required_during_scheduling_ignored_during_execution.as_ref());
+    let terms = required.flat_map(|required| &required.node_selector_terms);
+    let is_named = terms.flat_map(|term| term.match_expressions.iter().flatten()).any(|it| it.key == ARCHITECTURE);
+    let mut settings = settings.clone();
+    if settings.architectures.is_empty() && !is_named {
+        settings.architectures.extend(architecture.cloned());
+    }
+    settings
+}
+
+fn sibling_selector(component: Component, instance: &str) -> Option<LabelSelector> {
+    Some(LabelSelector { match_labels: Some(labels::selector(component, instance)), ..LabelSelector::default() })
+}
+
+/// Returns the resource's topology spread constraints, or by default a preference for different nodes.
+pub(super) fn spread(overrides: &PodOverrides, component: Component, instance: &str) -> Vec<TopologySpreadConstraint> {
+    if overrides.topology_spread_constraints.is_empty() {
+        return vec![TopologySpreadConstraint {
+            max_skew: 1,
+            topology_key: HOST.to_owned(),
+            when_unsatisfiable: "ScheduleAnyway".to_owned(),
+            label_selector: sibling_selector(component, instance),
+            ..TopologySpreadConstraint::default()
+        }];
+    }
+    let mut constraints = overrides.topology_spread_constraints.clone();
+    for constraint in &mut constraints {
+        constraint.label_selector = constraint.label_selector.take().or_else(|| sibling_selector(component, instance));
+    }
+    constraints
+}
+
+/// Returns the affinity: nodes of `architectures` (any if empty), preferably in different zones unless the resource
+/// sets its own spread constraints.
+///
+/// Zones are not a second spread constraint, because the scheduler would then score only nodes that have both labels.
+/// In a cluster without zones, spreading across hosts would stop working too.
+pub(super) fn affinity(
+    overrides: &PodOverrides,
+    architectures: &[String],
+    component: Component,
+    instance: &str,
+) -> Option<Affinity> {
+    let mut affinity = overrides.affinity.clone().unwrap_or_default();
+    // Build pods may share a node. Spreading them costs the scheduler more than it gains.
+    let is_spread = component != Component::DatasetBuild && overrides.topology_spread_constraints.is_empty();
+    if is_spread && affinity.pod_anti_affinity.is_none() {
+        let other_zone = PodAffinityTerm {
+            topology_key: ZONE.to_owned(),
+            label_selector: sibling_selector(component, instance),
+            ..PodAffinityTerm::default()
+        };
+        affinity.pod_anti_affinity = Some(PodAntiAffinity {
+            preferred_during_scheduling_ignored_during_execution: Some(vec![WeightedPodAffinityTerm {
+                weight: 100,
+                pod_affinity_term: other_zone,
+            }]),
+            ..PodAntiAffinity::default()
+        });
+    }
+    if !architectures.is_empty() && !overrides.node_selector.contains_key(ARCHITECTURE) {
+        let requirement = NodeSelectorRequirement {
+            key: ARCHITECTURE.to_owned(),
+            operator: "In".to_owned(),
+            values: Some(architectures.to_vec()),
+        };
+        let nodes = affinity.node_affinity.get_or_insert_default();
+        match &mut nodes.required_during_scheduling_ignored_during_execution {
+            // Terms are alternatives, so each needs the requirement, except an empty term, which matches no node.
+            Some(required) => {
+                let terms = required.node_selector_terms.iter_mut();
+                for term in terms.filter(|term| **term != NodeSelectorTerm::default()) {
+                    term.match_expressions.get_or_insert_default().push(requirement.clone());
+                }
+            }
+            none => {
+                let term = NodeSelectorTerm { match_expressions: Some(vec![requirement]), match_fields: None };
+                *none = Some(NodeSelector { node_selector_terms: vec![term] });
+            }
+        }
+    }
+    (affinity != Affinity::default()).then_some(affinity)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn affinity_for(overrides: Value, architectures: &[&str]) -> Value {
+        let overrides = serde_json::from_value(overrides).unwrap();
+        let architectures: Vec<_> = architectures.iter().map(|name| (*name).to_owned()).collect();
+        serde_json::to_value(affinity(&overrides, &architectures, Component::Orchestrator, "x")).unwrap()
+    }
+
+    #[test]
+    fn members_prefer_different_zones_by_default() {
+        let zones = "/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution/0/podAffinityTerm";
+        let other_zone = affinity_for(json!({}), &[]).pointer(zones).cloned().unwrap();
+        assert_eq!(other_zone["topologyKey"], ZONE);
+        assert_eq!(other_zone["labelSelector"]["matchLabels"][labels::INSTANCE], "x");
+        let constraint = json!({ "maxSkew": 1, "topologyKey": "rack", "whenUnsatisfiable": "ScheduleAnyway" });
+        assert_eq!(affinity_for(json!({ "topologySpreadConstraints": [constraint] }), &[]), Value::Null);
+        let own = json!({ "podAntiAffinity": {} });
+        assert_eq!(affinity_for(json!({ "affinity": own }), &[]), own);
+    }
+
+    #[test]
+    fn status_architecture_is_the_fallback() {
+        let effective = |configured: &[&str], overrides: Value, from_status: Option<&str>| {
+            let architectures = configured.iter().map(|name| (*name).to_owned()).collect();
+            let settings = Settings { architectures, ..Settings::default() };
+            let overrides = serde_json::from_value(overrides).unwrap();
+            settings_for(&settings, &overrides, from_status.map(str::to_owned).as_ref()).architectures
+        };
+        let requiring = |key: &str| {
+            let terms =
+                json!({ "nodeSelectorTerms": [{ "matchExpressions": [{ "key": key, "operator": "Exists" }] }] });
+            json!({ "affinity": { "nodeAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": terms } } })
+        };
+        assert_eq!(effective(&[], requiring("disk"), Some("amd64")), ["amd64"]);
+        assert_eq!(effective(&["amd64", "arm64"], json!({}), Some("amd64")), ["amd64", "arm64"]);
+        assert!(effective(&[], requiring(ARCHITECTURE), Some("amd64")).is_empty(), "a person knows better");
+        assert!(effective(&[], json!({}), None).is_empty(), "what was there before keeps its nodes");
+    }
+
+    #[test]
+    fn pods_require_the_images_architecture() {
+        let terms = "/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms";
+        let expected = json!({ "key": ARCHITECTURE, "operator": "In", "values": ["arm64"] });
+        assert_eq!(
+            affinity_for(json!({}), &["arm64"]).pointer(terms),
+            Some(&json!([{ "matchExpressions": [expected] }]))
+        );
+        let disk = json!({ "key": "disk", "operator": "Exists" });
+        let own = json!({ "nodeSelectorTerms": [{ "matchExpressions": [disk] }, {}] });
+        let own = json!({ "affinity": { "nodeAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": own } } });
+        let both = json!([{ "matchExpressions": [disk, expected] }, {}]);
+        assert_eq!(affinity_for(own, &["arm64"]).pointer(terms), Some(&both));
+        let chosen = affinity_for(json!({ "nodeSelector": { (ARCHITECTURE): "amd64" } }), &["arm64"]);
+        assert_eq!(chosen.pointer(terms), None, "a person knows better");
+    }
+}

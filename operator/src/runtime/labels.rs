@@ -1,0 +1,87 @@
+//! Labels of the objects that the operator creates.
+
+use std::collections::BTreeMap;
+
+use crd::Kind;
+
+pub const NAME: &str = "app.kubernetes.io/name";
+pub const COMPONENT: &str = "app.kubernetes.io/component";
+pub const INSTANCE: &str = "app.kubernetes.io/instance";
+pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+pub const PART_OF: &str = "app.kubernetes.io/part-of";
+pub const MANAGER: &str = "dragnet-operator";
+
+/// The component that an object belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Component {
+    Orchestrator,
+    ScanWorker,
+    KvServer,
+    DatasetBuild,
+}
+
+impl Component {
+    pub const ALL: [Self; 4] = [Self::Orchestrator, Self::ScanWorker, Self::KvServer, Self::DatasetBuild];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Orchestrator => "orchestrator",
+            Self::ScanWorker => "scan-worker",
+            Self::KvServer => "kv-server",
+            Self::DatasetBuild => "dataset-build",
+        }
+    }
+
+    /// Returns the kind of resource that owns this component.
+    pub fn kind(self) -> Kind {
+        match self {
+            Self::Orchestrator => Kind::Orchestrator,
+            Self::ScanWorker => Kind::ScanWorker,
+            Self::KvServer | Self::DatasetBuild => Kind::BatchDataset,
+        }
+    }
+
+    fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|component| component.as_str() == name)
+    }
+}
+
+/// Returns all labels of an object.
+pub fn labels(component: Component, instance: &str) -> BTreeMap<String, String> {
+    let mut labels = selector(component, instance);
+    labels.insert(MANAGED_BY.to_owned(), MANAGER.to_owned());
+    labels.insert(PART_OF.to_owned(), "dragnet".to_owned());
+    labels
+}
+
+/// Returns the selector labels, which must never change.
+pub fn selector(component: Component, instance: &str) -> BTreeMap<String, String> {
+    [(NAME, "dragnet"), (COMPONENT, component.as_str()), (INSTANCE, instance)]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .into()
+}
+
+/// Returns the selector as a query string: `a=b,c=d`.
+pub fn selector_text(component: Component, instance: &str) -> String {
+    let pairs: Vec<String> =
+        selector(component, instance).into_iter().map(|(key, value)| format!("{key}={value}")).collect();
+    pairs.join(",")
+}
+
+/// Returns the kind and name of the resource that owns an object with these labels.
+pub fn owner(labels: &BTreeMap<String, String>) -> Option<(Kind, &str)> {
+    let component = Component::from_name(labels.get(COMPONENT)?)?;
+    Some((component.kind(), labels.get(INSTANCE)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_identify_the_owner() {
+        let labels = labels(Component::KvServer, "packages");
+        assert_eq!(owner(&labels), Some((Kind::BatchDataset, "packages")));
+        assert_eq!(owner(&BTreeMap::new()), None);
+    }
+}

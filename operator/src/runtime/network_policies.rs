@@ -1,0 +1,162 @@
+//! Ingress NetworkPolicies for managed pods. Egress is not restricted here, because only the resource's owner knows
+//! where object storage is.
+//!
+//! Only new resources get a policy, so that existing clients keep working. The operator keeps updating a policy that
+//! exists, so deleting it opts out.
+
+use std::{
+    collections::BTreeMap,
+    fmt::Debug,
+    sync::{Mutex, PoisonError},
+};
+
+use crd::Kind;
+use k8s_openapi::{
+    api::networking::v1::{
+        NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
+    },
+    apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
+};
+use kube::{Api, Resource, ResourceExt as _, api::ObjectMeta};
+use serde::Deserialize;
+
+use super::{
+    Context, Error, Key, apply,
+    labels::{self, Component},
+};
+
+/// Allowed peers, as configured in the chart.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Peers {
+    /// The operator's pods.
+    pub operator: Vec<NetworkPolicyPeer>,
+    /// Clients of Orchestrators and datasets.
+    pub clients: Vec<NetworkPolicyPeer>,
+    /// Metrics scrapers.
+    pub metrics: Vec<NetworkPolicyPeer>,
+}
+
+/// Cache of whether each policy exists, by namespace and name.
+pub(super) type ExistenceCache = Mutex<BTreeMap<(String, String), bool>>;
+
+/// Applies the policy for the pods of `owner`, if the owner is new or already has one.
+pub(crate) async fn ensure<K>(ctx: &Context, owner: &K, component: Component, is_new: bool) -> Result<(), Error>
+where
+    K: Resource<DynamicType = ()> + Debug,
+{
+    let Some(peers) = &ctx.settings.network_peers else { return Ok(()) };
+    let policy = policy(peers, owner, component);
+    let key = (policy.namespace().unwrap_or_default(), policy.name_any());
+    let cached = ctx.network_policies.lock().unwrap_or_else(PoisonError::into_inner).get(&key).copied();
+    let exists = match cached {
+        Some(exists) => exists,
+        None if is_new => true,
+        None => {
+            let policies: Api<NetworkPolicy> = Api::namespaced(ctx.client.clone(), &key.0);
+            ctx.metrics.request("get");
+            let found = policies.get_opt(&key.1).await.map_err(Error::api(format!("read NetworkPolicy {}", key.1)))?;
+            found.is_some()
+        }
+    };
+    if exists || is_new {
+        apply::apply(ctx, &policy).await?;
+    }
+    ctx.network_policies.lock().unwrap_or_else(PoisonError::into_inner).insert(key, exists || is_new);
+    Ok(())
+}
+
+/// Drops the cache entries of a deleted resource's policies, which are not watched.
+pub(super) fn evict(ctx: &Context, kind: Kind, (namespace, instance): &Key) {
+    for component in Component::ALL.into_iter().filter(|component| component.kind() == kind) {
+        let (namespace, name) = (namespace.clone(), name(instance, component));
+        ctx.network_policies.lock().unwrap_or_else(PoisonError::into_inner).remove(&(namespace.clone(), name.clone()));
+        let meta = ObjectMeta { namespace: Some(namespace), name: Some(name), ..ObjectMeta::default() };
+        ctx.applied.observe::<NetworkPolicy>(&meta, true);
+    }
+}
+
+fn name(instance: &str, component: Component) -> String {
+    format!("{instance}-{}", component.as_str())
+}
+
+fn policy<K: Resource<DynamicType = ()>>(peers: &Peers, owner: &K, component: Component) -> NetworkPolicy {
+    let instance = owner.name_any();
+    let managed_pods = NetworkPolicyPeer {
+        pod_selector: Some(LabelSelector {
+            match_labels: Some(
+                [(labels::MANAGED_BY, labels::MANAGER), (labels::PART_OF, "dragnet")]
+                    .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                    .into(),
+            ),
+            ..LabelSelector::default()
+        }),
+        ..NetworkPolicyPeer::default()
+    };
+    let Peers { operator, clients, metrics } = peers;
+    let managed_pods = std::slice::from_ref(&managed_pods);
+    let ports = match component {
+        Component::Orchestrator => vec![(7601, [managed_pods, operator, clients].concat()), (7690, metrics.clone())],
+        Component::ScanWorker => vec![(7691, metrics.clone())],
+        Component::KvServer => {
+            vec![(6379, [managed_pods, clients].concat()), (9121, [&operator[..], metrics].concat())]
+        }
+        Component::DatasetBuild => Vec::new(),
+    };
+    // A rule without peers would allow all traffic.
+    let ports = ports.into_iter().filter(|(_, from)| !from.is_empty());
+    let rule = |(port, from): (i32, Vec<NetworkPolicyPeer>)| NetworkPolicyIngressRule {
+        ports: Some(vec![NetworkPolicyPort {
+            port: Some(IntOrString::Int(port)),
+            protocol: Some("TCP".to_owned()),
+            end_port: None,
+        }]),
+        from: Some(from),
+    };
+    NetworkPolicy {
+        metadata: apply::meta(owner, name(&instance, component), labels::labels(component, &instance)),
+        spec: Some(NetworkPolicySpec {
+            pod_selector: Some(LabelSelector {
+                match_labels: Some(labels::selector(component, &instance)),
+                ..LabelSelector::default()
+            }),
+            policy_types: Some(vec!["Ingress".to_owned()]),
+            ingress: Some(ports.map(rule).collect()),
+            egress: None,
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn render(component: Component, peers: Value) -> Value {
+        let spec = json!({ "storage": { "url": "s3://bucket/x" } });
+        let mut owner = crd::Orchestrator::new("x", serde_json::from_value(spec).unwrap());
+        owner.metadata.namespace = Some("n".to_owned());
+        serde_json::to_value(policy(&serde_json::from_value(peers).unwrap(), &owner, component)).unwrap()
+    }
+
+    #[test]
+    fn ports_are_open_only_to_required_and_configured_peers() {
+        let friend = json!({ "podSelector": { "matchLabels": { "friend": "yes" } } });
+        let peers = json!({ "operator": [{ "namespaceSelector": {} }], "clients": [friend], "metrics": [] });
+        let policy = render(Component::Orchestrator, peers);
+        let ingress = policy["spec"]["ingress"].as_array().unwrap();
+        assert_eq!(ingress.len(), 1, "metrics are for nobody: {policy}");
+        assert_eq!(ingress[0]["ports"], json!([{ "port": 7601, "protocol": "TCP" }]));
+        assert_eq!(ingress[0]["from"].as_array().unwrap().len(), 3);
+        assert_eq!(ingress[0]["from"][2], friend);
+        assert_eq!(policy["spec"]["podSelector"]["matchLabels"]["app.kubernetes.io/instance"], "x");
+        assert_eq!(policy["spec"]["policyTypes"], json!(["Ingress"]));
+    }
+
+    #[test]
+    fn port_without_peers_is_closed() {
+        let policy = render(Component::ScanWorker, json!({ "operator": [], "clients": [], "metrics": [] }));
+        assert_eq!(policy["spec"]["ingress"], json!([]), "and not absent, which is the same to Kubernetes");
+    }
+}

@@ -1,0 +1,432 @@
+//! Runs one controller: its watches, concurrency limit and retries.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use crd::Kind;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, future::join_all, stream, stream::BoxStream};
+use k8s_openapi::NamespaceResourceScope;
+use kube::{
+    Api, Resource, ResourceExt as _,
+    core::error_boundary::InvalidObject,
+    runtime::{
+        Predicate as _, PredicateConfig, WatchStreamExt as _,
+        controller::{self, Action, ReconcileReason, ReconcileRequest},
+        predicates,
+        reflector::{self, ObjectRef, Store},
+        watcher::{self, watcher},
+    },
+};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::{sync::broadcast::error::RecvError, time::Instant};
+use tokio_util::sync::CancellationToken;
+use tracing::{Instrument as _, debug, info_span, warn};
+
+use super::{Context, Error, Watched, network_policies, status, watched::cleanup_stub};
+
+/// Maximum concurrent reconciles per kind. Reconciles wait for the network, not the CPU.
+const MAX_CONCURRENT_RECONCILES: u16 = 8;
+/// Merges the several updates that a pod reports for one change.
+const DEBOUNCE: Duration = Duration::from_millis(300);
+/// Requeue delay while the watch has not shown the operator's own last write.
+const STALE_CACHE_DELAY: Duration = Duration::from_millis(200);
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// Interval of the periodic resync, which recovers from lost watch events.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Namespace and name of a resource.
+pub type Key = (String, String);
+/// Callback that drops cached state of a deleted resource.
+pub type OnDelete = Arc<dyn Fn(&Key) + Send + Sync>;
+
+/// When to reconcile a resource again if nothing changes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Resync,
+    After(Duration),
+}
+
+/// Runs the controller of `K` until `stop`.
+///
+/// Calls `reconcile` when a resource or one of its owned objects changes, when `triggers` names it, or when its requeue
+/// delay ends. One resource is never reconciled concurrently.
+pub async fn run<K, F, Fut>(
+    ctx: Arc<Context>,
+    kind: Kind,
+    stop: CancellationToken,
+    triggers: BoxStream<'static, ObjectRef<K>>,
+    reconcile: F,
+    on_delete: OnDelete,
+) where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
+    K: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static,
+    F: Fn(Arc<K>, Arc<Context>) -> Fut + Clone + Send + Sync + 'static,
+    Fut: Future<Output = Result<Outcome, Error>> + Send + 'static,
+{
+    let apis: Vec<Api<Watched<K>>> = if ctx.settings.namespaces.is_empty() {
+        vec![Api::all(ctx.client.clone())]
+    } else {
+        ctx.settings.namespaces.iter().map(|namespace| Api::namespaced(ctx.client.clone(), namespace)).collect()
+    };
+    // Triggers go to the controllers of all namespaces. Those that do not have the resource ignore them.
+    let (sender, _) = tokio::sync::broadcast::channel::<ObjectRef<K>>(1024);
+    let relay = relay(triggers, sender.clone(), stop.clone());
+    let controllers = apis.into_iter().map(|api| {
+        let triggered = received(sender.subscribe());
+        run_for_api(Arc::clone(&ctx), kind, api, stop.clone(), triggered, reconcile.clone(), Arc::clone(&on_delete))
+    });
+    let controllers: Vec<_> = controllers.collect();
+    tokio::join!(relay, join_all(controllers));
+}
+
+async fn run_for_api<K, F, Fut>(
+    ctx: Arc<Context>,
+    kind: Kind,
+    api: Api<Watched<K>>,
+    stop: CancellationToken,
+    triggered: BoxStream<'static, Option<ObjectRef<K>>>,
+    reconcile: F,
+    on_delete: OnDelete,
+) where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
+    K: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static,
+    F: Fn(Arc<K>, Arc<Context>) -> Fut + Clone + Send + Sync + 'static,
+    Fut: Future<Output = Result<Outcome, Error>> + Send + 'static,
+{
+    let retries = Arc::new(Backoff::default());
+    let on_delete: OnDelete = {
+        let (ctx, retries) = (Arc::clone(&ctx), Arc::clone(&retries));
+        Arc::new(move |deleted| {
+            ctx.metrics.remove_resource(kind, &deleted.0, &deleted.1);
+            network_policies::evict(&ctx, kind, deleted);
+            retries.succeeded(deleted);
+            on_delete(deleted);
+        })
+    };
+    let (store, writer) = reflector::store();
+    let child_changes = child_changes_of::<K>(&ctx, kind);
+    let config = controller::Config::default().concurrency(MAX_CONCURRENT_RECONCILES).debounce(DEBOUNCE);
+    let reconciled = {
+        let (retries, store, on_delete) = (Arc::clone(&retries), store.clone(), Arc::clone(&on_delete));
+        move |watched: Arc<Watched<K>>, ctx: Arc<Context>| {
+            let (reconcile, retries) = (reconcile.clone(), Arc::clone(&retries));
+            let (store, on_delete) = (store.clone(), Arc::clone(&on_delete));
+            Box::pin(async move {
+                let reconciled = reconcile_once(Arc::clone(&watched), ctx, kind, reconcile, &retries).await;
+                // The resource was deleted during the reconcile, which may have cached state again.
+                if store.get(&ObjectRef::from_obj(watched.as_ref())).is_none() {
+                    on_delete(&key(watched.as_ref()));
+                    return Ok(Action::await_change());
+                }
+                reconciled
+            })
+        }
+    };
+    let failed = {
+        let retries = Arc::clone(&retries);
+        move |watched: Arc<Watched<K>>, error: &Error, ctx: Arc<Context>| {
+            let wait = retries.failed(&key(watched.as_ref()));
+            let name = watched.name_any();
+            if error.is_conflict() {
+                debug!(%kind, name, "write conflict; reconciling again");
+                return Action::requeue(MIN_BACKOFF);
+            }
+            ctx.metrics.record_error(kind);
+            warn!(%kind, namespace = watched.namespace(), name, error = error.message(), ?wait, "reconcile failed; retrying");
+            Action::requeue(wait)
+        }
+    };
+    let triggered = triggered.map(|triggered| {
+        triggered.map(|reference| ObjectRef::new(&reference.name).within(reference.namespace.as_deref().unwrap_or("")))
+    });
+    let mut tracker = DeletionTracker::default();
+    let watched = watcher(api, watcher::Config::default()).default_backoff().reflect(writer);
+    let watched = watched.inspect_ok(move |event| tracker.handle(event).iter().for_each(|deleted| on_delete(deleted)));
+    // Ignore status changes, which are the operator's own writes and would defeat every requeue delay.
+    let external_change = predicates::generation
+        .combine(predicates::finalizers)
+        .combine(predicates::labels)
+        .combine(predicates::annotations);
+    let changed = once_cached(watched, store.clone()).predicate_filter(external_change, PredicateConfig::default());
+    let changed = changed.map_ok(|object| ReconcileRequest {
+        obj_ref: ObjectRef::from_obj(&object),
+        reason: ReconcileReason::ObjectUpdated,
+    });
+    let others = expand_lost(stream::select(child_changes, triggered), store.clone());
+    let others = others.map(|reference| Ok(ReconcileRequest::from(reference)));
+    let queue = stream::select(changed, others).take_until(stop.cancelled_owned());
+    controller::applier(reconciled, failed, ctx, store, Box::pin(queue), config)
+        .for_each(|result| {
+            if let Err(controller::Error::QueueError(error)) = result {
+                warn!(%kind, %error, "a watch was interrupted");
+            }
+            std::future::ready(())
+        })
+        .await;
+}
+
+async fn reconcile_once<K, F, Fut>(
+    watched: Arc<Watched<K>>,
+    ctx: Arc<Context>,
+    kind: Kind,
+    reconcile: F,
+    retries: &Backoff,
+) -> Result<Action, Error>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned,
+    F: Fn(Arc<K>, Arc<Context>) -> Fut,
+    Fut: Future<Output = Result<Outcome, Error>>,
+{
+    if ctx.last_writes.is_ahead_of(watched.meta()) {
+        return Ok(Action::requeue(STALE_CACHE_DELAY));
+    }
+    let (namespace, name) = (watched.namespace().unwrap_or_default(), watched.name_any());
+    let span = info_span!("reconcile", %kind, namespace, name);
+    let start = Instant::now();
+    let reconciled = async {
+        let object = match &watched.0 {
+            Ok(object) => object.clone(),
+            Err(invalid) => match deletion_stub::<K>(&ctx, kind, invalid).await? {
+                Some(stub) => stub,
+                None => return status::write_invalid::<K>(&ctx, kind, invalid).await.map(|()| Outcome::Resync),
+            },
+        };
+        reconcile(Arc::new(object), Arc::clone(&ctx)).await
+    };
+    let outcome = reconciled.instrument(span).await;
+    ctx.metrics.record_reconcile(kind, start.elapsed());
+    let outcome = outcome?;
+    retries.succeeded(&key(watched.as_ref()));
+    Ok(match outcome {
+        Outcome::Resync => Action::requeue(RESYNC_INTERVAL),
+        Outcome::After(wait) => Action::requeue(wait.min(RESYNC_INTERVAL)),
+    })
+}
+
+/// Returns a minimal version of an unparsable object, if it is being deleted and needs cleanup.
+async fn deletion_stub<K>(ctx: &Context, kind: Kind, invalid: &InvalidObject) -> Result<Option<K>, Error>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + DeserializeOwned,
+{
+    if invalid.metadata.deletion_timestamp.is_none() {
+        return Ok(None);
+    }
+    let stub = cleanup_stub(kind, &status::stored::<K>(ctx, kind, invalid).await?);
+    if stub.is_some() {
+        warn!(error = invalid.error, "cannot parse the object; cleaning it up by name");
+    }
+    Ok(stub)
+}
+
+/// Yields objects once `store` has them. During a relist that is only after the last page; an earlier reconcile would
+/// not find the object and would be dropped.
+fn once_cached<K>(
+    events: impl Stream<Item = watcher::Result<watcher::Event<K>>>,
+    store: Store<K>,
+) -> impl Stream<Item = watcher::Result<K>>
+where
+    K: Resource<DynamicType = ()> + Clone + 'static,
+{
+    events.flat_map(move |event| {
+        stream::iter(match event {
+            Ok(watcher::Event::Apply(object)) => vec![Ok(object)],
+            Ok(watcher::Event::InitDone) => store.state().iter().map(|object| Ok(object.as_ref().clone())).collect(),
+            Ok(watcher::Event::Init | watcher::Event::InitApply(_) | watcher::Event::Delete(_)) => Vec::new(),
+            Err(error) => vec![Err(error)],
+        })
+    })
+}
+
+/// Yields resources whose owned objects changed, or `None` if notifications were lost.
+fn child_changes_of<K>(
+    ctx: &Arc<Context>,
+    kind: Kind,
+) -> impl Stream<Item = Option<ObjectRef<Watched<K>>>> + Send + 'static
+where
+    K: Resource<DynamicType = ()> + Send + 'static,
+{
+    received(ctx.children.subscribe()).filter_map(move |child_changes| {
+        std::future::ready(match child_changes.flatten() {
+            Some((of, namespace, name)) => (of == kind).then(|| Some(ObjectRef::new(&name).within(&namespace))),
+            None => Some(None),
+        })
+    })
+}
+
+/// Yields received items, or `None` where the receiver lagged and lost some.
+fn received<T: Clone + Send + 'static>(receiver: tokio::sync::broadcast::Receiver<T>) -> BoxStream<'static, Option<T>> {
+    stream::unfold(receiver, |mut receiver| async move {
+        match receiver.recv().await {
+            Ok(item) => Some((Some(item), receiver)),
+            Err(RecvError::Lagged(missed)) => {
+                warn!(missed, "change notifications were lost; reconciling everything");
+                Some((None, receiver))
+            }
+            Err(RecvError::Closed) => None,
+        }
+    })
+    .boxed()
+}
+
+/// Yields the named resources, and all resources in place of each `None`.
+fn expand_lost<K>(
+    named: impl Stream<Item = Option<ObjectRef<K>>> + Send + 'static,
+    store: Store<K>,
+) -> impl Stream<Item = ObjectRef<K>> + Send + 'static
+where
+    K: Resource<DynamicType = ()> + Clone + Send + Sync + 'static,
+{
+    named.flat_map(move |named| {
+        stream::iter(match named {
+            Some(one) => vec![one],
+            None => store.state().iter().map(|object| ObjectRef::from_obj(object.as_ref())).collect(),
+        })
+    })
+}
+
+async fn relay<K: Resource<DynamicType = ()>>(
+    mut triggers: BoxStream<'static, ObjectRef<K>>,
+    sender: tokio::sync::broadcast::Sender<ObjectRef<K>>,
+    stop: CancellationToken,
+) {
+    let forward = async {
+        while let Some(reference) = triggers.next().await {
+            // Sending fails only after the controllers have stopped.
+            let _ = sender.send(reference);
+        }
+        std::future::pending::<()>().await;
+    };
+    tokio::select! { () = forward => {}, () = stop.cancelled() => {} }
+}
+
+/// Tracks existing resources to detect deletions, including those that happen while the watch is down.
+#[derive(Default)]
+struct DeletionTracker {
+    existing: BTreeSet<Key>,
+    /// Resources seen so far in the current relist.
+    listed: BTreeSet<Key>,
+}
+
+impl DeletionTracker {
+    /// Processes an event and returns the resources that it shows to be deleted.
+    fn handle<K: Resource<DynamicType = ()>>(&mut self, event: &watcher::Event<K>) -> Vec<Key> {
+        let key = |object: &K| (object.namespace().unwrap_or_default(), object.name_any());
+        match event {
+            watcher::Event::Init => self.listed.clear(),
+            watcher::Event::InitApply(object) => drop(self.listed.insert(key(object))),
+            watcher::Event::InitDone => {
+                let before = std::mem::replace(&mut self.existing, std::mem::take(&mut self.listed));
+                return before.difference(&self.existing).cloned().collect();
+            }
+            watcher::Event::Apply(object) => drop(self.existing.insert(key(object))),
+            watcher::Event::Delete(object) => {
+                self.existing.remove(&key(object));
+                return vec![key(object)];
+            }
+        }
+        Vec::new()
+    }
+}
+
+/// Number of consecutive failures of each resource.
+#[derive(Default)]
+struct Backoff(Mutex<BTreeMap<Key, u32>>);
+
+impl Backoff {
+    /// Records a failure and returns the backoff, which doubles from 1 s to 1 minute.
+    fn failed(&self, key: &Key) -> Duration {
+        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = counts.entry(key.clone()).or_insert(0);
+        let wait = MIN_BACKOFF.saturating_mul(2_u32.saturating_pow(*count)).min(MAX_BACKOFF);
+        *count = count.saturating_add(1);
+        wait
+    }
+
+    fn succeeded(&self, key: &Key) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+    }
+}
+
+fn key<K: Resource<DynamicType = ()>>(watched: &Watched<K>) -> Key {
+    (watched.namespace().unwrap_or_default(), watched.name_any())
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::core::v1::ConfigMap;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn lagging_receiver_reconciles_everything() {
+        let (sender, receiver) = tokio::sync::broadcast::channel(2);
+        for name in ["a", "b", "c"] {
+            sender.send(ObjectRef::<ConfigMap>::new(name)).unwrap();
+        }
+        drop(sender);
+        let (store, mut writer) = reflector::store();
+        for name in ["x", "y"] {
+            let mut map = ConfigMap::default();
+            map.metadata.name = Some(name.to_owned());
+            writer.apply_watcher_event(&watcher::Event::Apply(map));
+        }
+        let mut names: Vec<String> = expand_lost(received(receiver), store).map(|it| it.name).collect().await;
+        names.sort();
+        assert_eq!(names, ["b", "c", "x", "y"], "the first was lost, so it may have been any");
+    }
+
+    #[tokio::test]
+    async fn relisted_objects_are_yielded_once_cached() {
+        let named = |name: &str| {
+            let mut map = ConfigMap::default();
+            map.metadata.name = Some(name.to_owned());
+            map
+        };
+        let (store, writer) = reflector::store();
+        let (first, second) = (watcher::Event::InitApply(named("a")), watcher::Event::InitApply(named("b")));
+        let events = [watcher::Event::Init, first, second, watcher::Event::InitDone, watcher::Event::Apply(named("c"))];
+        let watched = stream::iter(events.map(Ok)).reflect(writer);
+        let found = once_cached(watched, store.clone()).map(|object| {
+            let object = object.unwrap();
+            (object.name_any(), store.get(&ObjectRef::from_obj(&object)).is_some())
+        });
+        let mut found: Vec<_> = found.collect().await;
+        found.sort();
+        assert_eq!(found, ["a", "b", "c"].map(|name| (name.to_owned(), true)));
+    }
+
+    #[test]
+    fn deletions_are_detected_across_watch_interruptions() {
+        use watcher::Event::{Apply, Delete, Init, InitApply, InitDone};
+        let named = |name: &str| {
+            let mut map = ConfigMap::default();
+            map.metadata.name = Some(name.to_owned());
+            map
+        };
+        let mut tracker = DeletionTracker::default();
+        let mut deleted = |event| tracker.handle(&event).into_iter().map(|(_, name)| name).collect::<Vec<_>>();
+        for event in [Init, InitApply(named("a")), InitApply(named("b")), InitDone, Apply(named("c"))] {
+            assert_eq!(deleted(event), [""; 0]);
+        }
+        assert_eq!(deleted(Delete(named("a"))), ["a"]);
+        // The watch was interrupted.
+        for event in [Init, InitApply(named("b")), Init, InitApply(named("d"))] {
+            assert_eq!(deleted(event), [""; 0]);
+        }
+        assert_eq!(deleted(InitDone), ["b", "c"]);
+    }
+
+    #[test]
+    fn backoff_doubles_up_to_a_minute() {
+        let (retries, key) = (Backoff::default(), ("n".to_owned(), "x".to_owned()));
+        let waits: Vec<u64> = (0..8).map(|_| retries.failed(&key).as_secs()).collect();
+        assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60]);
+        retries.succeeded(&key);
+        assert_eq!(retries.failed(&key), MIN_BACKOFF);
+    }
+}

@@ -1,0 +1,238 @@
+//! Limits how many pools and datasets restart at once after an operator upgrade.
+//!
+//! Annotations on each workload record the inputs of its pod template. If the template changes although neither the
+//! resource nor its dependencies (Orchestrator, datasets) changed, an operator upgrade caused it.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::PodTemplateSpec};
+use kube::ResourceExt as _;
+use tokio::time::Instant;
+
+use super::pods::{self, RESTART};
+
+/// Digest of the template inputs in the resource itself, which distinguishes user changes from operator upgrades.
+pub(crate) const REQUESTED: &str = "dragnet.dev/requested";
+/// Generation of the resource for which the workload was applied.
+pub(crate) const GENERATION: &str = "dragnet.dev/generation";
+/// Digest of the pod template. Orchestrator pods carry the digest of the template they were created from.
+pub(crate) const TEMPLATE: &str = "dragnet.dev/template";
+/// Digest of the template inputs from other resources. `DEPENDENCY_GENERATIONS` is a digest of their names and generations.
+const DEPENDENCY_INPUTS: &str = "dragnet.dev/surroundings";
+const DEPENDENCY_GENERATIONS: &str = "dragnet.dev/surrounded-by";
+
+/// Maximum time for which one update blocks the next.
+const SLOT_TIMEOUT: Duration = Duration::from_secs(600);
+
+pub(crate) type Annotations = BTreeMap<String, String>;
+type Key = (String, String);
+
+/// Returns the annotations for a Deployment or StatefulSet. `requested` holds all template inputs that a user can
+/// change.
+pub(crate) fn annotations(
+    template: &PodTemplateSpec,
+    requested: &serde_json::Value,
+    generation: Option<i64>,
+) -> Annotations {
+    let mut annotations = BTreeMap::from([
+        (REQUESTED.to_owned(), pods::digest_of(&requested.to_string())),
+        (TEMPLATE.to_owned(), pods::digest(template)),
+        (GENERATION.to_owned(), generation.unwrap_or(0).to_string()),
+    ]);
+    annotations.extend(restart_annotation(template));
+    annotations
+}
+
+/// Returns the template's restart annotation, if any.
+pub(crate) fn restart_annotation(template: &PodTemplateSpec) -> Option<(String, String)> {
+    let value = template.metadata.as_ref()?.annotations.as_ref()?.get(RESTART)?;
+    Some((RESTART.to_owned(), value.clone()))
+}
+
+/// Adds the annotations for inputs from other resources: `inputs` holds the inputs, and `generations` the resources with their
+/// generations.
+pub(crate) fn add_dependencies(
+    annotations: &mut Annotations,
+    inputs: &serde_json::Value,
+    generations: &BTreeMap<String, i64>,
+) {
+    let generations: Vec<_> =
+        generations.iter().map(|(resource, generation)| format!("{resource}:{generation}")).collect();
+    annotations.insert(DEPENDENCY_INPUTS.to_owned(), pods::digest_of(&inputs.to_string()));
+    annotations.insert(DEPENDENCY_GENERATIONS.to_owned(), pods::digest_of(&generations.join(" ")));
+}
+
+/// Tracks the workloads that are being updated because of an operator upgrade.
+#[derive(Debug)]
+pub(crate) struct UpgradeLimiter {
+    started_at: Instant,
+    /// Start time of each update.
+    updating: Mutex<BTreeMap<Key, Duration>>,
+}
+
+impl Default for UpgradeLimiter {
+    fn default() -> Self {
+        Self { started_at: Instant::now(), updating: Mutex::default() }
+    }
+}
+
+impl UpgradeLimiter {
+    /// Returns whether `key` must wait because `limit` other upgrades are in progress. `settled` means that all its
+    /// pods exist and use the existing template.
+    pub(crate) fn must_wait(
+        &self,
+        key: &Key,
+        (existing, wanted): (&Annotations, &Annotations),
+        settled: bool,
+        limit: usize,
+    ) -> bool {
+        self.must_wait_at(self.started_at.elapsed(), key, (existing, wanted), settled, limit)
+    }
+
+    fn must_wait_at(
+        &self,
+        now: Duration,
+        key: &Key,
+        (existing, wanted): (&Annotations, &Annotations),
+        settled: bool,
+        limit: usize,
+    ) -> bool {
+        let same = |annotation: &str| existing.get(annotation) == wanted.get(annotation);
+        let mut updating = self.updating.lock().unwrap_or_else(PoisonError::into_inner);
+        updating.retain(|other, since| {
+            (other != key || !settled || !same(TEMPLATE)) && now.saturating_sub(*since) < SLOT_TIMEOUT
+        });
+        let spec_changed = (!same(REQUESTED) && !same(GENERATION)) || !same(RESTART);
+        // An older operator did not write these annotations, so their absence does not mean a change.
+        let dependency_changed =
+            existing.contains_key(DEPENDENCY_GENERATIONS) && !same(DEPENDENCY_INPUTS) && !same(DEPENDENCY_GENERATIONS);
+        if same(TEMPLATE) || spec_changed || dependency_changed || updating.contains_key(key) {
+            return false;
+        }
+        if updating.len() < limit {
+            updating.insert(key.clone(), now);
+            return false;
+        }
+        true
+    }
+}
+
+/// Returns whether both sets of annotations have the same template digest.
+pub(crate) fn is_same_template(existing: &Annotations, wanted: &Annotations) -> bool {
+    existing.get(TEMPLATE) == wanted.get(TEMPLATE)
+}
+
+/// Copies the existing template and its annotations into the desired workload, so that no pod is replaced.
+pub(crate) fn keep_template(
+    (template, annotations): (&mut PodTemplateSpec, &mut Annotations),
+    (existing, existing_annotations): (&PodTemplateSpec, &Annotations),
+) {
+    template.clone_from(existing);
+    for key in [TEMPLATE, REQUESTED, GENERATION, RESTART, DEPENDENCY_INPUTS, DEPENDENCY_GENERATIONS] {
+        match existing_annotations.get(key) {
+            Some(value) => annotations.insert(key.to_owned(), value.clone()),
+            None => annotations.remove(key),
+        };
+    }
+}
+
+/// Like [`keep_template`], for a StatefulSet.
+pub(crate) fn keep_pods(existing: &StatefulSet, wanted: &mut StatefulSet) {
+    if let (Some(spec), Some(annotations), Some(old)) =
+        (wanted.spec.as_mut(), wanted.metadata.annotations.as_mut(), existing.spec.as_ref())
+    {
+        keep_template((&mut spec.template, annotations), (&old.template, existing.annotations()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn annotations_with(template: &str, requested: &str, generation: &str) -> Annotations {
+        let all = [(TEMPLATE, template), (REQUESTED, requested), (GENERATION, generation)];
+        all.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+
+    fn key(name: &str) -> Key {
+        ("n".to_owned(), name.to_owned())
+    }
+
+    #[test]
+    fn operator_upgrade_updates_one_pool_at_a_time() {
+        let (limiter, old, new) =
+            (UpgradeLimiter::default(), annotations_with("1", "r", "1"), annotations_with("2", "r", "1"));
+        let waits = |name: &str, existing: &Annotations, settled| {
+            limiter.must_wait_at(Duration::ZERO, &key(name), (existing, &new), settled, 1)
+        };
+        assert!(!waits("a", &old, true));
+        assert!(waits("b", &old, true));
+        assert!(!waits("a", &new, false), "it goes on");
+        assert!(waits("b", &old, true), "a is not whole yet");
+        assert!(!waits("a", &new, true));
+        assert!(!waits("b", &old, true), "a is");
+    }
+
+    #[test]
+    fn spec_change_is_not_limited() {
+        let (limiter, old) = (UpgradeLimiter::default(), annotations_with("1", "r", "1"));
+        let waits = |name: &str, wanted: &Annotations| {
+            limiter.must_wait_at(Duration::ZERO, &key(name), (&old, wanted), true, 1)
+        };
+        assert!(!waits("a", &annotations_with("2", "r", "1")));
+        assert!(!waits("b", &annotations_with("2", "other", "2")));
+        assert!(waits("c", &annotations_with("2", "r", "2")), "another field was changed, which is no reason");
+        let mut restarted = annotations_with("2", "r", "1");
+        restarted.insert(RESTART.to_owned(), "now".to_owned());
+        assert!(!waits("c", &restarted));
+    }
+
+    #[test]
+    fn dependency_change_is_not_limited() {
+        let (limiter, inputs) = (UpgradeLimiter::default(), |text: &str| serde_json::json!([text]));
+        let with_dependency = |template: &str, text: &str, generation: i64| {
+            let mut built = annotations_with(template, "r", "1");
+            add_dependencies(
+                &mut built,
+                &inputs(text),
+                &BTreeMap::from([("Orchestrator main".to_owned(), generation)]),
+            );
+            built
+        };
+        let old = with_dependency("1", "these keys", 1);
+        let waits = |name: &str, existing: &Annotations, wanted: &Annotations| {
+            limiter.must_wait_at(Duration::ZERO, &key(name), (existing, wanted), true, 1)
+        };
+        assert!(!waits("a", &old, &with_dependency("2", "these keys", 1)), "another operator, and it has the turn");
+        assert!(waits("b", &old, &with_dependency("2", "these keys", 2)), "another field was changed there");
+        assert!(waits("b", &old, &with_dependency("2", "other keys", 1)), "another operator that says it otherwise");
+        assert!(!waits("b", &old, &with_dependency("2", "other keys", 2)), "a person did that");
+        assert!(
+            waits("c", &annotations_with("1", "r", "1"), &with_dependency("2", "these keys", 1)),
+            "made before this was written"
+        );
+    }
+
+    #[test]
+    fn kept_template_keeps_its_annotations() {
+        let mut wanted = annotations_with("2", "r", "1");
+        add_dependencies(&mut wanted, &serde_json::json!("x"), &BTreeMap::new());
+        let existing = annotations_with("1", "r", "1");
+        keep_template((&mut PodTemplateSpec::default(), &mut wanted), (&PodTemplateSpec::default(), &existing));
+        assert_eq!(wanted, existing);
+    }
+
+    #[test]
+    fn stuck_update_releases_its_slot_after_a_timeout() {
+        let (limiter, old, new) =
+            (UpgradeLimiter::default(), annotations_with("1", "r", "1"), annotations_with("2", "r", "1"));
+        let waits = |now, name: &str| limiter.must_wait_at(now, &key(name), (&old, &new), false, 1);
+        assert!(!waits(Duration::ZERO, "a"));
+        assert!(waits(SLOT_TIMEOUT / 2, "b"));
+        assert!(!waits(SLOT_TIMEOUT, "b"));
+    }
+}

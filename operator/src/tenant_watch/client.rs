@@ -1,0 +1,329 @@
+//! A client for one tenant of one Orchestrator, with a cache of the last status it reported.
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    future::Future,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use crd::{Access, reason};
+use protocol::{
+    ADDRESSEE_METADATA, MAX_MESSAGE_BYTES,
+    client::LeaderClient,
+    dialer::Dialer,
+    v1::{self, scan_client::ScanClient},
+};
+use tokio::{sync::watch, time::Instant};
+use tonic::{Code, Response, Status, metadata::AsciiMetadataValue, transport::Channel};
+
+use crate::runtime::{
+    orchestrators::{member_address, member_domain},
+    pods::KEY_REFRESH_HINT,
+};
+
+/// Request timeout, longer than a leader election. A reconcile that times out is retried with backoff.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
+/// Request timeout after a recent failure, so that 1,000 rulesets do not each wait for the full timeout in turn.
+const SHORT_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+const RECENT_FAILURE_WINDOW: Duration = Duration::from_secs(10);
+/// Lifetime of the cached ruleset list. With it, 1,000 concurrent reconciles cause one request per second.
+const RULESET_CACHE_TTL: Duration = Duration::from_secs(1);
+
+/// Maximum number of members in a cluster.
+const MAX_MEMBERS: i32 = 5;
+
+/// Identifies an Orchestrator by name and namespace. The namespace is also the tenant.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TenantKey {
+    pub(crate) namespace: String,
+    pub(crate) orchestrator: String,
+}
+
+impl fmt::Display for TenantKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.namespace, self.orchestrator)
+    }
+}
+
+/// Addresses of the members and the settings for connecting to them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Endpoints {
+    pub(crate) addresses: Vec<String>,
+    /// Authentication mode of the members.
+    pub(crate) access: Access,
+    pub(crate) dialer: Dialer,
+}
+
+/// A failed request to an Orchestrator.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    /// No member responds, or there is no leader. Retryable.
+    #[error("the Orchestrator does not respond")]
+    Unreachable(#[source] protocol::client::Error),
+    /// The leader is overloaded. Retryable.
+    #[error("the Orchestrator is overloaded")]
+    Busy(#[source] protocol::client::Error),
+    /// The leader rejected the request.
+    #[error("{message}")]
+    Rejected { code: Code, message: String },
+}
+
+impl Error {
+    pub(crate) fn has_code(&self, wanted: Code) -> bool {
+        matches!(self, Self::Rejected { code, .. } if *code == wanted)
+    }
+
+    /// Returns whether the request itself is invalid, so that a retry would fail too. All other errors are transient.
+    pub(crate) fn is_invalid_request(&self) -> bool {
+        match self {
+            Self::Unreachable(_) | Self::Busy(_) => false,
+            Self::Rejected { code, .. } => {
+                matches!(code, Code::InvalidArgument | Code::AlreadyExists | Code::OutOfRange)
+            }
+        }
+    }
+
+    /// Returns the condition reason and message for a transient error, or `None` if the request is invalid.
+    pub(crate) fn transient_reason(&self, orchestrator: &str) -> Option<(&'static str, String)> {
+        match self {
+            _ if self.is_invalid_request() => None,
+            Self::Unreachable(_) => {
+                let message = format!("Orchestrator {orchestrator} does not respond; see its conditions");
+                Some((reason::ORCHESTRATOR_UNREACHABLE, message))
+            }
+            Self::Busy(_) => {
+                let message = format!("Orchestrator {orchestrator} is overloaded; retrying");
+                Some((reason::ORCHESTRATOR_BUSY, message))
+            }
+            Self::Rejected { code: Code::PermissionDenied, message } if message.contains("RequestTimeTooSkewed") => {
+                let message = format!(
+                    "the clocks of Orchestrator {orchestrator} and its object storage differ too much; check the \
+                     clocks of the nodes: {message}"
+                );
+                Some((reason::STORAGE_REFUSED, message))
+            }
+            Self::Rejected { code: Code::PermissionDenied, message } => {
+                let message = format!(
+                    "Orchestrator {orchestrator} may not write to its object storage; check its spec.storage and the \
+                     Secret in spec.storage.credentialsSecret; {KEY_REFRESH_HINT}: {message}"
+                );
+                Some((reason::STORAGE_REFUSED, message))
+            }
+            Self::Rejected { message, .. } => {
+                let message = format!("Orchestrator {orchestrator} returned an error; retrying: {message}");
+                Some((reason::UNKNOWN, message))
+            }
+        }
+    }
+}
+
+/// The last status that the leader reported. Hunts are keyed by ruleset.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct CachedStatus {
+    pub(crate) hunts: BTreeMap<String, Vec<HuntStatus>>,
+    pub(crate) corpora: BTreeMap<String, v1::Corpus>,
+    /// Whether corpora have been fetched. Until then, an empty `corpora` means nothing.
+    pub(crate) has_corpora: bool,
+}
+
+/// Status of one ruleset in one corpus.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct HuntStatus {
+    pub(crate) hunt: v1::Hunt,
+    /// Estimated time until no files are pending.
+    pub(crate) eta: Option<Duration>,
+}
+
+#[derive(Debug)]
+pub(crate) struct TenantClient {
+    key: TenantKey,
+    /// Identity of the intended cluster, sent with each call. A tenant controls the DNS names that the operator dials,
+    /// and could point them at another tenant's Orchestrator.
+    addressee: AsciiMetadataValue,
+    leader: LeaderClient,
+    access: Access,
+    has_certificate: bool,
+    status: watch::Sender<Option<Arc<CachedStatus>>>,
+    rulesets: Mutex<Option<(Instant, BTreeMap<String, v1::Ruleset>)>>,
+    /// Time of the last request that found no leader, or `None` if the last request got a response.
+    unreachable_at: Mutex<Option<Instant>>,
+    closed: watch::Sender<bool>,
+}
+
+impl TenantClient {
+    pub(super) fn new(key: TenantKey, endpoints: Endpoints) -> Self {
+        let Endpoints { addresses, access, dialer } = endpoints;
+        let has_certificate = dialer.has_credentials();
+        let (status, closed) = (watch::Sender::new(None), watch::Sender::new(false));
+        // The server may run a tenant's own image, so it must not redirect the operator to arbitrary addresses.
+        let members = (0..MAX_MEMBERS).map(|ordinal| member_address(&key.namespace, &key.orchestrator, ordinal));
+        let leader = LeaderClient::new(addresses).with_dialer(dialer).restrict_redirects(members.collect());
+        let addressee = member_domain(&key.namespace, &key.orchestrator).parse().expect("names of resources are ASCII");
+        let (rulesets, unreachable_at) = Default::default();
+        Self { key, addressee, leader, access, has_certificate, status, rulesets, unreachable_at, closed }
+    }
+
+    pub(crate) fn key(&self) -> &TenantKey {
+        &self.key
+    }
+
+    pub(super) fn matches_endpoints(&self, endpoints: &Endpoints) -> bool {
+        // A client without a certificate is replaced once one is available. A client that has one keeps it.
+        let has_certificate = self.has_certificate || !endpoints.dialer.has_credentials();
+        self.leader.addresses() == endpoints.addresses && self.access == endpoints.access && has_certificate
+    }
+
+    pub(super) fn close(&self) {
+        self.closed.send_replace(true);
+    }
+
+    pub(super) async fn closed(&self) {
+        // This cannot fail, because `self` owns the sender.
+        let _ = self.closed.subscribe().wait_for(|closed| *closed).await;
+    }
+
+    /// Returns the cached status, or `None` if there is none yet or the Orchestrator stopped responding.
+    pub(crate) fn cached_status(&self) -> Option<Arc<CachedStatus>> {
+        self.status.borrow().clone()
+    }
+
+    pub(super) fn set_cached_status(&self, status: Option<CachedStatus>) {
+        self.status.send_replace(status.map(Arc::new));
+    }
+
+    fn wire_key(&self, name: &str) -> v1::Key {
+        v1::Key { tenant: self.key.namespace.clone(), name: name.to_owned() }
+    }
+
+    /// Returns a ruleset from the cluster, cached for at most [`RULESET_CACHE_TTL`].
+    pub(crate) async fn ruleset(&self, name: &str) -> Result<Option<v1::Ruleset>, Error> {
+        if let Some((at, rulesets)) = &*self.cached_rulesets()
+            && at.elapsed() < RULESET_CACHE_TTL
+        {
+            return Ok(rulesets.get(name).cloned());
+        }
+        let request =
+            v1::ListRulesetsRequest { tenant: self.key.namespace.clone(), ..v1::ListRulesetsRequest::default() };
+        let requested_at = Instant::now();
+        let response = self.call(request, async |mut client, request| client.list_rulesets(request).await).await?;
+        let named = response.rulesets.into_iter().filter_map(|it| Some((it.key.as_ref()?.name.clone(), it)));
+        let rulesets: BTreeMap<_, _> = named.collect();
+        let found = rulesets.get(name).cloned();
+        *self.cached_rulesets() = Some((requested_at, rulesets));
+        Ok(found)
+    }
+
+    fn cached_rulesets(&self) -> std::sync::MutexGuard<'_, Option<(Instant, BTreeMap<String, v1::Ruleset>)>> {
+        self.rulesets.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) async fn put_ruleset(
+        &self,
+        name: &str,
+        artifact: Vec<u8>,
+        corpora: Vec<String>,
+        priority: crd::PriorityClass,
+    ) -> Result<v1::PutRulesetResponse, Error> {
+        let priority = match priority {
+            crd::PriorityClass::Sweep => v1::RulesetPriority::Sweep,
+            crd::PriorityClass::Background => v1::RulesetPriority::Background,
+            crd::PriorityClass::Urgent => v1::RulesetPriority::Urgent,
+        };
+        let request =
+            v1::PutRulesetRequest { key: Some(self.wire_key(name)), artifact, corpora, priority: priority.into() };
+        let response = self.call(request, async |mut client, request| client.put_ruleset(request).await).await;
+        *self.cached_rulesets() = None;
+        response
+    }
+
+    /// Sets the state of a ruleset. A missing ruleset is not an error.
+    pub(crate) async fn set_ruleset_state(&self, name: &str, state: v1::RulesetState) -> Result<(), Error> {
+        let request = v1::SetRulesetStateRequest { key: Some(self.wire_key(name)), state: state.into() };
+        let response = self.call(request, async |mut client, request| client.set_ruleset_state(request).await).await;
+        *self.cached_rulesets() = None;
+        match response {
+            Ok(v1::SetRulesetStateResponse {}) => Ok(()),
+            Err(error) if error.has_code(Code::NotFound) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Requests a rescan of files whose results are older than the given time.
+    pub(crate) async fn rescan(&self, name: &str, answered_before_ms: u64) -> Result<u64, Error> {
+        let ruleset = Some(self.wire_key(name));
+        let request = v1::HuntAgainRequest { ruleset, answered_before_ms, ..v1::HuntAgainRequest::default() };
+        let response = self.call(request, async |mut client, request| client.hunt_again(request).await).await?;
+        Ok(response.segments)
+    }
+
+    pub(crate) async fn put_corpus(&self, mut request: v1::PutCorpusRequest) -> Result<v1::PutCorpusResponse, Error> {
+        let name = request.key.take().map(|key| key.name).unwrap_or_default();
+        request.key = Some(self.wire_key(&name));
+        self.call(request, async |mut client, request| client.put_corpus(request).await).await
+    }
+
+    /// Deletes a corpus. A missing corpus is not an error.
+    pub(crate) async fn delete_corpus(&self, name: &str) -> Result<(), Error> {
+        let request = v1::DeleteCorpusRequest { key: Some(self.wire_key(name)) };
+        let response = self.call(request, async |mut client, request| client.delete_corpus(request).await).await;
+        match response {
+            Ok(v1::DeleteCorpusResponse { .. }) => Ok(()),
+            Err(error) if error.has_code(Code::NotFound) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) async fn corpora(&self) -> Result<BTreeMap<String, v1::Corpus>, Error> {
+        let request = v1::ListCorporaRequest { tenant: self.key.namespace.clone() };
+        let response = self.call(request, async |mut client, request| client.list_corpora(request).await).await?;
+        let named = response.corpora.into_iter().filter_map(|corpus| Some((corpus.key.as_ref()?.name.clone(), corpus)));
+        Ok(named.collect())
+    }
+
+    pub(super) async fn watch_hunts(
+        &self,
+        interval: Duration,
+    ) -> Result<tonic::Streaming<v1::ListHuntsResponse>, Error> {
+        let request = v1::WatchHuntsRequest {
+            tenant: self.key.namespace.clone(),
+            interval_ms: u64::try_from(interval.as_millis()).unwrap_or(u64::MAX),
+            include_superseded: false,
+        };
+        self.call(request, async |mut client, request| client.watch_hunts(request).await).await
+    }
+
+    async fn call<Message, Reply, Fut>(
+        &self,
+        request: Message,
+        call: impl Fn(ScanClient<Channel>, tonic::Request<Message>) -> Fut,
+    ) -> Result<Reply, Error>
+    where
+        Message: Clone,
+        Fut: Future<Output = Result<Response<Reply>, Status>>,
+    {
+        let unreachable_at = *self.unreachable_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let failed_recently = unreachable_at.is_some_and(|at| at.elapsed() < RECENT_FAILURE_WINDOW);
+        let deadline = if failed_recently { SHORT_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
+        let response = self.leader.call(deadline, |channel| {
+            let client = ScanClient::new(channel)
+                .max_decoding_message_size(MAX_MESSAGE_BYTES)
+                .max_encoding_message_size(MAX_MESSAGE_BYTES);
+            let mut request = tonic::Request::new(request.clone());
+            request.metadata_mut().insert(ADDRESSEE_METADATA, self.addressee.clone());
+            let response = call(client, request);
+            async move { response.await.map(Response::into_inner) }
+        });
+        let response = response.await;
+        let is_unreachable = matches!(response, Err(protocol::client::Error::NoLeader { .. }));
+        *self.unreachable_at.lock().unwrap_or_else(PoisonError::into_inner) = is_unreachable.then(Instant::now);
+        response.map_err(|error| match error {
+            protocol::client::Error::Rejected(status) => {
+                Error::Rejected { code: status.code(), message: status.message().to_owned() }
+            }
+            busy @ protocol::client::Error::Busy { .. } => Error::Busy(busy),
+            other => Error::Unreachable(other),
+        })
+    }
+}

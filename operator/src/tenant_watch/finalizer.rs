@@ -1,0 +1,175 @@
+//! Finalizers, which delay the deletion of a resource until it has been removed from the Orchestrator.
+
+use std::{fmt::Debug, time::Duration};
+
+use crd::reason;
+use k8s_openapi::NamespaceResourceScope;
+use kube::{
+    Api, Resource, ResourceExt as _,
+    api::{Patch, PatchParams},
+};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use tonic::Code;
+
+use crate::{
+    runtime::{Context, Error},
+    tenant_watch,
+};
+
+/// Retry delay after a failed cleanup.
+const RETRY_DELAY: Duration = Duration::from_secs(15);
+/// Retry delay for an overloaded cluster. The request itself was already retried for several seconds.
+const BUSY_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// The reason why a deletion is blocked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DeletionBlocked {
+    pub(crate) reason: &'static str,
+    /// Message of the Event.
+    pub(crate) message: String,
+    pub(crate) retry_after: Duration,
+}
+
+/// Describes a cleanup request to a cluster.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Cleanup<'a> {
+    /// Description of the failure, such as `the ruleset cannot be retired`.
+    pub(crate) failure: &'a str,
+    pub(crate) orchestrator: &'a str,
+    pub(crate) finalizer: &'a str,
+    /// Whether the cluster is known to have had the object.
+    pub(crate) was_registered: bool,
+}
+
+/// Interprets the result of a cleanup request. Returns `None` if the finalizer can be removed.
+///
+/// The cluster must confirm the cleanup or report that the object does not exist. Otherwise it would keep scanning,
+/// with no resource to show it.
+pub(crate) fn check_cleanup(result: Result<(), tenant_watch::Error>, cleanup: &Cleanup<'_>) -> Option<DeletionBlocked> {
+    let Cleanup { failure, orchestrator, finalizer, was_registered } = *cleanup;
+    let error = result.err()?;
+    let (reason, cause, retry_after) = match &error {
+        tenant_watch::Error::Unreachable(_) if !was_registered => return None,
+        // An invalid name cannot exist in the cluster.
+        tenant_watch::Error::Rejected { code: Code::InvalidArgument, .. } if !was_registered => return None,
+        tenant_watch::Error::Unreachable(_) => (
+            reason::ORCHESTRATOR_UNREACHABLE,
+            format!("while Orchestrator {orchestrator} does not respond"),
+            RETRY_DELAY,
+        ),
+        tenant_watch::Error::Busy(_) => {
+            (reason::ORCHESTRATOR_BUSY, format!("while Orchestrator {orchestrator} is overloaded"), BUSY_RETRY_DELAY)
+        }
+        tenant_watch::Error::Rejected { message, .. } => (
+            "TakeBackRefused",
+            format!("because Orchestrator {orchestrator} rejects the request ({message})"),
+            RETRY_DELAY,
+        ),
+    };
+    let note = format!("{failure} {cause}; retrying. To delete the resource anyway, remove its finalizer {finalizer}");
+    Some(DeletionBlocked { reason, message: note, retry_after })
+}
+
+/// Adds the finalizer if it is missing. Fails on a concurrent write; see [`Error::is_conflict`].
+pub(crate) async fn add<K>(ctx: &Context, object: &K, finalizer: &str) -> Result<(), Error>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
+{
+    if object.finalizers().iter().any(|existing| existing == finalizer) {
+        return Ok(());
+    }
+    let mut finalizers = object.finalizers().to_vec();
+    finalizers.push(finalizer.to_owned());
+    write(ctx, object, &finalizers).await
+}
+
+/// Removes the finalizer if it is present.
+pub(crate) async fn remove<K>(ctx: &Context, object: &K, finalizer: &str) -> Result<(), Error>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
+{
+    let remaining: Vec<_> = object.finalizers().iter().filter(|existing| *existing != finalizer).cloned().collect();
+    match remaining.len() == object.finalizers().len() {
+        true => Ok(()),
+        false => write(ctx, object, &remaining).await,
+    }
+}
+
+async fn write<K>(ctx: &Context, object: &K, finalizers: &[String]) -> Result<(), Error>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
+{
+    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    let api: Api<K> = Api::namespaced(ctx.client.clone(), &namespace);
+    // The resource version prevents overwriting a finalizer that another controller added.
+    let patch = json!({ "metadata": { "finalizers": finalizers, "resourceVersion": object.resource_version() } });
+    ctx.metrics.request("patch");
+    // Request only metadata in the response, because the spec may not be parsable.
+    match api.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(&patch)).await {
+        Ok(updated) => {
+            ctx.last_writes.record(&updated.metadata);
+            Ok(())
+        }
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+        Err(error) => Err(Error::api(format!("write the finalizers of {} {name}", K::kind(&())))(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn blocked_by(error: tenant_watch::Error, was_registered: bool) -> Option<DeletionBlocked> {
+        let cleanup = Cleanup {
+            failure: "the ruleset cannot be retired",
+            orchestrator: "main",
+            finalizer: "dragnet.dev/retire",
+            was_registered,
+        };
+        check_cleanup(Err(error), &cleanup)
+    }
+
+    fn source() -> Box<tonic::Status> {
+        Box::new(tonic::Status::unavailable(""))
+    }
+
+    fn unreachable() -> tenant_watch::Error {
+        let (waited, addresses) = (Duration::ZERO, "a:1".to_owned());
+        tenant_watch::Error::Unreachable(protocol::client::Error::NoLeader { waited, addresses, source: source() })
+    }
+
+    fn busy() -> tenant_watch::Error {
+        let (waited, address) = (Duration::ZERO, "a:1".to_owned());
+        tenant_watch::Error::Busy(protocol::client::Error::Busy { waited, address, source: source() })
+    }
+
+    fn rejected(code: Code) -> tenant_watch::Error {
+        tenant_watch::Error::Rejected { code, message: "not so".to_owned() }
+    }
+
+    #[test]
+    fn failed_cleanup_blocks_deletion() {
+        let reasons = |error, was_registered| blocked_by(error, was_registered).map(|blocked| blocked.reason);
+        assert_eq!(reasons(unreachable(), true), Some("OrchestratorUnreachable"));
+        assert_eq!(reasons(busy(), true), Some("OrchestratorBusy"));
+        assert_eq!(reasons(busy(), false), Some("OrchestratorBusy"), "it answers, so it can be asked");
+        for code in [Code::Internal, Code::PermissionDenied, Code::FailedPrecondition, Code::Unknown] {
+            assert_eq!(reasons(rejected(code), false), Some("TakeBackRefused"), "{code:?}");
+        }
+        assert_eq!(reasons(rejected(Code::InvalidArgument), true), Some("TakeBackRefused"));
+        let message = blocked_by(rejected(Code::Internal), true).unwrap().message;
+        assert!(
+            message.contains("rejects the request (not so)") && message.contains("finalizer dragnet.dev/retire"),
+            "{message}"
+        );
+    }
+
+    #[test]
+    fn unregistered_resource_is_deleted_without_cleanup() {
+        let cleanup = Cleanup { failure: "", orchestrator: "main", finalizer: "", was_registered: true };
+        assert_eq!(check_cleanup(Ok(()), &cleanup), None);
+        assert_eq!(blocked_by(unreachable(), false), None, "it never was there, as far as anybody knows");
+        assert_eq!(blocked_by(rejected(Code::InvalidArgument), false), None, "a name that no cluster takes");
+    }
+}

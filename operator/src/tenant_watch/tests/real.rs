@@ -1,0 +1,133 @@
+//! Tests of a tenant client against a real single-node orchestrator.
+
+use std::{
+    net::TcpListener,
+    process::{Child, Command, Stdio},
+};
+
+use protocol::v1;
+use tempfile::TempDir;
+use types::RulesetSource;
+
+use super::{endpoints_at, tenant_key, with_timeout};
+use crate::{
+    runtime::orchestrators::member_address,
+    tenant_watch::{
+        TenantClient, TenantKey,
+        finalizer::{Cleanup, check_cleanup},
+        tenant_clients,
+    },
+};
+
+/// Killed when dropped.
+struct Orchestrator {
+    process: Child,
+    address: String,
+    dir: TempDir,
+}
+
+impl Orchestrator {
+    fn start() -> Self {
+        let tests = std::env::current_exe().unwrap();
+        let program = tests.parent().unwrap().parent().unwrap().join("orchestrator");
+        assert!(program.is_file(), "{} is not built: cargo build --release --workspace --bins", program.display());
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| {
+            std::fs::create_dir(dir.path().join(name)).unwrap();
+            dir.path().join(name).display().to_string()
+        };
+        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+        let process = Command::new(program)
+            .args(["--bootstrap", "--listen", &address, "--dir", &at("node")])
+            .args(["--advertise", &member_address("team", "main", 0)])
+            .arg(format!("--storage=file://{}", at("objects")))
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        at("incoming");
+        Self { process, address, dir }
+    }
+
+    fn corpus(&self) -> v1::PutCorpusRequest {
+        v1::PutCorpusRequest {
+            key: Some(super::key("incoming")),
+            url: format!("file://{}", self.dir.path().join("incoming").display()),
+            max_file_bytes: 1 << 20,
+            listing_interval_ms: 60_000,
+            ..v1::PutCorpusRequest::default()
+        }
+    }
+}
+
+impl Drop for Orchestrator {
+    fn drop(&mut self) {
+        drop(self.process.kill());
+        drop(self.process.wait());
+    }
+}
+
+/// Returns whether the controller would remove the finalizer after this result.
+fn may_remove_finalizer(result: Result<(), crate::tenant_watch::Error>) -> bool {
+    let cleanup =
+        Cleanup { failure: "it cannot", orchestrator: "main", finalizer: "dragnet.dev/x", was_registered: true };
+    check_cleanup(result, &cleanup).is_none()
+}
+
+/// Adds the corpus, retrying until the orchestrator is the leader.
+async fn put_corpus(client: &TenantClient, orchestrator: &Orchestrator) -> v1::PutCorpusResponse {
+    let put = async {
+        loop {
+            match client.put_corpus(orchestrator.corpus()).await {
+                Err(crate::tenant_watch::Error::Unreachable(_)) => {}
+                other => return other.unwrap(),
+            }
+        }
+    };
+    with_timeout("the corpus is put", put).await
+}
+
+async fn state(client: &TenantClient) -> v1::RulesetState {
+    client.ruleset("web").await.unwrap().unwrap().state()
+}
+
+#[tokio::test]
+async fn deleted_ruleset_is_retired() {
+    let orchestrator = Orchestrator::start();
+    let (clients, watchers, mut triggers) = tenant_clients();
+    let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn(watchers.run());
+    let client = clients.get_or_create(&tenant_key(), endpoints_at(orchestrator.address.clone()));
+    assert!(put_corpus(&client, &orchestrator).await.created);
+    let source = RulesetSource { namespace: "web".to_owned(), text: "rule a { condition: true }".to_owned() };
+    let artifact = serde_json::to_vec(&rules::split(vec![source])).unwrap();
+    client.put_ruleset("web", artifact, Vec::new(), crd::PriorityClass::Sweep).await.unwrap();
+    assert_eq!(with_timeout("the hunt is told", triggers.rulesets.recv()).await.unwrap().name, "web");
+    assert_eq!(state(&client).await, v1::RulesetState::Active);
+
+    for times in 1..=2 {
+        assert!(
+            may_remove_finalizer(client.set_ruleset_state("web", v1::RulesetState::Retired).await),
+            "asked {times} times"
+        );
+        assert_eq!(state(&client).await, v1::RulesetState::Retired);
+    }
+    assert!(may_remove_finalizer(client.set_ruleset_state("never-put", v1::RulesetState::Retired).await));
+    assert!(may_remove_finalizer(client.delete_corpus("incoming").await));
+    assert!(may_remove_finalizer(client.delete_corpus("incoming").await), "it is gone already");
+    assert_eq!(client.corpora().await.unwrap().len(), 0);
+}
+
+/// A tenant could point its own Service names at another tenant's Orchestrator.
+#[tokio::test]
+async fn orchestrator_rejects_calls_addressed_to_another() {
+    let orchestrator = Orchestrator::start();
+    let (clients, _watchers, _triggers) = tenant_clients();
+    let ours = clients.get_or_create(&tenant_key(), endpoints_at(orchestrator.address.clone()));
+    put_corpus(&ours, &orchestrator).await;
+    let theirs = TenantKey { namespace: "red".to_owned(), orchestrator: "main".to_owned() };
+    let theirs = clients.get_or_create(&theirs, endpoints_at(orchestrator.address.clone()));
+    let error = theirs.put_corpus(orchestrator.corpus()).await.unwrap_err();
+    assert!(matches!(error, crate::tenant_watch::Error::Unreachable(_)), "{error}");
+}

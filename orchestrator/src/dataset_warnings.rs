@@ -1,0 +1,155 @@
+//! Collects workers' warnings about datasets, for display with the corpora that use them.
+//!
+//! This is soft state: a worker resends its warnings on each stream, and the leader drops them when the stream ends.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use protocol::v1;
+use types::{Name, Tenant};
+
+/// Maximum number of warnings kept per worker.
+const MAX_WARNINGS: usize = 64;
+const MAX_CHARS: usize = 500;
+
+#[derive(Default)]
+pub(crate) struct DatasetWarnings(Mutex<Streams>);
+
+#[derive(Default)]
+struct Streams {
+    last_id: u64,
+    reports: BTreeMap<u64, WorkerReport>,
+}
+
+/// The datasets and warnings reported by one worker.
+struct WorkerReport {
+    /// The only tenant that the worker serves, if it is restricted to one.
+    tenant: Option<Tenant>,
+    datasets: BTreeSet<String>,
+    warnings: Vec<v1::DatasetNote>,
+}
+
+/// A handle for updating the warnings of one worker's stream. Removes them when dropped.
+pub(crate) struct Registration<'n> {
+    warnings: &'n DatasetWarnings,
+    stream: u64,
+    tenant: Option<Tenant>,
+}
+
+impl DatasetWarnings {
+    pub(crate) fn register(&self, tenant: Option<Tenant>) -> Registration<'_> {
+        let mut streams = self.lock();
+        streams.last_id += 1;
+        Registration { warnings: self, stream: streams.last_id, tenant }
+    }
+
+    /// Returns the distinct warnings of the tenant's workers about `datasets`, in that order.
+    pub(crate) fn for_datasets(&self, tenant: &Tenant, datasets: &[Name]) -> Vec<v1::DatasetNote> {
+        let streams = self.lock();
+        let reports = || streams.reports.values().filter(|it| it.tenant.as_ref().is_none_or(|own| own == tenant));
+        let mut all = Vec::new();
+        for dataset in datasets {
+            let has_dataset = |report: &WorkerReport| report.datasets.contains(dataset.as_str());
+            if reports().next().is_some() && !reports().any(has_dataset) {
+                let note = "no worker was told where it is served, so nothing is known of any file".to_owned();
+                all.push(v1::DatasetNote { dataset: dataset.to_string(), note, passing: false });
+            }
+            let warnings = reports().flat_map(|report| &report.warnings);
+            for note in warnings.filter(|note| note.dataset == dataset.as_str()) {
+                if !all.contains(note) {
+                    all.push(note.clone());
+                }
+            }
+        }
+        all
+    }
+
+    /// Ignores poisoning: each change is a single insertion or removal, so the data stays consistent.
+    fn lock(&self) -> MutexGuard<'_, Streams> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Registration<'_> {
+    pub(crate) fn replace(&self, surveyed: &v1::SurveyedDatasets) {
+        let bounded = |note: &v1::DatasetNote| v1::DatasetNote {
+            dataset: note.dataset.clone(),
+            passing: note.passing,
+            // The text quotes servers and is printed to terminals, so replace control characters.
+            note: note.note.chars().take(MAX_CHARS).map(|char| if char.is_control() { ' ' } else { char }).collect(),
+        };
+        let warnings = surveyed.notes.iter().take(MAX_WARNINGS).map(bounded).collect();
+        let report = WorkerReport {
+            tenant: self.tenant.clone(),
+            datasets: surveyed.datasets.iter().cloned().collect(),
+            warnings,
+        };
+        self.warnings.lock().reports.insert(self.stream, report);
+    }
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.warnings.lock().reports.remove(&self.stream);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn surveyed(datasets: &[&str], warnings: &[(&str, &str)]) -> v1::SurveyedDatasets {
+        let note = |(dataset, note): &(&str, &str)| v1::DatasetNote {
+            dataset: (*dataset).into(),
+            note: (*note).into(),
+            passing: false,
+        };
+        v1::SurveyedDatasets {
+            datasets: datasets.iter().map(ToString::to_string).collect(),
+            notes: warnings.iter().map(note).collect(),
+        }
+    }
+
+    fn warnings_for(warnings: &DatasetWarnings, datasets: &[&str]) -> Vec<String> {
+        let names: Vec<Name> = datasets.iter().map(|name| name.parse().unwrap()).collect();
+        warnings
+            .for_datasets(&Tenant::default(), &names)
+            .into_iter()
+            .map(|note| format!("{}: {}", note.dataset, note.note))
+            .collect()
+    }
+
+    #[test]
+    fn returns_distinct_warnings_for_requested_datasets() {
+        let warnings = DatasetWarnings::default();
+        let (first, second) = (warnings.register(None), warnings.register(None));
+        assert_eq!(warnings_for(&warnings, &["a"]), [""; 0], "no worker has said anything yet");
+        first.replace(&surveyed(&["a", "b"], &[("a", "odd keys"), ("b", "away")]));
+        second.replace(&surveyed(&["a"], &[("a", "odd keys")]));
+        assert_eq!(warnings_for(&warnings, &["b", "a"]), ["b: away", "a: odd keys"]);
+        assert!(warnings_for(&warnings, &["c"])[0].starts_with("c: no worker was told where it is served"));
+    }
+
+    #[test]
+    fn dedicated_worker_warns_only_its_tenant() {
+        let warnings = DatasetWarnings::default();
+        let (own, other) =
+            (warnings.register(Some(Tenant::default())), warnings.register(Some("red".parse().unwrap())));
+        own.replace(&surveyed(&["a"], &[("a", "ours")]));
+        other.replace(&surveyed(&["a"], &[("a", "theirs")]));
+        assert_eq!(warnings_for(&warnings, &["a"]), ["a: ours"]);
+    }
+
+    #[test]
+    fn warnings_are_removed_with_their_stream() {
+        let warnings = DatasetWarnings::default();
+        let stream = warnings.register(None);
+        stream.replace(&surveyed(&["a"], &[("a", "odd keys")]));
+        stream.replace(&surveyed(&["a"], &[]));
+        assert_eq!(warnings_for(&warnings, &["a"]), [""; 0]);
+        drop(stream);
+        assert_eq!(warnings_for(&warnings, &["b"]), [""; 0]);
+    }
+}

@@ -1,0 +1,79 @@
+//! Chooses the log format for the result of a completed listing.
+
+use protocol::v1;
+use scheduling::{Command, ListingResult, State, Work};
+use types::{Mount, Skipped};
+
+use crate::log_version::NegotiatedVersion;
+
+/// Returns the result that a worker reported, without the mounts that exceed the limits.
+pub(super) fn done(skipped: v1::Skipped, mounts: Vec<v1::Mount>) -> ListingResult {
+    let mounts = mounts.into_iter().filter(|mount| mount.key.len() <= Mount::MAX_KEY_BYTES);
+    let mounts = mounts.take(Mount::MAX_PER_CORPUS).map(Mount::from).collect();
+    ListingResult::DoneWithMounts { skipped: skipped.into(), mounts }
+}
+
+/// Uses [`ListingResult::Done`] if it is equivalent, or if a member cannot read the newer form.
+pub(super) fn oldest_form(state: &State, format: &NegotiatedVersion, command: Command) -> Command {
+    let is_readable = format.supports(state, command.format());
+    let Command::SettleListing { lease, result: ListingResult::DoneWithMounts { skipped, mut mounts } } = command
+    else {
+        return command;
+    };
+    let recorded: &[Mount] = match state.lease(lease).map(|lease| &lease.work) {
+        Some(Work::List { corpus }) => state.corpus(*corpus).map_or(&[], |corpus| corpus.listing.mounts.as_slice()),
+        Some(Work::Scan { .. }) | None => &[],
+    };
+    if mounts.is_empty() {
+        mounts = recorded.to_vec(); // workers of older releases report none
+    }
+    let result = if is_readable && (skipped.filtered > 0 || mounts != recorded) {
+        ListingResult::DoneWithMounts { skipped, mounts }
+    } else {
+        ListingResult::Done { skipped: Skipped { filtered: 0, ..skipped } }
+    };
+    Command::SettleListing { lease, result }
+}
+
+#[cfg(test)]
+mod tests {
+    use scheduling::{Grant, NEWEST_FORMAT, Stamp};
+    use types::{CorpusId, LeaseId};
+
+    use super::*;
+    use crate::fixtures::{SESSION, state_with};
+
+    /// Lists corpus 1 and returns the log format of the result.
+    fn list(state: &mut State, format: &NegotiatedVersion, filtered: u64, inodes: &[u64]) -> u32 {
+        let stamp = Stamp { index: 100, at: state.now(), first_slot: 0 };
+        let grants = vec![Grant { session: SESSION, work: Work::List { corpus: CorpusId(1) } }];
+        state.apply(stamp, Command::GrantLeases { grants });
+        let mounts = inodes.iter().map(|inode| v1::Mount { inode: *inode, ..v1::Mount::default() }).collect();
+        let result = done(v1::Skipped { filtered, ..v1::Skipped::default() }, mounts);
+        let lease = LeaseId { index: 100, slot: 0 };
+        let command = oldest_form(state, format, Command::SettleListing { lease, result });
+        let written = command.format();
+        state.apply(stamp, command);
+        written
+    }
+
+    fn recorded(state: &State) -> (u64, Vec<u64>) {
+        let listing = &state.corpus(CorpusId(1)).unwrap().listing;
+        (listing.skipped.filtered, listing.mounts.iter().map(|mount| mount.inode).collect())
+    }
+
+    #[test]
+    fn new_listing_fields_are_logged_only_when_all_members_support_them() {
+        let (mut state, format) = (state_with(&[("default", 1)]), NegotiatedVersion::default());
+        assert_eq!(list(&mut state, &format, 3, &[2]), 0);
+        assert_eq!(recorded(&state), (0, vec![]));
+
+        format.set(NEWEST_FORMAT);
+        assert_eq!(list(&mut state, &format, 3, &[2]), 6);
+        assert_eq!(recorded(&state), (3, vec![2]));
+
+        assert_eq!(list(&mut state, &format, 0, &[2]), 0, "unchanged mounts are not repeated");
+        assert_eq!(list(&mut state, &format, 0, &[]), 0, "an older worker");
+        assert_eq!(recorded(&state), (0, vec![2]));
+    }
+}

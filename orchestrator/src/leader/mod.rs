@@ -1,0 +1,322 @@
+//! The leader's event loop. Batches requests from clients and workers into log entries, plans grants ahead of commit,
+//! and acts on committed entries.
+//!
+//! ```text
+//!   gRPC services ──inputs──► Driver ──LogEntry──► Raft ──events──► Driver ──► callers, workers
+//!                               ▲  few entries in flight; inputs that arrive meanwhile form the next one
+//!                               └── ticks: due listings, expired backoffs, expired sessions, idle workers
+//! ```
+//!
+//! Runs on every node and is idle on followers. It holds only soft state: a new leader rebuilds it from the replicated
+//! state and restarts every session's TTL.
+
+pub(crate) mod job;
+mod listing;
+mod planning;
+mod proposal;
+mod sessions;
+mod state;
+#[cfg(test)]
+mod tests;
+mod wire;
+mod work_stealing;
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use openraft::{
+    Instant as _,
+    async_runtime::{AsyncRuntime as _, WatchReceiver},
+};
+use protocol::v1;
+use scheduling::{AuditAction, Command, Event};
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+use types::{SessionId, Tenant};
+
+use crate::{
+    log_version::NegotiatedVersion,
+    metrics::Metrics,
+    raft::{Raft, Runtime, Term, machine::StateView},
+};
+use proposal::{Completed, Origin};
+use state::LeaderState;
+
+/// Capacity of the input queue. Each gRPC stream has only a few requests in flight, so this serves thousands of
+/// streams. A full queue applies backpressure up to the client's socket.
+const INPUT_QUEUE: usize = 4096;
+/// Maximum number of inputs per loop iteration, so that ticks and commits are not starved.
+const MAX_INPUTS_PER_ITERATION: usize = 1024;
+/// Maximum number of proposed, unapplied entries. A few keep disk and network busy. More would shrink the batches.
+const MAX_IN_FLIGHT: usize = 4;
+const TICK: Duration = Duration::from_millis(100);
+
+/// Configuration of the driver.
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub session_ttl: Duration,
+    pub heartbeat: Duration,
+    pub storage_url: String,
+    /// Key of the marker object that workers require before they use the storage.
+    pub storage_marker: String,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("this node does not lead")]
+    NotLeader,
+    /// The command may or may not have been committed. Commands are safe to retry.
+    #[error("leadership changed before the command was committed")]
+    Interrupted,
+    #[error("too much is waiting; try again in a second")]
+    Overloaded,
+    #[error("the command is too large for one log entry; send it in parts")]
+    TooLarge,
+    #[error("the orchestrator is stopping")]
+    Stopping,
+}
+
+/// Sender for a worker's stream. Messages are boxed because each channel preallocates 32 slots.
+pub(crate) type ToWorker = mpsc::Sender<Box<v1::LeaderMessage>>;
+
+/// A worker's stream and its session. A newer stream for the same session replaces it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Attached {
+    pub(crate) session: SessionId,
+    stream: u64,
+}
+
+/// A worker's request to open or resume a session.
+#[derive(Debug)]
+pub(crate) struct Registration {
+    pub(crate) hello: v1::Hello,
+    /// The tenant in the worker's certificate, if any. The worker gets the jobs of that tenant only.
+    pub(crate) tenant: Option<Tenant>,
+}
+
+pub(crate) enum Input {
+    Propose { command: Command, deed: Option<Box<AuditAction>>, reply: oneshot::Sender<Result<Vec<Event>, Error>> },
+    Attach { worker: Registration, to_worker: ToWorker, reply: oneshot::Sender<Result<Attached, Error>> },
+    Worker { from: Attached, message: v1::worker_message::Message },
+}
+
+/// A cheaply cloneable handle for sending requests to the driver.
+#[derive(Clone, Debug)]
+pub struct Handle {
+    inputs: mpsc::Sender<Input>,
+}
+
+impl Handle {
+    /// Proposes a command, waits until it is applied, and returns its events. `action` is its audit record.
+    pub async fn propose(&self, command: Command, action: Option<AuditAction>) -> Result<Vec<Event>, Error> {
+        let (reply, result) = oneshot::channel();
+        self.send(Input::Propose { command, deed: action.map(Box::new), reply }).await?;
+        result.await.map_err(|_| Error::Stopping)?
+    }
+
+    /// Opens or resumes a session for a worker's stream.
+    pub(crate) async fn attach(&self, worker: Registration, to_worker: ToWorker) -> Result<Attached, Error> {
+        let (reply, result) = oneshot::channel();
+        self.send(Input::Attach { worker, to_worker, reply }).await?;
+        result.await.map_err(|_| Error::Stopping)?
+    }
+
+    pub(crate) async fn send_worker_message(
+        &self,
+        from: Attached,
+        message: v1::worker_message::Message,
+    ) -> Result<(), Error> {
+        self.send(Input::Worker { from, message }).await
+    }
+
+    async fn send(&self, input: Input) -> Result<(), Error> {
+        self.inputs.send(input).await.map_err(|_| Error::Stopping)
+    }
+}
+
+/// The driver task's state.
+pub struct Driver {
+    raft: Raft,
+    view: StateView,
+    config: Config,
+    inputs: mpsc::Receiver<Input>,
+    leader_state: Option<LeaderState>,
+    /// The term in which Raft rejected an entry although this node was the leader. Cleared when the driver resumes.
+    rejected_in: Option<Term>,
+    in_flight: FuturesUnordered<BoxFuture<'static, Completed>>,
+    next_stream: u64,
+    /// The last term on disk at process start. This process never acts as leader in that term.
+    startup_term: Option<Term>,
+    format: Arc<NegotiatedVersion>,
+    metrics: Arc<Metrics>,
+}
+
+impl Driver {
+    /// Creates the driver and its handle. `startup_term` is the last term on disk at process start.
+    pub(crate) fn new(
+        raft: Raft,
+        view: StateView,
+        config: Config,
+        startup_term: Option<Term>,
+        format: Arc<NegotiatedVersion>,
+        metrics: Arc<Metrics>,
+    ) -> (Self, Handle) {
+        let (sender, inputs) = mpsc::channel(INPUT_QUEUE);
+        let driver = Self {
+            raft,
+            view,
+            config,
+            inputs,
+            leader_state: None,
+            rejected_in: None,
+            in_flight: FuturesUnordered::new(),
+            next_stream: 0,
+            startup_term,
+            format,
+            metrics,
+        };
+        (driver, Handle { inputs: sender })
+    }
+
+    /// Runs until `stop` is cancelled. On exit, dropping the leader state closes all worker streams.
+    pub async fn run(mut self, stop: CancellationToken) {
+        let mut tick = pin!(Runtime::sleep(TICK));
+        let mut server_metrics = self.raft.server_metrics();
+        self.sync_leadership();
+        loop {
+            tokio::select! {
+                biased; // inputs come last, because they would starve the other branches
+                () = stop.cancelled() => return,
+                Some(completed) = self.in_flight.next() => self.on_completed(completed),
+                changed = server_metrics.changed() => {
+                    if changed.is_err() {
+                        return; // Raft has stopped, for example on a full disk, and the process will exit
+                    }
+                    self.sync_leadership();
+                }
+                () = &mut tick => {
+                    tick.set(Runtime::sleep(TICK));
+                    self.sync_leadership();
+                    if let Some(leader_state) = &mut self.leader_state {
+                        leader_state.tick(&self.config, quorum_is_fresh(&self.raft, crate::raft::HEARTBEAT * 4));
+                        leader_state.split_jobs(&self.view);
+                        leader_state.recheck(&self.view);
+                    }
+                }
+                Some(input) = self.inputs.recv() => {
+                    self.handle_input(input);
+                    for _ in 0..MAX_INPUTS_PER_ITERATION {
+                        let Ok(input) = self.inputs.try_recv() else { break };
+                        self.handle_input(input);
+                    }
+                }
+            }
+            self.propose().await; // propose before flushing, because the log is the critical path
+            if let Some(leader_state) = &mut self.leader_state {
+                leader_state.flush();
+            }
+        }
+    }
+
+    /// Creates or drops the leader state to match Raft. Each term starts with fresh state.
+    ///
+    /// The driver starts only once an entry of its own term is applied, so that the state has every lease granted by
+    /// previous leaders. Otherwise a worker could resume its session just before one of its leases is applied, and that
+    /// lease would never complete. For the same reason, the driver resumes a term in which Raft rejected an entry only
+    /// when nothing is in flight, and never resumes a term from before this process started.
+    fn sync_leadership(&mut self) {
+        let term = self.raft.as_leader().ok().map(|leader| leader.to_committed_leader_id());
+        let term = term.filter(|term| self.startup_term != Some(*term));
+        let applied = self.view.last_applied().map(|id| id.leader_id);
+        let term = term.filter(|term| applied == Some(*term));
+        let may_start = |term: &Term| {
+            let can_resume = || self.in_flight.is_empty() && quorum_is_fresh(&self.raft, crate::raft::HEARTBEAT * 4);
+            self.rejected_in != Some(*term) || can_resume()
+        };
+        let term = term.filter(may_start);
+        let before = self.leader_state.as_ref().map(|leader_state| leader_state.term);
+        if term == before {
+            return;
+        }
+        match term {
+            Some(term) => tracing::info!(%term, "leading"),
+            None => tracing::info!("not leading any more"),
+        }
+        if term.is_some() {
+            self.rejected_in = None;
+        }
+        self.metrics.sessions.clear();
+        let leader_state =
+            |term| LeaderState::new(term, &self.view, Arc::clone(&self.format), Arc::clone(&self.metrics));
+        self.leader_state = term.map(leader_state);
+    }
+
+    fn handle_input(&mut self, input: Input) {
+        if self.leader_state.is_none() {
+            self.sync_leadership(); // the term's first entry may have been applied since the last tick
+        }
+        let Some(leader_state) = &mut self.leader_state else {
+            return reject(input);
+        };
+        match input {
+            Input::Propose { command, deed: action, reply } => leader_state.enqueue_caller(command, action, reply),
+            Input::Attach { worker, to_worker, reply } => {
+                self.next_stream += 1;
+                leader_state.attach(&self.view, &self.config, self.next_stream, worker, to_worker, reply);
+            }
+            Input::Worker { from, message } => leader_state.on_worker_message(&self.view, from, message),
+        }
+    }
+
+    /// Proposes log entries until nothing is left to propose or the in-flight limit is reached.
+    async fn propose(&mut self) {
+        let Some(leader_state) = &mut self.leader_state else {
+            return;
+        };
+        while self.in_flight.len() < MAX_IN_FLIGHT {
+            let Some(proposal) = leader_state.next_proposal(&self.view) else {
+                return;
+            };
+            self.metrics.record_proposal(proposal.entry.commands.len());
+            let submitted = proposal.submit(&self.raft).await;
+            self.in_flight.push(submitted);
+        }
+    }
+
+    fn on_completed(&mut self, completed: Completed) {
+        let Some(leader_state) = self.leader_state.as_mut().filter(|leader_state| leader_state.term == completed.term)
+        else {
+            return completed.abandon();
+        };
+        let Completed { term, origins, applied, submitted_at } = completed;
+        if let Some(applied) = applied {
+            return leader_state.on_applied(&self.view, &self.config, origins, applied, submitted_at);
+        }
+        // The workers' requests in the entry are lost. Workers resend only on a new stream, so close all streams.
+        tracing::warn!(%term, "raft took no entry although this node leads; workers come back when enough members answer");
+        origins.into_iter().for_each(Origin::interrupt);
+        self.rejected_in = Some(term);
+        self.leader_state = None;
+        self.metrics.sessions.clear();
+    }
+}
+
+/// Returns whether a majority responded within `limit`. If `limit` is below the minimum election timeout, no other
+/// leader can exist.
+pub(crate) fn quorum_is_fresh(raft: &Raft, limit: Duration) -> bool {
+    let Ok(leader) = raft.as_leader() else {
+        return false;
+    };
+    if raft.voter_ids().nth(1).is_none() {
+        return true; // a single voter is its own majority and receives no acknowledgements while idle
+    }
+    leader.last_quorum_acked().is_some_and(|acked| acked.elapsed() < limit)
+}
+
+fn reject(input: Input) {
+    match input {
+        Input::Propose { reply, .. } => drop(reply.send(Err(Error::NotLeader))), // the caller may have disconnected
+        Input::Attach { reply, .. } => drop(reply.send(Err(Error::NotLeader))),
+        Input::Worker { .. } => {} // its stream closed when the leader state was dropped
+    }
+}

@@ -1,0 +1,186 @@
+//! Chooses the grants for the next log entry, and reserves work whose grants are not applied yet.
+
+use std::sync::Arc;
+
+use scheduling::{Command, DueRechecks, Event, Grant, Planner, Rechecks, RescanScope, Reservations, State};
+use types::{CorpusId, Exception, LeaseId, SessionId, Tenant, Timestamp};
+
+use super::{listing, sessions::Sessions};
+use crate::log_version::NegotiatedVersion;
+
+/// First log format with the compact encoding of grants and results.
+const COMPACT_FORMAT: u32 = 4;
+
+pub(super) struct Planning {
+    planner: Planner,
+    reservations: Reservations,
+    rechecks: Rechecks,
+    format: Arc<NegotiatedVersion>,
+    /// True if the planner may be able to grant more than in its last run.
+    replan: bool,
+}
+
+impl Planning {
+    pub(super) fn new(state: &State, format: Arc<NegotiatedVersion>) -> Self {
+        let (reservations, rechecks) = Default::default();
+        Self { planner: Planner::from_state(state), reservations, rechecks, format, replan: true }
+    }
+
+    /// Makes the next call to `plan` run the planner.
+    pub(super) fn wake(&mut self) {
+        self.replan = true;
+    }
+
+    /// Restricts a session to the jobs of one tenant, or lifts the restriction.
+    pub(super) fn dedicate(&mut self, session: SessionId, tenant: Option<Tenant>) {
+        self.planner.dedicate(session, tenant);
+    }
+
+    /// Returns commands that assign jobs to free workers, each with its grants. Returns nothing if nothing has changed
+    /// since the last plan.
+    pub(super) fn plan(&mut self, state: &State, at: Timestamp, sessions: &mut Sessions) -> Vec<(Command, Vec<Grant>)> {
+        if !std::mem::take(&mut self.replan) {
+            return Vec::new();
+        }
+        let free = sessions.free();
+        if free.is_empty() {
+            return Vec::new();
+        }
+        let grants = self.planner.plan(state, &self.reservations, at, &free);
+        for grant in &grants {
+            self.reservations.reserve(&grant.work);
+            sessions.take_credit(grant.session);
+        }
+        if grants.is_empty() {
+            Vec::new()
+        } else if self.supports_compact(state) {
+            Command::compact_grants(grants)
+        } else {
+            vec![(Command::GrantLeases { grants: grants.clone() }, grants)]
+        }
+    }
+
+    /// Schedules listings to recheck missing files. Returns the command that rescans such files, if one is due.
+    pub(super) fn recheck(&mut self, state: &State, now: Timestamp) -> Option<Command> {
+        let DueRechecks { list, retry: hunts } = self.rechecks.take_due(state, now);
+        self.planner.list_early(list);
+        if hunts.is_empty() {
+            return None;
+        }
+        let precise = Command::Rescan { hunts: hunts.clone(), scope: RescanScope::Missing };
+        if self.format.supports(state, precise.format()) {
+            return Some(precise);
+        }
+        // Older members read this form, which also covers segments whose files are confirmed gone.
+        let scope = RescanScope::Exceptions { kinds: vec![Exception::Gone], automatic: true };
+        Some(Command::Rescan { hunts, scope }).filter(|command| self.format.supports(state, command.format()))
+    }
+
+    /// Returns whether the running listing of a corpus must leave new content to the next one.
+    pub(super) fn is_confirm_only(&self, corpus: CorpusId) -> bool {
+        self.rechecks.is_confirm_only(corpus)
+    }
+
+    /// Records a worker's request, and returns it in the form to write to the log.
+    pub(super) fn accept(&mut self, state: &State, lease: LeaseId, mut command: Command) -> Command {
+        self.planner.observe(state, lease, &command);
+        if let Command::AppendSegments { gone, .. } = &mut command {
+            self.rechecks.defer_recent(state, lease, gone);
+        }
+        self.compact(state, lease, listing::oldest_form(state, &self.format, command))
+    }
+
+    /// Converts a job result to the most compact form that every member can read.
+    fn compact(&self, state: &State, lease: LeaseId, command: Command) -> Command {
+        if self.supports_compact(state) { command.compact(state.lease(lease)) } else { command }
+    }
+
+    /// Records the job cost that a worker reported. Call it before the result is applied.
+    pub(super) fn record_cost(&mut self, lease: LeaseId, cost_ms: Option<u64>) {
+        if let Some(cost_ms) = cost_ms {
+            self.planner.record_cost(lease, cost_ms);
+        }
+    }
+
+    fn supports_compact(&self, state: &State) -> bool {
+        self.format.supports(state, COMPACT_FORMAT)
+    }
+
+    /// Handles an applied grant. `lease` is `None` if the grant was rejected.
+    pub(super) fn on_grant_applied(&mut self, state: &State, grant: &Grant, lease: Option<LeaseId>) {
+        self.reservations.release(&grant.work);
+        match lease {
+            Some(lease) if state.lease(lease).is_some() => self.planner.on_granted(state, lease),
+            _ => self.planner.on_rejected(state, grant), // rejected, or its session has since ended
+        }
+        self.replan = true;
+    }
+
+    /// Updates the planner with an event. Must be called for every event, in log order.
+    pub(super) fn on_event(&mut self, state: &State, event: &Event) {
+        self.planner.on_event(state, event);
+        self.rechecks.on_event(state, event);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use openraft::Instant as _;
+    use protocol::v1;
+    use scheduling::{FreeSlots, Stamp};
+    use tokio::sync::mpsc;
+
+    use super::*;
+    use crate::{
+        fixtures::{SESSION, state_with},
+        leader::Attached,
+        raft::Instant,
+    };
+
+    /// Returns a state with one corpus of 2 segments, one ruleset, and one session that requested `jobs`. Dropping the
+    /// receiver closes the session's stream.
+    fn fixture(jobs: u32) -> (State, Sessions, mpsc::Receiver<Box<v1::LeaderMessage>>) {
+        let state = state_with(&[("default", 2)]);
+        let mut sessions = Sessions::new(&state, Instant::now());
+        let (to_worker, stream) = mpsc::channel(1);
+        sessions.attach(Attached { session: SESSION, stream: 1 }, to_worker, Instant::now());
+        sessions.add_credits(SESSION, jobs);
+        assert_eq!(sessions.expired(Instant::now(), Duration::from_secs(1)), []);
+        (state, sessions, stream)
+    }
+
+    #[test]
+    fn in_flight_work_is_reserved_and_rejected_work_is_replanned() {
+        let (state, mut sessions, _stream) = fixture(3);
+        let mut planning = Planning::new(&state, Arc::default());
+        let planned = planning.plan(&state, Timestamp(2), &mut sessions);
+        let [(Command::GrantLeases { .. }, grants)] = planned.as_slice() else { panic!("{planned:?}") };
+        assert_eq!(grants.len(), 2);
+        assert_eq!(sessions.free(), [FreeSlots { session: SESSION, slots: 1 }]);
+        assert_eq!(planning.plan(&state, Timestamp(2), &mut sessions), [], "nothing has happened");
+        planning.wake();
+        assert_eq!(planning.plan(&state, Timestamp(2), &mut sessions), [], "both are on their way");
+        planning.on_grant_applied(&state, &grants[1], None);
+        let replanned = planning.plan(&state, Timestamp(2), &mut sessions);
+        assert_eq!(replanned[0].1, [grants[1].clone()]);
+    }
+
+    #[test]
+    fn uses_compact_grants_once_all_members_support_them() {
+        let (state, mut sessions, _stream) = fixture(1);
+        let format = Arc::<NegotiatedVersion>::default();
+        let mut planning = Planning::new(&state, Arc::clone(&format));
+        format.set(COMPACT_FORMAT);
+        let planned = planning.plan(&state, Timestamp(2), &mut sessions);
+        let [(command, _)] = planned.as_slice() else { panic!("{planned:?}") };
+        assert_eq!(command.format(), COMPACT_FORMAT);
+        let mut after = state.clone();
+        let events = after.apply(Stamp { index: 9, at: Timestamp(2), first_slot: 0 }, command.clone());
+        assert!(matches!(events.as_slice(), [Event::LeaseGranted { .. }]), "{events:?}");
+        format.set(0);
+        let planning = Planning::new(&after, format);
+        assert!(planning.supports_compact(&after), "a member that did not read what is in the log would have stopped");
+    }
+}

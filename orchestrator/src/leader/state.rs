@@ -1,0 +1,399 @@
+//! The leader's in-memory state for one term: sessions, planning, and the queue for the next log entry.
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use openraft::Instant as _;
+use protocol::v1::{self, leader_message, worker_message};
+use scheduling::{AuditAction, Command, Event, Grant, ListingResult, Rejection, Session, State, Work};
+use tokio::sync::oneshot;
+use types::{LeaseId, SessionId};
+
+use super::{
+    Attached, Config, Error, Registration, ToWorker, job,
+    planning::Planning,
+    proposal::{Batch, Origin, Proposal},
+    sessions::Sessions,
+    wire::{self, refusal},
+    work_stealing::StealCoordinator,
+};
+use crate::{
+    log_version::NegotiatedVersion,
+    metrics::Metrics,
+    raft::{Applied, Instant, LogEntry, Term, machine::StateView},
+};
+
+/// Maximum number of queued commands. Beyond it, callers get an overload error.
+const MAX_QUEUE: usize = 65_536;
+/// Maximum number of commands per entry. Amortizes the cost of consensus while keeping entries quick to send.
+const MAX_COMMANDS: usize = 1024;
+/// Approximate maximum size of an entry, which must fit in one message.
+const MAX_ENTRY_BYTES: usize = 8 << 20;
+/// Maximum size of a single command, so that its entry fits in one message.
+const MAX_COMMAND_BYTES: usize = 24 << 20;
+
+pub(crate) struct LeaderState {
+    pub(crate) term: Term,
+    sessions: Sessions,
+    planning: Planning,
+    work_stealing: StealCoordinator,
+    queue: VecDeque<(Command, Origin)>,
+    metrics: Arc<Metrics>,
+}
+
+impl LeaderState {
+    /// Creates the state for a new term. `view` must include all entries of previous leaders.
+    pub(crate) fn new(term: Term, view: &StateView, format: Arc<NegotiatedVersion>, metrics: Arc<Metrics>) -> Self {
+        let (sessions, planning) =
+            view.read(|state| (Sessions::new(state, Instant::now()), Planning::new(state, format)));
+        Self { term, sessions, planning, work_stealing: StealCoordinator::default(), queue: VecDeque::new(), metrics }
+    }
+
+    pub(crate) fn enqueue_caller(
+        &mut self,
+        command: Command,
+        action: Option<Box<AuditAction>>,
+        reply: oneshot::Sender<Result<Vec<Event>, Error>>,
+    ) {
+        if self.queue.len() >= MAX_QUEUE {
+            drop(reply.send(Err(Error::Overloaded))); // the caller may have disconnected
+            return;
+        }
+        if command.estimated_size() > MAX_COMMAND_BYTES {
+            drop(reply.send(Err(Error::TooLarge)));
+            return;
+        }
+        self.queue.push_back((command, Origin::Caller { action, reply }));
+    }
+
+    pub(crate) fn attach(
+        &mut self,
+        view: &StateView,
+        config: &Config,
+        stream: u64,
+        registration: Registration,
+        to_worker: ToWorker,
+        reply: oneshot::Sender<Result<Attached, Error>>,
+    ) {
+        let v1::Hello { worker, resume, holding, program_version: _, piece_format: _ } = &registration.hello;
+        let resumed = resume.map(SessionId::from).filter(|session| !self.sessions.is_ending(*session));
+        // Check the name too: after a restore, the same session ID may have been issued to another worker.
+        let is_owned = |session: &&Session| session.worker == *worker;
+        let leases = |state: &State, id| Some(state.session(id).filter(is_owned)?.leases.clone());
+        let leases = resumed.and_then(|id| view.read(|state| leases(state, id)));
+        let (Some(session), Some(leases)) = (resumed, leases) else {
+            let command = Command::OpenSession { worker: worker.clone() };
+            let worker = Box::new(registration);
+            self.queue.push_back((command, Origin::OpenSession { stream, worker, to_worker, reply }));
+            return;
+        };
+        tracing::info!(%session, worker, "a worker resumes its session");
+        // A leader of an older release may have granted it jobs of other tenants.
+        let tenant = registration.tenant.as_ref();
+        let may_keep = |lease: &LeaseId| view.read(|state| job::is_allowed_for(state, *lease, tenant));
+        let holding: BTreeSet<LeaseId> = holding.iter().copied().map(LeaseId::from).filter(may_keep).collect();
+        for lease in leases.difference(&holding) {
+            // The grant was lost with the previous stream, so the worker never received it.
+            self.release_lease(view, *lease);
+        }
+        self.start_stream(config, Attached { session, stream }, registration, to_worker, reply);
+    }
+
+    fn release_lease(&mut self, view: &StateView, lease: LeaseId) {
+        let listing = view.read(|state| matches!(state.lease(lease).map(|lease| &lease.work), Some(Work::List { .. })));
+        let command = if listing {
+            let reason = "the grant was lost with the worker's connection".to_owned();
+            Command::SettleListing { lease, result: ListingResult::Failed { reason } }
+        } else {
+            Command::SettleAttempt { lease, results: Vec::new() }
+        };
+        self.queue.push_back((command, Origin::Driver));
+    }
+
+    /// Attaches a stream to its session, sends `Welcome`, and replies to the gRPC service.
+    fn start_stream(
+        &mut self,
+        config: &Config,
+        attached: Attached,
+        Registration { hello, tenant }: Registration,
+        to_worker: ToWorker,
+        reply: oneshot::Sender<Result<Attached, Error>>,
+    ) {
+        let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let welcome = leader_message::Message::Welcome(v1::Welcome {
+            session: Some(attached.session.into()),
+            heartbeat_ms: ms(config.heartbeat),
+            session_ttl_ms: ms(config.session_ttl),
+            storage_url: config.storage_url.clone(),
+            storage_marker: config.storage_marker.clone(),
+        });
+        self.work_stealing.attach(attached.session, hello.piece_format, tenant.clone());
+        self.metrics.sessions.set_tenant(attached.session, tenant.clone());
+        self.planning.dedicate(attached.session, tenant);
+        self.sessions.attach(attached, to_worker, Instant::now());
+        self.sessions.send(attached.session, welcome);
+        drop(reply.send(Ok(attached))); // if the stream broke, the worker resumes later
+    }
+
+    /// Handles a message from a worker.
+    pub(crate) fn on_worker_message(&mut self, view: &StateView, from: Attached, message: worker_message::Message) {
+        if !self.sessions.record_contact(from, Instant::now()) {
+            return;
+        }
+        match message {
+            worker_message::Message::Ask(v1::Ask { jobs }) => self.add_credits(from.session, jobs),
+            worker_message::Message::Goodbye(v1::Goodbye {}) => self.end_sessions([from.session]),
+            worker_message::Message::PieceOffer(offer) => {
+                let now = view.time();
+                view.read(|state| self.work_stealing.on_offer(state, now, &mut self.sessions, from.session, offer));
+            }
+            worker_message::Message::PieceDone(done) => {
+                let now = view.time();
+                view.read(|state| self.work_stealing.on_done(state, now, &mut self.sessions, from.session, done));
+            }
+            message => {
+                if let Some(request) = wire::request(message) {
+                    self.add_credits(from.session, request.credits);
+                    self.enqueue_request(view, from, request);
+                }
+            }
+        }
+    }
+
+    fn add_credits(&mut self, session: SessionId, jobs: u32) {
+        if jobs > 0 {
+            self.sessions.add_credits(session, jobs);
+            self.planning.wake();
+        }
+    }
+
+    fn enqueue_request(&mut self, view: &StateView, from: Attached, request: wire::Request) {
+        let wire::Request { number, credits: _, cost_ms, command } = request;
+        let applied = view.last_applied().map_or(0, |id| id.index);
+        let checked = command.and_then(|(lease, command)| {
+            // Lease IDs are predictable. A future ID may belong to another worker by the time this is applied.
+            if lease.index > applied {
+                return Err(Rejection::LeaseNotLive.to_string());
+            }
+            view.read(|state| match state.lease(lease).map(|lease| lease.session) {
+                Some(owner) if owner != from.session => Err(format!("lease {lease} is of session {owner}")),
+                _ if command.estimated_size() > MAX_COMMAND_BYTES => Err(Error::TooLarge.to_string()),
+                // The state machine rejects an ended lease, in log order.
+                _ => {
+                    self.planning.record_cost(lease, cost_ms);
+                    Ok(self.planning.accept(state, lease, command))
+                }
+            })
+        });
+        match checked {
+            Ok(command) => self.queue.push_back((command, Origin::WorkerRequest { to: from, request: number })),
+            Err(refusal) => self.respond(from, number, refusal),
+        }
+    }
+
+    fn respond(&mut self, to: Attached, request: u64, refusal: String) {
+        if self.sessions.is_attached(to) {
+            self.sessions.send(to.session, leader_message::Message::Answer(v1::Answer { request, refusal }));
+        }
+    }
+
+    /// Sends the queued messages to workers.
+    pub(crate) fn flush(&mut self) {
+        self.sessions.flush();
+    }
+
+    fn end_sessions(&mut self, sessions: impl IntoIterator<Item = SessionId>) {
+        let sessions: Vec<_> = sessions.into_iter().filter(|id| self.sessions.mark_ending(*id)).collect();
+        if !sessions.is_empty() {
+            self.queue.push_back((Command::EndSessions { sessions }, Origin::Driver));
+        }
+    }
+
+    /// Ends expired sessions, but only with a fresh quorum: a stalled ex-leader must not take work from live workers.
+    pub(crate) fn tick(&mut self, config: &Config, quorum_is_fresh: bool) {
+        self.planning.wake(); // listings fall due and back-offs end with time alone
+        if quorum_is_fresh {
+            let expired = self.sessions.expired(Instant::now(), config.session_ttl);
+            for session in &expired {
+                tracing::warn!(%session, "a worker is silent; its session ends");
+            }
+            self.end_sessions(expired);
+        }
+    }
+
+    /// Starts work stealing for idle workers.
+    pub(crate) fn split_jobs(&mut self, view: &StateView) {
+        let now = view.time();
+        view.read(|state| self.work_stealing.tick(state, now, &mut self.sessions));
+    }
+
+    /// Starts the listings and scans needed to recheck missing files.
+    pub(crate) fn recheck(&mut self, view: &StateView) {
+        let now = view.time();
+        if let Some(command) = view.read(|state| self.planning.recheck(state, now)) {
+            self.queue.push_back((command, Origin::Driver));
+        }
+    }
+
+    /// Builds the next log entry from the queued commands and from grants for free slots.
+    pub(crate) fn next_proposal(&mut self, view: &StateView) -> Option<Proposal> {
+        let mut batch = Batch::default();
+        let mut bytes = 0;
+        while batch.commands.len() < MAX_COMMANDS
+            && let Some((command, origin)) = self.queue.pop_front_if(|(command, _)| {
+                bytes += command.estimated_size();
+                bytes <= MAX_ENTRY_BYTES || bytes == command.estimated_size()
+            })
+        {
+            batch.push(command, origin);
+        }
+        let at = view.time();
+        for (command, grants) in view.read(|state| self.planning.plan(state, at, &mut self.sessions)) {
+            batch.push(command, Origin::Grants(grants));
+        }
+        if batch.commands.is_empty() {
+            return None;
+        }
+        let actions = batch.take_actions();
+        let entry = LogEntry { at, commands: batch.commands, actions };
+        Some(Proposal { term: self.term, entry, origins: batch.origins })
+    }
+
+    /// Handles the events of an applied proposal of this term.
+    pub(crate) fn on_applied(
+        &mut self,
+        view: &StateView,
+        config: &Config,
+        origins: Vec<Origin>,
+        applied: Applied,
+        submitted_at: Instant,
+    ) {
+        self.planning.wake();
+        view.read(|state| applied.events.iter().flatten().for_each(|event| self.planning.on_event(state, event)));
+        let grants = origins.iter().any(|origin| matches!(origin, Origin::Grants(_)));
+        self.metrics.record_applied(submitted_at.elapsed(), grants);
+        for (origin, events) in origins.into_iter().zip(applied.events) {
+            for event in &events {
+                self.on_event(view, event);
+            }
+            match origin {
+                Origin::Caller { reply, .. } => drop(reply.send(Ok(events))), // the caller may have disconnected
+                Origin::WorkerRequest { to, request } => {
+                    self.record_throughput(view, to.session, &events);
+                    self.respond(to, request, refusal(&events));
+                }
+                Origin::OpenSession { stream, worker: registration, to_worker, reply } => match opened_session(&events)
+                {
+                    Some(session) => {
+                        let v1::Hello { worker, program_version, .. } = &registration.hello;
+                        tracing::info!(%session, worker, program_version, "session opened");
+                        self.start_stream(config, Attached { session, stream }, *registration, to_worker, reply);
+                    }
+                    None => drop(reply.send(Err(Error::Interrupted))), // invalid name, which the service already checks
+                },
+                Origin::Grants(grants) => self.deliver(view, &grants, &events),
+                Origin::Driver => {}
+            }
+        }
+    }
+
+    /// Sends grants to workers. A failed grant returns its credit, because the worker will not request it again.
+    fn deliver(&mut self, view: &StateView, grants: &[Grant], events: &[Event]) {
+        // There is one event per grant, or a single rejection of all.
+        for (position, grant) in grants.iter().enumerate() {
+            let lease = match events.get(position) {
+                Some(Event::LeaseGranted { lease, .. }) => Some(*lease),
+                _ => None,
+            };
+            let message = view.read(|state| {
+                self.planning.on_grant_applied(state, grant, lease);
+                job::grant(state, lease?) // `None` if the corpus was just deleted
+            });
+            match message {
+                Some(mut message) => {
+                    if let (Work::List { corpus }, Some(v1::grant::Job::List(job))) = (&grant.work, &mut message.job) {
+                        job.confirm_only = self.planning.is_confirm_only(*corpus);
+                    }
+                    self.sessions.send(grant.session, leader_message::Message::Grant(message));
+                }
+                None => self.add_credits(grant.session, 1),
+            }
+        }
+    }
+
+    /// Adds a completed segment to the session's metrics, once regardless of the number of rulesets.
+    fn record_throughput(&self, view: &StateView, session: SessionId, events: &[Event]) {
+        let done = events.iter().find_map(|event| match event {
+            Event::SegmentDone { corpus, segment, .. } => Some((*corpus, *segment)),
+            _ => None,
+        });
+        let size = |state: &State| {
+            let (corpus, segment) = done?;
+            let segment = state.corpus(corpus)?.segment(segment)?;
+            Some((u64::from(segment.files), segment.bytes))
+        };
+        if let Some((files, bytes)) = view.read(size) {
+            self.metrics.sessions.record(session, files, bytes);
+        }
+    }
+
+    /// Logs an event, updates metrics, and cleans up after an ended session.
+    fn on_event(&mut self, view: &StateView, event: &Event) {
+        self.metrics.record_event(event);
+        match event {
+            Event::SessionEnded { session } => {
+                self.sessions.remove(*session);
+                self.work_stealing.remove(*session);
+                self.metrics.sessions.remove(*session);
+            }
+            Event::AttemptFailed { corpus, segment, ruleset, .. } => {
+                let attempts = view.read(|state| Some(state.coverage(*corpus, *ruleset)?.attempts_of(*segment)));
+                let reason = attempts.and_then(|attempts| attempts.last_error).unwrap_or_default();
+                tracing::warn!(%corpus, %segment, %ruleset, reason, "an attempt failed");
+            }
+            Event::SegmentAbandoned { corpus, segment, ruleset, version } => {
+                tracing::error!(%corpus, %segment, %ruleset, %version, "gave up on a segment: its files are exceptions");
+            }
+            Event::RulesetPut { ruleset, version, created: true } => {
+                tracing::info!(%ruleset, %version, "new ruleset version");
+            }
+            Event::CorpusPut { corpus, created: true } => tracing::info!(%corpus, "new corpus"),
+            Event::RescanScheduled { corpus, ruleset, segments } => {
+                tracing::info!(%corpus, %ruleset, segments, "answers are asked for again");
+            }
+            Event::HuntDeleted { corpus, ruleset } => {
+                tracing::info!(%corpus, %ruleset, "a hunt that ended is forgotten")
+            }
+            Event::VersionDeleted { ruleset, version } => {
+                tracing::info!(%ruleset, %version, "a version is forgotten")
+            }
+            Event::CorpusSuspended { corpus } => {
+                tracing::warn!(%corpus, "corpus suspended: its location is not approved")
+            }
+            Event::CorpusResumed { corpus } => tracing::info!(%corpus, "corpus resumed"),
+            Event::CorpusDeleted { corpus } => tracing::info!(%corpus, "corpus deleted"),
+            Event::ShareSet { tenant } => tracing::info!(%tenant, "a tenant has another share of the workers"),
+            Event::CorpusPut { .. }
+            | Event::RulesetPut { .. }
+            | Event::RulesetStateSet { .. }
+            | Event::SessionOpened { .. }
+            | Event::LeaseGranted { .. }
+            | Event::LeaseEnded { .. }
+            | Event::SegmentDone { .. }
+            | Event::SegmentsAppended { .. }
+            | Event::ListingSettled { .. }
+            | Event::NodeAllocated { .. }
+            | Event::Rejected { .. } => {}
+        }
+    }
+}
+
+fn opened_session(events: &[Event]) -> Option<SessionId> {
+    events.iter().find_map(|event| match event {
+        Event::SessionOpened { session } => Some(*session),
+        _ => None,
+    })
+}

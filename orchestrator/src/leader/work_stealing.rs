@@ -1,0 +1,289 @@
+//! Work stealing: idle workers scan pieces of the jobs that remain at the end of a sweep.
+//!
+//! ```text
+//!  leader ── AskForPiece ──► owner ── PieceOffer ──► leader ── Piece ──► borrower
+//!  borrower ── PieceDone ──► leader ── PieceDone ──► owner
+//! ```
+//!
+//! The leader pairs workers and relays their messages, without writing to the log. The owner keeps the lease and scans
+//! a piece itself if no result arrives, so any of these messages may safely be lost.
+
+use std::collections::{BTreeMap, BinaryHeap};
+
+use protocol::{
+    MAX_PIECE_BYTES,
+    v1::{self, leader_message::Message},
+};
+use scheduling::{Lease, State, Work};
+use types::{LeaseId, SessionId, Tenant, Timestamp};
+
+use super::{job, sessions::Sessions};
+
+/// Minimum age of a job before it is split. Most younger jobs finish before a borrower could start.
+const SPLIT_AFTER_MS: u64 = 200;
+/// Timeout for an owner's offer.
+const OFFER_TIMEOUT_MS: u64 = 5_000;
+/// Backoff for an owner with nothing to lend, which may still be compiling its rules.
+const OWNER_BACKOFF_MS: u64 = 300;
+/// Backoff for a borrower that returns no results. It may be unable to read the corpus, and would take pieces from
+/// workers that can.
+const BORROWER_BACKOFF_MS: u64 = 10_000;
+/// Maximum number of borrowers per owner. Each has one message of at most [`MAX_PIECE_BYTES`] in flight.
+const MAX_BORROWERS: u64 = 32;
+/// Maximum number of pairings per tick, so that thousands of idle workers do not stall the driver.
+const PAIRS_PER_TICK: usize = 256;
+const MAX_FORMAT_BYTES: usize = 256;
+
+#[derive(Default)]
+pub(super) struct StealCoordinator {
+    /// Sessions that take part in work stealing.
+    workers: BTreeMap<SessionId, Worker>,
+    /// Loans, keyed by borrower.
+    loans: BTreeMap<SessionId, Loan>,
+}
+
+struct Worker {
+    format: String,
+    /// The only tenant whose files it may borrow, if it is restricted to one.
+    tenant: Option<Tenant>,
+    lends_from: Timestamp,
+    borrows_from: Timestamp,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Loan {
+    owner: SessionId,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Requested { until: Timestamp },
+    Lent { lease: LeaseId },
+}
+
+/// The splittable jobs of one session.
+#[derive(Default)]
+struct Backlog {
+    leases: Vec<LeaseId>,
+    bytes: u64,
+    borrowers: u64,
+}
+
+impl StealCoordinator {
+    /// Registers a session's new stream and drops its loan, because messages on the old stream may be lost.
+    pub(super) fn attach(&mut self, session: SessionId, format: String, tenant: Option<Tenant>) {
+        self.remove(session);
+        if (1..=MAX_FORMAT_BYTES).contains(&format.len()) {
+            self.workers
+                .insert(session, Worker { format, tenant, lends_from: Timestamp(0), borrows_from: Timestamp(0) });
+        }
+    }
+
+    pub(super) fn remove(&mut self, session: SessionId) {
+        self.workers.remove(&session);
+        self.loans.remove(&session);
+    }
+
+    /// Removes finished and expired loans, and pairs each idle worker with the owner that has the most bytes per
+    /// worker.
+    ///
+    /// Runs in O(loans + free sessions), plus O(leases) while any worker is idle.
+    pub(super) fn tick(&mut self, state: &State, now: Timestamp, sessions: &mut Sessions) {
+        self.loans.retain(|borrower, loan| match loan.stage {
+            Stage::Requested { until } => now < until,
+            Stage::Lent { lease } if state.lease(lease).is_some() => true,
+            Stage::Lent { .. } => {
+                sessions.send(*borrower, Message::DropPiece(v1::DropPiece {}));
+                false
+            }
+        });
+        if self.workers.len() < 2 || state.leases().next().is_none() {
+            return;
+        }
+        let free = sessions.free().into_iter().map(|free| free.session);
+        let mut idle: BTreeMap<Option<Tenant>, Vec<SessionId>> = BTreeMap::new();
+        for session in free.filter(|session| self.may_borrow(state, now, *session)) {
+            idle.entry(self.workers[&session].tenant.clone()).or_default().push(session);
+        }
+        if idle.is_empty() {
+            return;
+        }
+        // Each lease is listed under its tenant, and under `None` for the workers of all tenants.
+        let mut leases: BTreeMap<Option<&Tenant>, Vec<_>> = BTreeMap::new();
+        for (id, lease) in state.leases() {
+            for tenant in [None, job::tenant_of(state, id)] {
+                leases.entry(tenant).or_default().push((id, lease));
+            }
+        }
+        let mut remaining = PAIRS_PER_TICK;
+        // Pair single-tenant workers first, because they have fewer jobs to choose from.
+        for (tenant, idle) in idle.into_iter().rev() {
+            if let Some(leases) = leases.get(&tenant.as_ref()) {
+                let backlogs = self.backlogs(state, now, sessions, leases);
+                remaining -= self.pair(now, sessions, idle, backlogs, remaining);
+            }
+        }
+    }
+
+    /// Asks owners for pieces on behalf of at most `limit` idle workers. Returns the number of requests.
+    fn pair(
+        &mut self,
+        now: Timestamp,
+        sessions: &mut Sessions,
+        idle: Vec<SessionId>,
+        mut backlogs: BTreeMap<SessionId, Backlog>,
+        limit: usize,
+    ) -> usize {
+        let mut owners: BTreeMap<&str, BinaryHeap<_>> = BTreeMap::new();
+        for (owner, backlog) in &backlogs {
+            owners.entry(&self.workers[owner].format).or_default().extend(backlog.rank(*owner));
+        }
+        let pair = |borrower: SessionId| {
+            let owners = owners.get_mut(self.workers[&borrower].format.as_str())?;
+            let (_, owner) = owners.pop()?;
+            let backlog = backlogs.get_mut(&owner)?;
+            backlog.borrowers += 1;
+            owners.extend(backlog.rank(owner));
+            Some((owner, borrower))
+        };
+        let pairs: Vec<_> = idle.into_iter().filter_map(pair).take(limit).collect();
+        for (owner, borrower) in &pairs {
+            self.request_piece(now, sessions, *owner, *borrower, &backlogs[owner].leases);
+        }
+        pairs.len()
+    }
+
+    /// Handles an owner's response to [`v1::AskForPiece`]. The job sent to the borrower is built from the state, not
+    /// taken from the owner.
+    pub(super) fn on_offer(
+        &mut self,
+        state: &State,
+        now: Timestamp,
+        sessions: &mut Sessions,
+        owner: SessionId,
+        offer: v1::PieceOffer,
+    ) {
+        let v1::PieceOffer { borrower, lease, piece } = offer;
+        let is_requested = |loan: &Loan| loan.owner == owner && matches!(loan.stage, Stage::Requested { .. });
+        let Some(borrower) = borrower.map(SessionId::from).filter(|id| self.loans.get(id).is_some_and(is_requested))
+        else {
+            return;
+        };
+        let is_owned = |lease: &Lease| lease.session == owner && splittable_bytes(state, now, lease).is_some();
+        let lease = lease.map(LeaseId::from).filter(|lease| state.lease(*lease).is_some_and(is_owned));
+        let lease = lease.filter(|lease| self.may_read(state, borrower, *lease));
+        match lease.and_then(|lease| Some((lease, job::grant(state, lease)?.job?))) {
+            Some((lease, v1::grant::Job::Scan(job))) if piece.len() <= MAX_PIECE_BYTES => {
+                self.loans.insert(borrower, Loan { owner, stage: Stage::Lent { lease } });
+                sessions.send(borrower, Message::Piece(v1::Piece { lease: Some(lease.into()), job: Some(job), piece }));
+            }
+            Some(_) | None => {
+                self.loans.remove(&borrower);
+                if let Some(owner) = self.workers.get_mut(&owner) {
+                    owner.lends_from = now.plus_ms(OWNER_BACKOFF_MS);
+                }
+            }
+        }
+    }
+
+    /// Forwards a borrower's results, and immediately asks the same owner for another piece.
+    pub(super) fn on_done(
+        &mut self,
+        state: &State,
+        now: Timestamp,
+        sessions: &mut Sessions,
+        borrower: SessionId,
+        done: v1::PieceDone,
+    ) {
+        let stage = done.lease.map(|lease| Stage::Lent { lease: lease.into() });
+        let Some(&Loan { owner, .. }) = self.loans.get(&borrower).filter(|loan| Some(loan.stage) == stage) else {
+            return;
+        };
+        self.loans.remove(&borrower);
+        if (1..=MAX_PIECE_BYTES).contains(&done.answers.len()) {
+            sessions.send(owner, Message::PieceDone(done));
+        } else if let Some(borrower) = self.workers.get_mut(&borrower) {
+            borrower.borrows_from = now.plus_ms(BORROWER_BACKOFF_MS);
+        }
+        let held = state.session(owner).into_iter().flat_map(|session| session.leases.iter().copied());
+        let may_be_split =
+            |id: &LeaseId| state.lease(*id).and_then(|lease| splittable_bytes(state, now, lease)).is_some();
+        let leases: Vec<_> = held.filter(may_be_split).filter(|id| self.may_read(state, borrower, *id)).collect();
+        if !leases.is_empty() && self.may_borrow(state, now, borrower) && self.may_lend(now, sessions, owner) {
+            self.request_piece(now, sessions, owner, borrower, &leases);
+        }
+    }
+
+    fn request_piece(
+        &mut self,
+        now: Timestamp,
+        sessions: &mut Sessions,
+        owner: SessionId,
+        borrower: SessionId,
+        leases: &[LeaseId],
+    ) {
+        self.loans.insert(borrower, Loan { owner, stage: Stage::Requested { until: now.plus_ms(OFFER_TIMEOUT_MS) } });
+        let leases = leases.iter().map(|lease| (*lease).into()).collect();
+        sessions.send(owner, Message::AskForPiece(v1::AskForPiece { borrower: Some(borrower.into()), leases }));
+    }
+
+    fn may_borrow(&self, state: &State, now: Timestamp, session: SessionId) -> bool {
+        state.session(session).is_some_and(|session| session.leases.is_empty())
+            && self.workers.get(&session).is_some_and(|worker| worker.borrows_from <= now)
+            && !self.loans.contains_key(&session)
+    }
+
+    /// Returns whether the lease belongs to a tenant that the borrower serves.
+    fn may_read(&self, state: &State, borrower: SessionId, lease: LeaseId) -> bool {
+        self.workers.get(&borrower).is_some_and(|worker| job::is_allowed_for(state, lease, worker.tenant.as_ref()))
+    }
+
+    fn may_lend(&self, now: Timestamp, sessions: &Sessions, session: SessionId) -> bool {
+        self.workers.get(&session).is_some_and(|worker| worker.lends_from <= now) && sessions.has_stream(session)
+    }
+
+    /// Returns the splittable jobs of each session that can lend now.
+    fn backlogs(
+        &self,
+        state: &State,
+        now: Timestamp,
+        sessions: &Sessions,
+        leases: &[(LeaseId, &Lease)],
+    ) -> BTreeMap<SessionId, Backlog> {
+        let mut backlogs: BTreeMap<SessionId, Backlog> = BTreeMap::new();
+        for &(id, lease) in leases {
+            if let Some(bytes) = splittable_bytes(state, now, lease)
+                && self.may_lend(now, sessions, lease.session)
+            {
+                let backlog = backlogs.entry(lease.session).or_default();
+                backlog.leases.push(id);
+                backlog.bytes = backlog.bytes.saturating_add(bytes);
+            }
+        }
+        for loan in self.loans.values() {
+            backlogs.entry(loan.owner).and_modify(|backlog| backlog.borrowers += 1);
+        }
+        backlogs
+    }
+}
+
+impl Backlog {
+    /// Returns the owner's priority for the next borrower (highest first), or `None` at the borrower limit.
+    fn rank(&self, owner: SessionId) -> Option<(u64, SessionId)> {
+        (self.borrowers < MAX_BORROWERS).then(|| (self.bytes / (self.borrowers + 1), owner))
+    }
+}
+
+/// Returns the size of the lease's segment if the job may be split. Jobs of a tenant with a job quota are never split,
+/// because the quota also limits how many workers read its storage.
+fn splittable_bytes(state: &State, now: Timestamp, lease: &Lease) -> Option<u64> {
+    let Work::Scan { corpus, segment, .. } = &lease.work else { return None };
+    let corpus = state.corpus(*corpus)?;
+    let segment = corpus.segment(*segment)?;
+    let is_old = lease.granted_at.plus_ms(SPLIT_AFTER_MS) <= now;
+    (is_old && state.share(&corpus.key.tenant).max_jobs.is_none()).then_some(segment.bytes)
+}
+
+#[cfg(test)]
+mod tests;

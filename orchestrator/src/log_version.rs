@@ -1,0 +1,172 @@
+//! Negotiates the log format among members.
+//!
+//! During a rolling upgrade, two releases read the same log, and a member cannot continue past a command that it does
+//! not know. Each member therefore reports the newest format that it reads, and a command is proposed only once all
+//! members can read it.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+
+use futures::future::join_all;
+use protocol::v1::{self, cluster_client::ClusterClient};
+use scheduling::{NEWEST_FORMAT, State};
+use tokio::time::{MissedTickBehavior, interval, timeout};
+use tonic::Status;
+
+use crate::node::{Member, Node};
+
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Log format required for results that list failed rules.
+const RULE_FAILURES_FORMAT: u32 = 2;
+/// Log format required for results that give reasons for unreadable files.
+const REASONS_FORMAT: u32 = 6;
+/// Interval between polls of the members, any of which may be upgraded or rolled back.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks for leadership. Until its first poll, a new leader writes only old formats.
+const LEADERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The newest format that the leader knows every member can read.
+#[derive(Debug, Default)]
+pub(crate) struct NegotiatedVersion(AtomicU32);
+
+impl NegotiatedVersion {
+    /// Returns whether every member can read `format`. This also holds if the log already has an entry of that format,
+    /// since any member that could not read it has stopped.
+    pub(crate) fn supports(&self, state: &State, format: u32) -> bool {
+        state.format() >= format || self.0.load(Ordering::Relaxed) >= format
+    }
+
+    pub(crate) fn set(&self, format: u32) {
+        self.0.store(format, Ordering::Relaxed);
+    }
+}
+
+/// Updates the node's [`NegotiatedVersion`] until the node stops. Members are polled until the log has an entry of the
+/// newest format, which every surviving member can read.
+pub(crate) async fn negotiate_loop(node: Arc<Node>) {
+    let mut tick = interval(POLL_INTERVAL);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            () = node.stop.cancelled() => return,
+            _ = tick.tick() => {}
+        }
+        if !node.raft.is_leader() {
+            tick.reset_after(LEADERSHIP_POLL_INTERVAL);
+        }
+        let all_support_newest = node.raft.is_leader() && node.require_format(NEWEST_FORMAT).await.is_ok();
+        node.negotiated_version.set(if all_support_newest { NEWEST_FORMAT } else { 0 });
+        if all_support_newest
+            && node.uses_approvals()
+            && let Err(status) = node.adopt_corpora().await
+        {
+            tracing::debug!(error = status.message(), "failed to record approvals for existing corpora; will retry");
+        }
+    }
+}
+
+/// Returns the newest format that the log may contain. `in_state` is the format recorded in the state, which is 0 for
+/// formats below 4.
+fn newest_in_log(in_state: u32, supported_by_all: u32) -> u32 {
+    // Of the formats below 4, only 1 matters: releases that read 2 and 3 also read 4, and use it for their first grant.
+    if in_state > 0 { in_state } else { supported_by_all.min(1) }
+}
+
+impl Node {
+    /// Checks that every member can read `format`. Leader only. Fails with `FAILED_PRECONDITION`, naming the member
+    /// that cannot or is unreachable.
+    pub(crate) async fn require_format(&self, format: u32) -> Result<(), Status> {
+        if format == 0 || self.view.read(State::format) >= format {
+            return Ok(());
+        }
+        self.ensure_leader().await?;
+        let others = self.members().into_iter().filter(|member| member.id != self.identity.node_id);
+        let queries = others.map(|member| async move { (self.query_format(&member).await, member) });
+        for (supported, Member { id, address, .. }) in join_all(queries).await {
+            let problem = match supported {
+                Some(supported) if supported >= format => continue,
+                Some(_) => "runs an older release, which cannot read this in its log; upgrade every member first",
+                // An unreachable member may run either release.
+                None => "does not answer, and may run an older release; bring it back or remove it first",
+            };
+            return Err(Status::failed_precondition(format!("member {id} at {address} {problem}")));
+        }
+        Ok(())
+    }
+
+    /// Checks that a joining node can read the existing log. Leader only. Fails with `FAILED_PRECONDITION` if it
+    /// cannot, and with `UNAVAILABLE` if it is unreachable.
+    pub(crate) async fn check_joining_node(&self, id: u64, address: &str) -> Result<(), Status> {
+        let joining = Member { id, address: address.to_owned(), voter: false };
+        let supported = self.query_format(&joining).await.ok_or_else(|| {
+            Status::unavailable(format!(
+                "node {id} at {address} does not answer, and may run an older release; try again"
+            ))
+        })?;
+        let in_state = self.view.read(State::format);
+        if supported >= newest_in_log(in_state, NEWEST_FORMAT) {
+            return Ok(()); // do not wait for the others: this node may be replacing one that is down
+        }
+        let others = self.members().into_iter().filter(|member| ![self.identity.node_id, id].contains(&member.id));
+        let others = others.map(|member| async move { self.query_format(&member).await });
+        let supported_by_all = join_all(others).await.into_iter().flatten().min().unwrap_or(NEWEST_FORMAT);
+        if supported >= newest_in_log(in_state, supported_by_all) {
+            return Ok(());
+        }
+        Err(Status::failed_precondition(format!(
+            "node {id} at {address} runs an older release, which cannot read the log of this cluster; start it with the release that the others run"
+        )))
+    }
+
+    /// Removes the parts of a job result that an older member cannot read.
+    pub(crate) fn downgrade_result(&self, settle: &mut v1::Settle) {
+        let supports = |format| self.view.read(|state| self.negotiated_version.supports(state, format));
+        if supports(REASONS_FORMAT) {
+            return;
+        }
+        let keeps_rule_failures = supports(RULE_FAILURES_FORMAT);
+        for result in &mut settle.results {
+            if let Some(v1::ruleset_result::Verdict::Done(done)) = &mut result.verdict {
+                done.reasons.clear();
+                done.gaps = done.gaps.take().filter(|_| keeps_rule_failures);
+            }
+        }
+    }
+
+    async fn query_format(&self, member: &Member) -> Option<u32> {
+        let mut client = ClusterClient::new(self.dialer.channel(&member.address).ok()?);
+        let status =
+            timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true })).await.ok()?.ok()?.into_inner();
+        (status.node_id == member.id).then_some(status.log_format)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn format_is_supported_only_after_negotiation() {
+        let (negotiated, state) = (NegotiatedVersion::default(), State::default());
+        assert!(negotiated.supports(&state, 0) && !negotiated.supports(&state, 1));
+        negotiated.set(NEWEST_FORMAT);
+        assert!(negotiated.supports(&state, NEWEST_FORMAT));
+    }
+
+    #[test]
+    fn newest_format_in_log_follows_state_and_members() {
+        assert_eq!(newest_in_log(4, 4), 4);
+        assert_eq!(
+            newest_in_log(4, 0),
+            4,
+            "one that is taken back to a release before has stopped, and says nothing of the log"
+        );
+        assert_eq!(newest_in_log(0, 0), 0, "the first release, beside others of it");
+        assert_eq!(newest_in_log(0, 4), 1, "a cluster that nobody has worked for since it was upgraded");
+    }
+}

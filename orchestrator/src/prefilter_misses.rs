@@ -1,0 +1,230 @@
+//! Rescans every hunt that contains a unit with a prefilter false negative (a "wrong proof").
+//!
+//! Workers record such units in object storage and request a rescan of the rulesets in their current job. The leader
+//! handles all other hunts, including those that are caught up, paused or reactivated later. It uses only cluster time,
+//! because workers' clocks are unreliable.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use scheduling::{RescanScope, State};
+use serde::{Deserialize, Serialize};
+use store::{Store, keys};
+use tokio::time::{MissedTickBehavior, interval, timeout};
+use tonic::Status;
+use types::{CorpusId, Digest, RulesetId, Timestamp};
+
+use crate::node::Node;
+
+/// Interval between polls. Each costs one storage request as long as there are no false negatives.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const POLL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The fields of [`keys::PREFILTER_MISSES`] that the leader uses.
+#[derive(Deserialize)]
+struct PrefilterMisses {
+    units: BTreeMap<Digest, PrefilterMiss>,
+}
+
+#[derive(Deserialize)]
+struct PrefilterMiss {
+    found_at_ms: u64,
+}
+
+/// The time at which a leader first saw a unit's false negative. [`keys::PREFILTER_MISSES_SEEN`] holds one per unit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Detection {
+    /// Time by the worker's clock. Used only to recognise a new report after the workers' list was cleared.
+    found_at_ms: u64,
+    /// Cluster time. Earlier results may lack the unit's findings.
+    noticed_at: Timestamp,
+}
+
+type Detections = BTreeMap<Digest, Detection>;
+
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("failed to read or write which proofs are wrong")]
+    Store(#[from] store::Error),
+    #[error("failed to understand which proofs are wrong")]
+    Format(#[from] serde_json::Error),
+    #[error("failed to make answers owed again")]
+    Log(#[source] Box<Status>),
+}
+
+/// Polls for false negatives and rescans the affected hunts while this node is the leader.
+pub(crate) async fn poll_loop(node: Arc<Node>) {
+    let polling = async {
+        let mut tick = interval(POLL_INTERVAL);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tick.tick().await;
+            if !node.raft.is_leader() {
+                continue;
+            }
+            // Log at debug level: failures of the storage or the cluster are reported elsewhere.
+            match timeout(POLL_TIMEOUT, poll(&node)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::debug!(error = telemetry::chain(&error), "wrong proofs are looked at later"),
+                Err(_) => tracing::debug!("wrong proofs are looked at later: there was no answer in time"),
+            }
+        }
+    };
+    node.stop.run_until_cancelled(polling).await;
+}
+
+async fn poll(node: &Node) -> Result<(), Error> {
+    let Some(misses) = node.store.get_optional(keys::PREFILTER_MISSES).await? else { return Ok(()) };
+    let misses: PrefilterMisses = serde_json::from_slice(&misses)?;
+    let log_error = |status: Status| Error::Log(Box::new(status));
+    node.ensure_leader().await.map_err(log_error)?;
+    // Read the time after the list: any job granted from now on runs the listed units on every file.
+    let now = node.view.time();
+    let (_, state) = node.view.freeze();
+    let detections = record_detections(&node.store, &state, &misses, now).await?;
+    for (before, hunts) in stale_hunts(&state, &detections) {
+        let count = hunts.len();
+        let segments = node.request_rescan(hunts, RescanScope::Everything { before }, None).await.map_err(log_error)?;
+        tracing::warn!(hunts = count, segments, "a proof was wrong, so all hunts with its rule begin anew");
+    }
+    Ok(())
+}
+
+/// Persists the time at which each new unit was noticed, so that the next leader does not repeat the rescans.
+async fn record_detections(
+    store: &Store,
+    state: &State,
+    misses: &PrefilterMisses,
+    now: Timestamp,
+) -> Result<Detections, Error> {
+    let stored = store.get_optional(keys::PREFILTER_MISSES_SEEN).await?;
+    // If the object is corrupt, treat all units as new. That costs a sweep but loses no results.
+    let stored: Detections = stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+    let mut detections = Detections::new();
+    for (unit, PrefilterMiss { found_at_ms }) in &misses.units {
+        let existing = stored.get(unit).copied().filter(|detection| detection.found_at_ms == *found_at_ms);
+        let detection = existing.unwrap_or_else(|| {
+            // A rescan requested with a fast clock may have left hunts with timestamps in the future.
+            let times = hunts_with(state, *unit).into_iter().map(|(_, results_since)| results_since.plus_ms(1));
+            Detection { found_at_ms: *found_at_ms, noticed_at: times.fold(now, Timestamp::max) }
+        });
+        detections.insert(*unit, detection);
+    }
+    if detections != stored {
+        store.put(keys::PREFILTER_MISSES_SEEN, serde_json::to_vec(&detections)?.into()).await?;
+    }
+    Ok(detections)
+}
+
+/// Returns the hunts that may have results from before a false negative was noticed, grouped by the latest such time.
+/// Ended hunts are skipped until they resume, because their results would not be replaced.
+fn stale_hunts(state: &State, detections: &Detections) -> BTreeMap<Timestamp, Vec<(CorpusId, RulesetId)>> {
+    let mut latest: BTreeMap<(CorpusId, RulesetId), Timestamp> = BTreeMap::new();
+    for (unit, detection) in detections {
+        for (hunt, results_since) in hunts_with(state, *unit) {
+            if results_since < detection.noticed_at && !state.has_ended(hunt) {
+                let before = latest.entry(hunt).or_insert(detection.noticed_at);
+                *before = detection.noticed_at.max(*before);
+            }
+        }
+    }
+    let mut stale: BTreeMap<Timestamp, Vec<_>> = BTreeMap::new();
+    for (hunt, before) in latest {
+        stale.entry(before).or_default().push(hunt);
+    }
+    stale
+}
+
+/// Returns the hunts whose current version contains `unit`, each with a lower bound on the time of its results.
+fn hunts_with(state: &State, unit: Digest) -> Vec<((CorpusId, RulesetId), Timestamp)> {
+    let has_unit = |id: RulesetId| state.ruleset(id).is_some_and(|it| it.units().binary_search(&unit).is_ok());
+    let mut hunts = Vec::new();
+    for (corpus, _) in state.corpora() {
+        for (ruleset, coverage) in state.coverage_of(corpus) {
+            if has_unit(ruleset) {
+                hunts.push(((corpus, ruleset), coverage.results_since()));
+            }
+        }
+    }
+    hunts
+}
+
+#[cfg(test)]
+mod tests {
+    use scheduling::{Command, RulesetState, Stamp};
+
+    use super::*;
+    use crate::fixtures::state_with;
+
+    /// Returns the unit that both tenants' rulesets contain.
+    fn unit() -> Digest {
+        Digest::of(b"unit")
+    }
+
+    fn misses(unit: Digest, found_at_ms: u64) -> PrefilterMisses {
+        PrefilterMisses { units: BTreeMap::from([(unit, PrefilterMiss { found_at_ms })]) }
+    }
+
+    fn commit(state: &mut State, command: Command) {
+        state.apply(Stamp { index: 100, at: Timestamp(1), first_slot: 0 }, command);
+    }
+
+    fn store() -> (tempfile::TempDir, Store) {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
+        (dir, store)
+    }
+
+    /// Runs the leader's check at time `now`. Returns the hunts that are rescanned.
+    async fn poll_at(
+        store: &Store,
+        state: &mut State,
+        misses: &PrefilterMisses,
+        now: u64,
+    ) -> Vec<(CorpusId, RulesetId)> {
+        let detections = record_detections(store, state, misses, Timestamp(now)).await.unwrap();
+        let mut rescanned = Vec::new();
+        for (before, hunts) in stale_hunts(state, &detections) {
+            rescanned.extend(hunts.iter().copied());
+            commit(state, Command::Rescan { hunts, scope: RescanScope::Everything { before } });
+        }
+        rescanned
+    }
+
+    fn fixture() -> (State, Vec<(CorpusId, RulesetId)>) {
+        let state = state_with(&[("red", 1), ("blue", 1)]);
+        let hunts: Vec<_> = hunts_with(&state, unit()).into_iter().map(|(hunt, _)| hunt).collect();
+        assert_eq!(hunts.len(), 2);
+        (state, hunts)
+    }
+
+    #[tokio::test]
+    async fn rescans_affected_hunts_once_regardless_of_worker_clock() {
+        let ((_dir, store), (mut state, hunts)) = (store(), fixture());
+        assert!(poll_at(&store, &mut state, &misses(Digest::of(b"other"), 0), 10).await.is_empty());
+        assert_eq!(poll_at(&store, &mut state, &misses(unit(), 0), 20).await, hunts);
+        assert!(poll_at(&store, &mut state, &misses(unit(), 0), 30).await.is_empty(), "nor does the next leader");
+
+        let ahead = RescanScope::Everything { before: Timestamp(9_000) };
+        commit(&mut state, Command::Rescan { hunts: hunts.clone(), scope: ahead });
+        assert_eq!(poll_at(&store, &mut state, &misses(unit(), 7), 40).await, hunts, "it was found out once more");
+        assert!(poll_at(&store, &mut state, &misses(unit(), 7), 50).await.is_empty());
+    }
+
+    #[tokio::test]
+    async fn rescans_a_retired_ruleset_when_it_is_reactivated() {
+        let ((_dir, store), (mut state, hunts)) = (store(), fixture());
+        let key = state.ruleset(hunts[0].1).unwrap().key.clone();
+        commit(&mut state, Command::SetRulesetState { key: key.clone(), state: RulesetState::Retired });
+        assert_eq!(poll_at(&store, &mut state, &misses(unit(), 0), 20).await, [hunts[1]]);
+        let push = Command::PutRuleset {
+            key,
+            digest: Digest::of(b"rules"),
+            units: vec![unit()],
+            corpora: types::CorpusSelection::All,
+            source_bytes: 1,
+            priority: scheduling::Priority::default(),
+        };
+        commit(&mut state, push);
+        assert_eq!(poll_at(&store, &mut state, &misses(unit(), 0), 30).await, [hunts[0]]);
+    }
+}

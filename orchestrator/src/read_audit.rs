@@ -1,0 +1,104 @@
+//! Audits reads of findings. One query fetches hundreds of objects, so related reads share one record.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use scheduling::AuditAction;
+use tokio::time::Instant;
+use tonic::Status;
+use types::{Digest, Name, Tenant};
+
+use crate::node::Node;
+
+/// Deduplication window. A read that continues for longer is recorded again.
+const DEDUP_WINDOW: Duration = Duration::from_secs(600);
+/// Maximum number of cached reads. The cache is cleared when it is full.
+const MAX_ENTRIES: usize = 10_000;
+
+/// A cache of recently audited reads.
+#[derive(Debug, Default)]
+pub(crate) struct ReadAuditDedup(Mutex<BTreeMap<Digest, Instant>>);
+
+impl ReadAuditDedup {
+    fn is_recent(&self, key: Digest) -> bool {
+        self.lock().get(&key).is_some_and(|at| at.elapsed() < DEDUP_WINDOW)
+    }
+
+    /// Returns whether the read is in the cache, regardless of its age.
+    fn contains(&self, key: Digest) -> bool {
+        self.lock().contains_key(&key)
+    }
+
+    fn insert(&self, key: Digest) {
+        let mut entries = self.lock();
+        if entries.len() >= MAX_ENTRIES {
+            entries.clear();
+        }
+        entries.insert(key, Instant::now());
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Digest, Instant>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The audited calls that list findings objects.
+const LISTINGS: [&str; 2] = ["Scan/ListFindings", "Tables/ReadTables"];
+
+impl Node {
+    /// Audits a read of findings. Call it before returning any data. An empty name means all.
+    pub(crate) async fn record_read(
+        &self,
+        action: AuditAction,
+        tenant: &str,
+        ruleset: &str,
+        corpus: &str,
+    ) -> Result<(), Status> {
+        let about = describe(ruleset, corpus);
+        self.record_once(cache_key(&action.caller, &action.call, tenant, &about), action, tenant, about).await
+    }
+
+    /// Audits a read of one findings object. Call it before returning any data. If the caller's earlier listing covers
+    /// the object, the read shares that listing's record, so that reading 100 hunts does not create 100 records.
+    pub(crate) async fn record_object_read(
+        &self,
+        action: AuditAction,
+        tenant: &str,
+        ruleset: &str,
+        corpus: &str,
+    ) -> Result<(), Status> {
+        for (call, wildcards) in LISTINGS.into_iter().flat_map(|call| (0_u8..8).map(move |wildcards| (call, wildcards)))
+        {
+            let pattern = |bit: u8, name| if wildcards & bit == 0 { name } else { "" };
+            let (tenant, about) = (pattern(1, tenant), describe(pattern(2, ruleset), pattern(4, corpus)));
+            let listing = cache_key(&action.caller, call, tenant, &about);
+            if self.read_audit.contains(listing) {
+                return self.record_once(listing, action, tenant, about).await;
+            }
+        }
+        self.record_read(action, tenant, ruleset, corpus).await
+    }
+
+    async fn record_once(&self, key: Digest, action: AuditAction, tenant: &str, about: String) -> Result<(), Status> {
+        if self.read_audit.is_recent(key) {
+            return Ok(());
+        }
+        let tenant = Name::new(tenant).ok().map(Tenant);
+        self.record_audit(AuditAction { tenant, ..action.about_cluster(about) }).await?;
+        self.read_audit.insert(key);
+        Ok(())
+    }
+}
+
+fn describe(ruleset: &str, corpus: &str) -> String {
+    let [ruleset, corpus] = [ruleset, corpus].map(|name| if name.is_empty() { "every" } else { name });
+    format!("ruleset {ruleset}, corpus {corpus}")
+}
+
+/// Returns the cache key of a read. It is hashed because callers can send names of any length.
+fn cache_key(caller: &str, call: &str, tenant: &str, about: &str) -> Digest {
+    Digest::of(format!("{caller} {call} {tenant} {about}").as_bytes())
+}

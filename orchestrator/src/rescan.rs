@@ -1,0 +1,108 @@
+//! Rescans requested by users and workers, and automatic retries of files that failed.
+
+use std::{sync::Arc, time::Duration};
+
+use scheduling::{AuditAction, Command, Event, RescanScope, RulesetState, State};
+use tokio::time::{MissedTickBehavior, interval};
+use tonic::Status;
+use types::{CorpusId, CorpusKey, Exception, RulesetId, RulesetKey};
+
+use crate::node::Node;
+
+/// Maximum interval between checks for files that are due for a retry.
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
+/// Log format required by [`RescanScope::Incomplete`].
+const RULE_FAILURE_RESCAN_FORMAT: u32 = 5;
+
+impl Node {
+    /// Proposes a rescan of `hunts`. Returns the number of completed segments that are pending again.
+    pub(crate) async fn request_rescan(
+        &self,
+        hunts: Vec<(CorpusId, RulesetId)>,
+        scope: RescanScope,
+        action: Option<AuditAction>,
+    ) -> Result<u64, Status> {
+        if hunts.is_empty() {
+            return Ok(0);
+        }
+        let events = self.propose(Command::Rescan { hunts, scope }, action).await?;
+        let segments = events.iter().filter_map(|event| match event {
+            Event::RescanScheduled { segments, .. } => Some(u64::from(*segments)),
+            _ => None,
+        });
+        Ok(segments.sum())
+    }
+
+    /// Returns the widest scope for a rescan of exceptions that all members support. Older releases can rescan files
+    /// without any result, but not files on which only some rules failed.
+    pub(crate) async fn widest_exception_scope(&self) -> RescanScope {
+        match self.require_format(RULE_FAILURE_RESCAN_FORMAT).await {
+            Ok(()) => RescanScope::Incomplete,
+            Err(_) => RescanScope::Exceptions { kinds: Exception::ALL.to_vec(), automatic: false },
+        }
+    }
+
+    /// Rescans the `too_large` files of a corpus after its size limit was raised.
+    pub(crate) async fn rescan_too_large(&self, corpus: CorpusId) {
+        let hunts = self.view.read(|state| {
+            let too_large = |(ruleset, coverage): (RulesetId, &scheduling::Coverage)| {
+                let mut files = coverage.excepted().flat_map(|(_, files)| files.values());
+                let is_active = !state.has_ended((corpus, ruleset));
+                (is_active && files.any(|exception| *exception == Exception::TooLarge)).then_some((corpus, ruleset))
+            };
+            state.coverage_of(corpus).filter_map(too_large).collect::<Vec<_>>()
+        });
+        let scope = RescanScope::Exceptions { kinds: vec![Exception::TooLarge], automatic: false };
+        if let Err(status) = self.request_rescan(hunts, scope, None).await {
+            let error = status.message();
+            tracing::warn!(%corpus, error, "files that were too large are not scanned yet: dragnet hunt again --exceptions");
+        }
+    }
+}
+
+/// Returns the hunts of a ruleset in one corpus or in all corpora. Skips ended hunts, whose results would never be
+/// replaced. Fails if the ruleset is unknown or retired, or has no hunt in the given corpus.
+pub(crate) fn select_hunts(
+    state: &State,
+    ruleset: &RulesetKey,
+    corpus: Option<CorpusKey>,
+) -> Result<Vec<(CorpusId, RulesetId)>, Status> {
+    let not_found = |scope: String| Status::not_found(scope);
+    let id = state.ruleset_id(ruleset).ok_or_else(|| not_found(format!("there is no ruleset {}", ruleset.name)))?;
+    if state.ruleset(id).is_some_and(|ruleset| ruleset.state == RulesetState::Retired) {
+        let text = format!("the ruleset {} is retired, and scans nothing; push it again", ruleset.name);
+        return Err(Status::failed_precondition(text));
+    }
+    let hunts_in =
+        |corpus: CorpusId| state.coverage(corpus, id).map(|_| (corpus, id)).filter(|it| !state.has_ended(*it));
+    let Some(key) = corpus else {
+        return Ok(state.corpora().filter_map(|(corpus, _)| hunts_in(corpus)).collect());
+    };
+    let corpus = state.corpus_id(&key).ok_or_else(|| not_found(format!("there is no corpus {}", key.name)))?;
+    let hunt = hunts_in(corpus);
+    hunt.map(|hunt| vec![hunt]).ok_or_else(|| not_found(format!("{} does not hunt in {}", ruleset.name, key.name)))
+}
+
+/// Retries unreadable and abandoned files while this node is the leader. The first retry is `delay` after the hunt
+/// caught up, and later ones back off exponentially.
+pub(crate) async fn retry_failed_files(node: Arc<Node>, delay: Duration) {
+    let mut tick = interval(delay.min(POLL_INTERVAL));
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+    loop {
+        tokio::select! {
+            () = node.stop.cancelled() => return,
+            _ = tick.tick() => {}
+        }
+        if !node.raft.is_leader() {
+            continue;
+        }
+        let now = node.view.time();
+        let (hunts, scope) = node.view.read(|state| state.due_retries(now, delay_ms));
+        if !hunts.is_empty()
+            && let Err(status) = node.request_rescan(hunts, scope, None).await
+        {
+            tracing::debug!(error = status.message(), "files without an answer are tried again later");
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Garbage collection of unreferenced objects, by mark and sweep.
+//!
+//! ```text
+//!  state ──► referenced? ──no──► marked in litter/<time>.txt ──still unreferenced after `after`──► deleted
+//! ```
+//! An object is deleted only after being unreferenced for the retention period, so any younger backup still finds all
+//! of its objects.
+//!
+//! Findings are stored under the lease that wrote them. An ended lease cannot commit a result, so its unreferenced
+//! objects stay unreferenced. Manifests are written before they are referenced, so those written since the start of a
+//! running listing are kept. Manifests and sources can also be rewritten at any time, when a deleted corpus is added
+//! again or the same version is pushed again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use scheduling::{State, Work};
+use store::{ObjectInfo, Store, keys};
+use types::{Digest, Timestamp};
+
+/// Maximum number of concurrent storage requests.
+const MAX_CONCURRENT_REQUESTS: usize = 16;
+/// Minimum retention of unreferenced manifests and sources, regardless of the storage's clock. Writers reference them
+/// within minutes.
+const MIN_RETENTION_MS: u64 = 3_600_000;
+
+pub(super) struct GarbageCollector<'a> {
+    /// Index of the last log entry in the state.
+    pub(super) index: u64,
+    pub(super) state: &'a State,
+    pub(super) now: Timestamp,
+    /// Clock skew to subtract from times in the state. See [`super::storage_heartbeat`].
+    pub(super) skew_ms: u64,
+    pub(super) retention_ms: u64,
+}
+
+/// Statistics of a collection, as pairs of object count and bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct GcStats {
+    pub(super) removed: (u64, u64),
+    /// Unreferenced objects that are still within the retention period.
+    pub(super) waiting: (u64, u64),
+}
+
+/// The content-addressed objects that the state references.
+struct LiveSet {
+    manifests: BTreeSet<Digest>,
+    rulesets: BTreeSet<Digest>,
+}
+
+/// The time at which each object was first seen unreferenced, by key.
+type Marks = BTreeMap<String, Timestamp>;
+
+/// The result of one pass over object storage.
+pub(super) struct Plan {
+    pub(super) stats: GcStats,
+    overdue: Vec<ObjectInfo>,
+    waiting: Marks,
+    /// Keys of the existing mark files.
+    mark_files: Vec<String>,
+}
+
+impl Plan {
+    /// Summarizes the deletions for the audit log, by kind of object and, for findings, by tenant.
+    pub(super) fn describe(&self) -> String {
+        let mut prefixes: BTreeMap<String, u64> = BTreeMap::new();
+        for object in &self.overdue {
+            let depth = if object.key.starts_with("findings/") { 2 } else { 1 };
+            *prefixes.entry(object.key.split('/').take(depth).collect::<Vec<_>>().join("/")).or_default() += 1;
+        }
+        let prefixes: Vec<_> = prefixes.iter().map(|(prefix, objects)| format!("{objects} in {prefix}")).collect();
+        format!("deleting unreferenced objects of {} bytes: {}", self.stats.removed.1, prefixes.join(", "))
+    }
+}
+
+impl GarbageCollector<'_> {
+    /// Finds the objects that are due for deletion. Changes nothing.
+    pub(super) async fn plan(&self, store: &Store) -> Result<Plan, store::Error> {
+        let manifests = self.state.corpora().flat_map(|(_, corpus)| corpus.segments()).map(|segment| segment.manifest);
+        let versions = self.state.rulesets().flat_map(|(_, ruleset)| &ruleset.versions).map(|version| version.digest);
+        let live = LiveSet { manifests: manifests.collect(), rulesets: versions.collect() };
+        let listings = self.state.leases().filter(|(_, lease)| matches!(lease.work, Work::List { .. }));
+        let started = listings.map(|(_, lease)| Timestamp(lease.granted_at.0.saturating_sub(self.skew_ms)));
+        let first_listing = started.min().unwrap_or(self.now);
+        let (marks, mark_files) = read_marks(store).await?;
+        let (mut waiting, mut overdue, mut stats) = (Marks::new(), Vec::new(), GcStats::default());
+        for prefix in ["findings", "manifests", "hashes", "ctimes", "rulesets"] {
+            let retention_ms =
+                if prefix == "findings" { self.retention_ms } else { self.retention_ms.max(MIN_RETENTION_MS) };
+            let mut objects = store.list_with_times(prefix);
+            while let Some(object) = objects.try_next().await? {
+                if !self.is_garbage(&object, &live, first_listing) {
+                    continue;
+                }
+                // Rewriting an object restarts its retention period.
+                let since = marks.get(&object.key).copied().filter(|since| object.written_at_ms <= since.0);
+                let since = since.unwrap_or(self.now);
+                let is_overdue = since.plus_ms(retention_ms) <= self.now;
+                let (objects, bytes) = if is_overdue { &mut stats.removed } else { &mut stats.waiting };
+                (*objects, *bytes) = (*objects + 1, *bytes + object.bytes);
+                if is_overdue {
+                    overdue.push(object);
+                } else {
+                    waiting.insert(object.key, since);
+                }
+            }
+        }
+        Ok(Plan { stats, overdue, waiting, mark_files })
+    }
+
+    /// Deletes the objects that are due, and marks the remaining unreferenced ones.
+    pub(super) async fn sweep(&self, store: &Store, plan: Plan) -> Result<(), store::Error> {
+        remove(store, plan.overdue).await?;
+        self.write_marks(store, &plan.waiting, plan.mark_files).await
+    }
+
+    /// Returns whether an object is garbage. `first_listing` is the start of the oldest running listing, or the current
+    /// time.
+    fn is_garbage(&self, object: &ObjectInfo, live: &LiveSet, first_listing: Timestamp) -> bool {
+        if let Some(attempt) = keys::Attempt::parse(&object.key) {
+            return !self.may_be_referenced(&attempt);
+        }
+        if let Some(digest) = keys::parse_ruleset(&object.key) {
+            return !live.rulesets.contains(&digest);
+        }
+        let is_unreferenced = keys::parse_manifest(&object.key).is_some_and(|digest| !live.manifests.contains(&digest));
+        is_unreferenced && object.written_at_ms < first_listing.0
+    }
+
+    /// Returns whether an attempt's object is referenced or may become referenced.
+    fn may_be_referenced(&self, attempt: &keys::Attempt) -> bool {
+        let keys::Attempt { ruleset, version, corpus, segment, lease, is_findings } = attempt;
+        if lease.index > self.index || self.state.lease(*lease).is_some() {
+            return true;
+        }
+        let ids = self.state.corpus_id(corpus).zip(self.state.ruleset_id(ruleset));
+        let Some(coverage) = ids.and_then(|(corpus, ruleset)| self.state.coverage(corpus, ruleset)) else {
+            return false;
+        };
+        let is_referenced =
+            coverage.findings_of(*segment).is_some_and(|found| (found.version, found.lease) == (*version, *lease));
+        // The state records no lease for an attempt without findings.
+        is_referenced || (!is_findings && coverage.done_version(*segment) == Some(*version))
+    }
+
+    /// Writes a new mark file and deletes the previous ones.
+    async fn write_marks(&self, store: &Store, waiting: &Marks, before: Vec<String>) -> Result<(), store::Error> {
+        let now = keys::gc_candidates(self.now);
+        if !waiting.is_empty() {
+            let lines: String = waiting.iter().map(|(key, since)| format!("{since} {key}\n")).collect();
+            store.put(&now, lines.into()).await?;
+        }
+        for mark_file in before.iter().filter(|mark_file| **mark_file != now || waiting.is_empty()) {
+            store.remove(mark_file).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Deletes objects, except those that may have been rewritten since they were listed and may soon be referenced.
+async fn remove(store: &Store, listed: Vec<ObjectInfo>) -> Result<(), store::Error> {
+    let removals = stream::iter(listed).map(async |listed: ObjectInfo| match store.stat(&listed.key).await? {
+        Some(now) if (1..=listed.written_at_ms).contains(&now.written_at_ms) => store.remove(&listed.key).await,
+        Some(_) | None => Ok(()),
+    });
+    removals.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await
+}
+
+/// Returns the marks and the keys of their files. There are several files if a leader failed while replacing them.
+async fn read_marks(store: &Store) -> Result<(Marks, Vec<String>), store::Error> {
+    let mark_files: Vec<String> = store.list(keys::GC_CANDIDATES).await?.into_iter().map(|object| object.key).collect();
+    let mut marks = Marks::new();
+    for mark_file in &mark_files {
+        let lines = store.get_optional(mark_file).await?.unwrap_or_default();
+        // Skipping a corrupt line only delays the deletion of its object.
+        for (since, key) in String::from_utf8_lossy(&lines).lines().filter_map(|line| line.split_once(' ')) {
+            if let Ok(since) = since.parse().map(Timestamp) {
+                let first = marks.entry(key.to_owned()).or_insert(since);
+                *first = since.min(*first);
+            }
+        }
+    }
+    Ok((marks, mark_files))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{manifest, state_with};
+
+    fn store() -> (tempfile::TempDir, Store) {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
+        (dir, store)
+    }
+
+    #[tokio::test]
+    async fn unreferenced_objects_are_deleted_after_the_minimum_retention() {
+        let (_dir, store) = store();
+        let state = state_with(&[("red", 1)]);
+        let [live, unreferenced] = [0, 7].map(|segment| keys::manifest(&manifest("red", segment)));
+        let [sources, old_sources] = ["rules", "former"].map(|rules| keys::ruleset(&Digest::of(rules.as_bytes())));
+        for key in [&live, &unreferenced, &sources, &old_sources] {
+            store.put(key, "files".into()).await.unwrap();
+        }
+        let written_at = store.stat(&old_sources).await.unwrap().unwrap().written_at_ms;
+        let collect = async |later_ms: u64| {
+            let now = Timestamp(written_at + 1_000 + later_ms);
+            let collector = GarbageCollector { index: 99, state: &state, now, skew_ms: 0, retention_ms: 1 };
+            let plan = collector.plan(&store).await.unwrap();
+            let stats = plan.stats;
+            collector.sweep(&store, plan).await.unwrap();
+            (stats.removed.0, stats.waiting.0)
+        };
+        assert_eq!(collect(0).await, (0, 2));
+        assert_eq!(collect(MIN_RETENTION_MS - 1).await, (0, 2));
+        assert_eq!(collect(MIN_RETENTION_MS).await, (2, 0));
+        for (key, stays) in [(&live, true), (&unreferenced, false), (&sources, true), (&old_sources, false)] {
+            assert_eq!(store.stat(key).await.unwrap().is_some(), stays, "{key}");
+        }
+    }
+
+    #[tokio::test]
+    async fn object_rewritten_during_a_sweep_is_kept() {
+        let (dir, store) = store();
+        store.put("manifests/a", "files".into()).await.unwrap();
+        let listed = store.stat("manifests/a").await.unwrap().unwrap();
+        remove(&store, vec![ObjectInfo { written_at_ms: listed.written_at_ms - 1, ..listed.clone() }]).await.unwrap();
+        assert_eq!(store.stat("manifests/a").await.unwrap().as_ref(), Some(&listed));
+        // A server may omit fractional seconds when queried for a single object.
+        remove(&store, vec![ObjectInfo { written_at_ms: listed.written_at_ms + 250, ..listed }]).await.unwrap();
+        assert_eq!(store.stat("manifests/a").await.unwrap(), None);
+
+        store.put("manifests/b", "files".into()).await.unwrap();
+        let listed = store.stat("manifests/b").await.unwrap().unwrap();
+        let file = std::fs::File::options().write(true).open(dir.path().join("manifests/b")).unwrap();
+        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        remove(&store, vec![listed]).await.unwrap();
+        assert!(store.stat("manifests/b").await.unwrap().is_some(), "nobody says when it was written");
+    }
+}

@@ -1,0 +1,98 @@
+//! Storage heartbeats, which detect other clusters on the same object storage and measure clock skew.
+//!
+//! A cluster would treat another cluster's objects as garbage. Each leader therefore writes a heartbeat object
+//! periodically, and no objects are deleted while another cluster has a recent one. All times here use the storage's
+//! clock. The leader's clock is compared with it, so that a fast clock does not expire data early.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::TryStreamExt as _;
+use store::{ObjectInfo, Store, keys};
+use tokio::time::{Instant, MissedTickBehavior, interval};
+use types::Timestamp;
+
+use crate::node::Node;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3600);
+/// Age at which another cluster's heartbeat is ignored.
+const HEARTBEAT_TTL_MS: u64 = 7 * 24 * 3_600_000;
+/// Tolerated clock skew. Clocks differ by seconds, and some storage has a resolution of 1 s.
+const TOLERANCE_MS: u64 = 300_000;
+
+pub(super) struct StorageUsers {
+    /// Time of this cluster's heartbeat.
+    at: Timestamp,
+    /// Other clusters with a recent heartbeat.
+    pub(super) others: Vec<String>,
+}
+
+impl StorageUsers {
+    /// Returns how far cluster time is ahead of the storage's clock, in milliseconds, or 0 if within the tolerance.
+    pub(super) fn skew_ms(&self, now: Timestamp) -> u64 {
+        let ahead = now.0.saturating_sub(self.at.0);
+        if ahead > TOLERANCE_MS { ahead } else { 0 }
+    }
+}
+
+pub(super) async fn write_heartbeat(store: &Store, cluster_id: &str) -> Result<StorageUsers, store::Error> {
+    let own = keys::heartbeat(cluster_id);
+    store.put(&own, cluster_id.to_owned().into()).await?;
+    let heartbeats: Vec<ObjectInfo> = store.list_with_times(keys::HEARTBEATS).try_collect().await?;
+    let at = heartbeats.iter().find(|heartbeat| heartbeat.key == own).map_or(0, |heartbeat| heartbeat.written_at_ms);
+    let others = heartbeats
+        .iter()
+        .filter(|heartbeat| heartbeat.key != own && heartbeat.written_at_ms.saturating_add(HEARTBEAT_TTL_MS) > at);
+    let name = |heartbeat: &ObjectInfo| heartbeat.key.rsplit('/').next().unwrap_or_default().to_owned();
+    Ok(StorageUsers { at: Timestamp(at), others: others.map(name).collect() })
+}
+
+/// Writes heartbeats while this node is the leader, even if garbage collection is disabled.
+pub(crate) async fn heartbeat_loop(node: Arc<Node>) {
+    let mut tick = interval(POLL_INTERVAL);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut last: Option<Instant> = None;
+    loop {
+        tokio::select! {
+            () = node.stop.cancelled() => return,
+            _ = tick.tick() => {}
+        }
+        if !node.raft.is_leader() || last.is_some_and(|last| last.elapsed() < HEARTBEAT_INTERVAL) {
+            continue;
+        }
+        let _ = node.await_adoption().await; // a failure recurs below
+        match write_heartbeat(&node.store, &node.identity.cluster_id).await {
+            Ok(_) => last = Some(Instant::now()),
+            Err(error) => tracing::debug!(%error, "the object storage does not know yet that this cluster uses it"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn clusters_on_one_storage_see_each_others_recent_heartbeats() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
+        assert_eq!(write_heartbeat(&store, "blue").await.unwrap().others, Vec::<String>::new());
+        assert_eq!(write_heartbeat(&store, "green").await.unwrap().others, ["blue"]);
+        assert_eq!(write_heartbeat(&store, "blue").await.unwrap().others, ["green"]);
+        let eight_days = Duration::from_secs(8 * 24 * 3600);
+        let green = File::options().write(true).open(dir.path().join("clusters/green")).unwrap();
+        green.set_modified(green.metadata().unwrap().modified().unwrap() - eight_days).unwrap();
+        assert_eq!(write_heartbeat(&store, "blue").await.unwrap().others, Vec::<String>::new());
+    }
+
+    #[test]
+    fn detects_a_clock_far_ahead_of_the_storage() {
+        const YEAR_MS: u64 = 365 * 24 * 3_600_000;
+        let users = StorageUsers { at: Timestamp(YEAR_MS), others: Vec::new() };
+        assert_eq!(users.skew_ms(Timestamp(YEAR_MS + 2_000)), 0);
+        assert_eq!(users.skew_ms(Timestamp(7)), 0);
+        assert_eq!(users.skew_ms(Timestamp(2 * YEAR_MS)), YEAR_MS);
+    }
+}

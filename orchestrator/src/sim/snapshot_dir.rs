@@ -1,0 +1,104 @@
+//! Fault injection for a member's snapshot directory. The files are real, and a full disk or a crash interrupts the
+//! real code while it saves one.
+//!
+//! A saved snapshot is never lost: the real code syncs the file and its directory before it returns. A crash that
+//! undoes the rename leaves a complete temporary file, which is [`Fault::Torn`] at 100%.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use super::tally;
+use crate::raft::snapshot::{Faults, SnapshotDir};
+
+const FULL: &str = "a full disk failed a snapshot";
+const TORN: &str = "a crash left a temporary snapshot file";
+const RENAMED: &str = "a crash came before older snapshots were removed";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// The write fails, and the real code cleans up.
+    Full,
+    /// The process dies with this much of the temporary file on disk.
+    Torn { percent: usize },
+    /// The process dies after the rename, before it deletes older snapshots or notifies Raft.
+    Renamed,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    fault: Option<Fault>,
+    /// The temporary file as the crash leaves it. The real code removes it on an error, which a dead process cannot do.
+    torn: Option<(PathBuf, Vec<u8>)>,
+}
+
+/// A snapshot directory that persists across restarts of its process.
+#[derive(Debug)]
+pub(super) struct FaultyDir {
+    path: PathBuf,
+    inner: Mutex<Inner>,
+}
+
+impl FaultyDir {
+    pub(super) fn new(path: PathBuf) -> Arc<Self> {
+        Arc::new(Self { path, inner: Mutex::default() })
+    }
+
+    /// Opens the directory for a new process.
+    pub(super) fn open(self: Arc<Self>) -> SnapshotDir {
+        let snapshots = SnapshotDir::open(self.path.clone()).unwrap();
+        snapshots.with_faults(self)
+    }
+
+    /// Makes every snapshot fail with `fault` until the next crash. Raft stops at the first failure.
+    pub(super) fn fail(&self, fault: Fault) {
+        self.lock().fault = Some(fault);
+    }
+
+    pub(super) fn crash(&self) {
+        let mut inner = self.lock();
+        inner.fault = None;
+        if let Some((path, bytes)) = inner.torn.take() {
+            fs::write(path, bytes).unwrap();
+            tally::count(TORN);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Faults for FaultyDir {
+    fn before_rename(&self, temporary: &Path) -> io::Result<()> {
+        let fault = self.lock().fault;
+        match fault {
+            Some(Fault::Full) => {
+                tally::count(FULL);
+                Err(io::ErrorKind::StorageFull.into())
+            }
+            Some(Fault::Torn { percent }) => {
+                let mut bytes = fs::read(temporary)?;
+                bytes.truncate(bytes.len() * percent / 100);
+                self.lock().torn = Some((temporary.to_owned(), bytes));
+                Err(io::Error::other("the process dies"))
+            }
+            Some(Fault::Renamed) | None => Ok(()),
+        }
+    }
+
+    fn after_rename(&self) -> io::Result<()> {
+        if self.lock().fault != Some(Fault::Renamed) {
+            return Ok(());
+        }
+        tally::count(RENAMED);
+        Err(io::Error::other("the process dies"))
+    }
+}
+
+#[test]
+fn crashes_and_full_disks_interrupt_snapshots() {
+    tally::assert_all_occur(&[FULL, TORN, RENAMED]);
+}

@@ -1,0 +1,72 @@
+//! Work stealing in a simulated worker. A piece is a few unique bytes that its result echoes, so the owner can verify
+//! the routing.
+
+use std::collections::BTreeSet;
+
+use protocol::v1::{self, leader_message::Message as Told, worker_message::Message};
+use types::LeaseId;
+
+use super::{rng::Rng, tally};
+
+/// The worker that does not take part in work stealing.
+const WITHOUT_FORMAT: u64 = 13;
+const RESULT_RECEIVED: &str = "an owner got the answer to its piece";
+
+pub(super) struct WorkStealing {
+    worker: u64,
+    offered: BTreeSet<(LeaseId, Vec<u8>)>,
+}
+
+impl WorkStealing {
+    pub(super) fn new(worker: u64) -> Self {
+        Self { worker, offered: BTreeSet::new() }
+    }
+
+    pub(super) fn format(&self) -> String {
+        if self.worker == WITHOUT_FORMAT { String::new() } else { "simulated".to_owned() }
+    }
+
+    /// Returns the worker's reply to a message about pieces.
+    ///
+    /// # Panics
+    /// If the leader should not have sent it to this worker.
+    pub(super) fn handle(&mut self, message: Told, holding: &BTreeSet<LeaseId>, rng: &mut Rng) -> Option<Message> {
+        assert_ne!(self.worker, WITHOUT_FORMAT, "a worker without a piece format is told of pieces");
+        match message {
+            Told::AskForPiece(ask) => {
+                let held = ask.leases.into_iter().map(LeaseId::from).find(|lease| holding.contains(lease));
+                let lease = if rng.one_in(4) { None } else { held };
+                let piece = format!("{} {}", self.worker, self.offered.len()).into_bytes();
+                if let Some(lease) = lease {
+                    self.offered.insert((lease, piece.clone()));
+                }
+                Some(Message::PieceOffer(v1::PieceOffer {
+                    borrower: ask.borrower,
+                    lease: lease.map(Into::into),
+                    piece,
+                }))
+            }
+            Told::Piece(piece) => {
+                let results = if rng.one_in(10) { Vec::new() } else { piece.piece };
+                Some(Message::PieceDone(v1::PieceDone { lease: piece.lease, answers: results }))
+            }
+            Told::PieceDone(done) => {
+                let lease = LeaseId::from(done.lease.unwrap());
+                let is_owned = self.offered.contains(&(lease, done.answers));
+                assert!(is_owned, "worker {} got the answer to a piece of {lease} that it did not offer", self.worker);
+                tally::count(RESULT_RECEIVED);
+                None
+            }
+            // Respond anyway, because the leader must handle a result that is already in flight.
+            Told::DropPiece(_) => None,
+            Told::Welcome(_) | Told::Grant(_) | Told::Answer(_) | Told::SessionEnded(_) => {
+                unreachable!("the worker handles these itself")
+            }
+        }
+    }
+}
+
+#[test]
+fn owners_receive_results_of_their_pieces() {
+    tally::assert_all_occur(&[RESULT_RECEIVED]);
+}

@@ -1,0 +1,117 @@
+//! Decides when to take a snapshot, by log bytes and by time. An entry count would be a poor measure of either.
+//!
+//! A snapshot's cost grows with the state, and it competes with scheduling for CPU and disk. Larger states are
+//! therefore snapshotted less often. Members take turns in slots of cluster time, which needs no coordination.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use tokio::time::{Instant, MissedTickBehavior, interval};
+use types::Timestamp;
+
+use crate::{config::Config, identity, node::Node, server::Error};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Size to which the log may grow, as a multiple of the last snapshot's size. Bounds write amplification, and keeps the
+/// replay after a restart proportional to the state.
+const LOG_TO_SNAPSHOT_RATIO: u64 = 4;
+/// Length of each member's time slot. Longer than most snapshots take.
+const SLOT_MS: u64 = 5_000;
+/// Multiple of the log size threshold at which a member stops waiting for its slot.
+const URGENT_FACTOR: u64 = 3;
+
+/// Growth of the log since the last snapshot.
+#[derive(Clone, Copy, Debug)]
+struct LogGrowth {
+    log_bytes: u64,
+    time: Duration,
+    has_entries: bool,
+}
+
+/// Triggers snapshots until the node stops.
+pub(crate) async fn snapshot_loop(node: Arc<Node>, config: Config) -> Result<(), Error> {
+    let dir = identity::snapshot_dir(&config.dir);
+    let mut tick = interval(POLL_INTERVAL);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut bytes_at_last, mut last, mut index_at_last) = (node.log.appended_bytes(), Instant::now(), 0);
+    loop {
+        tokio::select! {
+            () = node.stop.cancelled() => return Ok(()),
+            _ = tick.tick() => {}
+        }
+        let (bytes, index) = (node.log.appended_bytes(), node.view.last_applied().map_or(0, |id| id.index));
+        let growth = LogGrowth {
+            log_bytes: bytes.saturating_sub(bytes_at_last),
+            time: last.elapsed(),
+            has_entries: index > index_at_last,
+        };
+        let snapshot_bytes = || largest_file(&dir);
+        if is_due(growth, &config, snapshot_bytes, || is_own_slot(&node)) {
+            node.raft.trigger().snapshot().await.map_err(|fatal| Error::Raft { reason: fatal.to_string() })?;
+            (bytes_at_last, last, index_at_last) = (bytes, Instant::now(), index);
+        }
+    }
+}
+
+fn is_due(
+    growth: LogGrowth,
+    config: &Config,
+    snapshot_bytes: impl Fn() -> u64,
+    is_own_slot: impl Fn() -> bool,
+) -> bool {
+    if growth.log_bytes >= config.snapshot_log_bytes {
+        let threshold = config.snapshot_log_bytes.max(snapshot_bytes().saturating_mul(LOG_TO_SNAPSHOT_RATIO));
+        return growth.log_bytes >= threshold.saturating_mul(URGENT_FACTOR)
+            || growth.log_bytes >= threshold && is_own_slot();
+    }
+    growth.has_entries && growth.time >= config.snapshot_interval && is_own_slot()
+}
+
+fn is_own_slot(node: &Node) -> bool {
+    let members = node.members();
+    let position = members.iter().position(|member| member.id == node.identity.node_id);
+    position.is_none_or(|position| position as u64 == slot_owner(node.view.time(), members.len() as u64))
+}
+
+fn slot_owner(now: Timestamp, members: u64) -> u64 {
+    now.0 / SLOT_MS % members.max(1)
+}
+
+/// Returns the size in bytes of the largest file in `dir`, or 0 if there is none.
+fn largest_file(dir: &Path) -> u64 {
+    let files = std::fs::read_dir(dir).into_iter().flatten().filter_map(Result::ok);
+    files.filter_map(|file| Some(file.metadata().ok()?.len())).max().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::config::Args;
+
+    fn is_due_with(growth: LogGrowth, snapshot_bytes: u64, is_own_slot: bool) -> bool {
+        let args = ["orchestrator", "--dir", "d", "--listen", "127.0.0.1:1", "--storage", "file:///s"];
+        let config = Config::from_args(Args::parse_from(args)).unwrap();
+        is_due(growth, &config, || snapshot_bytes, || is_own_slot)
+    }
+
+    #[test]
+    fn snapshot_is_due_by_log_size_or_age() {
+        const MIB: u64 = 1 << 20;
+        let log = |log_bytes| LogGrowth { log_bytes, time: Duration::ZERO, has_entries: true };
+        assert!(!is_due_with(log(63 * MIB), 0, true));
+        assert!(is_due_with(log(64 * MIB), MIB, true));
+        assert!(!is_due_with(log(64 * MIB), 50 * MIB, true), "a large state has fewer");
+        assert!(is_due_with(log(200 * MIB), 50 * MIB, true));
+        assert!(!is_due_with(log(200 * MIB), 50 * MIB, false), "it is another's turn");
+        assert!(is_due_with(log(600 * MIB), 50 * MIB, false), "which is not waited for for ever");
+        let old = |has_entries| LogGrowth { log_bytes: 1, time: Duration::from_secs(600), has_entries };
+        assert!(is_due_with(old(true), 0, true) && !is_due_with(old(false), 0, true));
+    }
+
+    #[test]
+    fn slots_rotate_among_members() {
+        let turns: Vec<_> = (0..6).map(|turns| slot_owner(Timestamp(turns * SLOT_MS), 3)).collect();
+        assert_eq!(turns, [0, 1, 2, 0, 1, 2]);
+    }
+}

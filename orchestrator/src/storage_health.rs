@@ -1,0 +1,71 @@
+//! Probes the object storage periodically, so that the status reports a failure before jobs encounter it.
+
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use store::Error;
+use tokio::time::{sleep, timeout};
+
+use crate::node::Node;
+
+/// Probe interval for a healthy bucket, and the timeout of every probe.
+const BUCKET_INTERVAL: Duration = Duration::from_secs(30);
+/// Probe interval for a bucket that failed or is not adopted yet.
+const RETRY_INTERVAL: Duration = Duration::from_secs(3);
+/// Probe interval for a local directory.
+const LOCAL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The error of the last probe: empty if it succeeded, and `None` before the first result.
+#[derive(Debug, Default)]
+pub(crate) struct StorageHealth(Mutex<Option<String>>);
+
+impl StorageHealth {
+    pub(crate) fn last_error(&self) -> Option<String> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn record(&self, error: String) {
+        let before = self.0.lock().unwrap_or_else(PoisonError::into_inner).replace(error.clone());
+        match (before.unwrap_or_default().is_empty(), error.is_empty()) {
+            (true, false) => tracing::error!(error, "object storage is unavailable"),
+            (false, true) => tracing::info!("object storage is available again"),
+            _as_before => {}
+        }
+    }
+}
+
+/// Probes the storage until the node stops.
+pub(crate) async fn probe_loop(node: Arc<Node>) {
+    let probing = async {
+        loop {
+            let error = probe(&node).await;
+            let interval = match error.as_deref() {
+                _ if node.store.local_root().is_some() => LOCAL_INTERVAL,
+                Some("") => BUCKET_INTERVAL,
+                Some(_) | None => RETRY_INTERVAL,
+            };
+            if let Some(error) = error {
+                node.storage_health.record(error);
+            }
+            sleep(interval).await;
+        }
+    };
+    node.stop.run_until_cancelled(probing).await;
+}
+
+/// Probes the storage and returns the error, which is empty on success. Returns `None` if the storage may only be
+/// waiting for a leader to adopt it.
+async fn probe(node: &Node) -> Option<String> {
+    let is_decided = node.adoption.has_seen_marker() || (node.raft.is_leader() && node.ensure_leader().await.is_ok());
+    match timeout(BUCKET_INTERVAL, node.check_storage()).await {
+        Ok(Ok(())) => Some(String::new()),
+        Ok(Err(Error::MarkerMissing { .. })) if !is_decided => None,
+        Ok(Err(error @ Error::MarkerMissing { .. })) => {
+            Some(format!("{error}; if it is lost for good, see `dragnet cluster storage --help`"))
+        }
+        Ok(Err(error)) => Some(error.summary()),
+        Err(_) => Some(format!("{} does not answer", node.store.url())),
+    }
+}

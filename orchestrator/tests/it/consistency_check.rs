@@ -1,0 +1,39 @@
+//! Tests the consistency check against the reference model.
+
+use std::sync::Arc;
+
+use protocol::v1;
+
+use crate::{
+    cluster::{Cluster, eventually},
+    faults::{SEGMENTS, check_complete, script},
+    worker::FakeWorker,
+};
+
+#[tokio::test]
+async fn follower_replays_its_log_from_the_start_or_a_snapshot() {
+    let cluster = Cluster::start_with(3, &["--keep-log-entries", "1"]).await;
+    cluster.put_corpus("files").await;
+    cluster.put_ruleset("one", "rule one {condition: true}").await;
+    let ledger = Arc::default();
+    let _worker = FakeWorker::start(script(&cluster, "a", &ledger));
+    check_complete(&cluster, &ledger, 1).await;
+    let follower = (cluster.wait_for_leader().await + 1) % 3;
+    let check = async || cluster.node(follower).check(v1::CheckRequest::default()).await.unwrap().into_inner();
+
+    let full = check().await;
+    assert_eq!((full.first_index, full.disagreements, &full.examples), (0, 0, &Vec::new()));
+    assert!(full.last_index >= Some(full.applied_index) && full.commands > u64::from(SEGMENTS), "{full:?}");
+
+    cluster.node(follower).take_snapshot(v1::TakeSnapshotRequest {}).await.unwrap();
+    cluster.put_ruleset("two", "rule two {condition: true}").await;
+    check_complete(&cluster, &ledger, 2).await;
+    let rest = eventually("its log begins behind the snapshot", async || {
+        Some(check().await).filter(|checked| checked.first_index > 0)
+    })
+    .await;
+    assert_eq!((rest.disagreements, &rest.examples), (0, &Vec::new()));
+    assert!(rest.commands > 0, "{rest:?}");
+    let (_, metrics) = cluster.wait_for_page(follower, "/metrics").await;
+    assert!(metrics.contains("dragnet_orchestrator_disagreements_total 0"), "{metrics}");
+}

@@ -1,0 +1,151 @@
+//! On-disk cache of analyzed rulesets, which speeds up restarts.
+//!
+//! Only workers write entries; nothing here is supplied by clients. A file that is corrupt or was written by another
+//! version is a cache miss.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use rules::{ANALYZER_VERSION, Program};
+use tracing::{debug, info};
+use types::Digest;
+
+/// Maximum number of cache files: a few hundred megabytes if all rulesets have the maximum size.
+const MAX_FILES: usize = 32;
+const DIGEST_BYTES: usize = 32;
+
+#[derive(Clone, Debug, Default)]
+pub struct RulesetDiskCache {
+    /// `None` disables the cache.
+    dir: Option<PathBuf>,
+}
+
+impl RulesetDiskCache {
+    pub fn new(dir: Option<PathBuf>) -> Self {
+        Self { dir }
+    }
+
+    /// Returns the cached program that updates results from version `from` to version `to`.
+    pub fn get(&self, from: Option<Digest>, to: Digest) -> Option<Program> {
+        let file = Self::file(self.dir.as_ref()?, from, to);
+        let program = read(&file);
+        debug!(file = %file.display(), is_there = program.is_some(), "looked for what was worked out of a ruleset");
+        program
+    }
+
+    /// Caches a program. A write failure is only logged, since it merely slows the next start.
+    pub fn insert(&self, from: Option<Digest>, to: Digest, program: &Program) {
+        let Some(dir) = &self.dir else { return };
+        if let Err(error) = write(dir, &Self::file(dir, from, to), program) {
+            info!(%error, folder = %dir.display(), "what was worked out of a ruleset cannot be kept");
+        }
+    }
+
+    fn file(dir: &Path, from: Option<Digest>, to: Digest) -> PathBuf {
+        dir.join(format!("{to}-{}.program", from.map(|from| from.to_string()).unwrap_or_default()))
+    }
+}
+
+/// Reads a cache file, which holds a checksum, the analyzer version and the program.
+fn read(file: &Path) -> Option<Program> {
+    let bytes = fs::read(file).ok()?;
+    let (digest, body) = bytes.split_at_checked(DIGEST_BYTES)?;
+    if Digest::of(body).as_bytes() != digest {
+        return None;
+    }
+    let (analyzer, program): (String, Program) = rmp_serde::from_slice(body).ok()?;
+    (analyzer == ANALYZER_VERSION).then_some(program)
+}
+
+fn write(dir: &Path, file: &Path, program: &Program) -> io::Result<()> {
+    fs::create_dir_all(dir)?;
+    let body = rmp_serde::to_vec(&(ANALYZER_VERSION, program)).map_err(io::Error::other)?;
+    let unfinished = file.with_extension(format!("{}.unfinished", std::process::id()));
+    fs::write(&unfinished, [Digest::of(&body).as_bytes(), &body[..]].concat())?;
+    fs::rename(&unfinished, file)?;
+    evict_oldest(dir)
+}
+
+fn evict_oldest(dir: &Path) -> io::Result<()> {
+    let mut files: Vec<(SystemTime, PathBuf)> = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if is_cache_file(&entry.path()) {
+            files.push((entry.metadata()?.modified()?, entry.path()));
+        }
+    }
+    files.sort();
+    let excess = files.len().saturating_sub(MAX_FILES);
+    files[..excess].iter().try_for_each(|(_, file)| fs::remove_file(file))
+}
+
+/// Returns whether `file` is a cache file. The directory may contain other files too.
+fn is_cache_file(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "program" || extension == "unfinished")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use types::RulesetSource;
+
+    use super::*;
+
+    fn program(text: &str) -> Program {
+        let source = RulesetSource { namespace: "n".to_owned(), text: text.to_owned() };
+        rules::program(&rules::split(vec![source]), None)
+    }
+
+    #[test]
+    fn corrupt_or_outdated_entry_is_a_cache_miss() {
+        let dir = tempfile::tempdir().unwrap();
+        let cache = RulesetDiskCache::new(Some(dir.path().join("kept")));
+        let (to, expected_program) = (Digest::of(b"to"), program("rule r { strings: $a = \"needle\" condition: $a }"));
+        let builds = Cell::new(0);
+        let get = |from| {
+            match cache.get(from, to) {
+                Some(program) => assert_eq!(program, expected_program),
+                None => {
+                    builds.set(builds.get() + 1);
+                    cache.insert(from, to, &expected_program);
+                }
+            }
+            builds.get()
+        };
+        assert_eq!([get(None), get(None), get(Some(to)), get(Some(to)), get(None)], [1, 1, 2, 2, 2]);
+
+        let file = dir.path().join("kept").join(format!("{to}-.program"));
+        let intact = fs::read(&file).unwrap();
+        let other_analyzer = rmp_serde::to_vec(&("another", &expected_program)).unwrap();
+        let other_analyzer = [Digest::of(&other_analyzer).as_bytes(), &other_analyzer[..]].concat();
+        let mut flipped = intact.clone();
+        *flipped.last_mut().unwrap() ^= 1;
+        for (corrupt, expected) in [(&flipped[..], 3), (&intact[..40], 4), (&b""[..], 5), (&other_analyzer[..], 6)] {
+            fs::write(&file, corrupt).unwrap();
+            assert_eq!([get(None), get(None)], [expected; 2]);
+            assert_eq!(fs::read(&file).unwrap(), intact);
+        }
+    }
+
+    #[test]
+    fn evicts_oldest_entries_and_tolerates_unwritable_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let program = program("rule r { condition: true }");
+        let cache = RulesetDiskCache::new(Some(dir.path().to_owned()));
+        let file = dir.path().join("file");
+        fs::write(&file, "of somebody else").unwrap();
+        fs::create_dir(dir.path().join("folder")).unwrap();
+        for number in 0..MAX_FILES + 3 {
+            cache.insert(None, Digest::of(&number.to_le_bytes()), &program);
+        }
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), MAX_FILES + 2);
+        assert_eq!(fs::read(&file).unwrap(), b"of somebody else");
+        let cache = RulesetDiskCache::new(Some(file));
+        cache.insert(None, Digest::of(b""), &program);
+        assert_eq!(cache.get(None, Digest::of(b"")), None);
+    }
+}

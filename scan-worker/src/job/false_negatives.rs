@@ -1,0 +1,165 @@
+//! Shares prefilter false negatives ("wrong proofs") across the cluster.
+//!
+//! A worker that finds that the prefilter skipped a matching unit records the unit in a shared object. Every job reads
+//! that object first, so later jobs run the unit on every file. The worker then requests a rescan of each of the job's
+//! rulesets that contain the unit, because earlier results may lack its findings. The leader also cancels their running
+//! scans, so that none of those hunts appears caught up. It handles all other rulesets a few seconds later, when it
+//! reads the object itself.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use protocol::{
+    client::{self, LeaderClient},
+    v1::{self, scan_client::ScanClient},
+};
+use serde::{Deserialize, Serialize};
+use store::{CasResult, Store, keys};
+use tonic::Code;
+use tracing::{error, info, warn};
+use types::{Digest, RulesetKey};
+
+use crate::pool::Part;
+
+/// Maximum compare-and-swap attempts. Other workers write the same object, but rarely.
+const MAX_ATTEMPTS: u32 = 20;
+const RESCAN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Value of `answered_before_ms` that rescans all results, regardless of age.
+const RESCAN_ALL: u64 = 0;
+
+/// The stored set of units with a prefilter false negative. Workers run these units on every file.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FalseNegatives {
+    /// Format version. Currently 1.
+    pub format: u32,
+    pub units: BTreeMap<Digest, FalseNegative>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FalseNegative {
+    /// Detection time in milliseconds since the Unix epoch. Earlier results may lack the unit's findings.
+    pub found_at_ms: u64,
+    /// Rulesets with this unit that have since been rescanned, as `TENANT/NAME`.
+    #[serde(rename = "hunted_again")]
+    pub rescanned: BTreeSet<String>,
+}
+
+impl Default for FalseNegatives {
+    fn default() -> Self {
+        Self { format: Self::FORMAT, units: BTreeMap::new() }
+    }
+}
+
+impl FalseNegatives {
+    pub const FORMAT: u32 = 1;
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("failed to read or write which proofs are wrong")]
+    Store(#[from] store::Error),
+    #[error("which proofs are wrong was written by a later version of this program, format {0}")]
+    Format(u32),
+    #[error("other workers write which proofs are wrong, again and again")]
+    Contention,
+    #[error("the leader does not hunt anew with {ruleset}, though a proof of one of its rules was wrong")]
+    Leader { ruleset: RulesetKey, source: client::Error },
+}
+
+/// Loads the known false negatives, publishes those detected here, and requests rescans of the affected rulesets.
+///
+/// Costs one request if there has never been a false negative.
+pub async fn sync(store: &Store, leader: &LeaderClient, parts: &[(&RulesetKey, Arc<Part>)]) -> Result<(), Error> {
+    let detected_locally: BTreeSet<Digest> = parts.iter().flat_map(|(_, part)| part.units.false_negatives()).collect();
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let found_at_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+    let stored = update(store, |units| {
+        for unit in &detected_locally {
+            units.entry(*unit).or_insert_with(|| FalseNegative { found_at_ms, rescanned: BTreeSet::new() });
+        }
+    });
+    let stored = stored.await?;
+    if stored.is_empty() {
+        return Ok(());
+    }
+    let all: BTreeSet<Digest> = stored.keys().copied().collect();
+    let mut pending: BTreeMap<&RulesetKey, BTreeSet<Digest>> = BTreeMap::new();
+    for (ruleset, part) in parts {
+        part.units.disable_prefilter(&all);
+        let is_pending = |unit: &Digest| {
+            stored.get(unit).is_some_and(|known_unit| !known_unit.rescanned.contains(&ruleset.to_string()))
+        };
+        pending.entry(ruleset).or_default().extend(part.units.false_negatives().into_iter().filter(is_pending));
+    }
+    for (ruleset, units) in pending {
+        let Some(last_found_ms) = units.iter().map(|unit| stored[unit].found_at_ms).max() else { continue };
+        // The first reporter rescans unconditionally: if its clock is behind, no result would be old enough.
+        let is_first =
+            units.iter().any(|unit| detected_locally.contains(unit) && stored[unit].found_at_ms == found_at_ms);
+        let answered_before_ms = if is_first { RESCAN_ALL } else { last_found_ms };
+        let Some(segments) = request_rescan(leader, ruleset, answered_before_ms).await? else { continue };
+        warn!(%ruleset, segments, "a proof was wrong, so the ruleset's hunts begin anew");
+        let mark_rescanned = |stored: &mut BTreeMap<Digest, FalseNegative>| {
+            let entries = stored.iter_mut().filter(|(unit, _)| units.contains(unit));
+            entries.for_each(|(_, record)| record.rescanned.extend([ruleset.to_string()]));
+        };
+        update(store, mark_rescanned).await?;
+    }
+    Ok(())
+}
+
+/// Applies `change` to the stored object and returns the result. Skips the write if nothing changed.
+async fn update(
+    store: &Store,
+    change: impl Fn(&mut BTreeMap<Digest, FalseNegative>),
+) -> Result<BTreeMap<Digest, FalseNegative>, Error> {
+    for _ in 0..MAX_ATTEMPTS {
+        let found = store.get_versioned(keys::PREFILTER_MISSES).await?;
+        let (bytes, version) = found.map_or((None, None), |(bytes, version)| (Some(bytes), Some(version)));
+        let before = match bytes.map(|bytes| serde_json::from_slice::<FalseNegatives>(&bytes)) {
+            None => FalseNegatives::default(),
+            Some(Ok(object)) if object.format == FalseNegatives::FORMAT => object,
+            Some(Ok(object)) => return Err(Error::Format(object.format)),
+            Some(Err(error)) => {
+                error!(%error, key = keys::PREFILTER_MISSES, "which proofs are wrong cannot be read, and is learned anew");
+                FalseNegatives::default()
+            }
+        };
+        let mut after = before.clone();
+        change(&mut after.units);
+        if after == before {
+            return Ok(after.units);
+        }
+        let bytes = serde_json::to_vec(&after).expect("texts by digest are JSON");
+        if store.compare_and_swap(keys::PREFILTER_MISSES, version.as_ref(), bytes.into()).await? == CasResult::Done {
+            return Ok(after.units);
+        }
+    }
+    Err(Error::Contention)
+}
+
+/// Requests a rescan and returns the number of requeued segments. Returns `None` if the leader cannot rescan now, for
+/// example because the ruleset was retired. The leader then does so when it can.
+async fn request_rescan(
+    leader: &LeaderClient,
+    ruleset: &RulesetKey,
+    answered_before_ms: u64,
+) -> Result<Option<u64>, Error> {
+    let request =
+        v1::HuntAgainRequest { ruleset: Some(ruleset.into()), answered_before_ms, ..v1::HuntAgainRequest::default() };
+    let call = |channel| {
+        let request = request.clone();
+        async move { ScanClient::new(channel).hunt_again(request).await.map(tonic::Response::into_inner) }
+    };
+    match leader.call(RESCAN_TIMEOUT, call).await {
+        Ok(response) => Ok(Some(response.segments)),
+        Err(client::Error::Rejected(status)) if matches!(status.code(), Code::FailedPrecondition | Code::NotFound) => {
+            info!(%ruleset, reason = status.message(), "a proof was wrong, and the ruleset is not hunted anew now");
+            Ok(None)
+        }
+        Err(source) => Err(Error::Leader { ruleset: ruleset.clone(), source }),
+    }
+}

@@ -1,0 +1,101 @@
+//! Scans a piece stolen from another worker's job. The results go back to the job's owner, which writes and commits
+//! them.
+
+use std::collections::BTreeSet;
+
+use corpus::Hashes;
+use protocol::v1::ruleset_result::Verdict;
+use telemetry::chain;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use types::Digest;
+
+use super::{
+    PreparedTarget, Runner, ScanJob,
+    merge::Prior,
+    plan::{Pass, PassTarget},
+};
+use crate::{
+    pool::{FileOutcome, FileResult, FindingsBudget, Meter, SegmentFiles, StolenFileResult, Task, TaskOwner},
+    work_stealing::{StealResults, StolenWork},
+};
+
+impl Runner {
+    /// Scans the files of a piece. An error is the reason why none of them has a result.
+    pub(crate) async fn run_stolen(
+        &self,
+        job: &ScanJob,
+        work: StolenWork,
+        cancel: &CancellationToken,
+    ) -> Result<StealResults, String> {
+        let (started, meter) = (Instant::now(), Meter::default());
+        let StolenWork { steal_id, parts, files: requested, hash_all } = work;
+        let ordinals: BTreeSet<_> = requested.iter().map(|(file, _)| *file).collect();
+        if ordinals.last().is_none_or(|last| last.0 >= job.segment.files) || parts.len() > job.targets.len() {
+            return Err("the piece is no part of its job".to_owned());
+        }
+        let (manifest, source) = self.open_segment(job).await.map_err(|verdict| match verdict {
+            Verdict::Failed(reason) | Verdict::Hindered(reason) => reason,
+            Verdict::Done(_) => String::new(),
+        })?;
+        let prepared = self.prepare_parts(job, &parts).await?;
+        let sync_failed = |error| format!("a wrong proof may hide findings: {}", chain(&error));
+        self.sync_false_negatives(&prepared).await.map_err(sync_failed)?;
+        let false_negative_count = || prepared.iter().map(PreparedTarget::false_negative_count).sum::<usize>();
+        let count_before = false_negative_count();
+
+        let hashes = (!hash_all).then(Hashes::default);
+        let mut files = SegmentFiles::new(source, manifest, hashes, job.corpus.max_file_bytes);
+        files.gone.clone_from(&job.gone);
+        files.enrichment = requested.iter().filter_map(|(file, vars)| Some((*file, vars.as_ref()?.into()))).collect();
+        let pass_targets = (0..prepared.len()).map(|target| PassTarget { target, full: false }).collect();
+        let pass = Pass { pass_targets, files: ordinals.into_iter().collect() };
+        let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease: None };
+        let programs = prepared.iter().map(|prepared| prepared.parts.clone()).collect();
+        let (task, scanned) = Task::new(owner, files, programs, vec![pass], FindingsBudget::default());
+        let scanned = self.run_task(task, scanned, cancel).await;
+        // Report false negatives even if the piece was cancelled: the sweep may be over, and no later job would report
+        // them.
+        if false_negative_count() > count_before {
+            self.sync_false_negatives(&prepared).await.map_err(sync_failed)?;
+        }
+        let scanned = scanned.ok_or("the job has ended")?;
+        // Hits of a failed ruleset are dropped, so its files would look clean.
+        if let Some(reason) = scanned.transient_failure.or(scanned.failed.into_values().next()) {
+            return Err(reason);
+        }
+        let files = scanned.results.into_iter().filter_map(|result| complete_result(result, parts.len())).collect();
+        Ok(StealResults { steal_id, cost: meter.cost(started.elapsed()), files })
+    }
+
+    /// Loads the rules for `parts`, in order. Rejects versions that do not belong to the job, since the owner is not
+    /// trusted.
+    async fn prepare_parts(
+        &self,
+        job: &ScanJob,
+        parts: &[(Option<Digest>, Digest)],
+    ) -> Result<Vec<PreparedTarget>, String> {
+        let mut prepared = Vec::new();
+        for (from, to) in parts {
+            let target = job.targets.iter().find(|target| {
+                target.to.digest == *to && (from.is_none() || target.from.map(|version| version.digest) == *from)
+            });
+            let mut target = target.ok_or("the piece names rules that its job does not have")?.clone();
+            target.from = target.from.filter(|_| from.is_some());
+            let parts = self.inputs.parts(&target).await.map_err(|error| chain(&error))?;
+            prepared.push(PreparedTarget { index: prepared.len(), target, parts, prior: Prior::default() });
+        }
+        Ok(prepared)
+    }
+}
+
+/// Converts a result for the owner, renumbering its hits to match the piece's parts. Returns `None` unless the file was
+/// scanned with all parts at once and every rule completed.
+fn complete_result(result: FileResult, parts: usize) -> Option<StolenFileResult> {
+    let FileResult { file, pass_targets, outcome } = result;
+    let FileOutcome::Scanned { bytes: _, sha256, mut hits, rule_failures } = outcome else { return None };
+    for hit in &mut hits {
+        hit.part = pass_targets.get(hit.part)?.target;
+    }
+    (pass_targets.len() == parts && rule_failures.is_empty()).then_some(StolenFileResult { file, sha256, hits })
+}

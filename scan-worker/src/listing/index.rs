@@ -1,0 +1,143 @@
+//! Builds the index of a corpus's stored segments from the leader's list and the manifests.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use corpus::{FileIndex, Manifest};
+use protocol::{
+    client::{self, LeaderClient},
+    v1::{self, scan_client::ScanClient},
+};
+use store::{Store, keys};
+use types::{CorpusId, Digest, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error("the stored segments cannot be listed")]
+    Leader(#[from] client::Error),
+    #[error("the manifest of segment {ordinal} cannot be had")]
+    Manifest { ordinal: u32, source: store::Error },
+    #[error("the manifest of segment {ordinal} cannot be read")]
+    Decode { ordinal: u32, source: corpus::Error },
+    #[error("segment {ordinal} has no valid digest")]
+    Digest { ordinal: u32, source: protocol::ConvertError },
+    #[error("a helper task ended")]
+    Task(#[from] tokio::task::JoinError),
+}
+
+/// Index of a corpus's stored segments, cached between listings.
+#[derive(Debug, Default)]
+pub(super) struct CorpusIndex {
+    pub(super) files: FileIndex,
+    /// Manifest digests of all segments, including those whose files are gone.
+    pub(super) manifests: Arc<HashSet<Digest>>,
+    /// The segments whose files are in `known`.
+    pub(super) segments: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
+    /// The mounts that this worker last saw. Used during a rolling upgrade, when the leader may be unable to record
+    /// them.
+    pub(super) mounts: Vec<types::Mount>,
+    /// Segments whose manifest is missing or corrupt, unless all their files are gone.
+    pub(super) lost: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
+    /// Ordinal of the first segment that has not been loaded.
+    next: u32,
+}
+
+impl CorpusIndex {
+    /// Loads the segments stored since the last call, and removes files that are gone.
+    pub(super) async fn catch_up(
+        &mut self,
+        corpus: CorpusId,
+        leader: &LeaderClient,
+        store: &Store,
+        timeout: Duration,
+    ) -> Result<(), Error> {
+        let from = self.next;
+        let pages = leader.call(timeout, |channel| list_segments(channel, corpus, from)).await?;
+        for page in &pages {
+            for segment in page.segments.iter().filter(|segment| segment.ordinal >= from) {
+                let ordinal = segment.ordinal;
+                let descriptor = segment.descriptor().map_err(|source| Error::Digest { ordinal, source })?;
+                let digest = descriptor.manifest;
+                match read_manifest(store, ordinal, digest).await {
+                    Ok(manifest) => {
+                        self.files.add(SegmentOrdinal(ordinal), &manifest);
+                        let files = u32::try_from(manifest.files.len()).unwrap_or(u32::MAX);
+                        self.segments.insert(SegmentOrdinal(ordinal), SegmentDescriptor { files, ..descriptor });
+                    }
+                    // Without a marker, an unmounted volume would look as if it had lost every manifest.
+                    Err(error) if error.is_loss() && store.marker().is_some() => {
+                        self.lost.insert(SegmentOrdinal(ordinal), descriptor);
+                    }
+                    Err(error) => return Err(error),
+                }
+                Arc::make_mut(&mut self.manifests).insert(digest);
+                self.next = ordinal + 1;
+            }
+        }
+        for v1::SegmentFiles { ordinal, files } in pages.iter().flat_map(|page| &page.gone) {
+            let files: Vec<_> = files.iter().copied().map(FileOrdinal).collect();
+            self.files.remove_gone(SegmentOrdinal(*ordinal), &files);
+            if self.lost.get(&SegmentOrdinal(*ordinal)).is_some_and(|lost| files.len() >= lost.files as usize) {
+                self.lost.remove(&SegmentOrdinal(*ordinal));
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the segment index, so that the next [`CorpusIndex::catch_up`] reads every manifest.
+    pub(super) fn take_segments(&mut self) -> Self {
+        let mounts = std::mem::take(&mut self.mounts);
+        std::mem::replace(self, Self { mounts, ..Self::default() })
+    }
+
+    /// Returns every file of the segments whose manifest is lost.
+    pub(super) fn lost_files(&self) -> Vec<(SegmentOrdinal, Vec<FileOrdinal>)> {
+        self.lost.iter().map(|(ordinal, lost)| (*ordinal, (0..lost.files).map(FileOrdinal).collect())).collect()
+    }
+}
+
+impl Error {
+    fn is_loss(&self) -> bool {
+        matches!(
+            self,
+            Self::Manifest { source: store::Error::NotFound { .. }, .. }
+                | Self::Decode { source: corpus::Error::Corrupt { .. } | corpus::Error::Digest { .. }, .. }
+        )
+    }
+}
+
+async fn read_manifest(store: &Store, ordinal: u32, digest: Digest) -> Result<Manifest, Error> {
+    let bytes = store.get(&keys::manifest(&digest)).await.map_err(|source| Error::Manifest { ordinal, source })?;
+    let decoded = tokio::task::spawn_blocking(move || Manifest::decode(&digest, &bytes)).await?;
+    decoded.map_err(|source| Error::Decode { ordinal, source })
+}
+
+/// Fetches the segments starting at ordinal `from`, and the gone files of all segments.
+pub(crate) async fn list_segments(
+    channel: tonic::transport::Channel,
+    corpus: CorpusId,
+    from: u32,
+) -> Result<Vec<v1::ListSegmentsResponse>, tonic::Status> {
+    pages(channel, v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: from, ..Default::default() }).await
+}
+
+/// Returns a request for no segments and no gone files.
+pub(super) fn empty_request(corpus: CorpusId) -> v1::ListSegmentsRequest {
+    v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: u32::MAX, omit_gone: true, ..Default::default() }
+}
+
+pub(super) async fn pages(
+    channel: tonic::transport::Channel,
+    request: v1::ListSegmentsRequest,
+) -> Result<Vec<v1::ListSegmentsResponse>, tonic::Status> {
+    let mut client = ScanClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
+    let mut stream = client.list_segments(request).await?.into_inner();
+    let mut pages = Vec::new();
+    while let Some(page) = stream.message().await? {
+        pages.push(page);
+    }
+    Ok(pages)
+}

@@ -1,0 +1,29 @@
+//! Anonymous files that hold an object's content, so that a scanner can map it and it cannot be modified.
+
+use std::{fs::File, io};
+
+use rustix::fs::{CWD, MemfdFlags, Mode, OFlags, SealFlags, fcntl_add_seals, memfd_create, openat};
+
+/// Size limit for objects held in memory. Larger ones go to disk, where the kernel can reclaim their pages for
+/// scanners.
+const MAX_IN_MEMORY_BYTES: u64 = 32 << 20;
+
+/// Creates an empty anonymous file for `bytes` bytes of content.
+pub(super) fn create(bytes: u64) -> io::Result<File> {
+    if bytes > MAX_IN_MEMORY_BYTES {
+        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+        let mode = Mode::RUSR | Mode::WUSR;
+        match openat(CWD, std::env::temp_dir(), flags, mode) {
+            Ok(file) => return Ok(file.into()),
+            // The directory is missing, or its file system does not support `O_TMPFILE`.
+            Err(error) => tracing::debug!(%error, "a large object is held in memory"),
+        }
+    }
+    Ok(memfd_create("dragnet-object", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?.into())
+}
+
+/// Prevents further writes. A file on disk cannot be sealed, but it has no path by which to open it.
+pub(super) fn seal(file: &File) {
+    let seals = SealFlags::SHRINK | SealFlags::GROW | SealFlags::WRITE | SealFlags::SEAL;
+    let _ = fcntl_add_seals(file, seals); // fails for files on disk
+}

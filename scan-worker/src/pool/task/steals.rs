@@ -1,0 +1,116 @@
+//! Tracks files that a task has lent to other workers.
+//!
+//! Lent files stay in the task, behind all its other files. They go to whichever comes first: the borrower's results or
+//! an idle local scanner. A task therefore never waits for a borrower, and no file gets two results.
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use scanner::wire::Hit;
+use serde::{Deserialize, Serialize};
+use types::{Digest, FileOrdinal};
+
+use super::{Batch, FileOutcome, FileResult, PassState, PassTarget, Program, Task, Work};
+
+#[derive(Debug)]
+pub(super) struct Steal {
+    id: u64,
+    pub(super) pass: usize,
+    /// The pass's shares at the time of the loan. Hits refer to their part by its index here.
+    pass_targets: Arc<[PassTarget]>,
+    /// Files that have no result and have not been started locally. Never empty.
+    pub(super) files: VecDeque<FileOrdinal>,
+    /// Whether the borrower responded without results for these files.
+    is_returned: bool,
+}
+
+/// Files for a borrower, and the program to scan them with.
+#[derive(Debug)]
+pub struct StealOffer {
+    pub task: Arc<Task>,
+    /// The loan's ID, which the borrower returns with its results.
+    pub steal_id: u64,
+    pub program: Arc<Program>,
+    pub files: Vec<FileOrdinal>,
+}
+
+/// A borrower's result for a file on which every rule completed.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct StolenFileResult {
+    pub file: FileOrdinal,
+    pub sha256: Option<Digest>,
+    /// Each hit refers to its part by its index in [`StealOffer::program`].
+    pub hits: Vec<Hit>,
+}
+
+impl Task {
+    /// Returns the weight of the files that are neither started nor lent, in scanned bytes.
+    pub(in crate::pool) fn spare_weight(&self) -> u64 {
+        let state = self.lock();
+        let files = state.queue.iter().filter_map(|queued| match queued {
+            Work::Files { files, .. } => Some(files),
+            Work::Isolated { .. } => None,
+        });
+        files.flatten().map(|file| self.files.weight(*file)).fold(0, u64::saturating_add)
+    }
+
+    /// Lends files from the back of the queue, until they reach `weight` or their pass has no more.
+    pub(in crate::pool) fn offer_steal(self: &Arc<Self>, steal_id: u64, weight: u64) -> Option<StealOffer> {
+        let mut state = self.lock();
+        let Work::Files { pass, files: queued } = state.queue.back_mut()? else { return None };
+        let (pass, mut files, mut taken) = (*pass, VecDeque::new(), 0_u64);
+        while taken < weight
+            && let Some(file) = queued.pop_back()
+        {
+            taken = taken.saturating_add(self.files.weight(file));
+            files.push_front(file);
+        }
+        if queued.is_empty() {
+            state.queue.pop_back();
+        }
+        if files.is_empty() {
+            return None;
+        }
+        let PassState { pass_targets, program, .. } = &state.passes[pass];
+        let (pass_targets, program) = (Arc::clone(pass_targets), Arc::clone(program));
+        let offer = StealOffer { task: Arc::clone(self), steal_id, program, files: files.iter().copied().collect() };
+        state.steals.push(Steal { id: steal_id, pass, pass_targets, files, is_returned: false });
+        Some(offer)
+    }
+
+    /// Accepts a borrower's results for the files that are still lent to it, and returns their number.
+    pub(in crate::pool) fn complete_steal(&self, steal_id: u64, results: Vec<StolenFileResult>) -> usize {
+        let mut state = self.lock();
+        let Some(index) = state.steals.iter().position(|offer| offer.id == steal_id) else { return 0 };
+        let mut steal = state.steals.remove(index);
+        let mut pending: BTreeSet<_> = steal.files.iter().copied().collect();
+        let results: Vec<_> = results.into_iter().filter(|result| pending.remove(&result.file)).collect();
+        let (count, pass_targets) = (results.len(), Arc::clone(&steal.pass_targets));
+        (steal.files, steal.is_returned) = (pending.into_iter().collect(), true);
+        if !steal.files.is_empty() {
+            state.steals.insert(index, steal);
+        }
+        for StolenFileResult { file, sha256, hits } in results {
+            let outcome =
+                FileOutcome::Scanned { bytes: self.files.size(file), sha256, hits, rule_failures: Vec::new() };
+            state.store_result(FileResult { file, pass_targets: Arc::clone(&pass_targets), outcome }, &self.parts);
+        }
+        self.finish_if_done(&mut state);
+        count
+    }
+
+    /// Takes lent files back for a local scanner. Prefers files returned without a result, then the oldest loan, whose
+    /// borrower is the most likely to have failed.
+    pub(in crate::pool) fn reclaim_batch(self: &Arc<Self>, weight: u64) -> Option<Batch> {
+        let mut state = self.lock();
+        let index = state.steals.iter().position(|steal| steal.is_returned).unwrap_or(0);
+        let steal = state.steals.get_mut(index)?;
+        let (pass, files) = (steal.pass, self.take_files(&mut steal.files, weight));
+        if steal.files.is_empty() {
+            state.steals.remove(index);
+        }
+        Some(self.dispatch(&mut state, pass, files, false))
+    }
+}

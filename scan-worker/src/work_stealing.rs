@@ -1,0 +1,141 @@
+//! Work stealing: the messages that a job's owner and a borrower exchange through the leader, and the owner's side of
+//! the exchange.
+//!
+//! ```text
+//!  owner: pool lends files ── Piece ──► borrower: job::Runner::run_piece ── Answers ──► owner: pool merges the results
+//! ```
+//!
+//! The borrower returns only complete results. It omits files that it cannot read or on which a rule hits a limit, and
+//! the owner scans those itself.
+
+use std::time::Duration;
+
+use protocol::{MAX_PIECE_BYTES, v1};
+use scanner::wire::EnrichmentVars;
+use serde::{Deserialize, Serialize};
+use tracing::{debug, warn};
+use types::{Digest, FileOrdinal, LeaseId};
+
+use crate::{
+    metrics::Metrics,
+    pool::{self, StealOffer, StolenFileResult},
+};
+
+/// Format version. Increment it when any type below, or any type that they contain, changes.
+const FORMAT: u32 = 1;
+/// Upper bound on the encoded size of [`StealResults`] without its files.
+const RESULTS_HEADER_BYTES: usize = 128;
+
+/// Returns a compatibility token. Workers with equal tokens can decode each other's pieces and produce the same
+/// results.
+pub(crate) fn format_token(prefilter: bool) -> String {
+    let (program, engine, analyzer) = (telemetry::build_info(), engine::engine_version(), rules::ANALYZER_VERSION);
+    Digest::of(format!("{FORMAT} {program} {engine} {analyzer} {prefilter}").as_bytes()).to_string()
+}
+
+/// Some files of a segment, and the rules to scan them with.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct StolenWork {
+    /// The owner's ID for this piece.
+    #[serde(rename = "loan")]
+    pub(crate) steal_id: u64,
+    /// The `(from, to)` ruleset versions to run. Hits refer to a part by its index here.
+    pub(crate) parts: Vec<(Option<Digest>, Digest)>,
+    /// The files, each with the enrichment variables that the owner looked up.
+    pub(crate) files: Vec<(FileOrdinal, Option<EnrichmentVars>)>,
+    /// Whether to hash every file rather than only those with findings.
+    pub(crate) hash_all: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct StealResults {
+    #[serde(rename = "loan")]
+    pub(crate) steal_id: u64,
+    /// The time that the borrower spent on the piece.
+    pub(crate) cost: Duration,
+    pub(crate) files: Vec<StolenFileResult>,
+}
+
+impl StealResults {
+    /// Encodes as many results as fit in the leader's message size limit. Returns no bytes if there are none.
+    pub(crate) fn encode(mut self) -> Vec<u8> {
+        let mut remaining = MAX_PIECE_BYTES - RESULTS_HEADER_BYTES;
+        self.files.retain(|file_result| {
+            let left = rmp_serde::to_vec_named(file_result).ok().and_then(|bytes| remaining.checked_sub(bytes.len()));
+            remaining = left.unwrap_or(remaining);
+            left.is_some()
+        });
+        if self.files.is_empty() { Vec::new() } else { rmp_serde::to_vec_named(&self).unwrap_or_default() }
+    }
+}
+
+/// Builds the owner's response to an idle worker's request for a piece.
+pub(crate) fn offer(pool: &pool::Handle, request: v1::AskForPiece) -> v1::PieceOffer {
+    let v1::AskForPiece { borrower, leases } = request;
+    let leases: Vec<_> = leases.into_iter().map(LeaseId::from).collect();
+    let offer = pool.offer_steal(&leases).and_then(|StealOffer { task, steal_id, program, files }| {
+        let lease = task.owner.lease?;
+        debug!(%lease, steal_id, files = files.len(), "piece lent");
+        let piece = StolenWork {
+            steal_id,
+            parts: program.parts.iter().map(|part| (part.from, part.to)).collect(),
+            files: files
+                .into_iter()
+                .map(|file| (file, task.files.enrichment.get(&file).map(EnrichmentVars::from)))
+                .collect(),
+            hash_all: task.files.hashes.is_none(),
+        };
+        let piece = rmp_serde::to_vec_named(&piece).ok().filter(|piece| piece.len() <= MAX_PIECE_BYTES)?;
+        Some(v1::PieceOffer { borrower, lease: Some(lease.into()), piece })
+    });
+    offer.unwrap_or(v1::PieceOffer { borrower, lease: None, piece: Vec::new() })
+}
+
+/// Merges a borrower's results into the owner's task.
+pub(crate) fn accept_results(pool: &pool::Handle, metrics: &Metrics, done: &v1::PieceDone) {
+    let Some(lease) = done.lease.map(LeaseId::from) else { return };
+    match rmp_serde::from_slice(&done.answers) {
+        Ok(StealResults { steal_id, cost, files }) => {
+            let files = pool.complete_steal(lease, steal_id, files, cost);
+            debug!(%lease, steal_id, files, "piece answered");
+            metrics.record_stolen_files(files as u64);
+        }
+        Err(error) => warn!(%lease, %error, "another worker's answers cannot be read; its files are scanned here"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use scanner::wire::Hit;
+
+    use super::*;
+
+    fn file_result(file: u32, rule_bytes: usize) -> StolenFileResult {
+        let hit = Hit {
+            part: 0,
+            namespace: String::new(),
+            rule: "r".repeat(rule_bytes),
+            tags: Vec::new(),
+            metadata: Vec::new(),
+            matches: Vec::new(),
+            truncated: false,
+        };
+        StolenFileResult { file: FileOrdinal(file), sha256: None, hits: vec![hit] }
+    }
+
+    #[test]
+    fn oversized_results_are_omitted_entirely() {
+        let encode = |files| StealResults { steal_id: u64::MAX, cost: Duration::MAX, files }.encode();
+        let half = MAX_PIECE_BYTES / 2;
+        let bytes = encode(vec![file_result(0, half), file_result(1, half), file_result(2, 10)]);
+        let files = rmp_serde::from_slice::<StealResults>(&bytes).unwrap().files;
+        assert_eq!(
+            files.iter().map(|file_result| (file_result.file.0, file_result.hits.len())).collect::<Vec<_>>(),
+            [(0, 1), (2, 1)]
+        );
+        assert!(encode(vec![file_result(0, MAX_PIECE_BYTES)]).is_empty());
+
+        let full = encode((0..60_000).map(|file| file_result(file, 1)).collect()).len();
+        assert!((MAX_PIECE_BYTES - 1_000..=MAX_PIECE_BYTES).contains(&full), "{full}");
+    }
+}

@@ -1,0 +1,209 @@
+//! Work stealing between two workers. Each has its own mock leader, and the test relays messages between them.
+
+use std::fs;
+
+use corpus::Hashes;
+use protocol::v1::{self, FileException, leader_message::Message};
+use store::keys;
+use types::{Digest, FileOrdinal};
+
+use crate::{
+    fake_leader::until,
+    fixture::{Fixture, Results, Segment, delta, kill, target},
+};
+
+const FILES: u32 = 500;
+/// The segment's last file, which is in the first piece.
+pub(crate) const LAST: &str = "f499";
+
+/// A job whose owner's only scanner is stopped, and an idle worker.
+pub(crate) struct Stalled<'w> {
+    owner: &'w Fixture,
+    thief: Fixture,
+    job: v1::ScanJob,
+    lease: v1::LeaseId,
+    scanner: u32,
+}
+
+impl<'w> Stalled<'w> {
+    /// Starts `job` and stalls it. The owner must have exactly one scanner, already running.
+    pub(crate) async fn new(owner: &'w Fixture, job: v1::ScanJob) -> Self {
+        let storage = owner.dir.path().join("storage");
+        let thief = Fixture::with_storage(tempfile::tempdir().unwrap(), &storage, &[], None).await;
+        thief.leader.until("the borrower's session", |state| (state.heartbeats > 0).then_some(())).await;
+        let [scanner] = owner.scanners()[..] else { panic!("one scanner") };
+        kill("-STOP", scanner);
+        let lease = owner.leader.grant(v1::grant::Job::Scan(job.clone()));
+        Self { owner, thief, job, lease, scanner }
+    }
+
+    async fn request_offer(&self, leases: Vec<v1::LeaseId>) -> v1::PieceOffer {
+        let borrower = Some(v1::SessionId { index: 7, slot: 0 });
+        self.owner.leader.state().send(Message::AskForPiece(v1::AskForPiece { borrower, leases }));
+        let offer = until("an offer", || self.owner.leader.state().offers.pop()).await;
+        assert_eq!(offer.borrower, borrower);
+        offer
+    }
+
+    /// Requests a piece until the owner has prepared its job.
+    pub(crate) async fn first_offer(&self) -> v1::PieceOffer {
+        for _ in 0..20_000 {
+            let offer = self.request_offer(vec![self.lease]).await;
+            if offer.lease.is_some() {
+                return offer;
+            }
+        }
+        panic!("the owner lends nothing")
+    }
+
+    pub(crate) async fn steal(&self, offer: v1::PieceOffer) -> v1::PieceDone {
+        let piece = v1::Piece { lease: offer.lease, job: Some(self.job.clone()), piece: offer.piece };
+        self.thief.leader.state().send(Message::Piece(piece));
+        until("the borrower's answers", || self.thief.leader.state().pieces_done.pop()).await
+    }
+
+    /// Delivers a borrower's results and waits until the owner has processed them.
+    pub(crate) async fn deliver(&self, done: v1::PieceDone) {
+        self.owner.leader.state().send(Message::PieceDone(done));
+        assert_eq!(self.request_offer(Vec::new()).await.lease, None, "it lends only of jobs that the leader names");
+    }
+
+    pub(crate) async fn finish(self) -> (v1::LeaseId, Results) {
+        kill("-CONT", self.scanner);
+        let settle = self.owner.leader.settled(self.lease).await;
+        assert!(settle.cost_ms.is_some_and(|cost| cost > 0));
+        (self.lease, Results(settle.results))
+    }
+}
+
+/// Creates a segment in which each file contains its own number.
+pub(crate) async fn numbered(fixture: &Fixture) -> Segment {
+    for number in 0..FILES {
+        fixture.write(&format!("f{number:03}"), format!("file {number:03}"));
+    }
+    fixture.segment(0).await
+}
+
+fn job(fixture: &Fixture, segment: &Segment, targets: Vec<v1::ScanTarget>) -> v1::ScanJob {
+    v1::ScanJob { corpus: Some(fixture.corpus()), segment: Some(segment.wire.clone()), targets, gone: Vec::new() }
+}
+
+const NINES: &str = r#"rule nine : digit { meta: score = 9 strings: $a = "9" condition: $a }"#;
+const EVERY: &str = "rule every { condition: true }";
+
+/// Returns an owner that has scanned the segment once with [`EVERY`], and the job to scan it again.
+async fn every_file() -> (Fixture, Segment, v1::ScanJob) {
+    let owner = Fixture::new(&["--scanners", "1"]).await;
+    let segment = numbered(&owner).await;
+    let targets = vec![target(1, &owner.rules(1, EVERY).await)];
+    owner.scan(&segment, targets.clone()).await;
+    let job = job(&owner, &segment, targets);
+    (owner, segment, job)
+}
+
+#[tokio::test]
+async fn work_stealing_preserves_findings_counts_and_hashes() {
+    let owner = Fixture::new(&["--scanners", "1"]).await;
+    let segment = numbered(&owner).await;
+    let first = owner.rules(1, NINES).await;
+    let second = owner.rules(2, &format!(r#"{NINES} rule four {{ strings: $a = "4" condition: $a }}"#)).await;
+    let (before, _) = owner.scan(&segment, vec![target(1, &first)]).await;
+    let named = owner.rules(1, r#"rule named { condition: filename matches /7$/ }"#).await;
+    // A delta with findings to reuse, and two full versions, one of them twice.
+    let targets =
+        vec![delta(1, &first, &second, Some(before)), target(2, &named), target(3, &first), target(4, &named)];
+    let (unsplit_lease, unsplit) = owner.scan(&segment, targets.clone()).await;
+    let hashes_key = keys::hashes(&segment.manifest.descriptor().manifest);
+    owner.store.remove(&hashes_key).await.unwrap();
+
+    let stalled = Stalled::new(&owner, job(&owner, &segment, targets)).await;
+    let (mut offer, mut pieces) = (stalled.first_offer().await, 0);
+    while offer.lease.is_some() {
+        stalled.deliver(stalled.steal(offer).await).await;
+        (offer, pieces) = (stalled.request_offer(vec![stalled.lease]).await, pieces + 1);
+    }
+    assert!(pieces > 3, "{pieces}");
+    // With the file removed, its findings can only come from the borrower.
+    fs::remove_file(owner.path(LAST)).unwrap();
+    let (lease, split) = stalled.finish().await;
+
+    assert_eq!(split.0, unsplit.0);
+    for (ruleset, version, rows) in [(1, 2, 95 + 176), (2, 1, 50), (3, 1, 95), (4, 1, 50)] {
+        let sorted = async |lease| {
+            let mut rows = owner.rows(ruleset, version, lease).await;
+            rows.sort_by_key(|row| (row.file, row.rule.clone()));
+            // The two jobs ran at different times.
+            assert!(rows.iter_mut().all(|row| row.first_found.take().is_some()));
+            rows
+        };
+        assert_eq!(sorted(lease).await.len(), rows);
+        assert_eq!(sorted(lease).await, sorted(unsplit_lease).await);
+    }
+    let hashes = Hashes::decode(&owner.store.get(&hashes_key).await.unwrap()).unwrap();
+    assert!(
+        (0..FILES).all(|file| hashes.get(FileOrdinal(file)) == Some(Digest::of(format!("file {file:03}").as_bytes())))
+    );
+}
+
+#[tokio::test]
+async fn owner_scans_unreturned_files_and_ignores_duplicate_results() {
+    let (owner, _, job) = every_file().await;
+    let stalled = Stalled::new(&owner, job).await;
+    let _lost = stalled.first_offer().await;
+    let done = stalled.steal(stalled.request_offer(vec![stalled.lease]).await).await;
+    let garbled = v1::PieceDone { answers: done.answers[..done.answers.len() / 2].to_vec(), ..done.clone() };
+    for done in [garbled, done.clone(), done] {
+        stalled.deliver(done).await;
+    }
+    let (_, results) = stalled.finish().await;
+    assert_eq!((results.done(1).matched, results.done(1).findings), (FILES, FILES));
+}
+
+#[tokio::test]
+async fn owner_scans_files_that_the_thief_cannot() {
+    let (owner, segment, job) = every_file().await;
+    let mut stalled = Stalled::new(&owner, job).await;
+    let offer = stalled.first_offer().await;
+    // In the borrower's copy of the job, every file is too large.
+    stalled.job.corpus.as_mut().unwrap().max_file_bytes = 1;
+    assert_eq!(stalled.steal(offer.clone()).await.answers, b"");
+    stalled.job.corpus = Some(owner.corpus());
+
+    fs::remove_file(owner.path(LAST)).unwrap();
+    stalled.deliver(stalled.steal(offer).await).await;
+    let (_, results) = stalled.finish().await;
+    assert_eq!(results.excepted(1, &segment), [(LAST.to_owned(), FileException::Gone)].into());
+    assert_eq!(results.done(1).matched, FILES - 1);
+}
+
+#[tokio::test]
+async fn thief_returns_nothing_if_a_ruleset_fails_to_compile() {
+    let (owner, _, mut job) = every_file().await;
+    job.targets.push(target(2, &owner.rules(1, "rule broken { condition: nobody_knows_this }").await));
+    let stalled = Stalled::new(&owner, job).await;
+    assert_eq!(stalled.steal(stalled.first_offer().await).await.answers, b"");
+    let (_, results) = stalled.finish().await;
+    assert_eq!(results.done(1).matched, FILES);
+    assert!(matches!(results.verdict(2), v1::ruleset_result::Verdict::Failed(_)), "{results:?}");
+}
+
+#[tokio::test]
+async fn thief_loads_only_rules_of_the_job() {
+    let (owner, _, job) = every_file().await;
+    let mut stalled = Stalled::new(&owner, job).await;
+    let offer = stalled.first_offer().await;
+    stalled.job.targets = vec![target(1, &owner.rules(1, NINES).await)];
+    assert_eq!(stalled.steal(offer).await.answers, b"");
+    assert_eq!(stalled.finish().await.1.done(1).matched, FILES);
+}
+
+#[tokio::test]
+async fn only_compatible_workers_share_a_format_token() {
+    let mut formats = Vec::new();
+    for flags in [&[][..], &["--scanners", "1"], &["--no-sieve"], &["--no-pieces"]] {
+        let fixture = Fixture::new(flags).await;
+        formats.push(fixture.leader.until("a hello", |state| Some(state.hellos.first()?.piece_format.clone())).await);
+    }
+    let [usual, smaller, without_prefilter, without_stealing] = &formats[..] else { panic!("four workers") };
+    assert!(usual == smaller && usual != without_prefilter && !usual.is_empty() && without_stealing.is_empty());
+}

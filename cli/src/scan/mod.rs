@@ -74,7 +74,7 @@ pub fn scan(
     mut each: impl FnMut(Option<FileReport>, ListingTotals) -> Result<()>,
 ) -> Result<Option<Interrupted>> {
     // Each scanner has up to 2 batches of files open, so a few scanners can exceed a typical default limit.
-    service::raise_descriptors();
+    service::process::raise_file_limit();
     let queue = Queue::new(plan.scanners);
     let (sender, events) = sync_channel(RESULT_CHANNEL_CAPACITY);
     thread::scope(|scope| {

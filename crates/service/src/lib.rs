@@ -1,20 +1,26 @@
-//! Connection limits and metrics authentication for ports that untrusted clients can reach.
+//! Operating system and network plumbing shared by Dragnet's programs.
 //!
-//! Without a limit, idle connections could exhaust the file descriptors and lock out legitimate clients.
+//! The default build is synchronous and small enough for libraries. The `server` feature adds the parts
+//! that need tokio: shutdown signals, connection limits, HTTP servers, and authentication for metrics.
 
+#[cfg(feature = "server")]
+pub mod accept;
+pub mod clock;
+pub mod fs;
+#[cfg(feature = "server")]
 pub mod http;
+#[cfg(feature = "server")]
 mod limiter;
+pub mod memory;
+#[cfg(feature = "server")]
 mod metrics_auth;
+pub mod process;
+#[cfg(feature = "server")]
+pub mod routes;
+#[cfg(feature = "server")]
+pub mod signal;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
+#[cfg(feature = "server")]
 pub use limiter::{ConnectionLimiter, ConnectionPermit, RequestGuard};
+#[cfg(feature = "server")]
 pub use metrics_auth::{Args as MetricsAuthArgs, Error as MetricsAuthError, MetricsAuth};
-
-/// Raises the soft limit on open file descriptors to the hard limit. Returns the limit in effect, or `None` if
-/// unlimited.
-pub fn raise_descriptors() -> Option<u64> {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let raised = current != maximum && setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok();
-    if raised { maximum } else { current }
-}

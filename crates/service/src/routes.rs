@@ -1,0 +1,109 @@
+//! The health and metrics routes that every server offers.
+//!
+//! ```text
+//! GET /healthz    liveness; always 200, because fatal errors exit the process
+//! GET /readyz     readiness; 200, or 503 with the reason
+//! GET /metrics    OpenMetrics or the Prometheus text format, depending on `Accept`
+//! ```
+//!
+//! [`crate::http::serve`] authenticates requests for metrics.
+
+use std::{fmt, sync::Arc};
+
+use axum::{
+    Router,
+    http::{HeaderMap, StatusCode, header},
+    response::{IntoResponse as _, Response},
+    routing::get,
+};
+use tokio::task::spawn_blocking;
+
+/// Returns a router for `/healthz` and `/readyz`.
+///
+/// `readiness` returns the response text if the program is ready, and otherwise the reason. It must not block.
+pub fn health(readiness: impl Fn() -> Result<&'static str, String> + Send + Sync + 'static) -> Router {
+    let readiness = Arc::new(readiness);
+    let readyz = move || {
+        std::future::ready(match readiness() {
+            Ok(text) => (StatusCode::OK, format!("{text}\n")),
+            Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+        })
+    };
+    Router::new().route("/healthz", get(liveness)).route("/readyz", get(readyz))
+}
+
+/// Returns a router for `/metrics`.
+///
+/// `encode` appends all metrics in OpenMetrics format. It runs on a blocking thread, because collectors may take
+/// milliseconds.
+pub fn metrics(encode: impl Fn(&mut String) -> fmt::Result + Send + Sync + 'static) -> Router {
+    let encode = Arc::new(encode);
+    let scrape = move |headers: HeaderMap| {
+        let encode = Arc::clone(&encode);
+        async move {
+            let encoded = spawn_blocking(move || {
+                let mut text = String::new();
+                encode(&mut text).map(|()| text)
+            });
+            match encoded.await {
+                Ok(Ok(text)) => metrics_response(&headers, text),
+                Ok(Err(_)) | Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+            }
+        }
+    };
+    Router::new().route("/metrics", get(scrape))
+}
+
+/// Handles `GET /healthz`.
+pub async fn liveness() -> &'static str {
+    "ok\n"
+}
+
+/// Returns `text`, which holds metrics in OpenMetrics format, in the format that the request's `headers` prefer.
+pub fn metrics_response(headers: &HeaderMap, text: String) -> Response {
+    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
+    let (content_type, body) = telemetry::exposition(accept, text);
+    ([(header::CONTENT_TYPE, content_type)], body).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt::Write as _;
+
+    use axum::{
+        body::{Body, to_bytes},
+        http::Request,
+    };
+    use hyper::service::Service as _;
+    use hyper_util::service::TowerToHyperService;
+
+    use super::*;
+
+    async fn fetch(router: Router, path: &str, accept: &str) -> (u16, String) {
+        let request = Request::get(path).header(header::ACCEPT, accept).body(Body::empty()).unwrap();
+        let response = TowerToHyperService::new(router).call(request).await.unwrap();
+        let status = response.status().as_u16();
+        let body = to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        (status, String::from_utf8(body.to_vec()).unwrap())
+    }
+
+    #[tokio::test]
+    async fn unready_program_is_alive_and_reports_the_reason() {
+        let unready = health(|| Err("no leader".to_owned()));
+        assert_eq!(fetch(unready.clone(), "/healthz", "*/*").await, (200, "ok\n".to_owned()));
+        assert_eq!(fetch(unready, "/readyz", "*/*").await, (503, "no leader\n".to_owned()));
+        assert_eq!(fetch(health(|| Ok("ready")), "/readyz", "*/*").await, (200, "ready\n".to_owned()));
+    }
+
+    #[tokio::test]
+    async fn metrics_format_follows_the_accept_header() {
+        let router = metrics(|text| text.write_str("up 1\n# EOF\n"));
+        assert_eq!(fetch(router.clone(), "/metrics", "*/*").await, (200, "up 1\n# EOF\n".to_owned()));
+        assert_eq!(fetch(router, "/metrics", "text/plain").await, (200, "up 1\n".to_owned()));
+    }
+
+    #[tokio::test]
+    async fn encoding_failure_is_a_server_error() {
+        assert_eq!(fetch(metrics(|_| Err(fmt::Error)), "/metrics", "*/*").await.0, 500);
+    }
+}

@@ -1,4 +1,4 @@
-# The few commands to know. What they do in detail is in tools/setup.sh and `cargo xtask`.
+# Entry points for building and testing. tools/setup.sh and `cargo xtask` do the work.
 
 # Outside of the repository, so that every checkout shares one set of compiled dependencies.
 export CARGO_TARGET_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/dragnet/target
@@ -15,7 +15,7 @@ export CARGO_INCREMENTAL ?= 0
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help demo cluster test bench setup build dist install env
+.PHONY: help demo test check e2e cluster bench setup build dist install env
 
 # Where `make install` puts it; ~/.local/bin is on most people's PATH, and needs no root.
 PREFIX ?= $(HOME)/.local
@@ -24,19 +24,27 @@ help: ## show this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # One program has all that the demo starts. Its dependencies have the features of the whole workspace, so `make test` uses them again.
-demo: ## build Dragnet and watch it hunt on this machine
+demo: ## build Dragnet and run a guided hunt on this machine
 	@tools/setup.sh build
-	@echo "building Dragnet, which takes a quarter of an hour the first time and seconds later"
+	@echo "building Dragnet; the first build takes about 10 minutes"
 	@cargo build --locked --release --package dragnet
 	@"$(BIN)/dragnet" up --demo
 
-cluster: setup build ## start a Kubernetes cluster here with the quickstart running, to play with
+cluster: setup build ## start a local Kubernetes cluster that runs the quickstart; needs root
 	@e2e/cluster/play.sh "$(BIN)"
 
-test: setup ## check everything that CI checks
-	@cargo --locked xtask verify
+test: ## run unit and integration tests; needs no root, Go, Java or Kubernetes
+	@tools/setup.sh test
+	@cargo --locked xtask verify --suite test
 
-bench: setup build ## measure against yara, redis-server and PostgreSQL; with RULES=FOLDER those rules alone
+check: ## check formatting, lints, docs, licences and protobuf compatibility
+	@tools/setup.sh check
+	@cargo --locked xtask verify --suite check
+
+e2e: setup ## test with Kubernetes, third-party clients and earlier releases, and fuzz; needs root
+	@cargo --locked xtask verify --suite e2e
+
+bench: setup build ## benchmark against yara, redis-server and PostgreSQL; RULES=DIR scans only with those rules
 ifdef RULES
 	@"$(BIN)/bench" scan --rules "$(RULES)"
 else
@@ -47,24 +55,24 @@ else
 	@"$(BIN)/bench" operator
 endif
 
-setup: ## install what is missing to build and test (Debian), or say what is
+setup: ## install all build and test dependencies on Debian, or list the missing ones
 	@tools/setup.sh
 
 build: ## build the programs
 	@tools/setup.sh build
 	@cargo build --locked --release --workspace --bins
 
-dist: ## make a .deb and a .tar.gz in target/dist, built for speed
+dist: ## build a fully optimized .deb and .tar.gz in target/dist
 	@tools/setup.sh package
 	@cargo build --locked --profile dist --package dragnet
 	@tools/package.sh dist "$(CARGO_TARGET_DIR)/dist/dragnet" target/dist
 
-install: ## install it on this machine, PREFIX=/usr/local or where you say
+install: ## install dragnet in PREFIX (default: ~/.local)
 	@tools/package.sh check "$(PREFIX)"
 	@tools/setup.sh build
 	@cargo build --locked --release --package dragnet
 	@tools/package.sh install "$(BIN)/dragnet" "$(PREFIX)"
 
-env: ## print the variables that cargo is given here, for calling it by hand
+env: ## print the environment variables for running cargo directly
 	@printf "export %s='%s'\\n" CARGO_TARGET_DIR '$(CARGO_TARGET_DIR)' \
 		$(if $(ROCKSDB_LIB_DIR),ROCKSDB_LIB_DIR '$(ROCKSDB_LIB_DIR)' ROCKSDB_STATIC '$(ROCKSDB_STATIC)')

@@ -3,6 +3,8 @@
 #
 #   tools/setup.sh build    what building, and so the demo, needs
 #   tools/setup.sh package  that, and what packages are made with
+#   tools/setup.sh test     build dependencies, and the peers that `make test` compares with
+#   tools/setup.sh check    build dependencies, and the linters of `make check`
 #   tools/setup.sh          that, and what tests and benches need: peers, foreign clients, a server for object
 #                           storage, Prometheus' own check of alerts, a Kubernetes cluster
 #
@@ -48,15 +50,22 @@ find_missing() {
     have_libclang || missing+=(libclang-dev)
     [ "$for" != build ] || return 0
     ! have dpkg || have dpkg-shlibdeps || missing+=(dpkg-dev)
-    [ "$for" = everything ] || return 0
+    [ "$for" != package ] || return 0
+    if [ "$for" != test ]; then
+        have shellcheck || missing+=(shellcheck)
+        have node || missing+=(nodejs)
+        have npm || missing+=(npm)
+    fi
+    [ "$for" != check ] || return 0
     have yara || missing+=(yara) # the peers in benches and in tests that compare answers
     have chrt || missing+=(util-linux)
     have redis-server || missing+=(redis-server)
     have redis-cli && have redis-benchmark || missing+=(redis-tools)
+    have openssl || missing+=(openssl)
+    have pgrep && have sysctl || missing+=(procps)
+    [ "$for" != test ] || return 0
     # Clients that the key-value server must get along with; the tests install them by their lock files.
     have python3 && have_venv || missing+=(python3-venv)
-    have node || missing+=(nodejs)
-    have npm || missing+=(npm)
     have java && have javac || missing+=(default-jdk-headless)
     have mvn || missing+=(maven)
     # Nodes of the cluster that tests run on: containers, their networks, keys. The rest is built from published Go modules.
@@ -65,8 +74,6 @@ find_missing() {
     [ -x /usr/lib/cni/bridge ] || missing+=(containernetworking-plugins)
     have iptables || missing+=(iptables)
     have ip && have ss || missing+=(iproute2)
-    have openssl || missing+=(openssl)
-    have pgrep && have sysctl || missing+=(procps)
 }
 
 install_missing() {
@@ -120,6 +127,15 @@ install_go_programs() {
     done
 }
 
+# Installs buf, which checks protobuf compatibility, from its publisher's npm package.
+buf=@bufbuild/buf@1.76.0
+install_buf() {
+    local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/tools/buf
+    [ "$("$prefix/node_modules/.bin/buf" --version 2>/dev/null)" != "${buf##*@}" ] || return 0
+    say "installing $buf"
+    npm install --prefix "$prefix" --no-audit --no-fund --silent "$buf" || fail "npm could not install $buf"
+}
+
 # Any Go from 1.21 on fetches the newer one that a module asks for, if it is let: Debian's is not by itself. Debian 12 has an older one.
 check_go() {
     have go || PATH=$PATH:/usr/local/go/bin
@@ -155,8 +171,8 @@ check_rust() {
 }
 
 case ${1:-everything} in
-    build | package | everything) for=${1:-everything} ;;
-    *) fail "say \`build\`, \`package\`, or nothing" ;;
+    build | package | test | check | everything) for=${1:-everything} ;;
+    *) fail "usage: tools/setup.sh [build|package|test|check]" ;;
 esac
 find_missing
 if [ "${#missing[@]}" -gt 0 ]; then
@@ -167,6 +183,7 @@ if [ "${#missing[@]}" -gt 0 ]; then
 fi
 check_rust
 [ "$(uname -s)" != Linux ] || tools/rocksdb.sh || fail "RocksDB could not be built"
+case $for in check | everything) install_buf ;; esac
 if [ "$for" = everything ]; then
     check_go
     install_go_programs

@@ -9,15 +9,15 @@ use crate::process::{cargo, program};
 use crate::workspace::Workspace;
 use crate::{charts, fuzz};
 
-/// Runs the command. With `only_made`, only regenerates files.
-pub(crate) fn run(only_made: bool) -> Result<()> {
-    if !only_made {
-        code()?;
+/// Runs the command. With `only_generated`, only regenerates files.
+pub(crate) fn run(only_generated: bool) -> Result<()> {
+    if !only_generated {
+        fix_code()?;
     }
-    made()
+    regenerate()
 }
 
-fn code() -> Result<()> {
+fn fix_code() -> Result<()> {
     // Run clippy first, because its fixes may need formatting. The working tree usually has uncommitted changes, so
     // allow them.
     let clippy = ["clippy", "--fix", "--allow-dirty", "--allow-staged", "--release", "--workspace", "--all-targets"];
@@ -27,11 +27,11 @@ fn code() -> Result<()> {
 }
 
 /// Regenerates files. CRDs come first because the charts are generated from them.
-fn made() -> Result<()> {
+fn regenerate() -> Result<()> {
     let root = Workspace::load()?.workspace_root;
     // Build with `--workspace`, as everywhere else, so that features match and nothing is compiled twice.
     cargo(&["build", "--release", "--workspace", "--bin", "crds"]).run()?;
-    let crds = env::current_exe().context("failed to find our own program")?.with_file_name("crds");
+    let crds = env::current_exe().context("failed to find the xtask executable")?.with_file_name("crds");
     program(&crds.to_string_lossy(), &[&root.join("crds").to_string_lossy()]).run()?;
     charts::write(&root)
 }

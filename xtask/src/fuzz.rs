@@ -28,35 +28,36 @@ const LIMITS: [&str; 3] = ["-malloc_limit_mb=64", "-rss_limit_mb=1024", "-timeou
 
 /// Runs all targets in parallel and reports their failures together.
 pub(crate) fn run() -> Result<()> {
-    let workspace = Workspace::load_beside(MANIFEST)?;
-    let folder = cache()?.join("fuzz");
+    let workspace = Workspace::load_separate(MANIFEST)?;
+    let dir = cache()?.join("fuzz");
     let host = host()?;
     // An explicit `--target` keeps the instrumentation out of build scripts, which would fail to link with it.
     cargo(&["build", "--locked", "--release", "--manifest-path", MANIFEST, "--target", &host])
         .with_env("RUSTFLAGS", INSTRUMENTATION)
-        .with_env("CARGO_TARGET_DIR", &path(&folder)?)
+        .with_env("CARGO_TARGET_DIR", &path(&dir)?)
         .run()?;
-    let programs = folder.join(&host).join("release");
+    let programs = dir.join(&host).join("release");
     let failures: Vec<String> = thread::scope(|scope| {
         let targets = workspace.packages.iter().flat_map(|package| &package.targets);
         let runs: Vec<_> = targets
-            .map(|target| (&target.name, scope.spawn(|| fuzz(&target.name, &programs.join(&target.name), &folder))))
+            .map(|target| (&target.name, scope.spawn(|| fuzz(&target.name, &programs.join(&target.name), &dir))))
             .collect();
-        let ended = runs.into_iter().map(|(name, run)| (name, run.join().expect("a fuzz target's run does not panic")));
-        ended.filter_map(|(name, outcome)| outcome.err().map(|error| format!("{name}: {error:#}"))).collect()
+        let results =
+            runs.into_iter().map(|(name, run)| (name, run.join().expect("a fuzz target's run does not panic")));
+        results.filter_map(|(name, outcome)| outcome.err().map(|error| format!("{name}: {error:#}"))).collect()
     });
     ensure!(failures.is_empty(), "these targets failed:\n{}", failures.join("\n"));
     Ok(())
 }
 
-fn fuzz(name: &str, binary: &Path, folder: &Path) -> Result<()> {
+fn fuzz(name: &str, binary: &Path, dir: &Path) -> Result<()> {
     let binary = path(binary)?;
-    let (corpus, failed) = (folder.join("corpus").join(name), folder.join("failed").join(name));
+    let (corpus, failed) = (dir.join("corpus").join(name), dir.join("failed").join(name));
     if failed.exists() {
         fs::remove_dir_all(&failed).with_context(|| format!("failed to remove {}", failed.display()))?;
     }
-    for folder in [&corpus, &failed] {
-        fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
+    for dir in [&corpus, &failed] {
+        fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     }
     let time = format!("-max_total_time={SECONDS_PER_TARGET}");
     let artifacts = format!("-artifact_prefix={}/", failed.display());
@@ -64,7 +65,7 @@ fn fuzz(name: &str, binary: &Path, folder: &Path) -> Result<()> {
     let mut arguments = vec![time.as_str(), &artifacts, "-print_final_stats=1"];
     arguments.extend(LIMITS);
     arguments.push(&corpus);
-    let (succeeded, output) = program(&binary, &arguments).run_keeping_output()?;
+    let (succeeded, output) = program(&binary, &arguments).run_capturing_stderr()?;
     // Without coverage data, libFuzzer only warns and continues with unguided inputs.
     ensure!(!output.contains("Is the code instrumented"), "{name} was compiled without instrumentation");
     if succeeded {
@@ -74,9 +75,9 @@ fn fuzz(name: &str, binary: &Path, folder: &Path) -> Result<()> {
     for input in inputs {
         let input = input.with_context(|| format!("failed to list {}", failed.display()))?.path();
         let bytes = fs::read(&input).with_context(|| format!("failed to read {}", input.display()))?;
-        eprintln!("{name} fails with b\"{}\"\nagain: {binary} {}", bytes.escape_ascii(), input.display());
+        eprintln!("{name} fails with b\"{}\"\nto reproduce: {binary} {}", bytes.escape_ascii(), input.display());
     }
-    bail!("it failed; its inputs are above")
+    bail!("the failing inputs are printed above")
 }
 
 /// Returns the compiler's host target triple.
@@ -84,5 +85,5 @@ fn host() -> Result<String> {
     let output = program("rustc", &["-vV"]).output()?;
     let output = String::from_utf8_lossy(&output);
     let host = output.lines().find_map(|line| line.strip_prefix("host: "));
-    Ok(host.context("rustc does not say what it compiles for")?.to_owned())
+    Ok(host.context("`rustc -vV` printed no host triple")?.to_owned())
 }

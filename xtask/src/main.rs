@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! verify ─► steps ─► cargo fmt, clippy, build, test, doc      fix ─► cargo fmt, clippy --fix
-//!              ├───► licences (of every dependency)            └───► generated files: crds/, charts, references
+//!              ├───► licences, protobuf, shellcheck            └───► generated files: crds/, charts, references
 //!              └───► tidy (repository rules that the compiler cannot check)
 //! ```
 
@@ -11,13 +11,16 @@ mod fix;
 mod fuzz;
 mod licences;
 mod mutations;
+mod prefilter;
 mod process;
-mod proofs;
+mod protobuf;
+mod shellcheck;
 mod sim;
 mod skipped;
 mod steps;
 mod test_counts;
 mod test_runner;
+mod test_steps;
 mod tidy;
 mod upgrade;
 mod verify;
@@ -27,7 +30,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use crate::steps::Step;
+use crate::steps::{Step, Suite};
 use crate::test_runner::RunTest;
 
 #[derive(Parser)]
@@ -39,8 +42,11 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run every CI check without modifying the source tree
+    /// Run tests and checks without modifying the source tree
     Verify {
+        /// Run the steps of `make test`, `make check` or `make e2e`
+        #[arg(long, value_enum, conflicts_with = "steps")]
+        suite: Option<Suite>,
         /// Steps to run [default: all]
         #[arg(value_enum)]
         steps: Vec<Step>,
@@ -48,11 +54,12 @@ enum Command {
     /// Format the code, apply clippy's fixes and regenerate files
     Fix {
         /// Only regenerate CRDs, charts and reference docs
-        #[arg(long)]
-        made: bool,
+        #[arg(long, alias = "made")]
+        generated: bool,
     },
     /// Test the prefilter's rule analysis against libyara with more cases than the test suite
-    Proofs {
+    #[command(alias = "proofs")]
+    Prefilter {
         /// Multiplier for the number of cases
         #[arg(default_value_t = 10)]
         times: u64,
@@ -83,9 +90,11 @@ enum Command {
 
 fn main() -> ExitCode {
     let outcome = match Args::parse().command {
-        Command::Verify { steps } => verify::run(&steps).map(|()| ExitCode::SUCCESS),
-        Command::Fix { made } => fix::run(made).map(|()| ExitCode::SUCCESS),
-        Command::Proofs { times } => proofs::run(times).map(|()| ExitCode::SUCCESS),
+        Command::Verify { suite, steps } => {
+            verify::run(suite.map_or(&steps[..], |suite| suite.steps())).map(|()| ExitCode::SUCCESS)
+        }
+        Command::Fix { generated } => fix::run(generated).map(|()| ExitCode::SUCCESS),
+        Command::Prefilter { times } => prefilter::run(times).map(|()| ExitCode::SUCCESS),
         Command::Sim { seed, seeds } => {
             let seeds = seeds.unwrap_or(if seed.is_some() { 1 } else { 5_000 });
             sim::run(seed.unwrap_or(1_000), seeds).map(|()| ExitCode::SUCCESS)

@@ -20,7 +20,7 @@ use anyhow::{Context, Result, ensure};
 use crate::process::{Process, cargo, program};
 use crate::workspace::{Workspace, cache, path};
 
-const FOLDER: &str = "xtask/mutations";
+const DIR: &str = "xtask/mutations";
 
 struct Mutation {
     name: String,
@@ -30,16 +30,16 @@ struct Mutation {
     patch: PathBuf,
 }
 
-pub(crate) fn run(chosen: &[String]) -> Result<()> {
+pub(crate) fn run(selected: &[String]) -> Result<()> {
     let workspace = Workspace::load()?;
     let mut mutations = all(&workspace)?;
-    let unknown: Vec<_> = chosen.iter().filter(|name| !mutations.iter().any(|it| it.name == **name)).collect();
-    ensure!(unknown.is_empty(), "there are no such patches in {FOLDER}: {unknown:?}");
-    mutations.retain(|mutation| chosen.is_empty() || chosen.contains(&mutation.name));
+    let unknown: Vec<_> = selected.iter().filter(|name| !mutations.iter().any(|it| it.name == **name)).collect();
+    ensure!(unknown.is_empty(), "unknown patches in {DIR}: {unknown:?}");
+    mutations.retain(|mutation| selected.is_empty() || selected.contains(&mutation.name));
     // Group by package. Alternating between `scheduling` and `orchestrator` would recompile both each time.
     mutations.sort_by(|one, other| one.package.cmp(&other.package));
-    let copy = Copy::of(&workspace)?;
-    copy.passes_without(&mutations)?;
+    let copy = Checkout::create(&workspace)?;
+    copy.check_baseline(&mutations)?;
     let mut missed = Vec::new();
     for (number, mutation) in (1..).zip(&mutations) {
         let Mutation { name, bug, .. } = mutation;
@@ -47,11 +47,11 @@ pub(crate) fn run(chosen: &[String]) -> Result<()> {
         copy.apply(mutation, &[])?;
         let is_caught = copy.catches(mutation);
         copy.apply(mutation, &["--reverse"])?;
-        if !is_caught.with_context(|| format!("{name} cannot be tried"))? {
+        if !is_caught.with_context(|| format!("failed to test the mutation {name}"))? {
             missed.push(format!("{name} ({bug}) is not caught by {}", mutation.test));
         }
     }
-    ensure!(missed.is_empty(), "bugs that pass:\n{}", missed.join("\n"));
+    ensure!(missed.is_empty(), "undetected mutations:\n{}", missed.join("\n"));
     println!("\n{} bugs, each caught by its test", mutations.len());
     Ok(())
 }
@@ -62,42 +62,43 @@ pub(crate) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     for Mutation { name, patch, .. } in all(workspace)? {
         let applies = program("git", &["-C", &root, "apply", "--recount", "--check", &path(&patch)?]);
-        if let Some(complaint) = applies.complaint()? {
-            problems
-                .push(format!("{FOLDER}/{name}.patch does not apply any more: make the same bug anew ({complaint})"));
+        if let Some(failure_output) = applies.failure_output()? {
+            problems.push(format!(
+                "{DIR}/{name}.patch no longer applies; update it to introduce the same bug ({failure_output})"
+            ));
         }
     }
     Ok(problems)
 }
 
 fn all(workspace: &Workspace) -> Result<Vec<Mutation>> {
-    let patches = workspace.files()?.into_iter().filter(|file| file.starts_with(FOLDER));
+    let patches = workspace.files()?.into_iter().filter(|file| file.starts_with(DIR));
     let patches = patches.filter(|file| file.extension().is_some_and(|extension| extension == "patch"));
     patches.map(|file| read(&workspace.workspace_root.join(file))).collect()
 }
 
 fn read(patch: &Path) -> Result<Mutation> {
-    let shown = patch.display();
-    let text = fs::read_to_string(patch).with_context(|| format!("failed to read {shown}"))?;
-    let (bug, rest) = text.split_once('\n').with_context(|| format!("{shown} is empty"))?;
+    let display = patch.display();
+    let text = fs::read_to_string(patch).with_context(|| format!("failed to read {display}"))?;
+    let (bug, rest) = text.split_once('\n').with_context(|| format!("{display} is empty"))?;
     let test = rest.lines().find_map(|line| line.strip_prefix("Test: ")?.split_once(' '));
-    let (package, test) = test.with_context(|| format!("{shown} has no line `Test: PACKAGE NAME`"))?;
+    let (package, test) = test.with_context(|| format!("{display} has no line `Test: PACKAGE NAME`"))?;
     let name = patch.file_stem().and_then(|name| name.to_str()).context("a patch has no name")?;
     let [name, bug, package, test] = [name, bug, package, test].map(str::to_owned);
     Ok(Mutation { name, bug, package, test, patch: patch.to_owned() })
 }
 
 /// The copy of the repository to which patches are applied.
-struct Copy {
+struct Checkout {
     tree: String,
     target: String,
 }
 
-impl Copy {
+impl Checkout {
     /// Creates or updates the copy. Unchanged files are not rewritten, because a new mtime makes cargo recompile them.
-    fn of(workspace: &Workspace) -> Result<Self> {
-        let folder = cache()?.join("mutations");
-        let tree = folder.join("tree");
+    fn create(workspace: &Workspace) -> Result<Self> {
+        let dir = cache()?.join("mutations");
+        let tree = dir.join("tree");
         let files: BTreeSet<PathBuf> = workspace.files()?.into_iter().collect();
         for file in &files {
             let (from, to) = (workspace.workspace_root.join(file), tree.join(file));
@@ -108,33 +109,34 @@ impl Copy {
             let written = to.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&to, bytes));
             written.with_context(|| format!("failed to write {}", to.display()))?;
         }
-        remove_others(&tree, &tree, &files)?;
-        Ok(Self { tree: path(&tree)?, target: path(&folder.join("target"))? })
+        remove_deleted(&tree, &tree, &files)?;
+        Ok(Self { tree: path(&tree)?, target: path(&dir.join("target"))? })
     }
 
-    fn apply(&self, mutation: &Mutation, more: &[&str]) -> Result<()> {
+    fn apply(&self, mutation: &Mutation, extra_args: &[&str]) -> Result<()> {
         let patch = path(&mutation.patch)?;
-        let arguments = [&["-C", &self.tree, "apply", "--recount", "--whitespace=nowarn"], more, &[&patch]].concat();
+        let arguments =
+            [&["-C", &self.tree, "apply", "--recount", "--whitespace=nowarn"], extra_args, &[&patch]].concat();
         // If git found a repository in a parent directory, it would resolve the patch's paths against that.
-        program("git", &arguments).with_env("GIT_CEILING_DIRECTORIES", &self.above()?).run()
+        program("git", &arguments).with_env("GIT_CEILING_DIRECTORIES", &self.parent_dir()?).run()
     }
 
-    fn above(&self) -> Result<String> {
-        path(Path::new(&self.tree).parent().context("the copy lies in a folder")?)
+    fn parent_dir(&self) -> Result<String> {
+        path(Path::new(&self.tree).parent().context("the checkout has no parent directory")?)
     }
 
     /// Returns a `cargo test` command for `package`. Uses the dev profile, because build time dominates for these
     /// tests.
-    fn cargo(&self, package: &str, more: &[&str]) -> Process {
+    fn cargo(&self, package: &str, extra_args: &[&str]) -> Process {
         let manifest = format!("{}/Cargo.toml", self.tree);
         let test = ["test", "--locked", "--manifest-path", &manifest, "--package", package, "--lib"];
-        let process = cargo(&[&test, more].concat()).with_env("CARGO_TARGET_DIR", &self.target);
+        let process = cargo(&[&test, extra_args].concat()).with_env("CARGO_TARGET_DIR", &self.target);
         process.with_env("CARGO_PROFILE_DEV_DEBUG", "0")
     }
 
     /// Checks that each test exists and passes on unmodified code. Otherwise its result with the patch would mean
     /// nothing.
-    fn passes_without(&self, mutations: &[Mutation]) -> Result<()> {
+    fn check_baseline(&self, mutations: &[Mutation]) -> Result<()> {
         let mut tests: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for Mutation { package, test, .. } in mutations {
             tests.entry(package).or_default().insert(test);
@@ -143,7 +145,7 @@ impl Copy {
             let mut passed = BTreeSet::new();
             let names: Vec<&str> = tests.iter().copied().collect();
             let run = self.cargo(package, &[&["--", "--exact"][..], &names].concat());
-            run.run_watching(|line| {
+            run.run_observed(|line| {
                 let name = line.strip_prefix("test ").and_then(|line| line.strip_suffix(" ... ok"));
                 passed.extend(name.map(str::to_owned));
             })?;
@@ -160,12 +162,12 @@ impl Copy {
 }
 
 /// Removes files that are no longer in the repository.
-fn remove_others(tree: &Path, folder: &Path, files: &BTreeSet<PathBuf>) -> Result<()> {
-    let failed = || format!("failed to tidy {}", folder.display());
-    for entry in fs::read_dir(folder).with_context(failed)? {
+fn remove_deleted(tree: &Path, dir: &Path, files: &BTreeSet<PathBuf>) -> Result<()> {
+    let failed = || format!("failed to remove deleted files from {}", dir.display());
+    for entry in fs::read_dir(dir).with_context(failed)? {
         let path = entry.with_context(failed)?.path();
         if path.is_dir() {
-            remove_others(tree, &path, files)?;
+            remove_deleted(tree, &path, files)?;
         } else if path.strip_prefix(tree).is_ok_and(|file| !files.contains(file)) {
             fs::remove_file(&path).with_context(failed)?;
         }
@@ -178,9 +180,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_patch_says_what_is_wrong_and_who_has_to_notice() {
-        let folder = tempfile::tempdir().unwrap();
-        let patch = folder.path().join("vote-not-kept.patch");
+    fn reads_bug_and_test_from_patch_header() {
+        let dir = tempfile::tempdir().unwrap();
+        let patch = dir.path().join("vote-not-kept.patch");
         fs::write(&patch, "A vote is not kept.\nTest: orchestrator raft::a_vote_is_kept\n\ndiff --git a/x b/x\n")
             .unwrap();
         let Mutation { name, bug, package, test, .. } = read(&patch).unwrap();

@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 const FILE: &str = "target/skipped.txt";
 
 /// Deletes the list left by an earlier run.
-pub(crate) fn forget() -> Result<()> {
+pub(crate) fn clear() -> Result<()> {
     match fs::remove_file(FILE) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             Err(error).with_context(|| format!("failed to remove {FILE}"))
@@ -22,7 +22,7 @@ pub(crate) fn forget() -> Result<()> {
 }
 
 /// Prints each skipped test with its reason and returns their number.
-pub(crate) fn tell() -> Result<u64> {
+pub(crate) fn report() -> Result<u64> {
     let text = match fs::read_to_string(FILE) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
         read => read.with_context(|| format!("failed to read {FILE}"))?,
@@ -44,7 +44,7 @@ mod tests {
     use super::by_name;
 
     #[test]
-    fn a_test_is_skipped_once_however_often_it_is_told() {
+    fn retried_test_counts_as_skipped_once() {
         let skipped = by_name("b::second\tnot root\na::first\tno helm\nb::second\tnot root\n");
         assert_eq!(skipped.into_iter().collect::<Vec<_>>(), [("a::first", "no helm"), ("b::second", "not root")]);
     }

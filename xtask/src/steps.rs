@@ -1,15 +1,37 @@
 //! The steps of `verify` in execution order, with the cheapest and most informative first.
 
-use std::{env, fmt, thread};
+use std::fmt;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use clap::ValueEnum;
 
 use crate::process::cargo;
 use crate::test_counts::TestCounts;
-use crate::test_runner::{Packages, runner};
 use crate::workspace::Workspace;
-use crate::{fuzz, licences, skipped, tidy, upgrade};
+use crate::{fuzz, licences, protobuf, shellcheck, test_steps, tidy};
+
+/// A group of steps that one `make` target runs. CI runs all three.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum Suite {
+    /// Unit and integration tests that need no root, Go, Java or Kubernetes
+    Test,
+    /// Formatting, lints, documentation, licences and protobuf compatibility
+    Check,
+    /// Kubernetes, third-party servers and clients, upgrades and fuzzing
+    E2e,
+}
+
+impl Suite {
+    pub(crate) fn steps(self) -> &'static [Step] {
+        match self {
+            Self::Test => &[Step::Build, Step::Tests],
+            Self::Check => {
+                &[Step::Format, Step::Tidy, Step::Licences, Step::Shellcheck, Step::Protobuf, Step::Clippy, Step::Docs]
+            }
+            Self::E2e => &[Step::Build, Step::Upgrade, Step::Kubernetes, Step::System, Step::Fuzz],
+        }
+    }
+}
 
 /// A step of `verify`.
 ///
@@ -19,45 +41,55 @@ use crate::{fuzz, licences, skipped, tidy, upgrade};
 pub(crate) enum Step {
     /// Check formatting
     Format,
-    /// Run clippy with warnings as errors
-    Clippy,
-    /// Build all binaries and tests; integration tests run these binaries
-    Build,
-    /// Test a mixed-version cluster of the first release and this checkout
-    Upgrade,
-    /// Run the end-to-end tests, concurrently with the steps below
-    Stories,
-    /// Run all other tests
-    Tests,
-    /// Run each fuzz target for 1 minute
-    Fuzz,
-    /// Build the documentation and check its links
-    Docs,
-    /// Check the licences of all dependencies
-    Licences,
     /// Check repository conventions
     Tidy,
+    /// Check the licences of all dependencies
+    Licences,
+    /// Run ShellCheck on shell scripts
+    Shellcheck,
+    /// Check that the gRPC API is compatible with every release
+    Protobuf,
+    /// Run clippy with warnings as errors
+    Clippy,
+    /// Build the documentation and check its links
+    Docs,
+    /// Build all binaries and tests; integration tests run these binaries
+    Build,
+    /// Run the unit and integration tests that are not marked `#[ignore]`
+    Tests,
+    /// Test a mixed-version cluster of the first release and this checkout
+    Upgrade,
+    /// Run the end-to-end tests on Kubernetes, concurrently with the steps below
+    #[value(alias = "stories")]
+    Kubernetes,
+    /// Run the tests marked `#[ignore]` because they need root or third-party programs
+    System,
+    /// Run each fuzz target for 1 minute
+    Fuzz,
 }
 
 impl Step {
     /// Returns whether the step mostly waits, so that later steps can run concurrently with it.
-    pub(crate) fn runs_beside_others(self) -> bool {
-        self == Self::Stories
+    pub(crate) fn is_concurrent(self) -> bool {
+        self == Self::Kubernetes
     }
 
     /// Runs the step and adds its test results, if any, to `counts`.
     pub(crate) fn run(self, counts: &mut TestCounts) -> Result<()> {
         match self {
             Self::Format => format(),
-            Self::Clippy => clippy(),
-            Self::Build => build(),
-            Self::Upgrade => first_release(counts),
-            Self::Stories => stories(counts),
-            Self::Tests => tests(counts),
-            Self::Fuzz => fuzz::run(),
-            Self::Docs => docs(),
-            Self::Licences => licences::check(&Workspace::load()?),
             Self::Tidy => tidy::check(&Workspace::load()?),
+            Self::Licences => licences::check(&Workspace::load()?),
+            Self::Shellcheck => shellcheck::check(&Workspace::load()?),
+            Self::Protobuf => protobuf::check(&Workspace::load()?),
+            Self::Clippy => clippy(),
+            Self::Docs => docs(),
+            Self::Build => test_steps::build(),
+            Self::Tests => test_steps::default_tests(counts),
+            Self::Upgrade => test_steps::first_release(counts),
+            Self::Kubernetes => test_steps::kubernetes(counts),
+            Self::System => test_steps::system_tests(counts),
+            Self::Fuzz => fuzz::run(),
         }
     }
 }
@@ -79,80 +111,19 @@ fn clippy() -> Result<()> {
     cargo(&["clippy", "--locked", "--release", "--workspace", "--all-targets", "--", "-D", "warnings"]).run()
 }
 
-fn build() -> Result<()> {
-    cargo(&["build", "--locked", "--release", "--workspace", "--bins"]).run()?;
-    cargo(&[&TESTS[..], &["--no-run"]].concat()).run()
-}
-
-/// Arguments shared by all test runs.
-const TESTS: [&str; 5] = ["test", "--locked", "--release", "--workspace", "--no-fail-fast"];
-
-/// Maximum number of failed tests to retry. More failures than this are unlikely to be flakiness.
-const REPEATED_AT_MOST: usize = 5;
-
-/// Prefix for the output of end-to-end tests, which is interleaved with that of other steps.
-const STORIES_LABEL: &str = "stories | ";
-
-fn first_release(counts: &mut TestCounts) -> Result<()> {
-    match upgrade::first_release()? {
-        Some(former) => repeated(counts, |_, counts| upgrade::test(&former)?.run_watching(|line| counts.see(line))),
-        None => {
-            println!("SKIPPED: upgrade: this checkout lacks the history that the first release is built from");
-            Ok(())
-        }
-    }
-}
-
-fn stories(counts: &mut TestCounts) -> Result<()> {
-    repeated(counts, |names, counts| {
-        let runner = runner(Packages::Only("e2e"))?;
-        let arguments = [&TESTS[..], &["--config", &runner, "--test", "it", "--"], names].concat();
-        cargo(&arguments).run_labelled(STORIES_LABEL, |line| counts.see(line))
-    })
-}
-
-fn tests(counts: &mut TestCounts) -> Result<()> {
-    skipped::forget()?;
-    // Use one more thread than there are cores, because some test is always waiting for a process, a timer or the disk.
-    let cores = thread::available_parallelism().context("failed to count the cores")?;
-    let threads = env::var("RUST_TEST_THREADS").unwrap_or_else(|_unset| (cores.get() + 1).to_string());
-    let outcome = repeated(counts, |names, counts| {
-        let runner = runner(Packages::Without("e2e"))?;
-        let alone: &[&str] = if names.is_empty() { &[] } else { &["--test-threads", "1", "--exact"] };
-        let arguments = [&TESTS[..], &["--config", &runner, "--"], alone, names].concat();
-        cargo(&arguments).with_env("RUST_TEST_THREADS", &threads).run_watching(|line| counts.see(line))
-    });
-    counts.skip(skipped::tell()?);
-    outcome
-}
-
-/// Runs tests and retries a small number of failures once, in isolation.
-///
-/// `run` must run the named tests, or all tests if given no names. Real processes on a busy machine occasionally miss a
-/// deadline, whereas a real bug fails again. Tests that pass only on retry are reported, because flakiness also needs
-/// fixing.
-fn repeated(counts: &mut TestCounts, mut run: impl FnMut(&[&str], &mut TestCounts) -> Result<()>) -> Result<()> {
-    let outcome = run(&[], counts);
-    // Cargo's last summary covers only one crate's doc tests, so print the total.
-    println!("\n{counts}");
-    ensure!(counts.passed + counts.skipped > 0, "no test ran");
-    let names = counts.failures.clone();
-    if outcome.is_ok() || names.is_empty() || names.len() > REPEATED_AT_MOST || !counts.are_whole() {
-        return outcome;
-    }
-    let mut again = TestCounts::default();
-    let outcome = run(&names.iter().map(String::as_str).collect::<Vec<_>>(), &mut again);
-    for name in names.difference(&again.failures) {
-        println!("UNSTABLE: {name} failed among others and passed alone");
-    }
-    println!("\n{counts}; of those that failed {} passed alone", again.passed);
-    outcome?;
-    ensure!(again.passed >= counts.failed, "only {} of {} failed tests were told again", again.passed, counts.failed);
-    counts.pass_after_all();
-    Ok(())
-}
-
 fn docs() -> Result<()> {
     let process = cargo(&["doc", "--locked", "--release", "--workspace", "--no-deps", "--quiet"]);
     process.with_env("RUSTDOCFLAGS", "-D warnings").run()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_step_is_in_a_suite() {
+        for step in Step::value_variants() {
+            assert!(Suite::value_variants().iter().any(|suite| suite.steps().contains(step)), "CI never runs {step}");
+        }
+    }
 }

@@ -14,16 +14,16 @@ pub(crate) struct TestCounts {
     /// One-line failure reasons, for tests that print one directly after their result.
     reasons: BTreeMap<String, String>,
     /// The test that failed on the previous line. The next line may be its reason.
-    has_just_failed: Option<String>,
+    last_failed: Option<String>,
     /// Number of test binaries that started but printed no summary, because they were killed or are still running.
     unreported: u64,
 }
 
 impl TestCounts {
     /// Updates the counts from one line of test output. Ignores unrelated lines.
-    pub(crate) fn see(&mut self, line: &str) {
+    pub(crate) fn observe(&mut self, line: &str) {
         let line = line.trim_start();
-        if let Some(name) = self.has_just_failed.take()
+        if let Some(name) = self.last_failed.take()
             && !line.is_empty()
             && !line.starts_with("test ")
         {
@@ -38,12 +38,12 @@ impl TestCounts {
         } else if let Some((name, _time)) = line.strip_prefix("test ").and_then(|rest| rest.split_once(" ... FAILED")) {
             let name = name.trim_end_matches(" - should panic");
             self.failures.insert(name.to_owned());
-            self.has_just_failed = Some(name.to_owned());
+            self.last_failed = Some(name.to_owned());
         }
     }
 
     /// Returns the names of the failed tests, each with its reason if known.
-    pub(crate) fn complaints(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn failure_messages(&self) -> impl Iterator<Item = String> {
         self.failures.iter().map(|name| match self.reasons.get(name) {
             Some(reason) => format!("{name}: {reason}"),
             None => name.clone(),
@@ -51,12 +51,12 @@ impl TestCounts {
     }
 
     /// Returns whether every test binary printed its summary, which means that `failures` is complete.
-    pub(crate) fn are_whole(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.unreported == 0
     }
 
     /// Records that all failed tests passed on retry.
-    pub(crate) fn pass_after_all(&mut self) {
+    pub(crate) fn mark_retries_passed(&mut self) {
         self.passed += std::mem::take(&mut self.failed);
         self.failures.clear();
     }
@@ -100,59 +100,63 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reports_of_all_binaries_are_added_up() {
+    fn sums_the_results_of_all_binaries() {
         let mut counts = TestCounts::default();
-        counts.see("test result: ok. 10 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.25s");
-        counts.see("test scheduling::passes ... ok");
         counts
-            .see("test result: FAILED. 2 passed; 3 failed; 0 ignored; 0 measured; 7 filtered out; finished in 12.00s");
+            .observe("test result: ok. 10 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.25s");
+        counts.observe("test scheduling::passes ... ok");
+        counts.observe(
+            "test result: FAILED. 2 passed; 3 failed; 0 ignored; 0 measured; 7 filtered out; finished in 12.00s",
+        );
 
         assert_eq!((counts.passed, counts.failed, counts.skipped), (12, 3, 1));
         assert_eq!(counts.to_string(), "12 passed, 3 failed, 1 skipped");
     }
 
     #[test]
-    fn what_passes_when_told_again_counts_as_passed() {
+    fn successful_retry_counts_as_passed() {
         let mut counts = TestCounts::default();
-        counts.see("test life::a_server_ends ... FAILED");
-        counts
-            .see("test result: FAILED. 2 passed; 1 failed; 0 ignored; 0 measured; 7 filtered out; finished in 12.00s");
-        counts.pass_after_all();
+        counts.observe("test life::a_server_ends ... FAILED");
+        counts.observe(
+            "test result: FAILED. 2 passed; 1 failed; 0 ignored; 0 measured; 7 filtered out; finished in 12.00s",
+        );
+        counts.mark_retries_passed();
         let mut sum = TestCounts { skipped: 1, ..TestCounts::default() };
         sum.include(&counts);
         assert_eq!(sum.to_string(), "3 passed, 0 failed, 1 skipped");
     }
 
     #[test]
-    fn failed_tests_are_known_by_name() {
+    fn records_names_of_failed_tests() {
         let mut counts = TestCounts::default();
-        counts.see("test life::a_server_starts ... ok");
-        counts.see("test life::a_server_ends ... FAILED");
-        counts.see("test life::a_lie_is_refused - should panic ... FAILED");
-        counts.see("test a_node_is_lost ... FAILED (84.1 s)");
+        counts.observe("test life::a_server_starts ... ok");
+        counts.observe("test life::a_server_ends ... FAILED");
+        counts.observe("test life::a_lie_is_refused - should panic ... FAILED");
+        counts.observe("test a_node_is_lost ... FAILED (84.1 s)");
         let names = ["a_node_is_lost", "life::a_lie_is_refused", "life::a_server_ends"];
         assert_eq!(counts.failures, names.map(str::to_owned).into());
     }
 
     #[test]
-    fn a_failure_is_told_with_the_reason_that_follows_it() {
+    fn failure_includes_the_next_line_as_its_reason() {
         let mut counts = TestCounts::default();
-        counts.see("test a_node_is_lost ... FAILED (84.1 s)");
-        counts.see("in vain waited until a leader is there");
-        counts.see("which is told in many lines");
-        counts.see("test life::a_server_ends ... FAILED");
-        counts.see("test life::a_server_starts ... ok");
-        let complaints: Vec<String> = counts.complaints().collect();
-        assert_eq!(complaints, ["a_node_is_lost: in vain waited until a leader is there", "life::a_server_ends"]);
+        counts.observe("test a_node_is_lost ... FAILED (84.1 s)");
+        counts.observe("in vain waited until a leader is there");
+        counts.observe("which is told in many lines");
+        counts.observe("test life::a_server_ends ... FAILED");
+        counts.observe("test life::a_server_starts ... ok");
+        let failure_messages: Vec<String> = counts.failure_messages().collect();
+        assert_eq!(failure_messages, ["a_node_is_lost: in vain waited until a leader is there", "life::a_server_ends"]);
     }
 
     #[test]
-    fn a_binary_that_did_not_report_is_missed() {
+    fn detects_a_binary_without_a_summary() {
         let mut counts = TestCounts::default();
-        counts.see("running 12 tests");
-        assert!(!counts.are_whole());
-        counts.see("running away was no option");
-        counts.see("test result: ok. 12 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.25s");
-        assert!(counts.are_whole());
+        counts.observe("running 12 tests");
+        assert!(!counts.is_complete());
+        counts.observe("running away was no option");
+        counts
+            .observe("test result: ok. 12 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.25s");
+        assert!(counts.is_complete());
     }
 }

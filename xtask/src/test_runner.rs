@@ -21,17 +21,17 @@ pub(crate) enum Packages {
 /// Returns the value of cargo's `--config` option that makes xtask the test runner.
 pub(crate) fn runner(packages: Packages) -> Result<String> {
     // Use `argv[0]` rather than `current_exe`, because the build step may have replaced this binary.
-    let own = env::args_os().next().context("this program was started without a name")?;
-    let own = std::path::absolute(own).context("failed to find this program")?;
-    let own = own.to_str().context("this program's path is not UTF-8")?;
+    let xtask = env::args_os().next().context("argv[0] is missing")?;
+    let xtask = std::path::absolute(xtask).context("failed to find this program")?;
+    let xtask = xtask.to_str().context("this program's path is not UTF-8")?;
     let (option, package) = match packages {
         Packages::Only(package) => ("--only", package),
         Packages::Without(package) => ("--without", package),
     };
     // A JSON array of strings is also valid TOML.
-    let words =
-        serde_json::to_string(&[own, "run-test", option, package, "--"]).context("failed to write the runner")?;
-    Ok(format!("target.'cfg(all())'.runner = {words}"))
+    let args = serde_json::to_string(&[xtask, "run-test", option, package, "--"])
+        .context("failed to serialize the runner command")?;
+    Ok(format!("target.'cfg(all())'.runner = {args}"))
 }
 
 /// Arguments of the test runner. Cargo appends the test binary and sets its environment.
@@ -52,7 +52,7 @@ impl RunTest {
     /// Replaces this process with the test binary, or returns success if its package is not selected.
     pub(crate) fn run(self) -> Result<ExitCode> {
         let package = env::var("CARGO_PKG_NAME").unwrap_or_default();
-        if !self.means(&package) {
+        if !self.selects(&package) {
             return Ok(ExitCode::SUCCESS);
         }
         let [program, arguments @ ..] = &self.command[..] else { unreachable!("clap requires one") };
@@ -60,7 +60,7 @@ impl RunTest {
             .with_context(|| format!("failed to run {}", program.display()))
     }
 
-    fn means(&self, package: &str) -> bool {
+    fn selects(&self, package: &str) -> bool {
         self.only.as_deref().is_none_or(|only| only == package)
             && self.without.as_deref().is_none_or(|without| without != package)
     }
@@ -71,23 +71,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_package_is_run_alone_or_left_out() {
+    fn selects_or_excludes_a_package() {
         let run = |only: Option<&str>, without: Option<&str>| RunTest {
             only: only.map(str::to_owned),
             without: without.map(str::to_owned),
             command: Vec::new(),
         };
-        assert!(run(Some("e2e"), None).means("e2e"));
-        assert!(!run(Some("e2e"), None).means("cli"));
-        assert!(!run(None, Some("e2e")).means("e2e"));
-        assert!(run(None, Some("e2e")).means("cli"));
+        assert!(run(Some("e2e"), None).selects("e2e"));
+        assert!(!run(Some("e2e"), None).selects("cli"));
+        assert!(!run(None, Some("e2e")).selects("e2e"));
+        assert!(run(None, Some("e2e")).selects("cli"));
     }
 
     #[test]
-    fn cargo_reads_the_runner_as_we_write_it() {
+    fn runner_config_is_an_argument_array() {
         let config = runner(Packages::Only("e2e")).unwrap();
-        let words = config.strip_prefix("target.'cfg(all())'.runner = ").unwrap();
-        let words: Vec<String> = serde_json::from_str(words).unwrap();
-        assert_eq!(words[1..], ["run-test", "--only", "e2e", "--"]);
+        let args = config.strip_prefix("target.'cfg(all())'.runner = ").unwrap();
+        let args: Vec<String> = serde_json::from_str(args).unwrap();
+        assert_eq!(args[1..], ["run-test", "--only", "e2e", "--"]);
     }
 }

@@ -15,17 +15,18 @@ use crate::workspace::{Workspace, cache, path};
 const RELEASES: &str = "orchestrator/testdata";
 /// The release that `cargo xtask verify` tests against. It supports the fewest log commands.
 const FIRST_RELEASE: &str = "67ba489";
-const TEST: &str = "upgrade::members_of_two_releases_read_one_log_and_hold_one_state";
+/// The mixed-version test. It is ignored by default because it needs an earlier binary.
+pub(crate) const TEST: &str = "upgrade::members_of_two_releases_read_one_log_and_hold_one_state";
 
 pub(crate) fn run(commits: &[String]) -> Result<()> {
     let workspace = Workspace::load()?;
     let root = path(&workspace.workspace_root)?;
     let commits = if commits.is_empty() { releases(&workspace.workspace_root)? } else { commits.to_vec() };
-    ensure!(!commits.is_empty(), "{RELEASES} names no release");
+    ensure!(!commits.is_empty(), "{RELEASES} contains no release");
     for commit in &commits {
-        let former = build(&root, commit).with_context(|| format!("failed to build the orchestrator of {commit}"))?;
-        eprintln!("\n== from {commit}: {former}");
-        test(&former)?.run()?;
+        let previous = build(&root, commit).with_context(|| format!("failed to build the orchestrator of {commit}"))?;
+        eprintln!("\n== from {commit}: {previous}");
+        test(&previous)?.run()?;
     }
     Ok(())
 }
@@ -33,8 +34,7 @@ pub(crate) fn run(commits: &[String]) -> Result<()> {
 /// Returns the path of the [`FIRST_RELEASE`] binary, or `None` in a shallow clone or outside a git checkout.
 pub(crate) fn first_release() -> Result<Option<String>> {
     let root = path(&Workspace::load()?.workspace_root)?;
-    let commit = format!("{FIRST_RELEASE}^{{commit}}");
-    if program("git", &["-C", &root, "cat-file", "-e", &commit]).complaint()?.is_some() {
+    if !has_commit(&root, FIRST_RELEASE)? {
         return Ok(None);
     }
     build(&root, FIRST_RELEASE)
@@ -42,20 +42,27 @@ pub(crate) fn first_release() -> Result<Option<String>> {
         .map(Some)
 }
 
-/// Returns the command that tests the `former` binary together with the current one.
-pub(crate) fn test(former: &str) -> Result<Process> {
+/// Returns the command that tests the `previous` binary together with the current one.
+pub(crate) fn test(previous: &str) -> Result<Process> {
     let runner = runner(Packages::Only("orchestrator"))?;
     let test = ["test", "--locked", "--release", "--workspace", "--config", &runner, "--test", "it", "--"];
     let process = cargo(&[&test[..], &["--include-ignored", "--exact", TEST]].concat());
-    Ok(process.with_env("DRAGNET_FORMER_ORCHESTRATOR", former))
+    Ok(process.with_env("DRAGNET_FORMER_ORCHESTRATOR", previous))
 }
 
-fn releases(root: &Path) -> Result<Vec<String>> {
-    let folder = root.join(RELEASES);
-    let failed = || format!("failed to list {}", folder.display());
-    let entries = fs::read_dir(&folder).with_context(failed)?.collect::<Result<Vec<_>, _>>().with_context(failed)?;
-    let folders = entries.iter().filter(|entry| entry.path().is_dir());
-    let mut names: Vec<_> = folders.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+/// Returns whether the repository at `root` contains `commit`. A shallow clone may not.
+pub(crate) fn has_commit(root: &str, commit: &str) -> Result<bool> {
+    let commit = format!("{commit}^{{commit}}");
+    Ok(program("git", &["-C", root, "cat-file", "-e", &commit]).failure_output()?.is_none())
+}
+
+/// Returns the commits of all releases.
+pub(crate) fn releases(root: &Path) -> Result<Vec<String>> {
+    let dir = root.join(RELEASES);
+    let failed = || format!("failed to list {}", dir.display());
+    let entries = fs::read_dir(&dir).with_context(failed)?.collect::<Result<Vec<_>, _>>().with_context(failed)?;
+    let dirs = entries.iter().filter(|entry| entry.path().is_dir());
+    let mut names: Vec<_> = dirs.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
     names.sort();
     Ok(names)
 }
@@ -64,12 +71,12 @@ fn releases(root: &Path) -> Result<Vec<String>> {
 fn build(root: &str, commit: &str) -> Result<String> {
     let found = program("git", &["-C", root, "rev-parse", "--verify", &format!("{commit}^{{commit}}")]).output()?;
     let commit = String::from_utf8_lossy(&found).trim().to_owned();
-    let folder = cache()?.join("former").join(&commit);
-    let built = folder.join("orchestrator");
+    let dir = cache()?.join("former").join(&commit);
+    let built = dir.join("orchestrator");
     if !built.exists() {
-        let tree = folder.join("tree");
+        let tree = dir.join("tree");
         fs::create_dir_all(&tree).with_context(|| format!("failed to create {}", tree.display()))?;
-        let (tree, archive) = (path(&tree)?, path(&folder.join("tree.tar"))?);
+        let (tree, archive) = (path(&tree)?, path(&dir.join("tree.tar"))?);
         program("git", &["-C", root, "archive", "--output", &archive, &commit]).run()?;
         // `-m` sets mtimes to now. Cargo would treat files older than its last build, of another release, as unchanged.
         program("tar", &["-xmf", &archive, "-C", &tree]).run()?;
@@ -81,10 +88,12 @@ fn build(root: &str, commit: &str) -> Result<String> {
             cargo(&build).with_env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0").with_env("CARGO_PROFILE_RELEASE_DEBUG", "0");
         process.with_env("CARGO_TARGET_DIR", &target).run()?;
         // Rename into place, because later runs assume that an existing binary is complete.
-        let new = folder.join("orchestrator.new");
-        let kept = fs::copy(format!("{target}/release/orchestrator"), &new).and_then(|_| fs::rename(&new, &built));
-        kept.with_context(|| format!("failed to keep {}", built.display()))?;
-        fs::remove_dir_all(&tree).and_then(|()| fs::remove_file(&archive)).context("failed to tidy up")?;
+        let new = dir.join("orchestrator.new");
+        let cached = fs::copy(format!("{target}/release/orchestrator"), &new).and_then(|_| fs::rename(&new, &built));
+        cached.with_context(|| format!("failed to cache {}", built.display()))?;
+        fs::remove_dir_all(&tree)
+            .and_then(|()| fs::remove_file(&archive))
+            .context("failed to remove the extracted sources")?;
     }
     path(&built)
 }

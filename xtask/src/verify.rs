@@ -20,7 +20,7 @@ const REPORT: &str = "target/verify.json";
 
 /// The result of a step.
 #[derive(Debug, Serialize)]
-struct Ended {
+struct StepResult {
     step: String,
     seconds: f64,
     passed: bool,
@@ -28,56 +28,56 @@ struct Ended {
     counts: TestCounts,
 }
 
-pub(crate) fn run(chosen: &[Step]) -> Result<()> {
+pub(crate) fn run(selected: &[Step]) -> Result<()> {
     let steps: Vec<Step> =
-        Step::value_variants().iter().copied().filter(|step| chosen.is_empty() || chosen.contains(step)).collect();
+        Step::value_variants().iter().copied().filter(|step| selected.is_empty() || selected.contains(step)).collect();
     let started = Instant::now();
-    let ended = thread::scope(|scope| {
-        let (mut ended, mut beside) = (Vec::new(), Vec::new());
+    let results = thread::scope(|scope| {
+        let (mut results, mut concurrent) = (Vec::new(), Vec::new());
         for (number, step) in (1..).zip(steps.iter().copied()) {
             eprintln!("\n== {number}/{} {step}", steps.len());
-            match step.runs_beside_others() {
-                true => beside.push(scope.spawn(move || carry_out(step))),
-                false => ended.push(carry_out(step)),
+            match step.is_concurrent() {
+                true => concurrent.push(scope.spawn(move || run_step(step))),
+                false => results.push(run_step(step)),
             }
         }
-        ended.extend(beside.into_iter().map(|step| step.join().expect("a step does not panic")));
-        ended
+        results.extend(concurrent.into_iter().map(|step| step.join().expect("a step does not panic")));
+        results
     });
-    summarize(&ended, started.elapsed().as_secs_f64())?;
-    let failures: Vec<&str> = ended.iter().filter(|step| !step.passed).map(|step| step.step.as_str()).collect();
+    summarize(&results, started.elapsed().as_secs_f64())?;
+    let failures: Vec<&str> = results.iter().filter(|step| !step.passed).map(|step| step.step.as_str()).collect();
     if !failures.is_empty() {
         bail!("verify failed in: {}", failures.join(", "));
     }
-    eprintln!("\n== verify: all good");
+    eprintln!("\n== verify: passed");
     Ok(())
 }
 
-fn carry_out(step: Step) -> Ended {
+fn run_step(step: Step) -> StepResult {
     let (started, mut counts) = (Instant::now(), TestCounts::default());
     let outcome = step.run(&mut counts);
     if let Err(error) = &outcome {
         eprintln!("== {step} FAILED: {error:#}");
     }
-    Ended { step: step.to_string(), seconds: started.elapsed().as_secs_f64(), passed: outcome.is_ok(), counts }
+    StepResult { step: step.to_string(), seconds: started.elapsed().as_secs_f64(), passed: outcome.is_ok(), counts }
 }
 
-fn summarize(ended: &[Ended], seconds: f64) -> Result<()> {
+fn summarize(results: &[StepResult], seconds: f64) -> Result<()> {
     let mut sum = TestCounts::default();
     println!();
-    for Ended { step, seconds, passed, counts } in ended {
-        println!("== {step:<9} {seconds:>7.1} s{}", if *passed { "" } else { "  FAILED" });
+    for StepResult { step, seconds, passed, counts } in results {
+        println!("== {step:<10} {seconds:>7.1} s{}", if *passed { "" } else { "  FAILED" });
         sum.include(counts);
     }
-    println!("== all steps {seconds:>7.1} s");
+    println!("== all steps  {seconds:>7.1} s");
     if sum != TestCounts::default() {
         // Repeat the failures here in case only the end of the log is kept.
-        for complaint in ended.iter().flat_map(|step| step.counts.complaints()) {
-            println!("failed: {complaint}");
+        for message in results.iter().flat_map(|step| step.counts.failure_messages()) {
+            println!("failed: {message}");
         }
         println!("\n{sum}");
     }
-    fs::create_dir_all("target").context("failed to create the folder target")?;
-    let text = serde_json::to_string_pretty(ended).context("failed to write down the steps")?;
+    fs::create_dir_all("target").context("failed to create the target directory")?;
+    let text = serde_json::to_string_pretty(results).context("failed to serialize the report")?;
     fs::write(REPORT, text + "\n").with_context(|| format!("failed to write {REPORT}"))
 }

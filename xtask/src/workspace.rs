@@ -50,7 +50,7 @@ impl Workspace {
     }
 
     /// Loads a separate workspace in this repository, without its dependencies.
-    pub(crate) fn load_beside(manifest: &str) -> Result<Self> {
+    pub(crate) fn load_separate(manifest: &str) -> Result<Self> {
         let json = cargo(&["metadata", "--locked", "--no-deps", "--format-version", "1", "--manifest-path", manifest])
             .output()?;
         serde_json::from_slice(&json)
@@ -84,16 +84,16 @@ impl Workspace {
     }
 
     /// Returns a package's directory relative to the root, such as `crates/types`.
-    pub(crate) fn folder<'a>(&self, package: &'a Package) -> &'a Path {
-        let folder = package.manifest_path.parent().unwrap_or(&package.manifest_path);
-        folder.strip_prefix(&self.workspace_root).unwrap_or(folder)
+    pub(crate) fn dir<'a>(&self, package: &'a Package) -> &'a Path {
+        let dir = package.manifest_path.parent().unwrap_or(&package.manifest_path);
+        dir.strip_prefix(&self.workspace_root).unwrap_or(dir)
     }
 }
 
 /// Returns the cache directory, which the `Makefile` and the setup script also use.
 pub(crate) fn cache() -> Result<PathBuf> {
     let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".cache")));
-    Ok(cache.context("there is no home folder")?.join("dragnet"))
+    Ok(cache.context("failed to find the home directory; set XDG_CACHE_HOME")?.join("dragnet"))
 }
 
 pub(crate) fn path(path: &Path) -> Result<String> {

@@ -55,7 +55,8 @@ fn page_path() -> PathBuf {
 fn split_page<'a>(page: &'a str, program: &str) -> (&'a str, &'a str, &'a str) {
     let section = page.find(&format!("\n## {program}\n")).unwrap_or_else(|| panic!("{PAGE} has no `## {program}`"));
     let start = section + page[section..].find(TABLE_HEADER).expect("the section has a table") + TABLE_HEADER.len();
-    let length: usize = page[start..].split_inclusive('\n').take_while(|line| line.starts_with('|')).map(str::len).sum();
+    let length: usize =
+        page[start..].split_inclusive('\n').take_while(|line| line.starts_with('|')).map(str::len).sum();
     (&page[..start], &page[start..start + length], &page[start + length..])
 }
 

@@ -205,7 +205,8 @@ fn caller_from_local_user(accounts: &Accounts, client: SocketAddr, server: Socke
 
 /// Returns the connection limit, reduced if necessary to leave file descriptors for the node itself.
 fn connection_limit() -> usize {
-    let available = service::process::raise_file_limit().map(|all| all.saturating_sub(RESERVED_DESCRIPTORS).max(all / 2));
+    let available =
+        service::process::raise_file_limit().map(|all| all.saturating_sub(RESERVED_DESCRIPTORS).max(all / 2));
     available
         .and_then(|available| usize::try_from(available).ok())
         .map_or(MAX_CONNECTIONS, |available| available.min(MAX_CONNECTIONS))

@@ -11,12 +11,12 @@ pub(super) fn sections(source: &str) -> Result<String> {
     let (conditions, reasons) = (meanings(source), reasons(source));
     ensure!(!conditions.is_empty(), "no meanings of conditions were found in conditions.rs");
     ensure!(!reasons.is_empty(), "no reasons of conditions were found in conditions.rs");
-    let mut text = "\n## Conditions\n\n| condition | true means |\n|---|---|\n".to_owned();
+    let mut text = "\n## Conditions\n\n| condition | meaning when true |\n|---|---|\n".to_owned();
     for (name, meaning) in conditions {
         writeln!(text, "| `{name}` | {meaning} |")?;
     }
-    text.push_str("\n## Reasons\n\nWords for programs, stable; the message beside them is for people.\n\n");
-    text.push_str("| reason | says |\n|---|---|\n");
+    text.push_str("\n## Reasons\n\nReasons are stable identifiers for programs. The accompanying messages are for people and may change.\n\n");
+    text.push_str("| reason | meaning |\n|---|---|\n");
     for (name, meaning) in reasons {
         writeln!(text, "| `{name}` | {meaning} |")?;
     }
@@ -28,14 +28,14 @@ fn meanings(source: &str) -> Vec<(&str, &str)> {
     let body = source.split_once("fn meaning(").map_or("", |(_, rest)| rest);
     let body = body.split_once("\n    }\n").map_or(body, |(body, _)| body);
     let mut arms = Vec::new();
-    let mut begun = None;
+    let mut open_arm = None;
     for line in body.lines().map(str::trim) {
-        let alone = || line.strip_prefix('"')?.strip_suffix('"');
+        let string_literal = || line.strip_prefix('"')?.strip_suffix('"');
         if let Some(arm) = line.strip_suffix("\",").and_then(|line| line.split_once(" => \"")) {
             arms.push(arm);
         } else if let Some(name) = line.strip_suffix(" => {") {
-            begun = Some(name);
-        } else if let Some(arm) = begun.zip(alone()) {
+            open_arm = Some(name);
+        } else if let Some(arm) = open_arm.zip(string_literal()) {
             arms.push(arm);
         }
     }
@@ -47,12 +47,12 @@ fn reasons(source: &str) -> Vec<(&str, String)> {
     let body = source.split_once("mod reason {").map_or("", |(_, rest)| rest);
     let body = body.split_once("\n}\n").map_or(body, |(body, _)| body);
     let mut reasons = Vec::new();
-    let mut told: Vec<&str> = Vec::new();
+    let mut description: Vec<&str> = Vec::new();
     for line in body.lines().map(str::trim) {
         if let Some(text) = line.strip_prefix("/// ") {
-            told.push(text);
+            description.push(text);
         } else if let Some(name) = line.strip_suffix("\";").and_then(|line| line.rsplit('"').next()) {
-            reasons.push((name, std::mem::take(&mut told).join(" ")));
+            reasons.push((name, std::mem::take(&mut description).join(" ")));
         }
     }
     reasons
@@ -86,7 +86,7 @@ pub mod reason {
     }
 
     #[test]
-    fn a_table_that_looks_different_is_noticed() {
+    fn rejects_unrecognized_source() {
         assert!(sections("fn main() {}").is_err());
     }
 }

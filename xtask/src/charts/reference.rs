@@ -5,21 +5,21 @@ use std::fmt::Write as _;
 use anyhow::{Context, Result};
 use serde_json::{Map, Value};
 
-use super::definitions::Definition;
+use super::crds::Crd;
 
-const HEAD: &str = "# Custom resource reference
+const HEADER: &str = "# Custom resource reference
 
 Generated from `crds/` by `cargo xtask fix`. See [operator.md](operator.md) for how to use the resources.
 Fields in **bold** are required. `a[].b` is field `b` of each entry of list `a`.
 ";
 
-pub(super) fn page(definitions: &[Definition]) -> Result<String> {
-    let mut page = HEAD.to_owned();
-    for definition in definitions {
-        let spec = &definition.content["spec"];
+pub(super) fn page(crds: &[Crd]) -> Result<String> {
+    let mut page = HEADER.to_owned();
+    for crd in crds {
+        let spec = &crd.content["spec"];
         let names = &spec["names"];
         let version = &spec["versions"][0];
-        let kind = names["kind"].as_str().context("a definition names no kind")?;
+        let kind = names["kind"].as_str().context("a CRD has no kind")?;
         write!(page, "\n## {kind}\n\n")?;
         let schema = &version["schema"]["openAPIV3Schema"];
         writeln!(page, "{}", text(schema))?;
@@ -39,7 +39,7 @@ pub(super) fn page(definitions: &[Definition]) -> Result<String> {
             if schema.is_object() {
                 write!(page, "\n### {heading}\n")?;
                 rules(&mut page, schema)?;
-                page.push_str("\n| field | type | default | what it is |\n|---|---|---|---|\n");
+                page.push_str("\n| field | type | default | description |\n|---|---|---|---|\n");
                 fields(&mut page, schema, "")?;
             }
         }
@@ -65,17 +65,17 @@ fn fields(page: &mut String, schema: &Value, prefix: &str) -> Result<()> {
     let required = schema["required"].as_array().map(Vec::as_slice).unwrap_or_default();
     for (name, field) in properties {
         let path = format!("{prefix}{name}");
-        let must = required.iter().any(|required| required == name) && field.get("default").is_none();
-        let shown = if must { format!("**`{path}`**") } else { format!("`{path}`") };
+        let is_required = required.iter().any(|required| required == name) && field.get("default").is_none();
+        let display = if is_required { format!("**`{path}`**") } else { format!("`{path}`") };
         let default = match field.get("default") {
             Some(default) if !default.is_object() => format!("`{}`", cell(&serde_json::to_string(default)?)),
             Some(_) | None => String::new(),
         };
-        let mut about = vec![text(field)];
-        about.extend(limits(field));
-        about.extend(messages(field).into_iter().map(|message| format!("*{message}*")));
-        about.retain(|part| !part.is_empty());
-        writeln!(page, "| {shown} | {} | {default} | {} |", type_of(field), cell(&about.join(" ")))?;
+        let mut description = vec![text(field)];
+        description.extend(limits(field));
+        description.extend(messages(field).into_iter().map(|message| format!("*{message}*")));
+        description.retain(|part| !part.is_empty());
+        writeln!(page, "| {display} | {} | {default} | {} |", type_of(field), cell(&description.join(" ")))?;
         if is_conditions(name) {
             continue; // Every CRD uses the standard Kubernetes condition type.
         }
@@ -113,9 +113,9 @@ fn limits(field: &Value) -> Option<String> {
         format!("One of {}.", values.join(", "))
     });
     let range = match (field["minimum"].as_f64(), field["maximum"].as_f64()) {
-        (Some(least), Some(most)) => Some(format!("{least} to {most}.")),
-        (Some(least), None) => Some(format!("At least {least}.")),
-        (None, Some(most)) => Some(format!("At most {most}.")),
+        (Some(min), Some(max)) => Some(format!("{min} to {max}.")),
+        (Some(min), None) => Some(format!("At least {min}.")),
+        (None, Some(max)) => Some(format!("At most {max}.")),
         (None, None) => None,
     };
     values.or(range)
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_field_is_told_with_type_default_limits_and_rule() {
+    fn row_has_type_default_limits_and_rule() {
         let schema = json!({
             "required": ["url"],
             "properties": {

@@ -17,17 +17,17 @@ struct Row {
 }
 
 /// Returns `readme` with the table for `values` inserted between the markers.
-pub(super) fn into_readme(readme: &str, values: &str) -> Result<String> {
+pub(super) fn update_readme(readme: &str, values: &str) -> Result<String> {
     let (before, rest) = readme.split_once(BEGIN).with_context(|| format!("README.md has no line {}", BEGIN.trim()))?;
     let (_old, after) = rest.split_once(END).with_context(|| format!("README.md has no line {}", END.trim()))?;
     Ok(format!("{before}{BEGIN}\n{}\n{END}{after}", table(values)?))
 }
 
 fn table(values: &str) -> Result<String> {
-    let defaults: Value = yaml_serde::from_str(values).context("values.yaml is no YAML")?;
+    let defaults: Value = yaml_serde::from_str(values).context("values.yaml is not valid YAML")?;
     let rows = rows(values)?;
-    every_value_is_told(&defaults, &mut Vec::new(), &rows)?;
-    let mut table = String::from("| value | default | what it does |\n|---|---|---|\n");
+    check_documented(&defaults, &mut Vec::new(), &rows)?;
+    let mut table = String::from("| value | default | description |\n|---|---|---|\n");
     for row in rows {
         let default = row.path.iter().try_fold(&defaults, |value, key| value.get(key));
         let default = default.with_context(|| format!("values.yaml has no {}", row.path.join(".")))?;
@@ -41,12 +41,12 @@ fn table(values: &str) -> Result<String> {
 fn rows(values: &str) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     let mut path: Vec<String> = Vec::new();
-    let mut told: Option<String> = None;
+    let mut description: Option<String> = None;
     for line in values.lines() {
         let content = line.trim_start();
         if let Some(text) = content.strip_prefix("# -- ") {
-            ensure!(told.is_none(), "two lines above one key: {text}");
-            told = Some(text.to_owned());
+            ensure!(description.is_none(), "two `# --` comments precede one key: {text}");
+            description = Some(text.to_owned());
         } else if let Some((key, _value)) = content.split_once(':')
             && !content.starts_with(['#', '-'])
         {
@@ -55,28 +55,28 @@ fn rows(values: &str) -> Result<Vec<Row>> {
             if depth <= path.len() {
                 path.truncate(depth);
                 path.push(key.to_owned());
-                if let Some(text) = told.take() {
+                if let Some(text) = description.take() {
                     rows.push(Row { path: path.clone(), text });
                 }
             }
         }
     }
-    if let Some(text) = told {
-        bail!("nothing is below the line `# -- {text}`");
+    if let Some(text) = description {
+        bail!("no key follows the comment `# -- {text}`");
     }
     Ok(rows)
 }
 
-fn every_value_is_told(value: &Value, path: &mut Vec<String>, rows: &[Row]) -> Result<()> {
+fn check_documented(value: &Value, path: &mut Vec<String>, rows: &[Row]) -> Result<()> {
     if rows.iter().any(|row| row.path == *path) {
         return Ok(());
     }
     let Some(map) = value.as_object().filter(|map| !map.is_empty()) else {
-        bail!("values.yaml does not say what {} does: put a line `# -- …` above it", path.join("."));
+        bail!("{} is undocumented in values.yaml; add a `# -- …` comment above it", path.join("."));
     };
     for (key, value) in map {
         path.push(key.clone());
-        every_value_is_told(value, path, rows)?;
+        check_documented(value, path, rows)?;
         path.pop();
     }
     Ok(())
@@ -92,26 +92,26 @@ mod tests {
     fn every_documented_value_is_a_line_with_its_default() {
         let readme = format!("# Chart\n{BEGIN}old{END}after\n");
         let expected = format!(
-            "# Chart\n{BEGIN}\n| value | default | what it does |\n|---|---|---|\n| `image.tag` | `\"\"` | Its tag |\n\
+            "# Chart\n{BEGIN}\n| value | default | description |\n|---|---|---|\n| `image.tag` | `\"\"` | Its tag |\n\
              | `peers` | `[{{\"namespaceSelector\":{{}}}}]` | Who may \\| ask |\n\n{END}after\n"
         );
-        assert_eq!(into_readme(&readme, VALUES).unwrap(), expected);
-        assert_eq!(into_readme(&expected, VALUES).unwrap(), expected, "made twice, it is the same");
+        assert_eq!(update_readme(&readme, VALUES).unwrap(), expected);
+        assert_eq!(update_readme(&expected, VALUES).unwrap(), expected, "regenerating must change nothing");
     }
 
     #[test]
-    fn a_value_that_nobody_explains_is_found() {
+    fn rejects_an_undocumented_value() {
         let error = table(&format!("{VALUES}secret: 1\n")).unwrap_err();
-        assert!(error.to_string().starts_with("values.yaml does not say what secret does"), "{error}");
+        assert!(error.to_string().starts_with("secret is undocumented in values.yaml"), "{error}");
     }
 
     #[test]
-    fn a_line_that_explains_nothing_is_found() {
+    fn rejects_a_comment_without_a_key() {
         assert!(table(&format!("{VALUES}# -- Lost\n")).unwrap_err().to_string().contains("Lost"));
     }
 
     #[test]
-    fn a_readme_without_marks_is_refused() {
-        assert!(into_readme("# Chart\n", VALUES).is_err());
+    fn rejects_a_readme_without_markers() {
+        assert!(update_readme("# Chart\n", VALUES).is_err());
     }
 }

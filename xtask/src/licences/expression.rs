@@ -59,7 +59,7 @@ fn any(tokens: &mut Tokens) -> Result<Expression> {
     while tokens.next_if(|token| token == "OR" || token == "/").is_some() {
         parts.push(all(tokens)?);
     }
-    Ok(alone_or(parts, Expression::Any))
+    Ok(single_or(parts, Expression::Any))
 }
 
 fn all(tokens: &mut Tokens) -> Result<Expression> {
@@ -67,7 +67,7 @@ fn all(tokens: &mut Tokens) -> Result<Expression> {
     while tokens.next_if_eq("AND").is_some() {
         parts.push(licence(tokens)?);
     }
-    Ok(alone_or(parts, Expression::All))
+    Ok(single_or(parts, Expression::All))
 }
 
 fn licence(tokens: &mut Tokens) -> Result<Expression> {
@@ -91,7 +91,7 @@ fn name(tokens: &mut Tokens) -> Result<String> {
     }
 }
 
-fn alone_or(mut parts: Vec<Expression>, join: impl Fn(Vec<Expression>) -> Expression) -> Expression {
+fn single_or(mut parts: Vec<Expression>, join: impl Fn(Vec<Expression>) -> Expression) -> Expression {
     match parts.len() {
         1 => parts.remove(0),
         _more => join(parts),

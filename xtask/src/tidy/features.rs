@@ -10,24 +10,24 @@ use anyhow::{Context, Result};
 use crate::process::cargo;
 use crate::workspace::Workspace;
 
-const ALONE: &str = "dragnet";
+const BUNDLE: &str = "dragnet";
 
 pub(super) fn check(_workspace: &Workspace) -> Result<Vec<String>> {
-    Ok(missing(&features(&["--package", ALONE])?, &features(&["--workspace"])?))
+    Ok(missing(&features(&["--package", BUNDLE])?, &features(&["--workspace"])?))
 }
 
 /// Returns one line per package and feature set in the normal and build dependencies.
-fn features(of: &[&str]) -> Result<BTreeSet<String>> {
+fn features(selection: &[&str]) -> Result<BTreeSet<String>> {
     let tree =
         ["tree", "--locked", "--edges", "normal,build", "--prefix", "none", "--no-dedupe", "--format", "{p} {f}"];
-    let output = cargo(&[&tree, of].concat()).output()?;
-    let text = String::from_utf8(output).context("cargo tree does not print UTF-8")?;
+    let output = cargo(&[&tree, selection].concat()).output()?;
+    let text = String::from_utf8(output).context("the output of cargo tree is not UTF-8")?;
     Ok(text.lines().map(str::to_owned).collect())
 }
 
-fn missing(alone: &BTreeSet<String>, whole: &BTreeSet<String>) -> Vec<String> {
-    let others = alone.difference(whole);
-    others.map(|package| format!("for {ALONE} alone this has other features: {package}")).collect()
+fn missing(bundle: &BTreeSet<String>, workspace: &BTreeSet<String>) -> Vec<String> {
+    let others = bundle.difference(workspace);
+    others.map(|package| format!("features differ when only {BUNDLE} is built: {package}")).collect()
 }
 
 #[cfg(test)]
@@ -37,9 +37,9 @@ mod tests {
     #[test]
     fn a_package_with_fewer_features_is_named() {
         let set = |lines: &[&str]| lines.iter().map(|line| (*line).to_owned()).collect::<BTreeSet<_>>();
-        let whole = set(&["nix v0.31.3 fs,net", "bytes v1.10.1 std", "kube v5.0.0 client"]);
-        assert_eq!(missing(&set(&["bytes v1.10.1 std"]), &whole), [""; 0]);
-        let problems = missing(&set(&["nix v0.31.3 fs"]), &whole);
-        assert_eq!(problems, ["for dragnet alone this has other features: nix v0.31.3 fs"]);
+        let workspace = set(&["nix v0.31.3 fs,net", "bytes v1.10.1 std", "kube v5.0.0 client"]);
+        assert_eq!(missing(&set(&["bytes v1.10.1 std"]), &workspace), [""; 0]);
+        let problems = missing(&set(&["nix v0.31.3 fs"]), &workspace);
+        assert_eq!(problems, ["features differ when only dragnet is built: nix v0.31.3 fs"]);
     }
 }

@@ -9,7 +9,7 @@ use crate::tidy::code::without_comments_and_literals;
 use crate::workspace::Workspace;
 
 /// Keys that the logger adds to each line.
-const TAKEN: &[&str] = &["timestamp", "level", "target", "message", "span", "spans"];
+const RESERVED: &[&str] = &["timestamp", "level", "target", "message", "span", "spans"];
 const MACROS: &[&str] = &["trace!(", "debug!(", "info!(", "warn!(", "error!(", "event!("];
 
 pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
@@ -18,17 +18,19 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
         if file.extension().is_some_and(|extension| extension == "rs") {
             let text = workspace.text(&file)?.unwrap_or_default();
             let code = without_comments_and_literals(&text);
-            let taken = taken_names(&code);
-            problems.extend(taken.iter().map(|name| format!("{} logs a field {name}", file.display())));
+            let reserved = reserved_names(&code);
+            problems.extend(
+                reserved.iter().map(|name| format!("{} logs a field with the reserved name `{name}`", file.display())),
+            );
         }
     }
     Ok(problems)
 }
 
-/// Returns the names in [`TAKEN`] that `code` uses as log fields.
-fn taken_names(code: &str) -> Vec<&str> {
+/// Returns the names in [`RESERVED`] that `code` uses as log fields.
+fn reserved_names(code: &str) -> Vec<&str> {
     let calls = MACROS.iter().flat_map(|name| code.match_indices(name).map(move |(at, name)| &code[at + name.len()..]));
-    calls.flat_map(arguments).filter_map(field).filter(|name| TAKEN.contains(name)).collect()
+    calls.flat_map(arguments).filter_map(field).filter(|name| RESERVED.contains(name)).collect()
 }
 
 /// Splits the arguments of a call at top-level commas. `call` starts after the opening parenthesis.
@@ -63,25 +65,25 @@ fn field(argument: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
-    use super::taken_names;
+    use super::reserved_names;
 
     #[test]
-    fn a_field_with_a_name_of_the_logger_is_found() {
+    fn detects_a_reserved_field_name() {
         for code in [
             r#"warn!(%target, "")"#,
             r#"info!(a, ?target, "")"#,
             "error!(\n    a = f(b, c),\n    target = %x.y,\n    \"\"\n)",
             r#"tracing::debug!(target, "")"#,
         ] {
-            assert_eq!(taken_names(code), ["target"], "{code}");
+            assert_eq!(reserved_names(code), ["target"], "{code}");
         }
-        assert_eq!(taken_names(r#"warn!(message, "")"#), ["message"]);
+        assert_eq!(reserved_names(r#"warn!(message, "")"#), ["message"]);
     }
 
     #[test]
     fn other_uses_of_the_word_are_fine() {
         for code in [r#"info!(target: "", a, "")"#, r#"info!(to = %target, "", target.x)"#, "f(target, level)"] {
-            assert_eq!(taken_names(code), [""; 0], "{code}");
+            assert_eq!(reserved_names(code), [""; 0], "{code}");
         }
     }
 }

@@ -19,13 +19,13 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
             sources.insert(file, text);
         }
     }
-    let fuzz = Workspace::load_beside(fuzz::MANIFEST)?;
+    let fuzz = Workspace::load_separate(fuzz::MANIFEST)?;
     let roots =
         workspace.members().chain(fuzz.members()).flat_map(|package| &package.targets).map(|target| {
             target.src_path.strip_prefix(&workspace.workspace_root).unwrap_or(&target.src_path).to_owned()
         });
     let orphans = orphans(roots.collect(), &sources);
-    Ok(orphans.iter().map(|file| format!("no `mod` leads to {}", file.display())).collect())
+    Ok(orphans.iter().map(|file| format!("no `mod` declaration includes {}", file.display())).collect())
 }
 
 /// Returns the `sources` that are unreachable from `roots`, the root files of libraries, binaries, tests and build
@@ -35,9 +35,9 @@ fn orphans(roots: Vec<PathBuf>, sources: &BTreeMap<PathBuf, String>) -> Vec<&Pat
     let mut next: Vec<(PathBuf, bool)> = roots.into_iter().map(|root| (root, true)).collect();
     while let Some((file, is_root)) = next.pop() {
         let Some(source) = sources.get(&file) else { continue };
-        let folder = folder_of_children(&file, is_root);
+        let dir = child_module_dir(&file, is_root);
         if reached.insert(file) {
-            let children = declared_modules(source).into_iter().flat_map(|module| candidates(&folder, &module));
+            let children = declared_modules(source).into_iter().flat_map(|module| candidates(&dir, &module));
             next.extend(children.map(|child| (child, false)));
         }
     }
@@ -45,7 +45,7 @@ fn orphans(roots: Vec<PathBuf>, sources: &BTreeMap<PathBuf, String>) -> Vec<&Pat
 }
 
 /// Returns the directory of a file's submodules: its own directory for a crate root or `mod.rs`, and `a/` for `a.rs`.
-fn folder_of_children(file: &Path, is_root: bool) -> PathBuf {
+fn child_module_dir(file: &Path, is_root: bool) -> PathBuf {
     if is_root || file.ends_with("mod.rs") {
         file.parent().unwrap_or(Path::new("")).to_owned()
     } else {
@@ -53,8 +53,8 @@ fn folder_of_children(file: &Path, is_root: bool) -> PathBuf {
     }
 }
 
-fn candidates(folder: &Path, module: &[String]) -> [PathBuf; 2] {
-    let path: PathBuf = folder.join(module.iter().collect::<PathBuf>());
+fn candidates(dir: &Path, module: &[String]) -> [PathBuf; 2] {
+    let path: PathBuf = dir.join(module.iter().collect::<PathBuf>());
     [path.with_extension("rs"), path.join("mod.rs")]
 }
 
@@ -106,14 +106,14 @@ mod tests {
     }
 
     #[test]
-    fn a_mod_in_a_comment_or_a_string_leads_nowhere() {
+    fn ignores_mod_in_comments_and_strings() {
         let sources =
             sources(&[("src/lib.rs", "// mod a;\nconst S: &str = \"mod b;\";"), ("src/a.rs", ""), ("src/b.rs", "")]);
         assert_eq!(orphans_of(&sources), ["src/a.rs", "src/b.rs"]);
     }
 
     #[test]
-    fn children_live_beside_roots_and_below_others() {
+    fn resolves_children_of_roots_and_other_files() {
         let sources = sources(&[
             ("src/lib.rs", "pub mod a;\n#[cfg(test)]\nmod tests;"),
             ("src/a.rs", "pub(crate) mod b;"),

@@ -12,15 +12,18 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     for file in workspace.files()? {
         let Some(text) = workspace.text(&file)? else { continue };
         if let Some(shell) = shell_of(&file, &text) {
-            let complaint = complaint(shell, &workspace.workspace_root.join(&file))?;
-            problems.extend(complaint.map(|complaint| format!("{shell} cannot read {}: {complaint}", file.display())));
+            let failure_output = failure_output(shell, &workspace.workspace_root.join(&file))?;
+            problems.extend(
+                failure_output
+                    .map(|failure_output| format!("{} has a {shell} syntax error: {failure_output}", file.display())),
+            );
         }
     }
     Ok(problems)
 }
 
 /// Returns the shell named in a script's shebang, or `bash` for an `.sh` file without one.
-fn shell_of(file: &Path, text: &str) -> Option<&'static str> {
+pub(crate) fn shell_of(file: &Path, text: &str) -> Option<&'static str> {
     let first_line = text.lines().next().unwrap_or_default();
     let interpreter = first_line.strip_prefix("#!").and_then(|line| line.split(['/', ' ']).next_back());
     match interpreter {
@@ -31,8 +34,8 @@ fn shell_of(file: &Path, text: &str) -> Option<&'static str> {
     }
 }
 
-fn complaint(shell: &str, script: &Path) -> Result<Option<String>> {
-    program(shell, &["-n", &script.to_string_lossy()]).complaint()
+fn failure_output(shell: &str, script: &Path) -> Result<Option<String>> {
+    program(shell, &["-n", &script.to_string_lossy()]).failure_output()
 }
 
 #[cfg(test)]
@@ -40,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scripts_are_known_by_their_first_line_or_their_name() {
+    fn detects_scripts_by_shebang_or_extension() {
         assert_eq!(shell_of(Path::new(".ci/run"), "#!/usr/bin/env bash\n"), Some("bash"));
         assert_eq!(shell_of(Path::new("install"), "#!/bin/sh\n"), Some("sh"));
         assert_eq!(shell_of(Path::new("tools/setup.sh"), "echo"), Some("bash"));
@@ -49,12 +52,12 @@ mod tests {
 
     #[test]
     fn a_script_with_an_open_if_is_found() {
-        let folder = tempfile::tempdir().unwrap();
-        let script = folder.path().join("broken.sh");
+        let dir = tempfile::tempdir().unwrap();
+        let script = dir.path().join("broken.sh");
         std::fs::write(&script, "if true; then\n").unwrap();
-        assert!(complaint("bash", &script).unwrap().is_some());
+        assert!(failure_output("bash", &script).unwrap().is_some());
 
         std::fs::write(&script, "if true; then echo; fi\n").unwrap();
-        assert_eq!(complaint("bash", &script).unwrap(), None);
+        assert_eq!(failure_output("bash", &script).unwrap(), None);
     }
 }

@@ -35,8 +35,13 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     for problem in &problems {
         eprintln!("{problem}");
     }
-    ensure!(problems.is_empty(), "{} of {} packages may not be used", problems.len(), workspace.packages.len());
-    eprintln!("the licences of {} packages fit", workspace.packages.len());
+    ensure!(
+        problems.is_empty(),
+        "{} of {} packages have an unacceptable licence",
+        problems.len(),
+        workspace.packages.len()
+    );
+    eprintln!("all {} packages have an accepted licence", workspace.packages.len());
     Ok(())
 }
 
@@ -46,7 +51,7 @@ fn problem_with(package: &Package) -> Option<String> {
         return Some(format!("{name} {version} declares no licence"));
     };
     match licence.parse::<Expression>() {
-        Err(error) => Some(format!("{name} {version}: cannot read its licence {licence:?}: {error}")),
+        Err(error) => Some(format!("{name} {version}: failed to parse its licence {licence:?}: {error}")),
         Ok(expression) if expression.is_satisfied_by(&|one| ACCEPTED.contains(&one)) => None,
         Ok(_not_satisfied) => Some(format!("{name} {version} is under {licence:?}, which is not accepted")),
     }
@@ -77,7 +82,7 @@ mod tests {
 
     #[test]
     fn an_unreadable_licence_is_refused() {
-        assert!(problem_with(&package(Some("MIT OR"))).unwrap().contains("cannot read"));
+        assert!(problem_with(&package(Some("MIT OR"))).unwrap().contains("failed to parse"));
     }
 
     /// The SBOM must also list the Debian packages whose files the image copies from the build machine.

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 /// A CRD file in `crds/`.
-pub(super) struct Definition {
+pub(super) struct Crd {
     /// File name of both the CRD and its template, such as `dragnet.dev_corpora.yaml`.
     pub(super) file_name: String,
     /// Name of the CRD, such as `corpora.dragnet.dev`.
@@ -17,28 +17,27 @@ pub(super) struct Definition {
     spec: String,
 }
 
-/// Reads all YAML files in `folder`, sorted by name.
-pub(super) fn read(folder: &Path) -> Result<Vec<Definition>> {
-    let entries = fs::read_dir(folder).with_context(|| format!("failed to list {}", folder.display()))?;
+/// Reads all YAML files in `dir`, sorted by name.
+pub(super) fn read(dir: &Path) -> Result<Vec<Crd>> {
+    let entries = fs::read_dir(dir).with_context(|| format!("failed to list {}", dir.display()))?;
     let mut paths = Vec::new();
     for entry in entries {
-        paths.push(entry.with_context(|| format!("failed to list {}", folder.display()))?.path());
+        paths.push(entry.with_context(|| format!("failed to list {}", dir.display()))?.path());
     }
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "yaml"));
     paths.sort();
-    let mut definitions = Vec::new();
+    let mut crds = Vec::new();
     for path in paths {
         let text = fs::read_to_string(&path).with_context(|| format!("failed to read {}", path.display()))?;
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        definitions
-            .push(Definition::parse(&name, &text).with_context(|| format!("{} is no definition", path.display()))?);
+        crds.push(Crd::parse(&name, &text).with_context(|| format!("{} is not a valid CRD", path.display()))?);
     }
-    Ok(definitions)
+    Ok(crds)
 }
 
-impl Definition {
+impl Crd {
     fn parse(file_name: &str, text: &str) -> Result<Self> {
-        let content: Value = yaml_serde::from_str(text).context("no YAML")?;
+        let content: Value = yaml_serde::from_str(text).context("invalid YAML")?;
         ensure!(content["kind"] == "CustomResourceDefinition", "its kind is {}", content["kind"]);
         let name = content["metadata"]["name"].as_str().context("it has no name")?.to_owned();
         let (_head, spec) = text.split_once("\nspec:\n").context("it has no line `spec:`")?;
@@ -47,9 +46,9 @@ impl Definition {
 
     pub(super) fn template(&self) -> Result<String> {
         // Helm would evaluate `{{` as a template action.
-        ensure!(!self.spec.contains("{{"), "{} has `{{{{` in it, which Helm would take for its own", self.name);
+        ensure!(!self.spec.contains("{{"), "{} contains `{{{{`, which Helm would evaluate", self.name);
         Ok(format!(
-            "{{{{- /* Made of crds/{file_name} by `cargo xtask fix`; not to be edited. */ -}}}}
+            "{{{{- /* Generated from crds/{file_name} by `cargo xtask fix`. Do not edit. */ -}}}}
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -71,22 +70,21 @@ mod tests {
                            name: corpora.dragnet.dev\nspec:\n  group: dragnet.dev\n";
 
     #[test]
-    fn a_template_has_the_definitions_spec_and_metadata_of_the_chart() {
-        let template = Definition::parse("corpora.yaml", CORPORA).unwrap().template().unwrap();
+    fn template_has_crd_spec_and_chart_metadata() {
+        let template = Crd::parse("corpora.yaml", CORPORA).unwrap().template().unwrap();
         assert!(template.ends_with("nindent 2 }}\nspec:\n  group: dragnet.dev\n"), "{template}");
         assert!(template.contains("\n  name: corpora.dragnet.dev\n"), "{template}");
     }
 
     #[test]
-    fn what_helm_would_run_is_refused() {
-        let definition =
-            Definition::parse("corpora.yaml", &format!("{CORPORA}  description: '{{{{ oh }}}}'\n")).unwrap();
-        assert!(definition.template().unwrap_err().to_string().contains("Helm would take"));
+    fn rejects_template_syntax() {
+        let crd = Crd::parse("corpora.yaml", &format!("{CORPORA}  description: '{{{{ oh }}}}'\n")).unwrap();
+        assert!(crd.template().unwrap_err().to_string().contains("Helm would evaluate"));
     }
 
     #[test]
-    fn another_kind_is_no_definition() {
-        let error = Definition::parse("a.yaml", "kind: ConfigMap\nspec:\n").err().unwrap();
+    fn rejects_other_kinds() {
+        let error = Crd::parse("a.yaml", "kind: ConfigMap\nspec:\n").err().unwrap();
         assert_eq!(error.to_string(), "its kind is \"ConfigMap\"");
     }
 }

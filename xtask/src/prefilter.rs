@@ -1,4 +1,4 @@
-//! `cargo xtask proofs`: tests generated rules on generated files, with more cases than the test suite runs.
+//! `cargo xtask prefilter`: tests generated rules on generated files, with more cases than the test suite runs.
 
 use anyhow::Result;
 

@@ -6,7 +6,7 @@ use anyhow::Result;
 use crate::workspace::Workspace;
 
 /// Directories whose contents vary by machine. The strings are split so that this file passes its own check.
-const FOLDERS: &[&str] = &[concat!("/", "work/"), concat!("/", "root/"), concat!("/", "home/")];
+const DIRS: &[&str] = &[concat!("/", "work/"), concat!("/", "root/"), concat!("/", "home/")];
 
 /// Registry hosts, which belong in a package client's configuration. Each is split after its first label.
 const HOSTS: &[(&str, &str)] = &[
@@ -26,20 +26,21 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     for file in workspace.files()? {
         let Some(text) = workspace.text(&file)? else { continue };
         for (number, line) in (1..).zip(text.lines()) {
-            problems.extend(machine_word(line).map(|word| format!("{}:{number} names {word}", file.display())));
+            problems
+                .extend(machine_specific_text(line).map(|word| format!("{}:{number} names {word}", file.display())));
         }
     }
     Ok(problems)
 }
 
-fn machine_word(line: &str) -> Option<String> {
-    let folder = FOLDERS.iter().find(|folder| has_absolute_path(line, folder)).map(|folder| (*folder).to_owned());
-    folder.or_else(|| HOSTS.iter().map(|(label, domain)| format!("{label}.{domain}")).find(|host| line.contains(host)))
+fn machine_specific_text(line: &str) -> Option<String> {
+    let dir = DIRS.iter().find(|dir| has_absolute_path(line, dir)).map(|dir| (*dir).to_owned());
+    dir.or_else(|| HOSTS.iter().map(|(label, domain)| format!("{label}.{domain}")).find(|host| line.contains(host)))
 }
 
-/// Returns whether a path in `line` starts with `folder`. A match inside a path, as in `$TMP/work/`, does not count.
-fn has_absolute_path(line: &str, folder: &str) -> bool {
-    line.match_indices(folder).any(|(at, _)| {
+/// Returns whether a path in `line` starts with `dir`. A match inside a path, as in `$TMP/work/`, does not count.
+fn has_absolute_path(line: &str, dir: &str) -> bool {
+    line.match_indices(dir).any(|(at, _)| {
         let before = line[..at].chars().next_back();
         !before.is_some_and(|c| c.is_alphanumeric() || "._-~*?})]>".contains(c))
     })
@@ -51,9 +52,9 @@ mod tests {
 
     #[test]
     fn an_absolute_path_of_a_machine_is_found() {
-        for folder in FOLDERS {
-            for line in [format!("cd {folder}x"), format!("\"{folder}x\""), format!("file://{folder}x")] {
-                assert_eq!(machine_word(&line).as_deref(), Some(*folder), "{line}");
+        for dir in DIRS {
+            for line in [format!("cd {dir}x"), format!("\"{dir}x\""), format!("file://{dir}x")] {
+                assert_eq!(machine_specific_text(&line).as_deref(), Some(*dir), "{line}");
             }
         }
     }
@@ -61,13 +62,13 @@ mod tests {
     #[test]
     fn a_package_host_is_found() {
         let line = format!("registry = \"sparse+https://{}.{}/\"", HOSTS[0].0, HOSTS[0].1);
-        assert!(machine_word(&line).is_some());
+        assert!(machine_specific_text(&line).is_some());
     }
 
     #[test]
-    fn the_middle_of_a_path_is_nobodys_machine() {
+    fn ignores_a_match_inside_a_path() {
         for line in ["${TMP}/work/x", "target/work/x", "~/work/x", "<dir>/home/x", "work/x"] {
-            assert_eq!(machine_word(line), None, "{line}");
+            assert_eq!(machine_specific_text(line), None, "{line}");
         }
     }
 }

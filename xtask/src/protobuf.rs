@@ -1,0 +1,32 @@
+//! Runs `buf breaking` to check that clients generated from any release's protobuf definitions keep working.
+
+use std::fs;
+
+use anyhow::{Context, Result};
+
+use crate::process::program;
+use crate::upgrade;
+use crate::workspace::{Workspace, cache, path};
+
+const PROTO_DIR: &str = "crates/protocol/proto";
+
+/// `PACKAGE` rejects every change that breaks the wire format or generated code, but allows moves between files.
+const CONFIG: &str = r#"{"version":"v2","breaking":{"use":["PACKAGE"]}}"#;
+
+pub(crate) fn check(workspace: &Workspace) -> Result<()> {
+    let root = path(&workspace.workspace_root)?;
+    let buf = path(&cache()?.join("tools/buf/node_modules/.bin/buf"))?;
+    let current = format!("{root}/{PROTO_DIR}");
+    let archives = workspace.workspace_root.join("target");
+    fs::create_dir_all(&archives).context("failed to create the target directory")?;
+    for release in upgrade::releases(&workspace.workspace_root)? {
+        if !upgrade::has_commit(&root, &release)? {
+            println!("SKIPPED: protobuf: this checkout lacks the commit of release {release}");
+            continue;
+        }
+        let archive = path(&archives.join(format!("proto-{release}.tar")))?;
+        program("git", &["-C", &root, "archive", "--output", &archive, &format!("{release}:{PROTO_DIR}")]).run()?;
+        program(&buf, &["breaking", &current, "--against", &archive, "--config", CONFIG]).run()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,23 @@
+//! Runs ShellCheck on the repository's shell scripts.
+
+use std::path::Path;
+
+use anyhow::Result;
+
+use crate::process::program;
+use crate::tidy::shell_of;
+use crate::workspace::{Workspace, path};
+
+/// Scripts with known findings. `tidy` checks only their syntax. Do not add to this list.
+const EXEMPT: &[&str] = &[];
+
+pub(crate) fn check(workspace: &Workspace) -> Result<()> {
+    let mut scripts = Vec::new();
+    for file in workspace.files()? {
+        let is_script = workspace.text(&file)?.is_some_and(|text| shell_of(&file, &text).is_some());
+        if is_script && !EXEMPT.iter().any(|exempt| file == Path::new(exempt)) {
+            scripts.push(path(&workspace.workspace_root.join(file))?);
+        }
+    }
+    program("shellcheck", &scripts.iter().map(String::as_str).collect::<Vec<_>>()).run()
+}

@@ -1,0 +1,47 @@
+//! Repository rules that the compiler cannot check. Each check returns one message per violation.
+
+mod architecture;
+mod code;
+mod crate_table;
+mod features;
+mod lints;
+mod log_fields;
+mod machine_specific;
+mod orphans;
+mod scripts;
+
+use anyhow::{Result, ensure};
+
+pub(crate) use self::scripts::shell_of;
+use crate::charts;
+use crate::mutations;
+use crate::workspace::Workspace;
+
+type Check = fn(&Workspace) -> Result<Vec<String>>;
+
+const CHECKS: &[(&str, Check)] = &[
+    ("every .rs file is part of a build", orphans::check),
+    ("crates have only allowed dependencies", crate_table::check),
+    ("the demo and the tests use the same dependency features", features::check),
+    ("every crate inherits the workspace's lints", lints::check),
+    ("ARCHITECTURE.md lists every crate", architecture::check),
+    ("no log field has a reserved name", log_fields::check),
+    ("no file contains a machine-specific path or host", machine_specific::check),
+    ("charts and their documentation are current", charts::check),
+    ("shell scripts have valid syntax", scripts::check),
+    ("mutation patches still apply", mutations::check),
+];
+
+pub(crate) fn check(workspace: &Workspace) -> Result<()> {
+    let mut problems = 0;
+    for (rule, check) in CHECKS {
+        let found = check(workspace)?;
+        eprintln!("{} {rule}", if found.is_empty() { "ok    " } else { "FAILED" });
+        for problem in &found {
+            eprintln!("       {problem}");
+        }
+        problems += found.len();
+    }
+    ensure!(problems == 0, "tidy found {problems} problems");
+    Ok(())
+}

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use telemetry::command_line;
 
-use crate::{args::Args, commands, plugin, report, yara};
+use crate::{args::Args, commands, first_steps, kubectl::plugin, report, yara};
 
 /// The exit code for a missing command, the same as for other usage errors.
 const EXIT_NO_COMMAND: u8 = 2;
@@ -35,7 +35,7 @@ pub fn run(programs: fn() -> Vec<clap::Command>) -> ExitCode {
         }
     };
     let Some(args) = args else {
-        report::notify(runtime.block_on(commands::first_steps::text()).trim_end());
+        report::notify(runtime.block_on(first_steps::text()).trim_end());
         return ExitCode::from(EXIT_NO_COMMAND);
     };
     match runtime.block_on(commands::run(args, tunnel, programs)) {

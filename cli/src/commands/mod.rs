@@ -9,7 +9,6 @@ pub mod dataset;
 mod eta;
 mod exceptions;
 pub mod findings;
-pub mod first_steps;
 pub mod hunt;
 pub mod identity;
 pub mod lint;
@@ -20,7 +19,6 @@ pub mod receipt;
 mod rule_failures;
 pub mod rules;
 pub mod scan;
-mod skipped;
 pub mod sql;
 mod status;
 pub mod yara;
@@ -35,7 +33,7 @@ use crate::{
     args::{Args, Command, Global},
     client::Cluster,
     demo,
-    login::credentials_if_required,
+    kubectl::login::credentials_if_required,
     render::Out,
     up,
 };

@@ -445,7 +445,7 @@ impl<'a> Reporter<'a> {
         for line in receipt::sum(&terms, files, "listed") {
             self.out.line(line)?;
         }
-        let not_listed = super::skipped::text(self.receipt.not_listed);
+        let not_listed = crate::render::skipped::text(self.receipt.not_listed);
         if !not_listed.is_empty() {
             self.out.line(format!("  not listed: {not_listed}"))?;
         }

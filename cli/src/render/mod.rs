@@ -3,10 +3,12 @@
 mod bar;
 mod bytes;
 mod escape;
+pub mod findings;
 mod number;
 mod out;
 mod progress;
 mod shell_quote;
+pub mod skipped;
 mod table;
 
 pub use bar::{HuntBars, ScanBar};

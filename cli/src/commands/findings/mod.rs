@@ -4,7 +4,6 @@ mod glob;
 mod incomplete;
 mod objects;
 mod read;
-mod show;
 mod since;
 mod skipped;
 
@@ -25,8 +24,7 @@ pub use glob::Glob;
 pub use objects::ObjectReader;
 pub(super) use objects::open_storage;
 pub use read::{Filter, ReadSummary, read};
-pub(super) use show::severity;
-pub use show::{RuleSummary, format_finding, print_ndjson};
+pub use crate::render::findings::{RuleSummary, format_finding, print_ndjson};
 pub use skipped::SkippedObjects;
 
 #[derive(Debug, clap::Args)]
@@ -89,7 +87,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         let rows = &rows[..shown];
         remaining -= shown as u64;
         if json {
-            show::print_ndjson(rows, out)?;
+            print_ndjson(rows, out)?;
         } else {
             rows.iter().for_each(|row| summary.add(row));
             for row in rows {

@@ -18,8 +18,7 @@ use types::Digest;
 
 use super::shell::skip_blank;
 use crate::{
-    commands::findings::severity,
-    render::file_name,
+    render::{file_name, findings::severity},
     report::UsageError,
     signals::{Interrupt, Interrupted},
 };

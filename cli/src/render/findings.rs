@@ -60,7 +60,7 @@ fn format_fact(fact: &Enrichment) -> String {
 }
 
 /// Returns the severity that the rule's metadata states, escaped for a terminal.
-pub(in crate::commands) fn severity(finding: &Finding) -> Option<String> {
+pub fn severity(finding: &Finding) -> Option<String> {
     findings::severity(finding).map(|severity| escape_bytes(severity.as_bytes(), 20))
 }
 

@@ -34,7 +34,7 @@ const MAX_OUTPUT_BYTES: usize = 16 << 10;
 
 /// The port forwards to the pods of one Orchestrator. They end when this is dropped or the process dies.
 #[derive(Debug)]
-pub struct PortForwards {
+pub(super) struct PortForwards {
     kubectl: Kubectl,
     namespace: String,
     orchestrator: String,
@@ -42,18 +42,18 @@ pub struct PortForwards {
 }
 
 impl PortForwards {
-    pub fn new(kubectl: Kubectl, namespace: &str, orchestrator: &str) -> Self {
+    pub(super) fn new(kubectl: Kubectl, namespace: &str, orchestrator: &str) -> Self {
         let (namespace, orchestrator) = (namespace.to_owned(), orchestrator.to_owned());
         Self { kubectl, namespace, orchestrator, by_pod: Mutex::default() }
     }
 
     /// Returns the address that the member in `pod` advertises.
-    pub fn address_of(&self, pod: &str) -> String {
+    pub(super) fn address_of(&self, pod: &str) -> String {
         format!("{pod}.{}-orchestrator-peers.{}.svc:{PORT}", self.orchestrator, self.namespace)
     }
 
     /// Starts the forward to `pod` and blocks until it listens.
-    pub fn start(&self, pod: &str) -> io::Result<()> {
+    pub(super) fn start(&self, pod: &str) -> io::Result<()> {
         while self.poll(pod)?.is_pending() {
             std::thread::sleep(POLL_INTERVAL);
         }

@@ -17,10 +17,10 @@ use tokio::time::{Instant, sleep};
 use types::{Name, Skipped};
 use url::Url;
 
-use super::{Context, names, skipped};
+use super::{Context, names};
 use crate::{
     parse,
-    render::{Align, Table, bytes, count, one_line, plural, utc},
+    render::{Align, Table, bytes, count, one_line, plural, skipped, utc},
     report::notify,
 };
 

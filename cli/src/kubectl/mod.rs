@@ -1,4 +1,8 @@
-//! Runs kubectl with the user's own credentials.
+//! Access to clusters on Kubernetes through kubectl, with the user's own credentials.
+
+pub mod login;
+pub mod plugin;
+mod port_forward;
 
 use std::{
     ffi::OsString,

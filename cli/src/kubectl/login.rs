@@ -30,7 +30,8 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use types::Digest;
 
-use crate::{client, kubectl::Kubectl, up::layout};
+use super::Kubectl;
+use crate::{client, up::layout};
 
 /// Minimum remaining validity of a cached certificate. Below this it is renewed.
 const MIN_VALIDITY: SignedDuration = SignedDuration::from_mins(10);

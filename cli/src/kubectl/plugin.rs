@@ -11,12 +11,12 @@ use clap::Parser as _;
 use protocol::dialer::Tunnel;
 use serde_json::Value;
 
-use crate::{
-    args::Args,
-    kubectl::Kubectl,
+use super::{
+    Kubectl,
     login::{self, ClientCertificate},
     port_forward::PortForwards,
 };
+use crate::args::Args;
 
 const NAME: &str = "kubectl-dragnet";
 /// Options that are passed on to kubectl. Each takes a value.

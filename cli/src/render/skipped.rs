@@ -6,7 +6,7 @@ use crate::render::{count, plural};
 
 /// Formats the nonzero counts, most serious first, as in `1 folder or file unreadable, 2 special files`. Returns an
 /// empty string if nothing was skipped.
-pub(super) fn text(skipped: Skipped) -> String {
+pub fn text(skipped: Skipped) -> String {
     let Skipped { special, symlinks, unreadable, vanished, filtered } = skipped;
     let dirs = if unreadable == 1 { "folder or file" } else { "folders or files" };
     let parts = [

@@ -7,8 +7,8 @@ use protocol::v1;
 use serde::Serialize;
 use types::{Digest, Name, OutcomeCounts, Skipped};
 
-use super::{Context, exceptions, names, rule_failures::RuleFailures, skipped};
-use crate::render::{bytes, count, elapsed, plural, utc};
+use super::{Context, exceptions, names, rule_failures::RuleFailures};
+use crate::render::{bytes, count, elapsed, plural, skipped, utc};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

@@ -7,8 +7,9 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
-    time::{SystemTime, UNIX_EPOCH},
 };
+
+use service::clock::unix_secs;
 
 use crate::command;
 
@@ -63,7 +64,7 @@ impl Client {
 
     /// Formats this client's line of `CLIENT LIST`, with the fields in Redis 7's order.
     pub(crate) fn line(&self) -> Vec<u8> {
-        let now = unix_seconds();
+        let now = unix_secs();
         let info = self.info().clone();
         let last = self.last_command.load(Ordering::Relaxed);
         let names = command::names();
@@ -101,7 +102,7 @@ pub struct Clients {
 impl Clients {
     pub(crate) fn connect(&self, address: SocketAddr, local: SocketAddr, fd: i32) -> Arc<Client> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed) + 1;
-        let now = unix_seconds();
+        let now = unix_secs();
         let client = Arc::new(Client {
             id,
             address,
@@ -133,8 +134,4 @@ impl Clients {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Client>>> {
         self.connected.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-pub(crate) fn unix_seconds() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }

@@ -30,4 +30,3 @@ pub mod cursors;
 pub mod events;
 pub mod metrics;
 pub mod shared;
-mod units;

@@ -3,8 +3,8 @@
 use std::{ffi::OsString, pin::pin, process::ExitCode};
 
 use clap::Parser;
+use service::signal;
 use telemetry::exit;
-use tokio::signal::unix::{SignalKind, signal};
 use tracing::info;
 
 use crate::{
@@ -25,7 +25,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     let role = args.role.take();
     let result = match role {
         Some(Role::Manage(args)) => match ManageConfig::from_args(*args) {
-            Ok(config) => runtime.block_on(async { server::manage(config, shutdown_signal()).await }),
+            Ok(config) => runtime.block_on(async { server::manage(config, signal::shutdown()).await }),
             Err(error) => return telemetry.fail(exit::USAGE, &error),
         },
         None => match Config::from_args(args) {
@@ -45,7 +45,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
 async fn serve(config: Config) -> Result<(), server::Error> {
     let drain_deadline = config.drain;
     // register before binding, and only once, so that no signal is missed
-    let mut shutdown = pin!(shutdown_signal());
+    let mut shutdown = pin!(signal::shutdown());
     let mut server = tokio::select! {
         server = Server::bind(config) => server?, // opens the datasets and binds the ports, but does not serve yet
         () = &mut shutdown => return Ok(()),
@@ -58,19 +58,4 @@ async fn serve(config: Config) -> Result<(), server::Error> {
 /// Creates the main runtime. One thread is enough, because requests are handled on other threads.
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()
-}
-
-/// Returns a future that completes on the first SIGTERM or SIGINT after this call, even one that precedes the first
-/// poll.
-fn shutdown_signal() -> impl Future<Output = ()> {
-    let streams = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
-    async {
-        let (Ok(mut terminate), Ok(mut interrupt)) = streams else {
-            return std::future::pending().await; // the signal's default action terminates the process
-        };
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    }
 }

@@ -6,7 +6,7 @@ use axum::{
     Json, Router,
     body::Bytes,
     extract::{DefaultBodyLimit, Path, Request, State},
-    http::{HeaderMap, StatusCode, header},
+    http::{HeaderMap, StatusCode},
     middleware::{self, Next},
     response::{IntoResponse, Response},
     routing::{get, post, put},
@@ -14,6 +14,7 @@ use axum::{
 use dataset::VersionId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use service::routes::{liveness, metrics_response};
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 
 use super::{
@@ -47,7 +48,7 @@ pub(super) fn router(admin: Admin, authorizer: Authorizer) -> Router {
     let slow = Router::new().route("/datasets/{name}/manage", post(manage)).layer(middleware::from_fn(open_timeout));
     Router::new()
         .route("/metrics", get(metrics))
-        .route("/healthz", get(|| async { "ok\n" }))
+        .route("/healthz", get(liveness))
         .route("/readyz", get(readyz))
         .route("/datasets", get(datasets))
         .route("/datasets/{name}", get(dataset))
@@ -75,7 +76,7 @@ async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     task.await.map_err(panicked)
 }
 
-async fn metrics(State(admin): Shared, headers: HeaderMap) -> impl IntoResponse {
+async fn metrics(State(admin): Shared, headers: HeaderMap) -> Response {
     let mut text = (admin.metrics)();
     if let Ok(Ok(version_text)) =
         timeout(VERSION_METRICS_TIMEOUT, run_blocking(move || (admin.version_metrics)())).await
@@ -83,9 +84,7 @@ async fn metrics(State(admin): Shared, headers: HeaderMap) -> impl IntoResponse 
         text.push_str(&version_text);
     }
     text.push_str("# EOF\n");
-    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
-    let (kind, text) = telemetry::exposition(accept, text);
-    ([(header::CONTENT_TYPE, kind)], text)
+    metrics_response(&headers, text)
 }
 
 async fn readyz(State(admin): Shared) -> Result<&'static str, ApiError> {

@@ -25,7 +25,7 @@ use std::{
 use arc_swap::ArcSwap;
 use dataset::Manifest;
 
-pub use read_mode::{MemoryBudget, memory_limit};
+pub use read_mode::MemoryBudget;
 pub use serving::{Route, Serving, Slot};
 pub(crate) use version::get_nonblocking;
 pub use version::{OpenError, Part, ShardSelection, Version};

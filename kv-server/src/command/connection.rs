@@ -1,6 +1,7 @@
 //! Connection management commands.
 
 use resp::{Request, parse_integer};
+use service::clock;
 
 use super::{
     Flow, Lane,
@@ -74,7 +75,7 @@ pub(super) fn asking(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
 }
 
 pub(super) fn time(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let now = clock::unix_time();
     let mut reply = context.reply();
     reply.array(2);
     reply.bulk(now.as_secs().to_string().as_bytes());
@@ -95,6 +96,6 @@ pub(super) fn wait(context: &mut Context<'_>, request: Request<'_>) -> Flow {
 }
 
 pub(super) fn lastsave(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
-    let started = context.shared.started_at.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let started = clock::since_epoch(context.shared.started_at);
     context.integer(i64::try_from(started.as_secs()).unwrap_or(i64::MAX))
 }

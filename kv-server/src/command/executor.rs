@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use resp::{Decoded, Decoder, Protocol, Reply, Request};
+use service::clock::unix_secs;
 use tokio::time::Instant;
 
 use super::{Command, Flow, Lane, Run, Session, get_batch::GetBatch, lookup, names};
 use crate::{
     catalog::Serving,
-    clients::unix_seconds,
     cluster::{Topology, View},
     metrics::{Stats, Tally},
     shared::Shared,
@@ -351,7 +351,7 @@ pub struct CoarseClock(std::sync::atomic::AtomicU64);
 
 impl Default for CoarseClock {
     fn default() -> Self {
-        Self(unix_seconds().into())
+        Self(unix_secs().into())
     }
 }
 
@@ -361,6 +361,6 @@ impl CoarseClock {
     }
 
     pub fn tick(&self) {
-        self.0.store(unix_seconds(), std::sync::atomic::Ordering::Relaxed);
+        self.0.store(unix_secs(), std::sync::atomic::Ordering::Relaxed);
     }
 }

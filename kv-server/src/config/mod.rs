@@ -17,19 +17,22 @@ use auth::accounts::Accounts;
 use clap::{Parser, Subcommand};
 use dataset::{MAX_SHARDS, SlotRange};
 use service::MetricsAuth;
-use types::Digest;
+use types::{Digest, parse};
 use url::Url;
 
 use crate::{
-    catalog::{DatasetSpec, ShardSelection, Source, memory_limit},
+    catalog::{DatasetSpec, ShardSelection, Source},
     client_auth::{self, AuthConfig},
     manage::{self, VersionArgs},
     shared::MutationError,
-    units::{parse_bytes, parse_duration},
 };
 
 /// Length of a node ID in hex digits, as in Redis Cluster.
 const NODE_ID_DIGITS: usize = 40;
+
+/// Memory budget if neither the machine's memory nor the cgroup limit is readable. A small cache is slow, but an
+/// oversized one gets the process killed.
+const FALLBACK_MEMORY: u64 = 1 << 30;
 
 /// Serve read-only datasets over the Redis protocol
 ///
@@ -78,7 +81,7 @@ pub struct Args {
     pub read_threads: Option<NonZeroUsize>,
 
     /// Memory budget, including the page cache [default: the cgroup limit or the machine's memory]
-    #[arg(long, env = "DRAGNET_KV_MEMORY", value_name = "BYTES", value_parser = parse_bytes)]
+    #[arg(long, env = "DRAGNET_KV_MEMORY", value_name = "BYTES", value_parser = parse::positive_size)]
     pub memory: Option<u64>,
 
     /// Maximum number of client connections [default: 10000]
@@ -86,15 +89,15 @@ pub struct Args {
     pub max_connections: Option<NonZeroUsize>,
 
     /// Close connections that are idle for this long [default: never]
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse::positive_duration)]
     pub idle_timeout: Option<Duration>,
 
     /// Close connections that take longer than this to send a request or read a reply
-    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse::positive_duration)]
     pub stall_timeout: Duration,
 
     /// Maximum buffered output per connection. A single value may exceed it
-    #[arg(long, value_name = "BYTES", default_value = "64MiB", value_parser = parse_bytes)]
+    #[arg(long, value_name = "BYTES", default_value = "64MiB", value_parser = parse::positive_size)]
     pub output_limit: u64,
 
     /// File whose first line is the password that clients must send with AUTH
@@ -144,7 +147,7 @@ pub struct Args {
     pub manager: ManagerMode,
 
     /// Time allowed for in-flight requests to finish after SIGTERM
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse::positive_duration)]
     pub drain: Duration,
 
     #[command(flatten)]
@@ -322,7 +325,7 @@ impl Config {
             threads,
             // 16 threads keep a local disk busy: 160,000 reads per second at 0.1 ms per read.
             read_threads: read_threads.map_or(16, NonZeroUsize::get),
-            memory: memory.unwrap_or_else(memory_limit),
+            memory: memory.or_else(service::memory::limit).unwrap_or(FALLBACK_MEMORY),
             max_connections: max_connections.map_or(10_000, NonZeroUsize::get),
             idle_timeout,
             stall_timeout,
@@ -423,8 +426,8 @@ fn default_data_dir(cache: Option<OsString>, home: Option<OsString>) -> Option<P
 }
 
 fn host_and_port(text: String) -> Result<(String, u16), Error> {
-    let parts = text.rsplit_once(':').and_then(|(host, port)| Some((host.to_owned(), port.parse().ok()?)));
-    parts.filter(|(host, port)| !host.is_empty() && *port > 0).ok_or(Error::Announce { text })
+    let parts = parse::split_address(&text).map(|(host, port)| (host.to_owned(), port));
+    parts.ok_or(Error::Announce { text })
 }
 
 /// Parses a node ID. `name:NAME` derives the ID from a name, so that the author of the topology can compute it too.

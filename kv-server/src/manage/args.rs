@@ -3,16 +3,14 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use types::parse;
 
 use super::{
     Backoff, BackoffPolicy,
     decide::{Policy, SwitchMode},
     reconciler::Config,
 };
-use crate::{
-    catalog::ShardSelection,
-    units::{parse_bytes, parse_duration},
-};
+use crate::catalog::ShardSelection;
 
 /// Version management flags, for use with `#[command(flatten)]`.
 #[derive(Clone, Debug, Args)]
@@ -27,35 +25,30 @@ pub struct VersionArgs {
     pub keep: usize,
 
     /// Interval between polls of object storage for the announced version
-    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse::positive_duration)]
     pub poll: Duration,
 
     /// Download rate limit per dataset in bytes per second, such as 64MiB [default: --prepare-rate while another
     /// version is served]
-    #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
+    #[arg(long, value_name = "BYTES", value_parser = parse::positive_size)]
     pub download_rate: Option<u64>,
 
     /// Rate limit in bytes per second for downloading, verifying and warming a new version while another is served; 0
     /// means no limit. At 128MiB, a 10 GiB version is ready about 3 minutes after its download ends
-    #[arg(long, value_name = "BYTES", default_value = "128MiB", value_parser = parse_rate)]
+    #[arg(long, value_name = "BYTES", default_value = "128MiB", value_parser = parse::size)]
     pub prepare_rate: u64,
 
     /// Timeout for each object storage request. A request reads at most 4 MiB
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse::positive_duration)]
     pub storage_timeout: Duration,
 
     /// Disk space that downloads must leave free
-    #[arg(long, value_name = "BYTES", default_value = "256MiB", value_parser = parse_bytes)]
+    #[arg(long, value_name = "BYTES", default_value = "256MiB", value_parser = parse::positive_size)]
     pub disk_reserve: u64,
 
     /// Delay before retrying a version that failed verification. Doubles with each failure, up to 1 hour
-    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse::positive_duration)]
     pub retry_failed: Duration,
-}
-
-/// Parses a rate in bytes per second. 0 means no limit.
-fn parse_rate(text: &str) -> Result<u64, String> {
-    if text == "0" { Ok(0) } else { parse_bytes(text) }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

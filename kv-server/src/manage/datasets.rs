@@ -1,6 +1,8 @@
 //! The status of all of a server's datasets, including unmanaged RocksDB directories.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc, time::UNIX_EPOCH};
+use std::{collections::BTreeMap, path::Path, sync::Arc};
+
+use service::clock::since_epoch;
 
 use super::{
     disk,
@@ -59,10 +61,7 @@ impl Datasets {
                 keys: slot.current.as_ref().map_or(0, |version| version.keys()),
                 bytes: slot.current.as_ref().map_or(0, |version| version.bytes()),
                 serving_created_at_ms: None,
-                serving_since_ms: slot
-                    .since
-                    .and_then(|at| at.duration_since(UNIX_EPOCH).ok())
-                    .and_then(|at| at.as_millis().try_into().ok()),
+                serving_since_ms: slot.since.and_then(|at| since_epoch(at).as_millis().try_into().ok()),
                 ..Status::default()
             },
         });

@@ -15,13 +15,14 @@
 
 use std::{
     fs::{self, File, TryLockError},
-    io::{self, Write as _},
+    io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use dataset::{VersionId, manifest::ShardEntry};
 use serde::{Serialize, de::DeserializeOwned};
+use service::fs::write_atomic_via;
 use tracing::{info, warn};
 
 const DOWNLOAD_PREFIX: &str = ".tmp-";
@@ -210,11 +211,7 @@ async fn remove_files(dir: &Path) -> io::Result<u64> {
 /// Atomically and durably replaces a small JSON file.
 pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Error> {
     let text = serde_json::to_vec_pretty(value).expect("these types have only string keys");
-    let new = path.with_extension("json.new");
-    let mut file = File::create(&new).map_err(failed("create", &new))?;
-    file.write_all(&text).and_then(|()| file.sync_all()).map_err(failed("write", &new))?;
-    fs::rename(&new, path).map_err(failed("replace", path))?;
-    sync_dir(path.parent().expect("a file in a folder"))
+    write_atomic_via(&path.with_extension("json.new"), path, &text).map_err(failed("write", path))
 }
 
 /// Reads a file written by [`write_json`]. Returns the default if the file is missing, unreadable or corrupt, and logs

@@ -7,12 +7,13 @@ use std::{
 };
 
 use dataset::{FetchError, VersionId, verify};
+use service::clock::unix_millis;
 use telemetry::chain;
 
 use super::{
     disk,
     open_versions::VersionError,
-    status::{Kind, LastError, now_ms},
+    status::{Kind, LastError},
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -91,7 +92,14 @@ impl Error {
     /// Converts the error to a timestamped status entry.
     pub(crate) fn to_last_error(&self, version: Option<VersionId>) -> LastError {
         let (file, offset) = self.location();
-        LastError { at_ms: now_ms(), version, kind: self.kind(), error: store::summarize(&chain(self)), file, offset }
+        LastError {
+            at_ms: unix_millis(),
+            version,
+            kind: self.kind(),
+            error: store::summarize(&chain(self)),
+            file,
+            offset,
+        }
     }
 
     pub(crate) fn kind(&self) -> Kind {

@@ -27,10 +27,11 @@ use prometheus_client::{
     metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
     registry::{Registry, Unit},
 };
+use service::clock::unix_millis;
 
 use super::{
     datasets::Datasets,
-    status::{Kind, Status, now_ms},
+    status::{Kind, Status},
 };
 
 const PREFIX: &str = "dragnet_kv_dataset";
@@ -72,7 +73,7 @@ impl Collector for Versions {
         table.gauge("announcement_age", "Time since storage told the announcement", seconds.clone(), |status| {
             // Fall back to the start time, so that alerts also fire for a server that started during a storage outage.
             let since = status.report.announcement_read_at_ms.or(status.report.managed_since_ms)?;
-            Some(number(now_ms().saturating_sub(since)) / 1000.0)
+            Some(number(unix_millis().saturating_sub(since)) / 1000.0)
         })?;
         table.gauge("announced_epoch", "Epoch of the announcement", None, |status| {
             Some(number(status.report.announcement.epoch))

@@ -13,6 +13,7 @@ use std::{
 
 use dataset::{Manifest, VersionId};
 use serde::{Deserialize, Serialize};
+use service::clock::unix_millis;
 use shard::Shard;
 use telemetry::chain;
 use tokio::sync::{Notify, watch};
@@ -22,7 +23,7 @@ use tracing::{error, info};
 use super::{
     decide::{ManualOverride, Millis, Observed},
     disk::{self, DatasetDir, read_json, write_json},
-    status::{Report, Status, now_ms},
+    status::{Report, Status},
     throttle::{Throttle, limit},
 };
 use crate::catalog::{Catalog, OpenError, Version};
@@ -120,7 +121,7 @@ impl OpenVersions {
             opened: BTreeMap::new(),
             closing: Vec::new(),
             persisted,
-            report: Report { managed_since_ms: Some(now_ms()), ..Report::default() },
+            report: Report { managed_since_ms: Some(unix_millis()), ..Report::default() },
             switches: 0,
             rollbacks: 0,
         };
@@ -242,7 +243,7 @@ impl OpenVersions {
 
     fn set_override(&self, mut state: MutexGuard<'_, Inner>, version: VersionId) {
         let epoch = state.report.announcement.epoch;
-        state.persisted.order = Some(ManualOverride { version, epoch, at: now_ms() });
+        state.persisted.order = Some(ManualOverride { version, epoch, at: unix_millis() });
         match state.opened.contains_key(&version) {
             true => self.switch_locked(&mut state, version),
             false => self.persist(&state.persisted),
@@ -322,7 +323,7 @@ impl OpenVersions {
             let from = state.serving.replace(version);
             info!(dataset = %self.name, %version, from = from.map(|from| from.to_string()), "switched");
             state.switches += 1;
-            state.since = Some(now_ms());
+            state.since = Some(unix_millis());
             let before = state.persisted.last_served.replace(version);
             if before != Some(version) {
                 state.persisted.previous = before;

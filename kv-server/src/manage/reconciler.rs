@@ -20,6 +20,7 @@ use std::{
 };
 
 use dataset::{RateLimit, VersionId};
+use service::clock::unix_millis;
 use telemetry::chain;
 use tokio::{
     task::JoinSet,
@@ -38,7 +39,7 @@ use super::{
     persisted::PersistedState,
     retry::BackoffPolicy,
     server::Server,
-    status::{Announcement, Kind, LastError, Report, State, now_ms},
+    status::{Announcement, Kind, LastError, Report, State},
     storage::Storage,
     throttle::{Throttle, limit},
     verify,
@@ -107,7 +108,7 @@ impl DatasetReconciler {
         let persisted = PersistedState::read(&dataset_dir);
         let mut report = Report { last_error: persisted.failures.latest().cloned(), ..Report::default() };
         report.announcement = persisted.announcement.clone().unwrap_or_default();
-        report.managed_since_ms = Some(now_ms());
+        report.managed_since_ms = Some(unix_millis());
         let rate = RateLimit::new(config.download_rate.and_then(NonZeroU64::new));
         let prepare_rate = limit(config.prepare_rate);
         let mut reconciler = Self {
@@ -194,7 +195,7 @@ impl DatasetReconciler {
                     break;
                 }
             };
-            self.local.now = now_ms();
+            self.local.now = unix_millis();
             self.local.failures = self.persisted.failures.to_model();
             self.local.working = self.job.as_ref().map(|job| job.version);
             self.local.is_downloaded = self.job.as_ref().is_some_and(|job| job.state() != State::Downloading);
@@ -385,7 +386,7 @@ impl DatasetReconciler {
                     self.persisted.failures.clear_storage_failures();
                     self.report.last_error.take_if(|error| error.version.is_none());
                 }
-                self.report.announcement_read_at_ms = Some(now_ms());
+                self.report.announcement_read_at_ms = Some(unix_millis());
                 if self.persisted.announcement.as_ref() != Some(&announcement) {
                     info!(
                         dataset = %self.name, epoch = announcement.epoch, version = announcement.announced.map(display),

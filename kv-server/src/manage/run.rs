@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
 use dataset::VersionId;
+use service::clock::unix_millis;
 use telemetry::chain;
 use tokio::{sync::oneshot, task::JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -18,7 +19,7 @@ use super::{
     reconciler::DatasetReconciler,
     server::Server,
     sidecar_client::{self, SidecarClient},
-    status::{Report, now_ms},
+    status::Report,
     storage::Storage,
     verify,
 };
@@ -142,9 +143,9 @@ async fn start(open_versions: &Arc<OpenVersions>, shards: &ShardSelection, polic
     if let Some(announcement) = persisted.announcement {
         // Restore the announcement, so that overrides use its epoch and respect its pin even before the manager is
         // back.
-        open_versions.report(Report { announcement, managed_since_ms: Some(now_ms()), ..Report::default() });
+        open_versions.report(Report { announcement, managed_since_ms: Some(unix_millis()), ..Report::default() });
     }
-    let mut local = Local { verified, failures: persisted.failures.to_model(), now: now_ms(), ..Local::default() };
+    let mut local = Local { verified, failures: persisted.failures.to_model(), now: unix_millis(), ..Local::default() };
     loop {
         let observed = open_versions.observed();
         match decide(&observed, announced.as_ref(), &local, policy) {

@@ -1,12 +1,10 @@
 //! Dataset status, as used by `GET /datasets`, `KV.DATASETS`, the metrics and the manager's reports to the server.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use dataset::VersionId;
 use serde::{Deserialize, Serialize};
+use service::clock::unix_millis;
 
 use super::decide::{Announced, Millis, Observed};
 
@@ -222,13 +220,8 @@ impl Status {
 
     /// Returns the age of the served data.
     pub fn age(&self) -> Option<Duration> {
-        Some(Duration::from_millis(now_ms().saturating_sub(self.serving_created_at_ms?)))
+        Some(Duration::from_millis(unix_millis().saturating_sub(self.serving_created_at_ms?)))
     }
-}
-
-pub(crate) fn now_ms() -> Millis {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Millis::try_from(since.as_millis()).unwrap_or(Millis::MAX)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ mod housekeeping;
 
 use std::{
     future::Future,
-    io::{self, Write as _},
+    io,
     net::SocketAddr,
     path::{Path, PathBuf},
     pin::pin,
@@ -15,7 +15,10 @@ use std::{
 };
 
 use prometheus_client::registry::Registry;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use service::{
+    fs::{temp_path, write_atomic_unsynced},
+    process::raise_file_limit,
+};
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinSet,
@@ -71,13 +74,6 @@ pub enum Error {
 
 /// File descriptors reserved for open versions, downloads and the admin port.
 const RESERVED_FDS: u64 = 256;
-
-/// Raises the open file limit as far as possible and returns it. `None` means unlimited.
-fn descriptors() -> Option<u64> {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let raised = current != maximum && setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok();
-    if raised { maximum } else { current }
-}
 
 /// Limits the number of connections to the available descriptors, so that a flood of clients leaves some for the
 /// server.
@@ -165,7 +161,7 @@ impl Server {
         let (lock, managed) = opened.map_err(unusable)?;
         let token = admin_token_file.as_deref().map(Token::read).transpose().map_err(Error::Admin)?;
 
-        let max_connections = connection_limit(max_connections, descriptors());
+        let max_connections = connection_limit(max_connections, raise_file_limit());
         let settings = Settings {
             mutation_error,
             databases,
@@ -418,12 +414,7 @@ fn admin(shared: &Arc<Shared>, managed: Arc<Datasets>, token: Option<Token>) -> 
 
 /// Writes the port file atomically, because readers parse it as soon as it exists.
 fn write_port_file(path: &Path, kv: SocketAddr, admin: SocketAddr) -> io::Result<()> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".tmp");
-    let temporary = PathBuf::from(name);
-    let mut file = std::fs::File::create(&temporary)?;
-    write!(file, "kv {kv}\nadmin {admin}\n")?;
-    std::fs::rename(&temporary, path)
+    write_atomic_unsynced(&temp_path(path), path, format!("kv {kv}\nadmin {admin}\n").as_bytes())
 }
 
 /// Runs `kv-server manage`, the sidecar manager, until `shutdown` resolves.

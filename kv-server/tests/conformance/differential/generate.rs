@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use super::random::Random;
+use testkit::Rng;
+
 use crate::scenario::Data;
 use crate::wire::request;
 
@@ -386,71 +387,71 @@ impl Generator {
         }
     }
 
-    pub(crate) fn conversation(&self, random: &mut Random) -> Conversation {
+    pub(crate) fn conversation(&self, rng: &mut Rng) -> Conversation {
         let mut requests = Vec::new();
-        for _ in 0..random.below(80) {
-            match random.below(100) {
-                0..53 => requests.push(self.command(random, READS)),
-                53..56 => self.gets(random, &mut requests),
-                56..60 => requests.push(self.command(random, OTHER_TYPE_READS)),
-                60..78 => requests.push(self.command(random, CONNECTION_COMMANDS)),
-                78..91 => requests.push(self.command(random, WRITES)),
-                91..94 => requests.push(self.inline(random)),
-                94 | 95 => self.transaction(random, &mut requests),
-                96 => requests.push(self.without_replies(random)),
-                97 | 98 => requests.push(unknown(random)),
-                _ => requests.push(empty_request(random)),
+        for _ in 0..rng.index(80) {
+            match rng.index(100) {
+                0..53 => requests.push(self.command(rng, READS)),
+                53..56 => self.gets(rng, &mut requests),
+                56..60 => requests.push(self.command(rng, OTHER_TYPE_READS)),
+                60..78 => requests.push(self.command(rng, CONNECTION_COMMANDS)),
+                78..91 => requests.push(self.command(rng, WRITES)),
+                91..94 => requests.push(self.inline(rng)),
+                94 | 95 => self.transaction(rng, &mut requests),
+                96 => requests.push(self.without_replies(rng)),
+                97 | 98 => requests.push(unknown(rng)),
+                _ => requests.push(empty_request(rng)),
             }
-            if random.one_in(400) {
-                requests.push(well_formed(vec![b"GET".to_vec(), random.pick(&self.large).clone()]));
+            if rng.one_in(400) {
+                requests.push(well_formed(vec![b"GET".to_vec(), rng.pick(&self.large)]));
             }
         }
-        let kind = random.below(6);
+        let kind = rng.index(6);
         let is_endless = kind == 1;
         let mut unpredictable = match kind {
-            0 => vec![raw_request(random.pick(MALFORMED).to_vec())],
-            1 => vec![raw_request(endless_line(random))],
-            2 => vec![raw_request((0..random.below(300)).map(|_| random.byte()).collect())],
+            0 => vec![raw_request(rng.pick(MALFORMED).to_vec())],
+            1 => vec![raw_request(endless_line(rng))],
+            2 => vec![raw_request((0..rng.index(300)).map(|_| rng.byte()).collect())],
             3 => vec![well_formed(vec![b"QUIT".to_vec()])],
-            4 => (0..1 + random.below(3)).map(|_| self.mutated(random)).collect(),
+            4 => (0..1 + rng.index(3)).map(|_| self.mutated(rng)).collect(),
             _ => Vec::new(),
         };
-        if !is_endless && random.one_in(2) {
+        if !is_endless && rng.one_in(2) {
             // This is consumed as an argument, executed, or ignored after a close.
             unpredictable.push(well_formed(vec![b"PING".to_vec(), b"after".to_vec()]));
         }
         let length: usize = requests.iter().map(|request| request.bytes.len()).sum();
-        let mut cuts: Vec<usize> = (0..random.below(6)).map(|_| random.below(length + 1)).collect();
+        let mut cuts: Vec<usize> = (0..rng.index(6)).map(|_| rng.index(length + 1)).collect();
         cuts.sort_unstable();
         Conversation { requests, unpredictable, cuts }
     }
 
     /// Appends a run of GETs as client libraries pipeline them. The server batches such runs, and the last GET may be
     /// split.
-    fn gets(&self, random: &mut Random, requests: &mut Vec<Request>) {
-        for _ in 0..4 + random.below(37) {
-            let key = if random.one_in(200) { random.pick(&self.large) } else { random.pick(&self.keys) };
-            requests.push(well_formed(vec![random.pick(&[b"GET", b"get", b"Get"]).to_vec(), key.clone()]));
+    fn gets(&self, rng: &mut Rng, requests: &mut Vec<Request>) {
+        for _ in 0..4 + rng.index(37) {
+            let key = if rng.one_in(200) { rng.pick(&self.large) } else { rng.pick(&self.keys) };
+            requests.push(well_formed(vec![rng.pick(&[b"GET", b"get", b"Get"]).to_vec(), key]));
         }
-        if random.one_in(4) {
+        if rng.one_in(4) {
             // Interrupt the batch with another command or a malformed GET.
-            requests.push(self.command(random, &["GET", "GETRANGE k n n", "STRLEN k", "SET k w"]));
-            requests.push(well_formed(vec![b"GET".to_vec(), random.pick(&self.keys).clone()]));
+            requests.push(self.command(rng, &["GET", "GETRANGE k n n", "STRLEN k", "SET k w"]));
+            requests.push(well_formed(vec![b"GET".to_vec(), rng.pick(&self.keys)]));
         }
     }
 
-    fn command(&self, random: &mut Random, from: &[&str]) -> Request {
-        let mut parts = self.fill_template(random, from);
-        if random.one_in(25) {
+    fn command(&self, rng: &mut Rng, from: &[&str]) -> Request {
+        let mut parts = self.fill_template(rng, from);
+        if rng.one_in(25) {
             // Too few or too many arguments.
-            if random.one_in(2) { parts.truncate(1 + random.below(parts.len())) } else { parts.push(b"extra".to_vec()) }
+            if rng.one_in(2) { parts.truncate(1 + rng.index(parts.len())) } else { parts.push(b"extra".to_vec()) }
         }
         let mut request = well_formed(parts);
-        if random.one_in(3) {
+        if rng.one_in(3) {
             // Command names are case-insensitive. `parts` keeps the template's spelling.
             let mut spelled = request.parts.clone();
             for letter in &mut spelled[0] {
-                if random.one_in(2) {
+                if rng.one_in(2) {
                     letter.make_ascii_lowercase();
                 }
             }
@@ -460,17 +461,17 @@ impl Generator {
     }
 
     /// Fills in a random template.
-    fn fill_template(&self, random: &mut Random, templates: &[&str]) -> Vec<Vec<u8>> {
-        let template = *random.pick(templates);
+    fn fill_template(&self, rng: &mut Rng, templates: &[&str]) -> Vec<Vec<u8>> {
+        let template = rng.pick(templates);
         let mut parts: Vec<Vec<u8>> = Vec::new();
         for word in template.split(' ') {
             let (kind, repeated) = word.strip_suffix('+').map_or((word, false), |kind| (kind, true));
-            for _ in 0..if repeated { 1 + random.below(12) } else { 1 } {
+            for _ in 0..if repeated { 1 + rng.index(12) } else { 1 } {
                 parts.push(match kind {
-                    "k" => random.pick(&self.keys).clone(),
-                    "n" => random.pick(NUMBERS).as_bytes().to_vec(),
-                    "p" => random.pick(PATTERNS).as_bytes().to_vec(),
-                    "w" => random.pick(WORDS).as_bytes().to_vec(),
+                    "k" => rng.pick(&self.keys),
+                    "n" => rng.pick(NUMBERS).as_bytes().to_vec(),
+                    "p" => rng.pick(PATTERNS).as_bytes().to_vec(),
+                    "w" => rng.pick(WORDS).as_bytes().to_vec(),
                     literal => literal.as_bytes().to_vec(),
                 });
             }
@@ -479,13 +480,13 @@ impl Generator {
     }
 
     /// Generates a read command in inline form.
-    fn inline(&self, random: &mut Random) -> Request {
-        let parts = self.fill_template(random, READS);
+    fn inline(&self, rng: &mut Rng) -> Request {
+        let parts = self.fill_template(rng, READS);
         let mut bytes = Vec::new();
         for part in &parts {
-            bytes.extend(b" ".repeat(random.below(3).max(usize::from(!bytes.is_empty()))));
+            bytes.extend(b" ".repeat(rng.index(3).max(usize::from(!bytes.is_empty()))));
             let is_plain = part.iter().all(|byte| byte.is_ascii_alphanumeric() || b":*{}".contains(byte));
-            match random.below(3) {
+            match rng.index(3) {
                 0 if is_plain && !part.is_empty() => bytes.extend(part),
                 1 if is_plain => bytes.extend([b"'", part.as_slice(), b"'"].concat()),
                 _ => {
@@ -495,47 +496,47 @@ impl Generator {
                 }
             }
         }
-        bytes.extend(if random.one_in(3) { b"\n".as_slice() } else { b"\r\n" });
+        bytes.extend(if rng.one_in(3) { b"\n".as_slice() } else { b"\r\n" });
         Request { bytes, parts, expects_reply: true }
     }
 
     /// Appends a transaction. It omits commands with intended differences, because their replies would be nested in the
     /// reply to EXEC.
-    fn transaction(&self, random: &mut Random, requests: &mut Vec<Request>) {
+    fn transaction(&self, rng: &mut Rng, requests: &mut Vec<Request>) {
         let words = |text: &str| well_formed(text.split(' ').map(|word| word.as_bytes().to_vec()).collect());
-        if random.one_in(3) {
+        if rng.one_in(3) {
             requests.push(words("WATCH plain"));
         }
         requests.push(words("MULTI"));
-        for _ in 0..random.below(6) {
-            requests.push(well_formed(self.fill_template(random, IN_TRANSACTIONS)));
+        for _ in 0..rng.index(6) {
+            requests.push(well_formed(self.fill_template(rng, IN_TRANSACTIONS)));
         }
-        match random.below(12) {
+        match rng.index(12) {
             0 => requests.push(words("MULTI")),
             1 => requests.push(words("GET")),
             2 => requests.push(words("SET plain x")),
-            3 => requests.push(unknown(random)),
+            3 => requests.push(unknown(rng)),
             4 => requests.push(words("WATCH plain")),
             _ => {}
         }
-        requests.push(words(random.pick::<&str>(&["EXEC", "EXEC", "EXEC", "EXEC", "DISCARD", "EXEC extra"])));
-        requests.push(words(random.pick::<&str>(&["EXEC", "DISCARD", "UNWATCH", "PING"])));
+        requests.push(words(rng.pick(&["EXEC", "EXEC", "EXEC", "EXEC", "DISCARD", "EXEC extra"])));
+        requests.push(words(rng.pick(&["EXEC", "DISCARD", "UNWATCH", "PING"])));
         requests.push(words("RESET")); // clear any remaining state
     }
 
     /// Generates requests with replies turned off. They form one `Request`, because the replies depend on the first.
-    fn without_replies(&self, random: &mut Random) -> Request {
-        let is_all = random.one_in(2);
+    fn without_replies(&self, rng: &mut Rng) -> Request {
+        let is_all = rng.one_in(2);
         let begin = request(&["CLIENT", "REPLY", if is_all { "OFF" } else { "SKIP" }]);
-        let mut bytes = begin.repeat(1 + random.below(3));
-        for _ in 0..if is_all { random.below(4) } else { 0 } {
-            bytes.extend(self.command(random, READS).bytes);
+        let mut bytes = begin.repeat(1 + rng.index(3));
+        for _ in 0..if is_all { rng.index(4) } else { 0 } {
+            bytes.extend(self.command(rng, READS).bytes);
         }
         let on = request(&["CLIENT", "REPLY", "ON"]);
-        let (end, expects_reply) = match random.below(6) {
+        let (end, expects_reply) = match rng.index(6) {
             0 => (request(&["RESET"]), is_all),
-            1 if !is_all => (empty_request(random).bytes, false),
-            2..5 if !is_all => (self.command(random, READS).bytes, false),
+            1 if !is_all => (empty_request(rng).bytes, false),
+            2..5 if !is_all => (self.command(rng, READS).bytes, false),
             _ => (on, true),
         };
         bytes.extend(end);
@@ -543,13 +544,13 @@ impl Generator {
     }
 
     /// Generates a valid request and changes, removes or inserts bytes.
-    fn mutated(&self, random: &mut Random) -> Request {
-        let mut request = self.command(random, &READS[..6]);
-        for _ in 0..1 + random.below(2) {
-            let at = random.below(request.bytes.len());
-            match random.below(3) {
-                0 => request.bytes[at] = random.byte(),
-                1 => request.bytes.insert(at, random.byte()),
+    fn mutated(&self, rng: &mut Rng) -> Request {
+        let mut request = self.command(rng, &READS[..6]);
+        for _ in 0..1 + rng.index(2) {
+            let at = rng.index(request.bytes.len());
+            match rng.index(3) {
+                0 => request.bytes[at] = rng.byte(),
+                1 => request.bytes.insert(at, rng.byte()),
                 _ => _ = request.bytes.remove(at),
             }
         }
@@ -569,21 +570,21 @@ fn raw_request(bytes: Vec<u8>) -> Request {
     Request { bytes, parts: Vec::new(), expects_reply: false }
 }
 
-fn unknown(random: &mut Random) -> Request {
-    let name = *random.pick(&["FROBNICATE", "GETT", "GE", "get plain", "ÄÖ", "\u{0}", "x\r\ny", ""]);
-    let arguments = (0..random.below(20)).map(|_| random.pick(WORDS).as_bytes().to_vec());
+fn unknown(rng: &mut Rng) -> Request {
+    let name = rng.pick(&["FROBNICATE", "GETT", "GE", "get plain", "ÄÖ", "\u{0}", "x\r\ny", ""]);
+    let arguments = (0..rng.index(20)).map(|_| rng.pick(WORDS).as_bytes().to_vec());
     well_formed([name.as_bytes().to_vec()].into_iter().chain(arguments).collect())
 }
 
-fn empty_request(random: &mut Random) -> Request {
-    let bytes = random.pick::<&str>(&["\r\n", "*0\r\n", "*-1\r\n", "\n", "  \r\n"]).as_bytes().to_vec();
+fn empty_request(rng: &mut Rng) -> Request {
+    let bytes = rng.pick(&["\r\n", "*0\r\n", "*-1\r\n", "\n", "  \r\n"]).as_bytes().to_vec();
     Request { bytes, parts: Vec::new(), expects_reply: false }
 }
 
 /// Generates a line that exceeds every length limit. It is unterminated, because the reply would otherwise depend on
 /// read boundaries.
-fn endless_line(random: &mut Random) -> Vec<u8> {
-    let begin = random.pick::<&str>(&["*", "*1\r\n$", "GET ", ""]).as_bytes();
-    let middle = random.pick::<&str>(&["1", "x", " "]).as_bytes().repeat(70_000 + random.below(70_000));
+fn endless_line(rng: &mut Rng) -> Vec<u8> {
+    let begin = rng.pick(&["*", "*1\r\n$", "GET ", ""]).as_bytes();
+    let middle = rng.pick(&["1", "x", " "]).as_bytes().repeat(70_000 + rng.index(70_000));
     [begin, &middle].concat()
 }

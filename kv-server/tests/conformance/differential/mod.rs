@@ -12,7 +12,6 @@
 mod exchange;
 mod generate;
 mod intended;
-mod random;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -22,7 +21,7 @@ use std::time::{Duration, SystemTime};
 
 use exchange::{Difference, exchange};
 use generate::{Conversation, Generator, Request};
-use random::Random;
+use testkit::Rng;
 
 use crate::kv_server::{Datasets, KvServer};
 use crate::process::skip;
@@ -57,7 +56,7 @@ fn replies_match_redis_byte_for_byte() {
         }
         // Each conversation has its own seed, so that a failure can be reproduced alone.
         let conversation_seed = seed.wrapping_add(conversation_number);
-        let conversation = generator.conversation(&mut Random::new(conversation_seed));
+        let conversation = generator.conversation(&mut Rng::at_step(conversation_seed));
         sent += (conversation.requests.len() + conversation.unpredictable.len()) as u64;
         match exchange(&conversation, redis.port, ours.port) {
             Ok(differences) => intended += differences,

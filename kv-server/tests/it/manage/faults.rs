@@ -4,8 +4,9 @@ use std::fs::{self, File};
 
 use dataset::VersionId;
 use serde_json::Value;
+use service::clock::unix_millis;
 
-use super::fixture::{Fixture, Server, now_ms};
+use super::fixture::{Fixture, Server};
 
 const CHUNK: u64 = 4 << 20;
 
@@ -49,7 +50,7 @@ impl Scenario {
         self.server.wait_for_tag("v1");
         assert_eq!(self.server.metric("failures_total", "dataset=\"facts\",kind=\"verification\""), 1.0);
         assert!(self.server.metric("last_error_seconds", "dataset=\"facts\"") > 0.0);
-        assert!(status["retry_at_ms"].as_u64().unwrap() > now_ms() + 1_000_000, "it is left alone");
+        assert!(status["retry_at_ms"].as_u64().unwrap() > unix_millis() + 1_000_000, "it is left alone");
         assert!(!self.fixture.local().contains(&second), "nothing of it is taken for a version");
         let error = status["last_error"].clone();
         let reply = self.server.redis(&["KV.DATASETS"]).expect("it answers");

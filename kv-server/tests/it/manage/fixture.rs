@@ -8,7 +8,7 @@ use std::{
     process::{Child, Command, Stdio},
     sync::Arc,
     thread::sleep,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use dataset::{
@@ -16,6 +16,7 @@ use dataset::{
     build::{Build, Format, OnDuplicate, SourceFile, Value},
     manifest::Builder,
 };
+use service::clock::unix_millis;
 use tempfile::TempDir;
 use tokio::time::Instant;
 use types::{Name, Timestamp};
@@ -99,7 +100,7 @@ impl Fixture {
             temp_dir: None,
             announce,
             builder: Builder { program: "test".to_owned(), host: "here".to_owned() },
-            now: Timestamp(now_ms() - 5_000),
+            now: Timestamp(unix_millis() - 5_000),
         };
         self.block_on(build.run(&self.repository, Arc::new(|_| {}))).unwrap().manifest().version
     }
@@ -146,10 +147,6 @@ fn noise(seed: usize, bytes: usize) -> String {
         char::from(b'a' + u8::try_from(state % 26).unwrap())
     };
     (0..bytes).map(|_| next()).collect()
-}
-
-pub(super) fn now_ms() -> u64 {
-    u64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap()
 }
 
 /// A server process; killed when dropped.

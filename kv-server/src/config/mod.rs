@@ -57,7 +57,7 @@ pub struct Args {
     pub rocksdb: Vec<String>,
 
     /// Directory for downloaded versions [default: dragnet/kv in $XDG_CACHE_HOME, or in ~/.cache]
-    #[arg(long, env = "DRAGNET_KV_DATA_DIR", value_name = "FOLDER")]
+    #[arg(long, env = "DRAGNET_KV_DATA_DIR", value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 
     /// Listen address for Redis clients
@@ -106,7 +106,7 @@ pub struct Args {
 
     /// Directory with one file per user, named after the user, with one password per line. Without --password-file,
     /// every client must authenticate with a user name
-    #[arg(long, env = "DRAGNET_KV_USERS", value_name = "FOLDER")]
+    #[arg(long, env = "DRAGNET_KV_USERS", value_name = "DIR")]
     pub users: Option<PathBuf>,
 
     /// Accept only local clients, on both ports: this user, root, and the directory's group if that group can read it
@@ -114,7 +114,7 @@ pub struct Args {
     pub accounts_of: Option<PathBuf>,
 
     /// Directory with tls.crt and tls.key. The Redis port then accepts only TLS
-    #[arg(long, env = "DRAGNET_KV_TLS", value_name = "FOLDER")]
+    #[arg(long, env = "DRAGNET_KV_TLS", value_name = "DIR")]
     pub tls: Option<PathBuf>,
 
     /// Error returned for write commands
@@ -142,12 +142,12 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_KV_ADMIN_TOKEN_FILE", value_name = "FILE")]
     pub admin_token_file: Option<PathBuf>,
 
-    /// Where the version manager runs: inside this process, or beside it as a `kv-server manage` sidecar
-    #[arg(long, value_name = "WHERE", default_value = "inside")]
+    /// Where the version manager runs
+    #[arg(long, value_name = "MODE", default_value = "in-process")]
     pub manager: ManagerMode,
 
     /// Time allowed for in-flight requests to finish after SIGTERM
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse::positive_duration)]
+    #[arg(long = "drain-timeout", alias = "drain", value_name = "TIME", default_value = "10s", value_parser = parse::positive_duration)]
     pub drain: Duration,
 
     #[command(flatten)]
@@ -162,7 +162,7 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 pub enum Role {
-    /// Run the version manager as a sidecar of a server started with --manager beside
+    /// Run the version manager as a sidecar of a server started with --manager sidecar
     Manage(Box<ManageArgs>),
 }
 
@@ -177,7 +177,7 @@ pub struct ManageArgs {
     pub dataset: Vec<String>,
 
     /// The server's data directory [default: the server's default]
-    #[arg(long, env = "DRAGNET_KV_DATA_DIR", value_name = "FOLDER")]
+    #[arg(long, env = "DRAGNET_KV_DATA_DIR", value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 
     /// The server's shards, such as 0,2-3 [default: all]
@@ -194,8 +194,12 @@ pub struct ManageArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum ManagerMode {
-    Inside,
-    Beside,
+    /// Run it in the server's process
+    #[value(alias = "inside")]
+    InProcess,
+    /// Leave it to a `kv-server manage` process that shares the data directory
+    #[value(alias = "beside")]
+    Sidecar,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -1,4 +1,7 @@
+use clap::CommandFactory as _;
+
 use super::*;
+use crate::manage::decide::SwitchMode;
 
 fn config(arguments: &[&str]) -> Result<Config, Error> {
     let arguments = ["kv-server"].iter().chain(arguments);
@@ -80,4 +83,36 @@ fn node_id_can_be_derived_from_a_name() {
     assert_eq!(id, Digest::of(b"packages-kv-0").to_string()[..40]);
     assert_eq!(node_id(&"A".repeat(40)).unwrap(), "a".repeat(40));
     assert!(node_id("name:").is_err());
+}
+
+#[test]
+fn old_and_new_spellings_are_equivalent() {
+    for flags in [
+        "--manager sidecar --switch manual --poll-interval 7s --retry-backoff 8s --drain-timeout 9s",
+        "--manager beside --switch when-told --poll 7s --retry-failed 8s --drain 9s",
+    ] {
+        let arguments: Vec<_> = ["--rocksdb", "/x"].into_iter().chain(flags.split(' ')).collect();
+        let Config { manager, versions, drain, .. } = config(&arguments).unwrap();
+        assert_eq!((manager, versions.policy.switch), (ManagerMode::Sidecar, SwitchMode::Manual), "{flags}");
+        assert_eq!(
+            [versions.poll, versions.backoff.other.initial, drain],
+            [7, 8, 9].map(Duration::from_secs),
+            "{flags}"
+        );
+    }
+    for mode in ["in-process", "inside"] {
+        assert_eq!(config(&["--rocksdb", "/x", "--manager", mode]).unwrap().manager, ManagerMode::InProcess);
+    }
+    assert_eq!(serde_json::to_value(SwitchMode::Manual).unwrap(), "when-told", "JSON keeps the old value");
+}
+
+#[test]
+fn help_shows_only_the_new_spellings() {
+    let help = Args::command().render_long_help().to_string();
+    for new in ["sidecar:", "in-process:", "manual:", "--poll-interval ", "--retry-backoff ", "--drain-timeout "] {
+        assert!(help.contains(new), "{new} is missing from:\n{help}");
+    }
+    for old in ["beside:", "inside:", "when-told", "--poll ", "--retry-failed", "--drain "] {
+        assert!(!help.contains(old), "{old} is visible in:\n{help}");
+    }
 }

@@ -25,7 +25,7 @@ pub struct VersionArgs {
     pub keep: usize,
 
     /// Interval between polls of object storage for the announced version
-    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse::positive_duration)]
+    #[arg(long = "poll-interval", alias = "poll", value_name = "TIME", default_value = "2s", value_parser = parse::positive_duration)]
     pub poll: Duration,
 
     /// Download rate limit per dataset in bytes per second, such as 64MiB [default: --prepare-rate while another
@@ -47,7 +47,7 @@ pub struct VersionArgs {
     pub disk_reserve: u64,
 
     /// Delay before retrying a version that failed verification. Doubles with each failure, up to 1 hour
-    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse::positive_duration)]
+    #[arg(long = "retry-backoff", alias = "retry-failed", value_name = "TIME", default_value = "1m", value_parser = parse::positive_duration)]
     pub retry_failed: Duration,
 }
 
@@ -56,7 +56,8 @@ pub enum Switch {
     /// Switch immediately
     Auto,
     /// Switch only on POST /datasets/{name}/switch
-    WhenTold,
+    #[value(alias = "when-told")]
+    Manual,
 }
 
 impl VersionArgs {
@@ -65,7 +66,7 @@ impl VersionArgs {
             self.clone();
         let switch = match switch {
             Switch::Auto => SwitchMode::Auto,
-            Switch::WhenTold => SwitchMode::Manual,
+            Switch::Manual => SwitchMode::Manual,
         };
         let backoff = BackoffPolicy::default();
         let other = Backoff { initial: retry_failed, max: backoff.other.max.max(retry_failed) };

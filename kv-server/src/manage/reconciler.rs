@@ -1,7 +1,7 @@
 //! The reconcile loop of one dataset on one server: observes, decides, acts and reports after every change.
 //!
 //! ```text
-//!      every --poll ─► announcement ─┐
+//!         each poll ─► announcement ─┐
 //!      an override, or a job's end ──┼─► decide ─► switch · close · remove · cancel       immediately
 //!                disk, server ───────┘         └─► download · verify · open               one background job at a time
 //! ```

@@ -188,12 +188,12 @@ impl Server {
         let mut manager_thread = None;
         if has_versions {
             match manager {
-                ManagerMode::Inside => {
+                ManagerMode::InProcess => {
                     let (managed, data_dir) = (managed.clone(), data_dir.clone());
                     let create = move || Manager::in_process(&managed, &data_dir, versions);
                     manager_thread = Some(start_manager(create, &exit_sender, &stop).await?);
                 }
-                ManagerMode::Beside => manage::start_without_manager(&managed, &shards, versions.policy).await,
+                ManagerMode::Sidecar => manage::start_without_manager(&managed, &shards, versions.policy).await,
             }
         }
         let mut threads = Threads::start(&shared, acceptor, read_threads, &exit_sender).map_err(Error::Start)?;

@@ -21,7 +21,7 @@ struct Scenario {
 impl Scenario {
     fn new() -> Self {
         let (fixture, first) = Fixture::with_first_version();
-        let mut server = fixture.server(&["--retry-failed", "1h"]);
+        let mut server = fixture.server(&["--retry-backoff", "1h"]);
         server.wait_for_tag("v1");
         let second = fixture.build_with("v2", 2, 60_000, false);
         Self { fixture, server, first, second }
@@ -264,7 +264,7 @@ fn failure_backoff_survives_a_restart() {
     fs::write(&path, b"short").unwrap();
     scenario.fail();
     scenario.server.process.kill();
-    scenario.server = scenario.fixture.server(&["--retry-failed", "1h"]);
+    scenario.server = scenario.fixture.server(&["--retry-backoff", "1h"]);
     scenario.server.wait_for_tag("v1");
     let second = scenario.second.to_string();
     let status = scenario.server.wait_for_status("it backs off", |status| status["state"] == "backing_off");
@@ -297,7 +297,7 @@ fn empty_server_falls_back_from_a_corrupt_version() {
     let path = fixture.stored(second, &name);
     let intact = fs::read(&path).unwrap();
     fs::write(&path, b"short").unwrap();
-    let mut server = fixture.server(&["--retry-failed", "300ms"]);
+    let mut server = fixture.server(&["--retry-backoff", "300ms"]);
     server.wait_for_tag("v1");
     fs::write(&path, intact).unwrap();
     server.wait_for_tag("v2");
@@ -311,7 +311,7 @@ fn empty_server_falls_back_from_a_corrupt_version() {
 #[test]
 fn failed_version_is_retried_after_its_backoff() {
     let (fixture, _) = Fixture::with_first_version();
-    let mut server = fixture.server(&["--retry-failed", "300ms"]);
+    let mut server = fixture.server(&["--retry-backoff", "300ms"]);
     server.wait_for_tag("v1");
     let second = fixture.build_with("v2", 2, 100, false);
     let (name, _) = fixture.largest_record_file(second, 0);

@@ -162,7 +162,16 @@ impl Server {
         let port_file = dir.join("ports");
         let _ = fs::remove_file(&port_file);
         let mut command = Command::new(env!("CARGO_BIN_EXE_kv-server"));
-        command.args(["--dataset", url, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--poll", "50ms"]);
+        command.args([
+            "--dataset",
+            url,
+            "--listen",
+            "127.0.0.1:0",
+            "--admin-listen",
+            "127.0.0.1:0",
+            "--poll-interval",
+            "50ms",
+        ]);
         command.arg("--data-dir").arg(data_dir).arg("--port-file").arg(&port_file).args(extra);
         command.args(["--threads", "1", "--disk-reserve", "1"]).envs(environment.iter().copied());
         let mut process = Process::start(command, dir);

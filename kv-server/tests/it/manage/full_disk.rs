@@ -38,7 +38,7 @@ impl Drop for SmallDisk {
 fn version_that_does_not_fit_is_not_downloaded() {
     let (fixture, first) = Fixture::with_first_version();
     let Some(_disk) = SmallDisk::mount(&fixture.data_dir(), 8 << 20) else { return };
-    let mut server = fixture.server(&["--retry-failed", "1h"]);
+    let mut server = fixture.server(&["--retry-backoff", "1h"]);
     server.wait_for_tag("v1");
     let second = fixture.build_large("v2");
     let status = server.wait_for_status("it says so", |status| status["last_error"]["kind"] == "no_space");
@@ -62,7 +62,7 @@ fn full_disk_during_a_download_keeps_the_old_version_in_service() {
     let (fixture, first) = Fixture::with_first_version();
     let Some(_disk) = SmallDisk::mount(&fixture.data_dir(), 24 << 20) else { return };
     // Back off long enough to observe the first failure, before the free space check fails the retry.
-    let slow = ["--retry-failed", "10s", "--download-rate", "2MiB"];
+    let slow = ["--retry-backoff", "10s", "--download-rate", "2MiB"];
     let mut server = fixture.server(&slow);
     server.wait_for_tag("v1");
     let second = fixture.build_large("v2");

@@ -74,7 +74,7 @@ fn server_with_a_hung_disk_exits_on_sigterm() {
 #[test]
 fn sidecar_with_a_hung_disk_exits_on_sigterm() {
     let (fixture, _) = Fixture::with_first_version();
-    let mut server = fixture.server(&["--manager", "beside"]);
+    let mut server = fixture.server(&["--manager", "sidecar"]);
     let mut sidecar = manager(&fixture, &server, &[]);
     server.wait_for_tag("v1");
     server.wait_for_status("it rests", |status| status["state"] == "serving");
@@ -134,7 +134,7 @@ fn server_blocked_reading_its_state_exits_on_sigterm() {
 #[test]
 fn sidecar_blocked_reading_its_state_exits_on_sigterm() {
     let fixture = Fixture::new();
-    let server = fixture.server(&["--manager", "beside"]);
+    let server = fixture.server(&["--manager", "sidecar"]);
     let state_file = fixture.data_dir().join("facts/announced.json");
     pipe(&state_file);
     let mut sidecar = manager(&fixture, &server, &[]);

@@ -126,7 +126,7 @@ fn rollback_needs_no_storage_and_persists() {
 #[test]
 fn manual_mode_stops_at_ready() {
     let (fixture, first) = Fixture::with_first_version();
-    let mut server = fixture.server(&["--switch", "when-told"]);
+    let mut server = fixture.server(&["--switch", "manual"]);
     server.wait_for_tag("v1");
     let second = fixture.build("v2");
     let status = server.wait_for_status("the next one is ready", |status| status["state"] == "ready");
@@ -135,7 +135,7 @@ fn manual_mode_stops_at_ready() {
 
     // A restart does not switch either.
     drop(server);
-    let mut server = fixture.server(&["--switch", "when-told"]);
+    let mut server = fixture.server(&["--switch", "manual"]);
     server.wait_for_tag("v1");
     server.wait_for_status("the next one is ready again", |status| status["state"] == "ready");
     assert_eq!(server.tag("key-1").unwrap(), "v1");

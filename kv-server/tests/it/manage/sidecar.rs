@@ -7,14 +7,14 @@ use super::fixture::{Fixture, Process, Server, http_with};
 pub(super) fn manager(fixture: &Fixture, server: &Server, extra: &[&str]) -> Process {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kv-server"));
     command.args(["manage", "--server", &format!("http://{}", server.admin), "--dataset", &fixture.url, "--data-dir"]);
-    command.arg(fixture.data_dir()).args(["--poll", "50ms", "--disk-reserve", "1"]).args(extra);
+    command.arg(fixture.data_dir()).args(["--poll-interval", "50ms", "--disk-reserve", "1"]).args(extra);
     Process::start(command, fixture.dir.path())
 }
 
 #[test]
 fn sidecar_delivers_versions_and_the_server_works_without_it() {
     let (fixture, first) = Fixture::with_first_version();
-    let mut server = fixture.server(&["--manager", "beside"]);
+    let mut server = fixture.server(&["--manager", "sidecar"]);
     assert!(server.redis(&["GET", "key-1"]).unwrap_err().starts_with("-LOADING"));
     let mut sidecar = manager(&fixture, &server, &[]);
     server.wait_for_tag("v1");
@@ -33,7 +33,7 @@ fn sidecar_delivers_versions_and_the_server_works_without_it() {
     let (code, status) = server.post("/datasets/facts/rollback", "");
     assert_eq!((code, &status["serving"]), (200, &first.to_string().into()));
     drop(server);
-    let mut server = fixture.server(&["--manager", "beside"]);
+    let mut server = fixture.server(&["--manager", "sidecar"]);
     server.wait_for_tag("v1");
 
     let mut sidecar = manager(&fixture, &server, &[]);
@@ -47,7 +47,7 @@ fn sidecar_delivers_versions_and_the_server_works_without_it() {
 #[test]
 fn overrides_use_the_last_announcement_while_the_sidecar_is_down() {
     let (fixture, first) = Fixture::with_first_version();
-    let mut server = fixture.server(&["--manager", "beside"]);
+    let mut server = fixture.server(&["--manager", "sidecar"]);
     let mut sidecar = manager(&fixture, &server, &[]);
     server.wait_for_tag("v1");
     let second = fixture.build("v2");
@@ -57,7 +57,7 @@ fn overrides_use_the_last_announcement_while_the_sidecar_is_down() {
     sidecar.kill();
     drop(server);
 
-    let mut server = fixture.server(&["--manager", "beside"]);
+    let mut server = fixture.server(&["--manager", "sidecar"]);
     let (code, status) = server.post("/datasets/facts/switch", &format!("{{\"version\":\"{first}\"}}"));
     assert_eq!((code, &status["order"]["epoch"]), (200, &2.into()));
     let mut sidecar = manager(&fixture, &server, &[]);
@@ -70,7 +70,7 @@ fn overrides_use_the_last_announcement_while_the_sidecar_is_down() {
     server.wait_for_status("it knows of the pin", |status| status["pinned"] == first.to_string());
     sidecar.kill();
     drop(server);
-    let server = fixture.server(&["--manager", "beside"]);
+    let server = fixture.server(&["--manager", "sidecar"]);
     let (code, refused) = server.post("/datasets/facts/switch", &format!("{{\"version\":\"{second}\"}}"));
     assert_eq!(code, 409, "{refused}");
 }
@@ -78,7 +78,7 @@ fn overrides_use_the_last_announcement_while_the_sidecar_is_down() {
 #[test]
 fn only_one_sidecar_runs_and_it_outlives_its_server() {
     let (fixture, _) = Fixture::with_first_version();
-    let mut server = fixture.server(&["--manager", "beside"]);
+    let mut server = fixture.server(&["--manager", "sidecar"]);
     let mut sidecar = manager(&fixture, &server, &[]);
     server.wait_for_tag("v1");
     let mut second = manager(&fixture, &server, &[]);
@@ -93,7 +93,7 @@ fn only_one_sidecar_runs_and_it_outlives_its_server() {
 /// Returns a server of the first version with no manager, and a second version of about 40 MB.
 fn between_versions() -> (Fixture, Server, dataset::VersionId) {
     let (fixture, _) = Fixture::with_first_version();
-    let mut server = fixture.server(&["--manager", "beside"]);
+    let mut server = fixture.server(&["--manager", "sidecar"]);
     let mut sidecar = manager(&fixture, &server, &[]);
     server.wait_for_tag("v1");
     server.wait_for_status("it rests", |status| status["state"] == "serving");
@@ -155,7 +155,7 @@ fn sidecar_uses_a_rotated_token() {
     let file = fixture.dir.path().join("token");
     std::fs::write(&file, "a-secret-of-24-characters\n").unwrap();
     let token = file.to_str().unwrap();
-    let mut server = fixture.server(&["--manager", "beside", "--admin-token-file", token]);
+    let mut server = fixture.server(&["--manager", "sidecar", "--admin-token-file", token]);
     let _sidecar = manager(&fixture, &server, &["--admin-token-file", token]);
     server.wait_for_tag("v1");
 

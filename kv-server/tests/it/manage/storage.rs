@@ -201,7 +201,7 @@ fn start(fixture: &Fixture, proxy: &Proxy) -> Server {
         ("AWS_SECRET_ACCESS_KEY", SECRET),
         ("AWS_REGION", "us-east-1"),
     ];
-    let extra = ["--storage-timeout", "2s", "--retry-failed", "500ms"];
+    let extra = ["--storage-timeout", "2s", "--retry-backoff", "500ms"];
     Server::start("s3://bucket/facts", &fixture.data_dir(), &extra, &environment)
 }
 

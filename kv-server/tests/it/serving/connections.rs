@@ -71,7 +71,7 @@ fn sigterm_drains_connections_and_exits_successfully() {
 
 #[test]
 fn client_that_does_not_read_cannot_block_shutdown() {
-    let mut server = Server::with_1000_keys(&["--drain", "1s"]);
+    let mut server = Server::with_1000_keys(&["--drain-timeout", "1s"]);
     let mut non_reader = server.connect();
     non_reader.send(request(&[&["MGET"][..], &["key:00001"; 1000]].concat()).repeat(200));
     server.terminate();

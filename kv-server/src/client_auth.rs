@@ -39,11 +39,11 @@ pub enum Error {
     EmptyPassword { path: PathBuf },
     #[error("failed to list the users in {path}")]
     Users { path: PathBuf, source: io::Error },
-    #[error("there is no user in {path}: each has a file there that is named after them, with their password")]
+    #[error("no users found in {path}; add one file per user, named after the user and containing the password")]
     NoUsers { path: PathBuf },
-    #[error("{path}: a user's name has 1 to 100 letters, digits, dots, dashes, underscores and @")]
+    #[error("{path}: a user name must be 1 to 100 letters, digits, dots, dashes, underscores or @")]
     UserName { path: PathBuf },
-    #[error("the certificate for clients cannot be used")]
+    #[error("failed to load the TLS certificate")]
     Certificate(#[from] auth::credentials::Error),
 }
 
@@ -115,7 +115,10 @@ impl AuthConfig {
             Err(error) => {
                 let reason = telemetry::chain(&error);
                 if *last_error != reason {
-                    tracing::warn!(error = reason, "passwords and certificate stay as they were");
+                    tracing::warn!(
+                        error = reason,
+                        "failed to reload passwords or the certificate; keeping the current ones"
+                    );
                     *last_error = reason;
                 }
             }
@@ -126,13 +129,13 @@ impl AuthConfig {
         let (users, before) = (Users::read(&self.files)?, self.users.load_full());
         if !users.same_credentials(&before) {
             self.users.store(Arc::new(users.inherit_logins(&before)));
-            tracing::info!("took other users or passwords");
+            tracing::info!("users and passwords reloaded");
         }
         if let (Some(tls), Some(dir)) = (&self.tls, &self.files.tls) {
             let certificate = ServerCertFiles::read(dir)?;
             if tls.load().certificate != certificate {
                 tls.store(Arc::new(Tls::new(certificate)?));
-                tracing::info!(folder = %dir.display(), "certificate exchanged");
+                tracing::info!(folder = %dir.display(), "certificate reloaded");
             }
         }
         Ok(())
@@ -339,8 +342,8 @@ mod tests {
     fn rejects_invalid_credential_files_at_startup() {
         let error_for = |files: &[(&str, &str)], password| auth_config(files, password).1.unwrap_err().to_string();
         assert!(error_for(&[("ada", "\n")], None).contains("is empty"));
-        assert!(error_for(&[("..data", "x")], None).contains("there is no user"));
-        assert!(error_for(&[("a b", "x")], None).contains("a user's name"));
+        assert!(error_for(&[("..data", "x")], None).contains("no users found"));
+        assert!(error_for(&[("a b", "x")], None).contains("a user name must be"));
         assert!(error_for(&[("ada", "x")], Some("nowhere")).contains("failed to read the password"));
     }
 }

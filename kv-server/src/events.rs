@@ -98,7 +98,7 @@ fn write(events: &Receiver<Event>, lost: &AtomicU64) {
     while let Ok(event) = events.recv() {
         if second.elapsed() > Duration::from_secs(1) {
             if skipped > 0 {
-                info!(skipped, "more lines like these were left out");
+                info!(skipped, "log lines dropped by the rate limit");
             }
             (second, lines, skipped) = (Instant::now(), 0, 0);
         }
@@ -109,10 +109,10 @@ fn write(events: &Receiver<Event>, lost: &AtomicU64) {
             continue;
         }
         match event {
-            Event::Malformed { peer, error } => info!(%peer, %error, "closed a connection"),
-            Event::Closed { peer, reason } => info!(%peer, reason = reason.as_str(), "closed a connection"),
-            Event::ReadFailed { error_text } => error!(error = error_text, "a read failed"),
-            Event::TooManyConnections { peer } => warn!(%peer, "refused a connection: there are too many"),
+            Event::Malformed { peer, error } => info!(%peer, %error, "connection closed"),
+            Event::Closed { peer, reason } => info!(%peer, reason = reason.as_str(), "connection closed"),
+            Event::ReadFailed { error_text } => error!(error = error_text, "dataset read failed"),
+            Event::TooManyConnections { peer } => warn!(%peer, "connection rejected: too many connections"),
             Event::AcceptFailed { error_text } => warn!(error = error_text, "failed to accept a connection"),
             Event::Stop => return,
         }

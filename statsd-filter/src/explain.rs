@@ -11,7 +11,8 @@ pub fn explain(rules: &Rules, line: &str) -> String {
             format!("{line}: dropped by metric_blocklist, entry {}: {prefix:?}", entry + 1)
         }
         Decision::Drop(Reason::BlockedPattern) => {
-            let (entry, pattern) = rules.blocked_patterns.first_match(bytes).expect("a pattern matched a moment ago");
+            let (entry, pattern) =
+                rules.blocked_patterns.first_match(bytes).expect("the decision was caused by a pattern");
             format!("{line}: dropped by metric_blocklist_regex, entry {}: {pattern}", entry + 1)
         }
         Decision::Drop(Reason::NotAllowed) => format!("{line}: dropped, nothing in the allow list matches"),
@@ -24,7 +25,7 @@ fn why_forwarded(rules: &Rules, line: &[u8]) -> String {
     if let Some(entry) = allowed.prefixes.find(line) {
         return format!("metric_allowlist, entry {}: {:?}", entry + 1, allowed.prefixes.entry(entry));
     }
-    let (entry, pattern) = allowed.patterns.first_match(line).expect("the allow list let it pass a moment ago");
+    let (entry, pattern) = allowed.patterns.first_match(line).expect("the line matched the allow list");
     format!("metric_allowlist_regex, entry {}: {pattern}", entry + 1)
 }
 

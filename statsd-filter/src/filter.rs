@@ -46,7 +46,7 @@ pub fn filter_datagram(
         if is_complete && line.len() <= policy.max_line_bytes {
             if is_forwarded(policy, line, tally) && packer.push(line, ends).is_err() {
                 send(packer, tally);
-                packer.push(line, ends).expect("an empty packer takes any line");
+                packer.push(line, ends).expect("any line fits in an empty packer");
             }
         } else {
             tally.add(Count::LinesTooLong, 1);
@@ -172,7 +172,7 @@ mod tests {
         let policy = Scenario::new(&[]).policy();
         let (mut packer, mut tally) = (Packer::new(100), Tally::default());
         let received = Received { bytes: b"a:1|c\nb:1", truncated: true };
-        filter_datagram(&policy, received, &mut packer, &mut tally, |_, _| unreachable!("there is room"));
+        filter_datagram(&policy, received, &mut packer, &mut tally, |_, _| unreachable!("the packer has room"));
         assert_eq!((packer.datagram(0), tally.get(Count::LinesTooLong)), ((&b"a:1|c"[..], 1), 1));
     }
 

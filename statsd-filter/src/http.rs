@@ -38,7 +38,7 @@ impl Http {
             ];
             let _interrupted_is_fine = poll(&mut watched, PollTimeout::NONE);
             if let Err(error) = self.listener.accept().and_then(|(stream, _)| self.serve(stream)) {
-                debug!(%error, "a request failed");
+                debug!(%error, "HTTP request failed");
             }
         }
         Ok(())
@@ -53,8 +53,8 @@ impl Http {
         let (status, body) = match path(request) {
             Some(b"/metrics") => ("200 OK", self.metrics.render(&self.shared.current().policy.rules)),
             Some(b"/healthz") => ("200 OK", "ok\n".to_owned()),
-            Some(_) => ("404 Not Found", "there is /metrics and /healthz\n".to_owned()),
-            None => ("400 Bad Request", "only GET is understood\n".to_owned()),
+            Some(_) => ("404 Not Found", "not found; the endpoints are /metrics and /healthz\n".to_owned()),
+            None => ("400 Bad Request", "only GET is supported\n".to_owned()),
         };
         let head = format!(
             "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",

@@ -22,7 +22,7 @@ const SOCKET_MODE: u32 = 0o722;
 pub enum Error {
     #[error("failed to listen on {listen}")]
     Bind { listen: Listen, source: io::Error },
-    #[error("{path} exists and is no socket")]
+    #[error("{path} exists and is not a socket")]
     NotASocket { path: PathBuf },
     #[error("another process listens on {path}")]
     SocketInUse { path: PathBuf },

@@ -40,11 +40,11 @@ struct Metric {
 const METRICS: &[Metric] = &[
     Metric {
         name: "datagrams_received",
-        help: "Datagrams that clients sent.",
+        help: "Datagrams received from clients.",
         counts: &[("", Count::DatagramsReceived)],
     },
-    Metric { name: "received_bytes", help: "Bytes in them.", counts: &[("", Count::BytesReceived)] },
-    Metric { name: "lines_received", help: "Lines in them that are not empty.", counts: &[("", Count::LinesReceived)] },
+    Metric { name: "received_bytes", help: "Bytes received from clients.", counts: &[("", Count::BytesReceived)] },
+    Metric { name: "lines_received", help: "Non-empty lines received.", counts: &[("", Count::LinesReceived)] },
     Metric {
         name: "lines_dropped",
         help: "Lines that a rule dropped, by the kind of rule.",
@@ -56,7 +56,7 @@ const METRICS: &[Metric] = &[
     },
     Metric {
         name: "lines_would_drop",
-        help: "Lines that a rule would have dropped, had this been no dry run.",
+        help: "Lines that a rule would have dropped without dry_run.",
         counts: &[
             (r#"{rule="metric_blocklist"}"#, Count::WouldDropByPrefix),
             (r#"{rule="metric_blocklist_regex"}"#, Count::WouldDropByPattern),
@@ -65,12 +65,12 @@ const METRICS: &[Metric] = &[
     },
     Metric {
         name: "lines_too_long",
-        help: "Lines beyond max_line_bytes, dropped.",
+        help: "Lines dropped for exceeding max_line_bytes.",
         counts: &[("", Count::LinesTooLong)],
     },
     Metric {
         name: "lines_forwarded",
-        help: "Lines handed to the kernel for the target; what UDP loses later is in no count, refusals are in send_errors.",
+        help: "Lines passed to the kernel for sending. Later UDP loss is not counted; refusals appear in send_errors.",
         counts: &[("", Count::LinesForwarded)],
     },
     Metric {
@@ -79,8 +79,8 @@ const METRICS: &[Metric] = &[
         counts: &[("", Count::LinesSendFailed)],
     },
     Metric { name: "datagrams_sent", help: "Datagrams sent to the target.", counts: &[("", Count::DatagramsSent)] },
-    Metric { name: "sent_bytes", help: "Bytes in them.", counts: &[("", Count::BytesSent)] },
-    Metric { name: "send_errors", help: "Times that sending failed.", counts: &[("", Count::SendErrors)] },
+    Metric { name: "sent_bytes", help: "Bytes sent to the target.", counts: &[("", Count::BytesSent)] },
+    Metric { name: "send_errors", help: "Failed send calls.", counts: &[("", Count::SendErrors)] },
     Metric {
         name: "kernel_drops",
         help: "Datagrams that the kernel dropped because the receive buffer was full (SO_RXQ_OVFL).",
@@ -155,16 +155,16 @@ impl Metrics {
     }
 
     fn reloads_and_target(&self, page: &mut String) {
-        write_header(page, "config_reloads", "counter", "Reloads of the configuration, by how they ended.");
+        write_header(page, "config_reloads", "counter", "Configuration reloads, by result.");
         write_sample(page, r#"config_reloads_total{result="applied"}"#, self.reloads.applied.load(Ordering::Relaxed));
         write_sample(page, r#"config_reloads_total{result="refused"}"#, self.reloads.refused.load(Ordering::Relaxed));
-        write_header(page, "target_changes", "counter", "Times that the target's name led to another address.");
+        write_header(page, "target_changes", "counter", "Changes of the target's resolved address.");
         write_sample(page, "target_changes_total", self.target_changes.load(Ordering::Relaxed));
     }
 }
 
 fn top_entries(page: &mut String, rules: &Rules) {
-    write_header(page, "rules", "gauge", "Entries in each list of rules.");
+    write_header(page, "rules", "gauge", "Entries in each rule list.");
     write_sample(page, r#"rules{list="metric_blocklist"}"#, rules.blocked.len() as u64);
     write_sample(page, r#"rules{list="metric_blocklist_regex"}"#, rules.blocked_patterns.len() as u64);
     let allowed = rules.allowed.as_ref().map_or((0, 0), |allowed| (allowed.prefixes.len(), allowed.patterns.len()));
@@ -174,7 +174,7 @@ fn top_entries(page: &mut String, rules: &Rules) {
         page,
         "prefix_hits",
         "counter",
-        "Lines that an entry of metric_blocklist decided about since these rules were loaded; the 100 with most.",
+        "Lines matched by each metric_blocklist entry since the rules were loaded (top 100 entries).",
     );
     for (entry, hits) in rules.hits.top(TOP_ENTRIES) {
         write_sample(page, &format!("prefix_hits_total{{prefix=\"{}\"}}", escaped(rules.blocked.entry(entry))), hits);

@@ -41,7 +41,7 @@ impl Packer {
     /// If `has_newline` is true, the line keeps its newline even at the end of a datagram. Some agents treat a final line
     /// without one as truncated.
     pub fn push(&mut self, line: &[u8], has_newline: bool) -> Result<(), Full> {
-        debug_assert!(line.len() < BUFFER_BYTES / 2, "an empty packer takes any line");
+        debug_assert!(line.len() < BUFFER_BYTES / 2, "any line fits in an empty packer");
         let size = line.len() + usize::from(has_newline);
         let separator = usize::from(self.bytes.last().is_some_and(|last| *last != b'\n'));
         let last = self.datagrams.last_mut().filter(|_| self.open);
@@ -121,7 +121,11 @@ mod tests {
         {
             packer.push(line.as_bytes(), has_newline).unwrap();
         }
-        assert_eq!(datagrams(&packer), [("a\nb\nc", 3), ("d\neee\n", 2), ("fff", 1)], "a line end takes room, too");
+        assert_eq!(
+            datagrams(&packer),
+            [("a\nb\nc", 3), ("d\neee\n", 2), ("fff", 1)],
+            "newlines count towards the limit"
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Receives batches of datagrams from one socket without allocating.
 
-#![expect(clippy::disallowed_types, reason = "there is no async runtime here whose clock could be used")]
+#![expect(clippy::disallowed_types, reason = "this program has no async runtime, so it cannot use tokio's clock")]
 
 use std::io::IoSliceMut;
 use std::os::fd::AsRawFd;
@@ -58,7 +58,7 @@ impl BatchReceiver {
         }
         let mut slots = self.buffer.chunks_exact_mut(SLOT_BYTES);
         let mut slices: [[IoSliceMut<'_>; 1]; BATCH] =
-            std::array::from_fn(|_| [IoSliceMut::new(slots.next().expect("there is a slot for each"))]);
+            std::array::from_fn(|_| [IoSliceMut::new(slots.next().expect("the buffer has BATCH slots"))]);
         let flags = MsgFlags::MSG_DONTWAIT;
         let received = match recvmmsg(socket.as_raw_fd(), &mut self.headers, slices.iter_mut(), flags, None) {
             Ok(received) => received,

@@ -44,13 +44,13 @@ impl Resolver {
             Ok(found) if Some(&found) != previous.as_ref() => {
                 let (agent, refused) = (&current.target, trigger == ResolveTrigger::Refused);
                 let from = previous.as_ref().map(display);
-                info!(%agent, from, to = %found, refused, "the target has another address");
+                info!(%agent, from, to = %found, refused, "target address changed");
                 self.metrics.target_changes.fetch_add(1, Ordering::Relaxed);
                 self.shared.redirect(&current.target, found);
             }
             Ok(_unchanged) => {}
             Err(error) => {
-                warn!(agent = %current.target, error, "the target's name leads nowhere, its last address stays")
+                warn!(agent = %current.target, error, "failed to resolve the target; keeping its last address")
             }
         }
     }
@@ -110,7 +110,9 @@ mod tests {
     fn replaces_an_address_that_is_no_longer_listed() {
         let resolver = resolver("localhost", Some(udp([192, 0, 2, 1])));
         resolver.refresh(ResolveTrigger::None);
-        let Some(Destination::Udp(address)) = resolver.shared.current().destination else { unreachable!("it is UDP") };
+        let Some(Destination::Udp(address)) = resolver.shared.current().destination else {
+            unreachable!("the target is UDP")
+        };
         assert!(address.ip().is_loopback());
         assert_eq!((resolver.metrics.target_changes.load(Ordering::Relaxed), resolver.shared.generation()), (1, 1));
     }

@@ -49,7 +49,7 @@ impl BatchSender {
         let Some(error) = error else {
             let is_certain = self.has_sent || matches!(self.destination, Some(Destination::Unix(_)));
             if self.is_failing && is_certain {
-                info!("the target can be reached again");
+                info!("target is reachable again");
                 self.is_failing = false;
             }
             self.has_sent = true;
@@ -57,7 +57,7 @@ impl BatchSender {
         };
         let trigger = if is_unreachable(&error) { ResolveTrigger::Refused } else { ResolveTrigger::Failed };
         if !self.is_failing {
-            warn!(%error, "lines are lost, the target cannot be reached");
+            warn!(%error, "target is unreachable; lines are lost");
         }
         self.is_failing = true;
         trigger
@@ -127,7 +127,7 @@ impl BatchSender {
 
 fn connect(destination: Option<&Destination>) -> io::Result<OwnedFd> {
     match destination {
-        None => Err(io::Error::other("the target's name has no address")),
+        None => Err(io::Error::other("the target's host name has not been resolved")),
         Some(Destination::Udp(address)) => {
             let any = match address {
                 SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),

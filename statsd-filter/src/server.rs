@@ -35,9 +35,9 @@ pub enum Error {
     Signals(#[source] Errno),
     #[error("failed to start a thread")]
     Start(#[source] io::Error),
-    #[error("a worker ended")]
+    #[error("worker thread failed")]
     Worker(#[from] worker::Error),
-    #[error("the metrics endpoint ended")]
+    #[error("metrics server failed")]
     Http(#[source] io::Error),
     #[error("a thread panicked")]
     Panicked,
@@ -134,7 +134,7 @@ impl Server {
             }
             Err(reason) => {
                 self.metrics.reloads.refused.fetch_add(1, Ordering::Relaxed);
-                warn!(%reason, "configuration refused, the old one stays");
+                warn!(%reason, "configuration rejected; keeping the previous one");
             }
         }
     }
@@ -148,7 +148,9 @@ impl Server {
         let before = self.shared.current();
         let destination = match resolve(&target, before.destination.as_ref(), ResolveTrigger::None, &self.listen) {
             Ok(destination) => Some(destination),
-            Err(error) if target != before.target => return Err(format!("the target {target}: {error}")),
+            Err(error) if target != before.target => {
+                return Err(format!("failed to resolve the target {target}: {error}"));
+            }
             Err(_lookup_failed) => before.destination,
         };
         let rules = policy.rules.len();
@@ -181,7 +183,7 @@ fn first_destination(target: &config::Target, listen: &[Listen]) -> Result<Optio
         Err(error) => match error.downcast::<config::Error>() {
             Ok(loop_error) => Err(Error::Config(*loop_error)),
             Err(error) => {
-                warn!(agent = %target, %error, "the target's name leads nowhere yet");
+                warn!(agent = %target, %error, "failed to resolve the target; will retry");
                 Ok(None)
             }
         },

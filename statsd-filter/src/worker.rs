@@ -3,7 +3,7 @@
 //! While it holds unsent lines, a worker sleeps until they are due and then reads all queued datagrams at once. Waking
 //! for every datagram would cost more than processing it.
 
-#![expect(clippy::disallowed_types, reason = "there is no async runtime here whose clock could be used")]
+#![expect(clippy::disallowed_types, reason = "this program has no async runtime, so it cannot use tokio's clock")]
 
 use std::io::PipeReader;
 use std::os::fd::AsFd;
@@ -28,7 +28,7 @@ const MAX_SHUTDOWN_BATCHES: usize = 1024;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("failed to receive")]
+    #[error("failed to receive datagrams")]
     Receive(#[source] Errno),
     #[error("failed to wait for datagrams")]
     Wait(#[source] Errno),

@@ -118,7 +118,7 @@ impl<'a> Reply<'a> {
     /// Writes the header of a push message of `length` elements. Requires RESP3, because a RESP2 client would mistake
     /// it for a reply.
     pub fn push(&mut self, length: usize) {
-        debug_assert_eq!(self.protocol, Protocol::Resp3, "a RESP2 peer would take a push for its next answer");
+        debug_assert_eq!(self.protocol, Protocol::Resp3, "push messages require RESP3");
         self.length(b'>', length);
     }
 
@@ -128,7 +128,7 @@ impl<'a> Reply<'a> {
     }
 
     fn length(&mut self, kind: u8, length: usize) {
-        self.number(kind, i64::try_from(length).expect("no allocation is longer than isize::MAX"));
+        self.number(kind, i64::try_from(length).expect("allocations are at most isize::MAX bytes"));
     }
 
     fn number(&mut self, kind: u8, value: i64) {

@@ -94,7 +94,7 @@ mod tests {
         fn fast_path_agrees_with_the_decoder(input in mutated_get()) {
             if let Some((key, end)) = parse_get(&input) {
                 let mut decoder = Decoder::default();
-                let decoded = decoder.decode(&input, &AUTHENTICATED).expect("it is readable");
+                let decoded = decoder.decode(&input, &AUTHENTICATED).expect("the decoder accepts every input that the fast path does");
                 let Decoded::Request { request, consumed } = decoded else { panic!("{decoded:?}") };
                 let arguments: Vec<&[u8]> = request.iter().collect();
                 prop_assert_eq!(arguments.len(), 2);

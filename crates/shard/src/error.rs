@@ -22,15 +22,15 @@ pub enum Error {
     #[error("failed to read {}", file.display())]
     File { file: PathBuf, source: io::Error },
     /// A locator passes its checksum but disagrees with the records. `offset` is a position in the record file.
-    #[error("{} leads astray for key {}{}: {what}", table.display(), key.escape_ascii(), offset_suffix(*offset))]
+    #[error("locator {} is inconsistent for key {}{}: {what}", table.display(), key.escape_ascii(), offset_suffix(*offset))]
     LocatorMismatch { table: PathBuf, key: Vec<u8>, offset: Option<u64>, what: &'static str },
     /// A locator has more entries than there are records.
-    #[error("{} has {entries} entries for {records} records", table.display())]
+    #[error("locator {} has {entries} entries for {records} records", table.display())]
     LocatorExtraEntries { table: PathBuf, entries: u64, records: u64 },
 }
 
 fn offset_suffix(offset: Option<u64>) -> String {
-    offset.map(|offset| format!(" to offset {offset} of its record file")).unwrap_or_default()
+    offset.map(|offset| format!(" at offset {offset} of its record file")).unwrap_or_default()
 }
 
 impl Error {

@@ -288,7 +288,9 @@ impl Shard {
     }
 
     fn family(&self) -> &ColumnFamily {
-        self.database.cf_handle(rocksdb::DEFAULT_COLUMN_FAMILY_NAME).expect("it was opened with this family")
+        self.database
+            .cf_handle(rocksdb::DEFAULT_COLUMN_FAMILY_NAME)
+            .expect("the default column family is always opened")
     }
 
     fn read_error(&self, source: rocksdb::Error) -> Error {
@@ -304,7 +306,7 @@ fn record_files<'a>(files: &'a [PathBuf], sizes: &[(u64, u64)]) -> Vec<RecordFil
 fn lookup_error(failure: LookupError) -> Error {
     match failure {
         LookupError::Read { file, source } => Error::File { file, source },
-        LookupError::WouldBlock => unreachable!("waiting was allowed"),
+        LookupError::WouldBlock => unreachable!("blocking was allowed"),
     }
 }
 

@@ -71,7 +71,9 @@ impl Token {
             let reading = spawn_blocking(move || {
                 match read(&shared.path) {
                     Ok(token) => *shared.token.lock().unwrap_or_else(PoisonError::into_inner) = token,
-                    Err(error) => warn!(error = chain(&error), "the admin token stays as it was"),
+                    Err(error) => {
+                        warn!(error = chain(&error), "failed to reload the admin token; keeping the current one")
+                    }
                 }
                 *reloaded_at = Some(Instant::now());
             });
@@ -129,7 +131,7 @@ impl Authorizer {
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         // A web page can make a browser send requests to loopback. Browsers add this header to such requests.
         if !is_read && headers.contains_key(header::ORIGIN) {
-            return Err(ApiError::forbidden("requests of web pages are refused"));
+            return Err(ApiError::forbidden("mutating requests from browsers (with an Origin header) are not allowed"));
         }
         // Health probes and metrics scrapers have no credentials, and these endpoints expose no secrets.
         if is_read && matches!(request.uri().path(), "/healthz" | "/readyz" | "/metrics") {
@@ -137,9 +139,11 @@ impl Authorizer {
         }
         match &self.token {
             Some(token) if token.is_presented(headers) => Ok(()),
-            Some(_) => Err(ApiError::unauthorized("show the admin token as 'Authorization: Bearer <token>'")),
+            Some(_) => {
+                Err(ApiError::unauthorized("missing or invalid admin token: send 'Authorization: Bearer <token>'"))
+            }
             None if is_read || self.address.ip().is_loopback() => Ok(()),
-            None => Err(ApiError::forbidden("on an address that others reach, changes need --admin-token-file")),
+            None => Err(ApiError::forbidden("mutating requests on a non-loopback address require --admin-token-file")),
         }
     }
 }
@@ -231,12 +235,12 @@ mod tests {
         let authorizer =
             Authorizer { token: Some(Token::read(file.path()).unwrap()), address: "0.0.0.0:9121".parse().unwrap() };
         assert!(is_authorized(&authorizer, "the-token-before").await);
-        fs::write(file.path(), "the-token-made-anew\n").unwrap();
+        fs::write(file.path(), "the-rotated-token\n").unwrap();
         let both = tokio::join!(
-            is_authorized(&authorizer, "the-token-made-anew"),
-            is_authorized(&authorizer, "the-token-made-anew")
+            is_authorized(&authorizer, "the-rotated-token"),
+            is_authorized(&authorizer, "the-rotated-token")
         );
-        assert_eq!(both, (true, true), "who comes while the file is read waits for it");
+        assert_eq!(both, (true, true), "concurrent requests wait for the reload");
         assert!(!is_authorized(&authorizer, "the-token-before").await);
     }
 

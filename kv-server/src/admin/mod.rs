@@ -48,7 +48,7 @@ pub type ApplyTopology = Box<dyn Fn(&[u8]) -> Result<u64, String> + Send + Sync>
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("failed to listen on {address} for administration: is the port taken?")]
+    #[error("failed to listen on {address} for the admin API; check that the port is free")]
     Listen { address: std::net::SocketAddr, source: std::io::Error },
     #[error("failed to read the admin token in {path}")]
     ReadToken { path: PathBuf, source: std::io::Error },

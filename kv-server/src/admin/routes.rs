@@ -66,7 +66,7 @@ type Shared = State<Arc<Admin>>;
 
 /// Runs `work` on a blocking thread, because it may wait for a `OpenVersions` or its disk.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
-    let busy = |_| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "too many ask at a time");
+    let busy = |_| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests");
     let permit = BLOCKING_PERMITS.try_acquire().map_err(busy)?;
     let panicked = |error: tokio::task::JoinError| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
     let task = spawn_blocking(move || {
@@ -173,7 +173,7 @@ async fn topology(State(admin): Shared, body: Bytes) -> Result<Json<Value>, ApiE
 
 fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, ApiError> {
     serde_json::from_slice(body)
-        .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, format!("the body makes no sense: {error}")))
+        .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, format!("invalid request body: {error}")))
 }
 
 async fn request_timeout(request: Request, next: Next) -> Result<Response, ApiError> {
@@ -186,6 +186,6 @@ async fn open_timeout(request: Request, next: Next) -> Result<Response, ApiError
 
 async fn with_timeout(limit: Duration, request: Request, next: Next) -> Result<Response, ApiError> {
     let timed_out =
-        || ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("no answer within {} s", limit.as_secs()));
+        || ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("request timed out after {} s", limit.as_secs()));
     timeout(limit, next.run(request)).await.map_err(|_| timed_out())
 }

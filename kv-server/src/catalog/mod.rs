@@ -51,11 +51,11 @@ pub enum Source {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("no dataset is called {name:?}")]
+    #[error("unknown dataset {name:?}")]
     UnknownDataset { name: String },
-    #[error("two datasets are called {name:?}")]
+    #[error("duplicate dataset name {name:?}; set a different one with ,name=")]
     DuplicateName { name: String },
-    #[error("{first:?} and {second:?} have the same database and prefix")]
+    #[error("{first:?} and {second:?} have the same database and prefix; set ,db= or ,prefix= on one of them")]
     DuplicateRoute { first: String, second: String },
 }
 

@@ -42,7 +42,7 @@ impl Serving {
     pub(super) fn empty(specs: &[DatasetSpec]) -> Self {
         let mut routes = Vec::new();
         for (index, spec) in specs.iter().enumerate() {
-            let db = usize::try_from(spec.db).expect("databases are few");
+            let db = usize::try_from(spec.db).expect("database numbers are below 1024");
             routes.resize_with(routes.len().max(db + 1), Vec::new);
             routes[db].push((spec.prefix.clone(), index));
         }

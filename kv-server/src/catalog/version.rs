@@ -46,14 +46,14 @@ impl ShardSelection {
 pub enum OpenError {
     #[error("failed to open shard {index} of the version in {}", dir.display())]
     Shard { index: u32, dir: PathBuf, source: shard::Error },
-    #[error("failed to look at the files in {}", dir.display())]
+    #[error("failed to list the files in {}", dir.display())]
     ListFiles { dir: PathBuf, source: std::io::Error },
     #[error(
-        "the version was built for keys that begin with {built_for:?}, and the server was told {served_as:?}: give the dataset \
+        "the version was built with key prefix {built_for:?}, but the server uses {served_as:?}; configure the dataset with \
          ,prefix={built_for}"
     )]
     Prefix { built_for: String, served_as: String },
-    #[error("the manifest of the version in {} leaves out or repeats hash slots", dir.display())]
+    #[error("the manifest of the version in {} has missing or overlapping hash slots", dir.display())]
     Slots { dir: PathBuf },
 }
 

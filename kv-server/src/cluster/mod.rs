@@ -45,19 +45,19 @@ pub struct Node {
 pub enum Error {
     #[error("failed to read the topology in {path}")]
     Read { path: PathBuf, source: std::io::Error },
-    #[error("the topology is not valid JSON of the right form")]
+    #[error("failed to parse the topology")]
     Json(#[from] serde_json::Error),
-    #[error("the topology names {count} nodes, more than {MAX_NODES}")]
+    #[error("the topology has {count} nodes; the maximum is {MAX_NODES}")]
     TooManyNodes { count: usize },
     #[error("node {id:?}: {reason}")]
     Node { id: String, reason: &'static str },
     #[error("hash slot {slot} belongs to both {first} and {second}")]
     DuplicateSlot { slot: u16, first: String, second: String },
-    #[error("this node's id {id} is not in the topology")]
+    #[error("this node's ID {id} is not in the topology")]
     NodeNotInTopology { id: String },
-    #[error("epoch {offered} is not newer than {current}, which holds")]
+    #[error("epoch {offered} is not newer than {current}, the current epoch")]
     NotNewer { offered: u64, current: u64 },
-    #[error("this server has no --cluster-node id, so that it cannot be part of a topology")]
+    #[error("this server cannot join a topology because it was started without --cluster-node")]
     NoNodeId,
 }
 
@@ -157,27 +157,27 @@ impl Topology {
 fn validate_node(node: &Node, nodes: &[Node], index: usize) -> Result<(), Error> {
     let invalid = |reason| Err(Error::Node { id: node.id.clone(), reason });
     if node.id.len() != 40 || !node.id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return invalid("an id is 40 hex digits");
+        return invalid("the ID must be 40 hex digits");
     }
     if nodes[..index].iter().any(|other| other.id == node.id) {
-        return invalid("two nodes have this id");
+        return invalid("duplicate node ID");
     }
     // The host appears in replies whose fields are separated by spaces, commas and colons.
     if node.host.is_empty() || node.host.bytes().any(|byte| !byte.is_ascii_graphic() || matches!(byte, b',' | b'@')) {
-        return invalid("its host is no name or address");
+        return invalid("invalid host name or address");
     }
     if node.port == 0 {
-        return invalid("its port is 0");
+        return invalid("the port must not be 0");
     }
     if node.slots.iter().any(|(first, last)| first > last || *last >= HASH_SLOTS) {
-        return invalid("a range of its hash slots is none");
+        return invalid("invalid hash slot range");
     }
     if let Some(primary) = &node.replica_of {
         if !node.slots.is_empty() {
-            return invalid("it stands in for another node, and yet has slots of its own");
+            return invalid("a replica cannot have its own slots");
         }
         if !nodes.iter().any(|other| other.id == *primary && other.replica_of.is_none()) {
-            return invalid("it stands in for a node that is not there, or stands in itself");
+            return invalid("replica_of must name a primary in the topology");
         }
     }
     Ok(())

@@ -80,12 +80,12 @@ fn rejects_invalid_topologies_with_a_reason() {
         Topology::validate(spec, FIRST).unwrap_err().to_string()
     };
     assert!(error_for(|it| it.nodes[1].slots[0].0 = 8191).contains("slot 8191 belongs to both"));
-    assert!(error_for(|it| it.nodes[1].slots[0].1 = 16384).contains("is none"));
+    assert!(error_for(|it| it.nodes[1].slots[0].1 = 16384).contains("invalid hash slot range"));
     assert!(error_for(|it| it.nodes[1].host = "a b".to_owned()).contains("host"));
     assert!(error_for(|it| it.nodes[1].port = 0).contains("port"));
-    assert!(error_for(|it| it.nodes[1].id = FIRST.to_owned()).contains("two nodes"));
-    assert!(error_for(|it| it.nodes[2].replica_of = Some(THIRD.to_owned())).contains("stands in"));
-    assert!(error_for(|it| it.nodes.remove(0).port = 1).contains("not there"));
+    assert!(error_for(|it| it.nodes[1].id = FIRST.to_owned()).contains("duplicate node ID"));
+    assert!(error_for(|it| it.nodes[2].replica_of = Some(THIRD.to_owned())).contains("must name a primary"));
+    assert!(error_for(|it| it.nodes.remove(0).port = 1).contains("must name a primary"));
     let anonymous = Cluster::new(None, None);
     assert!(matches!(anonymous.apply(&serde_json::to_vec(&two_primaries()).unwrap()), Err(Error::NoNodeId)));
     assert!(matches!(anonymous.apply(b"{}"), Err(Error::Json(_))));

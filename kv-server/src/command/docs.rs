@@ -39,7 +39,7 @@ const DOCS: &[(&str, &str, &str, &str)] = &[
     ("info", "1.0.0", "server", "What the server tells about itself"),
     ("keys", "1.0.0", "generic", "All keys that match a pattern"),
     ("kv.datasets", "1.0.0", "generic", "The state of every dataset"),
-    ("kv.version", "1.0.0", "generic", "The version that is served"),
+    ("kv.version", "1.0.0", "generic", "Version being served"),
     ("lastsave", "1.0.0", "server", "When the server started"),
     ("memory", "4.0.0", "server", "About memory"),
     ("mget", "1.0.0", "string", "The values of several keys"),

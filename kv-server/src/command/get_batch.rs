@@ -35,7 +35,7 @@ impl GetBatch {
     ///
     /// Returns `None` and writes nothing if there are too few or they cannot be read together. In a cluster, the batch
     /// ends before the first key that belongs to another node.
-    #[expect(clippy::too_many_arguments, reason = "parts of an executor, some of which are borrowed for longer")]
+    #[expect(clippy::too_many_arguments, reason = "these are separately borrowed fields of the executor")]
     pub(super) fn execute(
         &mut self,
         session: &Session,

@@ -148,7 +148,7 @@ fn substring(value: &[u8], start: i64, end: i64) -> &[u8] {
     if start > end || length == 0 {
         return &[];
     }
-    let index = |position: i64| usize::try_from(position).expect("between 0 and the length");
+    let index = |position: i64| usize::try_from(position).expect("the position is within the value");
     &value[index(start)..=index(end)]
 }
 

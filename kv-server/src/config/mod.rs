@@ -204,32 +204,36 @@ pub enum ManagerMode {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("there is nothing to serve: give --dataset or --rocksdb")]
+    #[error("no datasets to serve; pass --dataset or --rocksdb")]
     NoDatasets,
-    #[error("--dataset: {text:?} is no URL of the form file:///folder or s3://bucket/prefix")]
+    #[error(
+        "--dataset: {text:?} is not a URL; expected file:///path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix"
+    )]
     Url { text: String },
-    #[error("{text:?}: db is a number below 1024")]
+    #[error("{text:?}: db must be a number from 0 to 1023")]
     Db { text: String },
-    #[error("{text:?}: a name has 1 to 100 letters, digits, dots, dashes and underscores; give one with ,name=")]
+    #[error(
+        "{text:?}: the name must be 1 to 100 letters, digits, dots, dashes or underscores and not start with a dot; set it with ,name="
+    )]
     Name { text: String },
-    #[error("--data-dir: needed to keep versions of {dataset:?}, because there is no home folder")]
+    #[error("--data-dir is required to store versions of {dataset:?}, because there is no home directory")]
     DataDir { dataset: String },
     #[error(transparent)]
     Scraping(#[from] service::MetricsAuthError),
     #[error(transparent)]
     Auth(#[from] client_auth::Error),
-    #[error("--cluster-node: an id is 40 hex digits")]
+    #[error("--cluster-node: expected 40 hex digits or name:NAME")]
     NodeId,
     #[error(
-        "--cluster-node: clients of a cluster cannot SELECT, so that nobody would reach dataset {name:?} with db={db}: leave out its db=, \
-         and tell datasets apart by prefix="
+        "--cluster-node: dataset {name:?} with db={db} would be unreachable, because cluster clients cannot SELECT; remove db= \
+         and separate the datasets with prefix="
     )]
     ClusterDb { name: String, db: u32 },
-    #[error("--announce: {text:?} is no address of the form HOST:PORT")]
+    #[error("--announce: {text:?} is not a valid HOST:PORT address")]
     Announce { text: String },
-    #[error("--shards: {text:?} is no list such as 0,2-3")]
+    #[error("--shards: {text:?} is not valid; expected a list such as 0,2-3, or part:I/N")]
     Shards { text: String },
-    #[error("failed to find out how many CPUs there are; give --threads")]
+    #[error("failed to determine the number of CPUs; pass --threads")]
     Cpus(#[source] io::Error),
 }
 

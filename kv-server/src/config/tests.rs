@@ -51,7 +51,11 @@ fn data_dir_defaults_to_the_cache_directory() {
     assert_eq!(default("relative", "/people/me").as_deref(), Some("/people/me/.cache/dragnet/kv"));
     assert_eq!(default("", ""), None);
     assert_eq!(config(&["--dataset", "file:///x", "--data-dir", "/y"]).unwrap().data_dir, Some("/y".into()));
-    assert_eq!(config(&["--rocksdb", "/x", "--data-dir", "/y"]).unwrap().data_dir, None, "nothing is kept");
+    assert_eq!(
+        config(&["--rocksdb", "/x", "--data-dir", "/y"]).unwrap().data_dir,
+        None,
+        "external directories need no data directory"
+    );
 }
 
 #[test]
@@ -70,8 +74,8 @@ fn part_index_wraps_around() {
     let upper = part("part:1/2");
     let held: Vec<_> =
         (0..4).filter(|index| upper.contains(u32::from(*index), SlotRange::for_shard(*index, 4))).collect();
-    assert_eq!(held, [2, 3], "of a version with four shards");
-    assert!(upper.contains(0, SlotRange::ALL), "of a version with one");
+    assert_eq!(held, [2, 3], "version with 4 shards");
+    assert!(upper.contains(0, SlotRange::ALL), "version with 1 shard");
     for text in ["part:", "part:0", "part:0/0", "part:a/2", "part:0/70000"] {
         assert!(matches!(shard_list(text), Err(Error::Shards { .. })), "{text:?}");
     }

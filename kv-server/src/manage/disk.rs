@@ -35,9 +35,11 @@ const REMOVAL_RATE: u64 = 512 << 20;
 pub enum Error {
     #[error("failed to {what} {}", path.display())]
     Io { what: &'static str, path: PathBuf, source: io::Error },
-    #[error("another {who} uses {}: give this one a --data-dir of its own", dir.display())]
+    #[error("another {who} uses {}; pass a different --data-dir", dir.display())]
     Locked { who: &'static str, dir: PathBuf },
-    #[error("dataset name {name:?} cannot be a folder: use letters, digits, '-', '_' and '.', not in front")]
+    #[error(
+        "dataset name {name:?} is not a valid directory name; use letters, digits, '-', '_' and '.', and do not start with '.'"
+    )]
     Name { name: String },
 }
 
@@ -47,7 +49,7 @@ pub(crate) fn failed<P: Into<PathBuf>>(what: &'static str, path: P) -> impl FnOn
 
 /// A file lock held for the life of the process. The OS releases it even after `kill -9`.
 #[derive(Debug)]
-pub struct Lock(#[expect(dead_code, reason = "held, not read")] File);
+pub struct Lock(#[expect(dead_code, reason = "keeping the file open holds the lock")] File);
 
 impl Lock {
     /// Takes the lock for the process that serves from `data_dir`.
@@ -156,7 +158,7 @@ impl DatasetDir {
     fn move_aside(&self, from: &Path, version: VersionId) -> Result<PathBuf, Error> {
         // An earlier directory of the same version may still be in the process of being deleted.
         let mut names = (0..).map(|number| self.dir.join(format!("{DELETING_PREFIX}{version}-{number}")));
-        let to = names.find(|name| !name.exists()).expect("numbers do not end");
+        let to = names.find(|name| !name.exists()).expect("the sequence is infinite");
         fs::rename(from, &to).map_err(failed("rename", from))?;
         sync_dir(&self.dir)?;
         Ok(to)
@@ -176,15 +178,17 @@ fn download(name: &str) -> Option<VersionId> {
 
 /// Returns the free space available in `dir`, in bytes.
 pub(crate) fn free_bytes(dir: &Path) -> Result<u64, Error> {
-    let stat = rustix::fs::statvfs(dir).map_err(|error| failed("ask for the free space of", dir)(error.into()))?;
+    let stat = rustix::fs::statvfs(dir).map_err(|error| failed("get the free space of", dir)(error.into()))?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 /// Deletes a directory file by file at a limited rate. Failures are logged and retried at the next start.
 pub(crate) async fn remove_slowly(dir: PathBuf) {
     match remove_files(&dir).await {
-        Ok(bytes) => info!(folder = %dir.display(), bytes, "deleted"),
-        Err(error) => warn!(folder = %dir.display(), error = %error, "failed to delete; the next start tries again"),
+        Ok(bytes) => info!(folder = %dir.display(), bytes, "directory deleted"),
+        Err(error) => {
+            warn!(folder = %dir.display(), error = %error, "failed to delete directory; will retry at the next start")
+        }
     }
 }
 
@@ -210,7 +214,7 @@ async fn remove_files(dir: &Path) -> io::Result<u64> {
 
 /// Atomically and durably replaces a small JSON file.
 pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Error> {
-    let text = serde_json::to_vec_pretty(value).expect("these types have only string keys");
+    let text = serde_json::to_vec_pretty(value).expect("all map keys are strings");
     write_atomic_via(&path.with_extension("json.new"), path, &text).map_err(failed("write", path))
 }
 
@@ -221,12 +225,12 @@ pub(crate) fn read_json<T: DeserializeOwned + Default>(path: &Path) -> T {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return T::default(),
         Err(error) => {
-            warn!(path = %path.display(), %error, "failed to read what was known before the restart");
+            warn!(path = %path.display(), %error, "failed to read state file; using defaults");
             return T::default();
         }
     };
     serde_json::from_slice(&text).unwrap_or_else(|error| {
-        warn!(path = %path.display(), %error, "what was known before the restart makes no sense; begun anew");
+        warn!(path = %path.display(), %error, "state file is corrupt; using defaults");
         T::default()
     })
 }
@@ -288,7 +292,7 @@ mod tests {
         assert_eq!(
             dataset_dir.leftovers().unwrap(),
             [dataset_dir.path().join(".tmp-f3Xk2a")],
-            "of a version that cannot be told"
+            "the name is not a version ID"
         );
         fs::remove_dir(dataset_dir.path().join(".tmp-f3Xk2a")).unwrap();
 

@@ -23,48 +23,48 @@ pub enum Error {
     #[error("failed to read the announcement")]
     Announcement { source: dataset::Error },
     #[error(
-        "there is no announced.json in {url} any more, so what it said last (epoch {epoch}) still holds: look whether the folder \
-         is mounted and the URL is right; if the file is lost, announce a version again"
+        "announced.json is missing from {url}; keeping the last announcement (epoch {epoch}). Check that the directory \
+         is mounted and the URL is correct. If the file was lost, announce a version again"
     )]
     AnnouncementMissing { url: String, epoch: u64 },
     #[error(
-        "the announced.json in {url} is an old one (epoch {epoch}), so what it said last (epoch {known}) still holds: a replica or a \
-         cache may lag behind; if the file was put back from a backup, remove it and announce a version again"
+        "announced.json in {url} is stale (epoch {epoch}); keeping the last announcement (epoch {known}). A replica or \
+         cache may be lagging. If the file was restored from a backup, remove it and announce a version again"
     )]
     AnnouncementStale { url: String, epoch: u64, known: u64 },
     #[error("failed to read the manifest of version {version}")]
     Manifest { version: VersionId, source: dataset::Error },
-    #[error("object storage did not answer within {} s: {what}", within.as_secs_f32())]
+    #[error("object storage timed out after {} s while reading {what}", within.as_secs_f32())]
     StorageTimeout { what: String, within: Duration },
-    #[error("version {version} has {shards} shards, and none of those that --shards names")]
+    #[error("version {version} has {shards} shards, and --shards selects none of them")]
     NoSelectedShard { version: VersionId, shards: usize },
     #[error(
-        "version {version} has {shards} shards, and those that --shards names are without hash slot {slot}, which is served now: \
-         restart with --shards part:I/N, which means the same keys in every version"
+        "version {version} has {shards} shards, and those selected by --shards omit hash slot {slot}, which is served now; \
+         restart with --shards part:I/N, which selects the same keys in every version"
     )]
     SlotsChanged { version: VersionId, shards: usize, slot: u16 },
     #[error(
-        "version {version} needs {needed} bytes in {}, where {free} are free and {reserve} stay free: make room, or give \
-         --data-dir another disk", folder.display()
+        "version {version} needs {needed} bytes in {}, but {free} are free and {reserve} are reserved; free up space or move \
+         --data-dir to a larger disk", folder.display()
     )]
     NoSpace { version: VersionId, folder: PathBuf, needed: u64, free: u64, reserve: u64 },
     #[error("failed to download version {version}")]
     Fetch { version: VersionId, source: Box<FetchError> },
-    #[error("version {version} is not what was built")]
+    #[error("version {version} failed verification")]
     Verify { version: VersionId, folder: PathBuf, source: Box<verify::Error> },
-    #[error("the manifest of version {version} on this machine cannot be used: {what}")]
+    #[error("failed to read the local manifest of version {version}: {what}")]
     LocalManifest { version: VersionId, what: Box<dyn std::error::Error + Send + Sync> },
-    #[error("it was stopped: the version is wanted no longer")]
+    #[error("cancelled because the version is no longer needed")]
     Cancelled,
     #[error(transparent)]
     Disk(#[from] disk::Error),
     #[error(transparent)]
     Version(#[from] VersionError),
-    #[error("the server does not do as the manager says: {what}")]
+    #[error("request to the server failed: {what}")]
     Server { what: String },
-    #[error("the server does not answer, or has ended: {what}")]
+    #[error("the server is unreachable: {what}")]
     ServerUnreachable { what: String },
-    #[error("a job ended without a result: {what}")]
+    #[error("background job failed: {what}")]
     Panicked { what: String },
 }
 

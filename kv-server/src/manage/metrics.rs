@@ -55,12 +55,12 @@ impl Collector for Versions {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let statuses = self.0.statuses();
         let mut table = Table { encoder, statuses: &statuses };
-        table.gauges("serving_info", "The version that is served", None, |status, add| {
+        table.gauges("serving_info", "Version being served", None, |status, add| {
             if let Some(version) = &status.observed.serving {
                 add(vec![("version", &version.to_string())], 1.0);
             }
         })?;
-        table.gauges("state", "What the manager of the dataset is at", None, |status, add| {
+        table.gauges("state", "Current state of the dataset's version manager", None, |status, add| {
             add(vec![("state", status.report.state.as_str())], 1.0);
         })?;
         table.gauge("up", "Whether any version is served", None, |status| {
@@ -70,15 +70,20 @@ impl Collector for Versions {
         table.gauge("age", "Time since the served version was built", seconds.clone(), |status| {
             Some(status.age()?.as_secs_f64())
         })?;
-        table.gauge("announcement_age", "Time since storage told the announcement", seconds.clone(), |status| {
-            // Fall back to the start time, so that alerts also fire for a server that started during a storage outage.
-            let since = status.report.announcement_read_at_ms.or(status.report.managed_since_ms)?;
-            Some(number(unix_millis().saturating_sub(since)) / 1000.0)
-        })?;
+        table.gauge(
+            "announcement_age",
+            "Time since the announcement was last read from object storage",
+            seconds.clone(),
+            |status| {
+                // Fall back to the start time, so that alerts also fire for a server that started during a storage outage.
+                let since = status.report.announcement_read_at_ms.or(status.report.managed_since_ms)?;
+                Some(number(unix_millis().saturating_sub(since)) / 1000.0)
+            },
+        )?;
         table.gauge("announced_epoch", "Epoch of the announcement", None, |status| {
             Some(number(status.report.announcement.epoch))
         })?;
-        table.gauge("keys", "Keys that are served here", None, |status| Some(number(status.keys)))?;
+        table.gauge("keys", "Keys served by this server", None, |status| Some(number(status.keys)))?;
         let bytes = Some(Unit::Bytes);
         table.gauge("locator", "Memory for the locators of all open versions", bytes.clone(), |status| {
             Some(number(status.locator_bytes))
@@ -86,23 +91,23 @@ impl Collector for Versions {
         table.gauge("last_error", "Unix time of the last error, 0 for none", seconds, |status| {
             Some(status.report.last_error.as_ref().map_or(0.0, |error| number(error.at_ms) / 1000.0))
         })?;
-        table.gauge("download", "Bytes that the download under way has", bytes.clone(), |status| {
+        table.gauge("download", "Bytes received so far by the current download", bytes.clone(), |status| {
             Some(number(status.report.progress?.bytes))
         })?;
-        table.gauge("download_total", "Bytes that the download under way will have", bytes.clone(), |status| {
+        table.gauge("download_total", "Total size of the current download", bytes.clone(), |status| {
             Some(number(status.report.progress?.total))
         })?;
         let counters = |status: &Status| status.report.counters;
         table.counter("downloaded", "Bytes downloaded", bytes, |status| counters(status).downloaded_bytes)?;
-        table.counter("downloads", "Downloads begun", None, |status| counters(status).downloads)?;
+        table.counter("downloads", "Downloads started", None, |status| counters(status).downloads)?;
         table.counter("verifications", "Versions verified", None, |status| counters(status).verifications)?;
-        table.counters("failures", "Tries that failed, by kind", None, |status, add| {
+        table.counters("failures", "Failed attempts, by kind", None, |status, add| {
             for kind in Kind::ALL {
                 add(vec![("kind", kind.as_str())], counters(status).failures(kind));
             }
         })?;
         table.counter("switches", "Switches to another version", None, |status| status.switches)?;
-        table.counter("rollbacks", "Rollbacks that this server was told", None, |status| status.rollbacks)
+        table.counter("rollbacks", "Rollbacks requested on this server", None, |status| status.rollbacks)
     }
 }
 

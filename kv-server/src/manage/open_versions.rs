@@ -32,25 +32,25 @@ const MAX_WARM_UP_TIME: Duration = Duration::from_secs(20 * 60);
 
 #[derive(Debug, thiserror::Error)]
 pub enum VersionError {
-    #[error("there is no dataset {name}")]
+    #[error("unknown dataset {name}")]
     UnknownDataset { name: String },
-    #[error("dataset {name} is a directory that is served as it is: it has no versions")]
+    #[error("dataset {name} is an external RocksDB directory and has no versions")]
     Unversioned { name: String },
-    #[error("version {pin} is pinned: unpin it first (dragnet dataset unpin)")]
+    #[error("version {pin} is pinned; run `dragnet dataset unpin` first")]
     Pinned { pin: VersionId },
-    #[error("no version is ready, and none is announced that is not marked bad: say which one")]
+    #[error("no good version is ready or announced; specify a version")]
     NothingReady,
-    #[error("there is no good version on this machine to go back to")]
+    #[error("no good local version to roll back to")]
     NoPreviousVersion,
     #[error("version {version} is not open")]
     NotOpen { version: VersionId },
-    #[error("version {version} on this machine has no manifest that can be read")]
+    #[error("failed to read the local manifest of version {version}")]
     Manifest { version: VersionId, source: Box<dyn std::error::Error + Send + Sync> },
     #[error("failed to open version {version}")]
     Open { version: VersionId, source: OpenError },
     #[error("failed to warm version {version}")]
     Warm { version: VersionId, source: shard::Error },
-    #[error("opening version {version} did not end well: {what}")]
+    #[error("opening version {version} was aborted: {what}")]
     Panicked { version: VersionId, what: String },
 }
 
@@ -217,7 +217,7 @@ impl OpenVersions {
         };
         let before = state.persisted.previous.filter(|version| is_good(version) && is_local(version));
         let target = before.or_else(older).ok_or(VersionError::NoPreviousVersion)?;
-        info!(dataset = %self.name, from = %current, to = %target, "rolled back as told");
+        info!(dataset = %self.name, from = %current, to = %target, "rolled back on request");
         state.persisted.rolled_back.insert(current);
         state.rollbacks += 1;
         self.set_override(state, target);
@@ -298,7 +298,7 @@ impl OpenVersions {
                 shard.warm(throttled).map_err(|source| VersionError::Warm { version, source })?;
             }
             if abandoned.is_cancelled() {
-                let reason = "nobody waits for it any more".to_owned();
+                let reason = "the request was cancelled".to_owned();
                 return Err(VersionError::Panicked { version, what: reason });
             }
             opened.check_residency(|| ControlFlow::Continue(()));
@@ -319,7 +319,7 @@ impl OpenVersions {
     fn switch_locked(&self, state: &mut Inner, version: VersionId) {
         if state.serving != Some(version) {
             let switched = self.catalog.switch(&self.name, state.opened[&version].clone());
-            switched.expect("a desk is made for a dataset of the catalog");
+            switched.expect("the dataset is in the catalog");
             let from = state.serving.replace(version);
             info!(dataset = %self.name, %version, from = from.map(|from| from.to_string()), "switched");
             state.switches += 1;
@@ -360,7 +360,7 @@ impl OpenVersions {
     /// switch.
     fn persist(&self, persisted: &ServingState) {
         if let Err(error) = write_json(&self.dataset_dir.path().join("serving.json"), persisted) {
-            error!(dataset = %self.name, error = chain(&error), "a restart will not know what is served now");
+            error!(dataset = %self.name, error = chain(&error), "failed to save the serving state; a restart may serve a different version");
         }
     }
 
@@ -433,7 +433,7 @@ mod tests {
     fn warm_up_rate_is_raised_to_meet_the_timeout() {
         let rate = 128 << 20;
         assert_eq!(warming_rate(WarmUp::AtRate(rate), 10 << 30), rate);
-        assert_eq!(warming_rate(WarmUp::AtRate(rate), 1200 << 30), 1 << 30, "a GiB each second");
+        assert_eq!(warming_rate(WarmUp::AtRate(rate), 1200 << 30), 1 << 30, "raised to 1 GiB/s");
         assert_eq!(warming_rate(WarmUp::AtRate(0), 1 << 40), 0);
         assert_eq!(warming_rate(WarmUp::Unthrottled(true), 1 << 40), 0);
     }

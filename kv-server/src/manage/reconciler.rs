@@ -134,7 +134,7 @@ impl DatasetReconciler {
         };
         reconciler.scan_disk()?;
         for dir in reconciler.dataset_dir.leftovers()? {
-            info!(dataset = %reconciler.name, folder = %dir.display(), "deleting what a killed process left");
+            info!(dataset = %reconciler.name, folder = %dir.display(), "deleting leftovers of a previous run");
             reconciler.removals.spawn(remove_slowly(dir));
         }
         Ok(reconciler)
@@ -190,7 +190,7 @@ impl DatasetReconciler {
             let observed = match self.server.observed().await {
                 Ok(observed) => observed,
                 Err(error) => {
-                    debug!(dataset = %self.name, error = chain(&error), "the server does not answer");
+                    debug!(dataset = %self.name, error = chain(&error), "server is unreachable");
                     server_reachable = false;
                     break;
                 }
@@ -214,7 +214,7 @@ impl DatasetReconciler {
 
     async fn send_report(&self) {
         if let Err(error) = self.server.report(self.report.clone()).await {
-            debug!(dataset = %self.name, error = chain(&error), "the server takes no report");
+            debug!(dataset = %self.name, error = chain(&error), "failed to send the status report");
         }
     }
 
@@ -225,8 +225,8 @@ impl DatasetReconciler {
             Step::Verify(version) => self.start_job(version, Work::Verify, observed),
             Step::Open(version) => self.start_job(version, Work::Open, observed),
             Step::Cancel(version) => {
-                info!(dataset = %self.name, %version, "stopped working on a version that is wanted no longer");
-                let job = self.job.take().expect("there is one to cancel");
+                info!(dataset = %self.name, %version, "cancelling the job of a version that is no longer needed");
+                let job = self.job.take().expect("only a running job is cancelled");
                 self.abandoned_download |= job.state() == State::Downloading;
                 job.cancel.cancel();
                 self.cancelled_jobs.insert(job.number);
@@ -255,7 +255,7 @@ impl DatasetReconciler {
                 if !self.cancelled_jobs.is_empty() {
                     return false; // the loop wakes when the cancelled job ends
                 }
-                info!(dataset = %self.name, %version, "deleting what came of a version that is wanted no longer");
+                info!(dataset = %self.name, %version, "discarding a partial download that is no longer needed");
                 let discarded = self.discard_download(version);
                 return self.record_result(version, discarded);
             }
@@ -286,7 +286,7 @@ impl DatasetReconciler {
                 (State::BackingOff, Some(version))
             }
             IdleReason::Working(version) => {
-                let job = self.job.as_ref().expect("it is this job that is waited for");
+                let job = self.job.as_ref().expect("the working state implies a running job");
                 self.report.progress = job.progress();
                 (job.state(), Some(version))
             }
@@ -300,7 +300,7 @@ impl DatasetReconciler {
         self.jobs_started += 1;
         let number = self.jobs_started;
         let job = Job::new(number, version, work);
-        info!(dataset = %self.name, %version, work = ?work, "begun");
+        info!(dataset = %self.name, %version, work = ?work, "job started");
         self.report.retry_at_ms = None;
         (self.report.state, self.report.version) = (job.state(), Some(version));
         let cancel = job.cancel.clone();
@@ -428,7 +428,7 @@ impl DatasetReconciler {
         let version = job.version;
         match result {
             Ok(()) => {
-                info!(dataset = %self.name, %version, work = ?job.work, "done");
+                info!(dataset = %self.name, %version, work = ?job.work, "job finished");
                 if job.work != Work::Open {
                     self.report.counters.verifications += 1;
                     if !self.has_verified_marker(version) {
@@ -484,7 +484,7 @@ impl DatasetReconciler {
         // An unreachable store fails on every poll. Log the error only when it changes, but count it every time.
         if self.report.last_error.as_ref().is_none_or(|last| last.error != failure.error) {
             let version = version.map(display);
-            warn!(dataset = %self.name, version, kind = kind.as_str(), error, file, offset, "failed; what is served stays");
+            warn!(dataset = %self.name, version, kind = kind.as_str(), error, file, offset, "dataset update failed; the served version is unchanged");
         }
         self.report.counters.count_failure(*kind);
         self.report.last_error = Some(failure.clone());
@@ -500,7 +500,7 @@ impl DatasetReconciler {
     }
 
     fn remove(&mut self, version: VersionId) -> Result<(), Error> {
-        info!(dataset = %self.name, %version, "removing");
+        info!(dataset = %self.name, %version, "removing version");
         let dir = self.dataset_dir.set_aside(version)?;
         self.removals.spawn(remove_slowly(dir));
         self.local.verified.remove(&version);
@@ -532,7 +532,7 @@ impl DatasetReconciler {
 
     fn save_state(&self) {
         if let Err(error) = self.persisted.save(&self.dataset_dir) {
-            error!(dataset = %self.name, error = chain(&error), "a restart will not know what was announced or failed");
+            error!(dataset = %self.name, error = chain(&error), "failed to save the announcement and failure history");
         }
     }
 

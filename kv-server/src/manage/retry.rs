@@ -125,7 +125,7 @@ mod tests {
         assert_eq!([delay(Kind::Verification), delay(Kind::Verification)], [60_000, 120_000]);
         let max = (0..60).map(|_| delay(Kind::Verification)).last();
         assert_eq!(max, Some(3_600_000));
-        assert_eq!(delay(Kind::Storage), 1_000, "another kind begins anew");
+        assert_eq!(delay(Kind::Storage), 1_000, "a different kind resets the backoff");
         assert_eq!([delay(Kind::NoSpace), delay(Kind::NoSpace)], [30_000, 30_000]);
     }
 

@@ -83,7 +83,7 @@ impl Manager {
         }
         while let Some(ended) = tasks.join_next().await {
             if let Err(error) = ended {
-                error!(%error, "a keeper ended by itself");
+                error!(%error, "dataset reconciler exited unexpectedly");
                 stop.cancel(); // stop the process, or its versions would go stale unnoticed
             }
         }
@@ -131,7 +131,7 @@ async fn start(open_versions: &Arc<OpenVersions>, shards: &ShardSelection, polic
             warn!(
                 dataset = reader.name(),
                 error = chain(&error),
-                "failed to look for versions; waiting for the manager"
+                "failed to list local versions; waiting for the manager"
             );
             Vec::new()
         });
@@ -152,7 +152,7 @@ async fn start(open_versions: &Arc<OpenVersions>, shards: &ShardSelection, polic
             // If a version is already served, this opens the previous one for rollback.
             Step::Open(version) if observed.serving.is_none() || observed.previous == Some(version) => {
                 if let Err(error) = open_versions.open(version, WarmUp::Unthrottled(observed.serving.is_none())).await {
-                    warn!(dataset = open_versions.name(), %version, error = chain(&error), "failed to open");
+                    warn!(dataset = open_versions.name(), %version, error = chain(&error), "failed to open version");
                     let at = local.now;
                     local.failures.insert(version, Failure { at, retry_at: u64::MAX, is_corrupt: false });
                 }

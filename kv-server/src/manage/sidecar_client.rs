@@ -42,11 +42,11 @@ impl SidecarClient {
         let response = self.request(Method::GET, "", Vec::new(), REQUEST_TIMEOUT).await?;
         let body = response.bytes().await.map_err(|error| Error::ServerUnreachable { what: chain(&error) })?;
         serde_json::from_slice(&body)
-            .map_err(|error| Error::Server { what: format!("its state makes no sense: {error}") })
+            .map_err(|error| Error::Server { what: format!("invalid status response: {error}") })
     }
 
     pub(crate) async fn instruct(&self, instruction: &Instruction) -> Result<(), Error> {
-        let body = serde_json::to_vec(instruction).expect("these types have only string keys");
+        let body = serde_json::to_vec(instruction).expect("all map keys are strings");
         let max_wait = if matches!(instruction, Instruction::Open { .. }) { OPEN_TIMEOUT } else { REQUEST_TIMEOUT };
         self.request(Method::POST, "/manage", body, max_wait).await.map(drop)
     }

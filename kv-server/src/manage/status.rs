@@ -238,9 +238,9 @@ mod tests {
         let known = announcement(Some("a"), 5);
         assert!(announcement(Some("b"), 1).is_recreated(&known) && announcement(Some("b"), 9).is_recreated(&known));
         assert!(!announcement(Some("a"), 6).is_recreated(&known) && !announcement(None, 6).is_recreated(&known));
-        assert!(!announcement(Some("a"), 1).is_recreated(&announcement(None, 0)), "nothing was known");
+        assert!(!announcement(Some("a"), 1).is_recreated(&announcement(None, 0)), "there was no earlier announcement");
         let older = announcement(None, 5);
-        assert!(!announcement(Some("a"), 6).is_recreated(&older), "its next change names it");
+        assert!(!announcement(Some("a"), 6).is_recreated(&older), "the next update adds the lineage");
         assert!(announcement(Some("a"), 1).is_recreated(&older));
     }
 }

@@ -68,14 +68,14 @@ mod tests {
     #[test]
     fn cancellation_interrupts_the_wait() {
         let throttle = Throttle::background(limit(1));
-        assert!(throttle.wait_after(1 << 40, || false).is_continue(), "the first is not waited for");
-        assert!(throttle.wait_after(1, || true).is_break(), "or this would take years");
+        assert!(throttle.wait_after(1 << 40, || false).is_continue(), "the first read is not delayed");
+        assert!(throttle.wait_after(1, || true).is_break(), "cancellation ends the wait");
         assert!(Throttle::unlimited().wait_after(u64::MAX, || false).is_continue());
     }
 
     #[test]
     fn zero_rate_means_unlimited() {
         let throttle = Throttle::background(limit(0));
-        assert!((0..1000).all(|_| throttle.wait_after(1 << 40, || false).is_continue()), "or this would take years");
+        assert!((0..1000).all(|_| throttle.wait_after(1 << 40, || false).is_continue()), "no read is delayed");
     }
 }

@@ -67,7 +67,7 @@ async fn in_background(
             checked.map_err(|source| Error::Verify { version, folder: dir.clone(), source: Box::new(source) })?;
         }
         if let Err(error) = verified_marker::record(&dir, &manifest, selected_shards(&manifest, &selection)) {
-            warn!(%version, %error, "what was verified could not be noted; a restart will verify it again");
+            warn!(%version, %error, "failed to write the verification marker; a restart will verify the version again");
         }
         Ok(())
     });

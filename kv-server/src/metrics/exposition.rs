@@ -32,18 +32,22 @@ impl Collector for Exposition {
         batches(&mut encoder, metrics)?;
         let totals = metrics.totals();
         for (name, help, value) in [
-            ("hits", "Keys that were looked up and found", totals.hits),
-            ("misses", "Keys that were looked up and are not there", totals.misses),
-            ("refused_mutations", "Commands that would have changed data", totals.refused),
-            ("error_replies", "Replies that are errors", totals.errors),
-            ("read_errors", "Reads that the disk or RocksDB failed", totals.read_errors),
-            ("wrong_passwords", "Passwords that were not the one", totals.wrong_passwords),
-            ("received_bytes", "Bytes of requests", totals.bytes_in),
-            ("sent_bytes", "Bytes of replies", totals.bytes_out),
+            ("hits", "Key lookups that found a value", totals.hits),
+            ("misses", "Key lookups that found no value", totals.misses),
+            ("refused_mutations", "Write commands refused", totals.refused),
+            ("error_replies", "Error replies sent", totals.errors),
+            ("read_errors", "Reads that failed with a disk or RocksDB error", totals.read_errors),
+            ("wrong_passwords", "Failed authentication attempts", totals.wrong_passwords),
+            ("received_bytes", "Request bytes received", totals.bytes_in),
+            ("sent_bytes", "Reply bytes sent", totals.bytes_out),
             ("connections", "Connections accepted", totals.connections),
-            ("rejected_connections", "Connections rejected for the limit or their account", totals.rejected),
+            (
+                "rejected_connections",
+                "Connections rejected by the connection limit or local-user authentication",
+                totals.rejected,
+            ),
             ("waits", "Batches of requests that waited for the read pool", totals.waits),
-            ("lost_log_lines", "Log lines left out because too many came at once", self.0.events.lost()),
+            ("lost_log_lines", "Log lines dropped by the rate limit or a full queue", self.0.events.lost()),
         ] {
             counter(&mut encoder, name, help, value)?;
         }
@@ -55,25 +59,21 @@ impl Collector for Exposition {
             ConstCounter::new(totals.closed[reason as usize]).encode(family.encode_family(&labels)?)?;
         }
         use std::sync::atomic::Ordering::Relaxed;
-        gauge(&mut encoder, "open_connections", "Connections open now", metrics.open.load(Relaxed))?;
+        gauge(&mut encoder, "open_connections", "Open connections", metrics.open.load(Relaxed))?;
         gauge(&mut encoder, "waiting", "Batches in the read pool or waiting for it", metrics.waiting.load(Relaxed))
     }
 }
 
 fn by_command(encoder: &mut DescriptorEncoder<'_>, metrics: &Metrics) -> fmt::Result {
     let histograms = metrics.histograms();
-    let mut requests = encoder.encode_descriptor(
-        "dragnet_kv_requests",
-        "Requests carried out or refused",
-        None,
-        MetricType::Counter,
-    )?;
+    let mut requests =
+        encoder.encode_descriptor("dragnet_kv_requests", "Requests executed or refused", None, MetricType::Counter)?;
     for (command, histogram) in &histograms {
         let labels = [("command", *command)];
         ConstCounter::new(histogram.count()).encode(requests.encode_family(&labels)?)?;
     }
     let name = "dragnet_kv_request_seconds";
-    let help = "Work on a request, the mean of its batch";
+    let help = "Execution time per request, averaged over its batch";
     let mut seconds = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
     for (command, histogram) in &histograms {
         let labels = [("command", *command)];
@@ -85,7 +85,7 @@ fn by_command(encoder: &mut DescriptorEncoder<'_>, metrics: &Metrics) -> fmt::Re
 
 fn batches(encoder: &mut DescriptorEncoder<'_>, metrics: &Metrics) -> fmt::Result {
     let name = "dragnet_kv_batch_seconds";
-    let help = "Time from hearing of requests that were sent together to their replies, waiting included";
+    let help = "Latency of a batch of pipelined requests from receipt to reply, including queueing";
     let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
     let batches = metrics.batches();
     metric.encode_histogram::<NoLabelSet>(batches.seconds(), batches.count(), &batches.buckets(), None)

@@ -276,7 +276,7 @@ impl EventLoop {
             ReadResult::Bytes(count) => count,
         };
         self.executor.stats().bytes_in.add(count as u64);
-        let state = connection.state.as_mut().expect("looked at before the turn");
+        let state = connection.state.as_mut().expect("checked before the turn");
         let (starts_request, was_authenticated) = (state.input.is_empty(), state.session.authenticated);
         let outcome = run(&mut self.executor, state, &self.read_buffer[..count], &mut self.output);
         if !self.output.is_empty() {

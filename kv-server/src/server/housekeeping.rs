@@ -36,7 +36,7 @@ pub(super) async fn watch_residency(catalog: Arc<Catalog>, stop: CancellationTok
             }
         });
         if let Err(error) = check.await {
-            warn!(%error, "failed to see what of the datasets is in memory");
+            warn!(%error, "page residency check failed");
         }
     }
 }
@@ -84,10 +84,10 @@ impl TopologyFile {
         match cluster.read(&self.path) {
             Ok(epoch) => {
                 self.applied = modified_at;
-                info!(epoch, path = %self.path.display(), "took a topology");
+                info!(epoch, path = %self.path.display(), "topology applied");
             }
             Err(error) if modified_at != self.logged => {
-                warn!(%error, path = %self.path.display(), "left the topology as it is");
+                warn!(%error, path = %self.path.display(), "failed to apply the topology file; keeping the current topology");
             }
             Err(_already_logged) => {}
         }

@@ -54,21 +54,21 @@ pub enum Error {
     Directory { path: PathBuf, source: Box<catalog::OpenError> },
     #[error("failed to use the data directory {path}")]
     DataDir { path: PathBuf, source: manage::DiskError },
-    #[error("failed to take the topology")]
+    #[error("failed to load the topology")]
     Topology(#[source] cluster::Error),
-    #[error("failed to listen on {address}: is the port taken?")]
+    #[error("failed to listen on {address}; check that the port is free")]
     Listen { address: SocketAddr, source: io::Error },
-    #[error("failed to start administration")]
+    #[error("failed to start the admin API")]
     Admin(#[source] admin::Error),
-    #[error("failed to start the manager of versions")]
+    #[error("failed to start the version manager")]
     Manager(#[source] manage::Error),
-    #[error("failed to write {path}")]
+    #[error("failed to write the port file {path}")]
     PortFile { path: PathBuf, source: io::Error },
     #[error("failed to start a thread")]
     Start(#[source] io::Error),
-    #[error("the thread {name} ended by itself")]
+    #[error("thread {name} exited unexpectedly")]
     Thread { name: String },
-    #[error("a background task ended: {what}")]
+    #[error("background task exited unexpectedly: {what}")]
     Task { what: String },
 }
 
@@ -85,7 +85,7 @@ fn connection_limit(wanted: usize, descriptors: Option<u64>) -> usize {
             wanted,
             room,
             descriptors,
-            "fewer connections than asked for: raise the limit of open files (ulimit -n)"
+            "connection limit lowered to fit the open file limit; raise it with ulimit -n"
         );
     }
     wanted.min(room)
@@ -149,7 +149,7 @@ impl Server {
         let unusable = |source| Error::DataDir { path: data_dir.clone(), source };
         let has_versions = catalog.specs().iter().any(|spec| matches!(spec.source, Source::Repository(_)));
         if has_versions {
-            tracing::info!(folder = %data_dir.display(), "versions are kept here");
+            tracing::info!(folder = %data_dir.display(), "using data directory");
         }
         // Use a blocking thread, so that shutdown signals are handled even if the disk hangs.
         let (dir, served) = (data_dir.clone(), catalog.clone());
@@ -202,7 +202,7 @@ impl Server {
 
         let (admin, stop_admin) = (admin(&shared, managed, token), stop.clone());
         let serve_admin =
-            move || log_failure("administration ended", admin::run(admin_server, admin, scraping, stop_admin));
+            move || log_failure("admin API failed", admin::run(admin_server, admin, scraping, stop_admin));
         threads.handles.push(spawn("kv-admin".to_owned(), &exit_sender, serve_admin).map_err(Error::Start)?);
         let mut tasks = JoinSet::new();
         tasks.spawn(housekeeping::watch_residency(catalog, stop.clone()));
@@ -251,7 +251,7 @@ impl Server {
             () = shutdown => Ok(()),
             Some(name) = self.exited.recv() => Err(Error::Thread { name }),
             Some(ended) = self.tasks.join_next() => {
-                let what = ended.err().map_or_else(|| "it returned".to_owned(), |error| error.to_string());
+                let what = ended.err().map_or_else(|| "the task returned".to_owned(), |error| error.to_string());
                 Err(Error::Task { what })
             }
         }
@@ -295,7 +295,7 @@ async fn wait_for_threads(mut threads: Vec<JoinHandle<()>>, until: Instant) {
             return;
         }
         if Instant::now() >= until {
-            tracing::warn!(busy = threads.len(), "threads are still busy, and end with the process");
+            tracing::warn!(busy = threads.len(), "threads did not exit before the shutdown deadline");
             return;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -322,12 +322,12 @@ impl Threads {
         for number in 0..shared.settings.threads {
             let event_loop = EventLoop::new(shared.clone(), pool.clone())?;
             loops.push(event_loop.mailbox());
-            let run = move || log_failure("an event loop ended", event_loop.run());
+            let run = move || log_failure("event loop failed", event_loop.run());
             handles.push(spawn(format!("kv-loop-{number}"), ended, run)?);
         }
         let acceptor_handle = acceptor.handle();
         let (shared, stats, mailboxes) = (shared.clone(), shared.metrics.register_thread(), loops.clone());
-        let accept = move || log_failure("the acceptor ended", acceptor.run(&shared, &stats, &mailboxes));
+        let accept = move || log_failure("acceptor failed", acceptor.run(&shared, &stats, &mailboxes));
         handles.insert(0, spawn("kv-accept".to_owned(), ended, accept)?);
         for (number, work) in pool_work.into_iter().enumerate() {
             handles.push(spawn(format!("{READ_THREADS}-{number}"), ended, work)?);
@@ -343,7 +343,7 @@ async fn start_manager(
     stop: &CancellationToken,
 ) -> Result<JoinHandle<()>, Error> {
     let ((created_sender, created), stop, name) = (oneshot::channel(), stop.clone(), "kv-manager".to_owned());
-    let run = move || log_failure("the manager ended", manage::run(create, created_sender, stop));
+    let run = move || log_failure("version manager failed", manage::run(create, created_sender, stop));
     let thread = spawn(name.clone(), ended, run).map_err(Error::Start)?;
     created.await.map_err(|_| Error::Thread { name })?.map_err(Error::Manager)?;
     Ok(thread)
@@ -389,7 +389,7 @@ async fn open_directories(catalog: &Arc<Catalog>) -> Result<(), Error> {
         let opened = opening.map_err(|error| Error::Task { what: error.to_string() })?;
         let version = opened.map_err(|source| Error::Directory { path: path.clone(), source: Box::new(source) })?;
         let version = Arc::new(version);
-        tracing::info!(dataset = spec.name, keys = version.keys(), bytes = version.bytes(), "opened a directory");
+        tracing::info!(dataset = spec.name, keys = version.keys(), bytes = version.bytes(), "RocksDB directory opened");
         catalog.switch(&spec.name, version.clone())?;
         housekeeping::warm(version);
     }

@@ -13,7 +13,8 @@ use crate::process::{program, run};
 /// Returns the directory of the client scripts. It is resolved at run time, because a binary in a shared target
 /// directory may have been built in another checkout.
 pub(crate) fn scripts() -> PathBuf {
-    PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("cargo says it")).join("tests/conformance/clients")
+    PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("Cargo sets CARGO_MANIFEST_DIR"))
+        .join("tests/conformance/clients")
 }
 
 /// Returns a Python interpreter with redis-py, or `None` if Python is not installed.
@@ -35,7 +36,7 @@ pub(crate) fn node_modules() -> io::Result<Option<PathBuf>> {
     let dir = install("node", &[&files[0], &files[1]], |dir| {
         fs::create_dir(dir)?;
         for file in &files {
-            fs::copy(file, dir.join(file.file_name().expect("has a name")))?;
+            fs::copy(file, dir.join(file.file_name().expect("the path has a file name")))?;
         }
         run(Command::new(&npm).args(["ci", "--no-audit", "--no-fund", "--ignore-scripts"]).current_dir(dir))
     })?;
@@ -87,7 +88,7 @@ fn install(name: &str, files: &[&Path], fill: impl FnOnce(&Path) -> io::Result<(
         fs::read(file)?.hash(&mut hasher);
     }
     let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".cache")));
-    let cache = cache.ok_or_else(|| io::Error::other("there is no home folder"))?.join("dragnet/clients");
+    let cache = cache.ok_or_else(|| io::Error::other("no home directory"))?.join("dragnet/clients");
     fs::create_dir_all(&cache)?;
     let dir = cache.join(format!("{name}-{:016x}", hasher.finish()));
     let lock = File::create(dir.with_extension("lock"))?;

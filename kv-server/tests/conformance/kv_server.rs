@@ -101,12 +101,16 @@ impl KvServer {
 
     /// Returns the number of refused writes, according to the server's metrics.
     pub(crate) fn refused(&self) -> u64 {
-        let metrics = get(self.admin, "/metrics").expect("the metrics are there");
+        let metrics = get(self.admin, "/metrics").expect("the metrics endpoint responds");
         let lines = metrics.lines().filter(|line| line.contains("refused_mutations_total") && !line.starts_with('#'));
         let counts: Vec<f64> = lines.map(|line| line.rsplit(' ').next().unwrap().parse().unwrap()).collect();
         assert!(!counts.is_empty(), "no such metric:\n{metrics}");
         let sum: f64 = counts.iter().sum();
-        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count")]
+        #[expect(
+            clippy::cast_possible_truncation,
+            clippy::cast_sign_loss,
+            reason = "the value is a small non-negative integer"
+        )]
         let sum = sum as u64;
         sum
     }

@@ -1,6 +1,6 @@
 //! Redis conformance tests: run real clients against kv-server, and compare its replies with Redis's.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of tests fail as tests do")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod differential;
 mod install;

@@ -30,10 +30,10 @@ impl Running {
     pub(crate) fn wait_until(&mut self, what: &str, mut is_ready: impl FnMut() -> bool) {
         let done = wait_for(|| {
             let ended = self.child.try_wait().unwrap();
-            assert!(ended.is_none(), "{what}: the program ended with {ended:?}:\n{}", self.logged());
+            assert!(ended.is_none(), "{what}: the program exited with {ended:?}:\n{}", self.logged());
             is_ready()
         });
-        assert!(done, "waited in vain until {what}:\n{}", self.logged());
+        assert!(done, "timed out waiting until {what}:\n{}", self.logged());
     }
 
     /// Waits for the program to exit and returns whether it succeeded.
@@ -43,7 +43,7 @@ impl Running {
             status = self.child.try_wait().unwrap();
             status.is_some()
         });
-        status.unwrap_or_else(|| panic!("{what} did not end in time:\n{}", self.logged())).success()
+        status.unwrap_or_else(|| panic!("{what} did not exit in time:\n{}", self.logged())).success()
     }
 
     pub(crate) fn logged(&self) -> String {
@@ -77,7 +77,7 @@ pub(crate) fn free_ports<const COUNT: usize>() -> [u16; COUNT] {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let next = || 22_000 + NEXT.fetch_add(1, Ordering::Relaxed) % 10_000;
     let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
-    [(); COUNT].map(|()| std::iter::repeat_with(next).find(is_free).expect("the ports never end"))
+    [(); COUNT].map(|()| std::iter::repeat_with(next).find(is_free).expect("the sequence is infinite"))
 }
 
 /// Finds a program on `PATH` or in Go's default installation directory.
@@ -90,7 +90,7 @@ pub(crate) fn program(name: &str) -> Option<PathBuf> {
 /// Reports that a test is skipped because `program` is missing. Fails in CI, where skipping would hide failures.
 pub(crate) fn skip(test: &str, program: &str) {
     println!("skipped: {test}: {program} is missing; `make setup` installs it");
-    assert!(std::env::var_os("CI").is_none(), "under CI every part runs");
+    assert!(std::env::var_os("CI").is_none(), "tests must not be skipped in CI");
 }
 
 /// Runs a command to completion. The error includes its output.
@@ -100,5 +100,5 @@ pub(crate) fn run(command: &mut Command) -> io::Result<()> {
         return Ok(());
     }
     let printed = [output.stdout, output.stderr].concat();
-    Err(io::Error::other(format!("{command:?} ended with {}: {}", output.status, String::from_utf8_lossy(&printed))))
+    Err(io::Error::other(format!("{command:?} exited with {}: {}", output.status, String::from_utf8_lossy(&printed))))
 }

@@ -24,7 +24,7 @@ impl Redis {
         command.arg("--dir").arg(dir.path()).args(extra);
         let running = Running::start(command, &dir.path().join("redis.log"));
         let mut redis = Self { port, running, _dir: dir };
-        redis.running.wait_until("redis answers", || {
+        redis.running.wait_until("Redis responds", || {
             Connection::open(port).and_then(|mut connection| connection.call(&["PING"])).is_ok()
         });
         Some(redis)
@@ -70,7 +70,7 @@ impl Redis {
                 info.contains("cluster_state:ok") && slots.items().len() == 2
             })
         });
-        assert!(met, "the nodes of a cluster of redis do not meet");
+        assert!(met, "the Redis cluster did not form");
         let [one, two] = &mut connections;
         for pair in data.all() {
             let parts = [b"SET".as_slice(), &pair.key.0, &pair.value.0];

@@ -77,7 +77,7 @@ impl Reply {
                 let Ok(length) = usize::try_from(number()) else { return Some((Self::Blob(sign, None), after)) };
                 let blob = bytes.get(after..after + length)?;
                 let end = bytes.get(after + length..after + length + 2)?;
-                assert_eq!(end, b"\r\n", "a blob is longer than it says");
+                assert_eq!(end, b"\r\n", "a bulk string exceeds its declared length");
                 Some((Self::Blob(sign, Some(blob.to_vec())), after + length + 2))
             }
             b'*' | b'%' | b'~' | b'>' | b'|' => {

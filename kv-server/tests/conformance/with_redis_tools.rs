@@ -36,7 +36,7 @@ fn redis_cli_works_standalone_and_in_a_cluster() {
         assert!(call(&["COMMAND", "DOCS", "GET"]).contains("summary"));
         let scanned = call(&["--scan", "--pattern", "filler:*"]);
         if scenario.cluster {
-            assert!(scanned.lines().count() > 100, "about half of them: this tool scans one node");
+            assert!(scanned.lines().count() > 100, "redis-cli scans only one node, which has about half of the keys");
             let node = format!("127.0.0.1:{}", scenario.nodes[0].port);
             let check = output(Command::new(&cli).args(["--cluster", "check", &node]));
             assert!(check.contains("[OK] All 16384 slots covered"), "{check}");

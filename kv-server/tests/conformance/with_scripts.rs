@@ -97,5 +97,5 @@ fn run(client: &str, command: Command, scenario: &Scenario, dir: &Path) {
     let succeeded = running.finish(client);
     let log = running.logged();
     assert!(succeeded, "{client}, {scenario}:\n{log}");
-    assert!(log.lines().filter(|line| line.starts_with("ok ")).count() > 10, "{client} checked little:\n{log}");
+    assert!(log.lines().filter(|line| line.starts_with("ok ")).count() > 10, "{client} ran too few checks:\n{log}");
 }

@@ -1,6 +1,6 @@
 //! Integration tests that run the real server with real sockets and files.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of tests fail as tests do")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod manage;
 mod serving;

@@ -107,8 +107,8 @@ fn pod_authenticates_with_its_web_identity() {
 }
 
 #[tokio::test]
-#[ignore = "the other test starts it, in the surroundings of a pod"]
+#[ignore = "started by the test above, with a pod's environment"]
 async fn a_pod_reads() {
-    assert_eq!(env::var("AWS_ROLE_ARN").as_deref(), Ok(ROLE), "without these surroundings it would ask Amazon");
+    assert_eq!(env::var("AWS_ROLE_ARN").as_deref(), Ok(ROLE), "without this environment, the client would contact AWS");
     assert_eq!(Store::open("s3://bucket/dragnet").unwrap().get("file").await.unwrap(), CONTENT);
 }

@@ -20,11 +20,11 @@ const MAX_FILE_BYTES: u64 = 256 << 20;
 pub enum Error {
     #[error("failed to read {path}")]
     Read { path: PathBuf, source: std::io::Error },
-    #[error("{path} has {bytes} bytes; {MAX_FILE_BYTES} is the most")]
+    #[error("{path} is too large: {bytes} bytes (maximum: {MAX_FILE_BYTES})")]
     TooLarge { path: PathBuf, bytes: u64 },
-    #[error("{path} is no valid configuration")]
+    #[error("invalid configuration in {path}")]
     Json { path: PathBuf, source: serde_json::Error },
-    #[error("{path} is no valid configuration")]
+    #[error("invalid configuration in {path}")]
     Yaml { path: PathBuf, source: yaml_serde::Error },
 }
 

@@ -41,23 +41,23 @@ pub enum Error {
     File(#[from] file::Error),
     #[error("no target: set target_host and target_port, or target_socket")]
     NoTarget,
-    #[error("target_host and target_port belong together")]
+    #[error("target_host and target_port must be set together")]
     IncompleteTarget,
-    #[error("both target_socket and target_host are set: there is one target")]
+    #[error("both target_socket and target_host are set; set only one target")]
     ConflictingTargets,
-    #[error("{name} is {value}; it must lie between {least} and {most}")]
+    #[error("{name} is {value}; it must be between {least} and {most}")]
     OutOfRange { name: &'static str, value: u64, least: u64, most: u64 },
     #[error("the allow list is empty, which would drop everything")]
     EmptyAllowList,
-    #[error("a prefix given by flag is refused")]
+    #[error("invalid prefix in --block or --allow")]
     Prefix(#[from] PrefixListError),
     #[error("failed to compile {list}")]
     Patterns { list: &'static str, source: Box<regex::Error> },
-    #[error("failed to look up listen_host {host}")]
+    #[error("failed to resolve listen_host {host}")]
     ListenHost { host: String, source: io::Error },
     #[error("listen_host {host} has no address")]
     NoListenAddress { host: String },
-    #[error("the target {target} is where the filter itself listens: lines would go round for ever")]
+    #[error("the target {target} is the filter's own listen address, which would cause a forwarding loop")]
     Loop { target: SocketAddr },
 }
 
@@ -233,7 +233,7 @@ fn pack(file: &File, settings: &Settings, target: &Target) -> Result<Pack, Error
     };
     let max_datagram_bytes = settings.max_datagram_bytes.or(file.max_datagram_bytes).unwrap_or(default);
     let delay = settings.pack_delay_us.or(file.pack_delay_us);
-    let max_delay_us = u64::try_from(MAX_PACK_DELAY.as_micros()).expect("a second has 10^6");
+    let max_delay_us = u64::try_from(MAX_PACK_DELAY.as_micros()).expect("the maximum delay is 1 s");
     Ok(Pack {
         max_datagram_bytes: in_range("max_datagram_bytes", max_datagram_bytes, 1..=MAX_UDP_PAYLOAD_BYTES)?,
         delay: duration("pack_delay_us", delay, DEFAULT_PACK_DELAY, Duration::from_micros, 0..=max_delay_us)?,

@@ -32,11 +32,11 @@ pub struct PrefixList {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PrefixListError {
-    #[error("an empty prefix, which every line starts with")]
+    #[error("an empty prefix would match every line")]
     Empty,
-    #[error("a prefix of {0} bytes, longer than any line ({MAX_PREFIX_BYTES})")]
+    #[error("a prefix of {0} bytes exceeds the maximum of {MAX_PREFIX_BYTES}")]
     TooLong(usize),
-    #[error("more than {MAX_TOTAL_BYTES} bytes of prefixes")]
+    #[error("the prefixes exceed {MAX_TOTAL_BYTES} bytes in total")]
     TooMany,
 }
 
@@ -174,14 +174,14 @@ impl<'a> Builder<'a> {
                 }
                 nodes.push(Node {
                     label_at: narrow(label_at),
-                    label_length: u16::try_from(common_len - depth).expect("entries are no longer than LONGEST"),
+                    label_length: u16::try_from(common_len - depth).expect("entries are at most MAX_PREFIX_BYTES long"),
                     children: 0,
                     first_child: 0,
                     entry: if is_leaf { self.sorted[start] } else { NONE },
                 });
                 start = group.end;
             }
-            let children = u16::try_from(nodes.len() - first_child).expect("there are 256 bytes to begin with");
+            let children = u16::try_from(nodes.len() - first_child).expect("a node has at most 256 children");
             (nodes[parent].first_child, nodes[parent].children) = (narrow(first_child), children);
         }
         (nodes.into(), first_bytes.into())
@@ -209,7 +209,7 @@ impl<'a> Builder<'a> {
 }
 
 fn narrow(position: usize) -> u32 {
-    u32::try_from(position).expect("a node begins at a byte of the text, of which there are fewer than 2^32")
+    u32::try_from(position).expect("the text is shorter than 2^32 bytes")
 }
 
 #[cfg(test)]

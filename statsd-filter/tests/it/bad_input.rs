@@ -87,7 +87,7 @@ fn rejects_a_socket_path_in_use_or_not_a_socket() {
     let _other = std::os::unix::net::UnixDatagram::bind(&taken).unwrap();
     let file = dir.path().join("file");
     std::fs::write(&file, "precious").unwrap();
-    for (path, reason) in [(&taken, "another process listens"), (&file, "is no socket")] {
+    for (path, reason) in [(&taken, "another process listens"), (&file, "is not a socket")] {
         let output =
             output(&["--listen-socket", path.to_str().unwrap(), "--target-host", "127.0.0.1", "--target-port", "9"]);
         let error = String::from_utf8(output.stderr).unwrap();
@@ -109,15 +109,15 @@ fn a_target_that_is_the_filter_itself_is_refused() {
         "45871",
     ]);
     let error = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && error.contains("lines would go round"), "{error}");
+    assert!(!output.status.success() && error.contains("forwarding loop"), "{error}");
 }
 
 #[test]
 fn a_missing_target_or_file_is_a_usage_error() {
     for (args, reason) in [
         (&["--listen-port", "0"][..], "no target"),
-        (&["--target-host", "x"], "belong together"),
-        (&["--target-host", "x", "--target-port", "1", "--target-socket", "y"], "there is one target"),
+        (&["--target-host", "x"], "must be set together"),
+        (&["--target-host", "x", "--target-port", "1", "--target-socket", "y"], "set only one target"),
         (&["--config", "nowhere.json"], "failed to read nowhere.json"),
     ] {
         let output = output(args);

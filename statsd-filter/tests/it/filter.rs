@@ -1,7 +1,7 @@
 //! Test harness that starts, drives and stops the binary. Every wait is for a condition and is limited by `DEADLINE`.
 
-#![expect(clippy::disallowed_types, reason = "real processes are waited for in real time")]
-#![expect(clippy::unwrap_used, reason = "a test that cannot start its program has failed")]
+#![expect(clippy::disallowed_types, reason = "these tests wait for real processes")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
@@ -119,7 +119,7 @@ impl Filter {
     pub(crate) fn wait_until(&mut self, what: &str, mut condition: impl FnMut(&mut Self) -> bool) {
         let deadline = Instant::now() + TIMEOUT;
         while !condition(self) {
-            assert!(Instant::now() < deadline, "never {what}: {}", self.page());
+            assert!(Instant::now() < deadline, "timed out waiting for {what}: {}", self.page());
         }
     }
 

@@ -28,7 +28,7 @@ fn the_page_is_served_and_other_paths_are_not() {
     let line = filter.wait_for_log("metrics address=");
     let address = line.rsplit_once('=').unwrap().1.parse().unwrap();
     assert_eq!(get(address, "/healthz"), "ok\n");
-    assert!(get(address, "/other").starts_with("there is /metrics"));
+    assert!(get(address, "/other").starts_with("not found"));
 }
 
 #[test]

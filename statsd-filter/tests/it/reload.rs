@@ -45,7 +45,7 @@ fn invalid_reload_is_rejected_and_keeps_the_old_configuration() {
     let agent = Agent::new();
     let mut filter = Filter::start_with_file("c.json", &config(&agent, r#""metric_blocklist": ["a"]"#), &[]);
     for (bad, reason) in [
-        ("\n\"metric_blocklist\": [\"b\",\n \"\"]", "an empty prefix, which every line starts with at line 3"),
+        ("\n\"metric_blocklist\": [\"b\",\n \"\"]", "an empty prefix would match every line at line 3"),
         ("\n\"metric_blocklist_regex\": [\"b(\"]", "unclosed group"),
         ("\n\n\"metric_blocklst\": []", "unknown field `metric_blocklst`"),
         ("\"metric_blocklist\": [", "line 1 column"),

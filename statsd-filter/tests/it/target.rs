@@ -76,7 +76,7 @@ fn starts_even_if_the_target_does_not_resolve() {
     let args =
         ["--listen-host", "127.0.0.1", "--listen-port", "0", "--target-host", "agent.invalid", "--target-port", "8125"];
     let mut filter = Filter::start_with(tempfile::tempdir().unwrap(), &args);
-    filter.wait_for_log("leads nowhere yet");
+    filter.wait_for_log("failed to resolve the target");
     Client::for_filter(&mut filter).send("a:1|c");
     filter.wait_for_metric("lines_send_failed_total", 1);
 }

@@ -67,7 +67,7 @@ impl<'a> Request<'a> {
         self.get(0).unwrap_or_default()
     }
 
-    #[expect(clippy::len_without_is_empty, reason = "a request without arguments is Decoded::Nothing")]
+    #[expect(clippy::len_without_is_empty, reason = "a request without arguments is Decoded::Empty")]
     pub fn len(&self) -> usize {
         self.spans.len()
     }

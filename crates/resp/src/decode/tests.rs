@@ -25,7 +25,7 @@ fn decode_all(input: &[u8]) -> Result<(Requests, usize), Error> {
 }
 
 fn decode_error(input: &[u8], limits: &Limits) -> Error {
-    Decoder::default().decode(input, limits).expect_err("this must be refused")
+    Decoder::default().decode(input, limits).expect_err("the input should be rejected")
 }
 
 #[test]

@@ -28,7 +28,7 @@ const SLOTS_PER_3_KEYS: u64 = 4;
 /// and uses about 11 bytes of memory per key.
 pub(crate) fn build(file: &Path, keys: u64) -> io::Result<bool> {
     let Some(table) = Builder::new(file, keys)?.index_blocks()? else {
-        tracing::warn!(file = %file.display(), "blocks are not laid out as expected; lookups will be slower");
+        tracing::warn!(file = %file.display(), "unexpected block layout; skipping the locator, so lookups will be slower");
         return Ok(false);
     };
     let mut checksum = Xxh3::new();

@@ -63,7 +63,9 @@ impl LocatorChecker {
         let after = self.tables.partition_point(|table| table.smallest_key.as_slice() <= key);
         let Some(index) = after.checked_sub(1) else {
             return match (expected, self.tables.first()) {
-                (Some(_), Some(first)) => Err(first.mismatch(key, None, "it is taken for smaller than all there are")),
+                (Some(_), Some(first)) => {
+                    Err(first.mismatch(key, None, "the key sorts before the locator's smallest key"))
+                }
                 _ => Ok(()),
             };
         };
@@ -79,10 +81,10 @@ impl LocatorChecker {
                 current.found += 1;
                 return Ok(());
             }
-            (Lookup::Missing, Some(_)) => (None, "it is there, and is not found"),
-            (Lookup::Record { offset, .. }, Some(_)) => (Some(offset), "another value is found"),
-            (Lookup::Record { offset, .. }, None) => (Some(offset), "it is found, and is not there"),
-            (Lookup::InvalidRecord { offset }, _) => (Some(offset), "no record is where it should be"),
+            (Lookup::Missing, Some(_)) => (None, "the key exists but the lookup misses"),
+            (Lookup::Record { offset, .. }, Some(_)) => (Some(offset), "the lookup returns a different value"),
+            (Lookup::Record { offset, .. }, None) => (Some(offset), "the lookup finds a key that does not exist"),
+            (Lookup::InvalidRecord { offset }, _) => (Some(offset), "the entry points to no record"),
         };
         Err(table.mismatch(key, offset, reason))
     }

@@ -231,11 +231,11 @@ impl Slot {
 /// Maps the high bits of `hash` to a slot index. The low bits serve as the key's fingerprint.
 fn home_slot(hash: u64, slots: usize) -> usize {
     let scaled = (u128::from(hash) * slots as u128) >> 64;
-    usize::try_from(scaled).expect("below the number of slots")
+    usize::try_from(scaled).expect("the index is below the slot count")
 }
 
 fn corrupt_record(offset: u64) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("there is no record at byte {offset}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("no valid record at byte {offset}"))
 }
 
 /// Returns whether the file system supports non-blocking reads. If not, memory mapping is the better choice.
@@ -273,7 +273,7 @@ impl Header {
         let mut magic = [0; MAGIC.len()];
         from.read_exact(&mut magic)?;
         if magic != MAGIC {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "this is no locator that this version reads"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "unrecognized locator format"));
         }
         let mut number = || {
             let mut bytes = [0; 8];
@@ -294,14 +294,14 @@ fn load_table(file: &RecordFile<'_>) -> Option<Table> {
     // Probing stops at an empty slot, so there must be at least one.
     let read = read.and_then(|table| match table.entries() <= file.keys {
         true => Ok(table),
-        false => Err(invalid("it has more entries than there are records")),
+        false => Err(invalid("locator has more entries than records")),
     });
     read.inspect_err(|error| warn_unused(&path, error)).ok()
 }
 
 fn warn_unused(path: &Path, error: &io::Error) {
     if error.kind() != io::ErrorKind::NotFound {
-        tracing::warn!(%error, file = %path.display(), "a locator is not used; lookups are slower without it");
+        tracing::warn!(%error, file = %path.display(), "ignoring unusable locator; lookups will be slower");
     }
 }
 
@@ -315,13 +315,13 @@ fn open_table(path: &Path, file: &RecordFile<'_>) -> io::Result<(File, Header)> 
     let table_bytes = table.metadata()?.len();
     let header = Header::read(&mut io::BufReader::new(&table))?;
     if (header.file_bytes, header.keys) != (file.bytes, file.keys) {
-        return Err(invalid("it was made for another file of records"));
+        return Err(invalid("locator belongs to a different record file"));
     }
     let header_bytes = (MAGIC.len() + 4 * 8 + 2 + header.smallest_key.len()) as u64;
     let size_matches =
         header.slots.checked_mul(8).and_then(|bytes| bytes.checked_add(header_bytes)) == Some(table_bytes);
     if !size_matches || header.slots <= header.keys {
-        return Err(invalid("its size is wrong"));
+        return Err(invalid("locator size does not match its header"));
     }
     io::Seek::seek(&mut table, io::SeekFrom::Start(header_bytes))?;
     Ok((table, header))
@@ -337,11 +337,15 @@ fn read_slots(mut table: File, header: Header, file: &RecordFile<'_>) -> io::Res
         let step = usize::try_from(remaining.min(buffer.len() as u64)).map_err(io::Error::other)?;
         table.read_exact(&mut buffer[..step])?;
         hash.update(&buffer[..step]);
-        read.extend(buffer[..step].chunks_exact(8).map(|slot| Slot(u64::from_le_bytes(slot.try_into().expect("8")))));
+        read.extend(
+            buffer[..step]
+                .chunks_exact(8)
+                .map(|slot| Slot(u64::from_le_bytes(slot.try_into().expect("chunks are 8 bytes")))),
+        );
         remaining -= step as u64;
     }
     if hash.digest() != checksum {
-        return Err(invalid("its checksum is wrong"));
+        return Err(invalid("locator checksum mismatch"));
     }
     Ok(Table { path: file.path.to_owned(), records: open_for_lookups(file.path)?, smallest_key, slots: read })
 }

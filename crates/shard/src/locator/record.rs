@@ -75,12 +75,12 @@ mod tests {
     #[test]
     fn rejects_incomplete_or_unsupported_records() {
         let record = [&[0, 8 + 3, 2][..], b"key", &KEY_SUFFIX, b"vv"].concat();
-        assert!(parse(&record[..record.len() - 1]).is_none(), "cut off");
-        assert!(parse(&[&[1, 8 + 3, 2][..], &record[3..]].concat()).is_none(), "shares a byte with the key before");
-        assert!(parse(&[&[0, 7, 6][..], &record[3..]].concat()).is_none(), "a key without its tail");
+        assert!(parse(&record[..record.len() - 1]).is_none(), "truncated");
+        assert!(parse(&[&[1, 8 + 3, 2][..], &record[3..]].concat()).is_none(), "prefix-compressed key");
+        assert!(parse(&[&[0, 7, 6][..], &record[3..]].concat()).is_none(), "key without its suffix");
         let mut deleted = record.clone();
         deleted[6] = 0;
-        assert!(parse(&deleted).is_none(), "a deletion is no value");
+        assert!(parse(&deleted).is_none(), "deletion marker");
         assert!(parse_header(&[0, 0x80, 0x80, 0x80, 0x80, 0x80, 1]).is_none() && parse_header(&[]).is_none());
     }
 }

@@ -34,7 +34,7 @@ fn open_names_a_missing_or_truncated_file() {
     ] {
         let (dir, table) = write_shard();
         damage(&table);
-        let Err(error) = Shard::open(dir.path(), &OpenOptions::default()) else { panic!("it opened") };
+        let Err(error) = Shard::open(dir.path(), &OpenOptions::default()) else { panic!("a corrupt shard was opened") };
         let name = table.file_name().unwrap().to_str().unwrap();
         assert!(error_chain(&error).contains(name), "{}", error_chain(&error));
     }
@@ -45,7 +45,7 @@ fn open_rejects_a_directory_that_is_not_a_shard() {
     let dir = TempDir::new().unwrap();
     assert!(matches!(Shard::open(dir.path(), &OpenOptions::default()), Err(Error::Open { .. })));
     assert!(matches!(Shard::open(&dir.path().join("none"), &OpenOptions::default()), Err(Error::Open { .. })));
-    assert!(!dir.path().join("none").exists(), "reading creates nothing");
+    assert!(!dir.path().join("none").exists(), "opening must not create the directory");
 }
 
 #[test]

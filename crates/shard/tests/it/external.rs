@@ -51,7 +51,7 @@ fn reads_writes_and_deletions_from_the_write_ahead_log() {
     assert_eq!(value(&shard, &key(1)).unwrap(), b"new");
     assert_eq!(value(&shard, &key(2)), None);
     assert_eq!(value(&shard, &key(10)).unwrap(), b"logged");
-    assert!(!shard.keys_are_exact(), "only a scan could tell");
+    assert!(!shard.keys_are_exact(), "the key count is an estimate");
 }
 
 #[test]

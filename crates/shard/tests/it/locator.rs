@@ -193,11 +193,11 @@ fn verification_detects_a_missing_entry() {
         slots[last] = 0;
     });
     let (key, offset, text) = expect_mismatch(dir.path(), &table);
-    assert!(offset.is_none() && text.contains("it is there, and is not found"), "{text}");
+    assert!(offset.is_none() && text.contains("the key exists but the lookup misses"), "{text}");
     let shard = Shard::open(dir.path(), &OpenOptions::default()).unwrap();
-    assert!(uses_locator(&shard), "nothing else is wrong with it");
+    assert!(uses_locator(&shard), "the table passes the checks on load");
     assert!(records.contains_key(&key));
-    assert_eq!(value(&shard, &key), None, "this is what a client would be told");
+    assert_eq!(value(&shard, &key), None, "clients would see a miss");
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn verification_detects_a_wrong_offset() {
         let [one, other] = [0, 100].map(|from| (from..).find(|&at| slots[at] != 0).unwrap());
         slots[one] = range(slots[other]) | slots[one] & 0xffff;
     });
-    assert_eq!(expect_mismatch(dir.path(), &table).1, None, "the record there is another key's");
+    assert_eq!(expect_mismatch(dir.path(), &table).1, None, "the entry points to another key's record");
 
     let (dir, table, _) = shard_with_forged_table(|_, slots| {
         let one = slots.iter_mut().find(|slot| **slot != 0).unwrap();
@@ -229,7 +229,7 @@ fn table_with_extra_entries_is_detected_and_not_used() {
         "{error}"
     );
     let shard = Shard::open(dir.path(), &OpenOptions::default()).unwrap();
-    assert!(!uses_locator(&shard), "a search for a key that is not there would never end");
+    assert!(!uses_locator(&shard), "probing for an absent key would not terminate");
     assert_contents(&shard, &records);
 }
 

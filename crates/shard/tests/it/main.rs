@@ -1,6 +1,6 @@
 //! Integration tests for new, external and corrupt shards on a real disk.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail like tests")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod corruption;
 mod external;

@@ -60,7 +60,7 @@ fn multi_get_returns_values_in_request_order() {
         assert!(order.into_iter().eq(0..requested.len()));
         let expected: Vec<_> = requested.iter().map(|key| records.get(*key).cloned()).collect();
         assert_eq!(found, expected);
-        let _nothing = shard.multi_get(&[], true, |_, _| panic!("nothing was asked")).unwrap();
+        let _nothing = shard.multi_get(&[], true, |_, _| panic!("no keys were requested")).unwrap();
     }
 }
 
@@ -81,7 +81,7 @@ fn multi_get_bounds_memory_and_stops_on_break() {
         ControlFlow::Continue(())
     });
     assert_eq!((read.unwrap(), seen), (InMemory::Done(()), 500));
-    assert!(max < 3 << 20, "10 MB of values in a cache of one held {max} bytes");
+    assert!(max < 3 << 20, "a 1 MiB cache for 10 MB of values held {max} bytes");
 
     for options in read_modes() {
         let shard = Shard::open(dir.path(), &options).unwrap();
@@ -160,12 +160,8 @@ fn uncached_records_need_a_blocking_read() {
     };
     assert_eq!(length(&shard), InMemory::MayNeedDisk);
     let expected = value(&shard, key).unwrap().len();
-    assert_eq!(length(&shard), InMemory::Done(Some(expected)), "it was read a moment ago");
-    assert_eq!(
-        many(&shard),
-        (InMemory::MayNeedDisk, Vec::new()),
-        "nothing is answered rather than that it is not there"
-    );
+    assert_eq!(length(&shard), InMemory::Done(Some(expected)), "the block is now cached");
+    assert_eq!(many(&shard), (InMemory::MayNeedDisk, Vec::new()), "an uncached key must not be reported as missing");
     // The filter is always in memory and almost certainly rejects this key.
     assert_eq!(shard.get_in_memory(b"no such key", |value| value.is_some()).unwrap(), InMemory::Done(false));
 
@@ -220,10 +216,10 @@ fn residency_is_sampled_in_batches() {
         batches
     };
     if shard.resident_fraction(|| ControlFlow::Continue(())).unwrap().is_none() {
-        eprintln!("SKIPPED what_is_in_memory_is_asked_in_pieces: this file system does not tell");
+        eprintln!("SKIPPED residency_is_sampled_in_batches: the file system does not report residency");
         return;
     }
-    assert!((4..=5).contains(&batches(u32::MAX)), "300 pages and some, 64 at a time");
+    assert!((4..=5).contains(&batches(u32::MAX)), "about 300 pages in batches of 64");
     assert_eq!(batches(2), 2);
 }
 
@@ -260,6 +256,6 @@ fn a_warmed_shard_is_in_memory() {
     assert_eq!((read, reported), (shard.bytes(), shard.bytes()));
     assert!(shard.resident_fraction(|| ControlFlow::Continue(())).unwrap().is_none_or(|fraction| fraction > 0.99));
     let stopped = shard.warm(|_| ControlFlow::Break(())).unwrap();
-    assert!(stopped < shard.bytes(), "it goes on after being told to stop");
+    assert!(stopped < shard.bytes(), "warming continued after a break");
     assert!(shard.memory().tables > 0);
 }

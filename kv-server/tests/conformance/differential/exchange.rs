@@ -26,7 +26,7 @@ impl Difference {
     /// Returns the command name of the request whose replies differ.
     pub(crate) fn command(&self, conversation: &Conversation) -> String {
         let parts = self.request.and_then(|request| conversation.requests[request].parts.first());
-        parts.map_or_else(|| "not known".to_owned(), |name| name.to_ascii_uppercase().escape_ascii().to_string())
+        parts.map_or_else(|| "unknown".to_owned(), |name| name.to_ascii_uppercase().escape_ascii().to_string())
     }
 }
 
@@ -44,14 +44,14 @@ const MARKER: &[u8] = b"*2\r\n$4\r\nECHO\r\n$23\r\neverything was answered\r\n";
 const MARKER_REPLY: &[u8] = b"$23\r\neverything was answered\r\n";
 
 /// Placeholder for the rest of a reply that timed out.
-const TIMED_OUT: &[u8] = b"<neither answered nor closed>";
+const TIMED_OUT: &[u8] = b"<timed out>";
 
 /// Sends the conversation to both servers. Returns the number of intended differences, or the first unintended one.
 pub(crate) fn exchange(conversation: &Conversation, redis: u16, ours: u16) -> Result<u64, Difference> {
     let (redis, ours) = thread::scope(|scope| {
         let redis = scope.spawn(|| send_conversation(redis, conversation));
         let ours = send_conversation(ours, conversation);
-        (redis.join().expect("does not panic"), ours)
+        (redis.join().expect("the thread does not panic"), ours)
     });
     if redis == ours { Ok(0) } else { compare(&conversation.requests, &redis, &ours) }
 }
@@ -59,10 +59,10 @@ pub(crate) fn exchange(conversation: &Conversation, redis: u16, ours: u16) -> Re
 /// Sends the conversation and returns all output until the server closes. Shuts down the write side at the end, so that
 /// an incomplete request does not cause a wait.
 fn send_conversation(port: u16, conversation: &Conversation) -> Vec<u8> {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("the server is there");
-    stream.set_nodelay(true).expect("a socket");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
-    let mut reading = stream.try_clone().expect("a descriptor");
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("the server accepts connections");
+    stream.set_nodelay(true).expect("the socket option can be set");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("the socket option can be set");
+    let mut reading = stream.try_clone().expect("the socket can be cloned");
     let (marker_sender, marker_received) = mpsc::channel();
     thread::scope(|scope| {
         // Read concurrently, because a server may stop reading until its replies are consumed.
@@ -99,7 +99,7 @@ fn send_conversation(port: u16, conversation: &Conversation) -> Vec<u8> {
             conversation.unpredictable.iter().flat_map(|request| &request.bytes).copied().collect();
         stream.write_all(&unpredictable).ok();
         stream.shutdown(Shutdown::Write).ok();
-        responses.join().expect("does not panic")
+        responses.join().expect("the thread does not panic")
     })
 }
 

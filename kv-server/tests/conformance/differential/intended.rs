@@ -37,32 +37,32 @@ impl Intended {
     }
 }
 
-const FEWER_COMMANDS: &str = "there are fewer commands";
+const FEWER_COMMANDS: &str = "kv-server has fewer commands";
 
-const SINGLE_NODE_CLUSTER: &str = "one node alone answers as a cluster that has all slots";
+const SINGLE_NODE_CLUSTER: &str = "a standalone server acts as a cluster node that owns all slots";
 
 const NO_CLUSTER: &str = "ERR This instance has cluster support disabled";
 
-const OWN_HELP: &str = "names the subcommands that there are";
+const OWN_HELP: &str = "lists only the supported subcommands";
 
-const OTHER_TYPES: &str = "every value is a string, and commands for other types are not there";
+const OTHER_TYPES: &str = "all values are strings, so commands for other types are unsupported";
 
-const BYTES_ONLY: &str = "of a string its bytes are told, and nothing is computed from them";
+const BYTES_ONLY: &str = "values are returned as bytes, without computation";
 
 const INTENDED: &[Intended] = &[
-    Intended::new("SCAN", Agree::Kind, "the order of keys, and so the cursors, are the server's own"),
-    Intended::new("SCAN", Agree::NoSuchCursor, "a cursor that nobody was given leads nowhere"),
-    Intended::new("KEYS", Agree::AnyOrder, "the order of keys is the server's own"),
+    Intended::new("SCAN", Agree::Kind, "key order and cursors are implementation-defined"),
+    Intended::new("SCAN", Agree::NoSuchCursor, "cursors that the server did not issue are rejected"),
+    Intended::new("KEYS", Agree::AnyOrder, "key order is implementation-defined"),
     Intended::new("RANDOMKEY", Agree::Kind, "random"),
-    Intended::new("MEMORY USAGE", Agree::Kind, "bytes of another data structure"),
-    Intended::new("MEMORY", Agree::NoError, "reports of an allocator"),
-    Intended::new("TIME", Agree::Kind, "it moves"),
-    Intended::new("INFO", Agree::Kind, "another server has other things to tell"),
-    Intended::new("CLIENT ID", Agree::Kind, "counted by each server"),
+    Intended::new("MEMORY USAGE", Agree::Kind, "the data structures differ"),
+    Intended::new("MEMORY", Agree::NoError, "allocator statistics"),
+    Intended::new("TIME", Agree::Kind, "the time changes"),
+    Intended::new("INFO", Agree::Kind, "the fields differ"),
+    Intended::new("CLIENT ID", Agree::Kind, "each server assigns its own IDs"),
     Intended::new("CLIENT INFO", Agree::Kind, "ports, ages, sizes"),
     Intended::new("CLIENT LIST", Agree::Kind, "ports, ages, sizes"),
-    Intended::new("HELLO", Agree::Kind, "names the version and the connection"),
-    Intended::new("CONFIG SET", Agree::Refused, "settings are given at the start"),
+    Intended::new("HELLO", Agree::Kind, "includes the version and the connection ID"),
+    Intended::new("CONFIG SET", Agree::Refused, "settings are fixed at startup"),
     Intended::new("COMMAND", Agree::Fewer, FEWER_COMMANDS),
     Intended::new("COMMAND COUNT", Agree::Kind, FEWER_COMMANDS),
     Intended::new("COMMAND DOCS", Agree::Kind, "shorter texts"),
@@ -70,12 +70,12 @@ const INTENDED: &[Intended] = &[
     Intended::new("READWRITE", Agree::EmulatedOk, SINGLE_NODE_CLUSTER),
     Intended::new("ASKING", Agree::EmulatedOk, SINGLE_NODE_CLUSTER),
     Intended::new("CLUSTER", Agree::Emulated, SINGLE_NODE_CLUSTER),
-    Intended::new("ROLE", Agree::Kind, "redis is made a replica here, so that it refuses to write"),
-    Intended::new("LOLWUT", Agree::Unknown, "art"),
+    Intended::new("ROLE", Agree::Kind, "Redis runs as a replica in this test, so that it refuses writes"),
+    Intended::new("LOLWUT", Agree::Unknown, "an Easter egg"),
     Intended::new("CLIENT HELP", Agree::Kind, OWN_HELP),
     Intended::new("CONFIG HELP", Agree::Kind, OWN_HELP),
-    Intended::new("OBJECT", Agree::Unknown, "about the inside of redis"),
-    Intended::new("CONFIG GET", Agree::Kind, "other settings"),
+    Intended::new("OBJECT", Agree::Unknown, "Redis internals"),
+    Intended::new("CONFIG GET", Agree::Kind, "the settings differ"),
     Intended::new("HGET", Agree::Unknown, OTHER_TYPES),
     Intended::new("HGETALL", Agree::Unknown, OTHER_TYPES),
     Intended::new("HLEN", Agree::Unknown, OTHER_TYPES),
@@ -214,19 +214,19 @@ pub(crate) const UNSUPPORTED: &[(&str, &str)] = &[
         OTHER_TYPES,
     ),
     ("bitcount bitfield_ro bitpos dump getbit lcs", BYTES_ONLY),
-    ("eval_ro evalsha_ro fcall_ro function|dump function|stats", "no programs run here"),
-    ("psubscribe pubsub punsubscribe ssubscribe subscribe sunsubscribe unsubscribe", "there are no messages"),
+    ("eval_ro evalsha_ro fcall_ro function|dump function|stats", "scripting is unsupported"),
+    ("psubscribe pubsub punsubscribe ssubscribe subscribe sunsubscribe unsubscribe", "Pub/Sub is unsupported"),
     ("psync replconf sync", "versions come from object storage"),
     ("cluster|count-failure-reports cluster|links cluster|replicas cluster|slaves", "nodes do not talk to each other"),
-    ("latency monitor slowlog", "metrics tell what takes long"),
+    ("latency monitor slowlog", "latency is reported as metrics"),
     (
         "acl|cat acl|dryrun acl|genpass acl|getuser acl|list acl|log command|getkeysandflags",
-        "who may read, may read everything",
+        "all users have the same permissions",
     ),
-    ("memory|doctor memory|malloc-stats memory|purge memory|stats object pfselftest", "about the inside of redis"),
-    ("lolwut", "art"),
+    ("memory|doctor memory|malloc-stats memory|purge memory|stats object pfselftest", "Redis internals"),
+    ("lolwut", "an Easter egg"),
 ];
 
-const NEWER_REDIS: &str = "Redis has it from 7.2 or later on, and clients use it or are to be told that it writes";
+const NEWER_REDIS: &str = "added in Redis 7.2 or later; clients use it, or it must be refused as a write";
 
-const KV_SERVER_ONLY: &str = "ours: which version answers";
+const KV_SERVER_ONLY: &str = "specific to kv-server: reports the served version";

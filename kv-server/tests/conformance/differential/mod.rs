@@ -74,13 +74,13 @@ fn replies_match_redis_byte_for_byte() {
     let reports: Vec<String> = reports.collect();
     assert!(reports.is_empty(), "after {sent} requests:\n\n{}", reports.join("\n"));
     println!("{sent} requests, {intended} intended differences");
-    assert!(intended < sent / 2, "most requests should not be of the kinds that differ");
+    assert!(intended < sent / 2, "most replies should be identical");
 }
 
 #[test]
 fn every_redis_write_command_is_refused_and_counted() {
     let data = Data::new();
-    let Some(redis) = Redis::with_data(&data, None) else { return skip("the list of writes", "redis-server") };
+    let Some(redis) = Redis::with_data(&data, None) else { return skip("the write command test", "redis-server") };
     let ours = Datasets::new(&data).serve(&[]);
     let mut theirs = Connection::open(redis.port).unwrap();
     let writes = theirs.call(&["COMMAND", "LIST", "FILTERBY", "ACLCAT", "write"]).unwrap();
@@ -95,21 +95,21 @@ fn every_redis_write_command_is_refused_and_counted() {
         assert!(reply.is_error() && reply.text().starts_with("READONLY"), "{write}: {reply}");
         refused += 1;
     }
-    assert!(refused > 100, "Redis named {refused} commands that write");
-    assert_eq!(ours.refused(), refused, "each is counted");
+    assert!(refused > 100, "Redis lists only {refused} write commands");
+    assert_eq!(ours.refused(), refused, "every refusal is counted");
 }
 
 #[test]
 fn enforces_limits_that_redis_does_not_have() {
     let data = Data::new();
-    let Some(redis) = Redis::with_data(&data, None) else { return skip("the list of limits", "redis-server") };
+    let Some(redis) = Redis::with_data(&data, None) else { return skip("the limits test", "redis-server") };
     let ours = Datasets::new(&data).serve(&["--output-limit", "1MiB"]);
     intended::LIMITS.iter().for_each(|limit| assert_limit(limit, redis.port, ours.port));
 }
 
 #[test]
 fn keys_is_limited_to_a_million_keys() {
-    let Some(redis) = Redis::with_data(&Data::new(), None) else { return skip("the limit of KEYS", "redis-server") };
+    let Some(redis) = Redis::with_data(&Data::new(), None) else { return skip("the KEYS limit test", "redis-server") };
     let keys: Vec<String> = (0..1_000_001).map(|number| format!("{number:07}")).collect();
     let mut theirs = Connection::open(redis.port).unwrap();
     theirs.call(&["REPLICAOF", "NO", "ONE"]).unwrap();
@@ -145,7 +145,7 @@ fn assert_limit(limit: &intended::Limit, redis: u16, ours: u16) {
 
 #[test]
 fn docs_list_every_limit() {
-    let dir = env::var_os("CARGO_MANIFEST_DIR").expect("cargo says it");
+    let dir = env::var_os("CARGO_MANIFEST_DIR").expect("Cargo sets CARGO_MANIFEST_DIR");
     let docs = fs::read_to_string(Path::new(&dir).join("../docs/kv-server.md")).unwrap();
     for limit in intended::LIMITS.iter().chain([&intended::KEYS_LIMIT]) {
         assert!(docs.contains(&format!("\n| {} |", limit.name)), "{}", limit.name);
@@ -155,7 +155,7 @@ fn docs_list_every_limit() {
 #[test]
 fn command_metadata_matches_redis() {
     let Some(redis) = Redis::with_data(&Data::new(), None) else {
-        return skip("the table of commands", "redis-server");
+        return skip("the command metadata test", "redis-server");
     };
     let ours = Datasets::new(&Data::new()).serve(&[]);
     let (theirs, ours) = (described(redis.port), described(ours.port));
@@ -165,14 +165,14 @@ fn command_metadata_matches_redis() {
         match theirs.get(name) {
             Some(same) if same == metadata => {}
             Some(other) => _ = differ.insert(name.as_str(), format!("redis {other:?}, ours {metadata:?}")),
-            None => _ = differ.insert(name.as_str(), "redis has none".to_owned()),
+            None => _ = differ.insert(name.as_str(), "unknown to Redis".to_owned()),
         }
     }
     let listed: Vec<&str> = intended::DIFFERENT_METADATA.iter().map(|(name, _why)| *name).collect();
     let unlisted: Vec<_> = differ.iter().filter(|(name, _)| !listed.contains(name)).collect();
     assert!(unlisted.is_empty(), "not listed in intended.rs: {unlisted:#?}");
     let same: Vec<_> = listed.iter().filter(|name| !differ.contains_key(*name)).collect();
-    assert!(same.is_empty(), "listed in intended.rs, and told as redis tells it: {same:?}");
+    assert!(same.is_empty(), "listed in intended.rs, but identical to Redis: {same:?}");
 
     // A subcommand follows its container if that is refused as a whole or is unsupported.
     let has_subcommands = |name: &str| ours.keys().any(|it| it.split_once('|').is_some_and(|(it, _)| it == name));
@@ -186,15 +186,15 @@ fn command_metadata_matches_redis() {
     let unaccounted: Vec<_> = theirs.keys().filter(|name| !is_ours(name) && !is_listed(name)).collect();
     assert!(
         unaccounted.is_empty(),
-        "redis has them, and they are neither here nor listed in intended.rs: {unaccounted:?}"
+        "Redis commands that are neither implemented nor listed in intended.rs: {unaccounted:?}"
     );
     let stale: Vec<_> = unsupported.iter().filter(|name| is_ours(name) || !theirs.contains_key(**name)).collect();
-    assert!(stale.is_empty(), "listed in intended.rs as not here, and here or unknown to redis: {stale:?}");
+    assert!(stale.is_empty(), "listed as unsupported in intended.rs, but implemented or unknown to Redis: {stale:?}");
 }
 
 #[test]
 fn wait_replies_like_a_primary() {
-    let Some(redis) = Redis::with_data(&Data::new(), None) else { return skip("waiting for replicas", "redis-server") };
+    let Some(redis) = Redis::with_data(&Data::new(), None) else { return skip("the WAIT test", "redis-server") };
     let server = Datasets::new(&Data::new()).serve(&[]);
     let (mut theirs, mut ours) = (Connection::open(redis.port).unwrap(), Connection::open(server.port).unwrap());
     theirs.call(&["REPLICAOF", "NO", "ONE"]).unwrap();
@@ -253,5 +253,5 @@ fn shrink(mut failing: Conversation, mut difference: Difference, redis: u16, our
 
 fn number(variable: &str, default: u64) -> u64 {
     env::var(variable)
-        .map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{variable} is no number: {text}")))
+        .map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{variable} is not a number: {text}")))
 }

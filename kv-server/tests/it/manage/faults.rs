@@ -50,10 +50,10 @@ impl Scenario {
         self.server.wait_for_tag("v1");
         assert_eq!(self.server.metric("failures_total", "dataset=\"facts\",kind=\"verification\""), 1.0);
         assert!(self.server.metric("last_error_seconds", "dataset=\"facts\"") > 0.0);
-        assert!(status["retry_at_ms"].as_u64().unwrap() > unix_millis() + 1_000_000, "it is left alone");
-        assert!(!self.fixture.local().contains(&second), "nothing of it is taken for a version");
+        assert!(status["retry_at_ms"].as_u64().unwrap() > unix_millis() + 1_000_000, "the version is backing off");
+        assert!(!self.fixture.local().contains(&second), "the failed download must not become a version");
         let error = status["last_error"].clone();
-        let reply = self.server.redis(&["KV.DATASETS"]).expect("it answers");
+        let reply = self.server.redis(&["KV.DATASETS"]).expect("KV.DATASETS succeeds");
         assert!(reply.contains(&error["error"].as_str().unwrap()[..30]), "{reply}");
         error
     }
@@ -64,7 +64,7 @@ impl Scenario {
             self.server.post("/datasets/facts/switch", &format!("{{\"version\":\"{}\"}}", self.second));
         assert!(code == 200 || code == 202, "{code} {status}");
         self.server.wait_for_tag("v2");
-        let status = self.server.wait_for_status("it rests", |status| status["state"] == "serving");
+        let status = self.server.wait_for_status("the manager is idle", |status| status["state"] == "serving");
         assert!(status["last_error"].is_null(), "{status}");
         assert!(
             self.fixture.leftovers().is_empty()
@@ -77,7 +77,7 @@ impl Scenario {
 fn detects_a_flipped_bit() {
     let mut scenario = Scenario::new();
     let (name, size) = scenario.fixture.largest_record_file(scenario.second, 1);
-    assert!(size > CHUNK, "the flip is to be in the second chunk");
+    assert!(size > CHUNK, "the flipped bit must be in the second chunk");
     let path = scenario.fixture.stored(scenario.second, &name);
     let flip = |path: &std::path::Path| {
         let mut bytes = fs::read(path).unwrap();
@@ -177,7 +177,7 @@ fn detects_a_manifest_that_disagrees_with_the_records() {
         manifest["shards"][0]["bytes"] = (shard_bytes - 1).into();
     });
     assert!(error["file"].as_str().unwrap().ends_with("shard-0000"), "{error}");
-    assert!(error["error"].as_str().unwrap().contains("bytes of records"), "{error}");
+    assert!(error["error"].as_str().unwrap().contains("the size of the records"), "{error}");
 }
 
 #[test]
@@ -200,7 +200,8 @@ fn keeps_serving_with_a_corrupt_announcement() {
     let path = fixture.storage().join("announced.json");
     let original = fs::read(&path).unwrap();
     fs::write(&path, "{\"format\": 1, \"epoch\": ").unwrap();
-    let status = server.wait_for_status("it is told", |status| status["last_error"]["file"] == "announced.json");
+    let status =
+        server.wait_for_status("the error is reported", |status| status["last_error"]["file"] == "announced.json");
     assert_eq!((&status["serving"], &status["announced"]), (&first.to_string().into(), &first.to_string().into()));
     assert_eq!(server.tag("key-3").unwrap(), "v1");
     fs::write(&path, original).unwrap();
@@ -212,25 +213,26 @@ fn missing_announcement_is_an_error_and_the_last_one_stays_in_effect() {
     let (fixture, first) = Fixture::with_first_version();
     let mut server = fixture.server(&[]);
     server.wait_for_tag("v1");
-    server.wait_for_status("it rests", |status| status["state"] == "serving");
+    server.wait_for_status("the manager is idle", |status| status["state"] == "serving");
     let (code, status) = server.post("/datasets/facts/switch", &format!("{{\"version\":\"{first}\"}}"));
     assert_eq!((code, &status["order"]["epoch"]), (200, &1.into()));
     let second = fixture.build("v2");
     server.wait_for_tag("v2");
 
     fs::remove_file(fixture.storage().join("announced.json")).unwrap();
-    let status = server.wait_for_status("it is told", |status| status["last_error"]["file"] == "announced.json");
+    let status =
+        server.wait_for_status("the error is reported", |status| status["last_error"]["file"] == "announced.json");
     assert_eq!((&status["epoch"], &status["announced"]), (&2.into(), &second.to_string().into()));
     assert_eq!(status["last_error"]["kind"], "storage");
     assert!(server.metric("failures_total", "dataset=\"facts\",kind=\"storage\"") >= 1.0);
-    assert_eq!(server.tag("key-3").unwrap(), "v2", "and not what it was told before");
+    assert_eq!(server.tag("key-3").unwrap(), "v2", "the expired override stays inactive");
 
     // A recreated announcement restarts at epoch 1, which is the epoch of the override.
     fixture.build("v3");
     server.wait_for_tag("v3");
-    let status = server.wait_for_status("it rests", |status| status["state"] == "serving");
+    let status = server.wait_for_status("the manager is idle", |status| status["state"] == "serving");
     assert!(status["last_error"].is_null() && status["order"].is_null(), "{status}");
-    assert_eq!(status["switches"], 3, "the first one was not served in between");
+    assert_eq!(status["switches"], 3, "the first version was not served in between");
 }
 
 #[test]
@@ -247,7 +249,8 @@ fn stale_announcement_does_not_restore_a_bad_version() {
     let original = fs::read(&path).unwrap();
 
     fs::write(&path, old).unwrap();
-    let status = server.wait_for_status("it is told", |status| status["last_error"]["file"] == "announced.json");
+    let status =
+        server.wait_for_status("the error is reported", |status| status["last_error"]["file"] == "announced.json");
     assert_eq!((&status["epoch"], &status["announced"]), (&3.into(), &first.to_string().into()));
     assert_eq!((&status["serving"], &status["switches"]), (&first.to_string().into(), &3.into()));
     fs::write(&path, original).unwrap();
@@ -267,7 +270,8 @@ fn failure_backoff_survives_a_restart() {
     scenario.server = scenario.fixture.server(&["--retry-backoff", "1h"]);
     scenario.server.wait_for_tag("v1");
     let second = scenario.second.to_string();
-    let status = scenario.server.wait_for_status("it backs off", |status| status["state"] == "backing_off");
+    let status =
+        scenario.server.wait_for_status("the version is backing off", |status| status["state"] == "backing_off");
     assert_eq!(status["last_error"]["version"], second);
     assert_eq!(scenario.server.metric("downloads_total", "dataset=\"facts\""), 0.0);
     fs::write(&path, intact).unwrap();
@@ -282,8 +286,10 @@ fn storage_outage_does_not_hide_a_version_error() {
     let error = scenario.fail();
     let away = scenario.fixture.dir.path().join("away");
     fs::rename(scenario.fixture.storage(), &away).unwrap();
-    fs::write(scenario.fixture.storage(), "no folder").unwrap();
-    scenario.server.wait_for_status("storage is away", |status| status["last_error"]["kind"] == "storage");
+    fs::write(scenario.fixture.storage(), "not a directory").unwrap();
+    scenario
+        .server
+        .wait_for_status("the storage error is reported", |status| status["last_error"]["kind"] == "storage");
     fs::remove_file(scenario.fixture.storage()).unwrap();
     fs::rename(&away, scenario.fixture.storage()).unwrap();
     scenario.server.wait_for_status("the version's error is back", |status| status["last_error"] == error);
@@ -302,10 +308,7 @@ fn empty_server_falls_back_from_a_corrupt_version() {
     fs::write(&path, intact).unwrap();
     server.wait_for_tag("v2");
     let log = server.process.log();
-    assert!(
-        log.contains(&second.to_string()) && !log.contains("Some("),
-        "versions are told as they are written: {log}"
-    );
+    assert!(log.contains(&second.to_string()) && !log.contains("Some("), "versions are logged with Display: {log}");
 }
 
 #[test]

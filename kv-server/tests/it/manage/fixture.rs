@@ -176,7 +176,7 @@ impl Server {
         command.args(["--threads", "1", "--disk-reserve", "1"]).envs(environment.iter().copied());
         let mut process = Process::start(command, dir);
         let mut ports = String::new();
-        process.wait_until("it holds its ports", || {
+        process.wait_until("the ports are bound", || {
             ports = fs::read_to_string(&port_file).unwrap_or_default();
             ports.lines().count() == 2
         });
@@ -209,18 +209,18 @@ impl Server {
         let mut client = Client::connect(&kv);
         for key in 0..KEYS {
             let value = client.call(&["GET", &format!("key-{key}")]).unwrap();
-            assert!(value.starts_with(&format!("{tag}:")), "key {key} is of another version: {}", &value[..20]);
+            assert!(value.starts_with(&format!("{tag}:")), "key {key} is from another version: {}", &value[..20]);
         }
     }
 
     pub(super) fn status(&self) -> serde_json::Value {
-        let (code, body) = http(&self.admin, "GET", "/datasets/facts", "").expect("the server answers");
+        let (code, body) = http(&self.admin, "GET", "/datasets/facts", "").expect("the server responds");
         assert_eq!(code, 200, "{body}");
         serde_json::from_str(&body).unwrap()
     }
 
     pub(super) fn post(&self, path: &str, body: &str) -> (u16, serde_json::Value) {
-        let (code, body) = http(&self.admin, "POST", path, body).expect("the server answers");
+        let (code, body) = http(&self.admin, "POST", path, body).expect("the server responds");
         (code, serde_json::from_str(&body).unwrap_or(serde_json::Value::Null))
     }
 
@@ -314,9 +314,9 @@ impl Process {
         let started = Instant::now();
         while !condition() {
             if let Some(status) = self.child.try_wait().unwrap() {
-                panic!("waiting until {what}: it ended with {status}:\n{}", self.log());
+                panic!("waiting until {what}: the process exited with {status}:\n{}", self.log());
             }
-            assert!(started.elapsed() < TIMEOUT, "waited in vain until {what}:\n{}", self.log());
+            assert!(started.elapsed() < TIMEOUT, "timed out waiting until {what}:\n{}", self.log());
             sleep(Duration::from_millis(2));
         }
     }
@@ -341,7 +341,7 @@ impl Process {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status.code();
             }
-            assert!(started.elapsed() < TIMEOUT, "it does not end:\n{}", self.log());
+            assert!(started.elapsed() < TIMEOUT, "the process did not exit:\n{}", self.log());
             sleep(Duration::from_millis(2));
         }
     }

@@ -20,7 +20,7 @@ impl SmallDisk {
             Ok(output) if output.status.success() => Some(Self(at.to_owned())),
             refused => {
                 let ci = std::env::var_os("CI").is_some_and(|value| value == "true");
-                assert!(!ci, "no small disk could be mounted: {refused:?}");
+                assert!(!ci, "failed to mount a tmpfs: {refused:?}");
                 eprintln!("SKIPPED full_disk: mounting a tmpfs needs root: {refused:?}");
                 None
             }
@@ -41,13 +41,13 @@ fn version_that_does_not_fit_is_not_downloaded() {
     let mut server = fixture.server(&["--retry-backoff", "1h"]);
     server.wait_for_tag("v1");
     let second = fixture.build_large("v2");
-    let status = server.wait_for_status("it says so", |status| status["last_error"]["kind"] == "no_space");
+    let status = server.wait_for_status("the error is reported", |status| status["last_error"]["kind"] == "no_space");
     assert_eq!(
         (&status["serving"], &status["last_error"]["version"]),
         (&first.to_string().into(), &second.to_string().into())
     );
     let error = status["last_error"]["error"].as_str().unwrap();
-    assert!(error.contains("make room") && error.contains(fixture.data_dir().to_str().unwrap()), "{error}");
+    assert!(error.contains("free up space") && error.contains(fixture.data_dir().to_str().unwrap()), "{error}");
     assert_eq!(server.metric("downloaded_bytes_total", "dataset=\"facts\""), downloaded(&fixture, first));
     assert_eq!(server.metric("failures_total", "dataset=\"facts\",kind=\"no_space\""), 1.0);
     assert_eq!(server.tag("key-9").unwrap(), "v1");
@@ -67,7 +67,7 @@ fn full_disk_during_a_download_keeps_the_old_version_in_service() {
     server.wait_for_tag("v1");
     let second = fixture.build_large("v2");
     // Bytes on disk show that the free space check has already passed.
-    server.wait_for_status("its files arrive", |status| status["progress"]["bytes"].as_u64() > Some(0));
+    server.wait_for_status("the download has started", |status| status["progress"]["bytes"].as_u64() > Some(0));
 
     // Another process fills the disk.
     let hog = fixture.data_dir().join("hog");
@@ -80,8 +80,8 @@ fn full_disk_during_a_download_keeps_the_old_version_in_service() {
             Err(_) => chunk /= 2,
         }
     }
-    let status =
-        server.wait_for_status("it failed for want of room", |status| status["last_error"]["kind"] == "no_space");
+    let status = server
+        .wait_for_status("the download fails with a full disk", |status| status["last_error"]["kind"] == "no_space");
     assert_eq!(status["serving"], first.to_string());
     let error = &status["last_error"];
     let text = error["error"].as_str().unwrap();

@@ -34,7 +34,7 @@ fn server_with_hung_disk() -> (Fixture, Server, PathBuf) {
     let mut server = fixture.server(&[]);
     server.wait_for_tag("v1");
     // Keys are served shortly before the state file is written.
-    server.wait_for_status("it rests", |status| status["state"] == "serving");
+    server.wait_for_status("the manager is idle", |status| status["state"] == "serving");
     let state_file = hang(&fixture, "serving.json");
     fixture.build("v2");
     server.wait_for_tag("v2");
@@ -77,23 +77,25 @@ fn sidecar_with_a_hung_disk_exits_on_sigterm() {
     let mut server = fixture.server(&["--manager", "sidecar"]);
     let mut sidecar = manager(&fixture, &server, &[]);
     server.wait_for_tag("v1");
-    server.wait_for_status("it rests", |status| status["state"] == "serving");
+    server.wait_for_status("the manager is idle", |status| status["state"] == "serving");
     let _state_file = hang(&fixture, "announced.json");
     fixture.build("v2");
     let log = sidecar.log.clone();
     let announced = || std::fs::read_to_string(&log).unwrap().matches("\"announced\"").count() == 2;
-    sidecar.wait_until("it begins to note down what was announced", announced);
+    sidecar.wait_until("the manager starts saving the announcement", announced);
     assert_eq!(sidecar.terminate(), Some(0), "{}", sidecar.log());
 }
 
 /// Waits until the process reads from a FIFO. The process stays blocked as long as the returned write end is open.
 fn until_read(process: &mut Process, pipe: &Path) -> OwnedFd {
     let mut writer = None;
-    process.wait_until("it reads", || match open(pipe, OFlags::WRONLY | OFlags::NONBLOCK, Mode::empty()) {
-        Err(Errno::NXIO) => false, // no reader yet
-        opened => {
-            writer = Some(opened.unwrap());
-            true
+    process.wait_until("the process opens the FIFO", || {
+        match open(pipe, OFlags::WRONLY | OFlags::NONBLOCK, Mode::empty()) {
+            Err(Errno::NXIO) => false, // no reader yet
+            opened => {
+                writer = Some(opened.unwrap());
+                true
+            }
         }
     });
     writer.unwrap()

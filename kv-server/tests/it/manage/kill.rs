@@ -32,7 +32,7 @@ fn killed_at(condition: impl Fn(&Fixture, &dyn Fn() -> serde_json::Value) -> boo
             let response = http(&admin, "GET", "/datasets/facts", "");
             response.map_or(serde_json::Value::Null, |(_, body)| serde_json::from_str(&body).unwrap())
         };
-        server.process.wait_until("the moment has come, or it is over", || {
+        server.process.wait_until("the condition holds or the update has finished", || {
             let mut now = condition(&fixture, &status);
             let over = fixture.local().contains(&second.to_string()) && {
                 let status = status();
@@ -48,7 +48,7 @@ fn killed_at(condition: impl Fn(&Fixture, &dyn Fn() -> serde_json::Value) -> boo
         // The rate limit keeps this server from getting beyond what is on disk.
         let mut server = fixture.server(&["--download-rate", "10kB"]);
         let (kv, mut served) = (server.kv.clone(), None);
-        server.process.wait_until("a whole version is served", || {
+        server.process.wait_until("a complete version is served", || {
             served = Client::connect(&kv).call(&["GET", "key-0"]).ok();
             served.is_some()
         });
@@ -59,10 +59,10 @@ fn killed_at(condition: impl Fn(&Fixture, &dyn Fn() -> serde_json::Value) -> boo
             drop(std::fs::remove_dir_all(fixture.data_dir().join("facts").join(second.to_string())));
         }
     }
-    assert!(killed > 0, "the moment was never met");
+    assert!(killed > 0, "the kill condition never held");
     let mut server = fixture.server(&[]);
     server.wait_for_tag("v2");
-    server.process.wait_until("nothing is left of what was killed", || fixture.leftovers().is_empty());
+    server.process.wait_until("leftovers are deleted", || fixture.leftovers().is_empty());
     assert!(fixture.local().contains(&second.to_string()));
 }
 
@@ -112,7 +112,7 @@ fn recovers_from_kills_at_arbitrary_times() {
         }
         // Vary the kill time by waiting for a different number of polls in each round.
         let mut polls = 0;
-        server.process.wait_until("enough answers", || {
+        server.process.wait_until("enough polls have passed", || {
             polls += 1;
             polls > round * 7
         });
@@ -126,7 +126,7 @@ fn recovers_from_kills_at_arbitrary_times() {
     }
     let mut server = fixture.server(&[]);
     server.wait_for_tag(&last);
-    server.process.wait_until("nothing is left over", || fixture.leftovers().is_empty());
+    server.process.wait_until("leftovers are deleted", || fixture.leftovers().is_empty());
 }
 
 const MIB: u64 = 1 << 20;
@@ -149,7 +149,7 @@ impl InterruptedDownload {
         let second = fixture.build_with("v2", 2, 200_000, true);
         let mut server = fixture.server(&["--download-rate", "16MiB"]);
         let bytes = |status: &serde_json::Value| status["progress"]["bytes"].as_u64().unwrap_or_default();
-        let status = server.wait_for_status("a part has come", |status| bytes(status) > 10 * MIB);
+        let status = server.wait_for_status("part of the version is downloaded", |status| bytes(status) > 10 * MIB);
         server.process.kill();
         Self { fixture, first, second, bytes_on_disk: bytes(&status) }
     }
@@ -162,7 +162,7 @@ impl InterruptedDownload {
     fn resume(&self) -> u64 {
         let mut server = self.fixture.server(&[]);
         server.wait_for_tag("v2");
-        server.wait_for_status("it rests", |status| status["state"] == "serving");
+        server.wait_for_status("the manager is idle", |status| status["state"] == "serving");
         let manifest = self.fixture.manifest(self.second);
         for shard in &manifest.shards {
             let dir = self.fixture.data_dir().join(format!("facts/{}/{}", self.second, shard.dir_name()));
@@ -180,7 +180,7 @@ fn download_resumes_after_a_kill() {
     let fetched = scenario.resume();
     assert!(
         fetched + scenario.bytes_on_disk <= total,
-        "{fetched} bytes were fetched, and {} of {total} were here",
+        "{fetched} bytes were fetched, and {} of {total} were on disk",
         scenario.bytes_on_disk
     );
 }
@@ -198,7 +198,7 @@ fn corrupt_chunk_of_a_partial_download_is_fetched_again() {
     // One of the chunks on disk is corrupt.
     assert!(
         fetched + scenario.bytes_on_disk <= total + 4 * MIB && fetched >= 4 * MIB,
-        "{fetched} of {total}, {} here",
+        "{fetched} of {total}, {} on disk",
         scenario.bytes_on_disk
     );
 }
@@ -210,7 +210,7 @@ fn unneeded_partial_download_is_deleted() {
     scenario.fixture.block_on(scenario.fixture.repository.pin(scenario.first)).unwrap();
     let mut server = scenario.fixture.server(&[]);
     server.wait_for_tag("v1");
-    server.process.wait_until("it is gone", || scenario.fixture.leftovers().is_empty());
+    server.process.wait_until("the partial download is deleted", || scenario.fixture.leftovers().is_empty());
     assert_eq!(scenario.fixture.local(), [scenario.first.to_string()]);
 }
 
@@ -225,7 +225,7 @@ fn rollback_survives_a_kill() {
     server.process.kill();
     let mut server = fixture.server(&[]);
     server.wait_for_tag("v1");
-    server.wait_for_status("it looked at storage", |status| {
+    server.wait_for_status("storage has been polled", |status| {
         status["announcement_read_at_ms"].is_number() && status["state"] == "serving"
     });
     assert_eq!(server.tag("key-0").unwrap(), "v1");

@@ -45,15 +45,12 @@ fn a_new_version_is_served_without_a_failed_request() {
         assert!(readers.into_iter().map(|reader| reader.join().unwrap()).sum::<usize>() > 0);
         second
     });
-    let status = server.wait_for_status("the manager rests", |status| status["state"] == "serving");
+    let status = server.wait_for_status("the manager is idle", |status| status["state"] == "serving");
     assert_eq!((&status["serving"], &status["previous"]), (&second.to_string().into(), &first.to_string().into()));
     assert_eq!(status["keys"], KEYS);
     assert_eq!(status["bytes"], fixture.manifest(second).bytes);
     assert_eq!(server.metric("switches_total", "dataset=\"facts\""), 2.0);
-    assert!(
-        server.metric("age_seconds", "dataset=\"facts\"") >= 5.0,
-        "since it was built, not since it was switched to"
-    );
+    assert!(server.metric("age_seconds", "dataset=\"facts\"") >= 5.0, "age counts from the build, not the switch");
     assert_eq!(server.metric("serving_info", &format!("dataset=\"facts\",version=\"{second}\"")), 1.0);
     assert!(server.metric("downloaded_bytes_total", "dataset=\"facts\"") > 0.0);
     assert!(fixture.leftovers().is_empty());
@@ -74,7 +71,7 @@ fn scan_returns_every_key_when_the_shard_count_changes() {
             returned.extend(words);
             cursor != "0"
         };
-        assert!((0..5).all(|_| scan(&server)), "half of the keys are told");
+        assert!((0..5).all(|_| scan(&server)), "the scan is only half done");
         fixture.build_with("v2", after, 10, true);
         server.wait_for_tag("v2");
         while scan(&server) {}
@@ -89,8 +86,9 @@ fn rollback_needs_no_storage_and_persists() {
     server.wait_for_tag("v1");
     let second = fixture.build("v2");
     server.wait_for_tag("v2");
-    server
-        .wait_for_status("it rests", |status| status["state"] == "serving" && status["serving"] == second.to_string());
+    server.wait_for_status("the manager is idle", |status| {
+        status["state"] == "serving" && status["serving"] == second.to_string()
+    });
 
     let away = fixture.dir.path().join("away");
     fs::rename(fixture.storage(), &away).unwrap();
@@ -101,9 +99,9 @@ fn rollback_needs_no_storage_and_persists() {
     assert_eq!(status["rolled_back"][0], second.to_string());
     assert_eq!(server.metric("rollbacks_total", "dataset=\"facts\""), 1.0);
     let (code, refused) = server.post("/datasets/facts/rollback", "");
-    assert_eq!(code, 409, "the version before is the bad one: {refused}");
+    assert_eq!(code, 409, "the previous version was rolled back: {refused}");
     let (code, refused) = server.post("/datasets/facts/switch", "{}");
-    assert_eq!(code, 409, "it comes back by name only: {refused}");
+    assert_eq!(code, 409, "a rolled-back version must be named explicitly: {refused}");
     assert_eq!(server.tag("key-7").unwrap(), "v1");
 
     // Storage still announces the second version, but the rollback survives a restart.
@@ -111,7 +109,7 @@ fn rollback_needs_no_storage_and_persists() {
     drop(server);
     let mut server = fixture.server(&[]);
     server.wait_for_tag("v1");
-    server.wait_for_status("it has read the announcement", |status| {
+    server.wait_for_status("the announcement has been read", |status| {
         status["announcement_read_at_ms"].is_number() && status["state"] == "serving"
     });
     assert_eq!(server.tag("key-7").unwrap(), "v1");
@@ -129,7 +127,7 @@ fn manual_mode_stops_at_ready() {
     let mut server = fixture.server(&["--switch", "manual"]);
     server.wait_for_tag("v1");
     let second = fixture.build("v2");
-    let status = server.wait_for_status("the next one is ready", |status| status["state"] == "ready");
+    let status = server.wait_for_status("the next version is ready", |status| status["state"] == "ready");
     assert_eq!((&status["ready"], &status["serving"]), (&second.to_string().into(), &first.to_string().into()));
     assert_eq!(server.tag("key-1").unwrap(), "v1");
 
@@ -137,7 +135,7 @@ fn manual_mode_stops_at_ready() {
     drop(server);
     let mut server = fixture.server(&["--switch", "manual"]);
     server.wait_for_tag("v1");
-    server.wait_for_status("the next one is ready again", |status| status["state"] == "ready");
+    server.wait_for_status("the next version is ready again", |status| status["state"] == "ready");
     assert_eq!(server.tag("key-1").unwrap(), "v1");
 
     let (code, status) = server.post("/datasets/facts/switch", "");
@@ -156,7 +154,8 @@ fn follows_announcements_pins_and_bad_marks() {
     fixture.block_on(fixture.repository.pin(first)).unwrap();
     server.wait_for_tag("v1");
     let third = fixture.build("v3");
-    let status = server.wait_for_status("it knows of the third", |status| status["announced"] == third.to_string());
+    let status =
+        server.wait_for_status("the third version is announced", |status| status["announced"] == third.to_string());
     assert_eq!(status["pinned"], first.to_string());
     assert_eq!(server.tag("key-1").unwrap(), "v1");
     let (code, refused) = server.post("/datasets/facts/switch", &format!("{{\"version\":\"{second}\"}}"));
@@ -167,7 +166,10 @@ fn follows_announcements_pins_and_bad_marks() {
     server.wait_for_tag("v3");
     fixture.block_on(fixture.repository.rollback("wrong numbers", Timestamp(1))).unwrap();
     server.wait_for_tag("v2");
-    assert_eq!(server.wait_for_status("it rests", |status| status["state"] == "serving")["bad"][0], third.to_string());
+    assert_eq!(
+        server.wait_for_status("the manager is idle", |status| status["state"] == "serving")["bad"][0],
+        third.to_string()
+    );
 }
 
 #[test]
@@ -181,16 +183,16 @@ fn removes_old_versions_but_keeps_the_previous_one() {
     server.wait_for_tag("v2");
     let third = fixture.build("v3");
     server.wait_for_tag("v3");
-    server.process.wait_until("the first one is gone", || !fixture.local().contains(&first.to_string()));
+    server.process.wait_until("the first version is removed", || !fixture.local().contains(&first.to_string()));
     assert_eq!(fixture.local(), [second.to_string(), third.to_string()]);
-    server.process.wait_until("its files are gone as well", || fixture.leftovers().is_empty());
+    server.process.wait_until("its files are deleted", || fixture.leftovers().is_empty());
 }
 
 #[test]
 fn downloads_only_the_selected_shards() {
     let (fixture, first) = Fixture::with_first_version();
     let mut server = fixture.server(&["--shards", "1"]);
-    let status = server.wait_for_status("it serves", |status| status["serving"] == first.to_string());
+    let status = server.wait_for_status("the version is served", |status| status["serving"] == first.to_string());
     let shard = &fixture.manifest(first).shards[1];
     assert_eq!(status["keys"], shard.keys);
     let dir = fixture.data_dir().join(format!("facts/{first}"));
@@ -213,9 +215,10 @@ fn downloads_only_the_selected_shards() {
 fn rejects_a_version_whose_selected_shards_cover_other_slots() {
     let (fixture, first) = Fixture::with_first_version();
     let mut server = fixture.server(&["--shards", "1"]);
-    server.wait_for_status("it serves", |status| status["serving"] == first.to_string());
+    server.wait_for_status("the version is served", |status| status["serving"] == first.to_string());
     let second = fixture.build_with("v2", 4, 100, true);
-    let status = server.wait_for_status("it says so", |status| status["last_error"]["version"] == second.to_string());
+    let status =
+        server.wait_for_status("the error is reported", |status| status["last_error"]["version"] == second.to_string());
     assert_eq!(status["serving"], first.to_string());
     let error = status["last_error"]["error"].as_str().unwrap();
     assert!(error.contains("4 shards") && error.contains("hash slot 8192") && error.contains("part:I/N"), "{error}");
@@ -223,7 +226,7 @@ fn rejects_a_version_whose_selected_shards_cover_other_slots() {
     drop(server);
     let mut server = fixture.server(&["--shards", "part:1/2"]);
     server.post("/datasets/facts/switch", &format!("{{\"version\":\"{second}\"}}")); // skips the backoff
-    let status = server.wait_for_status("it serves", |status| status["serving"] == second.to_string());
+    let status = server.wait_for_status("the version is served", |status| status["serving"] == second.to_string());
     let held = &fixture.manifest(second).shards[2..];
     assert_eq!(status["keys"], held.iter().map(|shard| shard.keys).sum::<u64>());
 }
@@ -237,7 +240,7 @@ fn restart_serves_without_storage_and_then_catches_up() {
     fixture.build("v2");
     let away = fixture.dir.path().join("away");
     fs::rename(fixture.storage(), &away).unwrap();
-    fs::write(fixture.storage(), "no folder").unwrap(); // makes storage unreadable
+    fs::write(fixture.storage(), "not a directory").unwrap(); // makes storage unreadable
 
     let mut server = fixture.server(&[]);
     server.wait_for_tag("v1");
@@ -245,12 +248,12 @@ fn restart_serves_without_storage_and_then_catches_up() {
     assert_eq!(status["serving"], first.to_string());
     assert_eq!(http(&server.admin, "GET", "/readyz", "").unwrap().0, 200);
     assert!(status["announcement_read_at_ms"].is_null());
-    assert!(server.metric("announcement_age_seconds", "dataset=\"facts\"") >= 0.0, "it counts from the start on");
+    assert!(server.metric("announcement_age_seconds", "dataset=\"facts\"") >= 0.0, "the age counts from startup");
 
     fs::remove_file(fixture.storage()).unwrap();
     fs::rename(&away, fixture.storage()).unwrap();
     server.wait_for_tag("v2");
-    let status = server.wait_for_status("it rests", |status| status["state"] == "serving");
+    let status = server.wait_for_status("the manager is idle", |status| status["state"] == "serving");
     assert!(status["last_error"].is_null(), "{status}");
 }
 
@@ -310,16 +313,18 @@ fn verification_is_throttled_low_priority_and_cancellable() {
     let second = fixture.build_large("v2");
     let verifying =
         |status: &serde_json::Value| status["state"] == "verifying" && status["version"] == second.to_string();
-    server.wait_for_status("it is verified", verifying);
+    server.wait_for_status("verification is running", verifying);
     let id = server.process.child.id();
-    server.process.wait_until("its thread is there", || niceness(id).iter().any(|(name, _)| name == "kv-verify"));
+    server
+        .process
+        .wait_until("the verification thread is running", || niceness(id).iter().any(|(name, _)| name == "kv-verify"));
     let threads = niceness(id);
     let of = |name: &str| threads.iter().find(|(it, _)| it == name).unwrap_or_else(|| panic!("{name}: {threads:?}")).1;
     assert!(of("kv-verify") > of("kv-loop-0"), "{threads:?}");
     // At this rate, verification takes 4 minutes. It must be cancelled when the version is marked bad.
     fixture.block_on(fixture.repository.rollback("wrong numbers", Timestamp(1))).unwrap();
-    server.wait_for_status("it rests", |status| status["state"] == "serving");
-    server.process.wait_until("nothing is left of it", || fixture.leftovers().is_empty());
+    server.wait_for_status("the manager is idle", |status| status["state"] == "serving");
+    server.process.wait_until("leftovers are deleted", || fixture.leftovers().is_empty());
     assert!(!fixture.local().contains(&second.to_string()));
     fixture.build("v3");
     server.wait_for_tag("v3");
@@ -331,12 +336,12 @@ fn frequent_builds_do_not_starve_updates() {
     let mut server = fixture.server(&["--prepare-rate", "8MiB", "--download-rate", "1GiB"]);
     server.wait_for_tag("v1");
     let second = fixture.build_large("v2");
-    server.wait_for_status("it is verified", |status| {
+    server.wait_for_status("verification is running", |status| {
         status["state"] == "verifying" && status["version"] == second.to_string()
     });
     fixture.build("v3");
     server.wait_for_tag("v3");
-    assert_eq!(server.status()["switches"], 3, "the second one was served, too");
+    assert_eq!(server.status()["switches"], 3, "the second version was served too");
 }
 
 #[test]

@@ -20,12 +20,13 @@ fn sidecar_delivers_versions_and_the_server_works_without_it() {
     server.wait_for_tag("v1");
     let second = fixture.build("v2");
     server.wait_for_tag("v2");
-    let status = server
-        .wait_for_status("it rests", |status| status["state"] == "serving" && status["serving"] == second.to_string());
+    let status = server.wait_for_status("the manager is idle", |status| {
+        status["state"] == "serving" && status["serving"] == second.to_string()
+    });
     assert_eq!(status["announced"], second.to_string());
     assert!(
         server.metric("downloaded_bytes_total", "dataset=\"facts\"") > 0.0,
-        "the server tells what the manager counts"
+        "the server exports the manager's counters"
     );
 
     // Rollback and restart work without the manager.
@@ -38,7 +39,7 @@ fn sidecar_delivers_versions_and_the_server_works_without_it() {
 
     let mut sidecar = manager(&fixture, &server, &[]);
     server.wait_for_status("the manager is back", |status| status["state"] == "serving");
-    assert_eq!(server.tag("key-1").unwrap(), "v1", "nor does the manager go against the rollback");
+    assert_eq!(server.tag("key-1").unwrap(), "v1", "the manager respects the rollback");
     fixture.build("v3");
     server.wait_for_tag("v3");
     sidecar.kill();
@@ -52,8 +53,9 @@ fn overrides_use_the_last_announcement_while_the_sidecar_is_down() {
     server.wait_for_tag("v1");
     let second = fixture.build("v2");
     server.wait_for_tag("v2");
-    server
-        .wait_for_status("it rests", |status| status["state"] == "serving" && status["serving"] == second.to_string());
+    server.wait_for_status("the manager is idle", |status| {
+        status["state"] == "serving" && status["serving"] == second.to_string()
+    });
     sidecar.kill();
     drop(server);
 
@@ -67,7 +69,7 @@ fn overrides_use_the_last_announcement_while_the_sidecar_is_down() {
     assert_eq!(server.tag("key-1").unwrap(), "v1");
 
     fixture.block_on(fixture.repository.pin(first)).unwrap();
-    server.wait_for_status("it knows of the pin", |status| status["pinned"] == first.to_string());
+    server.wait_for_status("the pin is reported", |status| status["pinned"] == first.to_string());
     sidecar.kill();
     drop(server);
     let server = fixture.server(&["--manager", "sidecar"]);
@@ -96,7 +98,7 @@ fn between_versions() -> (Fixture, Server, dataset::VersionId) {
     let mut server = fixture.server(&["--manager", "sidecar"]);
     let mut sidecar = manager(&fixture, &server, &[]);
     server.wait_for_tag("v1");
-    server.wait_for_status("it rests", |status| status["state"] == "serving");
+    server.wait_for_status("the manager is idle", |status| status["state"] == "serving");
     sidecar.kill();
     let second = fixture.build_with("v2", 2, 200_000, true);
     (fixture, server, second)
@@ -108,8 +110,9 @@ fn finish_update(fixture: &Fixture, server: &mut Server, second: dataset::Versio
     assert!(!fixture.local().contains(&second.to_string()));
     let _sidecar = manager(fixture, server, &[]);
     server.wait_for_tag("v2");
-    let status = server
-        .wait_for_status("it rests", |status| status["state"] == "serving" && status["serving"] == second.to_string());
+    let status = server.wait_for_status("the manager is idle", |status| {
+        status["state"] == "serving" && status["serving"] == second.to_string()
+    });
     status["counters"]["downloaded_bytes"].as_u64().unwrap()
 }
 
@@ -118,18 +121,18 @@ fn killed_sidecar_resumes_its_download() {
     let (fixture, mut server, second) = between_versions();
     let mut sidecar = manager(&fixture, &server, &["--download-rate", "16MiB"]);
     let bytes = |status: &serde_json::Value| status["progress"]["bytes"].as_u64().unwrap_or_default();
-    let status = server.wait_for_status("a part has come", |status| bytes(status) > 10 << 20);
+    let status = server.wait_for_status("part of the version is downloaded", |status| bytes(status) > 10 << 20);
     sidecar.kill();
     let total = fixture.manifest(second).file_bytes();
     let fetched = finish_update(&fixture, &mut server, second);
-    assert!(fetched + bytes(&status) <= total, "{fetched} of {total} were fetched in the end: {status}");
+    assert!(fetched + bytes(&status) <= total, "{fetched} of {total} bytes were fetched after the restart: {status}");
 }
 
 #[test]
 fn sidecar_killed_during_verification_does_not_download_again() {
     let (fixture, mut server, second) = between_versions();
     let mut sidecar = manager(&fixture, &server, &["--prepare-rate", "100kB", "--download-rate", "1GiB"]);
-    server.wait_for_status("it is verified", |status| status["state"] == "verifying");
+    server.wait_for_status("verification is running", |status| status["state"] == "verifying");
     sidecar.kill();
     assert_eq!(finish_update(&fixture, &mut server, second), 0);
 }
@@ -138,13 +141,13 @@ fn sidecar_killed_during_verification_does_not_download_again() {
 fn version_stays_verified_if_the_server_is_killed_while_opening_it() {
     let (fixture, mut server, second) = between_versions();
     let mut sidecar = manager(&fixture, &server, &["--prepare-rate", "16MiB", "--download-rate", "1GiB"]);
-    server.wait_for_status("it is opened", |status| {
+    server.wait_for_status("the version is being opened", |status| {
         status["state"] == "opening" && status["version"] == second.to_string()
     });
     server.process.kill();
     let dir = fixture.data_dir().join("facts");
-    sidecar.wait_until("the manager has noted it", || {
-        std::fs::read_to_string(dir.join("announced.json")).unwrap().contains("the server does not answer")
+    sidecar.wait_until("the manager has recorded the failure", || {
+        std::fs::read_to_string(dir.join("announced.json")).unwrap().contains("the server is unreachable")
     });
     assert!(dir.join(format!("{second}/verified.json")).is_file());
 }

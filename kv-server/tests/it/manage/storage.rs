@@ -232,7 +232,7 @@ fn survives(mode: Mode, kind: &str) {
     let second = scenario.announce_second();
     // Announcement errors are reported too. Ignore them in modes that break a file transfer.
     let is_file_error = !matches!(mode, Mode::Fails | Mode::Silent);
-    let status = scenario.server.wait_for_status("the failure is told", |status| {
+    let status = scenario.server.wait_for_status("the failure is reported", |status| {
         let error = &status["last_error"];
         error["kind"] == kind && (!is_file_error || error["offset"].is_u64())
     });
@@ -293,7 +293,7 @@ fn download_resumes_after_a_storage_outage() {
 
     scenario.proxy.set(Mode::Healthy);
     scenario.server.wait_for_tag("v2");
-    assert_eq!(scenario.downloaded() - before, total, "what had come was not written again");
+    assert_eq!(scenario.downloaded() - before, total, "downloaded chunks are not fetched again");
     // At most 4 chunks were in flight at the failure. Restarting from the beginning would have cost 32 MiB.
     let passed = scenario.proxy.passed() - passed_before;
     assert!(passed < total + 20 * MIB, "{passed} bytes were sent for {total}");
@@ -305,13 +305,13 @@ fn slow_chunk_is_retried_without_failing_the_download() {
     scenario.proxy.set(Mode::Stalls);
     scenario.announce_second();
     let log = scenario.server.process.log.clone();
-    scenario.server.process.wait_until("a piece is asked for again", || {
-        fs::read_to_string(&log).is_ok_and(|text| text.contains("asking again"))
+    scenario.server.process.wait_until("a chunk is retried", || {
+        fs::read_to_string(&log).is_ok_and(|text| text.contains("failed to download a chunk"))
     });
     scenario.proxy.set(Mode::Healthy);
     scenario.server.wait_for_tag("v2");
     assert_eq!(scenario.server.metric("failures_total", "dataset=\"facts\",kind=\"storage\""), 0.0);
-    assert_eq!(scenario.server.metric("downloads_total", "dataset=\"facts\""), 2.0, "the first version's, and this");
+    assert_eq!(scenario.server.metric("downloads_total", "dataset=\"facts\""), 2.0, "one download per version");
 }
 
 #[test]
@@ -319,7 +319,9 @@ fn a_rollback_does_not_wait_for_storage_that_hangs() {
     let Some(mut scenario) = Scenario::new() else { return };
     let second = scenario.announce_second();
     scenario.server.wait_for_tag("v2");
-    scenario.server.wait_for_status("it rests", |status| status["state"] == "serving" && status["serving"] == second);
+    scenario
+        .server
+        .wait_for_status("the manager is idle", |status| status["state"] == "serving" && status["serving"] == second);
     scenario.proxy.set(Mode::Silent);
     let (code, status) = scenario.server.post("/datasets/facts/rollback", "");
     assert_eq!(code, 200, "{status}");

@@ -37,7 +37,7 @@ fn users_authenticate_until_they_are_removed() {
     client.expect("ACL WHOAMI", "$2\r\nbo\r\n");
 
     std::fs::remove_file(dir.path().join("bo")).unwrap();
-    wait_for("there is no bo any more", || client.call("GET key:00001").starts_with("-NOAUTH").then_some(()));
+    wait_for("the user bo is removed", || client.call("GET key:00001").starts_with("-NOAUTH").then_some(()));
     client.expect("AUTH bo two", WRONG);
     client.expect("AUTH ada one", "+OK\r\n");
 }
@@ -137,8 +137,8 @@ fn certificate_rotates_without_a_restart() {
     let mut before = connect(&server, dir.path());
     ping(&mut before).unwrap();
     issue(dir.path()); // signed by a different CA
-    wait_for("it shows the new certificate", || ping(&mut connect(&server, dir.path())).ok());
-    assert_eq!(ping(&mut before).unwrap(), b"+PONG\r\n", "who is connected stays so");
+    wait_for("the server presents the new certificate", || ping(&mut connect(&server, dir.path())).ok());
+    assert_eq!(ping(&mut before).unwrap(), b"+PONG\r\n", "existing connections stay open");
 }
 
 #[test]

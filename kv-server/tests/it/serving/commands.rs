@@ -41,7 +41,7 @@ fn writes_are_refused_and_counted() {
     assert_eq!(server.metric("dragnet_kv_refused_mutations_total"), 7.0);
     let info = client.call("INFO commandstats");
     let set = info.lines().find(|line| line.starts_with("cmdstat_set:calls=1,")).unwrap();
-    assert!(!set.contains("rejected_calls"), "that was not counted: {set}");
+    assert!(!set.contains("rejected_calls"), "rejected calls are not counted per command: {set}");
 
     let server = Server::with_1000_keys(&["--mutation-error", "noperm"]);
     server.connect().expect("SET a b", "-NOPERM this user has no permissions to run the 'set' command\r\n");
@@ -82,7 +82,7 @@ fn client_list_shows_each_connection() {
     );
     assert_eq!(server.metric("dragnet_kv_waits_total"), 0.0);
     let list = second.call("CLIENT LIST");
-    assert_eq!(server.metric("dragnet_kv_waits_total"), 1.0, "others do not wait while thousands are listed");
+    assert_eq!(server.metric("dragnet_kv_waits_total"), 1.0, "CLIENT LIST runs in the read pool");
     assert!(list.contains(" name=first "), "{list}");
     assert!(list.contains("lib-name=tests") && list.matches(" addr=127.0.0.1:").count() == 2, "{list}");
     assert_ne!(first.call("CLIENT ID"), second.call("CLIENT ID"));

@@ -13,7 +13,7 @@ fn rejects_connections_over_the_limit() {
     assert_eq!(server.connect().read_to_end(), "-ERR max number of clients reached\r\n");
     assert_eq!(server.metric("dragnet_kv_rejected_connections_total"), 1.0);
     drop(first);
-    wait_for("there is room again", || {
+    wait_for("a new connection is accepted", || {
         let mut third = server.connect();
         third.stream.write_all(b"PING\r\n").ok()?;
         (third.reply_or_eof() == "+PONG\r\n").then_some(())

@@ -71,9 +71,9 @@ impl Server {
             .unwrap();
         let mut server =
             Self { process, address: ([127, 0, 0, 1], 0).into(), admin: ([127, 0, 0, 1], 0).into(), log, _dir: dir };
-        let text = wait_for("the server tells its ports", || {
+        let text = wait_for("the server writes its port file", || {
             if let Some(status) = server.process.try_wait().unwrap() {
-                panic!("the server ended with {status}: {}", server.log());
+                panic!("the server exited with {status}: {}", server.log());
             }
             fs::read_to_string(&ports).ok()
         });
@@ -127,7 +127,7 @@ impl Server {
 
     pub(super) fn wait_for_exit(&mut self) -> ExitStatus {
         let process = &mut self.process;
-        wait_for("the server ends", || process.try_wait().unwrap())
+        wait_for("the server exits", || process.try_wait().unwrap())
     }
 }
 
@@ -145,7 +145,7 @@ pub(super) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T 
         if let Some(value) = poll() {
             return value;
         }
-        assert!(started.elapsed().unwrap_or_default() < TIMEOUT, "waited too long: {what}");
+        assert!(started.elapsed().unwrap_or_default() < TIMEOUT, "timed out waiting until {what}");
         sleep(Duration::from_millis(10));
     }
 }

@@ -124,7 +124,7 @@ fn client_that_does_not_read_uses_bounded_memory() {
     }
     let grown = server.resident_bytes().saturating_sub(before);
     assert!(grown < 100 << 20, "{grown} bytes");
-    wait_for("those who do not read are given up", || {
+    wait_for("clients that do not read are disconnected", || {
         (server.metric("dragnet_kv_closed_connections_total{reason=\"stalled\"}") == 20.0).then_some(())
     });
 }
@@ -179,7 +179,7 @@ fn request_with_many_keys_runs_in_the_read_pool() {
     };
     assert_eq!(call("EXISTS", 1_000), ":1000\r\n");
     assert!(call("MGET", 1_000).starts_with("*1000\r\n"));
-    assert_eq!(waits(), 0.0, "all of it is in memory");
+    assert_eq!(waits(), 0.0, "small in-memory requests stay on the event loop");
     assert_eq!(call("EXISTS", 1_048_575), ":1048575\r\n");
     assert_eq!(waits(), 1.0);
     assert!(call("MGET", 2_000).starts_with("*2000\r\n"));
@@ -192,7 +192,11 @@ fn request_with_many_keys_runs_in_the_read_pool() {
     }
     assert!(client.reply().starts_with("*2000\r\n$10\r\nvalue of 1\r\n"));
     assert_eq!(waits(), 3.0);
-    assert_eq!(server.metric("dragnet_kv_requests_total{command=\"mget\"}"), 2.0, "what moved is counted once");
+    assert_eq!(
+        server.metric("dragnet_kv_requests_total{command=\"mget\"}"),
+        2.0,
+        "a request that moves to the read pool is counted once"
+    );
 }
 
 #[test]
@@ -209,7 +213,7 @@ fn large_reply_is_built_in_the_read_pool() {
     let mget = |pairs: usize| request(&[&["MGET"][..], &["a", "b"].repeat(pairs)].concat());
     client.send(mget(4));
     assert_eq!(client.reply(), expected(4));
-    assert_eq!(waits(), 0.0, "all of it is in memory");
+    assert_eq!(waits(), 0.0, "small in-memory requests stay on the event loop");
     client.send(mget(500));
     assert_eq!(client.reply(), expected(500));
     assert_eq!(waits(), 1.0);
@@ -220,7 +224,11 @@ fn large_reply_is_built_in_the_read_pool() {
     }
     assert_eq!(client.reply(), expected(100));
     assert_eq!(waits(), 2.0);
-    assert_eq!(server.metric("dragnet_kv_requests_total{command=\"mget\"}"), 2.0, "what moved is counted once");
+    assert_eq!(
+        server.metric("dragnet_kv_requests_total{command=\"mget\"}"),
+        2.0,
+        "a request that moves to the read pool is counted once"
+    );
 }
 
 #[test]
@@ -231,7 +239,7 @@ fn request_over_the_size_limit_closes_the_connection() {
     let value = "x".repeat(60 << 20);
     client.send(request(&["ECHO", &value]));
     assert_eq!(client.reply().len(), value.len() + "$62914560\r\n\r\n".len());
-    assert_eq!(server.metric("dragnet_kv_waits_total"), 1.0, "others do not wait while it is copied");
+    assert_eq!(server.metric("dragnet_kv_waits_total"), 1.0, "the large reply is built in the read pool");
     assert_eq!(closed(), 0.0);
     // The argument declares 500 MiB, and the server closes the connection after 64 MiB.
     let _ = client.stream.write_all(b"*2\r\n$4\r\nECHO\r\n$524288000\r\n");
@@ -282,7 +290,7 @@ fn queued_transactions_count_towards_the_memory_budget() {
     let mut small = queue(1000);
     let large: Vec<_> = (0..8).map(|_| queue(3 << 20)).collect();
     let closed = || server.metric("dragnet_kv_closed_connections_total{reason=\"memory\"}");
-    wait_for("all are closed but one beside what fits", || (closed() >= 4.0).then_some(()));
+    wait_for("connections over the memory budget are closed", || (closed() >= 4.0).then_some(()));
     small.expect("PING", "+QUEUED\r\n");
     drop(large);
 }
@@ -294,7 +302,7 @@ fn unauthenticated_client_times_out_despite_activity() {
     std::fs::write(&password, "open sesame\n").unwrap();
     let server = Server::with_1000_keys(&["--password-file", password.to_str().unwrap(), "--stall-timeout", "1s"]);
     let mut client = server.connect();
-    wait_for("the server has heard enough", || {
+    wait_for("the server closes the connection", || {
         // the connection may be closed, which the next line detects
         let _ = client.stream.write_all(b"GET key:00001\r\n");
         let reply = client.reply_or_eof();

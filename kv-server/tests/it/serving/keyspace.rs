@@ -97,7 +97,7 @@ fn randomkey_can_return_every_key() {
             return;
         }
     }
-    panic!("in vain waited for {missing:?}");
+    panic!("RANDOMKEY never returned {missing:?}");
 }
 
 #[test]

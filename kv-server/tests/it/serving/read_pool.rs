@@ -59,7 +59,7 @@ fn disconnect_during_a_disk_read_leaks_no_connection() {
         let mut client = server.connect();
         client.send(request(&["GET", &format!("key:{:05}", index * 97)]));
     }
-    wait_for("all are gone", || (server.metric("dragnet_kv_open_connections") == 0.0).then_some(()));
+    wait_for("all connections are closed", || (server.metric("dragnet_kv_open_connections") == 0.0).then_some(()));
     server.connect().expect("GET key:00001", "$10\r\nvalue of 1\r\n");
     server.terminate();
     assert!(server.wait_for_exit().success(), "{}", server.log());
@@ -87,13 +87,13 @@ fn scans_leave_a_thread_for_reads() {
         scanner.send(format!("{before}KEYS {pattern}\r\n"));
     }
     let waiting = || server.metric("dragnet_kv_waiting");
-    wait_for("all wait", || (waiting() == 16.0).then_some(()));
+    wait_for("all scans are in the read pool", || (waiting() == 16.0).then_some(()));
     let mut client = server.connect();
     for number in [17, 400, 800] {
         let value = format!("value of {number}");
         client.expect(&format!("GET key:{number:05}"), &format!("${}\r\n{value}\r\n", value.len()));
     }
-    assert!(waiting() >= 15.0, "nobody had to wait for the walks");
+    assert!(waiting() >= 15.0, "reads did not wait for the scans");
     drop(scanners);
 }
 
@@ -114,5 +114,5 @@ fn rerun_transaction_starts_in_its_original_database() {
     }
     assert_eq!(client.reply(), "*4\r\n$4\r\nzero\r\n+OK\r\n*1\r\n$3\r\nkey\r\n$3\r\none\r\n");
     assert_eq!(client.reply(), "$3\r\none\r\n");
-    assert_eq!(server.metric("dragnet_kv_hits_total"), 3.0, "what runs again is counted once");
+    assert_eq!(server.metric("dragnet_kv_hits_total"), 3.0, "rerun requests are counted once");
 }

@@ -102,7 +102,7 @@ fn check(sim: &Simulation, step: &Step) {
             let is_target = Some(*version) == wanted;
             assert!(
                 is_target || !is_bad(observed, announced, *version),
-                "a bad version, and nobody named it: {step:?}"
+                "bad version chosen without a pin or override: {step:?}"
             );
             let is_superseded = *version > observed.serving.max(observed.previous).unwrap_or(*version)
                 && Some(*version) < wanted
@@ -110,16 +110,16 @@ fn check(sim: &Simulation, step: &Step) {
                 && policy.switch == SwitchMode::Auto;
             let opens = matches!(step, Step::Open(_)) && observed.serving.is_some();
             let resumes_last = observed.serving.is_none() && observed.last_served == Some(*version);
-            assert!(pin.is_none() || opens || resumes_last || pin == Some(*version), "against the pin: {step:?}");
+            assert!(pin.is_none() || opens || resumes_last || pin == Some(*version), "step violates the pin: {step:?}");
             assert!(local.working.is_none(), "two jobs at once");
             let is_rollback_version = matches!(step, Step::Open(_)) && observed.previous == Some(*version);
             let leaves_bad =
                 matches!(step, Step::Switch(_)) && observed.serving.is_some_and(|it| is_bad(observed, announced, it));
             let is_due = is_target || is_rollback_version || is_superseded || leaves_bad;
-            assert!(is_due || observed.serving.is_none(), "nobody asked for it: {step:?}");
+            assert!(is_due || observed.serving.is_none(), "unexpected version: {step:?}");
         }
         Step::Close(version) | Step::Remove(version) => {
-            assert!(observed.serving.is_some(), "tidied while nothing was served");
+            assert!(observed.serving.is_some(), "cleaned up while nothing was served");
             assert_ne!(Some(*version), observed.serving);
             assert_ne!(Some(*version), observed.previous, "rollback would need a download");
             assert_ne!(Some(*version), wanted);
@@ -136,14 +136,20 @@ fn check(sim: &Simulation, step: &Step) {
             assert!(local.reachable);
             assert!(!local.verified.contains(version), "downloaded twice");
         }
-        Step::Open(version) => assert!(local.verified.contains(version), "opened, and not verified"),
+        Step::Open(version) => assert!(local.verified.contains(version), "opened an unverified version"),
         Step::Switch(version) => {
-            assert!(observed.opened.contains(version), "switched to what is not open");
+            assert!(observed.opened.contains(version), "switched to a version that is not open");
             let told = observed.order.is_some_and(|order| order.version == *version);
-            assert!(policy.switch == SwitchMode::Auto || told || observed.serving.is_none(), "nobody told it to");
+            assert!(
+                policy.switch == SwitchMode::Auto || told || observed.serving.is_none(),
+                "switched without an override in manual mode"
+            );
         }
         Step::Remove(version) => {
-            assert!(!observed.opened.contains(version) && !observed.readers.contains(version), "somebody reads it");
+            assert!(
+                !observed.opened.contains(version) && !observed.readers.contains(version),
+                "removed a version that is in use"
+            );
         }
         _ => {}
     }
@@ -194,8 +200,8 @@ proptest! {
             (step, wanted) => prop_assert!(false, "{:?} with {:?} wanted", step, wanted),
         }
         let unwanted = sim.local.partial.iter().any(|version| Some(*version) != wanted);
-        prop_assert!(!unwanted || sim.announced.is_none(), "parts of old versions pile up: {:?}", sim.local.partial);
+        prop_assert!(!unwanted || sim.announced.is_none(), "partial downloads accumulate: {:?}", sim.local.partial);
         let on_disk = sim.local.verified.len() + sim.local.unverified.len();
-        prop_assert!(sim.observed.serving.is_none() || on_disk <= keep.max(1) + 4, "old versions pile up: {}", on_disk);
+        prop_assert!(sim.observed.serving.is_none() || on_disk <= keep.max(1) + 4, "old versions accumulate: {}", on_disk);
     }
 }

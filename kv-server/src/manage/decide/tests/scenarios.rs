@@ -46,7 +46,7 @@ fn retains_the_newest_versions_up_to_keep() {
     let sim = Simulation::serving(6, Policy { switch: SwitchMode::Auto, keep: 3 });
     assert_eq!(sim.local.verified, [v(3), v(4), v(5), v(6)].into());
     let sim = Simulation::serving(6, Policy { switch: SwitchMode::Auto, keep: 0 });
-    assert_eq!(sim.local.verified, [v(5), v(6)].into(), "the previous one is kept whatever keep says");
+    assert_eq!(sim.local.verified, [v(5), v(6)].into(), "the previous version is always kept");
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn override_lasts_until_the_next_announcement() {
     sim.expect([Step::Switch(v(1)), serving()]);
     sim.announce(3);
     sim.expect([Step::Download(v(3)), Step::Open(v(3))]);
-    assert!(matches!(sim.next(), Step::Close(_) | Step::Idle(IdleReason::Ready(_))), "ready, and not switched");
+    assert!(matches!(sim.next(), Step::Close(_) | Step::Idle(IdleReason::Ready(_))), "must wait for a manual switch");
     assert_eq!(sim.observed.serving, Some(v(1)));
 }
 
@@ -290,7 +290,7 @@ fn serves_a_downloaded_version_before_fetching_a_newer_one() {
     sim.announce(4);
     sim.expect([Step::Switch(v(2))]);
     assert_eq!(sim.run_until_idle().last(), Some(&Step::Remove(v(1))));
-    assert_eq!(sim.observed.serving, Some(v(4)), "and not the third: nothing of it was here");
+    assert_eq!(sim.observed.serving, Some(v(4)), "version 3 was never downloaded, so it is skipped");
 }
 
 #[test]

@@ -64,7 +64,7 @@ impl Simulation {
             if matches!(step, Step::Idle(_)) {
                 return steps;
             }
-            assert!(steps.len() < 100, "no end: {steps:?}");
+            assert!(steps.len() < 100, "does not converge: {steps:?}");
             self.execute(&step);
             steps.push(step);
         }

@@ -135,7 +135,7 @@ impl AuthConfig {
             let certificate = ServerCertFiles::read(dir)?;
             if tls.load().certificate != certificate {
                 tls.store(Arc::new(Tls::new(certificate)?));
-                tracing::info!(folder = %dir.display(), "certificate reloaded");
+                tracing::info!(dir = %dir.display(), "certificate reloaded");
             }
         }
         Ok(())

@@ -1,11 +1,11 @@
 //! statsd-filter: a UDP sidecar that drops unwanted metrics before they reach the metrics agent.
 //!
 //! ```text
-//!            ┌──────────────────────── worker (one per listening socket) ──────────────────────────┐
-//! clients ──►│ inbox: recvmmsg ──► filter: lines ──► rules: prefixes, patterns ──► pack ──► outbox │──► agent
-//!            └──────────▲────────────────────────────────────────────────────────────────────▲─────┘
-//!   signals ──► server ─┴─ shared: the plan (rules, sizes) and the target ──── resolver ──────┘
-//!                                                     metrics: counters ◄── http: GET /metrics
+//!            ┌───────────────── worker (one per listening socket) ──────────────────┐
+//! clients ──►│ receiver ──► filter: lines ──► rules ──► pack: datagrams ──► sender  │──► agent
+//!            └──────────▲─────────────────────────────────────────────────────▲─────┘
+//!   signals ──► server ─┴─ shared: the active configuration ──── resolver ────┘
+//!                          metrics: counters ◄── http: GET /metrics
 //! ```
 //!
 //! The decision logic (`rules`, `filter`, `pack`) uses no sockets or clocks. Aggregation, rewriting and on-disk

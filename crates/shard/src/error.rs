@@ -8,22 +8,22 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    #[error("failed to create a shard in {}", folder.display())]
-    Create { folder: PathBuf, source: Cause },
-    #[error("failed to write to the shard in {}", folder.display())]
-    Write { folder: PathBuf, source: Cause },
+    #[error("failed to create a shard in {}", dir.display())]
+    Create { dir: PathBuf, source: Cause },
+    #[error("failed to write to the shard in {}", dir.display())]
+    Write { dir: PathBuf, source: Cause },
     /// The caller wrote keys out of order, which would make the shard unreadable.
     #[error("key {} does not follow key {} in ascending order", key.escape_ascii(), previous.escape_ascii())]
     Order { previous: Vec<u8>, key: Vec<u8> },
-    #[error("failed to open the shard in {}", folder.display())]
-    Open { folder: PathBuf, source: Cause },
-    #[error("failed to read from the shard in {}", folder.display())]
-    Read { folder: PathBuf, source: Cause },
+    #[error("failed to open the shard in {}", dir.display())]
+    Open { dir: PathBuf, source: Cause },
+    #[error("failed to read from the shard in {}", dir.display())]
+    Read { dir: PathBuf, source: Cause },
     #[error("failed to read {}", file.display())]
     File { file: PathBuf, source: io::Error },
     /// A locator passes its checksum but disagrees with the records. `offset` is a position in the record file.
-    #[error("locator {} is inconsistent for key {}{}: {what}", table.display(), key.escape_ascii(), offset_suffix(*offset))]
-    LocatorMismatch { table: PathBuf, key: Vec<u8>, offset: Option<u64>, what: &'static str },
+    #[error("locator {} is inconsistent for key {}{}: {reason}", table.display(), key.escape_ascii(), offset_suffix(*offset))]
+    LocatorMismatch { table: PathBuf, key: Vec<u8>, offset: Option<u64>, reason: &'static str },
     /// A locator has more entries than there are records.
     #[error("locator {} has {entries} entries for {records} records", table.display())]
     LocatorExtraEntries { table: PathBuf, entries: u64, records: u64 },

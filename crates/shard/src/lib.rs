@@ -2,7 +2,7 @@
 //! This is the only crate that uses RocksDB directly.
 //!
 //! ```text
-//! sorted records ──► Writer ──► <folder>/{CURRENT, MANIFEST-…, *.sst, *.locator} ──► Shard ──► get, multi_get, scan
+//! sorted records ──► Writer ──► <dir>/{CURRENT, MANIFEST-…, *.sst, *.locator} ──► Shard ──► get, multi_get, scan
 //! ```
 //!
 //! A RocksDB directory written by another program also opens as a [`Shard`]. Reading never modifies the directory (no

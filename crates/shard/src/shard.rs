@@ -66,11 +66,9 @@ impl Shard {
     /// Reads the metadata, index and filter of every file, which takes about 20 ms for 10 million keys. Fails with
     /// [`Error::Open`] if a file is missing or has the wrong size. Does not detect flipped bits.
     pub fn open(dir: &Path, options: &OpenOptions) -> Result<Self, Error> {
-        let failed = |source: rocksdb::Error| Error::Open { folder: dir.to_owned(), source: source.into() };
+        let failed = |source: rocksdb::Error| Error::Open { dir: dir.to_owned(), source: source.into() };
         // Check first, because RocksDB would create a missing directory before failing.
-        dir.join("CURRENT")
-            .metadata()
-            .map_err(|source| Error::Open { folder: dir.to_owned(), source: source.into() })?;
+        dir.join("CURRENT").metadata().map_err(|source| Error::Open { dir: dir.to_owned(), source: source.into() })?;
         let database = DB::open_cf_descriptors_read_only(
             &options.database_options(),
             dir,
@@ -294,7 +292,7 @@ impl Shard {
     }
 
     fn read_error(&self, source: rocksdb::Error) -> Error {
-        Error::Read { folder: self.dir.clone(), source: source.into() }
+        Error::Read { dir: self.dir.clone(), source: source.into() }
     }
 }
 

@@ -48,7 +48,7 @@ impl<'a> Writer<'a> {
 
     /// Starts a shard in `dir`, which is created if necessary and must be empty.
     pub fn create(dir: &Path, options: &'a WriteOptions) -> Result<Self, Error> {
-        let failed = |source: io::Error| Error::Create { folder: dir.to_owned(), source: source.into() };
+        let failed = |source: io::Error| Error::Create { dir: dir.to_owned(), source: source.into() };
         fs::create_dir_all(dir).map_err(failed)?;
         if fs::read_dir(dir).map_err(failed)?.next().is_some() {
             return Err(failed(io::Error::from(io::ErrorKind::DirectoryNotEmpty)));
@@ -160,10 +160,10 @@ impl<'a> Writer<'a> {
     }
 
     fn io_error(&self, source: io::Error) -> Error {
-        Error::Write { folder: self.dir.clone(), source: source.into() }
+        Error::Write { dir: self.dir.clone(), source: source.into() }
     }
 
     fn write_error(&self, source: rocksdb::Error) -> Error {
-        Error::Write { folder: self.dir.clone(), source: source.into() }
+        Error::Write { dir: self.dir.clone(), source: source.into() }
     }
 }

@@ -13,8 +13,8 @@
 //! a token. Read-only requests need one only if it is configured; metrics and health checks are exempt.
 //!
 //! The API has its own thread, which never blocks, so that a slow disk cannot fail the liveness probe of a healthy
-//! server. Calls to a `Desk`, which may be writing to that disk, run on blocking threads. Metrics that do not arrive in
-//! time are omitted.
+//! server. Calls to `OpenVersions`, which may be writing to that disk, run on blocking threads. Metrics that do not
+//! arrive in time are omitted.
 //!
 //! The semantics of switching and rollback are in [`crate::manage`].
 
@@ -35,7 +35,7 @@ pub struct Admin {
     pub managed: Arc<Datasets>,
     /// Renders the process's own counters in the Prometheus text format, without the `# EOF` line. Does not block.
     pub metrics: Box<dyn Fn() -> String + Send + Sync>,
-    /// Renders the version metrics. May block on a `Desk`.
+    /// Renders the version metrics. May block on the lock of an `OpenVersions`.
     pub version_metrics: Box<dyn Fn() -> String + Send + Sync>,
     /// Returns the reason if the server is not ready. The route checks the datasets separately.
     pub ready: Box<dyn Fn() -> Result<(), String> + Send + Sync>,

@@ -64,7 +64,7 @@ pub(super) fn router(admin: Admin, authorizer: Authorizer) -> Router {
 
 type Shared = State<Arc<Admin>>;
 
-/// Runs `work` on a blocking thread, because it may wait for a `OpenVersions` or its disk.
+/// Runs `work` on a blocking thread, because it may wait for an `OpenVersions` or its disk.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
     let busy = |_| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests");
     let permit = BLOCKING_PERMITS.try_acquire().map_err(busy)?;

@@ -53,12 +53,12 @@ pub(super) fn setinfo(context: &mut Context<'_>, request: Request<'_>) -> Flow {
 }
 
 /// Validates a name. It must not contain characters that would end a field or line of `CLIENT LIST`.
-pub(super) fn validate_name(what: &str, word: &[u8]) -> Result<(), String> {
+pub(super) fn validate_name(label: &str, word: &[u8]) -> Result<(), String> {
     if !word.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
-        return Err(format!("ERR {what} cannot contain spaces, newlines or special characters."));
+        return Err(format!("ERR {label} cannot contain spaces, newlines or special characters."));
     }
     if word.len() > MAX_NAME_BYTES {
-        return Err(format!("ERR {what} cannot be longer than {MAX_NAME_BYTES} bytes."));
+        return Err(format!("ERR {label} cannot be longer than {MAX_NAME_BYTES} bytes."));
     }
     Ok(())
 }

@@ -70,7 +70,7 @@ pub(crate) struct Context<'a> {
     pub(crate) session: &'a mut Session,
     pub(crate) out: &'a mut Vec<u8>,
     pub(crate) lane: Lane,
-    /// Whether reads may block on the disk, that is, `patience` is above `Lane::None`.
+    /// Whether reads may block on the disk, that is, `lane` is not `Lane::EventLoop`.
     pub(crate) may_block: bool,
     pub(crate) tally: &'a mut Tally,
     pub(crate) stats: &'a Stats,
@@ -233,7 +233,7 @@ impl Executor {
         &self.stats
     }
 
-    /// Executes the requests in `input`, stopping at the first that needs more `lane`. Appends complete replies to
+    /// Executes the requests in `input`, stopping at the first that cannot run in `lane`. Appends complete replies to
     /// `out` in order.
     pub fn run(
         &mut self,

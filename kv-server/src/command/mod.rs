@@ -45,19 +45,19 @@ const MAX_EVENT_LOOP_ARGUMENTS: usize = 1024;
 /// Maximum number of arguments for an ordinary read. At 0.1 ms per key from disk, larger requests take over 1 s.
 const MAX_READ_POOL_ARGUMENTS: usize = 16 * 1024;
 
-/// The longest delay that a thread allows a request. Each level includes the previous ones.
+/// The kind of thread that a request runs on. Each lane can also run the requests of the previous ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// No blocking: the thread is an event loop.
     EventLoop,
     /// Reads may block on the disk.
     ReadPool,
-    /// The request may take 1 s or more, such as a walk over 1 million keys.
+    /// The request may take 1 s or more, such as a scan over 1 million keys.
     ScanPool,
 }
 
 impl Lane {
-    /// Returns the level that any request with `count` arguments needs.
+    /// Returns the lane that any request with `count` arguments needs.
     fn for_argument_count(count: usize) -> Self {
         match count {
             _ if count <= MAX_EVENT_LOOP_ARGUMENTS => Self::EventLoop,

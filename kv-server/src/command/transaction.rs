@@ -28,9 +28,9 @@ impl Transaction {
         self.aborted = true;
     }
 
-    /// Returns the level needed to run the whole transaction.
+    /// Returns the lane needed to run the whole transaction.
     ///
-    /// A transaction that starts at too low a level is rerun from the start, and by then its later requests may have
+    /// A transaction that starts in too fast a lane is rerun from the start, and by then its later requests may have
     /// changed the state that earlier ones depend on.
     fn lane(&self) -> Lane {
         let by_command = match (self.may_scan, self.has_keyless) {

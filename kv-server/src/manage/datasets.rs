@@ -17,7 +17,7 @@ pub struct Datasets {
 }
 
 impl Datasets {
-    /// Creates a `OpenVersions` for each versioned dataset in `catalog`, with its directory in `data_dir`.
+    /// Creates an `OpenVersions` for each versioned dataset in `catalog`, with its directory in `data_dir`.
     pub fn new(catalog: Arc<Catalog>, data_dir: &Path) -> Result<Self, disk::Error> {
         let mut managed = BTreeMap::new();
         for spec in catalog.specs() {

@@ -33,18 +33,18 @@ const REMOVAL_RATE: u64 = 512 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("failed to {what} {}", path.display())]
-    Io { what: &'static str, path: PathBuf, source: io::Error },
-    #[error("another {who} uses {}; pass a different --data-dir", dir.display())]
-    Locked { who: &'static str, dir: PathBuf },
+    #[error("failed to {operation} {}", path.display())]
+    Io { operation: &'static str, path: PathBuf, source: io::Error },
+    #[error("another {holder} uses {}; pass a different --data-dir", dir.display())]
+    Locked { holder: &'static str, dir: PathBuf },
     #[error(
         "dataset name {name:?} is not a valid directory name; use letters, digits, '-', '_' and '.', and do not start with '.'"
     )]
     Name { name: String },
 }
 
-pub(crate) fn failed<P: Into<PathBuf>>(what: &'static str, path: P) -> impl FnOnce(io::Error) -> Error {
-    move |source| Error::Io { what, path: path.into(), source }
+pub(crate) fn failed<P: Into<PathBuf>>(operation: &'static str, path: P) -> impl FnOnce(io::Error) -> Error {
+    move |source| Error::Io { operation, path: path.into(), source }
 }
 
 /// A file lock held for the life of the process. The OS releases it even after `kill -9`.
@@ -62,14 +62,14 @@ impl Lock {
         Self::acquire(data_dir, "manager.lock", "manager")
     }
 
-    fn acquire(data_dir: &Path, name: &str, who: &'static str) -> Result<Self, Error> {
+    fn acquire(data_dir: &Path, name: &str, holder: &'static str) -> Result<Self, Error> {
         fs::create_dir_all(data_dir).map_err(failed("create", data_dir))?;
         let path = data_dir.join(name);
         let file = File::options().create(true).truncate(false).write(true).open(&path);
         let file = file.map_err(failed("open", &path))?;
         match file.try_lock() {
             Ok(()) => Ok(Self(file)),
-            Err(TryLockError::WouldBlock) => Err(Error::Locked { who, dir: data_dir.to_owned() }),
+            Err(TryLockError::WouldBlock) => Err(Error::Locked { holder, dir: data_dir.to_owned() }),
             Err(TryLockError::Error(source)) => Err(failed("lock", &path)(source)),
         }
     }
@@ -185,9 +185,9 @@ pub(crate) fn free_bytes(dir: &Path) -> Result<u64, Error> {
 /// Deletes a directory file by file at a limited rate. Failures are logged and retried at the next start.
 pub(crate) async fn remove_slowly(dir: PathBuf) {
     match remove_files(&dir).await {
-        Ok(bytes) => info!(folder = %dir.display(), bytes, "directory deleted"),
+        Ok(bytes) => info!(dir = %dir.display(), bytes, "directory deleted"),
         Err(error) => {
-            warn!(folder = %dir.display(), error = %error, "failed to delete directory; will retry at the next start")
+            warn!(dir = %dir.display(), error = %error, "failed to delete directory; will retry at the next start")
         }
     }
 }
@@ -264,8 +264,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let manager = Lock::for_manager(dir.path()).unwrap();
         let _server = Lock::for_server(dir.path()).unwrap();
-        assert!(matches!(Lock::for_manager(dir.path()), Err(Error::Locked { who: "manager", .. })));
-        assert!(matches!(Lock::for_server(dir.path()), Err(Error::Locked { who: "server", .. })));
+        assert!(matches!(Lock::for_manager(dir.path()), Err(Error::Locked { holder: "manager", .. })));
+        assert!(matches!(Lock::for_server(dir.path()), Err(Error::Locked { holder: "server", .. })));
         drop(manager);
         Lock::for_manager(dir.path()).unwrap();
     }

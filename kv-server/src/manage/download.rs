@@ -56,7 +56,7 @@ impl Download {
         verify::records(dir, version, selection, self.cancel.clone(), self.throttle.clone()).await?;
         let dataset_dir = self.dataset_dir.clone();
         let committed = tokio::task::spawn_blocking(move || dataset_dir.commit_download(version)).await;
-        Ok(committed.map_err(|panic| Error::Panicked { what: panic.to_string() })??)
+        Ok(committed.map_err(|panic| Error::Panicked { reason: panic.to_string() })??)
     }
 
     async fn fetch(&self) -> Result<(), Error> {
@@ -88,7 +88,7 @@ impl Download {
     async fn manifest(&self) -> Result<Manifest, Error> {
         let (version, max_wait) = (self.version, self.config.storage_timeout);
         let stalled =
-            |_| Error::StorageTimeout { what: format!("the manifest of version {version}"), within: max_wait };
+            |_| Error::StorageTimeout { object: format!("the manifest of version {version}"), timeout: max_wait };
         let repository = self.storage.repository().await?;
         let read = timeout(max_wait, repository.manifest(&version)).await.map_err(stalled)?;
         read.map_err(|source| Error::Manifest { version, source })
@@ -116,7 +116,7 @@ impl Download {
         let needed = needed.saturating_sub(self.dataset_dir.downloaded(version, shards));
         match needed.saturating_add(reserve) <= free {
             true => Ok(()),
-            false => Err(Error::NoSpace { version, folder: dir, needed, reserve, free }),
+            false => Err(Error::NoSpace { version, dir, needed, reserve, free }),
         }
     }
 }

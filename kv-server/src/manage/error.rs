@@ -34,8 +34,8 @@ pub enum Error {
     AnnouncementStale { url: String, epoch: u64, known: u64 },
     #[error("failed to read the manifest of version {version}")]
     Manifest { version: VersionId, source: dataset::Error },
-    #[error("object storage timed out after {} s while reading {what}", within.as_secs_f32())]
-    StorageTimeout { what: String, within: Duration },
+    #[error("object storage timed out after {} s while reading {object}", timeout.as_secs_f32())]
+    StorageTimeout { object: String, timeout: Duration },
     #[error("version {version} has {shards} shards, and --shards selects none of them")]
     NoSelectedShard { version: VersionId, shards: usize },
     #[error(
@@ -45,27 +45,27 @@ pub enum Error {
     SlotsChanged { version: VersionId, shards: usize, slot: u16 },
     #[error(
         "version {version} needs {needed} bytes in {}, but {free} are free and {reserve} are reserved; free up space or move \
-         --data-dir to a larger disk", folder.display()
+         --data-dir to a larger disk", dir.display()
     )]
-    NoSpace { version: VersionId, folder: PathBuf, needed: u64, free: u64, reserve: u64 },
+    NoSpace { version: VersionId, dir: PathBuf, needed: u64, free: u64, reserve: u64 },
     #[error("failed to download version {version}")]
     Fetch { version: VersionId, source: Box<FetchError> },
     #[error("version {version} failed verification")]
-    Verify { version: VersionId, folder: PathBuf, source: Box<verify::Error> },
-    #[error("failed to read the local manifest of version {version}: {what}")]
-    LocalManifest { version: VersionId, what: Box<dyn std::error::Error + Send + Sync> },
+    Verify { version: VersionId, dir: PathBuf, source: Box<verify::Error> },
+    #[error("failed to read the local manifest of version {version}: {reason}")]
+    LocalManifest { version: VersionId, reason: Box<dyn std::error::Error + Send + Sync> },
     #[error("cancelled because the version is no longer needed")]
     Cancelled,
     #[error(transparent)]
     Disk(#[from] disk::Error),
     #[error(transparent)]
     Version(#[from] VersionError),
-    #[error("request to the server failed: {what}")]
-    Server { what: String },
-    #[error("the server is unreachable: {what}")]
-    ServerUnreachable { what: String },
-    #[error("background job failed: {what}")]
-    Panicked { what: String },
+    #[error("request to the server failed: {reason}")]
+    Server { reason: String },
+    #[error("the server is unreachable: {reason}")]
+    ServerUnreachable { reason: String },
+    #[error("background job failed: {reason}")]
+    Panicked { reason: String },
 }
 
 impl Error {
@@ -135,7 +135,7 @@ impl Error {
                 FetchError::Write { path, offset, .. } => (path.display().to_string(), *offset),
                 _ => return (None, None),
             },
-            Self::Verify { folder: dir, source, .. } => match &**source {
+            Self::Verify { dir, source, .. } => match &**source {
                 verify::Error::ChunkDigest { file, offset, .. } => (relative_path(dir, file), Some(*offset)),
                 verify::Error::Size { file, found, expected } => (relative_path(dir, file), Some(*found.min(expected))),
                 verify::Error::Missing { file }

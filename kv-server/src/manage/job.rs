@@ -1,4 +1,4 @@
-//! The background job of a `Keeper`, which runs one at a time.
+//! The background job of a `DatasetReconciler`, which runs one at a time.
 
 use std::sync::{
     Arc,

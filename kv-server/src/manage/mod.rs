@@ -1,15 +1,15 @@
 //! The version lifecycle on a server: download, verify, open, switch, retain for rollback, and delete.
 //!
 //! ```text
-//! object storage ──announcement, files──► keeper ──► data-dir      one keeper per dataset
+//! object storage ──announcement, files──► reconciler ──► data-dir      one per dataset
 //!                                           │ decide (pure)
 //!                                           ▼ open · switch · close · report
-//! admins ── switch · rollback ───────────► desk ───► catalog ──► event loops
+//! admins ── switch · rollback ───────────► open versions ───► catalog ──► event loops
 //! ```
 //!
-//! A keeper is a dataset's reconcile loop, and a desk holds its open versions. The same keeper code runs in the
-//! server's process or in the `kv-server manage` sidecar, which reaches the desk over HTTP. No failure interrupts the
-//! version being served.
+//! Each dataset has a reconcile loop, which controls its [`OpenVersions`]. The same loop runs in the server's process
+//! or in the `kv-server manage` sidecar, which reaches the server over HTTP. No failure interrupts the version being
+//! served.
 //!
 //! Reads and key routing are in [`crate::catalog`]. Announcements are defined in [`dataset`].
 

@@ -1,7 +1,7 @@
 //! The server's side of version management: a dataset's open versions, its current version, and manual overrides.
 //!
-//! A `OpenVersions` executes instructions from a manager, which runs in this process or as a sidecar and chooses the versions.
-//! A manual switch or rollback to an open version takes effect immediately, even without a manager.
+//! [`OpenVersions`] executes instructions from a manager, which runs in this process or as a sidecar and chooses the
+//! versions. A manual switch or rollback to an open version takes effect immediately, even without a manager.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -50,8 +50,8 @@ pub enum VersionError {
     Open { version: VersionId, source: OpenError },
     #[error("failed to warm version {version}")]
     Warm { version: VersionId, source: shard::Error },
-    #[error("opening version {version} was aborted: {what}")]
-    Panicked { version: VersionId, what: String },
+    #[error("opening version {version} was aborted: {reason}")]
+    Panicked { version: VersionId, reason: String },
 }
 
 /// An instruction from a sidecar manager.
@@ -277,7 +277,7 @@ impl OpenVersions {
             state.opened.insert(version, Arc::new(opened));
             Ok(())
         });
-        let panicked = |error: std::io::Error| Err(VersionError::Panicked { version, what: error.to_string() });
+        let panicked = |error: std::io::Error| Err(VersionError::Panicked { version, reason: error.to_string() });
         opening.await.unwrap_or_else(panicked)
     }
 
@@ -299,7 +299,7 @@ impl OpenVersions {
             }
             if abandoned.is_cancelled() {
                 let reason = "the request was cancelled".to_owned();
-                return Err(VersionError::Panicked { version, what: reason });
+                return Err(VersionError::Panicked { version, reason });
             }
             opened.check_residency(|| ControlFlow::Continue(()));
         }

@@ -134,7 +134,7 @@ impl DatasetReconciler {
         };
         reconciler.scan_disk()?;
         for dir in reconciler.dataset_dir.leftovers()? {
-            info!(dataset = %reconciler.name, folder = %dir.display(), "deleting leftovers of a previous run");
+            info!(dataset = %reconciler.name, dir = %dir.display(), "deleting leftovers of a previous run");
             reconciler.removals.spawn(remove_slowly(dir));
         }
         Ok(reconciler)
@@ -174,7 +174,7 @@ impl DatasetReconciler {
         self.polling = true;
         let (storage, max_wait) = (self.storage.clone(), self.config.storage_timeout);
         self.tasks.spawn(async move {
-            let stalled = |_| Error::StorageTimeout { what: "the announcement".to_owned(), within: max_wait };
+            let stalled = |_| Error::StorageTimeout { object: "the announcement".to_owned(), timeout: max_wait };
             let request = async {
                 let read = storage.repository().await?.announcement().await;
                 read.map(|read| Announcement::from(&read)).map_err(|source| Error::Announcement { source })
@@ -370,7 +370,7 @@ impl DatasetReconciler {
                 self.cancelled_jobs.clear();
                 if let Some(job) = &self.job {
                     let number = job.number;
-                    self.on_job_finished(number, Err(Error::Panicked { what: error.to_string() }));
+                    self.on_job_finished(number, Err(Error::Panicked { reason: error.to_string() }));
                 }
             }
         }

@@ -93,7 +93,7 @@ impl Manager {
 /// Creates a manager and runs it on the calling thread until `stop` is cancelled. `created` receives the result of
 /// creating it.
 ///
-/// Give it a dedicated thread: keepers write to the disk, and a hung disk must not block anything else.
+/// Give it a dedicated thread: reconcilers write to the disk, and a hung disk must not block anything else.
 pub fn run(
     create: impl FnOnce() -> Result<Manager, Error>,
     created: oneshot::Sender<Result<(), Error>>,

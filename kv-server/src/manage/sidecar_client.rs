@@ -30,7 +30,7 @@ struct Inner {
 pub(crate) fn client() -> Result<Client, Error> {
     // The server is local, so ignore proxy settings.
     let client = Client::builder().no_proxy().connect_timeout(REQUEST_TIMEOUT).build();
-    client.map_err(|error| Error::Server { what: chain(&error) })
+    client.map_err(|error| Error::Server { reason: chain(&error) })
 }
 
 impl SidecarClient {
@@ -40,9 +40,9 @@ impl SidecarClient {
 
     pub(crate) async fn status(&self) -> Result<Status, Error> {
         let response = self.request(Method::GET, "", Vec::new(), REQUEST_TIMEOUT).await?;
-        let body = response.bytes().await.map_err(|error| Error::ServerUnreachable { what: chain(&error) })?;
+        let body = response.bytes().await.map_err(|error| Error::ServerUnreachable { reason: chain(&error) })?;
         serde_json::from_slice(&body)
-            .map_err(|error| Error::Server { what: format!("invalid status response: {error}") })
+            .map_err(|error| Error::Server { reason: format!("invalid status response: {error}") })
     }
 
     pub(crate) async fn instruct(&self, instruction: &Instruction) -> Result<(), Error> {
@@ -59,7 +59,7 @@ impl SidecarClient {
         max_wait: Duration,
     ) -> Result<Response, Error> {
         let Inner { client, server, dataset, token } = &*self.0;
-        let server_error = |detail: String| Error::Server { what: detail };
+        let server_error = |detail: String| Error::Server { reason: detail };
         let url =
             server.join(&format!("/datasets/{dataset}{detail}")).map_err(|error| server_error(error.to_string()))?;
         let request = client.request(method, url).timeout(max_wait).body(body);
@@ -67,7 +67,7 @@ impl SidecarClient {
             Some(token) => send_with(token, request).await,
             None => request.send().await,
         };
-        let response = response.map_err(|error| Error::ServerUnreachable { what: chain(&error) })?;
+        let response = response.map_err(|error| Error::ServerUnreachable { reason: chain(&error) })?;
         if response.status().is_success() {
             return Ok(response);
         }

@@ -37,7 +37,7 @@ impl Storage {
         let open = || async {
             let owned_url = url.clone();
             let opening = tokio::task::spawn_blocking(move || Repository::open(&owned_url)).await;
-            opening.map_err(|panic| Error::Panicked { what: panic.to_string() })?.map_err(failed(url))
+            opening.map_err(|panic| Error::Panicked { reason: panic.to_string() })?.map_err(failed(url))
         };
         opened.get_or_try_init(open).await.cloned()
     }

@@ -17,12 +17,12 @@ pub(crate) struct Throttle {
 }
 
 impl Throttle {
-    /// Creates a low-priority, rate-limited pace for use while a version is served.
+    /// Creates a low-priority, rate-limited throttle for use while a version is served.
     pub(crate) fn background(rate: RateLimit) -> Self {
         Self { low_priority: true, rate }
     }
 
-    /// Creates an unthrottled pace for use while nothing is served.
+    /// Creates a throttle without limits, for use while nothing is served.
     pub(crate) fn unlimited() -> Self {
         Self::default()
     }

@@ -34,7 +34,7 @@ pub(crate) async fn files_and_records(
     in_background(dir, version, selection, cancel, throttle, check).await
 }
 
-/// Like `whole`, but verifies only the records. Use it for files whose checksums were checked during the download.
+/// Like [`files_and_records`], but verifies only the records. Use it for files whose checksums were checked during the download.
 pub(crate) async fn records(
     dir: PathBuf,
     version: VersionId,
@@ -60,18 +60,18 @@ async fn in_background(
 ) -> Result<(), Error> {
     let task_throttle = throttle.clone();
     let checking = throttle.run("kv-verify", move || {
-        let manifest = read_manifest(&dir, version).map_err(|what| Error::LocalManifest { version, what })?;
+        let manifest = read_manifest(&dir, version).map_err(|reason| Error::LocalManifest { version, reason })?;
         let mut watch = |bytes| task_throttle.wait_after(bytes, || cancel.is_cancelled());
         for shard in selected_shards(&manifest, &selection) {
             let checked = check(&dir.join(shard.dir_name()), &manifest, shard, &mut watch);
-            checked.map_err(|source| Error::Verify { version, folder: dir.clone(), source: Box::new(source) })?;
+            checked.map_err(|source| Error::Verify { version, dir: dir.clone(), source: Box::new(source) })?;
         }
         if let Err(error) = verified_marker::record(&dir, &manifest, selected_shards(&manifest, &selection)) {
             warn!(%version, %error, "failed to write the verification marker; a restart will verify the version again");
         }
         Ok(())
     });
-    checking.await.unwrap_or_else(|panic| Err(Error::Panicked { what: panic.to_string() }))
+    checking.await.unwrap_or_else(|panic| Err(Error::Panicked { reason: panic.to_string() }))
 }
 
 /// Returns whether the files are unchanged since verification. Returns `false` if they cannot be read.
@@ -85,7 +85,7 @@ pub(crate) fn remove_marker(dir: &Path) -> Result<(), Error> {
     let marker = dir.join(verified_marker::FILE);
     match fs::remove_file(&marker) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
-            Err(disk::Error::Io { what: "delete", path: marker, source }.into())
+            Err(disk::Error::Io { operation: "delete", path: marker, source }.into())
         }
         _ => Ok(()),
     }

@@ -27,7 +27,7 @@ pub(super) struct Connection {
     pub(super) tls: Option<Box<Tls>>,
     /// `None` while the read pool has it.
     pub(super) state: Option<Box<ConnectionState>>,
-    /// Memory in bytes that moved to the read pool with `dialogue`.
+    /// Memory in bytes that moved to the read pool with `state`.
     pub(super) pool_bytes: usize,
     pub(super) output: Pending,
     /// Whether the socket may be readable. Set by an event and cleared when a read drains it.
@@ -40,7 +40,7 @@ pub(super) struct Connection {
     pub(super) closing: bool,
     /// Whether the connection is in the event loop's ready list.
     pub(super) queued: bool,
-    /// Whether to send a tracking invalidation when the read pool returns `dialogue`.
+    /// Whether to send a tracking invalidation when the read pool returns `state`.
     pub(super) must_invalidate: bool,
     /// Time at which the connection last executed a request, started one, or was idle. The idle and request timeouts
     /// count from here.

@@ -641,7 +641,7 @@ mod tests {
         let mut event_loop = event_loop(Some("open sesame"));
         let _peer = send_after_long_idle(&mut event_loop, b"PING\r\n");
         let connection = &mut event_loop.connections[0];
-        connection.last_request_progress -= 2 * STALL; // simulate a long walk
+        connection.last_request_progress -= 2 * STALL; // simulate a long scan
         let mut state = connection.state.take().unwrap();
         state.session.authenticated = false;
         event_loop.on_job_finished(JobResult { token: 0, state, output: Vec::new(), stop: Stop::NeedsInput });

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //! event loops ──► reads ──► any thread ─────────────► back, with the replies
-//!        │                   │ the next request is a walk
-//!        └──────► walks ◄────┘
+//!        │                   │ the next request is a scan
+//!        └──────► scans ◄────┘
 //!                   └─────► at most 25% of the threads at a time
 //! ```
 //!
-//! A connection moves here with all its buffered input and returns with its replies. Walks (scans over many keys) can
+//! A connection moves here with all its buffered input and returns with its replies. Scans over many keys can
 //! take seconds, so they have their own queue and always leave some threads for reads. With only one thread, reads and
-//! walks alternate. The queues are implicitly bounded, because a connection has at most one job.
+//! scans alternate. The queues are implicitly bounded, because a connection has at most one job.
 
 use std::{
     collections::VecDeque,
@@ -53,11 +53,11 @@ pub struct Pool {
 struct Queue<J> {
     reads: VecDeque<J>,
     scans: VecDeque<J>,
-    /// Number of threads running a walk.
+    /// Number of threads running a scan.
     running_scans: usize,
-    /// Maximum number of concurrent walks.
+    /// Maximum number of concurrent scans.
     max_scans: usize,
-    /// Whether the last job taken was a walk.
+    /// Whether the last job taken was a scan.
     last_was_scan: bool,
     stopped: bool,
 }
@@ -73,7 +73,7 @@ impl<J> Queue<J> {
         jobs.push_back(job);
     }
 
-    /// Returns the next job that may start, and its level. Reads and walks alternate when both are available.
+    /// Returns the next job that may start, and its lane. Reads and scans alternate when both are available.
     fn take(&mut self) -> Option<(J, Lane)> {
         let may_scan = self.running_scans < self.max_scans && (self.reads.is_empty() || !self.last_was_scan);
         self.last_was_scan = may_scan && !self.scans.is_empty();
@@ -134,7 +134,7 @@ impl Pool {
         }
     }
 
-    /// Waits for the next job. `previous_lane` is the level of this thread's previous job.
+    /// Waits for the next job. `previous_lane` is the lane of this thread's previous job.
     fn next(&self, previous_lane: Option<Lane>) -> Option<(Job, Lane)> {
         let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
         queue.running_scans -= usize::from(previous_lane == Some(Lane::ScanPool));
@@ -143,7 +143,7 @@ impl Pool {
                 return Some(job);
             }
             if queue.stopped {
-                return None; // threads that are running walks finish the remaining ones
+                return None; // threads that are running scans finish the remaining ones
             }
             queue = self.job_available.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }

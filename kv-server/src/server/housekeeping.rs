@@ -100,7 +100,7 @@ pub(super) fn warm(version: Arc<Version>) {
     std::thread::spawn(move || {
         for shard in version.shards().filter(|shard| shard.is_mapped()) {
             if let Err(error) = shard.warm(|_| ControlFlow::Continue(())) {
-                warn!(%error, folder = %version.dir().display(), "failed to warm; reads will wait for the disk");
+                warn!(%error, dir = %version.dir().display(), "failed to warm; reads will wait for the disk");
             }
         }
         version.check_residency(|| ControlFlow::Continue(()));

@@ -68,8 +68,8 @@ pub enum Error {
     Start(#[source] io::Error),
     #[error("thread {name} exited unexpectedly")]
     Thread { name: String },
-    #[error("background task exited unexpectedly: {what}")]
-    Task { what: String },
+    #[error("background task exited unexpectedly: {reason}")]
+    Task { reason: String },
 }
 
 /// File descriptors reserved for open versions, downloads and the admin port.
@@ -149,7 +149,7 @@ impl Server {
         let unusable = |source| Error::DataDir { path: data_dir.clone(), source };
         let has_versions = catalog.specs().iter().any(|spec| matches!(spec.source, Source::Repository(_)));
         if has_versions {
-            tracing::info!(folder = %data_dir.display(), "using data directory");
+            tracing::info!(dir = %data_dir.display(), "using data directory");
         }
         // Use a blocking thread, so that shutdown signals are handled even if the disk hangs.
         let (dir, served) = (data_dir.clone(), catalog.clone());
@@ -157,7 +157,7 @@ impl Server {
             let lock = has_versions.then(|| Lock::for_server(&dir)).transpose()?;
             Ok((lock, Arc::new(Datasets::new(served, &dir)?)))
         });
-        let opened = opening.await.map_err(|error| Error::Task { what: error.to_string() })?;
+        let opened = opening.await.map_err(|error| Error::Task { reason: error.to_string() })?;
         let (lock, managed) = opened.map_err(unusable)?;
         let token = admin_token_file.as_deref().map(Token::read).transpose().map_err(Error::Admin)?;
 
@@ -251,8 +251,8 @@ impl Server {
             () = shutdown => Ok(()),
             Some(name) = self.exited.recv() => Err(Error::Thread { name }),
             Some(ended) = self.tasks.join_next() => {
-                let what = ended.err().map_or_else(|| "the task returned".to_owned(), |error| error.to_string());
-                Err(Error::Task { what })
+                let reason = ended.err().map_or_else(|| "the task returned".to_owned(), |error| error.to_string());
+                Err(Error::Task { reason })
             }
         }
     }
@@ -286,7 +286,7 @@ const THREAD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for the manager to exit. It gives its jobs 2 s, so a longer delay means a hung disk.
 const MANAGER_EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Waits until all threads have exited or `until` passes. A walk over a large shard can take minutes and is left to end
+/// Waits until all threads have exited or `until` passes. A scan over a large shard can take minutes and is left to end
 /// with the process.
 async fn wait_for_threads(mut threads: Vec<JoinHandle<()>>, until: Instant) {
     loop {
@@ -374,9 +374,9 @@ impl Drop for ExitGuard {
     }
 }
 
-fn log_failure(what: &str, ended: io::Result<()>) {
-    if let Err(error) = ended {
-        tracing::error!(%error, "{what}");
+fn log_failure(message: &str, result: io::Result<()>) {
+    if let Err(error) = result {
+        tracing::error!(%error, "{message}");
     }
 }
 
@@ -386,7 +386,7 @@ async fn open_directories(catalog: &Arc<Catalog>) -> Result<(), Error> {
         let Source::Directory(path) = &spec.source else { continue };
         let (name, dir, opener) = (spec.name.clone(), path.clone(), catalog.clone());
         let opening = tokio::task::spawn_blocking(move || opener.open(&name, &dir, None)).await;
-        let opened = opening.map_err(|error| Error::Task { what: error.to_string() })?;
+        let opened = opening.map_err(|error| Error::Task { reason: error.to_string() })?;
         let version = opened.map_err(|source| Error::Directory { path: path.clone(), source: Box::new(source) })?;
         let version = Arc::new(version);
         tracing::info!(dataset = spec.name, keys = version.keys(), bytes = version.bytes(), "RocksDB directory opened");

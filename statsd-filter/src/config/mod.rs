@@ -45,8 +45,8 @@ pub enum Error {
     IncompleteTarget,
     #[error("both target_socket and target_host are set; set only one target")]
     ConflictingTargets,
-    #[error("{name} is {value}; it must be between {least} and {most}")]
-    OutOfRange { name: &'static str, value: u64, least: u64, most: u64 },
+    #[error("{name} is {value}; it must be between {min} and {max}")]
+    OutOfRange { name: &'static str, value: u64, min: u64, max: u64 },
     #[error("the allow list is empty, which would drop everything")]
     EmptyAllowList,
     #[error("invalid prefix in --block or --allow")]
@@ -267,7 +267,7 @@ fn in_range(name: &'static str, value: usize, range: std::ops::RangeInclusive<us
     if range.contains(&value) {
         return Ok(value);
     }
-    Err(Error::OutOfRange { name, value: value as u64, least: *range.start() as u64, most: *range.end() as u64 })
+    Err(Error::OutOfRange { name, value: value as u64, min: *range.start() as u64, max: *range.end() as u64 })
 }
 
 fn duration(
@@ -280,7 +280,7 @@ fn duration(
     match value {
         None => Ok(default),
         Some(value) if range.contains(&value) => Ok(unit(value)),
-        Some(value) => Err(Error::OutOfRange { name, value, least: *range.start(), most: *range.end() }),
+        Some(value) => Err(Error::OutOfRange { name, value, min: *range.start(), max: *range.end() }),
     }
 }
 

@@ -144,7 +144,7 @@ impl TableInfo {
     }
 
     fn mismatch(&self, key: &[u8], offset: Option<u64>, reason: &'static str) -> Error {
-        Error::LocatorMismatch { table: self.path(), key: key.to_owned(), offset, what: reason }
+        Error::LocatorMismatch { table: self.path(), key: key.to_owned(), offset, reason }
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  observed (server) ─┐
-//!  announced (storage)├─► decide ─► one step: download · verify · open · switch · cancel · close · remove · discard · rest
+//!  announced (storage)├─► decide ─► one step: download · verify · open · switch · cancel · close · remove · discard · idle
 //!  local (disk, jobs) ─┘
 //! ```
 //!
@@ -32,7 +32,7 @@ pub use model::{Announced, Failure, IdleReason, Local, ManualOverride, Millis, O
 /// Returns the next step for one dataset.
 ///
 /// `announced` is the last known announcement, possibly from before a restart, or `None` if there has never been one.
-/// Without failures, repeatedly applying the steps ends in [`Step::Rest`]. Runs in O(n log n) in the number of local
+/// Without failures, repeatedly applying the steps ends in [`Step::Idle`]. Runs in O(n log n) in the number of local
 /// versions.
 pub fn decide(observed: &Observed, announced: Option<&Announced>, local: &Local, policy: Policy) -> Step {
     let inputs = Inputs { observed, announced, local, policy };

@@ -39,7 +39,7 @@ impl fmt::Display for Difference {
     }
 }
 
-/// Marker between the requests with a known number of replies and the `wild` ones.
+/// Marker between the requests with a known number of replies and the `unpredictable` ones.
 const MARKER: &[u8] = b"*2\r\n$4\r\nECHO\r\n$23\r\neverything was answered\r\n";
 const MARKER_REPLY: &[u8] = b"$23\r\neverything was answered\r\n";
 

@@ -124,7 +124,7 @@ fn sorted(reply: &Reply) -> Vec<String> {
     items
 }
 
-/// A size limit that kv-server has and Redis does not. `differential.rs` tests each on both servers, and
+/// A size limit that kv-server has and Redis does not. The parent module tests each on both servers, and
 /// `docs/kv-server.md` lists each by name.
 pub(crate) struct Limit {
     pub(crate) name: &'static str,

@@ -65,7 +65,7 @@ fn disconnect_during_a_disk_read_leaks_no_connection() {
     assert!(server.wait_for_exit().success(), "{}", server.log());
 }
 
-/// Starts a server and returns a pattern that takes 250,000 steps per key, so that a walk takes seconds.
+/// Starts a server and returns a pattern that takes 250,000 steps per key, so that a scan takes seconds.
 fn server_with_slow_scans(read_threads: &str) -> (tempfile::TempDir, Server, String) {
     let dir = tempfile::tempdir().unwrap();
     let records = dir.path().join("records");
@@ -83,7 +83,7 @@ fn scans_leave_a_thread_for_reads() {
     let (_dir, server, pattern) = server_with_slow_scans("2");
     let mut scanners: Vec<_> = (0..16).map(|_| server.connect()).collect();
     for (number, scanner) in scanners.iter_mut().enumerate() {
-        let before = if number % 2 == 0 { "GET key:00001\r\n" } else { "" }; // a walk may follow a read in a pipeline
+        let before = if number % 2 == 0 { "GET key:00001\r\n" } else { "" }; // a scan may follow a read in a pipeline
         scanner.send(format!("{before}KEYS {pattern}\r\n"));
     }
     let waiting = || server.metric("dragnet_kv_waiting");

@@ -13,6 +13,7 @@ use crate::scenario::Scenario;
 use crate::servers::in_all_scenarios;
 
 #[test]
+#[ignore = "needs Python packages; run by `make e2e`"]
 fn redis_py_works_standalone_and_in_a_cluster() {
     let Some(python) = python().unwrap() else { return skip("redis-py", "python3") };
     in_all_scenarios(|scenario| {
@@ -25,11 +26,13 @@ fn redis_py_works_standalone_and_in_a_cluster() {
 }
 
 #[test]
+#[ignore = "needs Node; run by `make e2e`"]
 fn node_redis_works_standalone_and_in_a_cluster() {
     on_node("node-redis", "node-redis.mjs");
 }
 
 #[test]
+#[ignore = "needs Node; run by `make e2e`"]
 fn ioredis_works_standalone_and_in_a_cluster() {
     on_node("ioredis", "ioredis.mjs");
 }
@@ -51,11 +54,13 @@ fn on_node(client: &str, script: &str) {
 }
 
 #[test]
+#[ignore = "needs Go; run by `make e2e`"]
 fn go_redis_works_standalone_and_in_a_cluster() {
     with_go("go-redis");
 }
 
 #[test]
+#[ignore = "needs Go; run by `make e2e`"]
 fn rueidis_works_standalone_and_in_a_cluster() {
     with_go("rueidis");
 }
@@ -71,11 +76,13 @@ fn with_go(client: &str) {
 }
 
 #[test]
+#[ignore = "needs Java; run by `make e2e`"]
 fn jedis_works_standalone_and_in_a_cluster() {
     with_java("jedis");
 }
 
 #[test]
+#[ignore = "needs Java; run by `make e2e`"]
 fn lettuce_works_standalone_and_in_a_cluster() {
     with_java("lettuce");
 }

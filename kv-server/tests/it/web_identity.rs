@@ -96,7 +96,7 @@ fn pod_authenticates_with_its_web_identity() {
 
     // A pod is configured through its environment, so run the test binary again with that environment.
     let mut pod = Command::new(env::current_exe().unwrap());
-    pod.args(["--exact", "web_identity::a_pod_reads", "--ignored", "--nocapture"]).env_clear();
+    pod.args(["--exact", "web_identity::child_process_reads_as_a_pod", "--ignored", "--nocapture"]).env_clear();
     pod.env("AWS_ROLE_ARN", ROLE).env("AWS_WEB_IDENTITY_TOKEN_FILE", &token).env("AWS_REGION", "eu-north-1");
     pod.env("AWS_CA_BUNDLE", dir.path().join("ca.crt"));
     // Point all endpoints at this server, so that even a client that falls back to node credentials stays local.
@@ -108,7 +108,7 @@ fn pod_authenticates_with_its_web_identity() {
 
 #[tokio::test]
 #[ignore = "started by the test above, with a pod's environment"]
-async fn a_pod_reads() {
+async fn child_process_reads_as_a_pod() {
     assert_eq!(env::var("AWS_ROLE_ARN").as_deref(), Ok(ROLE), "without this environment, the client would contact AWS");
     assert_eq!(Store::open("s3://bucket/dragnet").unwrap().get("file").await.unwrap(), CONTENT);
 }

@@ -35,6 +35,7 @@ impl Drop for SmallDisk {
 }
 
 #[test]
+#[ignore = "needs root to mount a tmpfs; run by `make e2e`"]
 fn version_that_does_not_fit_is_not_downloaded() {
     let (fixture, first) = Fixture::with_first_version();
     let Some(_disk) = SmallDisk::mount(&fixture.data_dir(), 8 << 20) else { return };
@@ -58,6 +59,7 @@ fn downloaded(fixture: &Fixture, version: dataset::VersionId) -> f64 {
 }
 
 #[test]
+#[ignore = "needs root to mount a tmpfs; run by `make e2e`"]
 fn full_disk_during_a_download_keeps_the_old_version_in_service() {
     let (fixture, first) = Fixture::with_first_version();
     let Some(_disk) = SmallDisk::mount(&fixture.data_dir(), 24 << 20) else { return };

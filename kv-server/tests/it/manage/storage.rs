@@ -250,31 +250,37 @@ fn survives(mode: Mode, kind: &str) {
 }
 
 #[test]
+#[ignore = "needs versitygw; run by `make e2e`"]
 fn survives_storage_errors() {
     survives(Mode::Fails, "storage");
 }
 
 #[test]
+#[ignore = "needs versitygw; run by `make e2e`"]
 fn survives_unresponsive_storage() {
     survives(Mode::Silent, "storage");
 }
 
 #[test]
+#[ignore = "needs versitygw; run by `make e2e`"]
 fn survives_a_stalled_transfer() {
     survives(Mode::Stalls, "storage");
 }
 
 #[test]
+#[ignore = "needs versitygw; run by `make e2e`"]
 fn survives_a_truncated_transfer() {
     survives(Mode::Truncates, "storage");
 }
 
 #[test]
+#[ignore = "needs versitygw; run by `make e2e`"]
 fn survives_a_corrupted_transfer() {
     survives(Mode::Corrupts, "verification");
 }
 
 #[test]
+#[ignore = "needs versitygw; run by `make e2e`"]
 fn download_resumes_after_a_storage_outage() {
     const MIB: u64 = 1 << 20;
     let Some(mut scenario) = Scenario::new() else { return };
@@ -300,6 +306,7 @@ fn download_resumes_after_a_storage_outage() {
 }
 
 #[test]
+#[ignore = "needs versitygw; run by `make e2e`"]
 fn slow_chunk_is_retried_without_failing_the_download() {
     let Some(mut scenario) = Scenario::new() else { return };
     scenario.proxy.set(Mode::Stalls);
@@ -315,6 +322,7 @@ fn slow_chunk_is_retried_without_failing_the_download() {
 }
 
 #[test]
+#[ignore = "needs versitygw; run by `make e2e`"]
 fn a_rollback_does_not_wait_for_storage_that_hangs() {
     let Some(mut scenario) = Scenario::new() else { return };
     let second = scenario.announce_second();

@@ -43,6 +43,7 @@ fn users_authenticate_until_they_are_removed() {
 }
 
 #[test]
+#[ignore = "needs root; run by `make e2e`"]
 fn accounts_of_restricts_both_ports_to_the_owner_and_the_group() {
     /// The user and group `nobody`.
     const NOBODY: u32 = 65_534;

@@ -41,4 +41,5 @@ fn every_line_is_accounted_for() {
     let counts = [r#"lines_dropped_total{rule="metric_blocklist"}"#, "lines_too_long_total", "lines_send_failed_total"];
     assert_eq!(counts.map(|name| filter.metric(name)), [100, 100, 0]);
     assert_eq!(filter.metric("lines_received_total"), 300);
+    testkit::metrics::assert_documented("statsd-filter", &filter.page());
 }

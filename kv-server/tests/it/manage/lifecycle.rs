@@ -321,6 +321,10 @@ fn verification_is_throttled_low_priority_and_cancellable() {
     let threads = niceness(id);
     let of = |name: &str| threads.iter().find(|(it, _)| it == name).unwrap_or_else(|| panic!("{name}: {threads:?}")).1;
     assert!(of("kv-verify") > of("kv-loop-0"), "{threads:?}");
+
+    // Every metric has samples now, including the progress of the download.
+    let (_, metrics) = http(&server.admin, "GET", "/metrics", "").unwrap();
+    testkit::metrics::assert_documented("kv-server", &metrics);
     // At this rate, verification takes 4 minutes. It must be cancelled when the version is marked bad.
     fixture.block_on(fixture.repository.rollback("wrong numbers", Timestamp(1))).unwrap();
     server.wait_for_status("the manager is idle", |status| status["state"] == "serving");

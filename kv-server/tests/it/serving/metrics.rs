@@ -25,4 +25,5 @@ fn reports_bytes_and_latency_by_command_and_batch() {
         assert!(metric(&format!("sum{{command=\"{command}\"}}")) > 0.0);
     }
     assert!(server.metric("dragnet_kv_batch_seconds_sum") > 0.0);
+    testkit::metrics::assert_documented("kv-server", &server.admin("GET", "/metrics", "").1);
 }

@@ -54,8 +54,8 @@ impl Shard {
     /// Estimates the fraction of the files' pages in the page cache, from 0.0 to 1.0. Returns `None` if the file system
     /// cannot report it.
     ///
-    /// Makes about 2,000 non-blocking 1-byte reads, which take 1 to 2 ms of CPU. `throttle` is called after every 64 reads.
-    /// It may sleep to yield the core, or break to estimate from the samples so far.
+    /// Makes about 2,000 non-blocking 1-byte reads, which take 1 to 2 ms of CPU. `throttle` is called after every 64
+    /// reads. It may sleep to yield the core, or break to estimate from the samples so far.
     pub fn resident_fraction(&self, mut throttle: impl FnMut() -> ControlFlow<()>) -> Result<Option<f64>, Error> {
         let (mut sampled, mut resident) = (0_u32, 0_u32);
         let bytes = self.bytes().max(1);

@@ -14,8 +14,8 @@ const STAGING: &str = ".staging";
 
 /// Writes a new shard from records in strictly ascending bytewise key order.
 ///
-/// Uses about [`Writer::BYTES_PER_KEY`] bytes per key of one file, plus one block. If dropped without [`Writer::finish`],
-/// it leaves an incomplete directory that the caller must remove.
+/// Uses about [`Writer::BYTES_PER_KEY`] bytes per key of one file, plus one block. If dropped without
+/// [`Writer::finish`], it leaves an incomplete directory that the caller must remove.
 pub struct Writer<'a> {
     dir: PathBuf,
     options: &'a WriteOptions,

@@ -329,8 +329,8 @@ impl Executor {
         Outcome { consumed, stop }
     }
 
-    /// Records metrics for the requests executed since the last call. `received_at` is when the server first noticed them,
-    /// and `started` is when execution began.
+    /// Records metrics for the requests executed since the last call. `received_at` is when the server first noticed
+    /// them, and `started` is when execution began.
     pub fn end_batch(&mut self, session: &Session, received_at: Instant, started: Instant, now: Instant) {
         let Some(last) = self.tally.last() else { return };
         let resp3 = session.protocol == Protocol::Resp3;

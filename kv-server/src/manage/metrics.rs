@@ -75,7 +75,8 @@ impl Collector for Versions {
             "Time since the announcement was last read from object storage",
             seconds.clone(),
             |status| {
-                // Fall back to the start time, so that alerts also fire for a server that started during a storage outage.
+                // Fall back to the start time, so that alerts also fire for a server that started during a storage
+                // outage.
                 let since = status.report.announcement_read_at_ms.or(status.report.managed_since_ms)?;
                 Some(number(unix_millis().saturating_sub(since)) / 1000.0)
             },

@@ -356,8 +356,8 @@ impl OpenVersions {
         }
     }
 
-    /// Persists `persisted`. A failure is only logged, because the file matters only after a restart and must not prevent a
-    /// switch.
+    /// Saves the state file. A failure is only logged, because the file matters only after a restart and must not
+    /// prevent a switch.
     fn persist(&self, persisted: &ServingState) {
         if let Err(error) = write_json(&self.dataset_dir.path().join("serving.json"), persisted) {
             error!(dataset = %self.name, error = chain(&error), "failed to save the serving state; a restart may serve a different version");

@@ -10,7 +10,7 @@ use super::{
     status::{Kind, LastError},
 };
 
-/// Exponential backoff settings. A delay starts at `first` and doubles with each failure, up to `longest`.
+/// Exponential backoff settings. A delay starts at `initial` and doubles with each failure, up to `max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackoffPolicy {
     /// Backoff for object storage failures, which are usually transient and cheap to retry.

@@ -34,7 +34,8 @@ pub(crate) async fn files_and_records(
     in_background(dir, version, selection, cancel, throttle, check).await
 }
 
-/// Like [`files_and_records`], but verifies only the records. Use it for files whose checksums were checked during the download.
+/// Like [`files_and_records`], but verifies only the records. Use it for files whose checksums were checked during the
+/// download.
 pub(crate) async fn records(
     dir: PathBuf,
     version: VersionId,

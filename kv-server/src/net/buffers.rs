@@ -92,7 +92,7 @@ pub(super) fn recycle(buffer: &mut Vec<u8>, keep: usize) {
 mod tests {
     use super::*;
 
-    /// A writer that accepts `room` bytes and then blocks once, repeatedly.
+    /// A writer that accepts `max_write` bytes and then blocks once, repeatedly.
     struct ShortWriter {
         max_write: usize,
         blocked: bool,

@@ -2,7 +2,7 @@
 //!
 //! Prefixes match from the first byte of the line, as in statsd-filter-proxy-rs: `foo.` drops every metric whose name
 //! starts with it, `foo:` drops exactly the metric `foo`, `_e{` drops events and `_sc|` drops service checks. Regular
-//! expressions match only the name (`name_of`).
+//! expressions match only the name (`metric_name`).
 
 mod patterns;
 mod prefixes;

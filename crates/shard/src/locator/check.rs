@@ -57,8 +57,8 @@ impl LocatorChecker {
 
     /// Checks that a lookup of `key` returns `expected`. Pass keys in ascending order, so that each table is read once.
     ///
-    /// Fails with [`Error::LocatorMismatch`] if the lookup returns anything else, or with [`Error::LocatorExtraEntries`] if the previous
-    /// table has entries that were never checked.
+    /// Fails with [`Error::LocatorMismatch`] if the lookup returns anything else, or with
+    /// [`Error::LocatorExtraEntries`] if the previous table has entries that were never checked.
     pub fn check(&mut self, key: &[u8], expected: Option<&[u8]>) -> Result<(), Error> {
         let after = self.tables.partition_point(|table| table.smallest_key.as_slice() <= key);
         let Some(index) = after.checked_sub(1) else {
@@ -89,7 +89,8 @@ impl LocatorChecker {
         Err(table.mismatch(key, offset, reason))
     }
 
-    /// Completes the check after the last key. Fails with [`Error::LocatorExtraEntries`] if the last table has unchecked entries.
+    /// Completes the check after the last key. Fails with [`Error::LocatorExtraEntries`] if the last table has
+    /// unchecked entries.
     pub fn finish(mut self) -> Result<(), Error> {
         self.finish_table()
     }

@@ -17,7 +17,7 @@ pub(crate) struct Request {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Conversation {
-    /// Requests that get one reply each, unless `is_answered` is false.
+    /// Requests that get one reply each, unless `expects_reply` is false.
     pub(crate) requests: Vec<Request>,
     /// Requests with an unpredictable number of replies. They are sent after all earlier replies have arrived, because
     /// Redis may drop unsent replies when a connection breaks.

@@ -1,7 +1,7 @@
-//! Measures byte sequence frequencies in sample directories and writes `src/common.bin`.
+//! Measures byte sequence frequencies in sample directories and writes `src/byte_frequency.bin`.
 //!
 //! ```text
-//! cargo run --release -p sieve --example learn -- crates/sieve/src/common.bin /usr /folder/of/windows/programs
+//! cargo run --release -p prefilter --example learn -- crates/prefilter/src/byte_frequency.bin /usr WINDOWS_DIR
 //! ```
 
 use std::{collections::HashMap, fs, path::PathBuf};

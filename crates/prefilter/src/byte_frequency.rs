@@ -2,7 +2,7 @@
 //!
 //! The estimates decide which literals to search for and how. They affect speed, never results.
 //!
-//! `examples/learn.rs` generated `common.bin` from programs, libraries and text files. It is a sketch with 2 rows of
+//! `examples/learn.rs` generated `byte_frequency.bin` from programs, libraries and text files. It is a sketch with 2 rows of
 //! slots, and a lookup returns the smaller of the 2 values.
 
 use std::sync::LazyLock;
@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 const SLOT_BITS: u32 = 17;
 const SLOTS: usize = 1 << SLOT_BITS;
 pub const SKETCH_BYTES: usize = 2 * SLOTS;
-static SKETCH: &[u8; SKETCH_BYTES] = include_bytes!("common.bin");
+static SKETCH: &[u8; SKETCH_BYTES] = include_bytes!("byte_frequency.bin");
 
 /// Steps of the logarithmic scale per factor of 2.
 const STEPS: f64 = 8.0;

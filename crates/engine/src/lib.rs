@@ -7,6 +7,7 @@
 //! libyara has a few limits of its own, which depend only on the rules and the bytes. For example, a pattern stops
 //! matching after 1 million matches in one file.
 
+pub mod as_bytes;
 mod bytes;
 mod check;
 mod compile;

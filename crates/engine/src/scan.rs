@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use serde::{Deserialize, Serialize};
 use yara::{CallbackMsg, CallbackReturn, Rule, Rules, YaraErrorKind};
 
 use crate::{
@@ -19,7 +20,7 @@ pub const MAX_MATCHES_PER_RULE: usize = 1000;
 pub const MAX_MATCH_BYTES_PER_FILE: usize = 512 << 10;
 
 /// A rule that matched the file.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Hit {
     /// Index into the parts the program was compiled from.
     pub part: usize,
@@ -35,14 +36,14 @@ pub struct Hit {
     pub truncated: bool,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MetadataValue {
     Integer(i64),
     Text(String),
     Boolean(bool),
 }
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct PatternMatch {
     /// The identifier including `$`, which is all there is for an anonymous pattern.
     pub pattern: String,
@@ -50,6 +51,7 @@ pub struct PatternMatch {
     /// Full length of the match, even if `data` is truncated.
     pub length: u64,
     /// At most [`MAX_MATCH_DATA`] bytes.
+    #[serde(with = "crate::as_bytes")]
     pub data: Vec<u8>,
     /// The key, for a pattern with the `xor` modifier. It is 0 for a plaintext match.
     pub xor_key: Option<u8>,

@@ -4,9 +4,10 @@ use std::{fmt::Write as _, path::Path, sync::Arc};
 
 use engine::{FileVars, Part, PrefilterMode, Program, ProgramPart, compile};
 use rules::{program, split};
+use testkit::Rng;
 use types::RulesetSource;
 
-use crate::{TIMEOUT, hits, loaded, program_hits, random::Rng, source};
+use crate::{TIMEOUT, hits, loaded, program_hits, source};
 
 /// Returns local executables, truncated and corrupted copies, and files that only resemble executables.
 fn samples() -> Vec<Vec<u8>> {
@@ -170,17 +171,17 @@ const ATOMS: [&str; 62] = [
 
 fn condition(rng: &mut Rng, earlier: usize, depth: usize) -> String {
     let mut condition = String::new();
-    for place in 0..=rng.below(3) {
+    for place in 0..=rng.index(3) {
         if place > 0 {
             condition += rng.pick(&[" and ", " and ", " and ", " or "]);
         }
         condition += rng.pick(&["", "", "", "", "not ", "defined ", "not defined "]);
-        match rng.below(10) {
+        match rng.index(10) {
             0 | 1 if depth < 3 => write!(condition, "({})", self::condition(rng, earlier, depth + 1)).unwrap(),
-            2 if earlier > 0 => write!(condition, "r{}", rng.below(earlier)).unwrap(),
+            2 if earlier > 0 => write!(condition, "r{}", rng.index(earlier)).unwrap(),
             3 if earlier > 0 => {
                 let quantifier = rng.pick(&["any", "all", "none", "1"]);
-                write!(condition, "{quantifier} of (r{}, r{})", rng.below(earlier), rng.below(earlier)).unwrap();
+                write!(condition, "{quantifier} of (r{}, r{})", rng.index(earlier), rng.index(earlier)).unwrap();
             }
             4 => condition += rng.pick(&["filesize > 100", "$s", "#s > 1", "$s at 0", "true", "filesize >= 0"]),
             _ => condition += rng.pick(&ATOMS),
@@ -194,11 +195,11 @@ fn prefilter_preserves_results_for_random_conditions() {
     let samples = samples();
     let (mut run, mut pairs, mut found, mut rules, mut rejected) = (0, 0, 0, 0, 0);
     for seed in 0..60 {
-        let mut rng = Rng(seed);
+        let mut rng = Rng::new(seed);
         let mut text = "import \"pe\"\nimport \"elf\"\n".to_owned();
         let mut count = 0;
         while count < 12 {
-            let modifiers = if rng.below(60) == 0 { "global " } else { rng.pick(&["", "", "", "", "private "]) };
+            let modifiers = if rng.index(60) == 0 { "global " } else { rng.pick(&["", "", "", "", "private "]) };
             let rule = format!(
                 "{modifiers}rule r{count} {{ strings: $s = \"alpha\" condition: ($s or true) and ({}) }}\n",
                 condition(&mut rng, count, 0)

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use engine::{FileVars, Hit, PrefilterMode};
 use rules::{program, split};
+use testkit::Rng;
 
-use crate::{TIMEOUT, loaded, random::Rng, source};
+use crate::{TIMEOUT, loaded, source};
 
 const PLAIN: &str = r#"
 import "pe"
@@ -94,10 +95,10 @@ const WORDS: [&[u8]; 19] = [
 ];
 
 fn file(rng: &mut Rng) -> Vec<u8> {
-    let mut bytes: Vec<u8> = (0..rng.below(14)).flat_map(|_| WORDS[rng.below(WORDS.len())]).copied().collect();
-    if rng.below(9) == 0 {
-        bytes.extend(vec![0; rng.below(9000)]);
-        bytes.extend(WORDS[rng.below(WORDS.len())]);
+    let mut bytes: Vec<u8> = (0..rng.index(14)).flat_map(|_| WORDS[rng.index(WORDS.len())]).copied().collect();
+    if rng.index(9) == 0 {
+        bytes.extend(vec![0; rng.index(9000)]);
+        bytes.extend(WORDS[rng.index(WORDS.len())]);
     }
     bytes
 }
@@ -108,7 +109,7 @@ fn prefilter_preserves_results_for_every_rule_form() {
     let (all, prefiltered) =
         (loaded(&program.units, PrefilterMode::Off), loaded(&program.units, PrefilterMode::Strict));
     let (mut all, mut prefiltered) = (all.scanner(), prefiltered.scanner());
-    let mut rng = Rng(4711);
+    let mut rng = Rng::new(4711);
     let (mut found, mut skipped): (BTreeMap<String, usize>, usize) = (BTreeMap::new(), 0);
     let files = std::env::var("DRAGNET_FORM_FILES").ok().and_then(|files| files.parse().ok()).unwrap_or(4_000);
     for number in 0..files {

@@ -4,9 +4,10 @@ use std::{collections::BTreeSet, fmt::Write as _, io::Write as _, os::unix::fs::
 
 use engine::{FileVars, Hit, PrefilterMode};
 use rules::{program, split};
+use testkit::Rng;
 use types::{RulesetArtifact, RulesetSource};
 
-use crate::{TIMEOUT, loaded, random::Rng, source};
+use crate::{TIMEOUT, loaded, source};
 
 /// One program, compiled with and without the prefilter.
 struct Pair {
@@ -55,15 +56,15 @@ const PIECES: [&str; 12] =
 fn text(rng: &mut Rng) -> Pattern {
     let mut bytes = Vec::new();
     let mut written = String::new();
-    for _ in 0..=rng.below(3) {
-        match rng.below(8) {
+    for _ in 0..=rng.index(3) {
+        match rng.index(8) {
             0 => {
-                let byte = u8::try_from(rng.below(256)).unwrap();
+                let byte = u8::try_from(rng.index(256)).unwrap();
                 bytes.push(byte);
                 write!(written, "\\x{byte:02x}").unwrap();
             }
             1 => {
-                let (escape, byte) = [("\\t", b'\t'), ("\\n", b'\n'), ("\\\"", b'"'), ("\\\\", b'\\')][rng.below(4)];
+                let (escape, byte) = [("\\t", b'\t'), ("\\n", b'\n'), ("\\\"", b'"'), ("\\\\", b'\\')][rng.index(4)];
                 bytes.push(byte);
                 written.push_str(escape);
             }
@@ -104,16 +105,16 @@ fn text(rng: &mut Rng) -> Pattern {
 fn apply_modifiers(rng: &mut Rng, modifiers: &str, mut bytes: Vec<u8>) -> Vec<u8> {
     if modifiers.contains("nocase") {
         for byte in &mut bytes {
-            if rng.below(2) == 0 {
+            if rng.index(2) == 0 {
                 *byte ^= if byte.is_ascii_alphabetic() { 0x20 } else { 0 };
             }
         }
     }
     if modifiers.contains("xor") {
-        let key = u8::try_from(rng.below(10)).unwrap();
+        let key = u8::try_from(rng.index(10)).unwrap();
         bytes.iter_mut().for_each(|byte| *byte ^= key);
     }
-    if modifiers.contains("wide") && (!modifiers.contains("ascii") || rng.below(2) == 0) {
+    if modifiers.contains("wide") && (!modifiers.contains("ascii") || rng.index(2) == 0) {
         bytes = bytes.into_iter().flat_map(|byte| [byte, 0]).collect();
     }
     bytes
@@ -122,14 +123,14 @@ fn apply_modifiers(rng: &mut Rng, modifiers: &str, mut bytes: Vec<u8>) -> Vec<u8
 fn hex(rng: &mut Rng) -> Pattern {
     let mut written = "{ ".to_owned();
     let mut sample = Vec::new();
-    for step in 0..3 + rng.below(10) {
-        let byte = PIECES[rng.below(4)].as_bytes()[rng.below(5)];
-        match rng.below(10) {
+    for step in 0..3 + rng.index(10) {
+        let byte = PIECES[rng.index(4)].as_bytes()[rng.index(5)];
+        match rng.index(10) {
             0 if step > 0 => written.push_str("?? "),
             9 => {
                 // These bytes differ only in the ASCII case bit.
                 written.push_str("( 00 | 20 ) ");
-                sample.push([0, b' '][rng.below(2)]);
+                sample.push([0, b' '][rng.index(2)]);
                 continue;
             }
             1 => write!(written, "{:X}? ", byte >> 4).unwrap(),
@@ -140,7 +141,7 @@ fn hex(rng: &mut Rng) -> Pattern {
                 // libyara truncates bounds to 32 bits.
                 let jump = rng.pick(&["0-2", "0-2", "4294967296-2", "4294967296-4294967298", "4294967298"]);
                 write!(written, "[{jump}] {byte:02X} ").unwrap();
-                sample.extend(std::iter::repeat_n(b'-', rng.below(3)));
+                sample.extend(std::iter::repeat_n(b'-', rng.index(3)));
             }
             _ => write!(written, "{byte:02X}{}", rng.pick(&[" ", ""])).unwrap(),
         }
@@ -152,7 +153,7 @@ fn hex(rng: &mut Rng) -> Pattern {
 }
 
 fn regex(rng: &mut Rng) -> Pattern {
-    if rng.below(6) == 0 {
+    if rng.index(6) == 0 {
         return split_regex(rng);
     }
     let (body, sample) = sequence(rng, 0);
@@ -167,19 +168,19 @@ fn split_regex(rng: &mut Rng) -> Pattern {
     let gap = rng.pick(&["{0,300}", "{,200}", "{201,300}", "{3,}", "{,9}"]);
     let modifiers = rng.pick(&["", "wide", "ascii wide", "ascii wide nocase"]);
     let mut sample = apply_modifiers(rng, modifiers, b"connect".to_vec());
-    sample.extend(vec![b'-'; if gap.starts_with("{201") { 201 + rng.below(99) } else { rng.below(12) }]);
+    sample.extend(vec![b'-'; if gap.starts_with("{201") { 201 + rng.index(99) } else { rng.index(12) }]);
     sample.extend(apply_modifiers(rng, modifiers, b"WinExec".to_vec()));
     Pattern { written: format!("/connect.{gap}?WinExec/ {modifiers}"), sample }
 }
 
 fn sequence(rng: &mut Rng, depth: usize) -> (String, Vec<u8>) {
     let (mut written, mut sample) = (String::new(), Vec::new());
-    for _ in 0..1 + rng.below(4) {
-        let (atom, once): (String, Vec<u8>) = match rng.below(if depth > 2 { 8 } else { 12 }) {
+    for _ in 0..1 + rng.index(4) {
+        let (atom, once): (String, Vec<u8>) = match rng.index(if depth > 2 { 8 } else { 12 }) {
             11 => {
                 let (class, members) =
-                    [("[\\x00 ]", b"\0 "), ("[\\n*]", b"\n*"), ("[]-a]", b"-a"), ("[@`]", b"@`")][rng.below(4)];
-                (class.to_owned(), vec![members[rng.below(2)]])
+                    [("[\\x00 ]", b"\0 "), ("[\\n*]", b"\n*"), ("[]-a]", b"-a"), ("[@`]", b"@`")][rng.index(4)];
+                (class.to_owned(), vec![members[rng.index(2)]])
             }
             0 => ("[0-9a-f]".to_owned(), b"7".to_vec()),
             1 => ("[^\\]x-]".to_owned(), b"m".to_vec()),
@@ -192,7 +193,7 @@ fn sequence(rng: &mut Rng, depth: usize) -> (String, Vec<u8>) {
             }
             _ => {
                 let (one, sample_of_one) = sequence(rng, depth + 1);
-                match rng.below(3) {
+                match rng.index(3) {
                     0 => (format!("({one})"), sample_of_one),
                     way => {
                         let (other, sample_of_other) = sequence(rng, depth + 1);
@@ -204,13 +205,13 @@ fn sequence(rng: &mut Rng, depth: usize) -> (String, Vec<u8>) {
         // A quantifier applies only to the last byte of a literal.
         let last: Vec<u8> =
             if atom.starts_with(['(', '[', '.', '\\']) { once.clone() } else { once[once.len() - 1..].to_vec() };
-        let (quantifier, more, without) = match rng.below(15) {
-            0 => ("*", rng.below(2), true),
-            1 => ("+", rng.below(2), false),
-            2 => ("?", 0, rng.below(2) == 0),
-            3 => ("{1,3}", rng.below(2), false),
+        let (quantifier, more, without) = match rng.index(15) {
+            0 => ("*", rng.index(2), true),
+            1 => ("+", rng.index(2), false),
+            2 => ("?", 0, rng.index(2) == 0),
+            3 => ("{1,3}", rng.index(2), false),
             4 => ("{2}", 1, false),
-            5 => ("{,2}", 0, rng.below(2) == 0),
+            5 => ("{,2}", 0, rng.index(2) == 0),
             6 => ("+?", 0, false),
             7 => ("{0,1}", 0, true),
             // libyara truncates these to {2} and {0,1}.
@@ -245,9 +246,9 @@ const COMPUTED: [&str; 7] = [
 ];
 
 fn condition(rng: &mut Rng, patterns: usize, earlier: usize, depth: usize) -> String {
-    if depth < 3 && rng.below(2) == 0 {
+    if depth < 3 && rng.index(2) == 0 {
         let (one, other) = (condition(rng, patterns, earlier, depth + 1), condition(rng, patterns, earlier, depth + 1));
-        return match rng.below(8) {
+        return match rng.index(8) {
             0..3 => format!("({one} and {other})"),
             3..5 => format!("({one} or {other})"),
             5 => format!("{one} and {other}"),
@@ -255,10 +256,10 @@ fn condition(rng: &mut Rng, patterns: usize, earlier: usize, depth: usize) -> St
             _ => format!("({one}) and not {other}"),
         };
     }
-    let p = rng.below(patterns);
-    let number = rng.below(4);
+    let p = rng.index(patterns);
+    let number = rng.index(4);
     let quantifier = rng.pick(&["any", "all", "none", "1", "2", "0", "50%", "3", "1%"]);
-    let set = match rng.below(5) {
+    let set = match rng.index(5) {
         0 => "($_0, $_0)".to_owned(),
         1 => format!("($_{p})"),
         2 => format!("($_0, $_{p})"),
@@ -278,33 +279,33 @@ fn condition(rng: &mut Rng, patterns: usize, earlier: usize, depth: usize) -> St
         "@ + 1 or $",
         "# > #_0",
     ]);
-    match rng.below(34) {
-        0 => format!("$_{p} at {}", rng.below(3)),
-        1 => format!("$_{p} in (0..{})", rng.below(40)),
+    match rng.index(34) {
+        0 => format!("$_{p} at {}", rng.index(3)),
+        1 => format!("$_{p} in (0..{})", rng.index(40)),
         2 => format!("#_{p} > {number}"),
         3 => format!("#_{p} >= {number}"),
         4 => format!("#_{p} == {number}"),
         5 => format!("#_{p} != {number}"),
-        6 => format!("#_{p} in (0..{}) > {number}", rng.below(60)),
-        7 => format!("@_{p} < {}", rng.below(60)),
+        6 => format!("#_{p} in (0..{}) > {number}", rng.index(60)),
+        7 => format!("@_{p} < {}", rng.index(60)),
         8 => format!("@_{p}[{}] + !_{p} > 2", 1 + number),
         9 => format!("{quantifier} of {set}"),
         10 => format!("{quantifier} of {set}"),
-        11 => format!("any of {set} in (0..{})", rng.below(40)),
+        11 => format!("any of {set} in (0..{})", rng.index(40)),
         12 => format!("{} of {set} at 0", rng.pick(&["any", "all", "1"])),
         13 | 14 if !quantifier.contains('%') => format!("for {quantifier} of {set} : ( {body} )"),
         15 => format!("for {} i in (0..3) : ( $_{p} at i )", rng.pick(&["any", "all", "none", "2"])),
-        16 => format!("filesize > {}", rng.below(60)),
+        16 => format!("filesize > {}", rng.index(60)),
         17 => format!("defined @_{p}"),
         18 => format!("not $_{p}"),
-        19 if earlier > 0 => format!("r{}", rng.below(earlier)),
+        19 if earlier > 0 => format!("r{}", rng.index(earlier)),
         20 if earlier > 0 => format!("{} of (r*)", rng.pick(&["any", "all", "none", "2"])),
         21 => format!("uint16(0) != 0x5a4d and $_{p}"),
         22 => format!("#_{p} < {number}"),
         23 => format!("for any i in (1..#_{p}) : ( @_{p}[i] > {number} )"),
-        24 => format!("#_{p} > #_{}", rng.below(patterns)),
-        25 => format!("#_{p} + #_0 > #_{} + {number}", rng.below(patterns)),
-        26 => format!("#_{p} > #_{} + {}", rng.below(patterns), rng.pick(&LARGE)),
+        24 => format!("#_{p} > #_{}", rng.index(patterns)),
+        25 => format!("#_{p} + #_0 > #_{} + {number}", rng.index(patterns)),
+        26 => format!("#_{p} > #_{} + {}", rng.index(patterns), rng.pick(&LARGE)),
         27 => format!("filesize {} {} < 0", rng.pick(&["+", "-", "*", "<<"]), rng.pick(&LARGE)),
         28 => format!("{} of {set}{}", rng.pick(&COMPUTED), rng.pick(&["", " at 0", " in (0..30)"])),
         29 => format!("for {} of {set} : ( {body} )", rng.pick(&COMPUTED)),
@@ -318,12 +319,12 @@ fn condition(rng: &mut Rng, patterns: usize, earlier: usize, depth: usize) -> St
 fn rules_of(rng: &mut Rng) -> (String, Vec<Vec<u8>>) {
     let mut written = "import \"pe\"\n".to_owned();
     let mut samples = Vec::new();
-    for rule in 0..1 + rng.below(4) {
-        let modifier = ["", "", "", "", "private ", "global "][rng.below(6)];
+    for rule in 0..1 + rng.index(4) {
+        let modifier = ["", "", "", "", "private ", "global "][rng.index(6)];
         write!(written, "{modifier}rule r{rule} {{ strings:").unwrap();
-        let patterns = 1 + rng.below(4);
+        let patterns = 1 + rng.index(4);
         for pattern in 0..patterns {
-            let Pattern { written: pattern_text, sample } = match rng.below(4) {
+            let Pattern { written: pattern_text, sample } = match rng.index(4) {
                 0 | 1 => text(rng),
                 2 => hex(rng),
                 _ => regex(rng),
@@ -340,12 +341,12 @@ fn rules_of(rng: &mut Rng) -> (String, Vec<Vec<u8>>) {
 /// Generates a file from intact, truncated or corrupted samples with filler between them.
 fn file(rng: &mut Rng, samples: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    for _ in 0..rng.below(6) {
-        let sample = &samples[rng.below(samples.len())];
-        match rng.below(8) {
-            0 => bytes.extend(&sample[rng.below(sample.len().max(1)).min(sample.len())..]),
+    for _ in 0..rng.index(6) {
+        let sample = &samples[rng.index(samples.len())];
+        match rng.index(8) {
+            0 => bytes.extend(&sample[rng.index(sample.len().max(1)).min(sample.len())..]),
             1 if !sample.is_empty() => {
-                let at = bytes.len() + rng.below(sample.len());
+                let at = bytes.len() + rng.index(sample.len());
                 bytes.extend(sample);
                 bytes[at] ^= 0x20;
             }
@@ -361,7 +362,7 @@ fn file(rng: &mut Rng, samples: &[Vec<u8>]) -> Vec<u8> {
 fn prefilter_preserves_results_for_random_rules() {
     let (mut programs, mut files, mut filtered_out, mut found) = (0, 0, 0, 0);
     for seed in 0..seeds() {
-        let mut rng = Rng(seed);
+        let mut rng = Rng::new(seed);
         let (written, samples) = rules_of(&mut rng);
         let sources = vec![source("n", &written)];
         // Skip sources that do not compile, for example because a base64 pattern is too short.

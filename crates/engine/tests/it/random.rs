@@ -6,26 +6,10 @@ use std::fmt::Write as _;
 
 use engine::{Part, compile};
 use rules::split;
+use testkit::Rng;
 use types::RulesetSource;
 
 use crate::delta::{assert_delta, samples};
-
-/// SplitMix64 (Steele, Lea and Flood, OOPSLA 2014).
-pub(crate) struct Rng(pub(crate) u64);
-
-impl Rng {
-    pub(crate) fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((mixed ^ (mixed >> 31)) % bound as u64).unwrap()
-    }
-
-    pub(crate) fn pick<'a>(&mut self, from: &[&'a str]) -> &'a str {
-        from[self.below(from.len())]
-    }
-}
 
 #[derive(Clone)]
 struct Rule {
@@ -39,20 +23,20 @@ struct Rule {
 type Source = (String, Vec<Rule>);
 
 fn name(rng: &mut Rng) -> String {
-    format!("{}{}", rng.pick(&["a_", "b_", "c_", "ab_"]), rng.below(12))
+    format!("{}{}", rng.pick(&["a_", "b_", "c_", "ab_"]), rng.index(12))
 }
 
 fn condition(rng: &mut Rng, earlier: &[Rule]) -> String {
     let mut condition = "$s".to_owned();
-    for _ in 0..rng.below(3) {
+    for _ in 0..rng.index(3) {
         let joined = rng.pick(&[" and ", " or ", " and not "]);
-        let atom = match rng.below(7) {
-            0 | 1 if !earlier.is_empty() => earlier[rng.below(earlier.len())].name.clone(),
+        let atom = match rng.index(7) {
+            0 | 1 if !earlier.is_empty() => earlier[rng.index(earlier.len())].name.clone(),
             2 | 3 if !earlier.is_empty() => {
-                let prefix = earlier[rng.below(earlier.len())].name.split('_').next().unwrap().to_owned();
+                let prefix = earlier[rng.index(earlier.len())].name.split('_').next().unwrap().to_owned();
                 format!("{} of ({prefix}_*)", rng.pick(&["any", "all", "2", "none"]))
             }
-            4 => format!("filesize > {}", rng.below(20)),
+            4 => format!("filesize > {}", rng.index(20)),
             5 => "math.entropy(0, filesize) > 2".to_owned(),
             _ => rng.pick(&["#s > 1", "filename == \"sample.bin\"", "for any i in (1..#s) : (@s[i] > 3)"]).to_owned(),
         };
@@ -64,13 +48,13 @@ fn condition(rng: &mut Rng, earlier: &[Rule]) -> String {
 fn rule(rng: &mut Rng, earlier: &[Rule]) -> Rule {
     Rule {
         name: name(rng),
-        modifiers: match rng.below(12) {
+        modifiers: match rng.index(12) {
             0 => "global ",
             1 => "private ",
             2 => "global private ",
             _ => "",
         },
-        pattern: ["\"alpha\"", "\"beta\"", "\"gamma\"", "/al?pha/", "{ 61 6c ?? 68 }", "\"a\""][rng.below(6)],
+        pattern: ["\"alpha\"", "\"beta\"", "\"gamma\"", "/al?pha/", "{ 61 6c ?? 68 }", "\"a\""][rng.index(6)],
         condition: condition(rng, earlier),
         comment: 0,
     }
@@ -94,10 +78,10 @@ fn render(sources: &[Source]) -> Vec<RulesetSource> {
 }
 
 fn edit(rng: &mut Rng, sources: &mut [Source]) {
-    let at = rng.below(sources.len());
+    let at = rng.index(sources.len());
     let rules = &mut sources[at].1;
-    let position = rng.below(rules.len().max(1));
-    match rng.below(9) {
+    let position = rng.index(rules.len().max(1));
+    match rng.index(9) {
         _ if rules.is_empty() => rules.push(rule(rng, &[])),
         0 => {
             let added = rule(rng, &rules[..position]);
@@ -111,11 +95,11 @@ fn edit(rng: &mut Rng, sources: &mut [Source]) {
         4 => rules[position].comment += 1,
         5 => rules[position].condition = condition(rng, &rules[..position]),
         6 => {
-            let other = rng.below(rules.len());
+            let other = rng.index(rules.len());
             rules.swap(position, other);
         }
-        7 => rules[position].modifiers = ["", "global ", "private "][rng.below(3)],
-        _ => sources[at].0 = format!("file{}", rng.below(20)),
+        7 => rules[position].modifiers = ["", "global ", "private "][rng.index(3)],
+        _ => sources[at].0 = format!("file{}", rng.index(20)),
     }
 }
 
@@ -133,7 +117,7 @@ fn is_valid(sources: &[RulesetSource]) -> bool {
 fn incremental_rescans_equal_full_scans_after_random_edits() {
     let (mut steps, mut new, mut all) = (0, 0, 0);
     for seed in 0..10 {
-        let mut rng = Rng(seed);
+        let mut rng = Rng::new(seed);
         let mut sources: Vec<Source> = (0..3).map(|index| (format!("file{index}"), Vec::new())).collect();
         let mut current = split(vec![RulesetSource {
             namespace: "file0".to_owned(),
@@ -141,7 +125,7 @@ fn incremental_rescans_equal_full_scans_after_random_edits() {
         }]);
         for _ in 0..40 {
             let mut edited = sources.clone();
-            for _ in 0..=rng.below(3) {
+            for _ in 0..=rng.index(3) {
                 edit(&mut rng, &mut edited);
             }
             if !is_valid(&render(&edited)) {
@@ -183,14 +167,14 @@ fn mangled_rules_never_abort_the_process() {
         "\0",
         "import \"\\xe9\"",
     ];
-    let mut rng = Rng(7);
+    let mut rng = Rng::new(7);
     let mut accepted = 0;
     for _ in 0..3000 {
         let mut letters: Vec<char> =
-            seed_text.replace("include \"x\"\n", ["", "include \"x\"\n"][rng.below(2)]).chars().collect();
-        for _ in 0..rng.below(4) {
-            let at = rng.below(letters.len());
-            match rng.below(3) {
+            seed_text.replace("include \"x\"\n", ["", "include \"x\"\n"][rng.index(2)]).chars().collect();
+        for _ in 0..rng.index(4) {
+            let at = rng.index(letters.len());
+            match rng.index(3) {
                 0 => {
                     letters.remove(at);
                 }

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use engine::{check, skip_invalid};
 use rules::{LoadedSource, MAX_SET_MEMBERS};
+use testkit::Rng;
 use types::SkippedSource;
 
-use crate::{matching_rules, random::Rng, source};
+use crate::{matching_rules, source};
 
 /// Returns the remaining text, which is checked to compile, and its records of skipped statements.
 fn skip(text: &str) -> (String, Vec<SkippedSource>) {
@@ -150,11 +151,11 @@ fn sets_beyond_the_limit_are_errors_of_their_rules() {
 
 #[test]
 fn exactly_the_invalid_rules_of_a_large_source_and_their_dependants_are_dropped() {
-    let mut rng = Rng(1);
+    let mut rng = Rng::new(1);
     let (mut text, mut is_kept) = ("import \"pe\"\n".to_owned(), Vec::new());
     for index in 0..3000 {
-        let named = rng.below(index.max(1));
-        let (rule, is_valid) = match rng.below(12) {
+        let named = rng.index(index.max(1));
+        let (rule, is_valid) = match rng.index(12) {
             0 => (rng.pick(&INVALID).replace("bad", &format!("r{index}")), false),
             1 | 2 if index > 0 => (format!("rule r{index} {{ condition: not r{named} }}"), is_kept[named]),
             _ => (format!("rule r{index} {{ strings: $a = \"text {index}\" condition: $a or pe.is_pe }}"), true),

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use testkit::Rng;
 use types::{
     CorpusId, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, Name,
     RuleFailures, RulesetId, RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Timestamp,
@@ -37,32 +38,6 @@ pub(super) enum Kind {
     Retention,
 }
 
-/// A seeded random number generator (SplitMix64; Steele, Lea and Flood, OOPSLA 2014).
-struct Rng(u64);
-
-impl Rng {
-    fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, bound: u32) -> u32 {
-        u32::try_from(self.next_u64() % u64::from(bound)).unwrap()
-    }
-
-    fn one_in(&mut self, count: u32) -> bool {
-        self.below(count) == 0
-    }
-
-    fn pick<T: Clone>(&mut self, from: &[T]) -> Option<T> {
-        let count = u32::try_from(from.len()).unwrap();
-        (count > 0).then(|| from[self.below(count) as usize].clone())
-    }
-}
-
 /// The simulated leader's state between steps: its planner, grants in flight and clock.
 pub(super) struct Leader {
     planner: Planner,
@@ -91,16 +66,16 @@ impl Leader {
 
     /// Generates the next command. Ended leases are remembered, in order to generate late results for them.
     pub(super) fn step(&mut self, state: &State, kind: Kind, seed: u64) -> (Stamp, Command) {
-        let rng = &mut Rng(seed);
+        let rng = &mut Rng::new(seed);
         self.ended.extend(state.leases().map(|(id, _)| id));
-        self.index += 1 + u64::from(rng.below(2));
-        self.at = match rng.below(60) {
+        self.index += 1 + u64::from(rng.below_u32(2));
+        self.at = match rng.below_u32(60) {
             0 => Timestamp(self.at.0.saturating_sub(5_000)), // another leader, with a slow clock
             1 => self.at.plus_ms(100_000),
             n => self.at.plus_ms(u64::from(n) * 30),
         };
         let command = self.command(state, kind, rng);
-        let stamp = Stamp { index: self.index, at: self.at, first_slot: rng.below(3) };
+        let stamp = Stamp { index: self.index, at: self.at, first_slot: rng.below_u32(3) };
         (stamp, command)
     }
 
@@ -108,7 +83,7 @@ impl Leader {
         match kind {
             Kind::PutCorpus => put_corpus(rng),
             Kind::DeleteCorpus => {
-                Command::DeleteCorpus { key: corpus_key(rng.pick(&["a/x", "a/y", "b/x", "b/y"]).unwrap()) }
+                Command::DeleteCorpus { key: corpus_key(rng.pick(&["a/x", "a/y", "b/x", "b/y"])) }
             }
             Kind::Approvals => Command::Approvals(approvals(state, rng)),
             Kind::Push => push(rng),
@@ -138,7 +113,7 @@ impl Leader {
 
     /// Plans ahead of commit. Most plans commit immediately, and some are overtaken by other entries.
     fn plan(&mut self, state: &State, rng: &mut Rng) -> Command {
-        let free: Vec<_> = state.sessions().map(|(session, _)| FreeSlots { session, slots: rng.below(4) }).collect();
+        let free: Vec<_> = state.sessions().map(|(session, _)| FreeSlots { session, slots: rng.below_u32(4) }).collect();
         let mut uncached = self.planner.without_cache();
         let grants = self.planner.plan(state, &self.reservations, self.at, &free);
         assert_eq!(uncached.plan(state, &self.reservations, self.at, &free), grants, "what was owed has changed");
@@ -167,7 +142,7 @@ impl Leader {
 
     fn invalid_grants(&mut self, state: &State, rng: &mut Rng) -> Command {
         let sessions: Vec<_> = state.sessions().map(|(session, _)| session).collect();
-        let Some(session) = rng.pick(&sessions) else {
+        let Some(session) = rng.try_pick(&sessions) else {
             return open(rng);
         };
         let free = [FreeSlots { session, slots: 3 }];
@@ -183,13 +158,13 @@ impl Leader {
 
     fn settle_ended_lease(&mut self, rng: &mut Rng) -> Command {
         let unknown = LeaseId { index: u64::MAX, slot: u32::MAX };
-        let lease = rng.pick(&self.ended).unwrap_or(unknown);
+        let lease = rng.try_pick(&self.ended).unwrap_or(unknown);
         let result = |to| RulesetResult {
             ruleset: RulesetId(1),
             to: RulesetVersion(to),
             outcome: done_result(matching_files(1), 0, 0),
         };
-        match rng.below(3) {
+        match rng.below_u32(3) {
             0 => Command::SettleAttempt { lease, results: vec![result(1), result(2)] },
             1 => Command::AppendSegments { lease, segments: vec![segment(rng)], gone: Vec::new() },
             _ => Command::SettleListing { lease, result: ListingResult::Done { skipped: Skipped::default() } },
@@ -204,29 +179,29 @@ fn corrupt(grant: &mut Grant, state: &State, rng: &mut Rng) {
     let Work::Scan { corpus, segment, targets } = &mut grant.work else {
         return;
     };
-    match rng.below(9) {
-        0 => *corpus = CorpusId(rng.pick(&[0, 1, 2, 3, u32::MAX]).unwrap()),
-        1 => *segment = SegmentOrdinal(rng.pick(&[0, 1, 2, u32::MAX]).unwrap()),
+    match rng.below_u32(9) {
+        0 => *corpus = CorpusId(rng.pick(&[0, 1, 2, 3, u32::MAX])),
+        1 => *segment = SegmentOrdinal(rng.pick(&[0, 1, 2, u32::MAX])),
         2 => targets.clear(),
         3 => targets.extend(targets.clone()),
         4 => targets.reverse(),
         5 => {
             targets.pop();
         }
-        6 => targets.iter_mut().for_each(|target| target.to = RulesetVersion(rng.pick(&[0, 1, 2, u32::MAX]).unwrap())),
+        6 => targets.iter_mut().for_each(|target| target.to = RulesetVersion(rng.pick(&[0, 1, 2, u32::MAX]))),
         7 => targets.iter_mut().for_each(|target| target.from = Some(target.to)),
         _ => {
             let ids: Vec<_> = state.rulesets().map(|(id, _)| id).chain([RulesetId(u32::MAX)]).collect();
-            let ruleset = rng.pick(&ids).unwrap();
+            let ruleset = rng.pick(&ids);
             targets.push(Target { ruleset, from: None, to: RulesetVersion(1) });
         }
     }
 }
 
 fn put_corpus(rng: &mut Rng) -> Command {
-    let key = rng.pick(&["a/x", "a/y", "b/x"]).unwrap();
-    let url = if rng.one_in(12) { String::new() } else { format!("file:///{}", rng.below(12) / 11) };
-    let listing_interval_ms = rng.pick(&[0, 3_000, 20_000, 60_000, 60_000, u64::MAX]).unwrap();
+    let key = rng.pick(&["a/x", "a/y", "b/x"]);
+    let url = if rng.one_in(12) { String::new() } else { format!("file:///{}", rng.below_u32(12) / 11) };
+    let listing_interval_ms = rng.pick(&[0, 3_000, 20_000, 60_000, 60_000, u64::MAX]);
     let spec = CorpusSpec {
         url,
         max_file_bytes: rng.next_u64(),
@@ -248,8 +223,8 @@ fn approvals(state: &State, rng: &mut Rng) -> ApprovalCommand {
         return ApprovalCommand::Approve { tenant, url, by: "cora".to_owned() };
     }
     let Command::PutCorpus { key, spec } = put_corpus(rng) else { unreachable!() };
-    let url = rng.pick(&["file:///", "file:///0/", "file:///0", "file:///0/.."]).unwrap().to_owned();
-    match rng.below(10) {
+    let url = rng.pick(&["file:///", "file:///0/", "file:///0", "file:///0/.."]).to_owned();
+    match rng.below_u32(10) {
         0..2 => ApprovalCommand::PutCorpus { key, spec, by: author(rng) },
         2 => ApprovalCommand::DeleteAnalystCorpus { key },
         3..6 => ApprovalCommand::Approve { tenant: key.tenant, url, by: "cora".to_owned() },
@@ -259,20 +234,20 @@ fn approvals(state: &State, rng: &mut Rng) -> ApprovalCommand {
 }
 
 fn push(rng: &mut Rng) -> Command {
-    let key = rng.pick(&["a/r", "a/s", "a/t", "b/r"]).unwrap();
-    let mask = rng.below(32);
+    let key = rng.pick(&["a/r", "a/s", "a/t", "b/r"]);
+    let mask = rng.below_u32(32);
     let mut units: Vec<_> = (0..5_u8).filter(|bit| mask & (1 << bit) != 0).map(|bit| Digest::of(&[bit])).collect();
     units.sort();
     if rng.one_in(15) {
         units.reverse();
     }
-    let corpora = match rng.below(6) {
+    let corpora = match rng.below_u32(6) {
         0 => CorpusSelection::Named([Name::new("x").unwrap()].into()),
         1 => CorpusSelection::Named([Name::new("y").unwrap(), Name::new("nowhere").unwrap()].into()),
         _ => CorpusSelection::All,
     };
     let digest = Digest::of(&mask.to_le_bytes());
-    let priority = rng.pick(&[Priority::Sweep, Priority::Sweep, Priority::Urgent, Priority::Background]).unwrap();
+    let priority = rng.pick(&[Priority::Sweep, Priority::Sweep, Priority::Urgent, Priority::Background]);
     Command::PutRuleset { key: ruleset_key(key), digest, units, corpora, source_bytes: u64::from(mask), priority }
 }
 
@@ -281,56 +256,56 @@ fn rescan(state: &State, rng: &mut Rng) -> Command {
         state.corpora().flat_map(|(corpus, _)| state.coverage_of(corpus).map(move |(ruleset, _)| (corpus, ruleset)));
     let known: Vec<_> = known.chain([(CorpusId(u32::MAX), RulesetId(1))]).collect();
     if rng.one_in(4) {
-        let (corpus, ruleset) = rng.pick(&known).unwrap();
-        let segments = (0..rng.below(4)).map(|_| SegmentOrdinal(rng.below(6))).collect();
+        let (corpus, ruleset) = rng.pick(&known);
+        let segments = (0..rng.below_u32(4)).map(|_| SegmentOrdinal(rng.below_u32(6))).collect();
         return Command::Repair { corpus, rescan: vec![(ruleset, segments)], list_now: rng.one_in(2) };
     }
-    let scope = match rng.below(5) {
+    let scope = match rng.below_u32(5) {
         4 => RescanScope::Missing,
-        0 => RescanScope::Everything { before: Timestamp(rng.pick(&[u64::MAX, u64::MAX, 20_000]).unwrap()) },
+        0 => RescanScope::Everything { before: Timestamp(rng.pick(&[u64::MAX, u64::MAX, 20_000])) },
         1 => RescanScope::Exceptions { kinds: Exception::ALL.to_vec(), automatic: false },
         2 => RescanScope::Incomplete,
-        _ => RescanScope::Exceptions { kinds: vec![rng.pick(&Exception::ALL).unwrap()], automatic: true },
+        _ => RescanScope::Exceptions { kinds: vec![rng.pick(&Exception::ALL)], automatic: true },
     };
-    Command::Rescan { hunts: (0..=rng.below(2)).filter_map(|_| rng.pick(&known)).collect(), scope }
+    Command::Rescan { hunts: (0..=rng.below_u32(2)).filter_map(|_| rng.try_pick(&known)).collect(), scope }
 }
 
 fn set_share(rng: &mut Rng) -> Command {
-    let tenant = rng.pick(&["a", "b"]).unwrap().parse().unwrap();
-    let weight = rng.pick(&[0, 1, 100, 100, 250, 10_000, 10_001]).unwrap();
-    let max_jobs = rng.pick(&[None, None, Some(0), Some(1), Some(3)]).unwrap();
+    let tenant = rng.pick(&["a", "b"]).parse().unwrap();
+    let weight = rng.pick(&[0, 1, 100, 100, 250, 10_000, 10_001]);
+    let max_jobs = rng.pick(&[None, None, Some(0), Some(1), Some(3)]);
     Command::SetShare { tenant, share: Share { weight, max_jobs } }
 }
 
 /// Returns the next retention command, or occasionally an invalid one.
 fn retention_command(state: &State, now: Timestamp, rng: &mut Rng) -> Command {
     if !rng.one_in(3) {
-        let after_ms = rng.pick(&[0, 0, 1_000]).unwrap();
+        let after_ms = rng.pick(&[0, 0, 1_000]);
         return state.next_retention_command(now, after_ms).unwrap_or_else(|| push(rng));
     }
-    let hunts = (0..3).map(|_| (CorpusId(1 + rng.below(3)), RulesetId(1 + rng.below(5)))).collect();
+    let hunts = (0..3).map(|_| (CorpusId(1 + rng.below_u32(3)), RulesetId(1 + rng.below_u32(5)))).collect();
     if rng.one_in(3) {
         return Command::RecordEnded { hunts };
     }
-    let versions = (0..4).map(|_| (RulesetId(1 + rng.below(5)), RulesetVersion(rng.below(5)))).collect();
+    let versions = (0..4).map(|_| (RulesetId(1 + rng.below_u32(5)), RulesetVersion(rng.below_u32(5)))).collect();
     Command::DeleteExpired { hunts, versions }
 }
 
 fn set_state(rng: &mut Rng) -> Command {
-    let key = rng.pick(&["a/r", "a/s", "a/t", "b/r", "b/s"]).unwrap();
+    let key = rng.pick(&["a/r", "a/s", "a/t", "b/r", "b/s"]);
     let active = RulesetState::Active;
-    let state = rng.pick(&[active, active, active, RulesetState::Paused, RulesetState::Retired]).unwrap();
+    let state = rng.pick(&[active, active, active, RulesetState::Paused, RulesetState::Retired]);
     Command::SetRulesetState { key: ruleset_key(key), state }
 }
 
 fn open(rng: &mut Rng) -> Command {
-    let length = rng.pick(&[1, 2, 3, 4, 5, 6, 7, 8, 253, 254, 0]).unwrap();
+    let length = rng.pick(&[1, 2, 3, 4, 5, 6, 7, 8, 253, 254, 0]);
     Command::OpenSession { worker: "w".repeat(length) }
 }
 
 fn end(state: &State, rng: &mut Rng) -> Command {
     let live: Vec<_> = state.sessions().map(|(session, _)| session).collect();
-    let mut sessions: Vec<_> = (0..=rng.below(2)).filter_map(|_| rng.pick(&live)).collect();
+    let mut sessions: Vec<_> = (0..=rng.below_u32(2)).filter_map(|_| rng.try_pick(&live)).collect();
     if rng.one_in(6) {
         sessions.push(SessionId { index: 0, slot: u32::MAX });
     }
@@ -339,7 +314,7 @@ fn end(state: &State, rng: &mut Rng) -> Command {
 
 fn settle_scan(state: &State, rng: &mut Rng) -> Option<Command> {
     let live: Vec<_> = state.leases().filter(|(_, lease)| matches!(lease.work, Work::Scan { .. })).collect();
-    let (id, lease) = rng.pick(&live)?;
+    let (id, lease) = rng.try_pick(&live)?;
     let Work::Scan { corpus, segment, targets } = &lease.work else {
         return None;
     };
@@ -347,11 +322,11 @@ fn settle_scan(state: &State, rng: &mut Rng) -> Option<Command> {
     let mut results = Vec::new();
     for Target { ruleset, to, .. } in targets {
         let result = RulesetResult { ruleset: *ruleset, to: *to, outcome: random_result(files, rng) };
-        match rng.below(24) {
+        match rng.below_u32(24) {
             0 => {} // given back
             1 => results.extend([result.clone(), result]),
-            2 => results.push(RulesetResult { ruleset: RulesetId(rng.below(6)), ..result }),
-            3 => results.push(RulesetResult { to: RulesetVersion(rng.below(4)), ..result }),
+            2 => results.push(RulesetResult { ruleset: RulesetId(rng.below_u32(6)), ..result }),
+            3 => results.push(RulesetResult { to: RulesetVersion(rng.below_u32(4)), ..result }),
             _ => results.push(result),
         }
     }
@@ -360,14 +335,14 @@ fn settle_scan(state: &State, rng: &mut Rng) -> Option<Command> {
 }
 
 fn random_result(files: u32, rng: &mut Rng) -> AttemptResult {
-    match rng.below(16) {
-        0..3 => AttemptResult::Failed { reason: "x".repeat(rng.below(2) as usize * 600) },
+    match rng.below_u32(16) {
+        0..3 => AttemptResult::Failed { reason: "x".repeat(rng.below_u32(2) as usize * 600) },
         3 => AttemptResult::TransientFailure { reason: "storage away".to_owned() },
         4 => done_result(malformed(files, rng), rng.next_u64(), 0),
         5 => done_result(consistent_files(files, rng), 0, u64::from(files) + 1),
         _ => {
-            let rule_failures = if rng.one_in(3) { u64::from(rng.below(files + 1)) } else { 0 };
-            done_result(consistent_files(files, rng), u64::from(rng.below(1_000)), rule_failures)
+            let rule_failures = if rng.one_in(3) { u64::from(rng.below_u32(files + 1)) } else { 0 };
+            done_result(consistent_files(files, rng), u64::from(rng.below_u32(1_000)), rule_failures)
         }
     }
 }
@@ -393,16 +368,16 @@ fn consistent_files(files: u32, rng: &mut Rng) -> Files {
     let mut excepted = Vec::new();
     for file in 0..files.min(20) {
         if rng.one_in(10) {
-            excepted.push((file, rng.pick(&Exception::ALL).unwrap()));
+            excepted.push((file, rng.pick(&Exception::ALL)));
         }
     }
-    let matched = if rng.one_in(2) { 0 } else { rng.below(files + 1 - u32::try_from(excepted.len()).unwrap()) };
-    (matched, matched + rng.below(2) * matched, excepted)
+    let matched = if rng.one_in(2) { 0 } else { rng.below_u32(files + 1 - u32::try_from(excepted.len()).unwrap()) };
+    (matched, matched + rng.below_u32(2) * matched, excepted)
 }
 
 fn malformed(files: u32, rng: &mut Rng) -> Files {
     let gone = |file| (file, Exception::Gone);
-    match rng.below(6) {
+    match rng.below_u32(6) {
         0 => (files + 1, files + 1, vec![]),
         1 => (u32::MAX, u32::MAX, vec![gone(0)]),
         2 => (0, 0, vec![gone(files)]),
@@ -414,8 +389,8 @@ fn malformed(files: u32, rng: &mut Rng) -> Files {
 
 fn settle_listing(state: &State, rng: &mut Rng) -> Option<Command> {
     let live: Vec<_> = state.leases().filter(|(_, lease)| matches!(lease.work, Work::List { .. })).collect();
-    let (lease, _) = rng.pick(&live)?;
-    Some(match rng.below(7) {
+    let (lease, _) = rng.try_pick(&live)?;
+    Some(match rng.below_u32(7) {
         0 => Command::SettleListing { lease, result: ListingResult::Failed { reason: "no bucket".to_owned() } },
         1 => {
             let skipped = Skipped { filtered: rng.next_u64(), ..Skipped::default() };
@@ -428,26 +403,26 @@ fn settle_listing(state: &State, rng: &mut Rng) -> Option<Command> {
         }
         _ => Command::AppendSegments {
             lease,
-            segments: (0..=rng.below(5)).map(|_| segment(rng)).collect(),
-            gone: (0..rng.below(3)).map(|_| gone(rng)).collect(),
+            segments: (0..=rng.below_u32(5)).map(|_| segment(rng)).collect(),
+            gone: (0..rng.below_u32(3)).map(|_| gone(rng)).collect(),
         },
     })
 }
 
 /// Picks a segment from a small set, so that duplicates occur.
 fn segment(rng: &mut Rng) -> SegmentDescriptor {
-    let manifest = Digest::of(&rng.below(30).to_le_bytes());
-    let files = match rng.below(40) {
-        0 => rng.pick(&[0, 4097, u32::MAX]).unwrap(),
+    let manifest = Digest::of(&rng.below_u32(30).to_le_bytes());
+    let files = match rng.below_u32(40) {
+        0 => rng.pick(&[0, 4097, u32::MAX]),
         1 => u32::try_from(MAX_SEGMENT_FILES).unwrap(),
-        _ => 1 + rng.below(12),
+        _ => 1 + rng.below_u32(12),
     };
-    let bytes = if rng.one_in(30) { u64::MAX } else { u64::from(rng.below(1 << 28)) };
+    let bytes = if rng.one_in(30) { u64::MAX } else { u64::from(rng.below_u32(1 << 28)) };
     SegmentDescriptor { manifest, files, bytes }
 }
 
 fn gone(rng: &mut Rng) -> (SegmentOrdinal, Vec<FileOrdinal>) {
-    let segment = if rng.one_in(10) { u32::MAX } else { rng.below(8) };
-    let files = (0..rng.below(4)).map(|_| if rng.one_in(10) { u32::MAX } else { rng.below(12) });
+    let segment = if rng.one_in(10) { u32::MAX } else { rng.below_u32(8) };
+    let files = (0..rng.below_u32(4)).map(|_| if rng.one_in(10) { u32::MAX } else { rng.below_u32(12) });
     (SegmentOrdinal(segment), files.map(FileOrdinal).collect())
 }

@@ -1,7 +1,7 @@
 //! Links the C libraries behind libyara's `magic` and `cuckoo` modules statically, and reads libyara's version.
 //!
-//! `yara-sys` asks the linker for `-lmagic` and `-ljansson`, which would select the shared libraries. This script copies
-//! the static archives into a directory that is searched first, so the programs gain no run-time dependency.
+//! `yara-sys` asks the linker for `-lmagic` and `-ljansson`, which would select the shared libraries. This script
+//! copies the static archives into a directory that is searched first, so the programs gain no run-time dependency.
 
 use std::{
     env, fs,

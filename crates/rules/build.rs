@@ -1,4 +1,4 @@
-//! Hashes this crate's source into `DRAGNET_PROVER`, so that any change to it invalidates cached preconditions.
+//! Hashes this crate's source into `DRAGNET_ANALYZER_VERSION`, so that any change invalidates cached preconditions.
 
 use std::{
     fs,
@@ -10,7 +10,7 @@ use std::{
 fn main() -> io::Result<()> {
     let mut hasher = DefaultHasher::new();
     hash(Path::new("src"), &mut hasher)?;
-    println!("cargo:rustc-env=DRAGNET_PROVER={:016x}", hasher.finish());
+    println!("cargo:rustc-env=DRAGNET_ANALYZER_VERSION={:016x}", hasher.finish());
     println!("cargo:rerun-if-changed=src");
     Ok(())
 }

@@ -3,8 +3,8 @@
 //! The list is fixed because a unit's digest must cover everything that its result depends on. User-defined values are
 //! substituted into the rule text instead (`rules::Definition`).
 //!
-//! Dataset variables ([`EnrichmentVars`]) are the exception. A finding records the dataset version that it used, and is not
-//! updated when the dataset changes.
+//! Dataset variables ([`EnrichmentVars`]) are the exception. A finding records the dataset version that it used, and is
+//! not updated when the dataset changes.
 
 use std::{
     borrow::Cow,
@@ -68,8 +68,8 @@ static ALIASES: LazyLock<BTreeMap<&str, String>> = LazyLock::new(|| {
 
 /// Returns the name under which compiled programs know one of the [`EXTERNALS`].
 ///
-/// A rule may have the name of a variable, and in its source the name then means the rule. libyara allows no rule in any
-/// namespace to be named like a variable, so the other sources of a program use the variable under this alias.
+/// A rule may have the name of a variable, and in its source the name then means the rule. libyara allows no rule in
+/// any namespace to be named like a variable, so the other sources of a program use the variable under this alias.
 pub(crate) fn alias(name: &str) -> &'static str {
     &ALIASES[name]
 }

@@ -211,7 +211,7 @@ impl<'a> Selection<'a> {
         let index_at = |starts: &[usize], at: usize| start + starts.partition_point(|it| *it <= at).saturating_sub(1);
         let (excerpt, starts) = loop {
             let (excerpt, starts) = self.excerpt(start..end);
-            // Refused text is not compiled at all, and an open comment is noticed only at the end. Either would make
+            // Unsafe text is not compiled at all, and an open comment is noticed only at the end. Either would make
             // the rules before the error look valid, so the batch ends before it.
             let rejected = rules::unsafe_syntax(&excerpt.text).into_iter().map(|problem| problem.span.start);
             let Some(at) = rejected.chain(rules::unclosed(&excerpt.text).map(|open| open.start)).min() else {

@@ -2,8 +2,8 @@
 //!
 //! The estimates decide which literals to search for and how. They affect speed, never results.
 //!
-//! `examples/learn.rs` generated `byte_frequency.bin` from programs, libraries and text files. It is a sketch with 2 rows of
-//! slots, and a lookup returns the smaller of the 2 values.
+//! `examples/learn.rs` generated `byte_frequency.bin` from programs, libraries and text files. It is a sketch with 2
+//! rows of slots, and a lookup returns the smaller of the 2 values.
 
 use std::sync::LazyLock;
 

@@ -20,7 +20,7 @@ pub(crate) struct Evaluation<'l> {
     pub(crate) found: &'l BitSet,
     pub(crate) file: &'l [u8],
     pub(crate) texts: TextVariables<'l>,
-    /// Literals that were searched for separately. `held` contains those that were found.
+    /// Literals that were searched for separately. `present` contains those that were found.
     pub(crate) probed: &'l mut BitSet,
     pub(crate) present: &'l mut BitSet,
     /// See [`FileSample::single_searches`](crate::stats::FileSample::single_searches).

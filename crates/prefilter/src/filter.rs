@@ -20,7 +20,7 @@ use crate::{
 pub(crate) struct Scratch {
     folded: Folded,
     candidates: Candidates,
-    /// Number of pieces searched, across all files.
+    /// Number of chunks searched, across all files.
     chunks: u32,
     /// Sampled filter hits in the last file. See [`FileSample::hits`](crate::stats::FileSample::hits).
     pub(crate) hits: Vec<u32>,

@@ -170,7 +170,7 @@ impl Probes {
     }
 }
 
-/// Finds the first position in `0..=last` where all probes match and `is_it` returns `true`.
+/// Finds the first position in `0..=last` where all probes match and `verify` returns `true`.
 struct Search<'s, F> {
     probes: Probes,
     file: &'s [u8],

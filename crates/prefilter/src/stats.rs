@@ -17,7 +17,7 @@ const HIT_COST: u64 = 1 << 10;
 const PLAN_COST: u64 = 24 << 10;
 /// Frequency per position assigned to a literal that occurs in every file.
 const UBIQUITOUS_FREQUENCY: f64 = 1e-4;
-/// Sampling interval: filter hits are recorded for one in this many pieces.
+/// Sampling interval: filter hits are recorded for one in this many chunks.
 pub(crate) const SAMPLE_INTERVAL: u32 = 8;
 
 #[derive(Debug)]
@@ -87,7 +87,8 @@ impl AdaptiveStats {
         should_replan
     }
 
-    /// Returns whether separate searches for the literal have cost more than the filter would at a hit rate of `frequency`.
+    /// Returns whether separate searches for the literal have cost more than the filter would at a hit rate of
+    /// `frequency`.
     pub(crate) fn is_cheaper_in_filter(&self, literal: u32, frequency: f64) -> bool {
         f64::from(self.counts[literal as usize].single_searches) * 1024.0
             > frequency * self.positions() * to_f64(HIT_COST)

@@ -12,7 +12,8 @@ const FEW_BITS: u32 = 16;
 /// Typical file sizes. A size test that accepts most of them is not selective.
 const SIZES: [i64; 3] = [4 << 10, 64 << 10, 1 << 20];
 
-/// Returns the file kinds for which almost every file satisfies `precondition`, so that the prefilter rarely skips the unit.
+/// Returns the file kinds for which almost every file satisfies `precondition`, so that the prefilter rarely skips the
+/// unit.
 pub fn weak_kinds(precondition: &Precondition, literals: &[Literal]) -> Vec<FileKind> {
     let is_weak = |kind: &FileKind| is_common(&kind::assume(precondition, *kind, literals), literals);
     FileKind::ALL.into_iter().filter(is_weak).collect()

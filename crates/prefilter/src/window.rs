@@ -43,7 +43,7 @@ pub(crate) struct Anchor {
     pub(crate) start: usize,
     /// Expected frequency per position of any of the windows.
     pub(crate) frequency: f64,
-    /// `chance` plus the shape's base cost. The anchor with the lowest cost is chosen.
+    /// `frequency` plus the shape's base cost. The anchor with the lowest cost is chosen.
     pub(crate) cost: f64,
     /// Number of table entries required.
     pub(crate) entries: usize,

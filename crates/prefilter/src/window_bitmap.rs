@@ -11,7 +11,7 @@ use crate::{
 
 /// Number of bytes folded and searched at a time. Small enough to stay in the L1 cache.
 pub(crate) const CHUNK_BYTES: usize = 4096;
-/// Number of bytes past the end of a piece that its last windows may read.
+/// Number of bytes past the end of a chunk that its last windows may read.
 pub(crate) const OVERREAD_BYTES: usize = 8;
 pub(crate) type Folded = [u8; CHUNK_BYTES + OVERREAD_BYTES];
 
@@ -122,7 +122,7 @@ impl WindowBitmap {
     }
 }
 
-/// Returns the 8 bytes at offset `at` of a piece.
+/// Returns the 8 bytes at offset `at` of a chunk.
 #[inline(always)]
 pub(crate) fn load_u64(folded: &Folded, at: usize) -> u64 {
     folded[at..].first_chunk().map_or(0, |eight| u64::from_le_bytes(*eight))

@@ -10,8 +10,8 @@ use crate::{
     split, substitute_variables,
 };
 
-/// Builds an artifact from loaded sources, substituting variables as [`substitute_variables`] does. Also returns the names
-/// of unused variables.
+/// Builds an artifact from loaded sources, substituting variables as [`substitute_variables`] does. Also returns the
+/// names of unused variables.
 ///
 /// Unlike with [`split`], a rule from a shared include becomes a unit of only one source, the first by namespace. It
 /// remains a unit of any other source that changes its meaning, for example with a global rule. The extra cost is one

@@ -98,7 +98,7 @@ impl Definition {
     /// Returns the value as a YARA literal.
     fn constant(&self) -> String {
         match &self.value {
-            // Escape `import`, because `refusals` applies extra checks to quotes that follow it.
+            // Escape `import`, because `unsafe_syntax` applies extra checks to quotes that follow it.
             DefinedValue::Text(text) => quoted(text).replace("import", "\\x69mport"),
             // The absolute value would overflow.
             DefinedValue::Integer(i64::MIN) => format!("({} - 1)", i64::MIN + 1),

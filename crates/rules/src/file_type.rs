@@ -1,10 +1,10 @@
 //! Infers from a rule's condition that it can match only ELF files, only files that start with `MZ`, or only those two
 //! kinds.
 //!
-//! An `and` is false if any operand is false or undefined, and an `or` if all are. The gate (file type constraint) of
-//! either therefore follows from those of its operands. An operand has a gate if it is false or undefined for all other
-//! files. Operands of `not` and `defined` are not analysed, because those operators can turn such values into true.
-//! Unrecognised forms imply no constraint.
+//! An `and` is false if any operand is false or undefined, and an `or` if all are. The file type constraint of
+//! either therefore follows from those of its operands. An operand has a constraint if it is false or undefined for all
+//! other files. Operands of `not` and `defined` are not analysed, because those operators can turn such values into
+//! true. Unrecognised forms imply no constraint.
 //!
 //! Based on libyara 4.5.5:
 //!
@@ -22,13 +22,13 @@ use crate::syntax::Word;
 pub(crate) struct Scope<'k> {
     /// Returns whether a module is imported before the rule.
     pub(crate) imported: &'k dyn Fn(&str) -> bool,
-    /// Returns the gate of an earlier rule in the source.
+    /// Returns the constraint of an earlier rule in the source.
     pub(crate) rule: &'k dyn Fn(&str) -> FileTypeConstraint,
-    /// Returns the gates of the earlier rules with the given name prefix.
+    /// Returns the constraints of the earlier rules with the given name prefix.
     pub(crate) rules: &'k dyn Fn(&str) -> Vec<FileTypeConstraint>,
 }
 
-/// Returns the gate that a condition implies, ignoring global rules.
+/// Returns the constraint that a condition implies, ignoring global rules.
 pub(crate) fn analyze_condition(condition: &[Word<'_>], scope: &Scope<'_>) -> FileTypeConstraint {
     let analyze_chain = |chain: &[Word<'_>]| {
         let operands = split_at(chain, SyntaxKind::AND_KW).into_iter();

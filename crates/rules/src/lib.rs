@@ -4,7 +4,7 @@
 //! Compiling and scanning are left to the `engine` crate. Only the loading code accesses the file system.
 //!
 //! ```text
-//! folder ──load──► LoadedSource (text + line map) ──► engine::check ──► Problem ──render──► terminal
+//! files ───load──► LoadedSource (text + line map) ──► engine::check ──► Problem ──render──► terminal
 //!                        │
 //!                        └──split──► RulesetArtifact ──program(to, from)──► Program ──► engine::compile
 //! ```
@@ -56,7 +56,7 @@ pub use variables::{Replaced, replace_variables};
 pub use yara_x::{YaraXFeature, yara_x_feature};
 
 /// A hash of this crate's source. Cached preconditions are valid only for the same value.
-pub const ANALYZER_VERSION: &str = env!("DRAGNET_PROVER");
+pub const ANALYZER_VERSION: &str = env!("DRAGNET_ANALYZER_VERSION");
 
 #[cfg(test)]
 mod tests;

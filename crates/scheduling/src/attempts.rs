@@ -52,7 +52,8 @@ type Rows = BTreeMap<SegmentOrdinal, Attempts>;
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
 #[serde(from = "Rows", into = "Rows")]
 pub(crate) struct AttemptTable {
-    /// Sparse bitset of the segments whose attempts equal [`FIRST_ATTEMPT`], as 64-bit words by word index. No word is zero.
+    /// Sparse bitset of the segments whose attempts equal [`FIRST_ATTEMPT`], as 64-bit words by word index. No word is
+    /// zero.
     first: BTreeMap<u32, u64>,
     /// All other segments. No value equals [`FIRST_ATTEMPT`].
     others: Rows,

@@ -99,7 +99,7 @@ pub enum Command {
     #[serde(rename = "SettleAlike")]
     SettleCompact {
         lease: LeaseId,
-        /// The verdict for every target of the lease that is not in `others`.
+        /// The outcome for every target of the lease that is not in `others`.
         #[serde(rename = "verdict")]
         outcome: AttemptResult,
         others: Vec<RulesetResult>,
@@ -365,8 +365,7 @@ pub struct ScanDone {
     /// Bytes scanned by the engine for this target.
     pub scanned_bytes: u64,
     /// Files on which some rules failed. Format 2.
-    #[serde(default, skip_serializing_if = "RuleFailures::is_empty")]
-    #[serde(rename = "gaps")]
+    #[serde(rename = "gaps", default, skip_serializing_if = "RuleFailures::is_empty")]
     pub rule_failures: RuleFailures,
     /// The reasons for the unreadable files in `excepted`. Format 6.
     #[serde(default, skip_serializing_if = "Reasons::is_empty")]

@@ -51,7 +51,7 @@ fn matches_targets(results: &[RulesetResult], targets: &[Target]) -> bool {
             .all(|(result, target)| (result.ruleset, result.to) == (target.ruleset, target.to))
 }
 
-/// Returns the majority verdict if there is one, and otherwise an arbitrary one. Source: Boyer and Moore, MJRTY, 1981.
+/// Returns the majority outcome if there is one, and otherwise an arbitrary one. Source: Boyer and Moore, MJRTY, 1981.
 fn majority(results: &[RulesetResult]) -> Option<&AttemptResult> {
     let mut candidate: Option<(&AttemptResult, u32)> = None;
     for RulesetResult { outcome, .. } in results {

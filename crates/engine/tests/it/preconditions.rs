@@ -474,7 +474,7 @@ fn self_check_detects_and_corrects_a_false_negative() {
     let units = program(&split(vec![source("n", text)]), None).units;
     // Inject a false negative by declaring that one unit can never match.
     let mut written = serde_json::to_value(&units).unwrap();
-    written["units"][1]["need"] = "Never".into();
+    written["units"][1]["precondition"] = "Never".into();
     let units: rules::Units = serde_json::from_value(written).unwrap();
     let program = loaded(&units, PrefilterMode::On { check_every: 3 });
     let mut scanner = program.scanner();

@@ -81,8 +81,8 @@ impl<'s> Analysis<'s> {
         self.spend_nodes(precondition.size()).map_or(Precondition::Always, |()| precondition.clone())
     }
 
-    /// Returns a precondition that the file contains `literal`, or `Precondition::Always` if it is too short or the budget is
-    /// spent.
+    /// Returns a precondition that the file contains `literal`, or `Precondition::Always` if it is too short or the
+    /// budget is spent.
     pub(super) fn contains(&self, literal: &Literal) -> Precondition {
         let literal = literal.trimmed();
         if literal.longest_known_run() < MIN_KNOWN_BYTES

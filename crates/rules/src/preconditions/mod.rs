@@ -1,13 +1,13 @@
-//! Derives each rule's precondition (`Precondition`): a necessary condition for a file to match. The prefilter uses it to skip
+//! Derives each rule's [`Precondition`]: a necessary condition for a file to match. The prefilter uses it to skip
 //! rules.
 //!
 //! ```text
 //! patterns ──pattern, regex──► bytes that every match contains ─┐
-//! condition ──condition, value, modules──► required patterns and other tests ──► Need, an expression tree
+//! condition ──condition, value, modules──► required patterns and other tests ──► Precondition
 //! ```
 //!
 //! A wrong precondition would cause false negatives, so the analysis recognises only forms whose behaviour was verified
-//! in libyara's source. As in `gate`, any other form implies no constraint, and the rule may then run on every file.
+//! in libyara's source. As in `file_type`, any other form implies no constraint, so the rule may run on every file.
 //! The same applies once the step budget is spent, because a long loop over thousands of patterns could take hours.
 //!
 //! Preconditions are always derived from the sources by the program that uses them, never accepted from a client.

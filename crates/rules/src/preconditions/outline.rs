@@ -21,7 +21,8 @@ pub struct Requirement {
     pub text: String,
 }
 
-/// Returns the outline of `precondition`. All lines at depth 0 must hold. An empty outline means that any file may match.
+/// Returns the outline of `precondition`. All lines at depth 0 must hold. An empty outline means that any file may
+/// match.
 pub(crate) fn outline(precondition: &Precondition, literals: &[Literal]) -> Vec<Requirement> {
     let mut outline = Outline { literals, lines: Vec::new() };
     match precondition {

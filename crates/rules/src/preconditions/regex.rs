@@ -137,7 +137,7 @@ struct Sequence<'p> {
     preconditions: Vec<Precondition>,
     /// The alternative literals of the current run.
     alternatives: Vec<Literal>,
-    /// Whether `ways` describes the whole sequence.
+    /// Whether `alternatives` describes the whole sequence.
     is_whole: bool,
 }
 
@@ -163,7 +163,7 @@ impl Sequence<'_> {
         Some(())
     }
 
-    /// Replaces `ways` with its cross product with `ends`.
+    /// Replaces `alternatives` with its cross product with `ends`.
     fn join(&mut self, ends: &[Literal]) -> Option<()> {
         let mut joined = Vec::with_capacity(self.alternatives.len() * ends.len());
         for (alternative, end) in

@@ -36,8 +36,7 @@ pub struct AuditAction {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub change: String,
     /// The number of denied calls that this record summarizes; 0 for a record of a single call. Format 6.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    #[serde(rename = "folded")]
+    #[serde(rename = "folded", default, skip_serializing_if = "is_zero")]
     pub coalesced: u64,
     /// The reason why the call was denied before it became a command. It moves to [`AuditRecord::refused`]. Format 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]

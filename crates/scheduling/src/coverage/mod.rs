@@ -26,7 +26,7 @@ pub struct Coverage {
     /// Location of the findings of each segment that has any. Like `excepted`, it is in a separate `Arc`, so that
     /// committing a clean segment does not copy it while a snapshot shares the state.
     findings: Arc<BTreeMap<SegmentOrdinal, FindingsObject>>,
-    /// Files without an answer at their segment's latest done version.
+    /// Files without a result at their segment's latest done version.
     excepted: Arc<BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>>,
     /// Attempts for each segment since it was last done.
     pub(crate) attempts: AttemptTable,
@@ -35,20 +35,16 @@ pub struct Coverage {
     hunts: BTreeMap<RulesetVersion, Hunt>,
     /// Done segments whose exceptions are pending a rescan at the same version. They are excluded from that hunt's
     /// totals.
-    #[serde(default, skip_serializing_if = "RoaringBitmap::is_empty")]
-    #[serde(rename = "asked_again")]
+    #[serde(rename = "asked_again", default, skip_serializing_if = "RoaringBitmap::is_empty")]
     marked_for_rescan: RoaringBitmap,
     /// Results from before this time were discarded by a full rescan. 0 if there was none.
-    #[serde(default, skip_serializing_if = "is_never")]
-    #[serde(rename = "forgot_at")]
+    #[serde(rename = "forgot_at", default, skip_serializing_if = "is_never")]
     reset_at: Timestamp,
     /// Number of consecutive automatic retries of exceptions.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    #[serde(rename = "asked_by_itself")]
+    #[serde(rename = "asked_by_itself", default, skip_serializing_if = "is_zero")]
     automatic_retries: u32,
     /// Number of files with failed rules, for each segment that has any.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[serde(rename = "gaps")]
+    #[serde(rename = "gaps", default, skip_serializing_if = "BTreeMap::is_empty")]
     rule_failures: BTreeMap<SegmentOrdinal, u64>,
     /// Start time of the first hunt, set when that hunt is deleted. It still matters, because later versions reuse
     /// results.
@@ -87,8 +83,7 @@ pub struct Hunt {
     /// Bytes scanned by the engine. Less than `bytes` if results were reused or files were excepted.
     pub scanned_bytes: u64,
     pub findings: u64,
-    #[serde(default, skip_serializing_if = "RuleFailures::is_empty")]
-    #[serde(rename = "gaps")]
+    #[serde(rename = "gaps", default, skip_serializing_if = "RuleFailures::is_empty")]
     pub rule_failures: RuleFailures,
 }
 

@@ -3,7 +3,7 @@
 //! It shares only `types`, the commands and the events with the core, so a bug goes unnoticed only if both have it.
 //! Tests compare the core with it after every command, and a member replays its log against it on request.
 //!
-//! Each row of `answers` is the result of one ruleset version for one segment. Everything that the core keeps as
+//! Each row of `results` is the result of one ruleset version for one segment. Everything that the core keeps as
 //! bitmaps and running totals is recomputed from these rows on each query. Impossible states panic.
 
 mod approvals;
@@ -163,7 +163,7 @@ impl Model {
         self.last_result(key).filter(|row| !matches!(row.validity, Validity::Discarded { .. }))
     }
 
-    /// Like `answer`, but includes results discarded by a full rescan.
+    /// Like `result_row`, but includes results discarded by a full rescan.
     fn last_result(&self, key: SegmentKey) -> Option<&ResultRow> {
         self.results.get(&key)?.iter().max_by_key(|row| row.version)
     }

@@ -1,6 +1,6 @@
 //! Plans jobs for dedicated sessions, whose workers serve a single tenant.
 //!
-//! Tenants do not compete for these workers, so their jobs bypass the accounts that divide the shared ones.
+//! Tenants do not compete for these workers, so their jobs are not charged to their fair share.
 
 use std::collections::{BTreeMap, BTreeSet};
 

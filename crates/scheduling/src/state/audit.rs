@@ -4,7 +4,7 @@ use super::{State, truncate_error};
 use crate::{AUDIT_ARCHIVE_FORMAT, AuditAction, AuditArchive, AuditEntry, AuditRecord, Event, Stamp, audit::redact};
 
 impl State {
-    /// Records `action`. `events` are those of its command, and tell whether the command was refused.
+    /// Records `action`. `events` are those of its command, and show whether the command was rejected.
     pub fn record(&mut self, stamp: Stamp, mut action: AuditAction, events: &[Event]) {
         self.now = self.now.max(stamp.at);
         if action.format() >= AUDIT_ARCHIVE_FORMAT {

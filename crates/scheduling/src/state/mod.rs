@@ -75,7 +75,7 @@ impl State {
     /// Applies one committed command and returns its events.
     ///
     /// The same sequence of commands gives the same state and events on every replica. A command that is no longer
-    /// valid changes nothing and yields a refusal event.
+    /// valid changes nothing and yields a rejection event.
     pub fn apply(&mut self, stamp: Stamp, command: Command) -> Vec<Event> {
         self.now = self.now.max(stamp.at); // a new leader with a slow clock must not move time back
         let mut events = Vec::new();

@@ -11,7 +11,7 @@ use crate::{AttemptResult, Attempts, Event, Rejection, RulesetResult, ScanDone, 
 const BACKOFF_MS: u64 = 1_000;
 
 impl State {
-    /// Ends a scan lease and applies its results. `default_result` is the verdict for targets without an entry in `results`.
+    /// Ends a scan lease and applies its results. `default_result` applies to targets that are not in `results`.
     pub(super) fn settle_attempt(
         &mut self,
         id: LeaseId,

@@ -46,7 +46,7 @@ impl Job {
         }
     }
 
-    /// Returns the same verdict for every target.
+    /// Returns the same outcome for every target.
     pub(super) fn results(&self, outcome: &AttemptResult) -> Vec<RulesetResult> {
         let result =
             |target: &Target| RulesetResult { ruleset: target.ruleset, to: target.to, outcome: outcome.clone() };
@@ -113,7 +113,7 @@ impl Scenario {
         events
     }
 
-    /// Commits a command and returns why it was refused.
+    /// Commits a command and returns why it was rejected.
     pub(super) fn rejection(&mut self, command: Command) -> Rejection {
         self.commit(Command::EndSessions { sessions: Vec::new() }); // advance the state's clock first
         let before = self.state.clone();
@@ -230,7 +230,7 @@ impl Scenario {
         Job { lease: *lease, session: *session, attempt: live.attempt, work: live.work.clone() }
     }
 
-    /// Commits the same verdict for every target of the job, and queues the events.
+    /// Commits the same outcome for every target of the job, and queues the events.
     pub(super) fn settle(&mut self, job: &Job, outcome: &AttemptResult) {
         let results = job.results(outcome);
         self.submit(Command::SettleAttempt { lease: job.lease, results });

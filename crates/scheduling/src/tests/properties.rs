@@ -125,9 +125,9 @@ fn generator_covers_every_event_with_mostly_valid_commands() {
                 let text = format!("{event:?}");
                 let name = text.split([' ', '{']).next().expect("a name comes first");
                 let rejection =
-                    text.strip_prefix("Refused { refusal: ").and_then(|rejection| rejection.split([' ', '}']).next());
+                    text.strip_prefix("Rejected { rejection: ").and_then(|rejection| rejection.split([' ', '}']).next());
                 *counts
-                    .entry(rejection.map_or(name.to_owned(), |rejection| format!("Refused {rejection}")))
+                    .entry(rejection.map_or(name.to_owned(), |rejection| format!("Rejected {rejection}")))
                     .or_default() += 1;
             }
         }
@@ -146,25 +146,25 @@ fn generator_covers_every_event_with_mostly_valid_commands() {
         "SegmentsAppended",
         "ListingSettled",
         "NodeAllocated",
-        "AskedAgain",
-        "HuntForgotten",
-        "VersionForgotten",
+        "RescanScheduled",
+        "HuntDeleted",
+        "VersionDeleted",
         "CorpusDeleted",
         "CorpusSuspended",
         "CorpusResumed",
         "ShareSet",
-        "Refused UnknownCorpus",
-        "Refused UnknownRuleset",
-        "Refused SessionNotLive",
-        "Refused LeaseNotLive",
-        "Refused NotOwed",
-        "Refused WrongWork",
-        "Refused UrlFixed",
-        "Refused Malformed",
+        "Rejected UnknownCorpus",
+        "Rejected UnknownRuleset",
+        "Rejected SessionNotLive",
+        "Rejected LeaseNotLive",
+        "Rejected NotPending",
+        "Rejected WrongWork",
+        "Rejected UrlImmutable",
+        "Rejected Malformed",
     ] {
         assert!(counts.get(name).is_some_and(|count| *count >= 5), "{name} in {counts:#?}");
     }
-    let refused: u32 = counts.iter().filter(|(name, _)| name.starts_with("Refused")).map(|(_, count)| count).sum();
+    let rejected: u32 = counts.iter().filter(|(name, _)| name.starts_with("Rejected")).map(|(_, count)| count).sum();
     let all: u32 = counts.values().sum();
-    assert!(refused * 4 < all, "{counts:#?}");
+    assert!(rejected * 4 < all, "{counts:#?}");
 }

@@ -148,7 +148,7 @@ pub(crate) fn warnings_if_valid(source: &LoadedSource, definitions: &[Definition
 /// Returns what must not reach libyara.
 fn unsafe_syntax(source: &LoadedSource) -> Vec<Problem> {
     if source.namespace.contains('\0') {
-        return vec![Problem::at(source, Severity::Error, "the namespace holds a NUL byte", 0..0)];
+        return vec![Problem::at(source, Severity::Error, "the namespace contains a NUL byte", 0..0)];
     }
     let oversized = rules::oversized_sets(&source.text).into_iter().take(1);
     rules::unsafe_syntax(&source.text)
@@ -239,16 +239,16 @@ fn collect_warnings(source: &LoadedSource, compiler: Compiler) -> Option<Injecte
 fn unclosed(source: &LoadedSource) -> Problem {
     let end = source.text.len();
     let Some(span) = rules::unclosed(&source.text) else {
-        let message = "something before the end of the file is never closed, and the rest would be left out";
+        let message = "the file ends inside an unclosed construct, whose content would be ignored";
         return Problem::at(source, Severity::Error, message, end..end);
     };
     let (what, closing) = match source.text.get(span.clone()) {
         Some("/*") => ("comment", "*/"),
-        Some("\"") => ("text", "\""),
-        Some(_) | None => ("expression", "/"),
+        Some("\"") => ("string", "\""),
+        Some(_) | None => ("regular expression", "/"),
     };
-    let hint = format!("close it with {closing}; until then nothing behind it is a rule");
-    let message = format!("this {what} is never closed, and the rest of the file would be left out");
+    let hint = format!("close it with {closing}; the text after it is not parsed as rules");
+    let message = format!("this {what} is never closed, so the rest of the file would be ignored");
     Problem::at(source, Severity::Error, message, span).with_label("opened here").with_hint(Some(hint))
 }
 
@@ -294,14 +294,14 @@ fn non_ascii_character(source: &LoadedSource, line: usize) -> Option<Problem> {
         !is_quoted && !c.is_ascii()
     })?;
     let hint = match found {
-        '\u{201c}'..='\u{201f}' => "write a plain quotation mark: \"".to_owned(),
+        '\u{201c}'..='\u{201f}' => "use a plain quotation mark: \"".to_owned(),
         c if c.is_whitespace() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}') => {
-            "it looks like a blank, or like nothing; remove it, or write a plain blank".to_owned()
+            "it is invisible or looks like a space; remove it, or replace it with an ASCII space".to_owned()
         }
-        _ => "other characters than ASCII's can only stand in texts, regular expressions and comments".to_owned(),
+        _ => "non-ASCII characters are allowed only in strings, regular expressions and comments".to_owned(),
     };
     let start = source.line_start(line) + at;
-    let message = format!("the character U+{:04X} cannot stand here", u32::from(found));
+    let message = format!("the character U+{:04X} is not allowed here", u32::from(found));
     let problem = Problem::at(source, Severity::Error, message, start..start + found.len_utf8());
     Some(problem.with_hint(Some(hint)))
 }
@@ -357,16 +357,16 @@ fn rewrite_message(
     let hint = |hint: &str| Some(hint.to_owned());
     let Some(name) = name else { return rewrite(text.to_owned(), "", None) };
     if text.starts_with("duplicated identifier") && definitions.iter().any(|it| it.name() == name) {
-        let message = format!("{name:?} is a variable that is defined for these rules");
+        let message = format!("{name:?} is already defined as a variable");
         return rewrite(message, "cannot be a rule's name", hint("rename the rule or the variable"));
     }
     if text.starts_with("duplicated identifier") {
-        let help = hint("rename one of them; rules of different files may share a name");
+        let help = hint("rename one of them; rules in different files may share a name");
         return rewrite(format!("the rule {name:?} is defined twice"), "defined again here", help);
     }
     if text.starts_with("undefined identifier") {
         return rewrite(
-            format!("{}{name:?} here", cross_file_refs::UNDEFINED_PREFIX),
+            format!("{}{name:?}", cross_file_refs::UNDEFINED_PREFIX),
             "not found",
             undefined_hint(source, name, span),
         );
@@ -376,22 +376,22 @@ fn rewrite_message(
         return rewrite(format!("the rule has no pattern {name}"), "not defined in this rule", help);
     }
     if text.starts_with("unreferenced string") {
-        let unused = format!("use it in the condition, remove it, or call it $_{}", name.trim_start_matches('$'));
+        let unused = format!("use it in the condition, remove it, or rename it to $_{}", name.trim_start_matches('$'));
         return rewrite(format!("the pattern {name} is never used"), "not used in the condition", Some(unused));
     }
     if text.contains("may slow down scanning") {
-        let help = hint("give it at least four fixed bytes in a row, fewer are found everywhere");
-        return rewrite(format!("the pattern {name} may slow down scanning"), "slow to look for", help);
+        let help = hint("include at least 4 consecutive fixed bytes; shorter sequences occur in most files");
+        return rewrite(format!("the pattern {name} may slow down scanning"), "slow to search for", help);
     }
     if text.starts_with("unknown module") && MODULES.split(", ").any(|module| module == name) {
         // A system libyara may have been built without this module.
-        let help = "to hunt with the other rules, leave out those that do not compile: --skip-invalid, or skipInvalid of a \
+        let help = "to run the other rules, skip those that do not compile with --skip-invalid, or with skipInvalid in a \
                     YaraRuleset";
         return rewrite(format!("the module {name:?} is not built in"), "cannot be imported here", hint(help));
     }
     if text.starts_with("unknown module") {
         let help = format!("modules that can be imported: {MODULES}");
-        return rewrite(format!("there is no module {name:?}"), "unknown", Some(help));
+        return rewrite(format!("unknown module {name:?}"), "unknown", Some(help));
     }
     if text.contains("matches previously used wildcard rule set") {
         let message = format!("the rule {name:?} would join a set that an earlier rule has already used");
@@ -409,10 +409,10 @@ fn undefined_hint(source: &LoadedSource, name: &str, span: &Range<usize>) -> Opt
         let after = rest[at + 4..].trim_start();
         after.starts_with(name) && !after[name.len()..].starts_with(|c: char| c == '_' || c.is_alphanumeric())
     }) {
-        return Some("it is defined further down; a rule can only name rules above it in its own file".to_owned());
+        return Some("it is defined further down; a rule can reference only earlier rules in its own file".to_owned());
     }
     let names: Vec<_> = EXTERNALS.iter().map(|external| external.name).collect();
-    Some(format!("a rule can name rules above it in its own file, imported modules, and {}", names.join(", ")))
+    Some(format!("a rule can reference earlier rules in its own file, imported modules, and {}", names.join(", ")))
 }
 
 #[cfg(test)]

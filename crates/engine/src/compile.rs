@@ -100,7 +100,7 @@ pub fn compile(parts: &[Part<'_>]) -> Result<Compiled, CompileFailure> {
             if failing.is_empty() {
                 // The parts compile separately but not together, so they exceed a libyara limit. Report all of them.
                 failing.extend(
-                    (0..parts.len()).map(|part| blame((part, format!("only together with others: {together}")))),
+                    (0..parts.len()).map(|part| blame((part, format!("fails only in combination with other rulesets: {together}")))),
                 );
             }
             Err(CompileFailure { parts: failing })
@@ -189,7 +189,7 @@ fn compile_parts<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)>) -> Resu
 /// Rejects input that would abort the process inside the bindings.
 fn reject_unsafe(source: &RulesetSource) -> Result<(), String> {
     if source.namespace.contains('\0') {
-        return Err(format!("the namespace {:?} holds a NUL byte", source.namespace));
+        return Err(format!("the namespace {:?} contains a NUL byte", source.namespace));
     }
     match rules::unsafe_syntax(&source.text).first() {
         Some(problem) => Err(format!("{}: {}", source.namespace, problem.message)),
@@ -202,7 +202,7 @@ pub(crate) fn new_compiler(
     variables: impl IntoIterator<Item = (&'static str, ExternalKind)>,
     definitions: &[Definition],
 ) -> Result<Compiler, String> {
-    let failed = |error: yara::YaraError| format!("libyara does not start: {}", error.kind);
+    let failed = |error: yara::YaraError| format!("failed to initialize libyara: {}", error.kind);
     let mut compiler = Compiler::new().map_err(failed)?;
     compiler.disable_include_directive();
     for (name, kind) in variables {
@@ -220,7 +220,7 @@ pub(crate) fn new_compiler(
             DefinedValue::Float(number) => compiler.define_variable(definition.name(), *number),
             DefinedValue::Boolean(value) => compiler.define_variable(definition.name(), *value),
         };
-        defined.map_err(|error| format!("the variable {} cannot be defined: {}", definition.name(), error.kind))?;
+        defined.map_err(|error| format!("failed to define the variable {}: {}", definition.name(), error.kind))?;
     }
     Ok(compiler)
 }
@@ -230,7 +230,7 @@ pub(crate) fn new_compiler(
 /// The bindings unwrap these values. During a scan, that would abort the process because C frames are on the stack.
 /// Here the panic can be caught. `rules::unsafe_syntax` should already have rejected such rules.
 pub(crate) fn finish(compiler: Compiler) -> Result<Rules, String> {
-    let rules = compiler.compile_rules().map_err(|error| format!("libyara fails to finish: {}", error.kind))?;
+    let rules = compiler.compile_rules().map_err(|error| format!("libyara failed to finish compiling: {}", error.kind))?;
     let readable = panic::catch_unwind(panic::AssertUnwindSafe(|| rules.get_rules().len()));
     readable.map_err(|_| "a rule's name, tag or metadata is not UTF-8".to_owned())?;
     Ok(rules)

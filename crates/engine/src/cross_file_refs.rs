@@ -8,7 +8,7 @@ use std::{
 use rules::{LoadedSource, Problem};
 
 /// Prefix of the error message for an undefined identifier. The quoted name follows it.
-pub(crate) const UNDEFINED_PREFIX: &str = "nothing is called ";
+pub(crate) const UNDEFINED_PREFIX: &str = "undefined identifier ";
 
 /// Adds an `include` hint to each undefined identifier that names a rule in another file.
 ///

@@ -41,21 +41,21 @@ const fn dataset_external(name: &'static str, kind: ExternalKind, description: &
 }
 
 pub const EXTERNALS: [External; 11] = [
-    external("filename", ExternalKind::Text, "last part of the file's path"),
+    external("filename", ExternalKind::Text, "last component of the file's path"),
     external("filepath", ExternalKind::Text, "the file's absolute path"),
     external("extension", ExternalKind::Text, "extension with its dot, in lower case, or empty"),
-    external("file_size", ExternalKind::Integer, "size in bytes, as filesize"),
-    external(FILETYPE, ExternalKind::Text, "what the file's first bytes say, as EXE, ELF or PDF; else UNKNOWN"),
+    external("file_size", ExternalKind::Integer, "size in bytes, the same as filesize"),
+    external(FILETYPE, ExternalKind::Text, "file type detected from the magic bytes, such as EXE, ELF or PDF; otherwise UNKNOWN"),
     external(MD5, ExternalKind::Text, "MD5 of the content in lower-case hexadecimal"),
     external(OWNER, ExternalKind::Text, "name of the account that owns the file; empty in buckets"),
     dataset_external(
         "known_good",
         ExternalKind::Boolean,
-        "a dataset of the corpus says so of this content; else false",
+        "true if a dataset of the corpus lists the content as known-good",
     ),
     dataset_external("package", ExternalKind::Text, "the package that this content belongs to, or empty"),
     dataset_external("package_version", ExternalKind::Text, "that package's version, or empty"),
-    dataset_external("prevalence", ExternalKind::Integer, "in how many places the content was seen, or 0"),
+    dataset_external("prevalence", ExternalKind::Integer, "number of places where the content was seen, or 0"),
 ];
 
 pub(crate) const FILETYPE: &str = "filetype";

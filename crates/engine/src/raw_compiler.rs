@@ -23,7 +23,7 @@ pub(crate) struct RawCompiler {
 impl RawCompiler {
     /// Creates a compiler that reads no include files.
     pub(crate) fn new(strict_escape: bool) -> Result<Self, String> {
-        let library = Yara::new().map_err(|error| format!("libyara does not start: {}", error.kind))?;
+        let library = Yara::new().map_err(|error| format!("failed to initialize libyara: {}", error.kind))?;
         let mut compiler = ptr::null_mut();
         // SAFETY: libyara is initialised, and the pointer is used only after a successful call.
         unsafe {

@@ -39,7 +39,7 @@ impl std::fmt::Debug for LibyaraLimits {
 
 /// Sets libyara's process-wide limits. `None` keeps the default. Call this before compiling any rules.
 pub fn set_limits(stack_slots: Option<u32>, patterns_per_rule: Option<u32>) -> Result<LibyaraLimits, String> {
-    let failed = |error: yara::YaraError| format!("libyara does not take its limits: {}", error.kind);
+    let failed = |error: yara::YaraError| format!("failed to set libyara's limits: {}", error.kind);
     let yara = Yara::new().map_err(failed)?;
     if let Some(slots) = stack_slots {
         yara.set_configuration_stack_size(slots).map_err(failed)?;

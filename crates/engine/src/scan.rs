@@ -60,7 +60,7 @@ pub struct PatternMatch {
 /// The reason that a scan did not complete. Such a file must never be treated as clean.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ScanError {
-    #[error("a pattern has more matches in the file than libyara keeps, and was switched off there")]
+    #[error("a pattern exceeded libyara's match limit and was disabled for this file")]
     TooManyMatches,
     #[error("the scan took longer than its timeout")]
     TimedOut,
@@ -219,7 +219,7 @@ fn scan_error(kind: YaraErrorKind) -> ScanError {
         YaraErrorKind::CouldNotOpenFile | YaraErrorKind::CouldNotMapFile => ScanError::Unreadable,
         // The bindings have no variants for these codes.
         YaraErrorKind::Unknown(TOO_MANY_FIBERS) => {
-            ScanError::Engine { message: "a regular expression leaves too much open (error 46)".to_owned() }
+            ScanError::Engine { message: "a regular expression is too complex (error 46)".to_owned() }
         }
         YaraErrorKind::Unknown(STACK_OVERFLOW) => {
             ScanError::Engine { message: "stack overflow while evaluating condition (error 25)".to_owned() }

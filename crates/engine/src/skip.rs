@@ -98,9 +98,9 @@ impl<'a> Selection<'a> {
         // Without a global rule, the others would match more files.
         let lost = statements.iter().zip(&decisions).find_map(|(statement, dropped)| match statement.kind {
             StatementKind::Rule { name, is_global: true } if dropped.is_some() && !self.is_kept(statement) => {
-                Some(format!("it depends on the global rule {name:?}, which is left out"))
+                Some(format!("it depends on the global rule {name:?}, which is skipped"))
             }
-            StatementKind::Include => Some("it may depend on global rules of an include that is left out".to_owned()),
+            StatementKind::Include => Some("it may depend on global rules of an include that is skipped".to_owned()),
             StatementKind::Rule { .. } | StatementKind::Import { .. } | StatementKind::Other => None,
         });
         if let Some(reason) = lost {
@@ -117,7 +117,7 @@ impl<'a> Selection<'a> {
     fn decide(&mut self, index: usize) -> Option<Dropped> {
         let statement = &self.statements[index];
         if statement.is_commented_out {
-            return Some(Dropped::with_reason(self.source, statement, "it is in a comment that is never closed"));
+            return Some(Dropped::with_reason(self.source, statement, "it is inside an unclosed comment"));
         }
         match statement.kind {
             StatementKind::Import { module } if self.modules.get(module) == Some(&None) => None,
@@ -140,7 +140,7 @@ impl<'a> Selection<'a> {
             if missing.is_some() || !self.is_kept(rule) {
                 self.unusable.insert(name, Unusable::Ambiguous);
             }
-            let reason = format!("the rule {name:?} is defined twice; the first definition stays");
+            let reason = format!("the rule {name:?} is defined twice; the first definition is kept");
             return Some(Dropped::with_reason(self.source, rule, reason));
         }
         let dropped = match missing.or_else(|| self.closed_set(name)) {
@@ -166,11 +166,11 @@ impl<'a> Selection<'a> {
     /// Returns a description of a dependency of the rule that is unavailable, if any.
     fn missing_dependency(&self, rule: &Statement<'_>) -> Option<String> {
         let describe = |name: &str, unusable: Unusable| match unusable {
-            Unusable::Dropped => format!("the rule {name:?}, which is left out"),
+            Unusable::Dropped => format!("the rule {name:?}, which is skipped"),
             Unusable::Ambiguous => format!("the rule {name:?}, which has two different definitions"),
         };
         let of_name = |name: &str| match (self.modules.get(name), self.unusable.get(name)) {
-            _ if name == PLACEHOLDER => Some("its file is left out".to_owned()),
+            _ if name == PLACEHOLDER => Some("its file is skipped".to_owned()),
             (Some(error), _) => error.clone(),
             (None, Some(unusable)) => Some(format!("it uses {}", describe(name, *unusable))),
             (None, None) => {

@@ -16,7 +16,7 @@ const MAX_SEQUENCES: usize = 40_000;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut arguments = std::env::args_os().skip(1).map(PathBuf::from);
-    let to = arguments.next().ok_or("say where to write, and which folders to learn from")?;
+    let to = arguments.next().ok_or("usage: learn OUTPUT DIRECTORY...")?;
     let mut open: Vec<_> = arguments.collect();
     let mut counts: [(HashMap<u32, u32>, f64); 3] = Default::default();
     while let Some(dir) = open.pop() {
@@ -41,7 +41,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Use each sequence's highest frequency in any file kind.
     let mut window_frequencies: HashMap<u32, f64> = HashMap::new();
     for (counts, total) in &counts {
-        println!("{total} places with {} different windows", counts.len());
+        println!("{total} positions with {} distinct windows", counts.len());
         for (four, count) in counts.iter().filter(|(_, count)| **count > 2) {
             let frequency = window_frequencies.entry(*four).or_default();
             *frequency = frequency.max(f64::from(*count) / total);
@@ -50,7 +50,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut window_frequencies: Vec<_> = window_frequencies.into_iter().collect();
     window_frequencies.sort_by(|one, other| other.1.total_cmp(&one.1));
     println!(
-        "the rarest that is kept has a share of {:?}",
+        "frequency of the rarest recorded sequence: {:?}",
         window_frequencies.get(MAX_SEQUENCES).map(|(_, frequency)| frequency)
     );
     let mut sketch = vec![0_u8; SKETCH_BYTES];

@@ -42,17 +42,17 @@ pub enum DefinedValue {
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DefinitionError {
-    #[error("write it as NAME=VALUE, for example environment=production")]
+    #[error("expected NAME=VALUE, for example environment=production")]
     NoValue,
     #[error(
-        "{name:?} cannot be a variable's name: that has only letters, digits and underscores, and does not begin with a digit"
+        "{name:?} is not a valid variable name: use only letters, digits and underscores, and do not start with a digit"
     )]
     Name { name: String },
-    #[error("{name:?} is a word of the rules' language; choose another name for the variable")]
+    #[error("{name:?} is a YARA keyword; choose another name for the variable")]
     Keyword { name: String },
     #[error("the value of {name} is too large for a number")]
     Number { name: String },
-    #[error("the value of {name} may have at most {MAX_TEXT_BYTES} bytes, and no NUL byte")]
+    #[error("the value of {name} must be at most {MAX_TEXT_BYTES} bytes long and contain no NUL byte")]
     Text { name: String },
 }
 

@@ -55,7 +55,7 @@ pub(crate) struct SkippedFile {
 impl SkippedFile {
     pub(crate) fn problem(&self) -> Problem {
         let path = display_path(&self.path);
-        let message = format!("{path} is left out: {}", self.reason);
+        let message = format!("{path} is skipped: {}", self.reason);
         Problem::for_file(&path, Severity::Warning, message).with_hint(Some(self.hint.to_owned()))
     }
 }
@@ -125,7 +125,7 @@ impl Walk {
             (true, true) if self.visited.insert(canonical.clone()) => {
                 self.found.files.push(RuleFile { path, canonical })
             }
-            (true, false) => self.skip(path, "it is no regular file", "copy what it yields into a file"),
+            (true, false) => self.skip(path, "it is not a regular file", "copy its content to a regular file"),
             (false, true) => self.other_files.push(path),
             (true, true) | (false, false) => {}
         }
@@ -133,14 +133,14 @@ impl Walk {
 
     fn visit_link(&mut self, path: PathBuf) -> Result<(), LoadError> {
         let Some((target, metadata)) = path.canonicalize().ok().zip(fs::metadata(&path).ok()) else {
-            self.skip(path, "it links to nothing that can be reached", "mend the link, or remove it");
+            self.skip(path, "it is a broken symbolic link", "fix or remove the link");
             return Ok(());
         };
         let is_relevant = metadata.is_dir() || is_rule_file(&path);
         let is_inside = self.found.roots.iter().any(|root| target.starts_with(root));
         if is_relevant && !is_inside && self.policy == SymlinkPolicy::Report {
-            let reason = format!("it links to {}, outside of the folder", display_path(&target));
-            self.skip(path, &reason, "give --follow-links to load it, or copy what it links to into the folder");
+            let reason = format!("it links to {}, outside the directory", display_path(&target));
+            self.skip(path, &reason, "pass --follow-links to load it, or copy the target into the directory");
             return Ok(());
         }
         if is_relevant && !is_inside {

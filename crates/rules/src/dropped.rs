@@ -52,7 +52,7 @@ impl Skipped {
     pub fn whole_source(source: &LoadedSource, problem: Problem) -> Self {
         let whole = Dropped { range: 0..source.text.len(), rule: None, whole_file: true, problem };
         let rules = statements(&source.text).into_iter().filter(|statement| statement.rule().is_some());
-        let rules = rules.map(|rule| Dropped::with_reason(source, &rule, "its file is left out"));
+        let rules = rules.map(|rule| Dropped::with_reason(source, &rule, "its file is skipped"));
         Self { dropped: [whole].into_iter().chain(rules).collect(), warnings: Vec::new() }
     }
 }

@@ -19,14 +19,14 @@ const PLACEHOLDER_BYTE: u8 = 1;
 
 /// Detects formats that are often mistaken for rule text: archives, compiled rules and UTF-16.
 pub(crate) fn detect_non_text(bytes: &[u8]) -> Option<NotRuleText> {
-    const EXTRACT_HINT: &str = "unpack it, and give the files that were in it";
-    const UTF8_HINT: &str = "save it as UTF-8; PowerShell does with `Out-File -Encoding utf8`";
+    const EXTRACT_HINT: &str = "extract it and pass the extracted files";
+    const UTF8_HINT: &str = "save it as UTF-8; in PowerShell, use `Out-File -Encoding utf8`";
     const ARCHIVES: [(&[u8], &str); 7] = [
         (b"PK\x03\x04", "it is a zip archive"),
-        (b"\x1f\x8b", "it is packed with gzip"),
-        (b"BZh", "it is packed with bzip2"),
-        (b"\xfd7zXZ\0", "it is packed with xz"),
-        (b"\x28\xb5\x2f\xfd", "it is packed with zstd"),
+        (b"\x1f\x8b", "it is compressed with gzip"),
+        (b"BZh", "it is compressed with bzip2"),
+        (b"\xfd7zXZ\0", "it is compressed with xz"),
+        (b"\x28\xb5\x2f\xfd", "it is compressed with zstd"),
         (b"7z\xbc\xaf\x27\x1c", "it is a 7z archive"),
         (b"Rar!\x1a\x07", "it is a rar archive"),
     ];
@@ -41,8 +41,8 @@ pub(crate) fn detect_non_text(bytes: &[u8]) -> Option<NotRuleText> {
         .strip_prefix(b"YARA")
         .is_some_and(|rest| rest.starts_with(b"-X") || rest.first().is_some_and(|&byte| byte < b' '))
     {
-        let hint = "give the text that they were compiled from";
-        return Some(NotRuleText { description: "it holds compiled rules", hint });
+        let hint = "pass the source files that they were compiled from";
+        return Some(NotRuleText { description: "it contains compiled rules", hint });
     }
     let is_utf16 = matches!(
         bytes,

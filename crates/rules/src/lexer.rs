@@ -232,10 +232,10 @@ pub fn unsafe_syntax(text: &str) -> Vec<SyntaxProblem> {
         reject("a metadata value must be UTF-8 once its escapes are resolved", span);
     }
     if let Some(at) = text.bytes().position(|byte| byte == 0) {
-        reject("a NUL byte cannot stand in a rule", at..at + 1);
+        reject("a rule cannot contain a NUL byte", at..at + 1);
     }
     for span in invalid_imports(text) {
-        reject("a module's name consists of letters, digits and underscores", span);
+        reject("a module name may contain only letters, digits and underscores", span);
     }
     let mut depth = 0_usize;
     let mut reported = false;
@@ -250,7 +250,7 @@ pub fn unsafe_syntax(text: &str) -> Vec<SyntaxProblem> {
             }
             Kind::Punct(b')' | b']' | b'}') => depth = depth.saturating_sub(1),
             Kind::Quoted | Kind::Other if range.len() > MAX_TEXT_BYTES && is_too_long(&text[range.clone()]) => {
-                reject(&format!("this text is longer than {MAX_TEXT_BYTES} bytes, the limit of libyara"), range);
+                reject(&format!("this string is longer than {MAX_TEXT_BYTES} bytes, the limit of libyara"), range);
             }
             Kind::Word | Kind::Quoted | Kind::Punct(_) | Kind::Other => {}
         }

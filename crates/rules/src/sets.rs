@@ -25,8 +25,8 @@ pub fn oversized_sets(text: &str) -> Vec<SyntaxProblem> {
         }
         if total > MAX_SET_MEMBERS {
             let message =
-                format!("the wildcard rule sets of this file have more than {MAX_SET_MEMBERS} members in all");
-            let hint = "evaluate a large set once in a private rule, and name that rule in the others".to_owned();
+                format!("the wildcard rule sets of this file have more than {MAX_SET_MEMBERS} members in total");
+            let hint = "evaluate a large set once in a private rule, and reference that rule in the others".to_owned();
             problems.push(SyntaxProblem { message, span, hint: Some(hint) });
         }
     }

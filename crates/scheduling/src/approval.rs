@@ -8,7 +8,7 @@ use types::{CorpusId, CorpusKey, CorpusSpec, Tenant, Timestamp};
 /// The log format that introduced [`ApprovalCommand`].
 pub const APPROVALS_FORMAT: u32 = 6;
 
-/// The listing error of a suspended corpus.
+/// The listing error of a suspended corpus. Like [`RESUMED`], it is replicated state, so its text must not change.
 pub(crate) const SUSPENDED: &str =
     "suspended because its location is no longer approved; a curator can approve it with `dragnet approval add`";
 /// The listing error of a resumed corpus, which keeps its hunts from counting as caught up until it is listed.

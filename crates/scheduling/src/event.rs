@@ -104,6 +104,9 @@ pub enum Event {
 }
 
 /// The reason why a command was rejected without effect. Clients can cause these, so they never panic.
+///
+/// The messages for users' commands are stored in audit records, which are replicated state. Changing one makes members
+/// on different releases diverge.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Rejection {
     #[error("there is no such corpus")]
@@ -112,12 +115,12 @@ pub enum Rejection {
     UnknownRuleset,
     #[error("the session has ended; open a new one")]
     SessionNotLive,
-    #[error("the lease has ended; its work is owed to somebody else or done")]
+    #[error("the lease has ended; its job is done or will be reassigned")]
     LeaseNotLive,
-    #[error("the work is not owed any more")]
+    #[error("the work is no longer pending")]
     #[serde(rename = "NotOwed")]
     NotPending,
-    #[error("the lease is for other work")]
+    #[error("the lease is for a different kind of job")]
     WrongWork,
     #[error("a corpus keeps its url; add another corpus for {url:?}")]
     #[serde(rename = "UrlFixed")]

@@ -31,7 +31,7 @@ fn accepts_valid_rules_with_modules_and_externals() {
 
 #[test]
 fn reports_problems_with_locations() {
-    assert_eq!(problem("rule r {\n  condition: true and nope\n}"), at(2, 23, 4, "nothing is called \"nope\" here"));
+    assert_eq!(problem("rule r {\n  condition: true and nope\n}"), at(2, 23, 4, "undefined identifier \"nope\""));
     assert_eq!(problem("rule r {\n  condition:\n $a }"), at(3, 2, 2, "the rule has no pattern $a"));
     assert_eq!(
         problem("rule r {\n strings:\n  $a = \"x\"\n  $b = \"y\"\n condition:\n  $a\n}"),
@@ -41,7 +41,7 @@ fn reports_problems_with_locations() {
         problem("rule r { condition: true }\nrule r { condition: true }"),
         at(2, 6, 1, "the rule \"r\" is defined twice")
     );
-    assert_eq!(problem("import \"pee\"\nrule r { condition: pee.is_pe }"), at(1, 9, 3, "there is no module \"pee\""));
+    assert_eq!(problem("import \"pee\"\nrule r { condition: pee.is_pe }"), at(1, 9, 3, "unknown module \"pee\""));
     assert_eq!(
         problem("rule a1 { condition: true } rule b { condition: any of (a*) }\nrule a2 { condition: true }").0,
         2
@@ -64,7 +64,7 @@ fn hints_suggest_a_fix() {
     assert_eq!((copied.line, copied.column, copied.length), (2, 16, 1), "{copied:?}");
     assert!(copied.hint.as_ref().unwrap().contains("a plain quotation mark"));
     let blank = problems("rule r { condition:\u{a0}true }");
-    assert!(blank.iter().any(|problem| problem.hint.as_ref().is_some_and(|hint| hint.contains("write a plain blank"))));
+    assert!(blank.iter().any(|problem| problem.hint.as_ref().is_some_and(|hint| hint.contains("an ASCII space"))));
 }
 
 #[test]
@@ -218,7 +218,7 @@ fn rejects_incomplete_trailing_statements() {
 fn reports_the_start_of_an_unclosed_construct() {
     let whole = "rule whole { condition: true }\n";
     for (open, what) in
-        [("  /* rule lost { condition: true }", "comment"), ("  \"open", "text"), ("  /open", "expression")]
+        [("  /* rule lost { condition: true }", "comment"), ("  \"open", "string"), ("  /open", "regular expression")]
     {
         let (line, column, _, message) = problem(&format!("{whole}{open}"));
         assert_eq!((line, column), (2, 3), "{open}: {message}");

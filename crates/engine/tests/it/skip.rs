@@ -67,7 +67,7 @@ fn reports_errors_at_their_original_location() {
         skip("rule a { condition: true } rule b { condition: a and nope }\nrule c {\n condition:\n  $x }");
     let lines: Vec<_> = skipped.iter().map(ToString::to_string).collect();
     let expected =
-        ["n.yar:1:54: nothing is called \"nope\" here (rule b)", "n.yar:4:3: the rule has no pattern $x (rule c)"];
+        ["n.yar:1:54: undefined identifier \"nope\" (rule b)", "n.yar:4:3: the rule has no pattern $x (rule c)"];
     assert_eq!(lines, expected);
 }
 

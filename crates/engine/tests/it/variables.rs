@@ -193,7 +193,7 @@ fn rejects_conflicting_definitions() {
     assert_eq!(error_for(&["a=1", "a=2"]), "a is defined twice");
     assert!(error_for(&["md5=x"]).starts_with("md5 is built in and cannot be defined"));
     let named = problems("rule level { condition: true }", &[definition("level=1")]);
-    assert_eq!(named, ["\"level\" is a variable that is defined for these rules"]);
+    assert_eq!(named, ["\"level\" is already defined as a variable"]);
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn an_unknown_module_is_reported_once() {
         rule a { condition: androguard.activity(/x/) }
         rule b { condition: androguard.certificate.issuer(/x/) }
         rule c { condition: nothing }";
-    let expected = ["there is no module \"androguard\"", "nothing is called \"nothing\" here"];
+    let expected = ["unknown module \"androguard\"", "undefined identifier \"nothing\""];
     assert_eq!(problems(text, &[]), expected);
 }
 

@@ -37,7 +37,7 @@ impl Display for PreconditionDisplay<'_> {
         let literal = |number: &u32| &self.literals[*number as usize];
         match self.precondition {
             Precondition::Always => f.write_str("anything"),
-            Precondition::Never => f.write_str("nothing that a file can be"),
+            Precondition::Never => f.write_str("nothing (no file can match)"),
             Precondition::Contains(number) => write!(f, "{}", literal(number)),
             Precondition::Pieces(pieces) => {
                 f.write_str("{ ")?;

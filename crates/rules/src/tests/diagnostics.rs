@@ -4,7 +4,7 @@ use crate::{LoadedSource, Problem, Severity, render, syntax_problems};
 fn problem(text: &str, what: &str) -> Problem {
     let source = LoadedSource::from_source(&source("bad/rule", text));
     let at = text.find(what).unwrap();
-    Problem::at(&source, Severity::Error, "nothing is called that here", at..at + what.len()).with_label("not found")
+    Problem::at(&source, Severity::Error, "undefined identifier", at..at + what.len()).with_label("not found")
 }
 
 #[test]
@@ -13,7 +13,7 @@ fn renders_source_line_with_annotation() {
         problem("rule a {\n\tcondition: é and nope\n}\n", "nope").with_hint(Some("name a rule above".to_owned()));
     assert_eq!((problem.line, problem.column, problem.length), (2, 19, 4));
     let expected = "\
-error: nothing is called that here
+error: undefined identifier
  --> bad/rule.yar:2:19
   |
 2 |     condition: é and nope

@@ -163,7 +163,7 @@ fn derives_preconditions_from_conditions() {
             ("1 of them", r#"one of ("AX", "BY", "CZ")"#),
             ("2 of them", r#"2 of ("AX", "BY", "CZ")"#),
             ("3 of them", r#""AX" and "BY" and "CZ""#),
-            ("4 of them", "nothing that a file can be"),
+            ("4 of them", "nothing (no file can match)"),
             ("34% of them", r#"2 of ("AX", "BY", "CZ")"#),
             ("any of ($b*)", r#"one of ("BY", "CZ")"#),
             ("2 of ($a, $a)", r#""AX""#),
@@ -202,14 +202,14 @@ fn derives_preconditions_from_conditions() {
             ("uint32(uint32(0x3c)) == 0x4550", "uint32(uint32(0x3c)) == 0x4550"),
             ("not filesize < 2KB and filesize < 1 << 20", "filesize >= 0x800 and filesize < (1 << 0x14)"),
             ("filesize < 3 == true", "anything"),
-            ("false", "nothing that a file can be"),
+            ("false", "nothing (no file can match)"),
             ("pe.is_pe", "a file that begins with MZ"),
             ("pe.overlay.size > 5", "pe.overlay.size > 5"),
             (
                 "pe.imphash() == \"0123456789abcdef0123456789abcdef\"",
                 r#"a file that begins with MZ and pe.imphash() == "0123456789abcdef0123456789abcdef""#,
             ),
-            ("pe.imphash() == \"0123456789ABCDEF0123456789abcdef\"", "nothing that a file can be"),
+            ("pe.imphash() == \"0123456789ABCDEF0123456789abcdef\"", "nothing (no file can match)"),
             (
                 "pe.exports(\"Run\")",
                 r#"a file that begins with MZ and "RUN" nocase and a function "RUN" nocase that it exports"#,
@@ -246,7 +246,7 @@ fn count_comparison_requires_a_distinguishing_literal() {
     let keyed = "one of (\"http\", \"iuuq\", \"jvvr\")";
     assert_eq!(of("$a = \"http\" xor(0-2) $b = \"http\""), format!("{keyed} and one of (\"iuuq\", \"jvvr\")"));
     assert_eq!(of("$a = \"http\" xor(0-2) $b = \"http\" fullword"), keyed, "not each of them is a word");
-    assert_eq!(of("$a = \"http\" $b = \"http\""), "nothing that a file can be");
+    assert_eq!(of("$a = \"http\" $b = \"http\""), "nothing (no file can match)");
     assert_eq!(of("$a = \"http\" $b = \"http\" nocase"), "\"http\"");
 }
 

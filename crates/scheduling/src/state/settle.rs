@@ -1,4 +1,7 @@
 //! Commits the results of scan attempts.
+//!
+//! The failure reasons written here are replicated state. Changing their text makes members on different releases
+//! diverge.
 
 use std::sync::Arc;
 

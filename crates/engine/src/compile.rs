@@ -100,7 +100,9 @@ pub fn compile(parts: &[Part<'_>]) -> Result<Compiled, CompileFailure> {
             if failing.is_empty() {
                 // The parts compile separately but not together, so they exceed a libyara limit. Report all of them.
                 failing.extend(
-                    (0..parts.len()).map(|part| blame((part, format!("fails only in combination with other rulesets: {together}")))),
+                    (0..parts.len()).map(|part| {
+                        blame((part, format!("fails only in combination with other rulesets: {together}")))
+                    }),
                 );
             }
             Err(CompileFailure { parts: failing })
@@ -230,7 +232,8 @@ pub(crate) fn new_compiler(
 /// The bindings unwrap these values. During a scan, that would abort the process because C frames are on the stack.
 /// Here the panic can be caught. `rules::unsafe_syntax` should already have rejected such rules.
 pub(crate) fn finish(compiler: Compiler) -> Result<Rules, String> {
-    let rules = compiler.compile_rules().map_err(|error| format!("libyara failed to finish compiling: {}", error.kind))?;
+    let rules =
+        compiler.compile_rules().map_err(|error| format!("libyara failed to finish compiling: {}", error.kind))?;
     let readable = panic::catch_unwind(panic::AssertUnwindSafe(|| rules.get_rules().len()));
     readable.map_err(|_| "a rule's name, tag or metadata is not UTF-8".to_owned())?;
     Ok(rules)

@@ -39,8 +39,7 @@ impl<'a> Dialect<'a> {
             let Some(YaraXFeature { description, span }) = yara_x_feature(statement.text, error) else { continue };
             let span = statement.range.start + span.start..statement.range.start + span.end;
             let message = format!("{description} is only available in YARA-X; Dragnet's engine is libyara");
-            let hint =
-                "rewrite the rule for YARA 4, or skip it with --skip-invalid (skipInvalid in a YaraRuleset)";
+            let hint = "rewrite the rule for YARA 4, or skip it with --skip-invalid (skipInvalid in a YaraRuleset)";
             let problem = Problem::at(self.source, Severity::Error, message, span);
             self.explained.insert(index);
             return Explanation::YaraX(problem.with_label("written for YARA-X").with_hint(Some(hint.to_owned())));

@@ -45,7 +45,11 @@ pub const EXTERNALS: [External; 11] = [
     external("filepath", ExternalKind::Text, "the file's absolute path"),
     external("extension", ExternalKind::Text, "extension with its dot, in lower case, or empty"),
     external("file_size", ExternalKind::Integer, "size in bytes, the same as filesize"),
-    external(FILETYPE, ExternalKind::Text, "file type detected from the magic bytes, such as EXE, ELF or PDF; otherwise UNKNOWN"),
+    external(
+        FILETYPE,
+        ExternalKind::Text,
+        "file type detected from the magic bytes, such as EXE, ELF or PDF; otherwise UNKNOWN",
+    ),
     external(MD5, ExternalKind::Text, "MD5 of the content in lower-case hexadecimal"),
     external(OWNER, ExternalKind::Text, "name of the account that owns the file; empty in buckets"),
     dataset_external(

@@ -49,7 +49,7 @@ fn text(text: &str) -> CString {
 fn md5(bytes: &[u8]) -> String {
     let mut hex = String::new();
     for byte in Md5::digest(bytes) {
-        write!(hex, "{byte:02x}").expect("a String takes all that is written");
+        write!(hex, "{byte:02x}").expect("writing to a String cannot fail");
     }
     hex
 }

@@ -4,7 +4,7 @@
 //! which is discarded if the file changed. Truncating the file kills this process, which is handled like any other
 //! scanner crash and affects only that file. Mapping saves up to 0.5 GB per scanner that would duplicate the page
 //! cache.
-#![expect(unsafe_code, reason = "see above")]
+#![expect(unsafe_code, reason = "the module comment explains why it is sound")]
 
 use std::{fs::File, ptr::NonNull, slice};
 

@@ -30,7 +30,11 @@ pub fn slots(four: u32) -> [usize; 2] {
 
 /// Converts a frequency per position to a sketch value.
 pub fn encode_frequency(frequency: f64) -> u8 {
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is clamped")]
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "the value is clamped to the range of u8"
+    )]
     let value = ((frequency.log2() - MIN_LOG_FREQUENCY) * STEPS).clamp(0.0, 255.0) as u8;
     value
 }

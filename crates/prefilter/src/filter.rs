@@ -320,7 +320,11 @@ mod tests {
                 |text: &[u8], start: usize, behind: usize| [&vec![b'-'; start][..], text, &vec![b'-'; behind]].concat();
             for start in (0..20).chain(CHUNK_BYTES - 40..CHUNK_BYTES + 10).chain([2 * CHUNK_BYTES - 1]) {
                 for behind in [0, 1, 9, CHUNK_BYTES] {
-                    assert_eq!(find(&actual(&text, start, behind)), [number], "{text:?} at {start}, {behind} behind");
+                    assert_eq!(
+                        find(&actual(&text, start, behind)),
+                        [number],
+                        "{text:?} at {start}, {behind} bytes after it"
+                    );
                 }
             }
             *text.last_mut().unwrap() ^= 0x81;

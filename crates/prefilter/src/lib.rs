@@ -94,7 +94,7 @@ impl Prefilter {
             let mut number = |literal| {
                 *numbers.entry(literal).or_insert_with(|| {
                     literals.push(literal.clone());
-                    u32::try_from(literals.len() - 1).expect("each takes bytes of a ruleset")
+                    u32::try_from(literals.len() - 1).expect("the ruleset size limit bounds the number of literals")
                 })
             };
             let part_numbers: Vec<_> = part.literals().iter().map(&mut number).collect();

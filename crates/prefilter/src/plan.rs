@@ -164,7 +164,11 @@ impl Costs<'_> {
             Precondition::Contains(literal) => match self.anchors[*literal as usize] {
                 _ if in_filter[*literal as usize] => 4,
                 // A rarer literal is more likely to short-circuit the rest.
-                #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a share of places")]
+                #[expect(
+                    clippy::cast_possible_truncation,
+                    clippy::cast_sign_loss,
+                    reason = "the frequency is small and not negative"
+                )]
                 Some(anchor) => 1000 + (anchor.frequency.max(self.stats.frequency(*literal)) * 1e9) as u64,
                 None => 1_000_000_000,
             },

@@ -128,7 +128,7 @@ pub(crate) fn load_u64(folded: &Folded, at: usize) -> u64 {
     folded[at..].first_chunk().map_or(0, |eight| u64::from_le_bytes(*eight))
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "half of it")]
+#[expect(clippy::cast_possible_truncation, reason = "truncation selects the low half")]
 const fn halves(window: u64) -> [u32; 2] {
     [window as u32, (window >> 32) as u32]
 }

@@ -176,7 +176,7 @@ fn quoted(text: &str) -> String {
         match byte {
             b'"' | b'\\' => quoted.extend(['\\', char::from(byte)]),
             b' '..=b'~' => quoted.push(char::from(byte)),
-            _ => write!(quoted, "\\x{byte:02x}").expect("a String takes all that is written"),
+            _ => write!(quoted, "\\x{byte:02x}").expect("writing to a String cannot fail"),
         }
     }
     quoted.push('"');

@@ -65,7 +65,7 @@ impl Units {
         let mut numbers: HashMap<Literal, u32> = HashMap::new();
         for (((source_index, _), (units, literals)), index) in by_source.iter().zip(analyzed).zip(0..) {
             let mut number = |literal| {
-                let next = u32::try_from(numbers.len()).expect("each takes bytes of a ruleset");
+                let next = u32::try_from(numbers.len()).expect("the ruleset size limit bounds the number of literals");
                 *numbers.entry(literal).or_insert(next)
             };
             let of_source: Vec<_> = literals.into_iter().map(&mut number).collect();

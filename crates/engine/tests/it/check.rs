@@ -14,7 +14,7 @@ fn problems(text: &str) -> Vec<Problem> {
 /// Returns the line, column, length and message of the only error.
 fn problem(text: &str) -> (usize, usize, usize, String) {
     let found: Vec<_> = problems(text).into_iter().filter(|problem| problem.severity == Severity::Error).collect();
-    let [problem] = &found[..] else { panic!("one problem, not {found:#?}") };
+    let [problem] = &found[..] else { panic!("expected one problem, got {found:#?}") };
     (problem.line, problem.column, problem.length, problem.message.clone())
 }
 
@@ -127,13 +127,13 @@ fn suggests_an_include_for_a_rule_in_another_file() {
     };
     write("lib/common.yar", "private rule is_elf { condition: uint32(0) == 0x464c457f }");
     write("a/bot.yar", "rule bot { condition: is_elf } rule early { condition: later } rule later { condition: true }");
-    let [common, later] = &hints()[..] else { panic!("two problems, not {:#?}", hints()) };
+    let [common, later] = &hints()[..] else { panic!("expected two problems, got {:#?}", hints()) };
     assert!(common.contains("common.yar has a rule of that name"), "{common}");
     assert!(later.contains("further down"), "{later}");
     let line = common.split_once("this file: ").unwrap().1;
     assert_eq!(line, "include \"../lib/common.yar\"");
     write("a/bot.yar", &format!("{line}\nrule bot {{ condition: is_elf }}"));
-    assert_eq!(hints(), [""; 0], "the line does what is said");
+    assert_eq!(hints(), [""; 0], "the suggested include fixes the error");
 }
 
 #[test]

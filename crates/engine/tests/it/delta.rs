@@ -50,7 +50,7 @@ pub(crate) fn assert_delta(from: &RulesetArtifact, to: &RulesetArtifact, samples
         .filter(|(_, unit, _)| delta.carried.binary_search(unit).is_ok());
     let mut together: BTreeSet<_> = carried.collect();
     for finding in findings(&delta, samples) {
-        assert!(together.insert(finding), "nothing is found twice");
+        assert!(together.insert(finding), "duplicate finding");
     }
     let full = findings(&program(to, None), samples);
     assert_eq!(together, full, "\nfrom {:#?}\nto {:#?}\ndelta {:#?}", from.sources, to.sources, delta.units);
@@ -85,7 +85,7 @@ fn new_units(namespace: &str, edit: impl Fn(&str) -> String) -> usize {
     let mut sources = base();
     let edited = sources.iter_mut().find(|source| source.namespace == namespace).unwrap();
     let text = edit(&edited.text);
-    assert_ne!(text, edited.text, "the edit must edit");
+    assert_ne!(text, edited.text, "the edit changed nothing");
     edited.text = text;
     assert_delta(&split(base()), &split(sources), &samples())
 }
@@ -129,7 +129,7 @@ fn adding_a_rule_rescans_one_unit() {
 #[test]
 fn changing_a_dependency_rescans_its_dependents() {
     assert_eq!(replaced("one", "filesize < 100", "filesize < 10"), 3, "is_small, beta, two_of");
-    assert_eq!(replaced("one", "private rule is_small", "rule is_small"), 3, "it reports now");
+    assert_eq!(replaced("one", "private rule is_small", "rule is_small"), 3, "the rule is no longer private");
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn changing_a_global_rule_rescans_only_its_source() {
 #[test]
 fn cosmetic_edits_rescan_nothing() {
     assert_eq!(new_units("one", |text| text.replace("rule ", "// why\n  rule /* what */ ")), 0);
-    assert_eq!(new_units("one", |text| format!("import \"pe\"\n{text}")), 0, "an import nobody uses");
+    assert_eq!(new_units("one", |text| format!("import \"pe\"\n{text}")), 0, "unused import");
     let alpha = "rule alpha : greek { meta: n = 1 strings: $a = \"alpha\" condition: $a }\n";
     assert_eq!(
         new_units("one", |text| text.replace(alpha, "").replace("rule two_of", &(alpha.to_owned() + "rule two_of"))),

@@ -20,7 +20,7 @@ fn assert_matches(cases: &[(&str, Vec<u8>)]) {
     let rule = |rule: &str| format!("import \"pe\" import \"elf\" rule r {{ {rule} }}");
     let found = cases.iter().map(|(written, bytes)| (*written, rule_matches(&rule(written), bytes)));
     let wrong: Vec<_> = found.filter(|(_, fires)| *fires != [true; 2]).collect();
-    assert!(wrong.is_empty(), "whether it fires for all, and with the sieve: {wrong:#?}");
+    assert!(wrong.is_empty(), "matches without and with the prefilter: {wrong:#?}");
 }
 
 fn wide(text: &str) -> Vec<u8> {

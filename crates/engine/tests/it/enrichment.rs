@@ -43,7 +43,11 @@ fn enrichment_does_not_leak_between_files() {
     assert_eq!(matched(known_file()), ["good", "named"]);
     assert_eq!(matched(EnrichmentVars::default()), ["bad", "unnamed"]);
     assert_eq!(matched(EnrichmentVars::new(true, "", "", 0)), ["good", "unnamed"]);
-    assert_eq!(matched(EnrichmentVars::new(false, "core\0utils", "9.1", i64::MAX)), ["bad"], "texts end at a NUL byte");
+    assert_eq!(
+        matched(EnrichmentVars::new(false, "core\0utils", "9.1", i64::MAX)),
+        ["bad"],
+        "strings end at a NUL byte"
+    );
 }
 
 #[test]

@@ -217,7 +217,7 @@ fn prefilter_preserves_results_for_random_conditions() {
         (run, pairs, found, rules) = (run + more_run, pairs + more_pairs, found + more_found, rules + count);
     }
     assert!(run * 5 > pairs && run * 10 < pairs * 9, "{run} of {pairs} run");
-    assert!(found > rules && rejected < rules * 2, "{found} hits of {rules} rules, {rejected} refused");
+    assert!(found > rules && rejected < rules * 2, "{found} hits of {rules} rules, {rejected} rejected");
 }
 
 #[test]

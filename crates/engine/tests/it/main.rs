@@ -1,6 +1,6 @@
 //! Integration tests that run rules through libyara: matching, validation and incremental rescans.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may fail as tests do")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod check;
 mod costs;

@@ -378,10 +378,10 @@ fn prefilter_preserves_results_for_random_rules() {
             found += hits;
         }
     }
-    let counted = format!("{programs} programs, {files} files, {filtered_out} told apart, {found} hits");
+    let counted = format!("{programs} programs, {files} files, {filtered_out} filtered out, {found} hits");
     println!("{counted}");
     let enough = filtered_out * 20 > files && found * 8 > files;
-    assert!(enough && programs as u64 * 2 > seeds(), "the generator makes what is worth a test: {counted}");
+    assert!(enough && programs as u64 * 2 > seeds(), "the generator produced too few useful cases: {counted}");
 }
 
 /// Returns the number of seeds to test. The test has passed with 30,000.

@@ -139,8 +139,8 @@ fn incremental_rescans_equal_full_scans_after_random_edits() {
             (sources, current) = (edited, next);
         }
     }
-    assert!(steps > 60 && all > 300, "the generator makes rulesets that compile: {steps} steps, {all} units");
-    assert!(new * 2 < all, "edits leave most units alone: {new} of {all}");
+    assert!(steps > 60 && all > 300, "too few generated rulesets compile: {steps} steps, {all} units");
+    assert!(new * 2 < all, "edits changed too many units: {new} of {all}");
 }
 
 #[test]
@@ -197,5 +197,5 @@ fn mangled_rules_never_abort_the_process() {
             crate::program_hits(&crate::loaded(&program.units, engine::PrefilterMode::default()), b"alpha x");
         }
     }
-    assert!((100..2900).contains(&accepted), "{accepted} accepted: some of both");
+    assert!((100..2900).contains(&accepted), "expected both valid and invalid sources; {accepted} were accepted");
 }

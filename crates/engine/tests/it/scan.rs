@@ -13,7 +13,7 @@ fn hit_contains_rule_details_and_matches() {
         strings: $a = "ab" $p = "cd" private $b = /c.*/ condition: any of them }"#;
     let found = hits(&compiled(&[source("dir/n", text)]), b"ab cde ab");
     let [Hit { part, namespace, rule, tags, metadata, matches, truncated }] = &found[..] else {
-        panic!("one hit, not {found:?}")
+        panic!("expected one hit, got {found:?}")
     };
     assert_eq!((*part, &namespace[..], &rule[..], *truncated), (0, "dir/n", "r", false));
     assert_eq!(tags, &["t1", "t2"]);
@@ -47,7 +47,7 @@ fn external_variables_describe_the_file() {
     let mut scanner = compiled.scanner().unwrap();
     let mut count = |path: &[u8], size| scanner.scan_mem(b"", &FileVars::new(path, size), TIMEOUT).unwrap().len();
     assert_eq!(count(b"x/y/A.tar.GZ", 7), 1);
-    assert_eq!(count(b"x/y/A.tar.GZ", 8), 0, "one scanner serves all files, with each file's own facts");
+    assert_eq!(count(b"x/y/A.tar.GZ", 8), 0, "variables are reset for each file");
     assert_eq!(count(b"A.tar.GZ", 7), 0);
     assert_eq!(matching_rules("rule r { condition: filename == \"sample.bin\" }", b"").len(), 1);
     let raw = "rule r { condition: filename == \"\\xff\" and extension == \"\" }";
@@ -164,7 +164,7 @@ fn expanded_rule_sets_match_like_separate_sources() {
     assert_eq!(names(&program.units.sources_for(program.units.iter())), alone);
     assert!(!alone.iter().any(|(_, rule)| rule == "a2" || rule == "b"));
     // This is why sets are expanded: otherwise libyara counts `a1` once per namespace, and `b` matches.
-    assert_ne!(names(&sources), alone, "libyara was mended: the sets need not be written out any more");
+    assert_ne!(names(&sources), alone, "libyara was fixed, so sets no longer need to be expanded");
 }
 
 #[test]

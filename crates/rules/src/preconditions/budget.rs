@@ -96,7 +96,7 @@ impl<'s> Analysis<'s> {
 
     pub(super) fn intern(&self, literal: Literal) -> u32 {
         let mut literals = self.literals.borrow_mut();
-        let next = u32::try_from(literals.len()).expect("each takes steps");
+        let next = u32::try_from(literals.len()).expect("the step budget bounds the number of literals");
         *literals.entry(literal).or_insert(next)
     }
 

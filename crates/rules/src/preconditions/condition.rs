@@ -375,7 +375,7 @@ fn quantified(quantifier: Quantifier, members: Vec<Precondition>) -> Preconditio
         Quantifier::AtLeast(count) => Precondition::at_least(count, members),
         Quantifier::Percent(percent) => {
             // Use the same arithmetic as libyara, including its rounding.
-            #[expect(clippy::cast_precision_loss, reason = "a rule has no more patterns than a float counts")]
+            #[expect(clippy::cast_precision_loss, reason = "pattern counts are exact in an f64")]
             let reaches = |found: &usize| *found as f64 / members.len() as f64 * 100.0 >= f64::from(percent);
             let enough = (1..=members.len()).find(reaches);
             enough.map_or(Precondition::Never, |enough| Precondition::at_least(enough, members))

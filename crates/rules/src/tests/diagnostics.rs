@@ -22,7 +22,7 @@ error: undefined identifier
   = help: name a rule above
 ";
     assert_eq!(render(std::slice::from_ref(&problem), false), expected);
-    assert!(render(&[problem], true).contains('\u{1b}'), "colours when asked for");
+    assert!(render(&[problem], true).contains('\u{1b}'), "expected ANSI color codes");
 }
 
 #[test]

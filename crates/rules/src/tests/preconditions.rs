@@ -245,7 +245,7 @@ fn count_comparison_requires_a_distinguishing_literal() {
     let of = |patterns: &str| of_patterns(patterns, "#a > #b");
     let keyed = "one of (\"http\", \"iuuq\", \"jvvr\")";
     assert_eq!(of("$a = \"http\" xor(0-2) $b = \"http\""), format!("{keyed} and one of (\"iuuq\", \"jvvr\")"));
-    assert_eq!(of("$a = \"http\" xor(0-2) $b = \"http\" fullword"), keyed, "not each of them is a word");
+    assert_eq!(of("$a = \"http\" xor(0-2) $b = \"http\" fullword"), keyed, "not every occurrence is a full word");
     assert_eq!(of("$a = \"http\" $b = \"http\""), "nothing (no file can match)");
     assert_eq!(of("$a = \"http\" $b = \"http\" nocase"), "\"http\"");
 }

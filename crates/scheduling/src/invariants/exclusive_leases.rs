@@ -13,7 +13,7 @@ pub(super) fn check(step: &Step<'_>) {
             Work::List { corpus } => (*corpus, None),
         };
         assert!(leased.insert(what), "{what:?} is leased twice");
-        let session = step.after.session(lease.session).expect("a lease dies with its session");
+        let session = step.after.session(lease.session).expect("the lease's session is live");
         assert!(session.leases.contains(&id));
     }
     let scans = leased.iter().filter(|(_, segment)| segment.is_some()).count() as u64;

@@ -28,7 +28,7 @@ pub(super) fn check(step: &Step<'_>) {
                 let now = after.attempts_of(segment);
                 let grown = now.acquired >= before.acquired && now.failed >= before.failed && now.lost >= before.lost;
                 assert!(done || new_version || rescanned || grown, "{before:?} became {now:?}");
-                assert!(!done || now == Default::default(), "done, yet {now:?}");
+                assert!(!done || now == Default::default(), "attempts of a done segment were not reset: {now:?}");
             }
         }
     }

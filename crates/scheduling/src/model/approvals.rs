@@ -58,7 +58,8 @@ impl Model {
                 events.extend(self.resume(id));
             } else if self.suspended.insert(id) {
                 events.extend(self.end_leases(|(Work::Scan { corpus, .. } | Work::List { corpus })| *corpus == id));
-                self.corpora.get_mut(&id).expect("it has an author").last_error = Some(SUSPENDED.to_owned());
+                self.corpora.get_mut(&id).expect("a corpus with an author exists").last_error =
+                    Some(SUSPENDED.to_owned());
                 events.push(Event::CorpusSuspended { corpus: id });
             }
         }

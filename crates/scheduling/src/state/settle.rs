@@ -100,7 +100,7 @@ impl State {
         events.push(Event::SegmentDone { corpus: corpus_id, segment, ruleset: target.ruleset, version: target.to });
     }
 
-    #[expect(clippy::too_many_arguments, reason = "one attempt is named by all of them")]
+    #[expect(clippy::too_many_arguments, reason = "they identify one attempt")]
     fn fail(
         &mut self,
         lease: LeaseId,

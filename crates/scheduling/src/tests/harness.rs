@@ -29,7 +29,7 @@ impl Job {
     pub(super) fn segment(&self) -> SegmentOrdinal {
         match &self.work {
             Work::Scan { segment, .. } => *segment,
-            Work::List { .. } => panic!("{self:?} is no scan"),
+            Work::List { .. } => panic!("{self:?} is not a scan"),
         }
     }
 
@@ -42,7 +42,7 @@ impl Job {
     pub(super) fn targets(&self) -> &[Target] {
         match &self.work {
             Work::Scan { targets, .. } => targets,
-            Work::List { .. } => panic!("{self:?} is no scan"),
+            Work::List { .. } => panic!("{self:?} is not a scan"),
         }
     }
 
@@ -119,10 +119,10 @@ impl Scenario {
         let before = self.state.clone();
         match self.commit(command).as_slice() {
             [Event::Rejected { rejection }] => {
-                assert_eq!(self.state, before, "what is refused changes nothing");
+                assert_eq!(self.state, before, "a rejected command must not change the state");
                 rejection.clone()
             }
-            events => panic!("not refused: {events:?}"),
+            events => panic!("not rejected: {events:?}"),
         }
     }
 
@@ -252,7 +252,7 @@ impl Scenario {
     /// Grants and finishes jobs until there are none left. Returns their number.
     pub(super) fn finish_all(&mut self) -> usize {
         let mut jobs = 0;
-        while let Some(job) = self.grant_to("diligent") {
+        while let Some(job) = self.grant_to("finisher") {
             self.finish(&job);
             jobs += 1;
         }
@@ -301,7 +301,7 @@ impl Scenario {
         let mut hunts = self.state.hunts();
         let hunt = hunts
             .find(|hunt| (hunt.corpus_id, hunt.ruleset_id, hunt.version.number.0) == (corpus, ruleset, version))
-            .expect("there is such a hunt");
+            .expect("the hunt exists");
         assert_eq!(hunt.stored_files, hunt.outcomes.total() + hunt.pending_files, "the receipt adds up");
         hunt
     }
@@ -360,7 +360,7 @@ pub(super) fn failed() -> AttemptResult {
 }
 
 pub(super) fn transient_failure() -> AttemptResult {
-    AttemptResult::TransientFailure { reason: "storage away".to_owned() }
+    AttemptResult::TransientFailure { reason: "storage unavailable".to_owned() }
 }
 
 pub(super) fn found(matched: u32, findings: u32, excepted: &[(u32, Exception)]) -> AttemptResult {

@@ -82,9 +82,7 @@ impl Leader {
     fn command(&mut self, state: &State, kind: Kind, rng: &mut Rng) -> Command {
         match kind {
             Kind::PutCorpus => put_corpus(rng),
-            Kind::DeleteCorpus => {
-                Command::DeleteCorpus { key: corpus_key(rng.pick(&["a/x", "a/y", "b/x", "b/y"])) }
-            }
+            Kind::DeleteCorpus => Command::DeleteCorpus { key: corpus_key(rng.pick(&["a/x", "a/y", "b/x", "b/y"])) },
             Kind::Approvals => Command::Approvals(approvals(state, rng)),
             Kind::Push => push(rng),
             Kind::SetState => set_state(rng),
@@ -113,10 +111,11 @@ impl Leader {
 
     /// Plans ahead of commit. Most plans commit immediately, and some are overtaken by other entries.
     fn plan(&mut self, state: &State, rng: &mut Rng) -> Command {
-        let free: Vec<_> = state.sessions().map(|(session, _)| FreeSlots { session, slots: rng.below_u32(4) }).collect();
+        let free: Vec<_> =
+            state.sessions().map(|(session, _)| FreeSlots { session, slots: rng.below_u32(4) }).collect();
         let mut uncached = self.planner.without_cache();
         let grants = self.planner.plan(state, &self.reservations, self.at, &free);
-        assert_eq!(uncached.plan(state, &self.reservations, self.at, &free), grants, "what was owed has changed");
+        assert_eq!(uncached.plan(state, &self.reservations, self.at, &free), grants, "the cached backlog is stale");
         if grants.is_empty() && self.in_flight.is_empty() {
             return settle_listing(state, rng).unwrap_or_else(|| push(rng)); // nothing pending: create work
         }
@@ -337,7 +336,7 @@ fn settle_scan(state: &State, rng: &mut Rng) -> Option<Command> {
 fn random_result(files: u32, rng: &mut Rng) -> AttemptResult {
     match rng.below_u32(16) {
         0..3 => AttemptResult::Failed { reason: "x".repeat(rng.below_u32(2) as usize * 600) },
-        3 => AttemptResult::TransientFailure { reason: "storage away".to_owned() },
+        3 => AttemptResult::TransientFailure { reason: "storage unavailable".to_owned() },
         4 => done_result(malformed(files, rng), rng.next_u64(), 0),
         5 => done_result(consistent_files(files, rng), 0, u64::from(files) + 1),
         _ => {

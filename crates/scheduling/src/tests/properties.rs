@@ -71,13 +71,9 @@ fn run(steps: &[(Kind, u64)], log: &mut Vec<(Stamp, Command)>) {
         assert_eq!(model.differences(&state), no_differences);
         assert_eq!(events, restarted_model.apply(stamp, command.clone()));
         if at % REINIT_INTERVAL == REINIT_INTERVAL - 1 {
-            assert_eq!(restarted_model.differences(&state), no_differences, "as one that began with a state sees it");
+            assert_eq!(restarted_model.differences(&state), no_differences, "model initialized from an earlier state");
             restarted_model = Model::from_state(&state);
-            assert_eq!(
-                restarted_model.differences(&state),
-                no_differences,
-                "as one that begins with the state sees it"
-            );
+            assert_eq!(restarted_model.differences(&state), no_differences, "model initialized from the current state");
         }
         let (now, after) = (leader.now(), &state);
         let grantable = Some(grantable(&model, now));
@@ -105,7 +101,7 @@ fn format_history(log: &[(Stamp, Command)], panic: &(dyn std::any::Any + Send)) 
     let message = message.or(panic.downcast_ref::<&str>().copied()).unwrap_or("panicked");
     let mut text = format!("{message}\nafter these commands:\n");
     for (stamp, command) in log {
-        writeln!(text, "    state.apply({stamp:?}, {command:?});").expect("a string takes everything");
+        writeln!(text, "    state.apply({stamp:?}, {command:?});").expect("writing to a String cannot fail");
     }
     text
 }
@@ -117,15 +113,16 @@ fn generator_covers_every_event_with_mostly_valid_commands() {
     let mut runner = TestRunner::deterministic();
     for _ in 0..60 {
         let (mut state, mut leader) = (State::default(), Leader::new());
-        for (kind, seed) in steps().new_tree(&mut runner).expect("nothing is filtered out").current() {
+        for (kind, seed) in steps().new_tree(&mut runner).expect("the strategy rejects no values").current() {
             let (stamp, command) = leader.step(&state, kind, seed);
             let events = state.apply(stamp, command);
             leader.on_event(&state, &events);
             for event in events {
                 let text = format!("{event:?}");
-                let name = text.split([' ', '{']).next().expect("a name comes first");
-                let rejection =
-                    text.strip_prefix("Rejected { rejection: ").and_then(|rejection| rejection.split([' ', '}']).next());
+                let name = text.split([' ', '{']).next().expect("an event starts with its name");
+                let rejection = text
+                    .strip_prefix("Rejected { rejection: ")
+                    .and_then(|rejection| rejection.split([' ', '}']).next());
                 *counts
                     .entry(rejection.map_or(name.to_owned(), |rejection| format!("Rejected {rejection}")))
                     .or_default() += 1;

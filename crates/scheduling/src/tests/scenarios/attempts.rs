@@ -36,7 +36,7 @@ fn three_failures_abandon_the_segment() {
     assert_eq!(excepted.len(), 10);
     assert!(excepted.iter().all(|(_, exception)| *exception == Exception::Abandoned));
     scenario.wait_ms(INTERVAL_MS / 2);
-    assert_eq!(scenario.grant_to("a"), None, "done, if without answers");
+    assert_eq!(scenario.grant_to("a"), None, "an abandoned segment is not granted again");
 }
 
 #[test]
@@ -54,8 +54,8 @@ fn new_version_retries_an_abandoned_segment() {
     assert_eq!((job.attempt, job.targets()), (1, &[target(rules, Some(1), 2)][..]));
     scenario.finish(&job);
     assert_eq!(scenario.coverage(corpus, rules).abandon_reason(SegmentOrdinal(0)), None);
-    assert_eq!(scenario.coverage(corpus, rules).excepted().count(), 0, "the new version has answers");
-    assert_eq!(scenario.receipt(corpus, rules, 1).abandoned, 10, "the old one has not");
+    assert_eq!(scenario.coverage(corpus, rules).excepted().count(), 0, "the new version has results");
+    assert_eq!(scenario.receipt(corpus, rules, 1).abandoned, 10, "the old version's receipt is unchanged");
     assert_eq!(scenario.receipt(corpus, rules, 2).clean, 10);
 }
 
@@ -67,9 +67,9 @@ fn failures_of_an_old_version_do_not_count_against_a_new_one() {
         let job = scenario.grant_to("a").unwrap();
         scenario.settle(&job, &failed());
     }
-    scenario.push("rules", &["mended"]);
+    scenario.push("rules", &["fixed"]);
 
-    let job = scenario.grant_to("a").expect("no back-off is left over either");
+    let job = scenario.grant_to("a").expect("a new version resets the backoff");
     scenario.settle(&job, &failed());
 
     assert_eq!(scenario.coverage(corpus, rules).attempts_of(SegmentOrdinal(0)).failed, 1);
@@ -81,13 +81,13 @@ fn transient_failures_do_not_count_toward_the_limit() {
     let (mut scenario, corpus, rules) = Scenario::with_segments(1);
     for attempt in 1..=50 {
         scenario.wait_ms(64_000);
-        let job = scenario.grant_to("a").expect("its back-off has an end");
+        let job = scenario.grant_to("a").expect("the backoff is bounded");
         assert_eq!(job.attempt, attempt);
         scenario.settle(&job, &transient_failure());
     }
     let attempts = scenario.coverage(corpus, rules).attempts_of(SegmentOrdinal(0));
     assert_eq!((attempts.acquired, attempts.failed, attempts.lost), (50, 0, 0));
-    assert_eq!(attempts.last_error.as_deref(), Some("storage away"));
+    assert_eq!(attempts.last_error.as_deref(), Some("storage unavailable"));
     assert_eq!(scenario.receipt(corpus, rules, 1).total(), 0);
 }
 

@@ -166,7 +166,7 @@ fn listings_exceed_their_share_only_without_contention() {
     let order: Vec<_> = (0..16).map(|_| scenario.grant_to("w").unwrap().corpus()).collect();
     let listings = |order: &[CorpusId]| order.iter().filter(|corpus| theirs.contains(corpus)).count();
     assert_eq!(listings(&order[..10]), 5, "{order:?}");
-    assert_eq!(listings(&order), 11, "ours has no more segments");
+    assert_eq!(listings(&order), 11, "the other tenant has no segments left");
 }
 
 #[test]

@@ -17,7 +17,11 @@ fn a_hunt_catches_up_and_falls_behind_when_files_arrive() {
 
     scenario.wait_ms(5);
     scenario.list(corpus, &[]);
-    assert_eq!(scenario.hunt(corpus, rules, 1).caught_up_at, Some(caught_up), "nothing new, nothing changed");
+    assert_eq!(
+        scenario.hunt(corpus, rules, 1).caught_up_at,
+        Some(caught_up),
+        "a listing without new files changes nothing"
+    );
 
     let listing = scenario.start_listing(corpus);
     scenario.append_segments(&listing, &[4]);
@@ -105,10 +109,10 @@ fn a_hunt_has_not_caught_up_while_its_corpus_cannot_be_listed() {
 
     scenario.wait_ms(INTERVAL_MS);
     let listing = scenario.start_listing(corpus);
-    let result = ListingResult::Failed { reason: "the folder is gone".to_owned() };
+    let result = ListingResult::Failed { reason: "directory not found".to_owned() };
     scenario.submit(Command::SettleListing { lease: listing.lease, result });
     let hunt = scenario.hunt(corpus, rules, 1);
-    assert_eq!((hunt.state, hunt.listing_error.as_deref()), (HuntState::Running, Some("the folder is gone")));
+    assert_eq!((hunt.state, hunt.listing_error.as_deref()), (HuntState::Running, Some("directory not found")));
 
     scenario.wait_ms(INTERVAL_MS);
     let listing = scenario.start_listing(corpus);

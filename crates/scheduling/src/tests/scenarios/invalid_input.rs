@@ -60,7 +60,7 @@ fn rejects_malformed_jobs() {
     assert_eq!(
         scenario.rejection(Command::GrantLeases { grants }),
         Rejection::NotPending,
-        "a job is granted whole or not"
+        "one invalid target rejects the whole grant"
     );
 }
 
@@ -132,7 +132,7 @@ fn maximum_timestamp_does_not_overflow() {
     let rules = scenario.push("rules", &["a"]);
     scenario.list(corpus, &[1]);
     for _ in 0..3 {
-        let job = scenario.grant_to("a").expect("time can go no further, so nothing waits");
+        let job = scenario.grant_to("a").expect("backoffs saturate at the maximum timestamp");
         if matches!(job.work, Work::List { .. }) {
             let result = ListingResult::Failed { reason: String::new() };
             scenario.submit(Command::SettleListing { lease: job.lease, result });

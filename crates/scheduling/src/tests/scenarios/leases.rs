@@ -22,7 +22,7 @@ fn lost_worker_returns_its_segment() {
 
     let second = scenario.grant_to("b").unwrap();
     assert_eq!((second.segment(), second.attempt), (first.segment(), 2));
-    assert!(second.lease > first.lease, "the fencing id grows");
+    assert!(second.lease > first.lease, "lease IDs increase");
     scenario.expect_no_events();
 }
 
@@ -77,7 +77,7 @@ fn rejects_grant_to_an_ended_session() {
     scenario.lose("a");
     assert_eq!(scenario.rejection(Command::GrantLeases { grants }), Rejection::SessionNotLive);
     assert!(scenario.state.leases().next().is_none() && scenario.state.session(session).is_none());
-    assert!(scenario.coverage(corpus, rules).attempts().next().is_none(), "nobody acquired it");
+    assert!(scenario.coverage(corpus, rules).attempts().next().is_none(), "no attempt was recorded");
 }
 
 #[test]
@@ -106,7 +106,10 @@ fn ending_a_session_ends_only_its_leases() {
     assert_eq!(scenario.state.backlog().leased_segments, 1);
     assert_eq!(scenario.state.backlog().pending_segments, 2);
     scenario.finish(&kept);
-    assert!(scenario.state.session(kept.session).unwrap().leases.is_empty(), "a session forgets what it settled");
+    assert!(
+        scenario.state.session(kept.session).unwrap().leases.is_empty(),
+        "finished leases are removed from the session"
+    );
 }
 
 #[test]

@@ -60,7 +60,7 @@ fn a_gone_file_is_counted_once() {
     assert_eq!(stored.gone_files, 2);
     let marked: Vec<_> = stored.gone().map(|(segment, files)| (segment.0, files.iter().collect::<Vec<_>>())).collect();
     assert_eq!(marked, [(1, vec![3, 9])]);
-    assert_eq!(stored.files, 20, "what was stored stays in the receipt");
+    assert_eq!(stored.files, 20, "gone files still count as stored");
 }
 
 #[test]
@@ -163,10 +163,10 @@ fn deleting_a_corpus_ends_its_jobs_and_retires_its_id() {
     let late = Command::SettleAttempt { lease: job.lease, results: Vec::new() };
     assert_eq!(scenario.rejection(late), Rejection::LeaseNotLive);
     assert!(scenario.state.coverage(corpus, ruleset).is_none() && scenario.state.hunts().next().is_none());
-    assert_eq!(scenario.commit(delete), [], "twice is once");
+    assert_eq!(scenario.commit(delete), [], "deletion is idempotent");
     let again = scenario.put_corpus("other");
     assert!(again > corpus);
-    assert_eq!(scenario.state.ruleset(ruleset).unwrap().versions.len(), 1, "the ruleset goes on elsewhere");
+    assert_eq!(scenario.state.ruleset(ruleset).unwrap().versions.len(), 1, "the ruleset is not deleted");
 }
 
 #[test]

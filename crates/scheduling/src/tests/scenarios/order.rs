@@ -45,7 +45,7 @@ fn sweep_gets_one_in_eight_grants() {
 fn push_with(scenario: &mut Scenario, key: &str, corpus: &str, priority: Priority) {
     let corpora = CorpusSelection::Named([Name::new(corpus).unwrap()].into());
     let Command::PutRuleset { key, digest, units, corpora, source_bytes, .. } = push(key, &["a"], corpora) else {
-        panic!("a push is a push");
+        panic!("expected PutRuleset");
     };
     scenario.commit(Command::PutRuleset { key, digest, units, corpora, source_bytes, priority });
 }
@@ -64,9 +64,9 @@ fn work_classes_are_prioritized_without_starvation() {
     push_with(&mut scenario, "b", "background", Priority::Background);
     let order: Vec<_> = scenario.grant_many("w", 48).iter().map(Job::corpus).collect();
     let of = |corpus| order.iter().filter(|granted| **granted == corpus).count();
-    assert_eq!(order[..7], [urgent; 7], "with nothing missed yet, urgent work comes first");
-    assert_eq!((of(fresh), of(sweep), of(background)), (5, 5, 1), "each class has its floor: {order:?}");
-    assert_eq!(of(urgent), 37, "and the rest is urgent");
+    assert_eq!(order[..7], [urgent; 7], "urgent work comes first until another class is due");
+    assert_eq!((of(fresh), of(sweep), of(background)), (5, 5, 1), "each class gets its minimum share: {order:?}");
+    assert_eq!(of(urgent), 37, "the remaining grants are urgent");
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn new_version_keeps_fresh_segments_ahead_of_the_sweep() {
     scenario.finish(&first);
     scenario.push("rules", &["b"]);
     let order: Vec<_> = scenario.grant_many("a", 6).iter().map(|job| job.segment().0).collect();
-    assert_eq!(order, [4, 5, 0, 1, 2, 3], "only what an older version had answered became part of the sweep");
+    assert_eq!(order, [4, 5, 0, 1, 2, 3], "only the segment that was already scanned joins the sweep");
 }
 
 #[test]

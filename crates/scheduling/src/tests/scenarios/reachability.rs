@@ -45,7 +45,7 @@ fn transient_failure_pauses_worker_only_for_that_corpus() {
     scenario.wait_ms(1_000);
     let job = scenario.grant_to("blind").unwrap();
     settle(&mut scenario, &job, &clean());
-    assert_eq!(chosen(&mut scenario, &["blind", "good"]).len(), 2, "a success ends the suspicion");
+    assert_eq!(chosen(&mut scenario, &["blind", "good"]).len(), 2, "a success clears the worker's failure record");
 }
 
 #[test]

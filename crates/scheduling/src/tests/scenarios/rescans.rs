@@ -42,7 +42,7 @@ fn full_rescan_reuses_no_results() {
 
     let hunt = scenario.hunt(corpus, rules, 1);
     assert_eq!((hunt.state, hunt.pending_files, hunt.findings), (HuntState::Running, 20, 0));
-    assert_eq!(scenario.coverage(corpus, rules).findings().count(), 1, "until there are others");
+    assert_eq!(scenario.coverage(corpus, rules).findings().count(), 1, "findings stay visible until they are replaced");
     let job = scenario.grant_to("a").unwrap();
     assert_eq!(job.targets(), [target(rules, None, 1)]);
     scenario.finish(&job);
@@ -90,11 +90,11 @@ fn exception_rescan_covers_only_matching_segments_and_reuses_results() {
     assert_eq!(scenario.grant_to("a"), None);
 
     assert_eq!(rescan(&mut scenario, corpus, rules, exceptions(&Exception::ALL)), 1);
-    assert_eq!(rescan(&mut scenario, corpus, rules, exceptions(&Exception::ALL)), 0, "it is owed already");
+    assert_eq!(rescan(&mut scenario, corpus, rules, exceptions(&Exception::ALL)), 0, "the segment is already pending");
 
     assert_eq!((scenario.hunt(corpus, rules, 1).pending_files, scenario.receipt(corpus, rules, 1).clean), (10, 10));
     let job = scenario.grant_to("a").unwrap();
-    assert_eq!(job.targets(), [target(rules, Some(1), 1)], "what it has is carried over");
+    assert_eq!(job.targets(), [target(rules, Some(1), 1)], "existing results are reused");
     scenario.settle(&job, &found(3, 4, &[]));
     let receipt = scenario.receipt(corpus, rules, 1);
     assert_eq!((receipt.matched, receipt.clean, receipt.unreadable), (3, 17, 0));
@@ -111,12 +111,16 @@ fn incomplete_rescan_includes_segments_with_rule_failures() {
         scenario.settle(&job, outcome);
     }
     assert_eq!(rescan(&mut scenario, corpus, rules, exceptions(&Exception::ALL)), 1);
-    assert_eq!(rescan(&mut scenario, corpus, rules, RescanScope::Incomplete), 1, "the other one is owed already");
+    assert_eq!(
+        rescan(&mut scenario, corpus, rules, RescanScope::Incomplete),
+        1,
+        "the other segment is already pending"
+    );
     assert_eq!(Command::Rescan { hunts: vec![], scope: RescanScope::Incomplete }.format(), 5);
     assert_eq!(scenario.hunt(corpus, rules, 1).rule_failures, RuleFailures::default());
     for _ in 0..2 {
         let job = scenario.grant_to("a").unwrap();
-        assert_eq!(job.targets(), [target(rules, Some(1), 1)], "what it has is carried over");
+        assert_eq!(job.targets(), [target(rules, Some(1), 1)], "existing results are reused");
         scenario.settle(&job, &found(1, 1, &[]));
     }
     assert_eq!((scenario.grant_to("a"), scenario.receipt(corpus, rules, 1).matched), (None, 3));
@@ -148,7 +152,7 @@ fn unreadable_files_are_retried_with_backoff() {
         let (hunts, scope) = scenario.state.due_retries(scenario.now(), HOUR_MS);
         assert_eq!(hunts, [(corpus, rules)]);
         scenario.commit(Command::Rescan { hunts, scope });
-        assert_eq!(scenario.state.due_retries(scenario.now(), HOUR_MS).0, [], "it is owed");
+        assert_eq!(scenario.state.due_retries(scenario.now(), HOUR_MS).0, [], "the retry is already pending");
         scenario.list(corpus, &[]);
         let job = scenario.grant_to("a").unwrap();
         scenario.settle(&job, &found(2, 3, &[(4, Exception::Unreadable)]));
@@ -160,5 +164,5 @@ fn unreadable_files_are_retried_with_backoff() {
     let job = scenario.grant_to("a").unwrap();
     scenario.settle(&job, &found(2, 3, &[(4, Exception::Crashed)]));
     scenario.wait_ms(100 * HOUR_MS);
-    assert_eq!(scenario.state.due_retries(scenario.now(), HOUR_MS).0, [], "it would crash again");
+    assert_eq!(scenario.state.due_retries(scenario.now(), HOUR_MS).0, [], "crashes are not retried");
 }

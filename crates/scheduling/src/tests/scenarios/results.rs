@@ -42,14 +42,18 @@ fn rule_failures_are_reported_until_a_rescan_succeeds() {
         let job = scenario.grant_to("a").unwrap();
         let results = job.results(&partial(files));
         let settled = Command::SettleAttempt { lease: job.lease, results };
-        assert_eq!(settled.format(), 2, "a member of the release before does not know of it");
+        assert_eq!(settled.format(), 2, "rule failures need format 2");
         scenario.submit(settled);
     }
     assert_eq!(scenario.hunt(corpus, rules, 1).rule_failures, rule_failures(5));
 
     let scope = RescanScope::Exceptions { kinds: vec![Exception::TimedOut], automatic: false };
     scenario.submit(Command::Rescan { hunts: vec![(corpus, rules)], scope });
-    assert_eq!(scenario.hunt(corpus, rules, 1).rule_failures, RuleFailures::default(), "they are asked again");
+    assert_eq!(
+        scenario.hunt(corpus, rules, 1).rule_failures,
+        RuleFailures::default(),
+        "segments pending a rescan are not counted"
+    );
     let job = scenario.grant_to("a").unwrap();
     scenario.settle(&job, &partial(1));
     assert_eq!(scenario.hunt(corpus, rules, 1).rule_failures, rule_failures(1));

@@ -33,9 +33,9 @@ fn deletes_superseded_version_once_unreferenced() {
     let since = scenario.hunt(corpus, rules, 1).results_since;
     scenario.push("rules", &["a", "b"]);
     scenario.wait_ms(RETENTION_MS);
-    assert_eq!(apply_retention(&mut scenario, 2 * RETENTION_MS), [], "it was superseded a while ago");
+    assert_eq!(apply_retention(&mut scenario, 2 * RETENTION_MS), [], "the retention period has not passed");
     let job = scenario.grant_to("a").unwrap();
-    assert_eq!(apply_retention(&mut scenario, RETENTION_MS), [], "both segments have their answer from it");
+    assert_eq!(apply_retention(&mut scenario, RETENTION_MS), [], "both segments' results still refer to it");
     scenario.finish(&job);
     scenario.finish_all();
 
@@ -44,9 +44,13 @@ fn deletes_superseded_version_once_unreferenced() {
         [Event::VersionDeleted { ruleset: rules, version: types::RulesetVersion(1) }]
     );
     assert_eq!(hunts(&scenario, corpus, rules), [2]);
-    assert_eq!(scenario.hunt(corpus, rules, 2).results_since, since, "answers were carried over from it");
+    assert_eq!(scenario.hunt(corpus, rules, 2).results_since, since, "its results were reused");
     assert_eq!(scenario.push("rules", &["c"]), rules);
-    assert_eq!(scenario.grant_to("a").unwrap().targets(), [target(rules, Some(2), 3)], "no number is given twice");
+    assert_eq!(
+        scenario.grant_to("a").unwrap().targets(),
+        [target(rules, Some(2), 3)],
+        "version numbers are not reused"
+    );
 }
 
 #[test]
@@ -54,7 +58,7 @@ fn deletes_retired_hunt_after_retention_and_restarts_it_on_activation() {
     let (mut scenario, corpus, rules) = Scenario::with_segments(1);
     scenario.finish_all();
     scenario.set_state("rules", RulesetState::Paused);
-    assert_eq!(apply_retention(&mut scenario, 0), [], "a pause is no end");
+    assert_eq!(apply_retention(&mut scenario, 0), [], "a paused hunt has not ended");
     scenario.set_state("rules", RulesetState::Retired);
     assert_eq!(apply_retention(&mut scenario, RETENTION_MS), []);
     scenario.wait_ms(RETENTION_MS - 1);
@@ -62,7 +66,7 @@ fn deletes_retired_hunt_after_retention_and_restarts_it_on_activation() {
     scenario.set_state("rules", RulesetState::Active);
     scenario.set_state("rules", RulesetState::Retired);
     scenario.wait_ms(RETENTION_MS);
-    assert_eq!(apply_retention(&mut scenario, RETENTION_MS), [], "it has been retired anew, and that is noted now");
+    assert_eq!(apply_retention(&mut scenario, RETENTION_MS), [], "retiring again restarts the retention period");
     scenario.wait_ms(RETENTION_MS);
     assert_eq!(apply_retention(&mut scenario, RETENTION_MS), [Event::HuntDeleted { corpus, ruleset: rules }]);
     assert_eq!(hunts(&scenario, corpus, rules), [0; 0]);
@@ -83,13 +87,13 @@ fn retention_keeps_hunts_with_running_scans() {
     assert_eq!(
         scenario.commit(Command::DeleteExpired { hunts: hunt.clone(), versions: Vec::new() }),
         [],
-        "whoever says so"
+        "an explicit command is ignored too"
     );
     scenario.finish(&job);
     assert_eq!(apply_retention(&mut scenario, 0), [Event::HuntDeleted { corpus, ruleset: rules }]);
     assert_eq!(
         scenario.commit(Command::DeleteExpired { hunts: hunt, versions: Vec::new() }),
         [],
-        "once more does no harm"
+        "deletion is idempotent"
     );
 }

@@ -31,7 +31,7 @@ fn a_new_version_makes_a_delta_job() {
     scenario.push("rules", &["a", "b"]);
     let job = scenario.grant_to("a").unwrap();
     assert_eq!(job.targets(), [target(rules, Some(1), 2)]);
-    assert_eq!(job.attempt, 1, "what was done before is no attempt at this");
+    assert_eq!(job.attempt, 1, "attempts restart for a new version");
     scenario.finish(&job);
     assert_eq!(scenario.coverage(corpus, rules).done_version(SegmentOrdinal(0)), Some(RulesetVersion(2)));
 
@@ -157,7 +157,7 @@ fn ruleset_hunts_only_in_selected_corpora() {
 
     scenario.push_for("rules", &["a"], only("there"));
     scenario.finish(&job);
-    assert_eq!(scenario.hunt(here, rules, 1).state, HuntState::Retired, "sent elsewhere");
+    assert_eq!(scenario.hunt(here, rules, 1).state, HuntState::Retired, "the corpus is no longer selected");
     assert_eq!(scenario.grant_to("a").unwrap().corpus(), there);
 }
 

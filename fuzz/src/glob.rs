@@ -9,7 +9,7 @@ fuzz_target!(|data: &[u8]| {
     let Some((length, rest)) = data.split_first() else { return };
     let (pattern, text) = rest.split_at(rest.len().min(usize::from(*length)));
     if glob_matches(pattern, text, false) {
-        assert!(text.starts_with(literal_prefix(pattern)), "a match without the prefix of its pattern");
+        assert!(text.starts_with(literal_prefix(pattern)), "a match lacks the pattern's literal prefix");
     }
     // The two results are not comparable. As in Redis, range bounds are case-folded too, so `[A-z]` matches less when
     // ignoring case.

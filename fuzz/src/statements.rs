@@ -8,7 +8,7 @@ use rules::{Dropped, LoadedSource, oversized_sets, statements, yara_x_feature};
 use types::RulesetSource;
 
 fuzz_target!(|text: &str| {
-    let source = LoadedSource::plain(&RulesetSource { namespace: "n".to_owned(), text: text.to_owned() });
+    let source = LoadedSource::from_source(&RulesetSource { namespace: "n".to_owned(), text: text.to_owned() });
     let found = statements(text);
     assert!(found.windows(2).all(|pair| pair[0].range.end <= pair[1].range.start), "statements overlap");
     for statement in &found {
@@ -17,6 +17,6 @@ fuzz_target!(|text: &str| {
         yara_x_feature(statement.text, "syntax error");
     }
     oversized_sets(text);
-    let dropped: Vec<_> = found.iter().map(|statement| Dropped::because(&source, statement, "dropped")).collect();
-    assert_eq!(source.without(&dropped, str::to_owned).rules().count(), 0, "a rule is in no statement");
+    let dropped: Vec<_> = found.iter().map(|statement| Dropped::with_reason(&source, statement, "dropped")).collect();
+    assert_eq!(source.without(&dropped, str::to_owned).rules().count(), 0, "a rule is outside every statement");
 });

@@ -2,7 +2,7 @@
 //!
 //! Benchmarks control it through `dragnet --json`, as a user would.
 
-#![expect(clippy::disallowed_types, reason = "a bench waits in real time")]
+#![expect(clippy::disallowed_types, reason = "benchmarks wait in real time")]
 
 use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener};
@@ -95,7 +95,7 @@ impl Cluster {
     /// Starts a cluster and waits until it is ready. `options` are extra worker flags.
     pub(crate) fn start(scanners: NonZeroUsize, options: &[&str]) -> Result<Self> {
         let programs = binary_dir()?;
-        let dir = tempfile::tempdir().context("failed to create a folder for the cluster")?;
+        let dir = tempfile::tempdir().context("failed to create a directory for the cluster")?;
         let address = free_address()?;
         let storage = format!("file://{}", dir.path().join("objects").display());
 
@@ -119,7 +119,7 @@ impl Cluster {
         let mut names = Vec::new();
         for (number, dir) in dirs.iter().enumerate() {
             let name = format!("{name}-{number}");
-            let dir = dir.to_str().context("the corpus's path is not UTF-8")?;
+            let dir = dir.to_str().context("the corpus path is not UTF-8")?;
             self.dragnet(&["corpus", "add", &name, dir, "--list-every", "24h"])?;
             names.push(name);
         }
@@ -129,7 +129,7 @@ impl Cluster {
     /// Pushes rules for `corpora` and waits until the hunt has caught up. Prints the number of files that were not
     /// scanned, since they would inflate the throughput.
     pub(crate) fn sweep(&self, ruleset: &str, rules: &Path, corpora: &Corpora) -> Result<Sweep> {
-        let rules = rules.to_str().context("the rules' path is not UTF-8")?;
+        let rules = rules.to_str().context("the rules path is not UTF-8")?;
         let before = self.cpu()?;
         let started = now_ms()?;
         let mut push = vec!["rules", "push", rules, "--name", ruleset];
@@ -138,12 +138,12 @@ impl Cluster {
         self.dragnet(&["hunt", "watch", ruleset, "--until-caught-up", "--timeout", SWEEP_TIMEOUT])?;
         let cpu = self.cpu()?.since(before);
         let receipt = self.receipt(ruleset, corpora)?;
-        let caught_up = receipt.caught_up_at_ms.context("the hunt has caught up, but its receipt does not say when")?;
+        let caught_up = receipt.caught_up_at_ms.context("the hunt has caught up, but its receipt has no completion time")?;
         let Receipt { stored_files, matched, clean, .. } = receipt;
-        ensure!(stored_files > 0, "there is no file to sweep");
+        ensure!(stored_files > 0, "the corpus has no files");
         let unscanned = stored_files.saturating_sub(matched + clean);
         if unscanned > 0 {
-            println!("  {ruleset}: {unscanned} of {stored_files} files have no answer");
+            println!("  {ruleset}: {unscanned} of {stored_files} files were not scanned");
         }
         let time = Duration::from_millis(caught_up.saturating_sub(started));
         Ok(Sweep { time, receipt, cpu })
@@ -200,16 +200,16 @@ impl Cluster {
             .into_iter()
             .filter(|receipt| Some(receipt.version) == newest && corpora.0.contains(&receipt.corpus))
             .collect();
-        ensure!(matching.len() == corpora.0.len(), "{} receipts of {ruleset}", matching.len());
+        ensure!(matching.len() == corpora.0.len(), "unexpected number of receipts for {ruleset}: {}", matching.len());
         let sum = matching.into_iter().reduce(Receipt::merge);
-        sum.with_context(|| format!("there is no receipt of {ruleset}"))
+        sum.with_context(|| format!("no receipt for {ruleset}"))
     }
 
     fn cpu(&self) -> Result<CpuByRole> {
         let total = |process: &Process| process.own + process.exited_children;
         let orchestrator = process_tree(self.orchestrator.id())?.values().map(total).sum();
         let worker = process_tree(self.worker.id())?;
-        let supervisor = worker.get(&self.worker.id()).context("the worker has ended; its log went with its folder")?;
+        let supervisor = worker.get(&self.worker.id()).context("the worker has exited")?;
         // All descendants of the supervisor are scanners. Those that have exited count toward its child CPU time.
         let running: Cpu =
             worker.iter().filter(|(pid, _)| **pid != self.worker.id()).map(|(_, process)| total(process)).sum();
@@ -226,7 +226,7 @@ impl Cluster {
         while !self.is_ready() {
             self.orchestrator.check_alive()?;
             self.worker.check_alive()?;
-            ensure!(Instant::now() < deadline, "the cluster did not come up in {START_TIMEOUT:?}: {}", self.logs());
+            ensure!(Instant::now() < deadline, "the cluster did not start within {START_TIMEOUT:?}: {}", self.logs());
             sleep(Duration::from_millis(100)); // poll, since there is no readiness event
         }
         Ok(())
@@ -255,7 +255,7 @@ pub(crate) fn dragnet(programs: &Path, cluster: &str, arguments: &[&str]) -> Res
     let display = arguments.join(" ");
     let output = command.output().with_context(|| format!("failed to start `dragnet {display}`"))?;
     if !output.status.success() {
-        bail!("`dragnet {display}` ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
+        bail!("`dragnet {display}` failed with {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
     }
     let objects = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
     objects.collect::<Result<_, _>>().with_context(|| format!("failed to read the output of `dragnet {display}`"))
@@ -303,14 +303,14 @@ impl ChildProcess {
 
     /// Sends SIGKILL and waits for the process to exit.
     pub(crate) fn kill(&mut self) -> Result<()> {
-        self.child.kill().context("failed to kill a program")?;
-        self.child.wait().context("failed to wait for a program's end").map(drop)
+        self.child.kill().context("failed to kill a child process")?;
+        self.child.wait().context("failed to wait for a child process").map(drop)
     }
 
     pub(crate) fn check_alive(&mut self) -> Result<()> {
-        match self.child.try_wait().context("failed to look after a program")? {
+        match self.child.try_wait().context("failed to poll a child process")? {
             None => Ok(()),
-            Some(status) => bail!("a program of the cluster ended with {status}: {}", self.log()),
+            Some(status) => bail!("a cluster process exited with {status}: {}", self.log()),
         }
     }
 
@@ -339,10 +339,10 @@ impl Drop for ChildProcess {
 
 /// Returns the directory of this executable, and checks that cargo has built the other binaries there.
 pub(crate) fn binary_dir() -> Result<PathBuf> {
-    let current_exe = std::env::current_exe().context("failed to find our own program")?;
-    let dir = current_exe.parent().context("our own program is nowhere")?.to_owned();
+    let current_exe = std::env::current_exe().context("failed to locate the current executable")?;
+    let dir = current_exe.parent().context("the current executable has no parent directory")?.to_owned();
     for program in ["dragnet", "orchestrator", "scan-worker"] {
-        ensure!(dir.join(program).is_file(), "{program} is not in {}; `make build` builds it", dir.display());
+        ensure!(dir.join(program).is_file(), "{program} is not in {}; run `make build`", dir.display());
     }
     Ok(dir)
 }
@@ -356,5 +356,5 @@ pub(crate) fn free_address() -> Result<String> {
 /// Returns the Unix time in milliseconds, the clock that receipts use.
 fn now_ms() -> Result<u64> {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock is before 1970")?;
-    u64::try_from(since_epoch.as_millis()).context("the clock is wrong")
+    u64::try_from(since_epoch.as_millis()).context("the current time is out of range")
 }

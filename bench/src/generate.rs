@@ -32,7 +32,7 @@ impl Random {
     }
 
     pub(crate) fn one_of<'v>(&mut self, values: &[&'v str]) -> &'v str {
-        values[usize::try_from(self.below(values.len() as u64)).expect("below the length")]
+        values[usize::try_from(self.below(values.len() as u64)).expect("the index is less than the length")]
     }
 }
 

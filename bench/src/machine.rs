@@ -25,15 +25,15 @@ pub(crate) fn server_cores() -> Result<CpuSet> {
 
 /// Returns a set with only the first core.
 pub(crate) fn one_core() -> Result<CpuSet> {
-    let allowed = sched_getaffinity(None).context("failed to ask for our cores")?;
-    let first = (0..CpuSet::MAX_CPU).find(|core| allowed.is_set(*core)).context("we may use no core")?;
+    let allowed = sched_getaffinity(None).context("failed to get the CPU affinity")?;
+    let first = (0..CpuSet::MAX_CPU).find(|core| allowed.is_set(*core)).context("the CPU affinity mask is empty")?;
     let mut set = CpuSet::new();
     set.set(first);
     Ok(set)
 }
 
 fn halves() -> Result<(CpuSet, CpuSet)> {
-    let allowed = sched_getaffinity(None).context("failed to ask for our cores")?;
+    let allowed = sched_getaffinity(None).context("failed to get the CPU affinity")?;
     let cores: Vec<_> = (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).collect();
     let (servers, clients) = match cores.split_at(cores.len() / 2) {
         ([], only) => (only, only),
@@ -49,10 +49,10 @@ fn halves() -> Result<(CpuSet, CpuSet)> {
 
 /// Runs `work` pinned to `cores`. Threads and processes that it starts inherit the affinity.
 pub(crate) fn pinned_to<T>(cores: &CpuSet, work: impl FnOnce() -> T) -> Result<T> {
-    let before = sched_getaffinity(None).context("failed to ask for our cores")?;
-    sched_setaffinity(None, cores).context("failed to keep to some cores")?;
+    let before = sched_getaffinity(None).context("failed to get the CPU affinity")?;
+    sched_setaffinity(None, cores).context("failed to set the CPU affinity")?;
     let result = work();
-    sched_setaffinity(None, &before).context("failed to go back to all cores")?;
+    sched_setaffinity(None, &before).context("failed to restore the CPU affinity")?;
     Ok(result)
 }
 
@@ -93,6 +93,6 @@ pub(crate) fn version_of(program: impl AsRef<OsStr>) -> Result<String> {
         .arg("--version")
         .output()
         .with_context(|| format!("failed to run `{display} --version`; `make setup` installs what is missing"))?;
-    ensure!(output.status.success(), "`{display} --version` ended with {}", output.status);
+    ensure!(output.status.success(), "`{display} --version` failed with {}", output.status);
     Ok(String::from_utf8_lossy(&output.stdout).lines().next().unwrap_or_default().trim().to_owned())
 }

@@ -31,7 +31,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 #[derive(Parser)]
-#[command(name = "bench", about = "Measures Dragnet against its peers on this machine")]
+#[command(name = "bench", about = "Benchmarks Dragnet against comparable programs on this machine")]
 struct Args {
     #[command(subcommand)]
     bench: Bench,

@@ -1,6 +1,6 @@
 //! Measures elapsed time, and the CPU time and memory of other processes.
 
-#![expect(clippy::disallowed_types, reason = "a bench measures real time")]
+#![expect(clippy::disallowed_types, reason = "benchmarks measure real time")]
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -26,7 +26,7 @@ impl Cpu {
     const TICKS_PER_SECOND: f64 = 100.0;
 
     pub(crate) fn seconds(self) -> f64 {
-        #[expect(clippy::cast_precision_loss, reason = "2^53 ticks are three million years")]
+        #[expect(clippy::cast_precision_loss, reason = "tick counts stay far below 2^53")]
         let ticks = self.0 as f64;
         ticks / Self::TICKS_PER_SECOND
     }
@@ -66,8 +66,8 @@ pub(crate) struct Process {
 /// Returns the total CPU time of this process's exited children. Sample it before and after a child to measure that
 /// child.
 pub(crate) fn exited_children() -> Result<Cpu> {
-    let stat = fs::read_to_string("/proc/self/stat").context("failed to read our own CPU time")?;
-    Ok(parse(&stat).context("our own CPU time is not readable")?.exited_children)
+    let stat = fs::read_to_string("/proc/self/stat").context("failed to read /proc/self/stat")?;
+    Ok(parse(&stat).context("failed to parse /proc/self/stat")?.exited_children)
 }
 
 /// Returns `root` and all its descendants, by PID.
@@ -93,7 +93,7 @@ pub(crate) fn peak_memory(pid: u32) -> Result<f64> {
     let status = fs::read_to_string(&file).with_context(|| format!("failed to read {file}"))?;
     let kibibytes =
         status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse().ok());
-    let kibibytes: u32 = kibibytes.with_context(|| format!("{file} does not say how much memory was used"))?;
+    let kibibytes: u32 = kibibytes.with_context(|| format!("{file} has no VmHWM line"))?;
     Ok(f64::from(kibibytes) / 1024.0)
 }
 

@@ -33,10 +33,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     for detail in machine::describe() {
         println!("{detail}");
     }
-    let dir = tempfile::tempdir().context("failed to create a folder")?;
+    let dir = tempfile::tempdir().context("failed to create a temporary directory")?;
     let file = dir.path().join("sample");
     fs::write(&file, sample(&args.files)?).context("failed to write the sample")?;
-    let file = file.to_str().context("the folder's path is not UTF-8")?;
+    let file = file.to_str().context("the directory path is not UTF-8")?;
     let cluster = Cluster::start(machine::cores()?, &[])?;
     let corpora = cluster.add_corpora("swept", std::slice::from_ref(&args.files))?;
     cluster.sweep("swept", Path::new(RULES), &corpora)?; // compiles the rules and warms the caches
@@ -86,12 +86,12 @@ fn measure_latencies(cluster: &Cluster, file: &str, scans: u32) -> Result<(Vec<f
 
 /// Returns the first 1 MiB of the first file in `dir` that is large enough.
 fn sample(dir: &Path) -> Result<Vec<u8>> {
-    let mut files: Vec<_> = fs::read_dir(dir).context("failed to list the folder")?.flatten().collect();
+    let mut files: Vec<_> = fs::read_dir(dir).context("failed to list the --files directory")?.flatten().collect();
     files.sort_by_key(fs::DirEntry::file_name);
     let is_large =
         |path: &PathBuf| path.is_file() && fs::metadata(path).is_ok_and(|file| file.len() >= FILE_BYTES as u64);
-    let large = files.iter().map(fs::DirEntry::path).find(is_large).context("no file there has 1 MiB")?;
-    let mut bytes = fs::read(large).context("failed to read a program")?;
+    let large = files.iter().map(fs::DirEntry::path).find(is_large).context("the --files directory has no file of at least 1 MiB")?;
+    let mut bytes = fs::read(large).context("failed to read the sample file")?;
     bytes.truncate(FILE_BYTES);
     Ok(bytes)
 }
@@ -102,7 +102,7 @@ fn percentile(values: &[f64], quantile: f64) -> f64 {
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         clippy::cast_precision_loss,
-        reason = "some hundred"
+        reason = "the value is a small index"
     )]
     let position = (values.len() as f64 * quantile).ceil() as usize;
     values[position.clamp(1, values.len()) - 1]

@@ -49,7 +49,7 @@ fn scan_dir(rules: &Path, dir: &Path, threads: usize) -> Result<(Duration, Cpu)>
     let before = exited_children()?;
     let (status, time) = timed(|| command.status().context("failed to run yara; `make setup` installs it"))?;
     // `yara` exits with 0 even if some files are unreadable. Any other code means that nothing was scanned.
-    ensure!(status.success(), "yara ended with {status}");
+    ensure!(status.success(), "yara failed with {status}");
     Ok((time, exited_children()? - before))
 }
 

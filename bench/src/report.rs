@@ -52,7 +52,7 @@ impl Row {
 
     /// Creates a row whose target is that both values are equal.
     pub(crate) fn expect_equal(label: &str, unit: &str, ours: u64, peer: u64) -> Self {
-        #[expect(clippy::cast_precision_loss, reason = "whoever counts to 2^53 has another problem")]
+        #[expect(clippy::cast_precision_loss, reason = "counts stay far below 2^53")]
         let (ours_shown, peer_shown) = (ours as f64, peer as f64);
         let row = Self::standalone(label, unit, ours_shown);
         Self { peer: Some(peer_shown), target: Some("equal".to_owned()), met: Some(ours == peer), ..row }
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn columns_line_up() {
-        let rows = vec![Row::standalone("short", "%", 2.5), Row::standalone("a longer question", "files/s", 12_345.0)];
+        let rows = vec![Row::standalone("short", "%", 2.5), Row::standalone("a longer description", "files/s", 12_345.0)];
         let table = Report(rows).to_string();
         let unit_columns: Vec<_> = table.lines().skip(1).map(|line| line.find(['%', 'f']).unwrap()).collect();
         assert_eq!(unit_columns[0], unit_columns[1], "{table}");

@@ -48,7 +48,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     for detail in machine::describe() {
         println!("{detail}");
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("failed to start")?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("failed to start the async runtime")?;
     let cores = machine::cores()?.get();
     let mut rows = Vec::new();
     if args.rounds > 0 {
@@ -64,7 +64,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 }
 
 fn last_segment(runtime: &Runtime, cores: usize, rounds: u32) -> Result<Row> {
-    let files = tempfile::tempdir().context("failed to create a folder")?;
+    let files = tempfile::tempdir().context("failed to create a temporary directory")?;
     for number in 0..FILES {
         fs::write(files.path().join(number.to_string()), vec![0; FILE_BYTES]).context("failed to write a file")?;
     }
@@ -76,11 +76,11 @@ fn last_segment(runtime: &Runtime, cores: usize, rounds: u32) -> Result<Row> {
     for _ in 0..rounds {
         for (fleet, seconds) in fleets.iter().zip(&mut seconds) {
             let (receipt, time) = timed(|| fleet.rescan("last"))?;
-            ensure!(receipt["clean"] == FILES, "not each file has its answer: {receipt}");
+            ensure!(receipt["clean"] == FILES, "not every file was scanned: {receipt}");
             seconds.push(time.as_secs_f64());
         }
     }
-    let label = format!("one segment, {cores} workers, with pieces and without");
+    let label = format!("one segment, {cores} workers, with and without work stealing");
     Ok(Row::against_peer(&label, "s", median(&seconds[0]), median(&seconds[1]), Better::Lower))
 }
 
@@ -94,7 +94,7 @@ fn long_sweep(runtime: &Runtime, cores: usize, args: &Args) -> Result<Vec<Row>> 
     let sweep = |name| {
         let mut bytes = 0.0;
         while Instant::now() < end {
-            bytes += fleet.rescan(name)?["stored_bytes"].as_f64().context("a receipt without bytes")?;
+            bytes += fleet.rescan(name)?["stored_bytes"].as_f64().context("the receipt has no stored_bytes field")?;
         }
         anyhow::Ok(bytes)
     };
@@ -121,7 +121,7 @@ struct Fleet {
 impl Fleet {
     fn start(runtime: &Runtime, workers: usize, scanners: usize, options: &[&str]) -> Result<Self> {
         let (members, programs) = (Members::start(runtime, None, None)?, binary_dir()?);
-        let dir = tempfile::tempdir().context("failed to create a folder for the workers")?;
+        let dir = tempfile::tempdir().context("failed to create a directory for the workers")?;
         let start = |number| {
             let name = format!("worker-{number}");
             let mut worker = Command::new(programs.join("scan-worker"));
@@ -157,7 +157,7 @@ impl Fleet {
     /// Returns the highest Raft term of any member. Each election starts a new term.
     fn term(&self, runtime: &Runtime) -> Result<u64> {
         let states = self.members.addresses.iter().filter_map(|address| runtime.block_on(control::status(address)));
-        states.map(|status| status.term).max().context("no member answers")
+        states.map(|status| status.term).max().context("no member responds")
     }
 
     fn dragnet(&self, arguments: &[&str]) -> Result<Vec<Value>> {
@@ -177,7 +177,7 @@ impl Ticks {
         let stat = fs::read_to_string("/proc/stat").context("failed to read /proc/stat")?;
         // The fields are user, nice, system, idle, iowait, irq, softirq and steal.
         let ticks: Vec<f64> = stat.split_whitespace().skip(1).take(8).filter_map(|ticks| ticks.parse().ok()).collect();
-        ensure!(ticks.len() == 8, "/proc/stat does not begin with the times of all cores");
+        ensure!(ticks.len() == 8, "failed to parse the first line of /proc/stat");
         Ok(Self { idle: ticks[3] + ticks[4], all: ticks.iter().sum() })
     }
 

@@ -11,7 +11,7 @@
 //! Latency runs from the send call to the kernel's receive timestamp. This excludes the client's own scheduling delay,
 //! which would otherwise dominate the slowest 1%.
 
-#![expect(clippy::disallowed_types, reason = "a bench measures real time")]
+#![expect(clippy::disallowed_types, reason = "benchmarks measure real time")]
 
 use std::collections::VecDeque;
 use std::io::{IoSliceMut, Write};
@@ -75,7 +75,7 @@ pub(crate) struct Completion {
 }
 
 impl Outcome {
-    #[expect(clippy::cast_precision_loss, reason = "2^53 requests are more than any bench sends")]
+    #[expect(clippy::cast_precision_loss, reason = "request counts stay far below 2^53")]
     pub(crate) fn per_second(&self) -> f64 {
         self.requests as f64 / self.seconds
     }
@@ -96,7 +96,7 @@ impl Outcome {
             clippy::cast_precision_loss,
             clippy::cast_sign_loss,
             clippy::cast_possible_truncation,
-            reason = "an index"
+            reason = "the value is a small index"
         )]
         let index = ((latencies.len() as f64 * per_thread).ceil() as usize).clamp(1, latencies.len()) - 1;
         f64::from(latencies[index]) / 1e3
@@ -138,7 +138,7 @@ fn run(load: &Load, rate: Option<f64>, stop: &AtomicBool) -> Result<Outcome> {
                 sessions.push(scope.spawn(move || session.run(stop)));
             }
             for session in sessions {
-                outcome.add(session.join().expect("a session does not panic")?);
+                outcome.add(session.join().expect("a client thread panicked")?);
             }
             anyhow::Ok(())
         })?;
@@ -235,7 +235,7 @@ impl Client {
         let stream = TcpStream::connect(address).with_context(|| format!("failed to connect to {address}"))?;
         stream.set_nodelay(true).context("failed to set up a connection")?;
         stream.set_write_timeout(Some(REPLY_TIMEOUT)).context("failed to set up a connection")?;
-        setsockopt(&stream, ReceiveTimestampns, &true).context("failed to ask when packets arrive")?;
+        setsockopt(&stream, ReceiveTimestampns, &true).context("failed to enable receive timestamps")?;
         Ok(Self { stream, sent: VecDeque::new(), received: Vec::with_capacity(BUFFER), replies: 0, version: 0 })
     }
 
@@ -247,7 +247,7 @@ impl Client {
         let (bytes, at) = match message {
             Ok(message) => {
                 let timestamp =
-                    message.cmsgs().context("failed to read when packets arrived")?.find_map(|cmsg| match cmsg {
+                    message.cmsgs().context("failed to read the receive timestamp")?.find_map(|cmsg| match cmsg {
                         ControlMessageOwned::ScmTimestampns(at) => Some(SystemTime::UNIX_EPOCH + Duration::from(at)),
                         _other => None,
                     });
@@ -284,11 +284,11 @@ impl<'a> Session<'a> {
     fn run(mut self, stop: &AtomicBool) -> Result<Outcome> {
         // The default timer slack delays wakeups by up to 50 µs. Busy polling instead would starve the kernel threads
         // that deliver our packets on this core.
-        set_current_timer_slack(NonZeroU64::new(1)).context("failed to ask for exact timers")?;
+        set_current_timer_slack(NonZeroU64::new(1)).context("failed to set the timer slack")?;
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).context("failed to create an epoll instance")?;
         for (number, client) in self.clients.iter_mut().enumerate() {
             let data = epoll::EventData::new_u64(number as u64);
-            epoll::add(&epoll, &client.stream, data, epoll::EventFlags::IN).context("failed to watch a connection")?;
+            epoll::add(&epoll, &client.stream, data, epoll::EventFlags::IN).context("failed to register a connection with epoll")?;
             if self.schedule.is_none() {
                 self.requests.send(client)?;
             }
@@ -311,14 +311,14 @@ impl<'a> Session<'a> {
                 if !is_over {
                     self.send_due(&mut next_client)?;
                 }
-                self.receive(usize::try_from(event.data.u64()).expect("an index"), is_over)?;
+                self.receive(usize::try_from(event.data.u64()).expect("the value is a small index"), is_over)?;
             }
             if is_over {
                 if self.clients.iter().all(|client| client.sent.is_empty()) {
                     return Ok(self.outcome);
                 }
                 let since: Instant = *ended_at.get_or_insert_with(Instant::now);
-                ensure!(since.elapsed() < REPLY_TIMEOUT, "replies are missing");
+                ensure!(since.elapsed() < REPLY_TIMEOUT, "timed out waiting for replies");
             }
         }
     }
@@ -350,7 +350,7 @@ impl<'a> Session<'a> {
         let mut at = 0;
         while let Some((reply, length)) = Reply::parse(&client.received[at..]) {
             at += length;
-            let batch = client.sent.front().context("a reply that nobody asked for")?;
+            let batch = client.sent.front().context("received a reply without a request")?;
             let is_hit = batch.hits >> client.replies & 1 == 1;
             match reply {
                 Reply::Value(marker) if is_hit => client.version = marker,
@@ -430,14 +430,14 @@ pub(crate) fn fill(address: SocketAddr, keys: u64) -> Result<()> {
         let mut missing = keys * 5; // "+OK\r\n" each
         while missing > 0 {
             let count = reading.read(&mut buffer).context("failed to receive replies")?;
-            ensure!(count > 0, "the server closed the connection while it was filled");
+            ensure!(count > 0, "the server closed the connection while keys were being loaded");
             ensure!(
                 !buffer[..count].contains(&b'-'),
-                "a key was refused: {}",
+                "the server rejected a key: {}",
                 String::from_utf8_lossy(&buffer[..count.min(80)])
             );
             missing = missing.saturating_sub(count as u64);
         }
-        writer.join().expect("the writer does not panic")
+        writer.join().expect("the writer thread panicked")
     })
 }

@@ -66,7 +66,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
     let kv_server = processes::program("kv-server")?;
     println!(
-        "{} of {} cores for the servers, the others for their client; {}; {}",
+        "{} of {} cores for the servers, the rest for the client; {}; {}",
         machine::server_cores()?.count(),
         machine::cores()?,
         machine::version_of(&kv_server)?,
@@ -74,12 +74,12 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     );
     let temporary = match args.folder {
         Some(_) => None,
-        None => Some(tempfile::tempdir_in(cache_dir()?).context("failed to create a folder for the data")?),
+        None => Some(tempfile::tempdir_in(cache_dir()?).context("failed to create a directory for the data")?),
     };
     let dir = match (&args.folder, &temporary) {
         (Some(dir), _) => dir.clone(),
         (None, Some(dir)) => dir.path().to_owned(),
-        (None, None) => unreachable!("one or the other"),
+        (None, None) => unreachable!("a temporary directory exists unless one is given"),
     };
     fs::create_dir_all(&dir).with_context(|| format!("failed to create {}", dir.display()))?;
     let dir = fs::canonicalize(&dir).with_context(|| format!("failed to find {}", dir.display()))?;
@@ -148,9 +148,9 @@ impl Bench<'_> {
         let (own, peer) = (ours.memory()?, redis.memory()?);
         println!("memory: ours {own:?}, redis {peer:?}");
         let memory =
-            Row::against_peer("resident memory, page cache apart", "MiB", own.anonymous, peer.anonymous, Better::Lower);
+            Row::against_peer("resident memory, excluding the page cache", "MiB", own.anonymous, peer.anonymous, Better::Lower);
         rows.push(memory.with_ratio_at_least(5.0));
-        rows.push(Row::against_peer("resident pages of files", "MiB", own.files, peer.files, Better::Lower));
+        rows.push(Row::against_peer("resident file-backed pages", "MiB", own.files, peer.files, Better::Lower));
         redis.stop()?;
         rows.extend(self.version_switch(&ours)?);
         ours.stop()?;
@@ -169,8 +169,8 @@ impl Bench<'_> {
     fn build(&self, version: Version) -> Result<(Row, String)> {
         let source = self.dir.join(format!("{version:?}.csv"));
         data::write_csv(&source, self.args.keys, version)?;
-        fs::create_dir_all(self.dir.join("facts")).context("failed to create the dataset's folder")?;
-        let source_text = source.to_str().context("the folder's path is not UTF-8")?;
+        fs::create_dir_all(self.dir.join("facts")).context("failed to create the dataset directory")?;
+        let source_text = source.to_str().context("the directory path is not UTF-8")?;
         let before = exited_children()?;
         let (printed, time) = timed(|| {
             let arguments =
@@ -178,7 +178,7 @@ impl Bench<'_> {
             let mut command = Command::new(&self.dragnet);
             run_program(command.arg("--json").args(arguments).args(["--no-announce", "--to", &self.url()]))
         })?;
-        let built: Built = serde_json::from_slice(&printed).context("`dataset build` does not say what it built")?;
+        let built: Built = serde_json::from_slice(&printed).context("failed to parse the output of `dragnet dataset build`")?;
         let cpu = exited_children()? - before;
         fs::remove_file(&source).with_context(|| format!("failed to remove {}", source.display()))?;
         let megabytes = as_f64(self.args.keys * (KEY_BYTES + VALUE_BYTES) as u64) / 1e6;
@@ -262,7 +262,7 @@ impl Bench<'_> {
                     let before = server.cpu()?;
                     let outcome = load::closed(&load)?;
                     let cpu = server.cpu()? - before;
-                    ensure!(outcome.failed == 0, "{} of {} answers were wrong", outcome.failed, outcome.requests);
+                    ensure!(outcome.failed == 0, "{} of {} replies were wrong", outcome.failed, outcome.requests);
                     // Round 0 only warms the caches.
                     if round > 0 {
                         measurements.per_second.push(outcome.per_second());
@@ -281,7 +281,7 @@ impl Bench<'_> {
                 Better::Higher,
             ));
             let cpu = Row::against_peer(
-                &format!("P={pipeline}, {kind}: CPU time of the server"),
+                &format!("P={pipeline}, {kind}: server CPU time"),
                 "s per million",
                 median(&own.cpu_per_million),
                 median(&peer.cpu_per_million),
@@ -310,22 +310,22 @@ impl Bench<'_> {
 
         let own = [half_rates[0], half_rates[1], half_rates[0]];
         let latencies_by_server = self.at_rates(&sides, pipeline, own)?;
-        rows.extend(latencies(&kind("at half of its own most"), &latencies_by_server, Some(1.0)));
+        rows.extend(latencies(&kind("at 50% of each server's maximum"), &latencies_by_server, Some(1.0)));
         let same = [half_rates[1]; 2];
-        rows.extend(latencies(&kind("at half of redis's most"), &self.at_rates(&sides[..2], pipeline, same)?, None));
-        let label = kind("at half of our most: p99 of a server that looks nothing up");
+        rows.extend(latencies(&kind("at 50% of Redis's maximum"), &self.at_rates(&sides[..2], pipeline, same)?, None));
+        let label = kind("at 50% of kv-server's maximum: p99 of a no-op server");
         rows.push(Row::standalone(&label, "ms", latencies_by_server[2].p99()));
 
         let all = [ours.id(), redis.id(), std::process::id()];
         match machine::with_realtime_priority(&all, || self.at_rates(&sides, pipeline, own))?.transpose()? {
             Some(latencies_by_server) => {
-                rows.extend(latencies(&kind("the same before all other programs"), &latencies_by_server, Some(1.0)));
-                let label = kind("the same before all other programs: p99 of a server that looks nothing up");
+                rows.extend(latencies(&kind("with real-time priority"), &latencies_by_server, Some(1.0)));
+                let label = kind("with real-time priority: p99 of a no-op server");
                 rows.push(Row::standalone(&label, "ms", latencies_by_server[2].p99()));
             }
-            None => println!("P={pipeline}: not measured before all other programs, which takes root"),
+            None => println!("P={pipeline}: skipped the run with real-time priority, which needs root"),
         }
-        println!("P={pipeline}, at half of their most: at {:.0}/s and {:.0}/s", half_rates[0], half_rates[1]);
+        println!("P={pipeline}, 50% of the maximum rates: ours {:.0}/s, redis {:.0}/s", half_rates[0], half_rates[1]);
         noop.stop()?;
         Ok(rows)
     }
@@ -342,7 +342,7 @@ impl Bench<'_> {
             for ((address, rate), latencies_by_server) in sides.iter().zip(rates).zip(&mut latencies_by_server) {
                 let load = self.load(*address, pipeline, 0, 100 + round);
                 let outcome = load::open(&load, rate, &AtomicBool::new(false))?;
-                ensure!(outcome.failed == 0, "{} of {} answers were wrong", outcome.failed, outcome.requests);
+                ensure!(outcome.failed == 0, "{} of {} replies were wrong", outcome.failed, outcome.requests);
                 for ((quantile, _name), latencies_by_server) in QUANTILES.iter().zip(&mut latencies_by_server.0) {
                     latencies_by_server.push(outcome.percentile(*quantile, |_| true));
                 }
@@ -364,22 +364,22 @@ impl Bench<'_> {
             let changed = self.announce(&version).and_then(|()| self.wait_for(ours, Version::Second));
             thread::sleep(AFTER_SWITCH);
             stop.store(true, Ordering::Relaxed);
-            let outcome = requests.join().expect("the client does not panic");
+            let outcome = requests.join().expect("the client thread panicked");
             changed?;
             outcome
         })?;
         let new = outcome.completions.iter().filter(|completion| completion.version == Version::Second.marker());
-        let first_new = new.map(|completion| completion.at_us).min().context("no answer came from the new version")?;
+        let first_new = new.map(|completion| completion.at_us).min().context("no reply came from the new version")?;
         let around = |completion: &load::Completion| completion.at_us.abs_diff(first_new) < 1_000_000;
         println!(
-            "switch under {rate:.0} requests a second: the new version answered after {:.1} s",
+            "switch at {rate:.0} requests/s: first reply from the new version after {:.1} s",
             f64::from(first_new) / 1e6
         );
         let seconds = outcome.completions.last().map_or(0, |completion| completion.at_us / 1_000_000);
         let each: Vec<f64> = (0..=seconds)
             .map(|second| outcome.percentile(0.99, |completion| completion.at_us / 1_000_000 == second))
             .collect();
-        println!("  p99 by the second: {each:.2?} ms");
+        println!("  p99 for each second: {each:.2?} ms");
         let rollback = || self.roll_back().and_then(|()| self.wait_for(ours, Version::First));
         let ((), rollback) = timed(rollback)?;
         let completed = as_f64(outcome.requests);
@@ -387,9 +387,9 @@ impl Bench<'_> {
         Ok(vec![
             Row::standalone("switch: p99 in steady state", "ms", steady.percentile(0.99, |_| true)),
             Row::standalone("switch: p99 from the announcement to the end", "ms", outcome.percentile(0.99, |_| true)),
-            Row::standalone("switch: p99 in the second before and after", "ms", outcome.percentile(0.99, around)),
+            Row::standalone("switch: p99 within 1 s of the switch", "ms", outcome.percentile(0.99, around)),
             Row::standalone("switch: failed requests", "requests", as_f64(outcome.failed)).with_ours_below(1.0),
-            Row::standalone("rollback, until the version before answers", "s", rollback.as_secs_f64())
+            Row::standalone("rollback: time until the previous version is served", "s", rollback.as_secs_f64())
                 .with_ours_below(5.0),
         ])
     }
@@ -417,19 +417,19 @@ struct Built {
 fn run_program(command: &mut Command) -> Result<Vec<u8>> {
     let output = command.output().with_context(|| format!("failed to run {command:?}"))?;
     let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?} ended with {}: {errors}", output.status);
+    ensure!(output.status.success(), "{command:?} failed with {}: {errors}", output.status);
     Ok(output.stdout)
 }
 
 /// Returns an on-disk cache directory. The system's temporary directory may be in memory.
 fn cache_dir() -> Result<PathBuf> {
     let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".cache")));
-    let dir: &Path = &cache.context("there is no home folder")?.join("dragnet/bench");
+    let dir: &Path = &cache.context("failed to find the home directory")?.join("dragnet/bench");
     fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     Ok(dir.to_owned())
 }
 
-#[expect(clippy::cast_precision_loss, reason = "2^53 bytes are more than any bench moves")]
+#[expect(clippy::cast_precision_loss, reason = "byte counts stay far below 2^53")]
 fn as_f64(value: u64) -> f64 {
     value as f64
 }

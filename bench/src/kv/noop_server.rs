@@ -49,7 +49,7 @@ impl NoopServer {
 
     pub(crate) fn stop(self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
-        self.thread.join().map_err(|_| anyhow!("the answering thread panicked"))?
+        self.thread.join().map_err(|_| anyhow!("the no-op server thread panicked"))?
     }
 }
 
@@ -58,7 +58,7 @@ fn serve(listener: &TcpListener, stop: &AtomicBool) -> Result<()> {
     let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).context("failed to create an epoll instance")?;
     let watch = |fd: &dyn std::os::fd::AsFd, number| {
         epoll::add(&epoll, fd.as_fd(), epoll::EventData::new_u64(number), epoll::EventFlags::IN)
-            .context("failed to watch a connection")
+            .context("failed to register a connection with epoll")
     };
     watch(listener, LISTENER)?;
     let (mut connections, mut last) = (BTreeMap::new(), 0);
@@ -88,7 +88,7 @@ fn serve(listener: &TcpListener, stop: &AtomicBool) -> Result<()> {
                     connection.partial_bytes += received.len();
                     let replies = value.repeat(connection.partial_bytes / REQUEST_BYTES);
                     connection.partial_bytes %= REQUEST_BYTES;
-                    (&connection.stream).write_all(&replies).context("failed to answer")?;
+                    (&connection.stream).write_all(&replies).context("failed to send replies")?;
                 }
                 Err(Errno::AGAIN | Errno::INTR) => {}
                 Err(error) => return Err(error).context("failed to receive requests"),

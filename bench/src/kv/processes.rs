@@ -1,6 +1,6 @@
 //! Starts and stops kv-server and Redis, and measures their resource use.
 
-#![expect(clippy::disallowed_types, reason = "a bench waits in real time")]
+#![expect(clippy::disallowed_types, reason = "benchmarks wait in real time")]
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -59,7 +59,7 @@ impl Server {
 
     fn start(mut command: Command, address: SocketAddr, log: &Path) -> Result<Self> {
         let output = File::create(log).with_context(|| format!("failed to create {}", log.display()))?;
-        let errors = output.try_clone().context("failed to share a log")?;
+        let errors = output.try_clone().context("failed to duplicate the log file descriptor")?;
         command.stdin(Stdio::null()).stdout(output).stderr(errors);
         let started = Instant::now();
         let spawned = pinned_to(&server_cores()?, || command.spawn())?;
@@ -70,10 +70,10 @@ impl Server {
                 server.startup_time = started.elapsed();
                 return Ok(server);
             }
-            if let Some(status) = server.child.try_wait().context("failed to look after a server")? {
-                bail!("the server ended with {status}; it logged:\n{}", tail(log));
+            if let Some(status) = server.child.try_wait().context("failed to poll the server process")? {
+                bail!("the server exited with {status}; its log ends with:\n{}", tail(log));
             }
-            ensure!(started.elapsed() < READY_TIMEOUT, "the server is not ready; it logged:\n{}", tail(log));
+            ensure!(started.elapsed() < READY_TIMEOUT, "timed out waiting for the server; its log ends with:\n{}", tail(log));
             sleep(Duration::from_millis(2));
         }
     }
@@ -87,7 +87,7 @@ impl Server {
         let server = Self { address, startup_time: Duration::ZERO, child };
         let started = Instant::now();
         while TcpStream::connect(address).is_err() {
-            ensure!(started.elapsed() < READY_TIMEOUT, "redis-server does not listen");
+            ensure!(started.elapsed() < READY_TIMEOUT, "timed out waiting for redis-server to listen");
             sleep(Duration::from_millis(10));
         }
         Ok(server)
@@ -116,7 +116,7 @@ impl Server {
         terminate(&self.child);
         let started = Instant::now();
         while self.child.try_wait().context("failed to wait for a server")?.is_none() {
-            ensure!(started.elapsed() < STOP_TIMEOUT, "a server does not stop");
+            ensure!(started.elapsed() < STOP_TIMEOUT, "timed out waiting for the server to exit");
             sleep(Duration::from_millis(10));
         }
         Ok(())
@@ -146,7 +146,7 @@ pub(crate) fn send_command(address: SocketAddr, command: &str, timeout: Duration
     let mut reply = Vec::new();
     let mut byte = [0];
     while !reply.ends_with(b"\r\n") {
-        ensure!(stream.read(&mut byte).with_context(|| format!("{command}: no answer"))? > 0, "{command}: no answer");
+        ensure!(stream.read(&mut byte).with_context(|| format!("no reply to {command}"))? > 0, "no reply to {command}");
         reply.push(byte[0]);
     }
     Ok(String::from_utf8_lossy(&reply).trim().to_owned())
@@ -154,7 +154,7 @@ pub(crate) fn send_command(address: SocketAddr, command: &str, timeout: Duration
 
 /// Returns the path of a binary in this executable's directory.
 pub(crate) fn program(name: &str) -> Result<PathBuf> {
-    let current_exe = std::env::current_exe().context("failed to find this program")?;
+    let current_exe = std::env::current_exe().context("failed to locate the current executable")?;
     let program = current_exe.with_file_name(name);
     ensure!(program.is_file(), "{} is missing; build it with `make build`", program.display());
     Ok(program)

@@ -49,10 +49,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
     let position = Checkout::find()?;
     if let Some(reason) = position.cluster_skip_reason() {
-        bail!("no cluster can be started here: {reason}");
+        bail!("cannot start a cluster on this machine: {reason}");
     }
-    let program = std::env::current_exe().context("failed to find our own program")?;
-    let programs: PathBuf = program.parent().context("our own program has no folder")?.to_owned();
+    let program = std::env::current_exe().context("failed to locate the current executable")?;
+    let programs: PathBuf = program.parent().context("the current executable has no parent directory")?.to_owned();
     let installation = Installation::on_local_cluster(&position, NAME, IpFamily::Ipv4, false, &programs)?;
     let bench = Bench { args, installation };
     let outcome = bench.all();
@@ -81,7 +81,7 @@ impl Bench<'_> {
         })?;
         // A stale status could report a rate of 0 from before the workers started.
         std::thread::sleep(STATUS_SETTLE_TIME);
-        self.poll_until("the workers are said to be at rest", || {
+        self.poll_until("the workers report 0 files/s", || {
             let object = self.kubectl().get("scanworker", CLUSTER)?;
             Ok((object["status"]["filesPerSecond"].as_u64() == Some(0)).then_some(()))
         })?;
@@ -103,7 +103,7 @@ impl Bench<'_> {
 
     /// Measures the time from an empty cluster to the first finding, following the quickstart.
     fn first_finding(&self) -> Result<Vec<Row>> {
-        let dir = tempfile::tempdir().context("failed to create a folder for files")?;
+        let dir = tempfile::tempdir().context("failed to create a directory for files")?;
         write_corpus(dir.path(), 200, 4)?;
         self.installation.upload(dir.path(), &format!("{NAMESPACE}/files"))?;
         let mut ready = Duration::ZERO;
@@ -146,7 +146,7 @@ impl Bench<'_> {
         let requests = after.requests() - before.requests();
         println!("{when}, for {} s: {}", IDLE.as_secs(), after.requests_by_verb(&before));
         let per_minute = requests * 60.0 / IDLE.as_secs_f64();
-        Ok(Row::standalone(&format!("{when}: API requests, watches and Lease apart"), "1/min", per_minute))
+        Ok(Row::standalone(&format!("{when}: API requests, excluding watches and Lease renewals"), "1/min", per_minute))
     }
 
     /// Measures the API requests and reconcile time for one ruleset edit, from apply to `Complete`.
@@ -172,7 +172,7 @@ impl Bench<'_> {
 
     /// Crashes a node during a sweep and measures the time until its worker's leases are reassigned.
     fn crash(&self) -> Result<Row> {
-        let dir = tempfile::tempdir().context("failed to create a folder for files")?;
+        let dir = tempfile::tempdir().context("failed to create a directory for files")?;
         write_corpus(dir.path(), self.args.files, 16)?;
         self.installation.upload(dir.path(), &format!("{NAMESPACE}/files"))?;
         let text = |pod: &Value, path: &str| pod.pointer(path).and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -186,13 +186,13 @@ impl Bench<'_> {
         self.poll_until("the worker has work", || Ok(has_work()?.then_some(())))?;
         self.installation.cluster().crash(&node)?;
         let ((), time) = timed(|| {
-            self.poll_until("its work is others'", || {
+            self.poll_until("the worker's leases are reassigned", || {
                 let busy = self.busy_workers()?;
                 Ok((!busy.is_empty() && !busy.iter().any(|name| name.contains(&worker))).then_some(()))
             })
         })?;
         self.installation.cluster().boot(&node)?;
-        Ok(Row::standalone("node crash to its segments granted again", "s", time.as_secs_f64()).with_ours_below(20.0))
+        Ok(Row::standalone("node crash to reassignment of its segments", "s", time.as_secs_f64()).with_ours_below(20.0))
     }
 
     /// Returns the names of the workers that hold leases.
@@ -235,9 +235,9 @@ impl Bench<'_> {
         let count = self.args.rulesets;
         Ok(vec![
             Row::standalone(&format!("{count} rulesets at once: all have status"), "s", time.as_secs_f64()),
-            Row::standalone(&format!("{count} rulesets at once: CPU of the operator"), "s", cpu),
+            Row::standalone(&format!("{count} rulesets at once: operator CPU time"), "s", cpu),
             Row::standalone(
-                &format!("{count} rulesets at once: memory of the operator at most"),
+                &format!("{count} rulesets at once: operator peak memory"),
                 "MiB",
                 peak_mebibytes,
             )
@@ -246,14 +246,14 @@ impl Bench<'_> {
     }
 
     fn leader(&self) -> Result<Value> {
-        let leader = self.installation.operator_leader()?.context("no operator leads")?;
+        let leader = self.installation.operator_leader()?.context("no operator is the leader")?;
         self.installation.kubectl().in_namespace(SYSTEM_NAMESPACE).get("pod", &leader)
     }
 
     /// Scrapes the metrics of the leading operator.
     fn metrics(&self) -> Result<Metrics> {
         let pod = self.leader()?;
-        let name = pod["metadata"]["name"].as_str().context("a pod has a name")?;
+        let name = pod["metadata"]["name"].as_str().context("the operator pod has no name")?;
         let path = format!("/api/v1/namespaces/{SYSTEM_NAMESPACE}/pods/{name}:8080/proxy/metrics");
         Ok(Metrics::parse(&self.installation.kubectl().run(&["get", "--raw", &path])?))
     }
@@ -261,14 +261,14 @@ impl Bench<'_> {
     /// Returns the CPU and memory use of the leading operator, as reported by its kubelet.
     fn usage(&self) -> Result<Usage> {
         let pod = self.leader()?;
-        let node = pod["spec"]["nodeName"].as_str().context("the operator is on a node")?;
+        let node = pod["spec"]["nodeName"].as_str().context("the operator pod is not scheduled on a node")?;
         let text =
             self.installation.kubectl().run(&["get", "--raw", &format!("/api/v1/nodes/{node}/proxy/stats/summary")])?;
-        let summary: Value = serde_json::from_str(&text).context("the kubelet's summary is no JSON")?;
+        let summary: Value = serde_json::from_str(&text).context("failed to parse the kubelet's summary")?;
         let uid = &json!(pod["metadata"]["uid"]);
         let pods = summary["pods"].as_array().context("the kubelet's summary has no pods")?;
         let ours =
-            pods.iter().find(|one| &one["podRef"]["uid"] == uid).context("the kubelet does not know the operator")?;
-        Usage::parse(ours).context("the kubelet says nothing of the operator's usage")
+            pods.iter().find(|one| &one["podRef"]["uid"] == uid).context("the kubelet's summary does not include the operator")?;
+        Usage::parse(ours).context("the kubelet's summary has no CPU or memory usage for the operator")
     }
 }

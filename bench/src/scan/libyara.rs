@@ -23,7 +23,7 @@ pub(crate) struct Args {
 
 /// Runs one round. This is a separate process so that it starts as cold as the other programs.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let rules = Rules::load_from_file(args.rules.to_str().context("the rules' path is not UTF-8")?)?;
+    let rules = Rules::load_from_file(args.rules.to_str().context("the rules path is not UTF-8")?)?;
     let list = fs::read_to_string(&args.list).with_context(|| format!("failed to read {}", args.list.display()))?;
     let files: Vec<&str> = list.lines().collect();
     let next = AtomicUsize::new(0);
@@ -33,12 +33,12 @@ pub(crate) fn run(args: &Args) -> Result<()> {
             let threads: Vec<_> = (0..args.threads).map(|_| scope.spawn(|| scan(&rules, &files, &next))).collect();
             threads
                 .into_iter()
-                .map(|thread| thread.join().expect("a thread that panicked has said why"))
+                .map(|thread| thread.join().expect("a scan thread panicked"))
                 .sum::<Result<u64>>()
         })
     })?;
     let measurement = Measurement { seconds: time.as_secs_f64(), pairs };
-    println!("{}", serde_json::to_string(&measurement).context("failed to encode the turn")?);
+    println!("{}", serde_json::to_string(&measurement).context("failed to encode the measurement")?);
     Ok(())
 }
 

@@ -63,14 +63,14 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
     if options.only == [FewRules] {
         return Ok(Vec::new());
     }
-    let dir = tempfile::tempdir().context("failed to create a folder for files and rules")?;
+    let dir = tempfile::tempdir().context("failed to create a directory for files and rules")?;
     let mut peers = vec![Peer::Yara, Peer::Libyara];
     let mut skipped = Vec::new();
     if Command::new("yr").arg("--version").output().is_ok() {
         println!("yr {}", machine::version_of("yr")?);
         peers.push(Peer::Yr);
     } else {
-        skipped.push(Row::skipped("yr (YARA-X) is not installed, so yara alone is the peer"));
+        skipped.push(Row::skipped("skipped yr (YARA-X), which is not installed"));
     }
     let ruleset = match options.rules {
         Some(rules) => Ruleset::prepare(rules, dir.path().join("given"), &peers)?,
@@ -82,7 +82,7 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
     let mut samples = Vec::new();
     if options.selects(&[Ordinary, Growth, Examples, Memory]) {
         let ordinary = Sample::collect("ordinary files", 20.0, options.files, (bytes, SUBSET_DIVISOR), |_| true, &to)?;
-        samples.push((Ordinary, ordinary.context("there are no files to scan; name a folder with --files")?));
+        samples.push((Ordinary, ordinary.context("found no files to scan; specify a directory with --files")?));
     }
     if options.selects(&[Small, Examples]) {
         samples.push((Small, Sample::small(40.0, (bytes, SUBSET_DIVISOR), &to)?));
@@ -92,7 +92,7 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
         match Sample::collect("PE files", 10.0, &pe, (bytes, PE_SUBSET_DIVISOR), is_pe, &to)? {
             Some(sample) => samples.push((Pe, sample)),
             None => skipped.push(Row::skipped(
-                "there are no PE files here; Debian's libwine has some, or name a folder with --pe",
+                "found no PE files; install Debian's libwine, or specify a directory with --pe",
             )),
         }
     }
@@ -172,7 +172,7 @@ impl<'a> WarmCluster<'a> {
         };
         let samples = samples.map(corpora).collect::<Result<Vec<_>>>()?;
         let sweep = cluster.sweep(RULES, rules, &Corpora::all(samples.iter().map(|(_, corpora)| corpora)))?;
-        println!("\nfirst scan of all files, from the push on: {:.1} s", sweep.time.as_secs_f64());
+        println!("\nfirst scan of all files, including the push: {:.1} s", sweep.time.as_secs_f64());
         Ok(Self { cluster, samples })
     }
 
@@ -243,7 +243,7 @@ impl Many<'_> {
             let title = format!("{}, {} example rules, {}", sample.label, ruleset.count, format_cores(cores));
             let sides = vec![
                 with.side("ours", sample, corpora),
-                without.side("ours with --no-sieve", sample, corpora_without),
+                without.side("ours without the prefilter", sample, corpora_without),
                 self.peer(Peer::Yara, &ruleset, sample, cores)?,
             ];
             let outcomes = self.measure_alternately(&title, sides)?;
@@ -268,8 +268,8 @@ impl Many<'_> {
             Ok(sweep.time.as_secs_f64())
         });
         let times: Vec<f64> = times.collect::<Result<_>>()?;
-        println!("\npush to the first answer: {times:.2?} s");
-        let label = format!("push of {} rules to the first answer", ruleset.count);
+        println!("\npush to first result: {times:.2?} s");
+        let label = format!("push of {} rules to first result", ruleset.count);
         Ok(Row::standalone(&label, "s", median(&times)).with_ours_below(10.0))
     }
 
@@ -282,7 +282,7 @@ impl Many<'_> {
             cluster.sweep(RULES, &ruleset.rules, &corpora)?;
             cluster.peak_scanner_memory()
         };
-        let label = format!("memory of a scanner with {} rules, beside one with --no-sieve", ruleset.count);
+        let label = format!("scanner memory with {} rules, with and without the prefilter", ruleset.count);
         Ok(Row::against_peer(&label, "MiB", peak(&[])?, peak(&["--no-sieve"])?, Better::Lower).with_ratio_at_least(1.0))
     }
 
@@ -327,7 +327,7 @@ impl Many<'_> {
 }
 
 fn compare(title: &str, ours: &Outcome, peer: &Outcome) -> Row {
-    let label = format!("{title}: beside {}", peer.name);
+    let label = format!("{title}: against {}", peer.name);
     Row::against_peer(&label, ours.unit, ours.speed, peer.speed, Better::Higher)
 }
 

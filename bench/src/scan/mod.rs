@@ -96,7 +96,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         println!("{detail}");
     }
     let files: Vec<_> = args.files.iter().filter(|dir| dir.is_dir()).cloned().collect();
-    ensure!(!files.is_empty(), "none of the folders for the large sweeps is there; name one with --files");
+    ensure!(!files.is_empty(), "none of the directories for the large sweeps exists; specify one with --files");
     let pe = args.pe.as_ref().map_or(PE_DIRS.map(PathBuf::from).to_vec(), |dir| vec![dir.clone()]);
     if args.quick {
         let options = quick::Options {
@@ -138,14 +138,14 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 fn few_rules(files: &[PathBuf], rounds: u32, cores: NonZeroUsize) -> Result<Vec<Row>> {
     let cluster = Cluster::start(cores, &[])?;
     println!("{}", cluster.version()?);
-    let dir = tempfile::tempdir().context("failed to create a folder for files and rules")?;
+    let dir = tempfile::tempdir().context("failed to create a directory for files and rules")?;
     let bench = Bench { cluster, dir, rounds, cores };
     let examples = Path::new(EXAMPLES);
 
     let mut rows = bench.large_files(files, examples)?;
     rows.extend(bench.small_files(examples)?);
-    rows.push(bench.changed_rule("one rule of 1,000 changed: again", files, None)?);
-    let with_examples = "one of 1,000 rules changed (the example rules and generated ones)";
+    rows.push(bench.changed_rule("rescan after changing 1 of 1,000 rules", files, None)?);
+    let with_examples = "rescan after changing 1 of 1,000 rules (example and generated)";
     rows.push(bench.changed_rule(with_examples, files, Some(examples))?);
     Ok(rows)
 }
@@ -196,7 +196,7 @@ impl Bench {
                 &|measurement| measurement.cpu_seconds / gibibytes,
                 Better::Lower,
             ),
-            Row::standalone("large files: overhead of jobs", "% of CPU", median(&overhead)).with_ours_below(5.0),
+            Row::standalone("large files: scheduling overhead", "% of CPU", median(&overhead)).with_ours_below(5.0),
         ])
     }
 
@@ -226,12 +226,12 @@ impl Bench {
         fs::create_dir(&rules).with_context(|| format!("failed to create {}", rules.display()))?;
         let others = match examples {
             Some(examples) => {
-                let name = examples.file_name().context("the rules have no name")?;
+                let name = examples.file_name().context("the rules path has no file name")?;
                 generate::copy_rules(examples, &rules.join(name))?
             }
             None => 0,
         };
-        let generated = RULES.checked_sub(others).context("there are more examples than rules wanted")?;
+        let generated = RULES.checked_sub(others).context("there are more than {RULES} example rules")?;
         ensure!(generated > CHANGED_RULE, "the rule that changes must be among the {generated} generated ones");
         let file = rules.join("generated.yar");
         let (mut first, mut rescans) = (Vec::new(), Vec::new());
@@ -286,7 +286,7 @@ fn write(file: &Path, text: &str) -> Result<()> {
     fs::write(file, text).with_context(|| format!("failed to write {}", file.display()))
 }
 
-#[expect(clippy::cast_precision_loss, reason = "2^53 bytes are more than any bench reads")]
+#[expect(clippy::cast_precision_loss, reason = "byte counts stay far below 2^53")]
 fn as_f64(value: u64) -> f64 {
     value as f64
 }

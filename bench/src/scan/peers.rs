@@ -38,7 +38,7 @@ impl fmt::Display for Peer {
         f.write_str(match self {
             Self::Yara => "yara",
             Self::Yr => "yr",
-            Self::Libyara => "libyara alone",
+            Self::Libyara => "plain libyara",
         })
     }
 }
@@ -78,7 +78,7 @@ impl Peer {
         let is_named =
             |file: &&PathBuf| ["(", ":"].iter().any(|end| output_text.contains(&format!("{}{end}", file.display())));
         let invalid: Vec<_> = files.iter().filter(is_named).cloned().collect();
-        ensure!(!invalid.is_empty(), "{self} does not compile the rules: {}", output_text.trim());
+        ensure!(!invalid.is_empty(), "{self} failed to compile the rules: {}", output_text.trim());
         Ok(invalid)
     }
 
@@ -96,7 +96,7 @@ impl Peer {
                 command.args(["scan", "-e", "-o", "ndjson", "-p", &threads, "--scan-list", "-C"]);
             }
             Self::Libyara => {
-                command = Command::new(std::env::current_exe().context("failed to find our own program")?);
+                command = Command::new(std::env::current_exe().context("failed to locate the current executable")?);
                 command.arg("libyara");
             }
         }
@@ -106,16 +106,16 @@ impl Peer {
         }
         let (output, time) = timed(|| run(&mut command))?;
         let output_text = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "{self} ended with {}: {}", output.status, output_text.trim());
+        ensure!(output.status.success(), "{self} failed with {}: {}", output.status, output_text.trim());
         let pairs = match self {
-            Self::Libyara => return serde_json::from_slice(&output.stdout).context("libyara's turn is not readable"),
+            Self::Libyara => return serde_json::from_slice(&output.stdout).context("failed to parse the libyara measurement"),
             Self::Yara => {
                 let lines = output.stdout.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
                 lines.filter(|line| is_compared(&String::from_utf8_lossy(line))).count() as u64
             }
             Self::Yr => {
                 let lines = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
-                count_matches(&lines.collect::<Result<Vec<Value>, _>>().context("failed to read what yr found")?)
+                count_matches(&lines.collect::<Result<Vec<Value>, _>>().context("failed to parse the output of yr")?)
             }
         };
         Ok(Measurement { seconds: time.as_secs_f64(), pairs })
@@ -143,7 +143,7 @@ fn namespace(dir: &Path, number: usize, file: &Path) -> String {
 fn compile_with_libyara(dir: &Path, files: &[PathBuf], output: &Path) -> Result<()> {
     let mut compiler = Compiler::new()?;
     for external in EXTERNALS {
-        let (name, value) = external.split_once('=').context("a variable without a value")?;
+        let (name, value) = external.split_once('=').context("an external variable has no value")?;
         match serde_json::from_str(value) {
             Ok(Value::Bool(value)) => compiler.define_variable(name, value)?,
             Ok(Value::Number(value)) => compiler.define_variable(name, value.as_i64().unwrap_or_default())?,
@@ -152,9 +152,9 @@ fn compile_with_libyara(dir: &Path, files: &[PathBuf], output: &Path) -> Result<
     }
     for (number, file) in files.iter().enumerate() {
         let added = compiler.add_rules_file_with_namespace(file, &namespace(dir, number, file));
-        compiler = added.with_context(|| format!("libyara does not compile {}", file.display()))?;
+        compiler = added.with_context(|| format!("libyara failed to compile {}", file.display()))?;
     }
-    compiler.compile_rules()?.save(output.to_str().context("the folder's path is not UTF-8")?)?;
+    compiler.compile_rules()?.save(output.to_str().context("the directory path is not UTF-8")?)?;
     Ok(())
 }
 

@@ -57,16 +57,16 @@ pub(super) struct Options<'a> {
 }
 
 pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
-    let generated = tempfile::tempdir().context("failed to create a folder for rules")?;
+    let generated = tempfile::tempdir().context("failed to create a directory for rules")?;
     let rules = options.rules.unwrap_or(generated.path());
     if options.rules.is_none() {
         mixture::write(rules, GENERATED)?;
     }
     let (units, seconds) = timed(|| load_units(rules))?;
-    println!("{} rules, read and understood in {seconds:.1} s", units.len());
+    println!("loaded and analysed {} rules in {seconds:.1} s", units.len());
     let program = |mode| {
         let part = ProgramPart { name: "rules".to_owned(), units: Arc::clone(&units) };
-        timed(|| Program::new(vec![part], mode).context("the rules do not compile together"))
+        timed(|| Program::new(vec![part], mode).context("failed to compile the rules together"))
     };
     // Disable the prefilter's spot checks. They take 1% of the time overall, but so few files would get one check or
     // none.
@@ -83,10 +83,10 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
         anyhow::Ok(())
     };
     kind(Benchmark::Ordinary, "ordinary files", options.files, |_| true, 1_000, usize::MAX)?;
-    kind(Benchmark::Small, "their first 4 KiB", options.files, |_| true, 1_500, SMALL_FILE_BYTES)?;
+    kind(Benchmark::Small, "first 4 KiB of ordinary files", options.files, |_| true, 1_500, SMALL_FILE_BYTES)?;
     kind(Benchmark::Pe, "PE files", options.pe, is_pe, 250, usize::MAX)?;
     kind(Benchmark::Sources, "rule sources", &[rules.to_owned()], |_| true, 300, usize::MAX)?;
-    ensure!(!rows.is_empty(), "--quick measures `ordinary`, `small`, `pe` and `sources` alone");
+    ensure!(!rows.is_empty(), "--quick supports only `ordinary`, `small`, `pe` and `sources`");
     Ok(rows)
 }
 
@@ -113,7 +113,7 @@ impl Category {
         let files = self.choose(rounds * self.files)?;
         let in_round = files.len() / rounds;
         if in_round == 0 {
-            return Ok(vec![Row::skipped(&format!("there are no {} here; name a folder with them", self.name))]);
+            return Ok(vec![Row::skipped(&format!("found no {}; specify a directory that has some", self.name))]);
         }
         let (mut ours, mut libyara) = (ours.scanner(), libyara.scanner());
         let mut speeds = Vec::new();
@@ -144,7 +144,7 @@ impl Category {
             speeds.push(Speeds { ours: amount / seconds, libyara: amount / libyara_seconds });
         }
         let bytes: usize = files.iter().map(|file| file.bytes.len()).sum();
-        println!("{} {}: {bytes} bytes, {findings} findings, the same on both sides", files.len(), self.name);
+        println!("{} {}: {bytes} bytes, {findings} findings, identical on both sides", files.len(), self.name);
         let mut spent: Vec<_> = spent.into_iter().collect();
         spent.sort_by_key(|(_, (time, _))| std::cmp::Reverse(*time));
         for (unit, (time, runs)) in spent.iter().take(TOP_RULES) {
@@ -153,8 +153,8 @@ impl Category {
         let first = speeds.remove(0);
         speeds.sort_by(|one, other| (one.ours / one.libyara).total_cmp(&(other.ours / other.libyara)));
         let rows = vec![
-            self.row(&format!("{}, {in_round} at a time", self.name), speeds[speeds.len() / 2]),
-            self.row(&format!("{}: the first {in_round}", self.name), first),
+            self.row(&format!("{}, {in_round} per round", self.name), speeds[speeds.len() / 2]),
+            self.row(&format!("{}: first round of {in_round}", self.name), first),
         ];
         print!("{}", Report(rows.clone()));
         Ok(rows)

@@ -30,7 +30,7 @@ impl Ruleset {
             let text = fs::read(&file).with_context(|| format!("failed to read {}", file.display()))?;
             let kind = if uses_variables(&String::from_utf8_lossy(&text)) { WITH_VARIABLES } else { "plain" };
             let copy = rules.join(kind).join(file.strip_prefix(root).unwrap_or(&file));
-            fs::create_dir_all(copy.parent().context("a file without a folder")?)?;
+            fs::create_dir_all(copy.parent().context("the destination path has no parent directory")?)?;
             fs::write(&copy, text).with_context(|| format!("failed to write {}", copy.display()))?;
         }
         let mut files = rule_files(&rules)?;
@@ -51,7 +51,7 @@ impl Ruleset {
         // The first count still includes the rules in files that the peers rejected.
         let count = if skipped == 0 { count } else { ruleset.check()?.1 };
         println!(
-            "{}: {count} rules; {skipped} of {all} files are left out, as not all sides compile them",
+            "{}: {count} rules; skipped {skipped} of {all} files that at least one program fails to compile",
             source.display()
         );
         Ok(Self { count, ..ruleset })
@@ -86,12 +86,12 @@ impl Ruleset {
         let objects: Vec<Value> = printed.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
         if output.status.success() {
             let count = objects.iter().find_map(|object| object["rules"].as_u64());
-            return Ok((Vec::new(), count.context("dragnet does not say how many rules there are")?));
+            return Ok((Vec::new(), count.context("the output of `dragnet rules check` has no rule count")?));
         }
         let errors = objects.iter().filter(|object| object["severity"] == "error");
         let invalid: BTreeSet<PathBuf> =
             errors.filter_map(|object| object["file"].as_str().map(PathBuf::from)).collect();
-        ensure!(!invalid.is_empty(), "dragnet does not take the rules: {}", printed.trim());
+        ensure!(!invalid.is_empty(), "dragnet rejected the rules: {}", printed.trim());
         Ok((invalid.into_iter().collect(), 0))
     }
 }
@@ -107,7 +107,7 @@ fn until_all_compile(files: &mut Vec<PathBuf>, compile: impl Fn() -> Result<(Vec
             fs::remove_file(file).with_context(|| format!("failed to remove {}", file.display()))?;
         }
         files.retain(|file| !invalid.contains(file));
-        ensure!(!files.is_empty(), "none of the rule files compiles on all sides");
+        ensure!(!files.is_empty(), "no rule file compiles with every program");
     }
 }
 

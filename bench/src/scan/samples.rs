@@ -58,7 +58,7 @@ impl Sample {
             let below = dir.join(if count % divisor == 0 { SUBSET_DIR } else { REST_DIR });
             count += 1;
             let copy = below.join(path.strip_prefix("/").unwrap_or(&path));
-            fs::create_dir_all(copy.parent().context("a file without a folder")?)?;
+            fs::create_dir_all(copy.parent().context("the destination path has no parent directory")?)?;
             fs::copy(&path, &copy).with_context(|| format!("failed to copy {}", path.display()))?;
         }
         if !dir.is_dir() {
@@ -87,7 +87,7 @@ impl Sample {
         let list = dir.with_extension("list");
         fs::write(&list, paths.join("\n") + "\n").with_context(|| format!("failed to write {}", list.display()))?;
         let (all, subset_amount) = (Amount::from_files(&all), Amount::from_files(&files));
-        println!("{label}: {} files, {} bytes; {} of them for the others", all.files, all.bytes, subset_amount.files);
+        println!("{label}: {} files, {} bytes; the peers scan {} of them", all.files, all.bytes, subset_amount.files);
         Ok(Self { label, dir, all, subset, subset_amount, list, target })
     }
 }
@@ -98,7 +98,7 @@ impl Amount {
     }
 
     /// Returns the amount and the throughput unit: files for 4 KiB samples, otherwise MB.
-    #[expect(clippy::cast_precision_loss, reason = "2^53 bytes are more than any bench reads")]
+    #[expect(clippy::cast_precision_loss, reason = "byte counts stay far below 2^53")]
     pub(super) fn with_unit(self) -> (f64, &'static str) {
         if self.bytes == self.files * SMALL_FILE_BYTES as u64 {
             (self.files as f64, "files/s")

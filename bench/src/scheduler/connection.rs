@@ -89,7 +89,7 @@ impl Connection {
         let length = u32::try_from(message.encoded_len()).map_err(io::Error::other)?;
         let size = i64::from(length + GRPC_HEADER_BYTES);
         if self.windows.iter().any(|window| *window < size) {
-            return Err(io::Error::other("the leader has not read what was sent before"));
+            return Err(io::Error::other("the HTTP/2 send window is exhausted"));
         }
         self.windows.iter_mut().for_each(|window| *window -= size);
         self.head(kind::DATA, 0, 1, length + GRPC_HEADER_BYTES);
@@ -214,7 +214,7 @@ impl Connection {
     }
 
     fn put(&mut self, kind: u8, flags: u8, stream: u8, body: &[u8]) {
-        self.head(kind, flags, stream, u32::try_from(body.len()).expect("frames of our own are short"));
+        self.head(kind, flags, stream, u32::try_from(body.len()).expect("outgoing frames are small"));
         self.unsent.extend_from_slice(body);
     }
 
@@ -231,7 +231,7 @@ fn headers(address: &str) -> Vec<u8> {
     let mut bytes = vec![METHOD_POST, SCHEME_HTTP];
     let mut text = |name: &[u8], value: &str| {
         bytes.extend_from_slice(name);
-        bytes.push(u8::try_from(value.len()).expect("short headers"));
+        bytes.push(u8::try_from(value.len()).expect("header values are short"));
         bytes.extend_from_slice(value.as_bytes());
     };
     text(&[0x04], "/dragnet.v1.Worker/Work"); // :path

@@ -1,6 +1,6 @@
 //! Runs 3 local orchestrators, started the same way as by `dragnet up`.
 
-#![expect(clippy::disallowed_types, reason = "a bench waits in real time")]
+#![expect(clippy::disallowed_types, reason = "benchmarks wait in real time")]
 
 use std::{
     path::PathBuf,
@@ -37,7 +37,7 @@ impl Members {
             Some(program) => program,
             None => binary_dir()?.join("orchestrator"),
         };
-        let dir = tempfile::tempdir().context("failed to create a folder for the cluster")?;
+        let dir = tempfile::tempdir().context("failed to create a directory for the cluster")?;
         let addresses = (0..3).map(|_| free_address()).collect::<Result<_>>()?;
         let mut members = Self { program, addresses, running: Vec::new(), dir, identity };
         for number in 0..3 {

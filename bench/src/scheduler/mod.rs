@@ -82,9 +82,9 @@ impl FromStr for LoadSpec {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let parts: Vec<u32> = text.split(':').map(str::parse).collect::<Result<_, _>>().context("three numbers")?;
-        let [sessions, rate, rulesets] = parts[..] else { bail!("three numbers, as in 2000:5000:1") };
-        ensure!(sessions > 0 && rate > 0 && rulesets > 0, "three numbers above 0");
+        let parts: Vec<u32> = text.split(':').map(str::parse).collect::<Result<_, _>>().context("expected three integers")?;
+        let [sessions, rate, rulesets] = parts[..] else { bail!("expected three integers, such as 2000:5000:1") };
+        ensure!(sessions > 0 && rate > 0 && rulesets > 0, "all three integers must be greater than 0");
         Ok(Self { sessions: sessions as usize, rate: rate.into(), rulesets })
     }
 }
@@ -93,7 +93,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     for detail in machine::describe() {
         println!("{detail}");
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("failed to start")?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("failed to start the async runtime")?;
     let mut bench = Bench { args, runtime, pushes: 0, faults: 0, tls: None };
     if args.tenants {
         println!("\n{}", Report(bench.tenants()?));
@@ -129,11 +129,11 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     report.extend(tls::measure(&mut bench, &[tls::FLEET])?);
     #[expect(clippy::cast_precision_loss, reason = "far below 2^53")]
     let faults = bench.faults as f64;
-    report.push(Row::standalone("jobs lost, granted twice or settled twice", "jobs", faults).with_ours_below(1.0));
+    report.push(Row::standalone("jobs lost, assigned twice or committed twice", "jobs", faults).with_ours_below(1.0));
     let report = Report(report);
     println!("\n{report}");
     println!("written to {}", report.save("scheduler")?.display());
-    ensure!(bench.faults == 0, "jobs were lost, granted twice or settled twice");
+    ensure!(bench.faults == 0, "jobs were lost, assigned twice or committed twice");
     Ok(())
 }
 
@@ -187,8 +187,8 @@ impl Bench<'_> {
         let before = members.cpu()?;
         let outcome = self.load_with_fault(&members.addresses, sessions, rate, rulesets, None)?;
         println!(
-            "  {sessions} sessions, {rate} jobs/s, {rulesets} rulesets: {:.0}/s, p50 {:.1} ms, p95 {:.1} ms, p99 {:.1} ms; open after {:.1} s; \
-             {} streams broke; {:.1} s of CPU, and {:.1} s of the load's own",
+            "  {sessions} sessions, {rate} jobs/s, {rulesets} rulesets: {:.0}/s, p50 {:.1} ms, p95 {:.1} ms, p99 \
+             {:.1} ms; connected in {:.1} s; {} broken streams; CPU time: orchestrators {:.1} s, load generator {:.1} s",
             outcome.granted_per_second,
             outcome.latency(0.5),
             outcome.latency(0.95),
@@ -212,7 +212,7 @@ impl Bench<'_> {
     ) -> Result<Outcome> {
         self.pushes += 1;
         self.runtime.block_on(control::rulesets(addresses, rulesets, &self.pushes.to_string()))?;
-        let leader = self.runtime.block_on(control::leader(addresses)).context("nobody leads")?;
+        let leader = self.runtime.block_on(control::leader(addresses)).context("the cluster has no leader")?;
         let plan = Plan { sessions, rate, warm_up: WARM_UP, measured: Duration::from_secs(self.args.seconds) };
         let outcome =
             load::run(plan, LeaderTracker::follow(addresses.to_vec(), leader).with_tls(self.tls.clone()), fault)?;
@@ -241,9 +241,9 @@ impl Bench<'_> {
             gaps.push(outcome.gap.as_secs_f64());
             members.restart_killed(&self.runtime)?;
         }
-        println!("  leader killed: no grants for {gaps:.1?} s");
+        println!("  leader killed: no assignments for {gaps:.1?} s");
         gaps.sort_by(f64::total_cmp);
-        let label = format!("leader killed, {} times: without grants, p95", self.args.kills);
+        let label = format!("leader killed {} times: time without assignments, p95", self.args.kills);
         Ok(Row::standalone(&label, "s", load::quantile(&gaps, 0.95)).with_ours_below(2.0))
     }
 }
@@ -265,7 +265,7 @@ fn rows(rounds: &[Round]) -> Vec<Row> {
     vec![
         row("200 workers, 500 jobs/s: p95", "ms", p95, peer_p95, Better::Lower),
         row("200 workers, 500 jobs/s: p99", "ms", p99, peer_p99, Better::Lower),
-        row("jobs a second, of 10,000 workers and of 200 connections", "1/s", max_rate.0, max_rate.1, Better::Higher),
+        row("maximum jobs/s: 10,000 workers against 200 connections", "1/s", max_rate.0, max_rate.1, Better::Higher),
         Row::standalone("2,000 workers, 5,000 jobs/s: p95", "ms", median_of(&|round| round.fleet.latency(0.95)))
             .with_ours_below(5.0),
         Row::standalone("10,000 workers, 10,000 jobs/s: p95", "ms", median_of(&|round| round.large.latency(0.95)))
@@ -273,7 +273,7 @@ fn rows(rounds: &[Round]) -> Vec<Row> {
         Row::standalone("10,000 workers, 10,000 jobs/s: p99", "ms", median_of(&|round| round.large.latency(0.99)))
             .with_ours_below(30.0),
         Row::standalone(
-            "10,000 workers come at once: all have a session",
+            "10,000 workers connect at once: time until all have a session",
             "s",
             median_of(&|round| round.large.opened.as_secs_f64()),
         )

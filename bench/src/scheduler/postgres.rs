@@ -62,9 +62,9 @@ impl Postgres {
     /// Starts a server, or returns `None` if PostgreSQL is not installed.
     pub(super) fn start() -> Result<Option<Self>> {
         let Some(programs) = programs() else { return Ok(None) };
-        let dir = tempfile::tempdir().context("failed to create a folder for PostgreSQL")?;
+        let dir = tempfile::tempdir().context("failed to create a directory for PostgreSQL")?;
         let address = free_address()?;
-        let (host, port) = address.rsplit_once(':').context("an address has a port")?;
+        let (host, port) = address.rsplit_once(':').context("the address has no port")?;
         let mut server = Self { programs, address: (host.to_owned(), port.to_owned()), dir, version: String::new() };
         if rustix::process::geteuid().is_root() {
             let mut chown = Command::new("chown");
@@ -113,8 +113,8 @@ impl Postgres {
     /// milliseconds.
     fn take_log(&self) -> Result<Vec<f64>> {
         let mut latencies = Vec::new();
-        for entry in fs::read_dir(self.dir.path()).context("failed to look for the log of pgbench")? {
-            let path = entry.context("failed to look for the log of pgbench")?.path();
+        for entry in fs::read_dir(self.dir.path()).context("failed to list the pgbench logs")? {
+            let path = entry.context("failed to list the pgbench logs")?.path();
             if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("turn.")) {
                 let text = fs::read_to_string(&path).with_context(|| format!("failed to read {}", path.display()))?;
                 // The columns are client, transaction, microseconds, script, and so on.
@@ -173,7 +173,7 @@ fn run(command: &mut Command) -> Result<String> {
     let output = command.stdin(Stdio::null()).output().with_context(|| format!("failed to start {display}"))?;
     ensure!(
         output.status.success(),
-        "{display} ended with {}: {}",
+        "{display} failed with {}: {}",
         output.status,
         String::from_utf8_lossy(&output.stderr).trim()
     );

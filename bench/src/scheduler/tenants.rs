@@ -53,7 +53,7 @@ pub(super) async fn measure(members: &[String]) -> Result<Vec<Row>> {
     for number in 0..TENANTS {
         control::ruleset(members, key(number, "rules"), "").await?;
     }
-    let leader = control::leader(members).await.context("nobody leads")?;
+    let leader = control::leader(members).await.context("the cluster has no leader")?;
     let start = Instant::now();
     let tenant = |(job, remaining): (Duration, u32)| Tenant {
         job,
@@ -97,11 +97,11 @@ async fn work(leader: &str, number: u32, tenants: &RefCell<Vec<Tenant>>, end: In
 
 /// Records a job that starts at `starts_at`. Returns its completion time and its `Settle` message.
 fn scan(grant: v1::Grant, tenants: &mut [Tenant], starts_at: Instant, end: Instant) -> Result<(Instant, v1::Settle)> {
-    let Some(v1::grant::Job::Scan(job)) = grant.job else { bail!("a job that is no scan") };
+    let Some(v1::grant::Job::Scan(job)) = grant.job else { bail!("expected a scan job") };
     let number = job.corpus.and_then(|corpus| corpus.key?.tenant.strip_prefix('t')?.parse::<usize>().ok());
-    let tenant = number.and_then(|number| tenants.get_mut(number)).context("a job of another tenant")?;
+    let tenant = number.and_then(|number| tenants.get_mut(number)).context("received a job for an unknown tenant")?;
     let done = starts_at + tenant.job;
-    tenant.remaining = tenant.remaining.checked_sub(1).context("a segment was granted twice")?;
+    tenant.remaining = tenant.remaining.checked_sub(1).context("a segment was assigned twice")?;
     tenant.used += done.min(end).saturating_duration_since(starts_at);
     tenant.longest_wait = tenant.longest_wait.max(starts_at.min(end).saturating_duration_since(tenant.served_until));
     tenant.served_until = tenant.served_until.max(done);
@@ -126,13 +126,13 @@ fn rows(tenants: &[Tenant], end: Instant) -> Vec<Row> {
     };
     let longest_wait = tenants.iter().map(waited).max().unwrap_or_default();
     vec![
-        Row::standalone("50 tenants: Jain's index of the scanners' time", "-", jain(&shares)).with_ours_at_least(0.98),
+        Row::standalone("50 tenants: Jain's index of scanner time", "-", jain(&shares)).with_ours_at_least(0.98),
         Row::standalone(
-            "50 tenants: the least that one got of its fair part",
+            "50 tenants: lowest fraction of the fair share",
             "%",
             100.0 * shares.into_iter().fold(1.0, f64::min),
         ),
-        Row::standalone("50 tenants: the longest wait for a scanner", "s", longest_wait.as_secs_f64()),
+        Row::standalone("50 tenants: longest wait for a scanner", "s", longest_wait.as_secs_f64()),
     ]
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Identities {
 
 impl Identities {
     fn issue() -> Result<Self> {
-        let dir = tempfile::tempdir().context("failed to create a folder for certificates")?;
+        let dir = tempfile::tempdir().context("failed to create a directory for certificates")?;
         let now = Timestamp::now();
         let authority = Authority::new("bench.local".parse()?, now)?;
         for (role, name) in [("member", "m"), ("worker", WORKER)] {
@@ -50,7 +50,7 @@ impl Identities {
 pub(super) fn measure(bench: &mut Bench<'_>, loads: &[LoadSpec]) -> Result<Vec<Row>> {
     let identities = Identities::issue()?;
     let (plaintext, encrypted) = (bench.members(None)?, bench.members(Some(&identities))?);
-    let sides = [("over TLS", &encrypted, Some(identities.worker())), ("in clear text", &plaintext, None)];
+    let sides = [("over TLS", &encrypted, Some(identities.worker())), ("in plaintext", &plaintext, None)];
     let mut rows = Vec::new();
     for LoadSpec { sessions, rate, rulesets } in loads.iter().copied() {
         let mut outcomes: [Vec<Outcome>; 2] = Default::default();
@@ -70,9 +70,9 @@ pub(super) fn measure(bench: &mut Bench<'_>, loads: &[LoadSpec]) -> Result<Vec<R
         let ([throughput, peer_throughput], [p99, peer_p99]) =
             (medians(&|outcome| outcome.granted_per_second), medians(&|outcome| outcome.latency(0.99)));
         let prefix = if loads.len() > 1 { format!("{sessions}:{rate}:{rulesets} ") } else { String::new() };
-        let label = |figure: &str| format!("{prefix}over TLS, beside clear text: {figure}");
+        let label = |figure: &str| format!("{prefix}TLS against plaintext: {figure}");
         rows.extend([
-            Row::against_peer(&label("jobs a second"), "1/s", throughput, peer_throughput, Better::Higher)
+            Row::against_peer(&label("throughput"), "1/s", throughput, peer_throughput, Better::Higher)
                 .with_ratio_at_least(1.0 - TOLERANCE),
             Row::against_peer(&label("p99"), "ms", p99, peer_p99, Better::Lower)
                 .with_ratio_at_least(1.0 / (1.0 + TOLERANCE)),

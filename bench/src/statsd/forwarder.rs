@@ -49,7 +49,7 @@ impl Programs {
         let versions = format!(
             "{}; node {}; statsdproxy {PROXY_VERSION}",
             machine::version_of(&ours)?,
-            machine::version_of("node").context("Node.js is the peer here")?
+            machine::version_of("node").context("this benchmark needs Node.js")?
         );
         Ok(Self { ours, proxy, versions })
     }
@@ -131,17 +131,17 @@ impl Forwarder {
         for task in fs::read_dir(&tasks).with_context(|| format!("failed to list {tasks}"))? {
             let path = task.context("failed to list threads")?.path().join("schedstat");
             let text = fs::read_to_string(&path).with_context(|| format!("failed to read {}", path.display()))?;
-            let first = text.split(' ').next().context("an empty schedstat")?;
-            nanoseconds += first.parse::<u64>().context("schedstat begins with a number")?;
+            let first = text.split(' ').next().context("schedstat is empty")?;
+            nanoseconds += first.parse::<u64>().context("failed to parse schedstat")?;
         }
         Ok(as_f64(nanoseconds) / 1e9)
     }
 
     pub(super) fn resident_megabytes(&self) -> Result<f64> {
         let status =
-            fs::read_to_string(format!("/proc/{}/status", self.child.id())).context("failed to read its memory")?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
-        let kibibytes: u64 = line.trim().trim_end_matches(" kB").parse().context("VmRSS is a number")?;
+            fs::read_to_string(format!("/proc/{}/status", self.child.id())).context("failed to read the forwarder's process status")?;
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("the process status has no VmRSS line")?;
+        let kibibytes: u64 = line.trim().trim_end_matches(" kB").parse().context("failed to parse VmRSS")?;
         Ok(as_f64(kibibytes) * 1024.0 / 1e6)
     }
 }
@@ -170,22 +170,22 @@ pub(super) fn socket(port: u16) -> Result<Option<Socket>> {
         return Ok(None);
     };
     let fields: Vec<&str> = line.split_whitespace().collect();
-    let queued = fields[4].split_once(':').context("no queues")?.1;
-    let queued = u64::from_str_radix(queued, 16).context("a queue is no number")?;
-    let drops = fields.last().context("no drops")?.parse().context("drops are no number")?;
+    let queued = fields[4].split_once(':').context("/proc/net/udp has no queue sizes")?.1;
+    let queued = u64::from_str_radix(queued, 16).context("failed to parse a queue size in /proc/net/udp")?;
+    let drops = fields.last().context("/proc/net/udp has no drop count")?.parse().context("failed to parse a drop count in /proc/net/udp")?;
     Ok(Some(Socket { queued, drops }))
 }
 
 /// Runs `work` pinned to `core`. Processes that it starts inherit the affinity. Does not pin on a single-core machine.
 pub(super) fn on_core<T>(core: usize, work: impl FnOnce() -> Result<T>) -> Result<T> {
     let current_exe: Option<Pid> = None;
-    let before = sched_getaffinity(current_exe).context("failed to ask for our cores")?;
+    let before = sched_getaffinity(current_exe).context("failed to get the CPU affinity")?;
     let mut only = CpuSet::new();
     only.set(core);
     let is_bound = before.count() > 1 && sched_setaffinity(current_exe, &only).is_ok();
     let outcome = work();
     if is_bound {
-        sched_setaffinity(current_exe, &before).context("failed to leave the core")?;
+        sched_setaffinity(current_exe, &before).context("failed to restore the CPU affinity")?;
     }
     outcome
 }
@@ -194,14 +194,14 @@ fn build_filter() -> Result<PathBuf> {
     let arguments = ["build", "--locked", "--profile", "sidecar", "--package", "statsd-filter"];
     let status = Command::new("cargo").args(arguments).status().context("failed to run cargo")?;
     ensure!(status.success(), "cargo could not build statsd-filter");
-    let current_exe = std::env::current_exe().context("failed to find our own program")?;
-    let target = current_exe.ancestors().nth(2).context("our own program is in no target folder")?;
+    let current_exe = std::env::current_exe().context("failed to locate the current executable")?;
+    let target = current_exe.ancestors().nth(2).context("the current executable is not in a Cargo target directory")?;
     Ok(target.join("sidecar").join("statsd-filter"))
 }
 
 fn proxy() -> Result<PathBuf> {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
-    let cache = cache.or_else(|| Some(std::env::home_dir()?.join(".cache"))).context("there is no home folder")?;
+    let cache = cache.or_else(|| Some(std::env::home_dir()?.join(".cache"))).context("failed to find the home directory")?;
     let tools = cache.join("dragnet").join("tools");
     let program = tools.join("bin").join("statsdproxy");
     if !program.exists() {
@@ -225,7 +225,7 @@ pub(super) fn bind_sink() -> Result<UdpSocket> {
     Ok(socket)
 }
 
-#[expect(clippy::cast_precision_loss, reason = "2^53 nanoseconds are three months")]
+#[expect(clippy::cast_precision_loss, reason = "2^53 ns is about 3 months")]
 fn as_f64(count: u64) -> f64 {
     count as f64
 }

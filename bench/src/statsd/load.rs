@@ -1,6 +1,6 @@
 //! Generates StatsD traffic at a given rate and counts what arrives.
 
-#![expect(clippy::disallowed_types, reason = "a bench measures real time")]
+#![expect(clippy::disallowed_types, reason = "benchmarks measure real time")]
 
 use std::net::UdpSocket;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ pub(super) fn passing_lines(sent: u64) -> u64 {
 /// duration.
 pub(super) fn send_at_rate(lines: &[Vec<u8>], rate: f64, time: Duration) -> Result<(u64, Duration)> {
     let socket = client()?;
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a few million")]
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the count is at most a few million")]
     let count = (rate * time.as_secs_f64()) as u64;
     let started = Instant::now();
     for (number, line) in (0..count).zip(lines.iter().cycle()) {
@@ -100,7 +100,7 @@ pub(super) struct Sink {
 impl Sink {
     pub(super) fn open() -> Result<Self> {
         let socket = bind_sink()?;
-        socket.set_read_timeout(Some(Duration::from_millis(50))).context("failed to set a deadline")?;
+        socket.set_read_timeout(Some(Duration::from_millis(50))).context("failed to set a read timeout")?;
         let (lines, stop, epoch) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default(), Instant::now());
         let (counter, is_over) = (lines.clone(), stop.clone());
         let thread = thread::spawn(move || {
@@ -148,7 +148,7 @@ fn parse_timestamp(line: &[u8]) -> Option<u64> {
 pub(super) fn wait_until(label: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
     let end = Instant::now() + TIMEOUT;
     while !condition()? {
-        ensure!(Instant::now() < end, "never: {label}");
+        ensure!(Instant::now() < end, "timed out waiting until {label}");
         thread::sleep(Duration::from_millis(2));
     }
     Ok(())

@@ -54,7 +54,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
     let programs = Programs::find(args.filter.as_deref())?;
     println!("one core for each; {}", programs.versions);
-    let dir = tempfile::tempdir().context("failed to create a folder for rules")?;
+    let dir = tempfile::tempdir().context("failed to create a directory for rules")?;
     let rules = [FEW_RULES, MANY_RULES].map(|count| Rules::write(dir.path(), &names(count), &tags(count)));
     let [few, many] = rules;
     let bench = Bench { programs, few: few?, many: many? };
@@ -134,10 +134,10 @@ impl Bench {
         let cpu = forwarder.cpu_seconds()? - cpu_before;
         if kind == Kind::Ours && lost + warm.lost == 0 {
             let expected = passing_lines(warm.sent) + passing_lines(sent);
-            wait_until("every wanted line arrives", || Ok(sink.lines() >= expected))?;
+            wait_until("all unblocked lines arrive", || Ok(sink.lines() >= expected))?;
             ensure!(sink.lines() == expected, "more lines arrived than were sent");
         }
-        ensure!(sent > lost, "{} lost everything", kind.name());
+        ensure!(sent > lost, "{} lost every datagram", kind.name());
         Ok((cpu / as_f64(sent - lost) * 1e6, forwarder.resident_megabytes()?))
     }
 
@@ -171,10 +171,10 @@ struct SendStats {
 
 /// Sends at `rate` for `time`, then waits until the forwarder has drained its socket.
 fn send_and_drain(_running: &Forwarder, lines: &[Vec<u8>], rate: f64, time: Duration) -> Result<SendStats> {
-    let socket_stats = || socket(FORWARDER_PORT)?.context("the forwarder has gone");
+    let socket_stats = || socket(FORWARDER_PORT)?.context("the forwarder's socket is closed");
     let before = socket_stats()?;
     let (sent, took) = send_at_rate(lines, rate, time)?;
-    wait_until("everything is read", || Ok(socket_stats()?.queued == 0))?;
+    wait_until("the forwarder drains its socket", || Ok(socket_stats()?.queued == 0))?;
     Ok(SendStats { sent, lost: socket_stats()?.drops - before.drops, rate: as_f64(sent) / took.as_secs_f64() })
 }
 
@@ -184,7 +184,7 @@ fn latency(port: u16) -> Result<(f64, f64)> {
     send_timestamps(port, sink.epoch, STAMPS, STAMP_PAUSE)?;
     std::thread::sleep(FLUSH_WAIT);
     send_timestamps(port, sink.epoch, 1, Duration::ZERO)?; // makes a buffering forwarder flush
-    wait_until("stamped lines arrive", || Ok(sink.lines() >= STAMPS as u64))?;
+    wait_until("the timestamped lines arrive", || Ok(sink.lines() >= STAMPS as u64))?;
     let mut latencies = sink.close();
     latencies.truncate(STAMPS);
     latencies.sort_unstable();
@@ -217,7 +217,7 @@ fn rows(rounds: &[Round]) -> Vec<Row> {
         compare("10 prefixes: without loss", "datagrams/s", proxy, &rate_few, Better::Higher),
         compare("10,000 prefixes: without loss", "datagrams/s", node, &rate_many, Better::Higher),
         compare("10,000 prefixes: without loss", "datagrams/s", proxy, &rate_many, Better::Higher),
-        Row::standalone("lost where Node begins to lose", "datagrams", median(&lost)).with_ours_below(1.0),
+        Row::standalone("lost at the lowest rate at which Node loses", "datagrams", median(&lost)).with_ours_below(1.0),
         compare("10,000 prefixes: resident", "MB", node, &megabytes, Better::Lower).with_ours_below(5.0),
         compare("10,000 prefixes: resident", "MB", proxy, &megabytes, Better::Lower),
         compare("added latency, p50", "us", node, &|measurement| measurement.p50, Better::Lower),

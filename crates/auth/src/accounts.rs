@@ -28,8 +28,8 @@ pub struct Accounts {
 /// Error for an account without access. Its message explains how to grant it.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "this cluster belongs to the account {owner}, and {account} may not use it; {owner} or root can let a group of accounts in with: \
-     dragnet up --group GROUP"
+    "this cluster belongs to the account {owner}, and {account} may not use it; {owner} or root can \
+     grant access to a group with: dragnet up --group GROUP"
 )]
 pub struct AccessDenied {
     owner: String,
@@ -41,7 +41,7 @@ pub struct AccessDenied {
 pub enum AuthError {
     #[error(transparent)]
     Account(#[from] AccessDenied),
-    #[error("this cluster answers processes of its own machine only")]
+    #[error("this cluster accepts only connections from its own machine")]
     NotLocal,
     #[error("failed to find the account that owns this connection: {0}")]
     Lookup(io::Error),
@@ -129,7 +129,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (accounts, nobody) = (Accounts::for_dir(dir.path().to_owned()), nobody());
         if chown(dir.path(), None, Some(nobody.gid.as_raw())).is_err() {
-            return eprintln!("skipped: only root can give a folder to another group");
+            return eprintln!("skipped: only root can change a directory's group");
         }
         let mode = |mode| fs::set_permissions(dir.path(), fs::Permissions::from_mode(mode)).unwrap();
         mode(0o750);

@@ -38,13 +38,13 @@ const BACKDATE_BY: SignedDuration = SignedDuration::from_hours(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{path} is there already; an authority that is replaced makes every certificate worthless that it signed")]
+    #[error("{path} already exists; overwriting a CA would invalidate every certificate that it signed")]
     Exists { path: PathBuf },
     #[error("failed to read {path}")]
     Read { path: PathBuf, source: io::Error },
     #[error("failed to write {path}")]
     Write { path: PathBuf, source: io::Error },
-    #[error("{path} is no authority that this program made")]
+    #[error("{path} is not a Dragnet CA certificate: expected a PEM certificate with the URI spiffe://DOMAIN")]
     InvalidCa { path: PathBuf },
     #[error(
         "the CA in {path} has the subject {subject:?}, which repeats an attribute or joins several with '+'; \
@@ -52,9 +52,9 @@ pub enum Error {
          attribute appears once"
     )]
     UnsupportedSubject { path: PathBuf, subject: String },
-    #[error("what was sent is no request for a certificate")]
+    #[error("invalid certificate signing request")]
     InvalidCsr,
-    #[error("failed to make a certificate")]
+    #[error("failed to generate a certificate")]
     Generate(#[from] rcgen::Error),
 }
 

@@ -17,12 +17,12 @@ pub struct CertificateInfo {
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
-    #[error("the certificate cannot be read")]
+    #[error("failed to parse the certificate")]
     Unreadable,
-    #[error("the certificate names nobody: it has no URI that begins with spiffe://")]
+    #[error("the certificate has no identity: expected a URI that starts with spiffe://")]
     NoIdentity,
     /// A certificate with several identities is rejected.
-    #[error("the certificate names several identities")]
+    #[error("the certificate has more than one identity")]
     MultipleIdentities,
     #[error(transparent)]
     Identity(#[from] identity::Error),

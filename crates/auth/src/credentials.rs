@@ -51,15 +51,15 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 pub enum Error {
     #[error("failed to read {path}")]
     Read { path: PathBuf, source: io::Error },
-    #[error("{path} holds no {what} in PEM format")]
+    #[error("{path} contains no {what} in PEM format")]
     Pem { path: PathBuf, what: &'static str },
-    #[error("{path} cannot be used")]
+    #[error("invalid certificate in {path}")]
     Certificate { path: PathBuf, source: certificate::Error },
-    #[error("the certificate, key and authorities in {dir} do not fit together")]
+    #[error("the certificate, key and CA bundle in {dir} are invalid or do not match")]
     Unusable { dir: PathBuf, source: rustls::Error },
-    #[error("{path} has an authority that cannot be used")]
+    #[error("invalid CA certificate in {path}")]
     Authority { path: PathBuf, source: rustls::Error },
-    #[error("the authorities in {dir} cannot be used")]
+    #[error("invalid CA bundle in {dir}")]
     Verifier { dir: PathBuf, source: rustls::server::VerifierBuilderError },
 }
 
@@ -144,10 +144,10 @@ impl Credentials {
             if stamps != state.stamps {
                 match load(dir) {
                     Ok(loaded) => {
-                        tracing::info!(folder = %dir.display(), until = %loaded.certificate.expires_at, "certificate exchanged");
+                        tracing::info!(folder = %dir.display(), until = %loaded.certificate.expires_at, "certificate reloaded");
                         state.loaded = loaded;
                     }
-                    Err(error) => tracing::warn!(%error, "the certificate stays as it was"),
+                    Err(error) => tracing::warn!(%error, "failed to reload the certificate; keeping the previous one"),
                 }
                 state.stamps = stamps;
             }
@@ -176,7 +176,7 @@ impl Credentials {
             let location = self.0.dir.as_ref().map(|dir| format!(" in {}", dir.display())).unwrap_or_default();
             let own = &loaded.certificate.identity;
             return Err(io::Error::other(format!(
-                "the certificate of {own}{location} ended at {expires_at}; get a new one"
+                "the certificate of {own}{location} expired at {expires_at}; get a new one"
             )));
         }
         let name = ServerName::try_from(MEMBER_NAME).map_err(io::Error::other)?;
@@ -195,18 +195,18 @@ impl Credentials {
 /// Rejects members of another cluster, which may share the same CA.
 fn check_domain(own: &CertificateInfo, peer_certificate: Option<&CertificateDer<'_>>) -> io::Result<()> {
     let member =
-        peer_certificate.map(CertificateInfo::from_der).ok_or_else(|| io::Error::other("it shows no certificate"))?;
+        peer_certificate.map(CertificateInfo::from_der).ok_or_else(|| io::Error::other("the server presented no certificate"))?;
     let member = member.map_err(io::Error::other)?.identity;
     if member.domain == own.identity.domain {
         return Ok(());
     }
     let own = &own.identity;
-    Err(io::Error::other(format!("it is {member}, of another domain than {own}")))
+    Err(io::Error::other(format!("the server is {member}, which is in a different trust domain than {own}")))
 }
 
 /// Error for a server that responded in plaintext.
 #[derive(Debug, thiserror::Error)]
-#[error("it speaks no TLS, as a cluster does that was started with --access open; leave the identity out")]
+#[error("the server does not use TLS, perhaps because it runs with --access open; connect without an identity")]
 struct PlaintextServer;
 
 /// Returns whether [`Credentials::connect`] failed specifically because the server responded in plaintext.
@@ -329,10 +329,10 @@ mod tests {
         assert_eq!(peer.identity.to_string(), "spiffe://test.local/ns/red/analyst/ada");
 
         let expired = issue(&ca, "spiffe://test.local/admin/late", now - 3 * DAY, DAY);
-        assert!(handshake(&member, &Credentials::read(expired.path()).unwrap()).await.is_err(), "it has ended");
+        assert!(handshake(&member, &Credentials::read(expired.path()).unwrap()).await.is_err(), "the certificate has expired");
         let foreign = issue(&other_ca, "spiffe://test.local/admin/root", now, DAY);
         fs::copy(ada.path().join(CA_FILE), foreign.path().join(CA_FILE)).unwrap();
-        assert!(handshake(&member, &Credentials::read(foreign.path()).unwrap()).await.is_err(), "another authority");
+        assert!(handshake(&member, &Credentials::read(foreign.path()).unwrap()).await.is_err(), "signed by another CA");
     }
 
     #[tokio::test]
@@ -364,7 +364,7 @@ mod tests {
         let ada = in_memory("spiffe://two.local/admin/ada");
         let (connected, _) = tokio::join!(ada.connect(stream), accepting);
         let message = connected.err().unwrap().to_string();
-        assert!(message.contains("another domain"), "{message}");
+        assert!(message.contains("different trust domain"), "{message}");
     }
 
     #[tokio::test]

@@ -68,9 +68,9 @@ pub struct Identity {
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{role:?} is no role; there are viewer, analyst, curator, admin, worker and member")]
+    #[error("unknown role {role:?}; expected viewer, analyst, curator, admin, worker or member")]
     Role { role: String },
-    #[error("{uri:?} is no identity of the form spiffe://DOMAIN/ns/TENANT/ROLE/NAME or spiffe://DOMAIN/ROLE/NAME")]
+    #[error("invalid identity {uri:?}; expected spiffe://DOMAIN/ns/TENANT/ROLE/NAME or spiffe://DOMAIN/ROLE/NAME")]
     Malformed { uri: String },
 }
 

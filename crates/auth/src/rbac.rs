@@ -82,11 +82,11 @@ pub const RPC_RULES: &[RpcRule] = &[
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Denied {
     /// Calls that are not in the table are denied.
-    #[error("there is no call {name:?}")]
+    #[error("unknown call {name:?}")]
     UnknownRpc { name: String },
-    #[error("{caller} may not call {call}, which takes the role {roles}")]
+    #[error("{caller} may not call {call}, which requires the role {roles}")]
     Role { caller: Identity, call: &'static str, roles: String },
-    #[error("{caller} belongs to one tenant, and {call} concerns all of them")]
+    #[error("{caller} belongs to one tenant, but {call} affects all tenants")]
     ClusterScoped { caller: Identity, call: &'static str },
 }
 

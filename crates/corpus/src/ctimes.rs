@@ -66,7 +66,7 @@ impl Ctimes {
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let (_, payload) = frame::unpack(KIND, MAX_SEGMENT_FILES * ROW_BYTES, bytes)?;
         let (rows, []) = payload.as_chunks::<ROW_BYTES>() else {
-            return Err(Error::Corrupt { reason: "its change times have the wrong length" });
+            return Err(Error::Corrupt { reason: "the list of change times has an invalid length" });
         };
         Ok(rows.iter().copied().map(i64::from_le_bytes).collect())
     }

@@ -10,31 +10,34 @@ pub enum Error {
     /// The URL is invalid or not supported by this build.
     #[error("cannot use {url:?} as a corpus: {reason}")]
     Url { url: String, reason: String },
-    #[error("the corpus folder {path:?} does not exist")]
+    #[error("the corpus directory {path:?} does not exist")]
     Missing { path: PathBuf },
-    #[error("the corpus folder {path:?} is not a folder")]
+    #[error("the corpus path {path:?} is not a directory")]
     NotADirectory { path: PathBuf },
-    #[error("failed to open the corpus folder {path:?}")]
+    #[error("failed to open the corpus directory {path:?}")]
     Open { path: PathBuf, source: io::Error },
-    #[error("the corpus folder {path:?} holds Dragnet's own state; scanning it would make new files to scan for ever")]
+    #[error("the corpus directory {path:?} holds Dragnet's own state; scanning it would endlessly create new \
+         files to scan")]
     OwnState { path: PathBuf },
-    #[error("the corpus folder {path:?} is a view of the running kernel and holds no files; name a folder on a disk")]
+    #[error("the corpus directory {path:?} is on a pseudo file system such as /proc or /sys; choose a directory \
+         on a disk")]
     PseudoFs { path: PathBuf },
     #[error(
-        "the corpus folder {path:?} does not resolve to a folder in its approved location; check for symbolic links"
+        "the corpus directory {path:?} does not resolve to a directory in its approved location; check for \
+         symbolic links"
     )]
     NotApproved { path: PathBuf },
     /// The directory was removed, replaced or unmounted during the listing, so the results are invalid.
-    #[error("the corpus folder {path:?} vanished while it was listed")]
+    #[error("the corpus directory {path:?} was removed or replaced during the listing")]
     Vanished { path: PathBuf },
 
     /// The object is of the wrong kind, or in a format that this build cannot read.
-    #[error("the object is not {expected} that this program can read")]
+    #[error("the object is not {expected} in a format that this release can read")]
     Format { expected: &'static str },
-    #[error("the object is damaged: {reason}")]
+    #[error("the object is corrupt: {reason}")]
     Corrupt { reason: &'static str },
     /// The object is a valid manifest, but not the expected one.
-    #[error("the manifest is {found}, not {expected}")]
+    #[error("the manifest has digest {found}, expected {expected}")]
     Digest { expected: Digest, found: Digest },
 }
 

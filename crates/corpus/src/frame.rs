@@ -37,7 +37,7 @@ impl Kind {
 
 pub(crate) fn pack(kind: Kind, payload: &[u8]) -> (Digest, Bytes) {
     let digest = kind.digest(payload);
-    let compressed = zstd::encode_all(payload, LEVEL).expect("compressing from memory to memory does not fail");
+    let compressed = zstd::encode_all(payload, LEVEL).expect("in-memory compression cannot fail");
     let mut object = Vec::with_capacity(HEADER_BYTES + compressed.len());
     object.extend_from_slice(MAGIC);
     object.extend_from_slice(&[kind.tag, kind.format]);
@@ -48,7 +48,7 @@ pub(crate) fn pack(kind: Kind, payload: &[u8]) -> (Digest, Bytes) {
 
 /// Verifies an object and returns its digest and payload. Decompression stops once it exceeds `limit` bytes.
 pub(crate) fn unpack(kind: Kind, limit: usize, object: &[u8]) -> Result<(Digest, Vec<u8>), Error> {
-    let bad_magic = Error::Corrupt { reason: "it does not begin as our objects do" };
+    let bad_magic = Error::Corrupt { reason: "missing or truncated header" };
     let Some((header, compressed)) = object.split_at_checked(HEADER_BYTES) else { return Err(bad_magic) };
     let Some((&[tag, format], digest)) = header.strip_prefix(MAGIC).and_then(|rest| rest.split_first_chunk()) else {
         return Err(bad_magic);
@@ -57,7 +57,7 @@ pub(crate) fn unpack(kind: Kind, limit: usize, object: &[u8]) -> Result<(Digest,
         // The digest covers both bytes, so it matches the expected ones only if they were corrupted.
         let is_corrupt = decompress(compressed, limit).is_ok_and(|payload| kind.digest(&payload).as_bytes() == digest);
         return Err(if is_corrupt {
-            Error::Corrupt { reason: "its header is corrupt" }
+            Error::Corrupt { reason: "invalid header" }
         } else {
             Error::Format { expected: kind.name }
         });
@@ -65,19 +65,19 @@ pub(crate) fn unpack(kind: Kind, limit: usize, object: &[u8]) -> Result<(Digest,
     let payload = decompress(compressed, limit)?;
     let found = kind.digest(&payload);
     if found.as_bytes() != digest {
-        return Err(Error::Corrupt { reason: "its content does not have the digest it states" });
+        return Err(Error::Corrupt { reason: "checksum mismatch" });
     }
     Ok((found, payload))
 }
 
 fn decompress(compressed: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
-    let corrupt = |_| Error::Corrupt { reason: "its content cannot be decompressed" };
+    let corrupt = |_| Error::Corrupt { reason: "decompression failed" };
     let mut decoder = zstd::Decoder::with_buffer(compressed).map_err(corrupt)?;
     decoder.window_log_max(MAX_WINDOW_LOG).map_err(corrupt)?;
     let mut payload = Vec::new();
     decoder.take(limit as u64 + 1).read_to_end(&mut payload).map_err(corrupt)?;
     if payload.len() > limit {
-        return Err(Error::Corrupt { reason: "its content is larger than any could be" });
+        return Err(Error::Corrupt { reason: "the decompressed size exceeds the limit" });
     }
     Ok(payload)
 }

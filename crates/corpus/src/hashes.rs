@@ -35,7 +35,7 @@ impl Hashes {
 
     /// Encodes the hashes for storage. Panics if there are more than a segment can have.
     pub fn encode(&self) -> Bytes {
-        assert!(self.0.len() <= MAX_SEGMENT_FILES, "hashes of {} files", self.0.len());
+        assert!(self.0.len() <= MAX_SEGMENT_FILES, "too many hashes for one segment: {}", self.0.len());
         let mut payload = Vec::with_capacity(self.0.len() * ROW_BYTES);
         for hash in &self.0 {
             payload.push(u8::from(hash.is_some()));
@@ -49,12 +49,12 @@ impl Hashes {
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let (_, payload) = frame::unpack(KIND, MAX_SEGMENT_FILES * ROW_BYTES, bytes)?;
         let (rows, []) = payload.as_chunks::<ROW_BYTES>() else {
-            return Err(Error::Corrupt { reason: "its hashes have the wrong length" });
+            return Err(Error::Corrupt { reason: "the list of hashes has an invalid length" });
         };
         let parse = |&[present, ref hash @ ..]: &[u8; ROW_BYTES]| match present {
             0 => Ok(None),
             1 => Ok(Some(Digest::from_bytes(*hash))),
-            _ => Err(Error::Corrupt { reason: "a hash is neither there nor not" }),
+            _ => Err(Error::Corrupt { reason: "invalid presence flag for a hash" }),
         };
         rows.iter().map(parse).collect::<Result<_, _>>().map(Self)
     }

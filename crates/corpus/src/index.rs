@@ -127,7 +127,7 @@ impl FileIndex {
 
     /// Starts a comparison with a listing. Sorts by key, which takes 0.2 s for 1 million files.
     pub fn diff(&self) -> Diff<'_> {
-        let count = u32::try_from(self.rows.len()).expect("a corpus has far less than 4 billion known files");
+        let count = u32::try_from(self.rows.len()).expect("a corpus has fewer than 2^32 files");
         let mut by_key: Vec<u32> = (0..count).filter(|&row| !self.row(row).gone).collect();
         by_key.sort_by(|&a, &b| self.key(a).cmp(self.key(b)));
         let statuses = vec![RowStatus::Unseen; by_key.len()];

@@ -74,11 +74,11 @@ impl Source {
     fn parse(url: &str) -> Result<PathBuf, Error> {
         let invalid = |reason: &str| Error::Url { url: url.to_owned(), reason: reason.to_owned() };
         if url.starts_with('/') {
-            return Err(invalid(&format!("write it as a URL, file://{url}")));
+            return Err(invalid(&format!("expected a URL, such as file://{url}")));
         }
         let parsed = Url::parse(url).map_err(|error| invalid(&error.to_string()))?;
         if parsed.scheme() != "file" {
-            return Err(invalid("this build lists file:// only"));
+            return Err(invalid("only file:// URLs are supported here"));
         }
         // The URL parser would read `file:data` as `/data`. Do not guess what to scan.
         if !url.to_ascii_lowercase().starts_with("file://") || parsed.host().is_some() {
@@ -87,7 +87,7 @@ impl Source {
         if parsed.query().is_some() || parsed.fragment().is_some() {
             return Err(invalid("write '?' as %3F and '#' as %23"));
         }
-        parsed.to_file_path().map_err(|()| invalid("it names no local path"))
+        parsed.to_file_path().map_err(|()| invalid("the URL is not a local path"))
     }
 
     /// Excludes these directories from listings, so that Dragnet does not endlessly scan its own output. They are

@@ -47,13 +47,13 @@ pub enum AnnounceOutcome {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
-    #[error("version {version} is marked bad ({reason}); pin it to serve it all the same")]
+    #[error("version {version} is marked bad ({reason}); pin it to serve it anyway")]
     MarkedBad { version: VersionId, reason: String },
     #[error("no version is announced")]
     NothingAnnounced,
-    #[error("version {pin} is pinned, so a rollback would change nothing; unpin it, or pin another")]
+    #[error("version {pin} is pinned, so a rollback would have no effect; unpin it, or pin another version")]
     Pinned { pin: VersionId },
-    #[error("there is no good version older than {version} to return to; pin one to choose it all the same")]
+    #[error("there is no good version older than {version} to roll back to; pin a version to serve it anyway")]
     NoRollbackTarget { version: VersionId },
     #[error("no version is pinned")]
     NotPinned,
@@ -186,9 +186,9 @@ mod tests {
             announcement.roll_back(&existing, "all", Timestamp(11)),
             Err(ChangeError::NoRollbackTarget { version: id(1) })
         );
-        assert_eq!(announcement, before, "a refusal changes nothing");
+        assert_eq!(announcement, before, "a rejected change has no effect");
         announcement.announce_built(id(4)).unwrap();
-        assert_eq!(announcement.roll_back(&existing, "again", Timestamp(12)), Ok((id(4), id(1))), "not to 3, nor to 2");
+        assert_eq!(announcement.roll_back(&existing, "again", Timestamp(12)), Ok((id(4), id(1))), "versions 2 and 3 are marked bad");
     }
 
     #[test]
@@ -207,7 +207,7 @@ mod tests {
         let rejected = announcement.roll_back(&[id(1), id(2), id(3)], "wrong", Timestamp(2));
         assert_eq!(rejected, Err(ChangeError::Pinned { pin: id(2) }));
         assert_eq!(announcement.unpin(), Ok(id(2)));
-        assert_eq!(announcement.target(), Some(id(3)), "what was announced meanwhile is served");
+        assert_eq!(announcement.target(), Some(id(3)), "the version announced during the pin is served");
         assert_eq!(announcement.unpin(), Err(ChangeError::NotPinned));
     }
 }

@@ -18,7 +18,7 @@ const SMALL_RECORD_BYTES: usize = 512;
 pub struct ContentDigest(u128);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("a content digest is 32 hex digits, not {text:?}")]
+#[error("invalid content digest {text:?}: expected 32 hex digits")]
 pub struct ContentDigestError {
     text: String,
 }

@@ -96,15 +96,16 @@ pub enum FetchError {
     NoShard { version: VersionId, shard: u16 },
     #[error("failed to download {file} at offset {offset}")]
     Download { file: String, offset: u64, source: store::Error },
-    #[error("object storage did not send {file} at offset {offset} within {} s", timeout.as_secs_f32())]
+    #[error("timed out downloading {file} at offset {offset} after {} s", timeout.as_secs_f32())]
     Stalled { file: String, offset: u64, timeout: Duration },
-    #[error("{file} ends at {found} of its {expected} bytes in object storage")]
+    #[error("{file} is truncated in object storage: found {found} of {expected} bytes")]
     Truncated { file: String, found: u64, expected: u64 },
     #[error(
-        "{file} differs from its SHA-256 in the {length} bytes at offset {offset}, in object storage or on the way"
+        "{file} has a SHA-256 mismatch in the {length} bytes at offset {offset}; it was corrupted in object \
+         storage or in transit"
     )]
     ChunkDigest { file: String, offset: u64, length: u64 },
-    #[error("{file} is not of the SHA-256 that the manifest says, {expected}, but of {found}")]
+    #[error("{file} has SHA-256 {found}, but the manifest lists {expected}")]
     FileDigest { file: String, found: Digest, expected: Digest },
     /// `offset` is the start of the chunk being written, or `None` for operations on the whole file.
     #[error("failed to write {}{}", path.display(), offset_suffix(*offset))]
@@ -305,7 +306,7 @@ impl FetchFile<'_> {
             match self.download_chunk(offset, digest, worker).await {
                 Err(error) if error.is_retryable() && attempts < self.options.attempts => {
                     let cause = std::error::Error::source(&error).map(ToString::to_string);
-                    info!(%error, cause, attempts, "a chunk did not come as it should; asking again");
+                    info!(%error, cause, tries = attempts, "failed to download a chunk; retrying");
                     sleep(backoff).await;
                     backoff *= 2;
                 }

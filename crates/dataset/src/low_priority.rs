@@ -46,7 +46,7 @@ impl BackgroundThread {
     /// Runs `work` on the thread. The task runs even if the future is dropped. Fails if this task or an earlier one
     /// panicked.
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-        let panicked = || io::Error::other("a thread ended in the middle of its work");
+        let panicked = || io::Error::other("the background thread panicked");
         let (done, result) = oneshot::channel();
         self.tasks.send(Box::new(move || drop(done.send(work())))).map_err(|_| panicked())?;
         result.await.map_err(|_| panicked())
@@ -91,8 +91,8 @@ mod tests {
     async fn runs_tasks_in_order_and_reports_panics() {
         let worker = BackgroundThread::start("test", true).unwrap();
         assert_eq!(worker.run(|| 7).await.unwrap(), 7);
-        assert!(worker.run(|| panic!("as it should")).await.is_err());
-        assert!(worker.run(|| ()).await.is_err(), "nobody is there any more");
+        assert!(worker.run(|| panic!("expected panic")).await.is_err());
+        assert!(worker.run(|| ()).await.is_err(), "the thread has exited");
     }
 
     #[tokio::test]
@@ -102,7 +102,7 @@ mod tests {
             in_slices(&bytes, |slice| lengths.push(slice.len()));
             lengths
         };
-        assert_eq!(lengths(), [SLICE_BYTES * 2 + 1], "nobody asked this one to step back");
+        assert_eq!(lengths(), [SLICE_BYTES * 2 + 1], "a normal thread does not slice its work");
         assert_eq!(
             BackgroundThread::start("test", true).unwrap().run(lengths).await.unwrap(),
             [SLICE_BYTES, SLICE_BYTES, 1]

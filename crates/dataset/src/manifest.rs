@@ -86,11 +86,11 @@ pub struct FileEntry {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    #[error("it is no manifest")]
+    #[error("invalid JSON for a manifest")]
     Json(#[source] serde_json::Error),
-    #[error("its format is {found}, this build reads format {FORMAT}: a newer dragnet wrote it")]
+    #[error("unsupported format {found}: this release reads format {FORMAT}, so upgrade Dragnet")]
     Format { found: u32 },
-    #[error("it says {field} {stated} where {expected} is true")]
+    #[error("{field} is {stated}, expected {expected}")]
     Mismatch { field: &'static str, stated: String, expected: String },
     #[error("shard {shard}: {reason}")]
     Shard { shard: usize, reason: String },
@@ -118,7 +118,7 @@ impl Manifest {
 
     /// Serializes the manifest as pretty-printed JSON, the form in which it is stored.
     pub fn to_json(&self) -> Vec<u8> {
-        let mut json = serde_json::to_vec_pretty(self).expect("strings and numbers are always JSON");
+        let mut json = serde_json::to_vec_pretty(self).expect("strings and numbers always serialize");
         json.push(b'\n');
         json
     }
@@ -145,22 +145,22 @@ impl Manifest {
         for (index, shard) in self.shards.iter().enumerate() {
             let reject = |reason: String| Err(Error::Shard { shard: index, reason });
             if usize::from(shard.index) != index {
-                return reject(format!("its index is {}", shard.index));
+                return reject(format!("unexpected index {}", shard.index));
             }
             let SlotRange { first, last } = shard.slots;
             if first != next {
-                let problem = if first < next { "overlap those before" } else { "leave out those before" };
-                return reject(format!("its hash slots {first} to {last} {problem}: {next} comes next"));
+                let problem = if first < next { "overlap the previous shard" } else { "leave a gap after the previous shard" };
+                return reject(format!("hash slots {first} to {last} {problem}; expected them to start at {next}"));
             }
             if last < first || last >= HASH_SLOTS {
-                return reject(format!("{first} to {last} is no range of hash slots"));
+                return reject(format!("invalid hash slot range {first} to {last}"));
             }
             next = last + 1;
         }
         if next == HASH_SLOTS {
             return Ok(());
         }
-        let reason = format!("hash slots {next} to {} belong to no shard", HASH_SLOTS - 1);
+        let reason = format!("hash slots {next} to {} are not assigned to a shard", HASH_SLOTS - 1);
         Err(Error::Shard { shard: self.shards.len() - 1, reason })
     }
 
@@ -189,27 +189,27 @@ impl ShardEntry {
     fn check(&self) -> Result<(), Error> {
         let reject = |reason: String| Err(Error::Shard { shard: usize::from(self.index), reason });
         if self.files.is_empty() || self.files.len() > MAX_FILES {
-            return reject(format!("it has {} files", self.files.len()));
+            return reject(format!("invalid number of files: {}", self.files.len()));
         }
         let mut names = BTreeSet::new();
         for file in &self.files {
             let reject = |reason| Err(Error::File { shard: self.index, file: file.name.clone(), reason });
             if !is_safe_file_name(&file.name) {
-                return reject("the name is no plain file name");
+                return reject("invalid file name");
             }
             if !names.insert(&file.name) {
-                return reject("it is listed twice");
+                return reject("duplicate file name");
             }
             if file.size > MAX_FILE_BYTES {
-                return reject("no file is that large");
+                return reject("the size exceeds the limit");
             }
             if file.size.div_ceil(CHUNK_BYTES) != file.chunks.len() as u64 {
-                return reject("the number of chunk digests does not fit its size");
+                return reject("the number of chunk digests does not match the size");
             }
         }
         // Plausibility check: assume a compression ratio of at most 1024.
         if self.bytes > self.file_bytes().saturating_mul(1024) || self.keys > self.bytes {
-            return reject(format!("{} keys of {} bytes do not fit its files", self.keys, self.bytes));
+            return reject(format!("{} keys of {} bytes cannot fit in its files", self.keys, self.bytes));
         }
         Ok(())
     }

@@ -200,14 +200,14 @@ mod tests {
     fn keeps_newest_announced_and_previous_versions() {
         let found = complete(1..=6);
         assert_eq!(chosen(&found, &announced(1..=6), 3), [1, 2, 3]);
-        assert_eq!(chosen(&found, &announced(1..=6), 0), [1, 2, 3, 4], "5 is what a rollback returns to");
+        assert_eq!(chosen(&found, &announced(1..=6), 0), [1, 2, 3, 4], "5 is the rollback target");
         assert_eq!(chosen(&found, &announced(1..=6), 10), [0; 0]);
         let mut rollback_target = announced(1..=6);
         rollback_target.announce(v(2)).unwrap();
         assert_eq!(
             chosen(&found, &rollback_target, 1),
             [1, 3, 4, 5],
-            "6 was before it, and is what a rollback returns to"
+            "6 was announced before and is the rollback target"
         );
     }
 
@@ -233,7 +233,7 @@ mod tests {
         // 5 is announced, 4 is before it, and 6 is bad but the newest.
         assert_eq!(chosen(&found, &announcement, 1), [1, 2, 3]);
         announcement.previous = None;
-        assert_eq!(chosen(&found, &announcement, 0), [1, 2, 3, 6], "4 is where a rollback would end up");
+        assert_eq!(chosen(&found, &announcement, 0), [1, 2, 3, 6], "4 is the rollback target");
     }
 
     #[test]

@@ -69,17 +69,17 @@ mod tests {
         let start = Instant::now();
         let after = |limit: &RateLimit, seconds, bytes| {
             let granted =
-                limit.0.as_ref().expect("it has a limit").reserve(start + Duration::from_secs(seconds), bytes);
+                limit.0.as_ref().expect("the rate is limited").reserve(start + Duration::from_secs(seconds), bytes);
             (granted - start).as_millis()
         };
-        assert_eq!(after(&limit, 0, 500), 0, "the first may begin at once");
+        assert_eq!(after(&limit, 0, 500), 0, "the first read starts at once");
         assert_eq!(after(&other, 0, 2500), 500);
         assert_eq!(after(&limit, 1, 1000), 3000);
         assert_eq!(after(&limit, 60, 1000), 60_000);
         assert_eq!(
             after(&limit, 60, 1),
             61_000 - MAX_CATCH_UP.as_millis(),
-            "the idle minute counts for next to nothing"
+            "idle time is credited only up to MAX_CATCH_UP"
         );
     }
 
@@ -88,11 +88,11 @@ mod tests {
         let limit = RateLimit::new(NonZeroU64::new(1000));
         let start = Instant::now();
         let pause = |millis, bytes| limit.pause_at(start + Duration::from_millis(millis), bytes).as_millis();
-        assert_eq!(pause(0, 500), 0, "how long the first took is not known");
-        assert_eq!(pause(200, 500), 300, "half of the time is left for half of the bytes");
+        assert_eq!(pause(0, 500), 0, "the duration of the first read is unknown");
+        assert_eq!(pause(200, 500), 300, "the read took 200 ms of its 500 ms");
         assert_eq!(pause(500, 500), 500);
-        assert_eq!(pause(3000, 500), 0, "who is slower than the rate need not pause");
-        assert_eq!(pause(3000, 500), 500 - MAX_CATCH_UP.as_millis(), "and saves next to nothing up");
+        assert_eq!(pause(3000, 500), 0, "a reader below the rate does not pause");
+        assert_eq!(pause(3000, 500), 500 - MAX_CATCH_UP.as_millis(), "idle time is credited only up to MAX_CATCH_UP");
         assert_eq!(RateLimit::default().pause_after(u64::MAX), Duration::ZERO);
     }
 

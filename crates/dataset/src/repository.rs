@@ -32,17 +32,17 @@ pub enum Error {
     Store(#[from] store::Error),
     #[error("there is no version {version} at {url}")]
     NoVersion { version: VersionId, url: String },
-    #[error("the manifest of version {version} at {url} is refused")]
+    #[error("the manifest of version {version} at {url} is invalid")]
     Manifest { version: VersionId, url: String, source: manifest::Error },
-    #[error("the manifest of version {version} at {url} has {bytes} bytes, far too many")]
+    #[error("the manifest of version {version} at {url} is too large: {bytes} bytes")]
     ManifestSize { version: VersionId, url: String, bytes: u64 },
-    #[error("{url}/announced.json is no announcement")]
+    #[error("failed to parse {url}/announced.json")]
     Announcement { url: String, source: serde_json::Error },
-    #[error("{url}/announced.json has format {found}, this build reads format {FORMAT}: a newer dragnet wrote it")]
+    #[error("{url}/announced.json has format {found}, but this release reads format {FORMAT}; upgrade Dragnet")]
     Format { url: String, found: u32 },
     #[error(transparent)]
     Rejected(#[from] ChangeError),
-    #[error("gave up changing {url}/announced.json: others changed it {MAX_CONFLICTS} times meanwhile")]
+    #[error("failed to update {url}/announced.json after {MAX_CONFLICTS} conflicts with other writers")]
     Contended { url: String },
     #[error("{url} has no free sequence number")]
     NoSequence { url: String },
@@ -210,7 +210,7 @@ impl Repository {
                 return Ok(result);
             }
             announcement.epoch += 1; // prevents ABA, so comparing contents is enough
-            let json = serde_json::to_vec_pretty(&announcement).expect("strings and numbers are always JSON");
+            let json = serde_json::to_vec_pretty(&announcement).expect("strings and numbers always serialize");
             let json = Bytes::from(json);
             match self.store.compare_and_swap(layout::ANNOUNCEMENT, object_version.as_ref(), json.clone()).await? {
                 CasResult::Done => return Ok(result),

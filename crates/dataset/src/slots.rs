@@ -19,7 +19,7 @@ impl SlotRange {
 
     /// Returns the slots of shard `index` out of `shards`. They start at `index * 16384 / shards`.
     pub fn for_shard(index: u16, shards: u16) -> Self {
-        assert!(index < shards && shards <= MAX_SHARDS, "shard {index} of {shards}");
+        assert!(index < shards && shards <= MAX_SHARDS, "invalid shard {index} of {shards}");
         let start = |index: u16| {
             let slot = u32::from(index) * u32::from(HASH_SLOTS) / u32::from(shards);
             u16::try_from(slot).expect("index <= shards, so at most 16,384")

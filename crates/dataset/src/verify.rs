@@ -31,20 +31,20 @@ pub enum Error {
     Unexpected { file: PathBuf },
     #[error("{} has {found} bytes instead of {expected}", file.display())]
     Size { file: PathBuf, found: u64, expected: u64 },
-    #[error("{} differs from its SHA-256 in the {length} bytes at offset {offset}", file.display())]
+    #[error("{} has a SHA-256 mismatch in the {length} bytes at offset {offset}", file.display())]
     ChunkDigest { file: PathBuf, offset: u64, length: u64 },
     /// All chunks match but the file's digest does not, so the manifest is inconsistent.
-    #[error("{} is not of the SHA-256 that the manifest says, {expected}, but of {found}", file.display())]
+    #[error("{} has SHA-256 {found}, but the manifest lists {expected}", file.display())]
     FileDigest { file: PathBuf, found: Digest, expected: Digest },
     #[error("failed to read {}", path.display())]
     Read { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Shard(#[from] shard::Error),
-    #[error("{} holds {found} {what}, the manifest says {expected}", dir.display())]
+    #[error("{} does not match the manifest: {what} is {found}, expected {expected}", dir.display())]
     Content { dir: PathBuf, what: &'static str, found: String, expected: String },
-    #[error("{} holds key {} of hash slot {slot}, but has slots {} to {}", dir.display(), key.escape_ascii(), slots.first, slots.last)]
+    #[error("{} contains key {} with hash slot {slot}, outside its slots {} to {}", dir.display(), key.escape_ascii(), slots.first, slots.last)]
     Slot { dir: PathBuf, key: Vec<u8>, slot: u16, slots: SlotRange },
-    #[error("stopped before the end")]
+    #[error("verification was cancelled")]
     Cancelled,
 }
 
@@ -164,8 +164,8 @@ pub fn content(dir: &Path, key_prefix: &str, shard: &ShardEntry, on_progress: On
     }
     located.finish()?;
     check_equal(dir, "keys", keys, shard.keys)?;
-    check_equal(dir, "bytes of records", bytes, shard.bytes)?;
-    check_equal(dir, "records of content digest", digest, shard.content_digest)
+    check_equal(dir, "the size of the records", bytes, shard.bytes)?;
+    check_equal(dir, "the content digest", digest, shard.content_digest)
 }
 
 fn check_equal<T: PartialEq + ToString>(dir: &Path, what: &'static str, found: T, expected: T) -> Result<(), Error> {

@@ -18,14 +18,14 @@ pub struct VersionId {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is no version: write it like 000007-1f0c22ab")]
+#[error("invalid version {text:?}: expected an ID such as 000007-1f0c22ab")]
 pub struct VersionIdError {
     text: String,
 }
 
 impl VersionId {
     pub fn new(sequence: u32, content: &ContentDigest) -> Self {
-        let digest = u32::from_str_radix(&content.short(), 16).expect("a digest is hex digits");
+        let digest = u32::from_str_radix(&content.short(), 16).expect("a digest consists of hex digits");
         Self { sequence, digest }
     }
 

@@ -61,13 +61,13 @@ impl Default for Options {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("the dataset {name} is named twice")]
+    #[error("dataset {name} is configured twice")]
     Duplicate { name: Name },
     #[error("failed to read the password of dataset {name} from {path:?}")]
     Password { name: Name, path: PathBuf, source: io::Error },
-    #[error("failed to read who vouches for the servers of dataset {name}")]
+    #[error("failed to read the CA file of dataset {name}")]
     CaFile { name: Name, source: auth::credentials::Error },
-    #[error("the first line of {path:?} is empty, and it is the password of dataset {name}")]
+    #[error("the password of dataset {name} is empty: expected it on the first line of {path:?}")]
     EmptyPassword { name: Name, path: PathBuf },
 }
 
@@ -362,7 +362,7 @@ impl Dataset {
                 let read = keys.iter().zip(reply).map(|(key, reply)| (*key, self.to_lookup(reply, &version)));
                 results.extend(read);
             } else if let Some(reason) = &failure {
-                debug!(dataset = %self.settings.name, %reason, keys = keys.len(), "keys have no answer");
+                debug!(dataset = %self.settings.name, %reason, keys = keys.len(), "dataset lookup failed");
                 results.extend(keys.into_iter().map(|key| (key, Some(Lookup::Unavailable(reason.clone())))));
             }
         }
@@ -479,7 +479,7 @@ impl Dataset {
                 Ok(result) => match Topology::parse(&result, server) {
                     Some(topology) => return Ok(topology),
                     None => {
-                        let message = "an answer to CLUSTER SLOTS that cannot be read".to_owned();
+                        let message = "invalid reply to CLUSTER SLOTS".to_owned();
                         last = Reason::Rejected { server: Arc::clone(server), message };
                     }
                 },

@@ -53,14 +53,14 @@ impl Reason {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotConfigured => f.write_str("the worker was not told where the dataset is served"),
-            Self::CircuitOpen { server } => write!(f, "{server} failed several times and is left alone for a while"),
+            Self::NotConfigured => f.write_str("the worker has no server configured for this dataset"),
+            Self::CircuitOpen { server } => write!(f, "requests to {server} are paused after repeated failures (circuit breaker open)"),
             Self::TimedOut { server, deadline } => write!(f, "{server} did not answer within {deadline:?}"),
             Self::Disconnected { server, message } => write!(f, "no connection to {server}: {message}"),
-            Self::Rejected { server, message } => write!(f, "{server} refused: {message}"),
-            Self::Switching { server } => write!(f, "{server} went from version to version while it was asked"),
+            Self::Rejected { server, message } => write!(f, "{server} refused the request: {message}"),
+            Self::Switching { server } => write!(f, "{server} switched versions during every attempt"),
             Self::NotServed { slot } => write!(f, "no server has hash slot {slot}"),
-            Self::TooLarge { bytes } => write!(f, "the value has {bytes} bytes, too many to keep"),
+            Self::TooLarge { bytes } => write!(f, "the value is too large to store: {bytes} bytes"),
         }
     }
 }

@@ -86,11 +86,11 @@ impl Metrics {
         let Self { lookups, hits, misses, unavailable, latency, circuit_open } = self;
         let registry = registry.sub_registry_with_prefix("enrichment");
         registry.register("lookups", "Keys looked up in a dataset", lookups.clone());
-        registry.register("hits", "Keys that the dataset has", hits.clone());
-        registry.register("misses", "Keys that the dataset has not", misses.clone());
-        registry.register("unavailable", "Keys without an answer, by reason", unavailable.clone());
-        registry.register("lookup_seconds", "Time of a lookup of up to a segment's files", latency.clone());
-        registry.register("server_left_alone", "1 while a server is not asked because it failed", circuit_open.clone());
+        registry.register("hits", "Keys found in a dataset", hits.clone());
+        registry.register("misses", "Keys not found in a dataset", misses.clone());
+        registry.register("unavailable", "Keys that could not be looked up, by reason", unavailable.clone());
+        registry.register("lookup_seconds", "Duration of one lookup, which covers at most one segment's files", latency.clone());
+        registry.register("server_left_alone", "1 while the server's circuit breaker is open", circuit_open.clone());
     }
 
     pub(crate) fn record_lookup(&self, dataset: &Name, results: &[Lookup], elapsed: Duration) {

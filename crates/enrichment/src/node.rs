@@ -240,7 +240,7 @@ impl Node {
     }
 
     fn unexpected_type(&self) -> Reason {
-        Reason::Rejected { server: Arc::clone(&self.server), message: "an answer of another kind".to_owned() }
+        Reason::Rejected { server: Arc::clone(&self.server), message: "unexpected reply type".to_owned() }
     }
 
     fn rejected(&self, error: &ServerError) -> Reason {
@@ -374,12 +374,12 @@ impl PermitGuard<'_> {
         }
         match failure {
             Some(reason) if breaker.record_failure(permit, created_at.elapsed()) => {
-                warn!(%dataset, %server, %reason, cool_down = ?settings.breaker.cool_down, "a dataset's server is left alone");
+                warn!(%dataset, %server, %reason, cool_down = ?settings.breaker.cool_down, "circuit breaker opened for a dataset server");
                 settings.metrics.set_circuit_open(dataset, server, true);
             }
             Some(_) => {}
             None if breaker.record_success(permit) => {
-                info!(%dataset, %server, "a dataset's server answers again");
+                info!(%dataset, %server, "circuit breaker closed for a dataset server");
                 settings.metrics.set_circuit_open(dataset, server, false);
             }
             None => {}

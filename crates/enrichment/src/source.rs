@@ -29,31 +29,31 @@ pub struct Source {
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SourceError {
-    #[error("{text:?} is not of the form NAME=redis://HOST:PORT[,HOST:PORT][/DB][?prefix=P&cluster=true]")]
+    #[error("invalid dataset {text:?}: expected NAME=redis://HOST:PORT[,HOST:PORT][/DB][?prefix=P&cluster=true]")]
     Malformed { text: String },
     #[error(transparent)]
     Name(#[from] NameError),
-    #[error("{address:?} is no address of the form HOST:PORT")]
+    #[error("invalid address {address:?}: expected HOST:PORT")]
     Address { address: String },
-    #[error("{text:?} is no database number")]
+    #[error("invalid database number {text:?}")]
     Database { text: String },
     #[error(
-        "there is no option {name:?}; there are cluster=true, prefix=TEXT, deadline_ms=NUMBER, user=NAME, password_file=PATH \
-         and ca_file=PATH"
+        "unknown option {name:?}; expected cluster=true, prefix=TEXT, deadline_ms=NUMBER, user=NAME, \
+         password_file=PATH or ca_file=PATH"
     )]
     Option { name: String },
-    #[error("{value:?} is no value of the option {name}")]
+    #[error("invalid value {value:?} for option {name}")]
     Value { name: &'static str, value: String },
-    #[error("rediss:// needs ca_file=PATH, a PEM file with the authorities that vouch for the servers")]
+    #[error("rediss:// needs ca_file=PATH, a PEM file with the CA certificates that verify the servers")]
     MissingCaFile,
-    #[error("ca_file=PATH is for servers with TLS: write rediss://")]
+    #[error("ca_file=PATH requires TLS; use rediss://")]
     CaFileWithoutTls,
-    #[error("a cluster has database 0 only")]
+    #[error("a cluster supports only database 0")]
     ClusterDatabase,
-    #[error("several servers that are no cluster would need a choice between them; say cluster=true, or name one")]
+    #[error("several servers require cluster=true; add it, or specify one server")]
     SeveralServers,
     #[error(
-        "command lines are no place for passwords, as everybody on the machine can read them: use password_file=PATH"
+        "do not put a password on the command line, where every local user can read it; use password_file=PATH"
     )]
     Password,
 }

@@ -27,14 +27,14 @@ pub(crate) fn insert(mut file: Vec<u8>) -> Bytes {
 
 /// Verifies the seal. The error describes the corruption.
 pub(crate) fn verify(file: &[u8]) -> Result<(), &'static str> {
-    let footer = footer_start(file).ok_or("it is not a Parquet file, or its end is missing")?;
+    let footer = footer_start(file).ok_or("not a Parquet file, or truncated")?;
     let (before, footer) = file.split_at(footer);
-    let (pages, checksum) = before.split_last_chunk::<CHECKSUM_BYTES>().ok_or("it has no seal")?;
-    let expected = checksum.strip_prefix(MARKER).ok_or("it has no seal")?;
+    let (pages, checksum) = before.split_last_chunk::<CHECKSUM_BYTES>().ok_or("missing checksum")?;
+    let expected = checksum.strip_prefix(MARKER).ok_or("missing checksum")?;
     if digest(pages, footer).as_bytes() == expected {
         Ok(())
     } else {
-        Err("its content does not have the digest it states")
+        Err("checksum mismatch")
     }
 }
 

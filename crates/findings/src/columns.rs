@@ -145,7 +145,7 @@ fn tags_array(rows: &[&Finding]) -> ArrayRef {
 }
 
 fn matches_array(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
-    let wrong_builder = || ArrowError::SchemaError("the builder of matches does not fit MATCH_FIELDS".to_owned());
+    let wrong_builder = || ArrowError::SchemaError("the matches builder does not match MATCH_FIELDS".to_owned());
     let structs = StructBuilder::from_fields(MATCH_FIELDS.clone(), 0);
     let mut lists = ListBuilder::new(structs).with_field(match_field());
     for row in rows {
@@ -164,7 +164,7 @@ fn matches_array(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
 }
 
 fn enrichment_array(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
-    let wrong_builder = || ArrowError::SchemaError("the builder of enrichment does not fit FACT_FIELDS".to_owned());
+    let wrong_builder = || ArrowError::SchemaError("the enrichment builder does not match ENRICHMENT_FIELDS".to_owned());
     let structs = StructBuilder::from_fields(ENRICHMENT_FIELDS.clone(), 0);
     let mut lists = ListBuilder::new(structs).with_field(enrichment_field());
     for row in rows {
@@ -188,9 +188,9 @@ fn enrichment_array(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
 
 /// Appends the rows of a batch to `findings`. The error describes the schema mismatch.
 pub(crate) fn from_batch(batch: &RecordBatch, findings: &mut Vec<Finding>) -> Result<(), &'static str> {
-    let columns = Columns::from_batch(batch).ok_or("a column is missing or of another type")?;
+    let columns = Columns::from_batch(batch).ok_or("a column is missing or has the wrong type")?;
     for row in 0..batch.num_rows() {
-        findings.push(columns.row(row).ok_or("a row cannot be read")?);
+        findings.push(columns.row(row).ok_or("invalid row")?);
     }
     Ok(())
 }

@@ -27,11 +27,11 @@ pub enum Error {
     Metadata { rule: String },
     #[error("failed to write findings as Parquet")]
     Write { source: ParquetError },
-    #[error("the findings object is damaged: {reason}")]
+    #[error("the findings object is corrupt: {reason}")]
     Corrupt { reason: &'static str },
     #[error("failed to read findings from Parquet")]
     Read { source: ParquetError },
-    #[error("the findings have format {found:?}, this program reads format {FORMAT}")]
+    #[error("the findings have format {found:?}, but this release reads format {FORMAT}")]
     Format { found: String },
 }
 
@@ -62,7 +62,7 @@ pub fn decode(bytes: Bytes) -> Result<Vec<Finding>, Error> {
     checksum::verify(&bytes).map_err(|reason| Error::Corrupt { reason })?;
     // The checksum does not protect against a malicious writer, so catch panics in the Parquet reader.
     catch_unwind(AssertUnwindSafe(|| read(bytes)))
-        .unwrap_or(Err(Error::Corrupt { reason: "its structure makes the Parquet reader panic" }))
+        .unwrap_or(Err(Error::Corrupt { reason: "the Parquet reader panicked" }))
 }
 
 /// Sorts by file, namespace and rule. The remaining fields only break ties.
@@ -184,6 +184,6 @@ mod tests {
     #[test]
     fn rejects_parquet_without_a_checksum() {
         let file = write(&[finding(1)]).unwrap();
-        assert!(matches!(decode(file.into()), Err(Error::Corrupt { reason: "it has no seal" })));
+        assert!(matches!(decode(file.into()), Err(Error::Corrupt { reason: "missing checksum" })));
     }
 }

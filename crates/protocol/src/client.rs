@@ -21,12 +21,12 @@ const BUSY_BACKOFF: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{address:?} is no address of the form HOST:PORT")]
+    #[error("invalid address {address:?}: expected HOST:PORT")]
     Address { address: String, source: tonic::transport::Error },
     #[error("no leader answered within {:.1} s at {addresses}; is the cluster up?", .waited.as_secs_f64())]
     NoLeader { waited: Duration, addresses: String, source: Box<Status> },
     /// The leader was overloaded until the deadline. A later retry may succeed.
-    #[error("the leader at {address} has too much to do; it was asked for {:.1} s", .waited.as_secs_f64())]
+    #[error("the leader at {address} is overloaded; gave up after {:.1} s", .waited.as_secs_f64())]
     Busy { waited: Duration, address: String, source: Box<Status> },
     /// A dependency of the leader failed: its object storage is full or was unreachable until the deadline.
     #[error("{}", .source.message())]
@@ -38,7 +38,7 @@ pub enum Error {
 
 /// Returns a status that redirects the caller to the leader, or `UNAVAILABLE` if none is known.
 pub fn not_leader(leader_address: Option<&str>) -> Status {
-    let mut status = Status::failed_precondition("this node does not lead");
+    let mut status = Status::failed_precondition("this node is not the leader");
     if let Some(address) = leader_address.and_then(|address| address.parse().ok()) {
         status.metadata_mut().insert(LEADER_METADATA, address);
     } else {
@@ -168,7 +168,7 @@ impl LeaderClient {
         Fut: Future<Output = Result<T, Status>>,
     {
         let started = Instant::now();
-        let mut last = Status::unavailable("no member was asked");
+        let mut last = Status::unavailable("no member was contacted");
         // The leader's address, if its last response was that it is overloaded or failing.
         let mut busy = None;
         let mut search = Search::default();
@@ -185,7 +185,7 @@ impl LeaderClient {
                 if response.is_err() && busy.is_some() {
                     break; // keep the leader's error, which is more useful than a timeout
                 }
-                match response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time"))) {
+                match response.unwrap_or_else(|_| Err(Status::deadline_exceeded("the request timed out"))) {
                     Ok(value) => {
                         self.inner.lock().await.leader = Some(address);
                         return Ok(value);
@@ -336,7 +336,7 @@ mod tests {
     }
 
     fn busy() -> Status {
-        Status::resource_exhausted("too much is waiting; try again in a second")
+        Status::resource_exhausted("too many pending requests")
     }
 
     #[tokio::test]
@@ -349,7 +349,7 @@ mod tests {
     async fn distinguishes_busy_failing_and_missing_leader() {
         let error = ScriptedLeader::new(vec![Err(busy())]).call(Duration::from_millis(100)).await.unwrap_err();
         assert!(matches!(&error, Error::Busy { address, .. } if address == "127.0.0.1:1"), "{error:?}");
-        let full = "the object storage does not take it: no space left on device";
+        let full = "failed to write to object storage: no space left on device";
         let error = ScriptedLeader::new(vec![Err(failing(full))]).call(Duration::from_millis(100)).await.unwrap_err();
         assert!(matches!(&error, Error::Failing { .. }) && error.to_string() == full, "{error:?}");
         let error =
@@ -400,7 +400,7 @@ mod tests {
     #[tokio::test]
     async fn final_timeout_does_not_hide_the_cause() {
         let client = LeaderClient::new(vec!["127.0.0.1:1".to_owned()]);
-        let first = Mutex::new(Some(failing("the object storage does not answer")));
+        let first = Mutex::new(Some(failing("object storage is unreachable")));
         let call = |_channel| {
             let status = first.lock().unwrap().take();
             async move {
@@ -443,7 +443,7 @@ mod tests {
         let deadline = Duration::from_millis(50);
         let result = client.call(deadline, |_| std::future::ready(Err::<(), _>(not_leader(None)))).await;
         assert!(result.is_err());
-        assert_eq!(open_channels().await, 0, "the connection to that member is not kept");
+        assert_eq!(open_channels().await, 0, "the connection to that member is dropped");
         client.call(deadline, |_| std::future::ready(Ok(()))).await.unwrap();
         assert_eq!(open_channels().await, 1);
     }

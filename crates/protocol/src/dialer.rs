@@ -97,7 +97,7 @@ impl Dialer {
         if let Some(credentials) = &self.credentials {
             match with_timeout(limit, async { credentials.connect(connect(&address).await?).await }).await {
                 Err(error) if self.plaintext_fallback && is_plaintext_server(&error) => {
-                    tracing::debug!(address, "going on without TLS");
+                    tracing::debug!(address, "server does not use TLS; falling back to plaintext");
                 }
                 result => return result,
             }
@@ -165,7 +165,7 @@ mod tests {
         };
         tokio::select! {
             connected = connector.call(Uri::from_static("http://member")) => connected.is_ok(),
-            () = serving => unreachable!("it answers for ever"),
+            () = serving => unreachable!("the accept loop never ends"),
         }
     }
 
@@ -180,17 +180,17 @@ mod tests {
         };
         assert!(connects(&ada, plaintext).await);
 
-        assert!(!connects(&ada, async |stream| drop(stream)).await, "it hangs up");
+        assert!(!connects(&ada, async |stream| drop(stream)).await, "the server closes the connection");
         let accept = async |member: &Credentials, stream| drop(member.accept(stream).await);
         let member = credentials_for(&ca, "spiffe://test.local/member/one");
         assert!(connects(&ada, async |stream| accept(&member, stream).await).await);
         let foreign = credentials_for(&authority(), "spiffe://test.local/member/one");
         assert!(
             !connects(&ada, async |stream| accept(&foreign, stream).await).await,
-            "another authority vouches for it"
+            "the server's certificate is signed by another CA"
         );
         let worker = credentials_for(&ca, "spiffe://test.local/worker/one");
-        assert!(!connects(&ada, async |stream| accept(&worker, stream).await).await, "it is no member");
-        assert!(!connects(&ada, async |_silent| std::future::pending().await).await, "it says nothing");
+        assert!(!connects(&ada, async |stream| accept(&worker, stream).await).await, "the server is not a member");
+        assert!(!connects(&ada, async |_silent| std::future::pending().await).await, "the server never responds");
     }
 }

@@ -39,7 +39,7 @@ pub(crate) fn missing_account_hint(url: &Url, options: &[(String, String)]) -> O
     let is_in_env = options.iter().any(|(name, value)| name == ACCOUNT_VAR && !value.is_empty());
     let is_in_url = !url.username().is_empty() || url.scheme() == "https";
     let container = url.host_str().unwrap_or("container");
-    let hint = || format!("write az://{container}@ACCOUNT.blob.core.windows.net{}, or set {ACCOUNT_VAR}", url.path());
+    let hint = || format!("use az://{container}@ACCOUNT.blob.core.windows.net{}, or set {ACCOUNT_VAR}", url.path());
     (!is_in_env && !is_in_url).then(hint)
 }
 
@@ -63,7 +63,7 @@ mod tests {
             missing_account_hint(&Url::parse(url).unwrap(), &[(ACCOUNT_VAR.to_owned(), account.to_owned())])
         };
         let hint = hint_for("az://samples/2026", "").unwrap();
-        assert!(hint.starts_with("write az://samples@ACCOUNT.blob.core.windows.net/2026, or"), "{hint}");
+        assert!(hint.starts_with("use az://samples@ACCOUNT.blob.core.windows.net/2026, or"), "{hint}");
         assert_eq!(hint_for("az://samples/2026", "acme"), None);
         assert_eq!(hint_for("az://samples@acme.blob.core.windows.net/2026", ""), None);
     }

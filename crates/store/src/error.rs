@@ -23,8 +23,8 @@ pub enum Error {
     Remove { key: String, source: Box<object_store::Error> },
     /// The server ignores the preconditions of conditional writes.
     #[error(
-        "{url}{} writes over what is there although it is told not to (If-None-Match, If-Match), so that data would be lost; \
-         name a storage that knows conditional writes, as Amazon S3 does, or a newer version of this one",
+        "{url}{} ignores conditional writes (If-None-Match, If-Match), which could lose data; upgrade the \
+         server, or use storage that supports them, such as Amazon S3",
         .server.as_ref().map_or_else(String::new, |server| format!(" at {server}"))
     )]
     NoConditionalWrites { url: String, server: Option<String> },
@@ -32,7 +32,7 @@ pub enum Error {
     #[error("the object storage {url} lacks this cluster's marker {marker}; check that it is mounted")]
     MarkerMissing { url: String, marker: String },
     /// The progress callback cancelled the write.
-    #[error("stopped while writing object {key}")]
+    #[error("cancelled while writing object {key}")]
     Cancelled { key: String },
     /// The local file to upload cannot be read.
     #[error("failed to read {}", file.display())]
@@ -187,12 +187,12 @@ mod tests {
         assert_eq!(error.summary(), "failed to write object k: Generic LocalFileSystem error: the disk is on fire");
         let summary_after = |took| {
             let reason =
-                format!("Error performing GET http://s3/a in {took}ms, after 3 retries - nobody listens in there - so");
+                format!("Error performing GET http://s3/a in {took}ms, after 3 retries - error in connect - refused");
             put_error(io::Error::other(reason)).summary()
         };
-        assert_eq!(summary_after(1), summary_after(2), "a status that says it must not change at every try");
+        assert_eq!(summary_after(1), summary_after(2), "the summary is stable across retries");
         assert!(
-            summary_after(1).ends_with("Error performing GET http://s3/a - nobody listens in there - so"),
+            summary_after(1).ends_with("Error performing GET http://s3/a - error in connect - refused"),
             "{}",
             summary_after(1)
         );

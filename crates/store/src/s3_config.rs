@@ -79,7 +79,7 @@ fn add_root_certificates(
 ) -> Result<ClientOptions, Box<dyn std::error::Error + Send + Sync>> {
     let certificates = Certificate::from_pem_bundle(&fs::read(file)?)?;
     if certificates.is_empty() {
-        return Err("it has no certificate in PEM".into());
+        return Err("no PEM certificate found".into());
     }
     Ok(certificates.into_iter().fold(options, ClientOptions::with_root_certificate))
 }
@@ -89,7 +89,7 @@ fn file_error(
     file: &Path,
     error: impl Into<Box<dyn std::error::Error + Send + Sync>>,
 ) -> object_store::Error {
-    let message = format!("cannot use {}, which {variable} names: {}", file.display(), error.into());
+    let message = format!("failed to load {} (set by {variable}): {}", file.display(), error.into());
     object_store::Error::Generic { store: "bucket", source: message.into() }
 }
 
@@ -223,6 +223,6 @@ mod tests {
         assert_eq!(keys(0), expected("old", None));
         assert_eq!(keys(1), expected("new", Some("token")));
         fs::remove_dir_all(dir.path().join("new")).unwrap();
-        assert_eq!(keys(2), expected("new", Some("token")), "they may still do");
+        assert_eq!(keys(2), expected("new", Some("token")), "the previous keys are kept if reloading fails");
     }
 }

@@ -77,7 +77,7 @@ impl Store {
     fn open_inner(url: &str, options: Vec<(String, String)>, create: bool) -> Result<Self, Error> {
         let invalid = |reason: String| Error::Url { url: url.to_owned(), reason };
         if url.starts_with('/') {
-            return Err(invalid(format!("write it as a URL, file://{url}")));
+            return Err(invalid(format!("expected a URL, such as file://{url}")));
         }
         let parsed = Url::parse(url).map_err(|error| invalid(error.to_string()))?;
         let inner = match parsed.scheme() {
@@ -213,7 +213,7 @@ fn open_local(url: &str, parsed: &Url, create: bool) -> Result<Inner, Error> {
     if parsed.query().is_some() || parsed.fragment().is_some() {
         return Err(invalid("write '?' as %3F and '#' as %23"));
     }
-    let root = parsed.to_file_path().map_err(|()| invalid("it names no local path"))?;
+    let root = parsed.to_file_path().map_err(|()| invalid("the URL is not a local path"))?;
     let to_error = |source| Error::Open { url: url.to_owned(), source: Box::new(source) };
     let objects: Box<dyn ObjectStore> = if create || root.exists() {
         durable::create_root(&root).map_err(|source| to_error(local_error(source)))?;

@@ -35,7 +35,7 @@ fn prefixed_settings_without_keys_use_the_workload_identity() {
         select_prefixed(pairs(&with_keys), "X_"),
         pairs(&[("AWS_REGION", "b"), ("AWS_CREDENTIALS_FOLDER", "/keys")])
     );
-    assert_eq!(select_prefixed(pairs(&env), "Y_"), pairs(&env), "nothing is said of it");
+    assert_eq!(select_prefixed(pairs(&env), "Y_"), pairs(&env), "no variable has this prefix");
 }
 
 /// The server's behaviour after it writes a response.

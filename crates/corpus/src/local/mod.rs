@@ -206,7 +206,7 @@ fn classify_open_error(error: Errno) -> OpenError {
         }
         // Transient: out of descriptors or memory, or the file server is not responding.
         Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::NOTCONN | Errno::TIMEDOUT | Errno::HOSTDOWN => {
-            OpenError::Transient(format!("files of the corpus cannot be opened: {error}"))
+            OpenError::Transient(format!("failed to open files of the corpus: {error}"))
         }
         _ => OpenError::Outcome(Exception::Unreadable),
     }

@@ -42,7 +42,7 @@ impl Manifest {
         if found != *expected {
             return Err(Error::Digest { expected: *expected, found });
         }
-        parse(&payload).ok_or(Error::Corrupt { reason: "it is not a list of files within the limits of a segment" })
+        parse(&payload).ok_or(Error::Corrupt { reason: "invalid file list" })
     }
 
     /// Returns the summary that the orchestrator stores for the segment.
@@ -56,7 +56,7 @@ impl Manifest {
 
     fn payload(&self) -> Vec<u8> {
         let count = self.files.len();
-        assert!((1..=MAX_SEGMENT_FILES).contains(&count), "a segment of {count} files");
+        assert!((1..=MAX_SEGMENT_FILES).contains(&count), "invalid number of files for a segment: {count}");
         let mut payload = Vec::with_capacity(4 + count * 96);
         payload.extend_from_slice(&u32::try_from(count).expect("bounded above").to_le_bytes());
         for FileEntry { key, size, etag } in &self.files {
@@ -72,8 +72,8 @@ impl Manifest {
 }
 
 fn push_string(payload: &mut Vec<u8>, string: &[u8], max: usize) {
-    assert!(string.len() <= max, "a key or etag of {} bytes, the limit is {max}", string.len());
-    payload.extend_from_slice(&u16::try_from(string.len()).expect("both limits fit").to_le_bytes());
+    assert!(string.len() <= max, "a key or etag of {} bytes exceeds the limit of {max}", string.len());
+    payload.extend_from_slice(&u16::try_from(string.len()).expect("both limits fit in a u16").to_le_bytes());
     payload.extend_from_slice(string);
 }
 

@@ -81,7 +81,7 @@ fn rejects_invalid_corpus_urls_with_a_reason() {
         Err(error @ Error::Url { .. }) => error.to_string(),
         other => panic!("{url}: {other:?}"),
     };
-    assert!(reason("s3://bucket/prefix").contains("this build lists file:// only"));
+    assert!(reason("s3://bucket/prefix").contains("only file:// URLs are supported here"));
     assert!(reason("/usr/bin").contains("file:///usr/bin"));
     for relative in ["file:usr/bin", "file://usr/bin", "file://./bin", "file:///a?b", "file:///a#b", "", "bin", "file:"]
     {

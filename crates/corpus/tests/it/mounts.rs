@@ -25,7 +25,7 @@ fn distinguishes_unmounted_root_from_emptied_root() {
 
     dir.remove("root/a");
     assert!(!seems_unmounted());
-    assert_eq!(list(&source, &[]).unmounted, [b""], "without a record it cannot be told");
+    assert_eq!(list(&source, &[]).unmounted, [b""], "an empty root without a record counts as unmounted");
 
     fs::rename(dir.path("root"), dir.path("volume")).unwrap();
     fs::create_dir_all(dir.path("root/lost+found")).unwrap();

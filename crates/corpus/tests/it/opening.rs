@@ -49,7 +49,7 @@ fn changed_or_replaced_file_is_gone() {
         ("removed", |dir| dir.remove("d/file")),
         ("grown", |dir| dir.write("d/file", "something longer")),
         ("same size, other time", |dir| touch(dir, "d/file", Duration::from_nanos(1_000_000_001))),
-        ("a folder", |dir| {
+        ("a directory", |dir| {
             dir.remove("d/file");
             fs::create_dir(dir.path("d/file")).unwrap();
         }),
@@ -61,11 +61,11 @@ fn changed_or_replaced_file_is_gone() {
             dir.remove("d/file");
             dir.socket("d/file");
         }),
-        ("a link to the very file", |dir| {
+        ("a link to the same file", |dir| {
             fs::rename(dir.path("d/file"), dir.path("moved")).unwrap();
             dir.link("d/file", "../moved");
         }),
-        ("below a link to the very folder", |dir| {
+        ("below a link to the same directory", |dir| {
             fs::rename(dir.path("d"), dir.path("moved")).unwrap();
             dir.link("d", "moved");
         }),

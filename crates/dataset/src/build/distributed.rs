@@ -37,7 +37,7 @@ use crate::{
 pub struct BuildId(String);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} names no build: 1 to 63 letters a-z, digits and dashes")]
+#[error("invalid build ID {text:?}: expected 1 to 63 lowercase letters, digits and dashes")]
 pub struct BuildIdError {
     text: String,
 }
@@ -215,7 +215,7 @@ async fn read_json<T: DeserializeOwned>(store: &Store, key: &str) -> Result<Opti
 }
 
 fn to_json(record: &impl Serialize) -> Bytes {
-    serde_json::to_vec(record).expect("strings and numbers are always JSON").into()
+    serde_json::to_vec(record).expect("strings and numbers always serialize").into()
 }
 
 impl FromStr for BuildId {

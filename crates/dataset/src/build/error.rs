@@ -24,19 +24,20 @@ impl fmt::Display for RowLocation {
 pub enum Error {
     #[error("failed to read {}", file.display())]
     Read { file: PathBuf, source: io::Error },
-    #[error("{} is no whole {format} file", file.display())]
+    #[error("{} is not a valid {format} file", file.display())]
     InvalidFile { file: PathBuf, format: super::Format, source: Box<dyn std::error::Error + Send + Sync> },
     #[error("{} has no column {column:?}; it has {}", file.display(), columns.join(", "))]
     NoColumn { file: PathBuf, column: String, columns: Vec<String> },
-    #[error("{} has several columns {column:?}", file.display())]
+    #[error("{} has more than one column named {column:?}", file.display())]
     DuplicateColumn { file: PathBuf, column: String },
     #[error("{}, column {column:?}: values of type {kind} cannot be used as {role}", file.display())]
     Type { file: PathBuf, column: String, kind: String, role: &'static str },
     #[error("{location}: {error}")]
     Row { location: RowLocation, error: RowError },
-    #[error("key {} stands in {first}, and again in {second}; --on-duplicate first or last would choose", key.escape_ascii())]
+    #[error("duplicate key {} in {first}, and again in {second}; use --on-duplicate first or --on-duplicate last \
+         to keep one", key.escape_ascii())]
     Duplicate { key: Vec<u8>, first: RowLocation, second: RowLocation },
-    #[error("the source has no rows; a version without any key would answer nothing")]
+    #[error("the source has no rows; a version needs at least one key")]
     NoRows,
     #[error("failed to use {} for temporary files", path.display())]
     Temp { path: PathBuf, source: io::Error },
@@ -44,29 +45,30 @@ pub enum Error {
     Shard(#[from] shard::Error),
     #[error(transparent)]
     Repository(#[from] repository::Error),
-    #[error("failed to publish version {version}: another manifest is there already")]
+    #[error("failed to publish version {version}: a different manifest already exists")]
     VersionExists { version: crate::VersionId },
     #[error(
-        "version {version} is being removed as an unfinished one: `dragnet dataset prune` was told a time that builds here outlast"
+        "version {version} is being removed as unfinished: the build took longer than the grace period of \
+         `dragnet dataset prune`"
     )]
     Pruned { version: crate::VersionId },
-    #[error("version {version} is built, but it could not be announced; `dragnet dataset announce` does that alone")]
+    #[error("version {version} was built but could not be announced; retry with `dragnet dataset announce`")]
     NotAnnounced { version: crate::VersionId, source: Box<repository::Error> },
-    #[error("shard {shard} of build {build} is not there yet; {total} are wanted")]
+    #[error("shard {shard} of build {build} has not been built yet; all {total} shards are required")]
     PartMissing { build: super::BuildId, shard: u16, total: u16 },
     #[error(
-        "shard {shard} of build {build} was made of other rows than those before it: the source was changed meanwhile; build again, with \
-         another build id"
+        "shard {shard} of build {build} was built from different rows than the earlier shards, because the \
+         source changed; build again with a new build ID"
     )]
     SourcesDiffer { build: super::BuildId, shard: u16 },
-    #[error("{key} makes no sense")]
+    #[error("failed to parse {key}")]
     InvalidRecord { key: String, source: serde_json::Error },
-    #[error("there is no shard {shard}: the build has {total}, counted from 0")]
+    #[error("there is no shard {shard}: the build has {total} shards, numbered from 0")]
     NoSuchShard { shard: u16, total: u16 },
     #[error("interrupted; nothing was published")]
     Cancelled,
     /// Indicates a bug in this crate.
-    #[error("a thread of the build panicked")]
+    #[error("a build thread panicked")]
     Panicked,
 }
 
@@ -82,35 +84,36 @@ pub enum RowError {
     NullValue,
     #[error("there is no column {column:?}; the row has {}", columns.join(", "))]
     NoColumn { column: String, columns: Vec<String> },
-    #[error("the key has {bytes} bytes, at most {MAX_KEY_BYTES} are possible")]
+    #[error("the key has {bytes} bytes, but the limit is {MAX_KEY_BYTES}")]
     KeyTooLong { bytes: usize },
-    #[error("the value has {bytes} bytes, at most {MAX_VALUE_BYTES} are possible")]
+    #[error("the value has {bytes} bytes, but the limit is {MAX_VALUE_BYTES}")]
     ValueTooLong { bytes: usize },
-    #[error("column {column:?} is no valid UTF-8")]
+    #[error("column {column:?} is not valid UTF-8")]
     Utf8 { column: String },
     #[error("the key is neither text nor an integer")]
     KeyType,
-    #[error("it has {found} columns, the header has {expected}")]
+    #[error("expected {expected} columns as in the header, found {found}")]
     ColumnCount { found: u64, expected: u64 },
-    #[error("a quote that opens in it is never closed")]
+    #[error("unterminated quoted value")]
     UnclosedQuote,
     #[error(
-        "a value goes on after its closing quote: one before is missing, or one within the value is not written twice"
+        "unexpected text after a closing quote; an earlier quote may be missing, or a quote in the value is \
+         not doubled"
     )]
     TextAfterQuote,
-    #[error("it does not end within {limit} bytes: a quote that closes a value may be missing")]
+    #[error("the row is longer than {limit} bytes; a closing quote may be missing")]
     RowTooLong { limit: usize },
-    #[error("it is packed with {compression}, which is not read here; unpack it first: {command}")]
+    #[error("unsupported compression: {compression}; decompress the file first: {command}")]
     Compressed { compression: &'static str, command: &'static str },
-    #[error("it is a Parquet file; say --format parquet")]
+    #[error("it is a Parquet file; use --format parquet")]
     Parquet,
-    #[error("it begins as UTF-16 and is no valid UTF-16")]
+    #[error("the file starts with a UTF-16 byte order mark but is not valid UTF-16")]
     Utf16,
-    #[error("it has {column:?} twice")]
+    #[error("duplicate field {column:?}")]
     DuplicateField { column: String },
-    #[error("it is no JSON object: {0}")]
+    #[error("expected a JSON object: {0}")]
     Json(String),
-    #[error("it cannot be read: {0}")]
+    #[error("failed to read the row: {0}")]
     Other(String),
 }
 

@@ -62,8 +62,8 @@ pub(super) async fn clean_up(store: &Store, dir: &str) {
     if let Err(error) = store.remove_dir(dir).await {
         let reason = error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}"));
         warn!(
-            dir,
-            reason, "files that belong to no version stay in the dataset's storage and take room; remove the folder"
+            folder = dir,
+            reason, "failed to remove unused files from the dataset's storage; delete them to free the space"
         );
     }
 }

@@ -252,7 +252,7 @@ mod tests {
             assert!(pending <= part && pending + Writer::BYTES_PER_KEY > part, "{memory} {threads}: {file_keys}");
             assert!(file_bytes / FILE_TO_INDEX_RATIO <= part, "{memory} {threads}: {file_bytes}");
         }
-        assert_eq!(layout(16 << 30, 1), Layout::default(), "more than the usual size is never needed");
+        assert_eq!(layout(16 << 30, 1), Layout::default(), "files never exceed the default size");
     }
 
     #[test]

@@ -75,7 +75,7 @@ async fn sorts_more_rows_than_fit_in_memory() {
         (0..ROWS).map(|row| format!("{:016x},{value}{row}\n", row.wrapping_mul(0x9e37_79b9_7f4a_7c15))).collect();
     let built = fixture.build_rows(&source, 4).await;
     assert_eq!(built.manifest.keys, ROWS);
-    assert!(built.manifest.bytes > 3 * (16 << 20), "it would fit in memory");
+    assert!(built.manifest.bytes > 3 * (16 << 20), "the rows must not fit in memory");
     verify(&fixture.repository, &built.manifest).unwrap();
 }
 
@@ -87,7 +87,7 @@ async fn duplicate_keys_follow_the_policy() {
     let sources = [&first, &second].map(|path| build_config(path).sources.remove(0));
     let build = |on_duplicate| Build { sources: sources.to_vec(), on_duplicate, shards: 2, ..build_config(&first) };
     let message = fixture.build_error(build(OnDuplicate::Error)).await;
-    assert!(message.contains("key a stands in"), "{message}");
+    assert!(message.contains("duplicate key a in"), "{message}");
     assert!(message.contains("first.csv, row 1,") && message.contains("second.csv, row 2"), "{message}");
     for (on_duplicate, expected) in [(OnDuplicate::First, "1"), (OnDuplicate::Last, "5")] {
         let manifest = run(build(on_duplicate), &fixture.repository).await.unwrap().manifest;
@@ -191,7 +191,7 @@ async fn dropped_build_leaves_no_files() {
     };
     let building = build_config(&source).run(&fixture.repository, Arc::new(on_progress));
     tokio::select! {
-        _ = building => panic!("it was faster than its first report"),
+        _ = building => panic!("the build finished before its first progress report"),
         _ = receiver => {}
     }
     let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(60);

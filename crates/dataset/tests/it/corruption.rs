@@ -90,10 +90,10 @@ async fn scan_detects_records_that_contradict_the_manifest() {
     assert!(matches!(scan(&tampered, ""), Err(Error::Content { what: "keys", .. })));
     let mut tampered = full.clone();
     tampered.bytes += 1;
-    assert!(matches!(scan(&tampered, ""), Err(Error::Content { what: "bytes of records", .. })));
+    assert!(matches!(scan(&tampered, ""), Err(Error::Content { what: "the size of the records", .. })));
     let mut tampered = full.clone();
     tampered.content_digest = ContentDigest::default();
-    assert!(matches!(scan(&tampered, ""), Err(Error::Content { what: "records of content digest", .. })));
+    assert!(matches!(scan(&tampered, ""), Err(Error::Content { what: "the content digest", .. })));
     let mut tampered = full.clone();
     tampered.slots = dataset::SlotRange { first: 0, last: 0 };
     let error = scan(&tampered, "").unwrap_err();
@@ -150,12 +150,12 @@ async fn verified_marker_is_valid_until_a_file_changes() {
     let shard = fixture.shard_dir(&manifest, 0);
     let version = shard.parent().unwrap();
     let is_current = || verified_marker::is_current(version, &manifest, &manifest.shards).unwrap();
-    assert!(!is_current(), "nothing was noted");
+    assert!(!is_current(), "there is no marker yet");
     verified_marker::record(version, &manifest, &manifest.shards).unwrap();
     assert!(is_current());
     let mut other = manifest.clone();
     other.builder.host = "elsewhere".to_owned();
-    assert!(!verified_marker::is_current(version, &other, &other.shards).unwrap(), "it was another manifest");
+    assert!(!verified_marker::is_current(version, &other, &other.shards).unwrap(), "the marker is for another manifest");
 
     let file = shard.join(&manifest.shards[0].files[0].name);
     let content = fs::read(&file).unwrap();

@@ -19,8 +19,8 @@ fn on_a_small_disk(test: &str) -> Option<PathBuf> {
     }
     let probe = Command::new("unshare").args(["-Urm", "true"]).stderr(Stdio::null()).status();
     if !probe.is_ok_and(|status| status.success()) {
-        println!("skipped: {test}: this machine allows no user namespaces (unshare -Urm)");
-        assert!(env::var_os("CI").is_none(), "under CI every part runs");
+        println!("skipped: {test}: user namespaces are unavailable (unshare -Urm)");
+        assert!(env::var_os("CI").is_none(), "tests must not be skipped in CI");
         return None;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -32,7 +32,7 @@ fn on_a_small_disk(test: &str) -> Option<PathBuf> {
         .env(DISK, dir.path())
         .status()
         .unwrap();
-    assert!(status.success(), "{test} failed where the disk is small");
+    assert!(status.success(), "{test} failed on the small disk");
     None
 }
 

@@ -36,7 +36,7 @@ async fn distributed_build_equals_a_single_build() {
     assert_eq!((parts.keys, parts.source.rows, parts.version.sequence()), (1_000, 1_000, 2));
     assert_eq!(records(&fixture.repository, parts), records(&fixture.repository, &single));
     assert_eq!(fixture.repository.announcement().await.unwrap().target(), Some(parts.version));
-    assert_eq!(list_names(&fixture.dir.path().join("facts/builds")), [""; 0], "what was needed meanwhile is gone");
+    assert_eq!(list_names(&fixture.dir.path().join("facts/builds")), [""; 0], "the intermediate files are removed");
 }
 
 #[tokio::test]

@@ -101,10 +101,10 @@ async fn ordinary_csv_keeps_its_hashes_and_spaces() {
 #[tokio::test]
 async fn rejects_invalid_rows_in_feeds() {
     for (content, expected) in [
-        ("key,value\na,1\n#fff,1,2\n", "row 2: it has 3 columns"),
-        ("# note\nkey,value\na,1\n#fff,1,2\n", "row 2: it has 3 columns"),
-        ("# key,value\n\"a\", \"1\"\n# note\n\"b\", \"2", "row 2: a quote that opens in it is never closed"),
-        ("# key,value\n\"a\", \"1\" \"2\"\n", "row 1: a value goes on after its closing quote"),
+        ("key,value\na,1\n#fff,1,2\n", "row 2: expected 2 columns as in the header, found 3"),
+        ("# note\nkey,value\na,1\n#fff,1,2\n", "row 2: expected 2 columns as in the header, found 3"),
+        ("# key,value\n\"a\", \"1\"\n# note\n\"b\", \"2", "row 2: unterminated quoted value"),
+        ("# key,value\n\"a\", \"1\" \"2\"\n", "row 1: unexpected text after a closing quote"),
         ("# key,value\n# Number of entries: 0\n", "the source has no rows"),
         (BANNER, "the source has no rows"),
     ] {

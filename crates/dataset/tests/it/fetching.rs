@@ -126,8 +126,8 @@ async fn resumes_after_a_failure() {
     fs::write(&path, &original).unwrap();
     let second = Counts::default();
     fixture.repository.fetch(&manifest, &[0], &dir, &second.fetch_options()).await.unwrap();
-    assert_eq!(second.get().1, first.get().0, "all that came was right");
-    assert_eq!(first.get().0 + second.get().0, manifest.file_bytes(), "and no chunk came twice");
+    assert_eq!(second.get().1, first.get().0, "every downloaded chunk is reused");
+    assert_eq!(first.get().0 + second.get().0, manifest.file_bytes(), "no chunk is downloaded twice");
     let on_progress = &mut |_| std::ops::ControlFlow::Continue(());
     dataset::verify::shard(&dir.join("shard-0000"), &manifest, &manifest.shards[0], on_progress).unwrap();
 }

@@ -23,12 +23,12 @@ async fn manifest_error(change: impl FnOnce(&mut Value)) -> String {
 async fn rejects_inconsistent_counts_and_digests() {
     let other = "0123456789abcdef0123456789abcdef";
     let cases: [(&str, Value, &str); 6] = [
-        ("/keys", json!(5), "it says keys 5 where 4 is true"),
-        ("/bytes", json!(u64::MAX), "it says bytes 18446744073709551615 where 8 is true"),
-        ("/content_digest", json!(other), "it says content_digest 0123"),
-        ("/shards/0/content_digest", json!(other), "it says content_digest"),
-        ("/version", json!("000001-00000000"), "it says version 000001-00000000 where"),
-        ("/shards/0/bytes", json!(u64::MAX), "do not fit its files"),
+        ("/keys", json!(5), "keys is 5, expected 4"),
+        ("/bytes", json!(u64::MAX), "bytes is 18446744073709551615, expected 8"),
+        ("/content_digest", json!(other), "content_digest is 0123"),
+        ("/shards/0/content_digest", json!(other), "content_digest is"),
+        ("/version", json!("000001-00000000"), "version is 000001-00000000, expected"),
+        ("/shards/0/bytes", json!(u64::MAX), "cannot fit in its files"),
     ];
     for (pointer, value, expected) in cases {
         let message = manifest_error(|manifest| *manifest.pointer_mut(pointer).unwrap() = value).await;
@@ -39,12 +39,12 @@ async fn rejects_inconsistent_counts_and_digests() {
 #[tokio::test]
 async fn rejects_overlapping_or_missing_slots() {
     let cases: [(&str, Value, &str); 6] = [
-        ("/shards/1/slots", json!([8191, 16383]), "shard 1: its hash slots 8191 to 16383 overlap those before"),
-        ("/shards/1/slots", json!([8193, 16383]), "shard 1: its hash slots 8193 to 16383 leave out those before"),
-        ("/shards/1/slots", json!([8192, 16382]), "hash slots 16383 to 16383 belong to no shard"),
-        ("/shards/1/slots", json!([8192, 16384]), "8192 to 16384 is no range of hash slots"),
-        ("/shards/0/slots", json!([0, 65535]), "0 to 65535 is no range of hash slots"),
-        ("/shards/1/index", json!(0), "its index is 0"),
+        ("/shards/1/slots", json!([8191, 16383]), "shard 1: hash slots 8191 to 16383 overlap the previous shard"),
+        ("/shards/1/slots", json!([8193, 16383]), "shard 1: hash slots 8193 to 16383 leave a gap"),
+        ("/shards/1/slots", json!([8192, 16382]), "hash slots 16383 to 16383 are not assigned"),
+        ("/shards/1/slots", json!([8192, 16384]), "invalid hash slot range 8192 to 16384"),
+        ("/shards/0/slots", json!([0, 65535]), "invalid hash slot range 0 to 65535"),
+        ("/shards/1/index", json!(0), "unexpected index 0"),
     ];
     for (pointer, value, expected) in cases {
         let message = manifest_error(|manifest| *manifest.pointer_mut(pointer).unwrap() = value).await;
@@ -57,38 +57,38 @@ async fn rejects_overlapping_or_missing_slots() {
 async fn rejects_unsafe_file_names() {
     for name in ["../x", "/etc/passwd", "a/b", "..", ".", "", ".hidden", "a\\b", "a\0b", "ä", &"x".repeat(256)] {
         let message = manifest_error(|manifest| manifest["shards"][0]["files"][0]["name"] = json!(name)).await;
-        assert!(message.contains("the name is no plain file name"), "{name:?}: {message}");
+        assert!(message.contains("invalid file name"), "{name:?}: {message}");
     }
     let message = manifest_error(|manifest| {
         let first = manifest["shards"][0]["files"][0].clone();
         manifest["shards"][0]["files"].as_array_mut().unwrap().push(first);
     });
-    assert!(message.await.contains("it is listed twice"));
+    assert!(message.await.contains("duplicate file name"));
 }
 
 #[tokio::test]
 async fn rejects_implausible_sizes() {
     for (size, expected) in [
-        (json!(u64::MAX), "no file is that large"),
-        (json!((5_u64 << 40) + 1), "no file is that large"),
-        (json!(5 << 20), "the number of chunk digests does not fit its size"),
-        (json!(0), "the number of chunk digests does not fit its size"),
-        (json!(-1), "it is no manifest"),
-        (json!(1e30), "it is no manifest"),
+        (json!(u64::MAX), "the size exceeds the limit"),
+        (json!((5_u64 << 40) + 1), "the size exceeds the limit"),
+        (json!(5 << 20), "the number of chunk digests does not match the size"),
+        (json!(0), "the number of chunk digests does not match the size"),
+        (json!(-1), "invalid JSON for a manifest"),
+        (json!(1e30), "invalid JSON for a manifest"),
     ] {
         let message = manifest_error(|manifest| manifest["shards"][0]["files"][0]["size"] = size).await;
         assert!(message.contains(expected), "{message}");
     }
-    assert!(manifest_error(|manifest| manifest["shards"][0]["files"] = json!([])).await.contains("it has 0 files"));
+    assert!(manifest_error(|manifest| manifest["shards"][0]["files"] = json!([])).await.contains("invalid number of files: 0"));
 }
 
 #[tokio::test]
 async fn distinguishes_newer_format_from_invalid_json() {
     assert!(
-        manifest_error(|manifest| *manifest = json!({ "format": 2, "all": "new" })).await.contains("its format is 2")
+        manifest_error(|manifest| *manifest = json!({ "format": 2, "all": "new" })).await.contains("unsupported format 2")
     );
-    assert!(manifest_error(|manifest| *manifest = json!("text")).await.contains("it is no manifest"));
-    assert!(manifest_error(|manifest| manifest["dataset"] = json!("../x")).await.contains("it is no manifest"));
+    assert!(manifest_error(|manifest| *manifest = json!("text")).await.contains("invalid JSON for a manifest"));
+    assert!(manifest_error(|manifest| manifest["dataset"] = json!("../x")).await.contains("invalid JSON for a manifest"));
 }
 
 #[tokio::test]

@@ -35,7 +35,7 @@ pub(crate) async fn run_lifecycle(fixture: &Fixture, repository: &Repository) {
     assert_eq!(repository.pin(two).await.unwrap().unwrap().reason, "wrong data");
     let three = build("a,3").await;
     assert_eq!(three.announced, Some(AnnounceOutcome::Current));
-    assert_eq!(target().await, Some(two), "a pin overrides all");
+    assert_eq!(target().await, Some(two), "a pin overrides the announcement");
     assert!(matches!(repository.rollback("x", Timestamp(7)).await, Err(Error::Rejected(ChangeError::Pinned { .. }))));
     assert_eq!(repository.unpin().await.unwrap(), (two, Some(three.manifest.version)));
     assert!(matches!(repository.unpin().await, Err(Error::Rejected(ChangeError::NotPinned))));
@@ -47,7 +47,7 @@ pub(crate) async fn run_lifecycle(fixture: &Fixture, repository: &Repository) {
     assert_eq!(
         repository.announce(one).await.unwrap(),
         AnnounceOutcome::Current,
-        "a person may go back without a verdict"
+        "an older version can be announced without a rollback"
     );
     assert_eq!(repository.announce(one).await.unwrap(), AnnounceOutcome::Unchanged);
 
@@ -129,7 +129,7 @@ async fn recreated_announcement_has_a_new_lineage() {
     std::fs::write(&file, without).unwrap();
     assert_eq!(lineage().await, None);
     fixture.build_rows("a,4\n", 1).await;
-    assert!(lineage().await.is_some(), "it gets one with the next change");
+    assert!(lineage().await.is_some(), "the next change assigns a lineage");
 }
 
 #[tokio::test]
@@ -138,7 +138,7 @@ async fn corrupt_announcement_is_an_error_and_is_not_replaced() {
     let version = fixture.build_rows("a,1\n", 1).await.manifest.version;
     let file = fixture.dir.path().join("facts/announced.json");
     for (content, expected) in [
-        ("{", "is no announcement"),
+        ("{", "failed to parse"),
         (r#"{"format":2,"epoch":1,"version":null,"previous":null,"pin":null,"bad":{}}"#, "has format 2"),
     ] {
         std::fs::write(&file, content).unwrap();

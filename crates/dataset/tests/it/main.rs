@@ -1,6 +1,6 @@
 //! Integration tests for datasets on a real disk and a real S3 server.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail like tests")]
+#![expect(clippy::unwrap_used, reason = "test helpers panic on failure, as tests do")]
 
 mod building;
 mod corruption;

@@ -90,7 +90,7 @@ fn prune_resumes_after_a_kill_at_any_point() {
         }
         polls += 1;
     }
-    assert!(orphans > 0, "no kill was between a manifest and its files");
+    assert!(orphans > 0, "no kill happened between removing a manifest and its files");
 }
 
 #[tokio::test]

@@ -72,13 +72,13 @@ async fn on_s3(test: &str) -> Option<String> {
     }
     let Some(gateway) = gateway() else {
         println!("skipped: {test}: versitygw is missing; `make setup` installs it");
-        assert!(env::var_os("CI").is_none(), "under CI every part runs");
+        assert!(env::var_os("CI").is_none(), "tests must not be skipped in CI");
         return None;
     };
     let (_server, port) = Server::start(&gateway);
     let deadline = Instant::now() + Duration::from_secs(30);
     while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
-        assert!(Instant::now() < deadline, "the server does not listen");
+        assert!(Instant::now() < deadline, "timed out waiting for the server to listen");
         tokio::task::yield_now().await;
     }
     let status = Command::new(env::current_exe().unwrap())
@@ -113,7 +113,7 @@ async fn a_version_on_s3_is_fetched_and_verified() {
     let source = fixture.write("rows.csv", format!("key,value\n{rows}"));
     let repository = Repository::open(&url).unwrap();
     let manifest = run(Build { shards: 2, ..build_config(&source) }, &repository).await.unwrap().manifest;
-    assert!(manifest.shards.iter().all(|shard| shard.file_bytes() > 16 << 20), "one request would be enough");
+    assert!(manifest.shards.iter().all(|shard| shard.file_bytes() > 16 << 20), "the files must need a multipart upload");
     assert_eq!(repository.manifest(&manifest.version).await.unwrap(), manifest);
     let dir = local.path().join("version");
     repository.fetch(&manifest, &[0, 1], &dir, &FetchOptions::default()).await.unwrap();

@@ -165,7 +165,7 @@ async fn reads_spreadsheet_exports() {
         assert_eq!(built(json(&fixture.write("a.csv", form))).await, expected, "{form}");
     }
     let short = Fixture::new().build_error(json(&fixture.write("a.csv", "key,name\nk1,a\nk2\n"))).await;
-    assert!(short.contains("a.csv, row 2: it has 1 columns, the header has 2"), "{short}");
+    assert!(short.contains("a.csv, row 2: expected 2 columns as in the header, found 1"), "{short}");
 }
 
 #[tokio::test]
@@ -276,7 +276,7 @@ async fn missing_column_error_lists_available_columns() {
     let message = fixture.build_error(build_config(&path)).await;
     assert!(message.contains("rows.parquet has no column \"value\"; it has key, id"), "{message}");
     let duplicate = fixture.write("b.csv", "key,value,value\n1,x,y\n");
-    assert!(fixture.build_error(build_config(&duplicate)).await.contains("several columns \"value\""));
+    assert!(fixture.build_error(build_config(&duplicate)).await.contains("more than one column named \"value\""));
 }
 
 #[tokio::test]
@@ -285,7 +285,7 @@ async fn invalid_key_error_names_the_row() {
     let long = "k".repeat((64 << 10) + 1);
     let cases = [
         ("a.csv", "key,value\na,1\n,2\n".to_owned(), "a.csv, row 2: the key is empty"),
-        ("a.csv", format!("key,value\n{long},1\n"), "a.csv, row 1: the key has 65537 bytes, at most 65536"),
+        ("a.csv", format!("key,value\n{long},1\n"), "a.csv, row 1: the key has 65537 bytes, but the limit is 65536"),
         ("a.jsonl", "{\"key\":null,\"value\":1}".to_owned(), "a.jsonl, row 1: the key is null"),
         ("a.jsonl", "{\"key\":1.5,\"value\":1}".to_owned(), "a.jsonl, row 1: the key is neither text nor an integer"),
         ("a.jsonl", "\n{\"key\":\"\",\"value\":1}".to_owned(), "a.jsonl, row 2: the key is empty"),
@@ -318,49 +318,49 @@ async fn rejects_a_value_over_512_mib() {
     content.resize(content.len() + (512 << 20) + 1, b'v');
     let path = fixture.write("a.csv", content);
     let message = fixture.build_error(build_config(&path)).await;
-    assert!(message.contains("a.csv, row 1: the value has 536870913 bytes, at most 536870912"), "{message}");
+    assert!(message.contains("a.csv, row 1: the value has 536870913 bytes, but the limit is 536870912"), "{message}");
 }
 
 #[tokio::test]
 async fn malformed_text_error_names_the_row() {
     let fixture = Fixture::new();
     let cases = [
-        ("a.csv", &b"key,value\na,1\nb,\xff\n"[..], "a.csv, row 2: column \"value\" is no valid UTF-8"),
-        ("a.csv", b"key,value\na,1,2\n", "a.csv, row 1: it has 3 columns, the header has 2"),
-        ("a.csv", b"key,val\xffue\na,1\n", "its header is no valid UTF-8"),
-        ("a.csv", b"key,value\na,1\nb,\"oops\nc,3\nd,4\n", "a.csv, row 2: a quote that opens in it is never closed"),
+        ("a.csv", &b"key,value\na,1\nb,\xff\n"[..], "a.csv, row 2: column \"value\" is not valid UTF-8"),
+        ("a.csv", b"key,value\na,1,2\n", "a.csv, row 1: expected 2 columns as in the header, found 3"),
+        ("a.csv", b"key,val\xffue\na,1\n", "the header is not valid UTF-8"),
+        ("a.csv", b"key,value\na,1\nb,\"oops\nc,3\nd,4\n", "a.csv, row 2: unterminated quoted value"),
         (
             "a.csv",
             b"key,value\na,\"1\"\nb,\"oops\nc,\"3\"\nd,\"4\"\n",
-            "a.csv, row 2: a value goes on after its closing quote",
+            "a.csv, row 2: unexpected text after a closing quote",
         ),
-        ("a.csv", b"key,value\na,1\nb,\"cut o", "a.csv, row 2: a quote that opens in it is never closed"),
-        ("a.csv", b"key,value\na,1\nb,\"", "a.csv, row 2: a quote that opens in it is never closed"),
-        ("a.csv", b"key,value\n\"a,1\nb,2\n", "a.csv, row 1: a quote that opens in it is never closed"),
-        ("a.csv", b"key,value,\"more\na,1,x\n", "a.csv is no whole CSV file: its header cannot be read: a quote"),
+        ("a.csv", b"key,value\na,1\nb,\"cut o", "a.csv, row 2: unterminated quoted value"),
+        ("a.csv", b"key,value\na,1\nb,\"", "a.csv, row 2: unterminated quoted value"),
+        ("a.csv", b"key,value\n\"a,1\nb,2\n", "a.csv, row 1: unterminated quoted value"),
+        ("a.csv", b"key,value,\"more\na,1,x\n", "a.csv is not a valid CSV file: invalid header: unterminated quoted value"),
         (
             "a.jsonl",
             b"{\"key\":\"a\",\"value\":\"\xff\"}\n",
-            "a.jsonl, row 1: it cannot be read: it is no valid UTF-8 from byte 20",
+            "a.jsonl, row 1: failed to read the row: invalid UTF-8 at byte 20",
         ),
-        ("a.jsonl", b"{\"key\":\"a\",\"value\":1}\n{\"key\":\"b\",\"val", "a.jsonl, row 2: it is no JSON object: EOF"),
+        ("a.jsonl", b"{\"key\":\"a\",\"value\":1}\n{\"key\":\"b\",\"val", "a.jsonl, row 2: expected a JSON object: EOF"),
         (
             "a.jsonl",
             b"{\"key\":\"a\",\"n\":NaN}\n",
-            "row 1: it is no JSON object: expected value at byte 16; JSON has no such number, write null",
+            "row 1: expected a JSON object: expected value at byte 16; JSON does not support NaN or Infinity",
         ),
-        ("a.jsonl", b"[1]\n", "a.jsonl, row 1: it is no JSON object"),
+        ("a.jsonl", b"[1]\n", "a.jsonl, row 1: expected a JSON object"),
         (
             "a.jsonl",
             b"{\"key\":\"a\",\"value\":1}\n{\"key\":\"b\",\"value\":1,\"value\":2}\n",
-            "a.jsonl, row 2: it has \"value\" twice",
+            "a.jsonl, row 2: duplicate field \"value\"",
         ),
         ("a.csv", b"key,value\n", "the source has no rows"),
         ("a.csv", b"", "the source has no rows"),
-        ("a.jsonl", b"[{\"key\":\"a\"}]\n", "it begins with a list; `jq -c '.[]'` makes lines of it"),
-        ("a.jsonl", b"{\n  \"key\": \"a\"\n}\n", "a.jsonl, row 1: it is no JSON object: EOF"),
-        ("a.csv", b"PAR1 and so on", "a.csv is no whole CSV file: it is a Parquet file; say --format parquet"),
-        ("a.parquet", b"\x1f\x8b and so on", "it is packed with gzip, which is not read here; unpack it first: gunzip"),
+        ("a.jsonl", b"[{\"key\":\"a\"}]\n", "found an array; convert it to JSON Lines with `jq -c '.[]'`"),
+        ("a.jsonl", b"{\n  \"key\": \"a\"\n}\n", "a.jsonl, row 1: expected a JSON object: EOF"),
+        ("a.csv", b"PAR1 and so on", "a.csv is not a valid CSV file: it is a Parquet file; use --format parquet"),
+        ("a.parquet", b"\x1f\x8b and so on", "unsupported compression: gzip; decompress the file first: gunzip"),
     ];
     for (name, content, expected) in cases {
         let path = fixture.write(name, content);
@@ -378,16 +378,16 @@ async fn corrupt_parquet_error_names_the_file() {
     let original = std::fs::read(&path).unwrap();
     let cut = fixture.write("cut.parquet", &original[..original.len() / 2]);
     let message = fixture.build_error(build_config(&cut)).await;
-    assert!(message.contains("cut.parquet is no whole Parquet file"), "{message}");
+    assert!(message.contains("cut.parquet is not a valid Parquet file"), "{message}");
     // The footer is intact, but the data is corrupt.
     let mut corrupt = original;
     let end = corrupt.len() / 2;
     corrupt[4..end].fill(0);
     let corrupt = fixture.write("hollow.parquet", corrupt);
     let message = fixture.build_error(build_config(&corrupt)).await;
-    assert!(message.contains("hollow.parquet, row 1: it cannot be read"), "{message}");
+    assert!(message.contains("hollow.parquet, row 1: failed to read the row"), "{message}");
     let empty = fixture.write("empty.parquet", "");
-    assert!(fixture.build_error(build_config(&empty)).await.contains("empty.parquet is no whole Parquet file"));
+    assert!(fixture.build_error(build_config(&empty)).await.contains("empty.parquet is not a valid Parquet file"));
 }
 
 #[tokio::test]

@@ -91,7 +91,7 @@ fn stored(kind: &str) -> (&'static str, Vec<Leaf>) {
             vec![Leaf::Bytes(b"\x01\x01\x00\x01a"), Leaf::Bytes(b"\x02\x01\x00\x00\x02\x0c\x07")],
         ),
         "UNKNOWN" => ("optional int32 column (UNKNOWN)", vec![Leaf::Nothing]),
-        other => panic!("no test has a value of type {other}"),
+        other => panic!("no sample value for type {other}"),
     }
 }
 

@@ -25,7 +25,7 @@ impl Fixture {
     }
 
     fn acquire(&mut self) -> Permit {
-        self.breaker.try_acquire(self.now).expect("asking is allowed")
+        self.breaker.try_acquire(self.now).expect("the breaker allows a request")
     }
 
     fn assert_blocked(&mut self) {
@@ -48,7 +48,7 @@ fn opens_after_consecutive_failures() {
     fixture.fail_once();
     fixture.fail_once();
     let last = fixture.acquire();
-    assert!(fixture.breaker.record_failure(last, fixture.now), "the third failure is told as the one that opened it");
+    assert!(fixture.breaker.record_failure(last, fixture.now), "the third failure opens the breaker");
     fixture.assert_blocked();
 }
 
@@ -59,7 +59,7 @@ fn success_resets_the_failure_count() {
         fixture.fail_once();
         fixture.fail_once();
         let permit = fixture.acquire();
-        assert!(!fixture.breaker.record_success(permit), "it was closed all the time");
+        assert!(!fixture.breaker.record_success(permit), "the breaker was never open");
     }
     assert!(fixture.breaker.is_closed());
 }
@@ -117,7 +117,7 @@ fn ignores_results_from_before_a_state_change() {
     let mut fixture = Fixture::new();
     let (slow, slower, slowest) = (fixture.acquire(), fixture.acquire(), fixture.acquire());
     (0..3).for_each(|_| fixture.fail_once());
-    assert!(!fixture.breaker.record_success(slow), "an answer from before it opened does not close it");
+    assert!(!fixture.breaker.record_success(slow), "a success from before the breaker opened does not close it");
     fixture.assert_blocked();
     fixture.wait(secs(10));
     let trial = fixture.acquire();

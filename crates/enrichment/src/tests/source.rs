@@ -46,6 +46,6 @@ fn reports_each_kind_of_error() {
     assert_eq!(
         parse("d=redis://a:1?ca_file=/ca"),
         Err(SourceError::CaFileWithoutTls),
-        "nobody believes it to be sealed"
+        "a CA file without TLS is an error"
     );
 }

@@ -35,7 +35,7 @@ impl Cluster {
                 if info.contains("cluster_state:ok") && info.contains("cluster_slots_assigned:16384") {
                     break;
                 }
-                assert!(start.elapsed() < TIMEOUT, "the cluster does not form: {info}");
+                assert!(start.elapsed() < TIMEOUT, "timed out waiting for the cluster to form: {info}");
                 sleep(Duration::from_millis(20)).await;
             }
         }
@@ -60,7 +60,7 @@ impl Cluster {
         };
         eventually("the new node knows the second", &replica, &["CLUSTER", "NODES"], &id).await;
         let () = replica.command(&["CLUSTER", "REPLICATE", &id]).await;
-        eventually("it copies", &replica, &["INFO", "replication"], "master_link_status:up").await;
+        eventually("replication has started", &replica, &["INFO", "replication"], "master_link_status:up").await;
         let port = format!("int({})", replica.port);
         for node in &self.nodes {
             loop {
@@ -68,7 +68,7 @@ impl Cluster {
                 if format!("{reply:?}").contains(&port) {
                     break;
                 }
-                assert!(start.elapsed() < TIMEOUT, "all know of the replica: {reply:?}");
+                assert!(start.elapsed() < TIMEOUT, "timed out waiting for all nodes to list the replica: {reply:?}");
                 sleep(Duration::from_millis(20)).await;
             }
         }
@@ -187,7 +187,7 @@ async fn fails_over_to_a_replica() {
     let datasets = cluster.datasets();
     datasets.lookup(&name(), &keys).await;
     let reply: String = replica.command(&["INFO", "commandstats"]).await;
-    assert!(!reply.contains("cmdstat_mget"), "nobody asks it while its primary answers: {reply}");
+    assert!(!reply.contains("cmdstat_mget"), "the replica is not queried while its primary is healthy: {reply}");
     let Cluster { nodes: [first, second] } = cluster;
     drop(second);
     for _ in 0..6 {

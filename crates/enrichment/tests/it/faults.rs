@@ -110,7 +110,7 @@ async fn metric_reports_an_open_breaker_until_a_trial_succeeds() {
         )
     };
     for failure in 1..=3 {
-        assert!(!metrics(&slow_to_retry).contains(&series(1)), "after {failure} - 1 failures");
+        assert!(!metrics(&slow_to_retry).contains(&series(1)), "before failure {failure}");
         let results = slow_to_retry.lookup(&name(), &["a"]).await;
         assert!(matches!(results[..], [Lookup::Unavailable(Reason::Rejected { .. })]), "{results:?}");
     }
@@ -119,7 +119,7 @@ async fn metric_reports_an_open_breaker_until_a_trial_succeeds() {
         let results = slow_to_retry.lookup(&name(), &["a"]).await;
         assert!(matches!(results[..], [Lookup::Unavailable(Reason::CircuitOpen { .. })]), "{results:?}");
     }
-    assert_eq!((received, server.received("MGET")), (3, 3), "left alone means that it is not asked");
+    assert_eq!((received, server.received("MGET")), (3, 3), "an open breaker sends no requests");
     assert!(metrics(&slow_to_retry).contains(&series(1)), "{}", metrics(&slow_to_retry));
 
     lookup_until(&quick_to_retry, &["a"], |results| {

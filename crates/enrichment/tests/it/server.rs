@@ -46,7 +46,7 @@ impl Server {
         let server = Self { process, port, _dir: dir };
         let start = Instant::now();
         while server.try_connection().await.is_none() {
-            assert!(start.elapsed() < TIMEOUT, "redis-server does not start");
+            assert!(start.elapsed() < TIMEOUT, "timed out waiting for redis-server");
             sleep(Duration::from_millis(10)).await;
         }
         server
@@ -139,7 +139,7 @@ pub(crate) async fn lookup_until(
         if is_expected(&results) {
             return results;
         }
-        assert!(start.elapsed() < TIMEOUT, "still {results:?}");
+        assert!(start.elapsed() < TIMEOUT, "timed out; last results: {results:?}");
         sleep(Duration::from_millis(10)).await;
     }
 }

@@ -27,7 +27,7 @@ async fn splits_keys_into_bounded_batches() {
     let results = datasets.lookup(&name(), &keys).await;
     assert_eq!((results.len(), &results[999], &results[1000]), (1001, &found("v999"), &missing()));
     let reply: String = server.command(&["INFO", "commandstats"]).await;
-    assert!(reply.contains("cmdstat_mget:calls=16,"), "1001 keys by 64: {reply}");
+    assert!(reply.contains("cmdstat_mget:calls=16,"), "1001 keys in batches of 64: {reply}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

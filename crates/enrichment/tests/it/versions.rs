@@ -64,7 +64,7 @@ async fn repeated_switches_make_keys_unavailable_without_opening_the_breaker() {
         assert!(results.len() == 2 && results.iter().all(switching), "{results:?}");
         assert_eq!(server.received("MGET"), lookup * 3, "tries");
     }
-    assert_eq!(datasets.lookup(&name(), &["a"]).await, [found_in("of 13", "13")], "the switching is over");
+    assert_eq!(datasets.lookup(&name(), &["a"]).await, [found_in("of 13", "13")], "the version is stable again");
     let reply = "dragnet_enrichment_unavailable_total{dataset=\"packages\",reason=\"switching\"} 4";
     assert!(metrics(&datasets).contains(reply), "{}", metrics(&datasets));
 }

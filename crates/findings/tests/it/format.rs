@@ -71,7 +71,7 @@ fn decodes_file_without_xor_keys() {
     let matches: Vec<_> =
         finding.matches.iter().map(|found| (&found.pattern[..], found.offset, found.xor_key)).collect();
     assert_eq!(matches, [("$url", 4, None), ("$plain", 32, None)]);
-    assert_eq!(decode(encode(&findings).unwrap()).unwrap(), findings, "and is carried over as it is");
+    assert_eq!(decode(encode(&findings).unwrap()).unwrap(), findings, "old findings survive re-encoding");
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn only_xor_matches_have_key_and_plaintext() {
     };
     let printed = found(b"2..*\x50", Some(0x5a));
     assert_eq!((&printed["xor_key"], &printed["plaintext"]), (&json!(90), &json!(r"http\n")));
-    assert_eq!(printed["match"], "2..*P ... 295 more bytes", "only here the rest is counted, as with yr");
+    assert_eq!(printed["match"], "2..*P ... 295 more bytes", "as in yr, only `match` counts the omitted bytes");
     assert_eq!(found(&[b'x'; 200], Some(0))["plaintext"], "x".repeat(120));
     let plain = found(b"x", None);
     assert_eq!((plain.get("xor_key"), plain.get("plaintext")), (None, None));
@@ -69,7 +69,7 @@ fn includes_enrichment_for_each_rule() {
          "reason": "kv:6379 did not answer within 2s"},
     ]);
     assert_eq!(line["rules"][0]["enrichment"], expected);
-    assert_eq!(line["rules"][1].get("enrichment"), None, "nothing asked, nothing said");
+    assert_eq!(line["rules"][1].get("enrichment"), None, "the field is omitted without enrichment");
 }
 
 #[test]

@@ -149,7 +149,7 @@ pub fn parse_manifest(key: &str) -> Option<Digest> {
 
 /// Returns the prefix of all attempts for one ruleset version and corpus.
 pub fn attempts(ruleset: &RulesetKey, version: RulesetVersion, corpus: &CorpusKey) -> String {
-    assert_eq!(ruleset.tenant, corpus.tenant, "a ruleset hunts in corpora of its own tenant only");
+    assert_eq!(ruleset.tenant, corpus.tenant, "a ruleset and its corpus must have the same tenant");
     let RulesetKey { tenant, name } = ruleset;
     format!("findings/{tenant}/{name}/v{version}/{}", corpus.name)
 }

@@ -52,11 +52,11 @@ async fn put_file_links_instead_of_copying() {
     let object = store.local_path("a/b/c").unwrap();
     assert_eq!(fs::metadata(&object).unwrap().ino(), fs::metadata(&file).unwrap().ino());
     fs::remove_file(&file).unwrap();
-    assert_eq!(fs::read(&object).unwrap(), b"content", "the object does not go with the file");
+    assert_eq!(fs::read(&object).unwrap(), b"content", "the object outlives the file");
 
     store.put_file("a/b/c", &object, |_| ControlFlow::Continue(())).await.unwrap();
     let siblings = fs::read_dir(object.parent().unwrap()).unwrap();
-    assert_eq!(siblings.count(), 1, "put there again, it leaves nothing beside it");
+    assert_eq!(siblings.count(), 1, "a repeated put leaves no temporary file");
 
     fs::write(&file, "other").unwrap();
     store.put_file("a/b/c", &file, |_| ControlFlow::Continue(())).await.unwrap();

@@ -1,6 +1,6 @@
 //! Integration tests for the store, against a real directory and fake cloud servers.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of tests fail as tests do")]
+#![expect(clippy::unwrap_used, reason = "test helpers panic on failure, as tests do")]
 
 mod cas;
 mod clouds;
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 const KEY: &str = "manifests/ab/abcd";
 
 fn open(dir: &Path) -> Store {
-    Store::open(&format!("file://{}", dir.display())).expect("a temporary folder opens")
+    Store::open(&format!("file://{}", dir.display())).expect("failed to open a temporary directory")
 }
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn readers_see_only_complete_objects() {
     }
     while !tasks.is_empty() {
         let read = store.get(KEY).await.unwrap();
-        assert!(read.len() == BYTES && read.iter().all(|&byte| byte == read[0]), "a mixture");
+        assert!(read.len() == BYTES && read.iter().all(|&byte| byte == read[0]), "read a mix of two versions");
         while let Some(result) = tasks.try_join_next() {
             result.unwrap();
         }

@@ -58,7 +58,7 @@ pub(super) fn sort(
         let (full, to_sort) = sync_channel::<Arena>(0);
         let (empty, to_fill) = sync_channel(2);
         for _ in 0..2 {
-            empty.send(Arena::new(arena_bytes)).expect("the other end is right here");
+            empty.send(Arena::new(arena_bytes)).expect("the receiver is still in scope");
         }
         let sorter = scope.spawn(move || sort_runs(&to_sort, &empty, dir));
         let read = fill(build, only, on_progress, stop, &full, &to_fill);
@@ -161,7 +161,7 @@ fn sort_runs(to_sort: &Receiver<Arena>, empty: &SyncSender<Arena>, dir: &Path) -
 }
 
 fn shard_of_slot(shards: u16) -> Vec<u16> {
-    assert!((1..=MAX_SHARDS).contains(&shards), "{shards} shards");
+    assert!((1..=MAX_SHARDS).contains(&shards), "invalid number of shards: {shards}");
     (0..shards)
         .flat_map(|shard| {
             let SlotRange { first, last } = SlotRange::for_shard(shard, shards);

@@ -178,7 +178,7 @@ fn scalar(array: &ArrayRef, row: usize, out: &mut Vec<u8>) {
         Kind::Utf8 => json::text(array.as_string::<i32>().value(row).as_bytes(), out),
         Kind::Binary => text(hex::encode(array.as_binary::<i32>().value(row))),
         Kind::FixedSizeBinary(_) => text(hex::encode(array.as_fixed_size_binary().value(row))),
-        other => unreachable!("{other} is no scalar"),
+        other => unreachable!("{other} is not a scalar type"),
     }
 }
 
@@ -215,7 +215,7 @@ fn interval(bytes: &[u8]) -> String {
 
 pub(super) fn float(number: impl Into<f64> + serde::Serialize + Copy, out: &mut Vec<u8>) {
     match number.into().is_finite() {
-        true => serde_json::to_writer(out, &number).expect("a finite number is JSON"),
+        true => serde_json::to_writer(out, &number).expect("finite numbers always serialize"),
         false => out.extend_from_slice(b"null"),
     }
 }

@@ -42,7 +42,7 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
     let columns = header.iter().map(|name| String::from_utf8(name.trim_ascii().to_vec()));
     let columns = columns.collect::<Result<Vec<_>, _>>();
     let mut columns =
-        columns.map_err(|error| invalid_file(context, format!("its header is no valid UTF-8: {error}")))?;
+        columns.map_err(|error| invalid_file(context, format!("the header is not valid UTF-8: {error}")))?;
     let key = context.column(context.key, &columns)?;
     let partitions = context.partition_columns(&columns);
     columns.extend(partitions.iter().map(|other| other.name.clone()));
@@ -61,7 +61,7 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
         && !columns.iter().all(|name| is_named(&name))
         && context.skipped_columns.insert(String::new())
     {
-        warn!(file = %context.file.display(), "a column without a name is left out of all values");
+        warn!(file = %context.file.display(), "skipping a column without a name");
     }
     let mut record = ByteRecord::new();
     let mut object = Vec::new();
@@ -149,7 +149,7 @@ fn invalid_file(context: &ReadContext<'_>, reason: String) -> Error {
 fn convert_error(context: &ReadContext<'_>, row: u64, error: csv::Error) -> Error {
     match error.into_kind() {
         ErrorKind::Io(source) => match source.downcast::<RowError>() {
-            Ok(problem) if row == 0 => invalid_file(context, format!("its header cannot be read: {problem}")),
+            Ok(problem) if row == 0 => invalid_file(context, format!("invalid header: {problem}")),
             Ok(problem) => context.row_error(row, problem),
             Err(source) => Error::Read { file: context.file.to_owned(), source },
         },

@@ -65,14 +65,14 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
     let bytes_read = text.bytes_read.clone();
     let mut reader = BufReader::with_capacity(BUFFER, text);
     let partitions = context.partitions.iter().map(|partition| {
-        let value = serde_json::value::to_raw_value(&partition.value).expect("text is JSON");
+        let value = serde_json::value::to_raw_value(&partition.value).expect("strings always serialize");
         (partition.name.as_str(), value)
     });
     let partitions: Vec<_> = partitions.collect();
     // Reject a JSON array early, since it may be one huge line.
     if reader.fill_buf().map_err(|error| convert_error(context, 1, error))?.trim_ascii_start().starts_with(b"[") {
         return Err(
-            context.row_error(1, RowError::Json("it begins with a list; `jq -c '.[]'` makes lines of it".to_owned()))
+            context.row_error(1, RowError::Json("found an array; convert it to JSON Lines with `jq -c '.[]'`".to_owned()))
         );
     }
     // Writers often omit null fields, so a row may lack a selected column.
@@ -91,7 +91,7 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
             continue;
         }
         let text = std::str::from_utf8(&line).map_err(|error| {
-            let problem = format!("it is no valid UTF-8 from byte {} of the line", error.valid_up_to());
+            let problem = format!("invalid UTF-8 at byte {} of the line", error.valid_up_to());
             context.row_error(row, RowError::Other(problem))
         })?;
         let Line { mut object, duplicate } =
@@ -118,7 +118,7 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
     }
     for column in missing {
         if !key.is_empty() && context.skipped_columns.insert(column.to_owned()) {
-            warn!(file = %context.file.display(), column, "no row has this column, so no value has it");
+            warn!(file = %context.file.display(), column, "a selected column is missing from every row");
         }
     }
     Ok(())
@@ -135,9 +135,9 @@ fn convert_error(context: &ReadContext<'_>, row: u64, error: io::Error) -> Error
 fn invalid_line(context: &ReadContext<'_>, row: u64, line: &str, error: &serde_json::Error) -> Error {
     let rest = line.get(error.column().saturating_sub(1)..).unwrap_or_default();
     let hint = match rest.trim_start_matches('-') {
-        _ if error.is_eof() => "; if it goes on in the next line, `jq -c .` makes one of it",
+        _ if error.is_eof() => "; if the object spans several lines, reformat the file with `jq -c .`",
         number if number.starts_with("NaN") || number.starts_with("Infinity") => {
-            "; JSON has no such number, write null"
+            "; JSON does not support NaN or Infinity, so use null"
         }
         _ => "",
     };

@@ -53,7 +53,7 @@ impl fmt::Display for Format {
         formatter.write_str(match self {
             Self::Parquet => "Parquet",
             Self::Csv => "CSV",
-            Self::Jsonl => "JSON lines",
+            Self::Jsonl => "JSON Lines",
         })
     }
 }
@@ -176,7 +176,7 @@ pub(super) fn read(
             if !has_warned && has_surrounding_whitespace(key) {
                 has_warned = true;
                 let (file, key) = (source.path.display(), String::from_utf8_lossy(key));
-                warn!(%file, row, ?key, "keys begin or end with white space; who asks for them must send it, too");
+                warn!(%file, row, ?key, "some keys begin or end with white space, which lookups must include");
             }
             sink(index, row, key, value)
         };

@@ -39,7 +39,7 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
     let mut row = 0;
     for batch in batches.map_err(|error| invalid_file(context, error))? {
         let batch = batch.map_err(|error| {
-            let problem = format!("{error} (the file is cut off or changed)");
+            let problem = format!("{error} (the file is truncated or corrupt)");
             context.row_error(row + 1, RowError::Other(problem))
         })?;
         row = rows.emit(context, sink, &batch, row)?;
@@ -110,7 +110,7 @@ impl RowMapper {
             Value::Column(name) if partition(name).is_some() => None,
             Value::Column(name) => {
                 let value = context.column(name, &names)?;
-                check(context, &all[value], Column::is_plain, "a value; --value-json may")?;
+                check(context, &all[value], Column::is_plain, "a value; try --value-json")?;
                 selected.insert(value);
                 Some(value)
             }
@@ -130,7 +130,7 @@ impl RowMapper {
                         selected.insert(index);
                     } else if context.skipped_columns.insert(column.name.clone()) {
                         let (file, declared) = (context.file.display(), &column.declared);
-                        warn!(%file, declared, "a column is left out of all values, as nothing here can read its type");
+                        warn!(%file, declared, "skipping a column of an unsupported type");
                     }
                 }
                 None
@@ -184,7 +184,7 @@ impl RowMapper {
     fn json(&self, column: usize, partitions: &[Option<String>], batch: &RecordBatch, row: usize, out: &mut Vec<u8>) {
         match self.columns.get(column) {
             Some(Column { shape: Some(shape), .. }) => shape.json(batch.column(column), row, out),
-            Some(Column { shape: None, .. }) => unreachable!("it was left out"),
+            Some(Column { shape: None, .. }) => unreachable!("unsupported columns are not selected"),
             None => match &partitions[column - self.columns.len()] {
                 Some(value) => json::text(value.as_bytes(), out),
                 None => out.extend_from_slice(b"null"),

@@ -55,7 +55,7 @@ impl FileKind {
             (b"\x28\xb5\x2f\xfd", Self::Zstd),
             (b"\xfd7zXZ\0", Self::Other("xz", "xz -d")),
             (b"\x04\x22\x4d\x18", Self::Other("lz4", "lz4 -d")),
-            (b"PK\x03\x04", Self::Other("zip, as workbooks of spreadsheets are", "unzip, or save a workbook as CSV")),
+            (b"PK\x03\x04", Self::Other("zip (also used by spreadsheet workbooks)", "unzip, or save a workbook as CSV")),
             (b"\xff\x06\0\0sNaPpY", Self::Other("snappy", "snzip -d")),
             (b"PAR1", Self::Parquet),
         ];
@@ -141,10 +141,10 @@ impl<R: Read> Read for Decompressor<R> {
         let to_error = |error: io::Error| match error.kind() {
             io::ErrorKind::Interrupted => error,
             _ if error.to_string().contains(ZSTD_WINDOW_ERROR) => {
-                let compression = "zstd and a window of more than 128 MiB";
+                let compression = "zstd with a window above 128 MiB";
                 io::Error::other(RowError::Compressed { compression, command: "zstd -d --long=31" })
             }
-            kind => io::Error::new(kind, format!("its {} is cut off or damaged: {error}", self.compression)),
+            kind => io::Error::new(kind, format!("the {} data is truncated or corrupt: {error}", self.compression)),
         };
         self.inner.read(buffer).map_err(to_error)
     }
@@ -206,7 +206,7 @@ mod tests {
         let mut text = Vec::new();
         let mut opened = Text::open(file)?;
         opened.read_to_end(&mut text)?;
-        assert_eq!(opened.bytes_read.get(), bytes.len() as u64, "progress counts what lies on the disk");
+        assert_eq!(opened.bytes_read.get(), bytes.len() as u64, "progress counts the bytes on disk");
         Ok(String::from_utf8(text).unwrap())
     }
 
@@ -238,7 +238,7 @@ mod tests {
                 gzip(&utf16(text, u16::to_le_bytes)),
             ];
             for (variant, bytes) in encodings.iter().enumerate() {
-                assert!(read(bytes).unwrap() == text, "way {variant} of {} bytes", text.len());
+                assert!(read(bytes).unwrap() == text, "encoding {variant} of {} bytes", text.len());
             }
         }
     }
@@ -252,13 +252,13 @@ mod tests {
         wide.write_all(b"id,name").unwrap();
         let wide = wide.finish().unwrap();
         let cases: [(&[u8], &str); 7] = [
-            (&wide, "unpack it first: zstd -d --long=31"),
-            (&compressed[..compressed.len() / 2], "its gzip is cut off or damaged"),
-            (&zstd::encode_all(&b"id,name"[..], 1).unwrap()[..10], "its zstd is cut off or damaged"),
-            (b"BZh91AY&SY", "it is packed with bzip2"),
+            (&wide, "decompress the file first: zstd -d --long=31"),
+            (&compressed[..compressed.len() / 2], "the gzip data is truncated or corrupt"),
+            (&zstd::encode_all(&b"id,name"[..], 1).unwrap()[..10], "the zstd data is truncated or corrupt"),
+            (b"BZh91AY&SY", "unsupported compression: bzip2"),
             (b"PK\x03\x04 and so on", "unzip"),
-            (&surrogates[..4], "no valid UTF-16"),
-            (b"\xff\xfea", "no valid UTF-16"),
+            (&surrogates[..4], "not valid UTF-16"),
+            (b"\xff\xfea", "not valid UTF-16"),
         ];
         for (bytes, expected) in cases {
             let message = read(bytes).unwrap_err().to_string();

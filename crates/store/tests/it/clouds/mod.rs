@@ -68,7 +68,7 @@ fn honors_http_proxy() {
 }
 
 #[tokio::test]
-#[ignore = "the other tests start it, in the surroundings of a pod"]
+#[ignore = "other tests run it in a pod-like environment"]
 async fn pod_writes_and_reads() {
     let store = Store::open(&env::var(URL).unwrap()).unwrap();
     store.put("file", "content".into()).await.unwrap();
@@ -94,7 +94,7 @@ fn azure_accepts_workload_identity() {
 }
 
 #[tokio::test]
-#[ignore = "the other tests start it, in the surroundings of a pod"]
+#[ignore = "other tests run it in a pod-like environment"]
 async fn pod_runs_all_operations() {
     let store = Store::open(&env::var(URL).unwrap()).unwrap().requiring_conditional_writes();
     assert_eq!(store.get_optional("manifests/a b").await.unwrap(), None);
@@ -120,7 +120,7 @@ async fn pod_runs_all_operations() {
     fs::write(&file, &large).unwrap();
     store.put_file("large/parts", &file, |_| std::ops::ControlFlow::Continue(())).await.unwrap();
     store.copy("large/parts", "large/copy").await.unwrap();
-    assert!(store.get("large/copy").await.unwrap() == large, "it comes back as it was");
+    assert!(store.get("large/copy").await.unwrap() == large, "the copy differs from the original");
 
     assert_eq!(store.list_dirs("large").await.unwrap(), [""; 0]);
     let listed: Vec<_> = store.list("large").await.unwrap().into_iter().map(|object| object.key).collect();
@@ -136,9 +136,9 @@ async fn pod_runs_all_operations() {
 /// Reads a user's objects, whose keys need escaping.
 async fn read_corpus(store: &Store) {
     let entries: Vec<_> = store.entries().try_collect().await.unwrap();
-    let unusual = entries.iter().find(|entry| entry.key == UNUSUAL_KEY).expect("it is listed as it is called");
+    let unusual = entries.iter().find(|entry| entry.key == UNUSUAL_KEY).expect("the listing has the exact key");
     let Read::Content(chunks) = store.read_if_unchanged(unusual).await.unwrap() else {
-        panic!("it is there, and the same")
+        panic!("the object is unchanged")
     };
     assert_eq!(chunks.try_collect::<Vec<_>>().await.unwrap().concat(), CONTENT);
 }

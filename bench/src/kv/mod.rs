@@ -107,7 +107,7 @@ struct Measurements {
 /// The latency quantiles to report.
 const QUANTILES: [(f64, &str); 3] = [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9")];
 
-/// One server's latencies at a fixed rate, in milliseconds, indexed by `SHARES` and then by round.
+/// One server's latencies at a fixed rate, in milliseconds, indexed by `QUANTILES` and then by round.
 struct Latencies([Vec<f64>; 3]);
 
 impl Latencies {

@@ -25,7 +25,7 @@ const GROWTH: [u32; 4] = [10, 100, 1_000, GENERATED];
 
 /// The peers scan 1 in this many files.
 const SUBSET_DIVISOR: usize = 8;
-/// Like `SHARE`, for PE files. The peers scan those quickly, so startup time would dominate a smaller subset.
+/// Like `SUBSET_DIVISOR`, for PE files. The peers scan those quickly, so startup time would dominate a smaller subset.
 const PE_SUBSET_DIVISOR: usize = 2;
 /// Number of times a peer scans its subset if one pass is shorter than its startup.
 const REPEATS: u8 = 8;

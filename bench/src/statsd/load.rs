@@ -144,7 +144,7 @@ fn parse_timestamp(line: &[u8]) -> Option<u64> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
-/// Polls `condition` until it returns true, for at most `DEADLINE`.
+/// Polls `condition` until it returns true, for at most `TIMEOUT`.
 pub(super) fn wait_until(label: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
     let end = Instant::now() + TIMEOUT;
     while !condition()? {

@@ -81,7 +81,7 @@ struct Bench {
 struct Measurement {
     cpu_few: f64,
     cpu_many: f64,
-    /// Resident memory with `MANY` rules, after the load.
+    /// Resident memory with `MANY_RULES` rules, after the load.
     megabytes: f64,
     rate_few: f64,
     rate_many: f64,

@@ -1,8 +1,8 @@
 //! Authentication and authorization of callers.
 //!
 //! ```text
-//! local connection ──► socket: the peer's account ──► accounts: allow or deny
-//! TLS connection ──► credentials ──► certificate: the peer's identity ──► calls: RBAC
+//! local connection ──► peer_uid: the peer's account ──► accounts: allow or deny
+//! TLS connection ──► credentials ──► certificate: the peer's identity ──► rbac: allow or deny
 //!                         ▲
 //!                     authority: the CA that issues certificates
 //! ```

@@ -88,7 +88,7 @@ impl Pattern {
                     Token::AnyByte => next[position + 1] |= byte != b'/',
                     Token::Star => next[position] |= byte != b'/',
                     Token::DoubleStar => next[position] = true,
-                    // Stay on this token. `skip` leaves it only after a `/`.
+                    // Stay on this token. `skip_empty_matches` leaves it only after a `/`.
                     Token::Directories => next[position] = true,
                 }
             }

@@ -1,11 +1,11 @@
 //! Lists a corpus's files, packs them into segments, and opens them for scanning.
 //!
 //! ```text
-//! Source::list ──FileEntry──► Diff::see ──new or changed──► Packer ──► Manifest ──► object storage
+//! Source::list ──FileEntry──► Diff::classify ──new or changed──► Packer ──► Manifest ──► object storage
 //!      │                        │
 //!      └─ Listing::finish ──► Diff::finish ──► files that are gone, by segment
 //!
-//! Manifest ──FileEntry──► Source::open_file ──► File ──scan──► Source::still_same
+//! Manifest ──FileEntry──► Source::open_file ──► File ──scan──► Source::is_unchanged
 //! ```
 //!
 //! Dragnet never modifies a corpus, but other processes may at any time. Every result therefore refers to a file *as it

@@ -56,7 +56,7 @@ pub struct ListingSummary {
 }
 
 impl Source {
-    /// Opens `file:///absolute/folder`. The path to the directory itself may contain symbolic links.
+    /// Opens `file:///absolute/path`. The path to the directory itself may contain symbolic links.
     ///
     /// Fails with [`Error::Url`], [`Error::Missing`], [`Error::NotADirectory`] or [`Error::Open`].
     pub fn open(url: &str) -> Result<Self, Error> {

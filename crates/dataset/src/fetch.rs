@@ -321,9 +321,9 @@ impl FetchFile<'_> {
         digest: Digest,
         worker: &BackgroundThread,
     ) -> Result<Bytes, FetchError> {
-        let (file, within) = (|| self.key(), self.options.chunk_timeout);
-        let chunk = timeout(within, self.repository.chunk(self.version, self.shard, self.file, offset)).await;
-        let chunk = chunk.map_err(|_| FetchError::Stalled { file: file(), offset, timeout: within })?;
+        let (file, limit) = (|| self.key(), self.options.chunk_timeout);
+        let chunk = timeout(limit, self.repository.chunk(self.version, self.shard, self.file, offset)).await;
+        let chunk = chunk.map_err(|_| FetchError::Stalled { file: file(), offset, timeout: limit })?;
         let chunk = chunk.map_err(|source| FetchError::Download { file: file(), offset, source })?;
         let length = chunk.len() as u64;
         if length != self.length(offset) {

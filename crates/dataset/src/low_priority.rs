@@ -53,7 +53,7 @@ impl BackgroundThread {
     }
 }
 
-/// Calls `work` on consecutive pieces of `bytes`. A low-priority thread yields after each piece.
+/// Calls `work` on consecutive slices of `bytes`. A low-priority thread yields after each slice.
 pub(crate) fn in_slices(bytes: &[u8], mut work: impl FnMut(&[u8])) {
     let Ok(()) = try_in_slices(bytes, |slice| {
         work(slice);
@@ -61,7 +61,7 @@ pub(crate) fn in_slices(bytes: &[u8], mut work: impl FnMut(&[u8])) {
     });
 }
 
-/// Like `in_pieces`, but stops at the first error.
+/// Like `in_slices`, but stops at the first error.
 pub(crate) fn try_in_slices<E>(bytes: &[u8], mut work: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
     if !IS_LOW_PRIORITY.get() {
         return work(bytes);

@@ -146,7 +146,7 @@ impl Repository {
         self.update_announcement(|announcement| announcement.announce_built(version)).await
     }
 
-    /// Announces a version, even an older one. Fails with [`Refused::BadMark`] if it is marked bad.
+    /// Announces a version, even an older one. Fails with [`ChangeError::MarkedBad`] if it is marked bad.
     pub async fn announce(&self, version: VersionId) -> Result<AnnounceOutcome, Error> {
         self.manifest(&version).await?;
         let announced = self.update_announcement(|announcement| announcement.announce(version)).await?;

@@ -24,7 +24,7 @@ struct Marker {
     version: VersionId,
     /// Digest of the manifest that the files were verified against.
     manifest: Digest,
-    /// File metadata, keyed by `<shard folder>/<file name>`.
+    /// File metadata, keyed by `<shard directory>/<file name>`.
     files: BTreeMap<String, FileStamp>,
 }
 

@@ -36,7 +36,7 @@ enum State {
     Open {
         until: Duration,
     },
-    /// `trying` is set while the trial request is in flight.
+    /// `trial_in_flight` is set while the trial request is in flight.
     HalfOpen {
         trial_in_flight: bool,
     },

@@ -1,12 +1,12 @@
-//! The seal: a checksum of a whole Parquet file, embedded in the file.
+//! A checksum of a whole Parquet file, embedded in the file.
 //!
 //! ```text
-//! PAR1 | pages ... | "DGSEAL01" + SHA-256 of all but the seal | footer | its length, 4 bytes | PAR1
+//! PAR1 | pages ... | "DGSEAL01" + SHA-256 of the other bytes | footer | its length, 4 bytes | PAR1
 //! ```
 //! Readers locate the footer from the end of the file and the pages by offset, so they ignore bytes between the two.
 //!
 //! Parquet's own checksums are optional and exclude the footer, and a corrupt footer causes arbitrary allocations and
-//! seeks. The seal is therefore verified before parsing. It detects corruption, not tampering.
+//! seeks. This checksum is therefore verified before parsing. It detects corruption, not tampering.
 
 use bytes::Bytes;
 use types::Digest;
@@ -17,7 +17,7 @@ const MAGIC: &[u8; 4] = b"PAR1";
 /// Size of the footer length field plus the closing magic number.
 const TAIL_BYTES: usize = 8;
 
-/// Inserts the seal into a finished Parquet file.
+/// Inserts the checksum into a finished Parquet file.
 pub(crate) fn insert(mut file: Vec<u8>) -> Bytes {
     let footer = footer_start(&file).expect("a finished Parquet file ends with its footer");
     let digest = digest(&file[..footer], &file[footer..]);
@@ -25,7 +25,7 @@ pub(crate) fn insert(mut file: Vec<u8>) -> Bytes {
     file.into()
 }
 
-/// Verifies the seal. The error describes the corruption.
+/// Verifies the checksum. The error describes the corruption.
 pub(crate) fn verify(file: &[u8]) -> Result<(), &'static str> {
     let footer = footer_start(file).ok_or("not a Parquet file, or truncated")?;
     let (before, footer) = file.split_at(footer);

@@ -1,7 +1,7 @@
 //! Storage and output formats for findings.
 //!
 //! ```text
-//! Finding ──encode──► Parquet, sealed ──object storage──► decode ──► ndjson::line
+//! Finding ──encode──► Parquet + checksum ──object storage──► decode ──► ndjson::line
 //!                          └────► DuckDB, pyarrow, Spark: any reader of Parquet
 //! ```
 //! Each row is one finding: a rule that matched a file. Rows are self-contained, so an object can be read without a

@@ -162,7 +162,7 @@ mod tests {
         }
     }
 
-    /// Corrupts each byte in turn before sealing, so that the damage reaches the Parquet reader.
+    /// Corrupts each byte in turn before adding the checksum, so that the corruption reaches the Parquet reader.
     #[test]
     fn corrupt_file_with_valid_checksum_does_not_panic() {
         let file = write(&[finding(1), finding(2)]).unwrap();

@@ -18,7 +18,7 @@ pub struct RuleFailureRecord {
 }
 
 impl RuleFailureRecord {
-    /// Encodes gaps as JSON Lines.
+    /// Encodes the records as JSON Lines.
     pub fn encode(failures: &[Self]) -> Vec<u8> {
         let line = |failure| serde_json::to_string(failure).expect("strings and numbers always serialize") + "\n";
         failures.iter().map(line).collect::<String>().into_bytes()

@@ -9,7 +9,8 @@ use crate::{
 };
 
 const KIND: Kind = Kind { name: "a manifest", tag: b'M', format: 1 };
-/// Maximum payload size, about 21 MB: the count, each file's key, size and etag with their lengths, and `again`.
+/// Maximum payload size, about 21 MB: the count, each file's key, size and etag with their lengths, and the
+/// discriminator.
 const MAX_PAYLOAD_BYTES: usize =
     4 + 4 + MAX_SEGMENT_FILES * (2 + FileEntry::MAX_KEY_BYTES + 8 + 2 + FileEntry::MAX_ETAG_BYTES);
 

@@ -2,10 +2,10 @@
 
 use types::Tenant;
 
-/// The folder for records about the whole cluster. No tenant can have this name.
+/// The key segment for records about the whole cluster. No tenant can have this name.
 const CLUSTER: &str = "_cluster";
 
-/// Returns the folder with one tenant's archived audit records, or for `None` the folder with all records.
+/// Returns the key prefix of one tenant's archived audit records, or of all records for `None`.
 pub fn audit_prefix(archive: &str, tenant: Option<&Tenant>) -> String {
     match tenant {
         Some(tenant) => format!("audit/{archive}/{tenant}"),

@@ -81,7 +81,7 @@ fn batch_rows(groups: impl Iterator<Item = RowGroupSize>, limit: u64) -> usize {
 
 /// The mapping from Parquet columns to keys and values.
 struct RowMapper {
-    /// The columns to read, in file order. `wanted` holds their indexes in the file.
+    /// The columns to read, in file order. `selected` holds their indexes in the file.
     columns: Vec<Column>,
     selected: BTreeSet<usize>,
     /// Index of the key in `columns`.

@@ -125,6 +125,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root; run by `make e2e`"]
     fn allows_group_members_while_the_group_can_read_the_directory() {
         let dir = tempfile::tempdir().unwrap();
         let (accounts, nobody) = (Accounts::for_dir(dir.path().to_owned()), nobody());

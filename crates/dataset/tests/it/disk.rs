@@ -48,7 +48,7 @@ fn is_empty(dir: &Path) -> bool {
 
 #[tokio::test]
 async fn build_on_a_full_disk_fails_and_cleans_up() {
-    let Some(disk) = on_a_small_disk("disk::a_build_without_room_says_so_and_leaves_nothing") else { return };
+    let Some(disk) = on_a_small_disk("disk::build_on_a_full_disk_fails_and_cleans_up") else { return };
     let fixture = Fixture::new();
     let source = many_rows(&fixture);
     // With minimum memory the sort fails. With more, writing the shard fails.
@@ -69,7 +69,7 @@ async fn build_on_a_full_disk_fails_and_cleans_up() {
 
 #[tokio::test]
 async fn download_to_a_full_disk_fails_and_cleans_up() {
-    let Some(disk) = on_a_small_disk("disk::a_download_without_room_says_so_and_leaves_nothing") else { return };
+    let Some(disk) = on_a_small_disk("disk::download_to_a_full_disk_fails_and_cleans_up") else { return };
     let fixture = Fixture::new();
     let source = many_rows(&fixture);
     let manifest = run(build_config(&source), &fixture.repository).await.unwrap().manifest;

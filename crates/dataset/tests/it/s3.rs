@@ -82,7 +82,7 @@ async fn on_s3(test: &str) -> Option<String> {
         tokio::task::yield_now().await;
     }
     let status = Command::new(env::current_exe().unwrap())
-        .args(["--exact", test, "--nocapture"])
+        .args(["--exact", test, "--include-ignored", "--nocapture"])
         .env(INNER, "1")
         .env("AWS_ENDPOINT", format!("http://127.0.0.1:{port}"))
         .env("AWS_ALLOW_HTTP", "true")
@@ -97,6 +97,7 @@ async fn on_s3(test: &str) -> Option<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs versitygw; run by `make e2e`"]
 async fn versions_on_s3_are_announced_pinned_and_rolled_back() {
     let Some(url) = on_s3("s3::versions_on_s3_are_announced_pinned_and_rolled_back").await else { return };
     let fixture = Fixture::new();
@@ -105,6 +106,7 @@ async fn versions_on_s3_are_announced_pinned_and_rolled_back() {
 
 /// A file survives a multipart upload and a download unchanged.
 #[tokio::test]
+#[ignore = "needs versitygw; run by `make e2e`"]
 async fn a_version_on_s3_is_fetched_and_verified() {
     let Some(url) = on_s3("s3::a_version_on_s3_is_fetched_and_verified").await else { return };
     let (fixture, local) = (Fixture::new(), TempDir::new().unwrap());
@@ -125,8 +127,9 @@ async fn a_version_on_s3_is_fetched_and_verified() {
 
 /// The build is cancelled during a multipart upload.
 #[tokio::test]
+#[ignore = "needs versitygw; run by `make e2e`"]
 async fn cancelled_build_on_s3_removes_its_upload() {
-    let Some(url) = on_s3("s3::a_build_on_s3_that_is_told_to_end_takes_back_what_it_uploaded").await else { return };
+    let Some(url) = on_s3("s3::cancelled_build_on_s3_removes_its_upload").await else { return };
     let fixture = Fixture::new();
     let value = "0123456789abcdef".repeat(64);
     let rows: String = (0..40_000).map(|row| format!("{row},{value}{row}\n")).collect();
@@ -138,8 +141,9 @@ async fn cancelled_build_on_s3_removes_its_upload() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs versitygw; run by `make e2e`"]
 async fn concurrent_builds_on_s3_get_unique_numbers() {
-    let Some(url) = on_s3("s3::builders_on_s3_share_no_number_and_lose_no_announcement").await else { return };
+    let Some(url) = on_s3("s3::concurrent_builds_on_s3_get_unique_numbers").await else { return };
     let fixture = Fixture::new();
     let mut tasks = JoinSet::new();
     for builder in 0..6 {
@@ -160,8 +164,9 @@ async fn concurrent_builds_on_s3_get_unique_numbers() {
 
 /// Requests for such keys are re-signed, so this needs a server that checks signatures.
 #[tokio::test]
+#[ignore = "needs versitygw; run by `make e2e`"]
 async fn reads_keys_with_surrounding_spaces() {
-    let Some(url) = on_s3("s3::an_object_is_read_whatever_its_key_ends_with").await else { return };
+    let Some(url) = on_s3("s3::reads_keys_with_surrounding_spaces").await else { return };
     let store = Store::open(&url).unwrap();
     store.put("folder/ name ", b"content".as_slice().into()).await.unwrap();
     let entries: Vec<_> = store.entries().try_collect().await.unwrap();
@@ -171,8 +176,9 @@ async fn reads_keys_with_surrounding_spaces() {
 }
 
 #[tokio::test]
+#[ignore = "needs versitygw; run by `make e2e`"]
 async fn missing_bucket_is_an_error() {
-    let Some(url) = on_s3("s3::a_bucket_that_is_not_there_is_an_error").await else { return };
+    let Some(url) = on_s3("s3::missing_bucket_is_an_error").await else { return };
     let repository = Repository::open(&url.replace("bucket", "no-such-bucket")).unwrap();
     let error = repository.versions().await.unwrap_err();
     assert!(error.to_string().contains("failed to list"), "{error}");

@@ -36,7 +36,7 @@ fn google_accepts_workload_identity() {
     let base = format!("http://{address}");
     let metadata = [("GCE_METADATA_HOST", address.as_str()), ("GCE_METADATA_IP", address.as_str())];
     let identity = [&metadata[..], &[("GOOGLE_BASE_URL", base.as_str()), ("GOOGLE_ALLOW_HTTP", "true")]].concat();
-    run_as_pod("gs://bucket/dragnet", &identity, "a_pod_stores_what_dragnet_does");
+    run_as_pod("gs://bucket/dragnet", &identity, "child_process_runs_all_operations");
 }
 
 /// Covers only authentication. The dataset and cluster tests cover S3 itself with a real server.
@@ -49,7 +49,7 @@ fn amazon_accepts_pod_identity() {
     let settings = [("AWS_ENDPOINT", base.as_str()), ("AWS_REGION", "eu-north-1"), ("AWS_ALLOW_HTTP", "true")];
     let agent = format!("{base}/v1/credentials");
     let identity = [("AWS_CONTAINER_CREDENTIALS_FULL_URI", &*agent), ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", token)];
-    run_as_pod("s3://bucket/dragnet", &[&settings[..], &identity].concat(), "a_pod_writes_and_reads");
+    run_as_pod("s3://bucket/dragnet", &[&settings[..], &identity].concat(), "child_process_writes_and_reads");
 }
 
 #[test]
@@ -64,12 +64,12 @@ fn honors_http_proxy() {
         ("AWS_SECRET_ACCESS_KEY", "secret"),
         ("AWS_SESSION_TOKEN", amazon::TOKEN),
     ];
-    run_as_pod("s3://bucket/dragnet", &env, "a_pod_writes_and_reads");
+    run_as_pod("s3://bucket/dragnet", &env, "child_process_writes_and_reads");
 }
 
 #[tokio::test]
 #[ignore = "other tests run it in a pod-like environment"]
-async fn pod_writes_and_reads() {
+async fn child_process_writes_and_reads() {
     let store = Store::open(&env::var(URL).unwrap()).unwrap();
     store.put("file", "content".into()).await.unwrap();
     assert_eq!(store.get("file").await.unwrap(), "content");
@@ -90,12 +90,12 @@ fn azure_accepts_workload_identity() {
         ("AZURE_ALLOW_HTTP", "true"),
     ];
     let url = "az://container@account.blob.core.windows.net/dragnet";
-    run_as_pod(url, &identity, "a_pod_stores_what_dragnet_does");
+    run_as_pod(url, &identity, "child_process_runs_all_operations");
 }
 
 #[tokio::test]
 #[ignore = "other tests run it in a pod-like environment"]
-async fn pod_runs_all_operations() {
+async fn child_process_runs_all_operations() {
     let store = Store::open(&env::var(URL).unwrap()).unwrap().requiring_conditional_writes();
     assert_eq!(store.get_optional("manifests/a b").await.unwrap(), None);
     store.put("manifests/a b", "0123456789".into()).await.unwrap();

@@ -61,12 +61,12 @@ async fn outcome(prefix: &str, key: &str) -> String {
 
 #[test]
 fn distinguishes_object_errors_from_storage_failures() {
-    run("refusals::classify");
+    run("read_errors::child_process_classifies_errors");
 }
 
 #[tokio::test]
 #[ignore = "another test starts it with the server's address in its environment"]
-async fn classify() {
+async fn child_process_classifies_errors() {
     let storage_failures = [
         "403-AuthenticationFailed",
         "403-AuthorizationFailure",
@@ -98,12 +98,12 @@ async fn classify() {
 
 #[test]
 fn a_blob_with_an_encoded_name_is_listed_and_read() {
-    run("refusals::read_encoded");
+    run("read_errors::child_process_reads_an_encoded_name");
 }
 
 #[tokio::test]
 #[ignore = "another test starts it with the server's address in its environment"]
-async fn read_encoded() {
+async fn child_process_reads_an_encoded_name() {
     let entries: Vec<_> = open("mixed").entries().try_collect().await.unwrap();
     assert_eq!(entries.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(), [ENCODED.0]);
     assert_eq!(outcome("mixed", ENCODED.0).await, "content");

@@ -10,12 +10,13 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use serde_json::Value;
+use service::clock::unix_millis;
 use tempfile::TempDir;
 
 use crate::machine::version_of;
@@ -131,7 +132,7 @@ impl Cluster {
     pub(crate) fn sweep(&self, ruleset: &str, rules: &Path, corpora: &Corpora) -> Result<Sweep> {
         let rules = rules.to_str().context("the rules path is not UTF-8")?;
         let before = self.cpu()?;
-        let started = now_ms()?;
+        let started = unix_millis();
         let mut push = vec!["rules", "push", rules, "--name", ruleset];
         push.extend(corpora.0.iter().flat_map(|corpus| ["--corpus", corpus.as_str()]));
         self.dragnet(&push)?;
@@ -152,7 +153,7 @@ impl Cluster {
     /// Rescans `corpora` with a caught-up ruleset. Returns the time from the start of `dragnet hunt again` to the
     /// commit of the last segment's result.
     pub(crate) fn rescan(&self, ruleset: &str, corpora: &Corpora) -> Result<Duration> {
-        let started = now_ms()?;
+        let started = unix_millis();
         for corpus in &corpora.0 {
             self.dragnet(&["hunt", "again", ruleset, "--corpus", corpus])?;
         }
@@ -351,10 +352,4 @@ pub(crate) fn binary_dir() -> Result<PathBuf> {
 pub(crate) fn free_address() -> Result<String> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("failed to find a free port")?;
     Ok(listener.local_addr().context("failed to find a free port")?.to_string())
-}
-
-/// Returns the Unix time in milliseconds, the clock that receipts use.
-fn now_ms() -> Result<u64> {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock is before 1970")?;
-    u64::try_from(since_epoch.as_millis()).context("the current time is out of range")
 }

@@ -6,40 +6,12 @@ use std::ops::Range;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-
-/// SplitMix64. Source: Steele, Lea and Flood, "Fast splittable pseudorandom number generators", OOPSLA 2014.
-pub(crate) struct Random(u64);
-
-impl Random {
-    pub(crate) fn from_seed(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    pub(crate) fn below(&mut self, limit: u64) -> u64 {
-        self.next() % limit
-    }
-
-    pub(crate) fn chance(&mut self, percent: u64) -> bool {
-        self.below(100) < percent
-    }
-
-    pub(crate) fn one_of<'v>(&mut self, values: &[&'v str]) -> &'v str {
-        values[usize::try_from(self.below(values.len() as u64)).expect("the index is less than the length")]
-    }
-}
+use testkit::Rng;
 
 /// Writes `count` distinct files of `size` bytes under `dir`, at most 1,000 per directory. Each is half text and
 /// half random bytes, to resemble real files.
 pub(crate) fn files(dir: &Path, count: usize, size: usize, seed: u64) -> Result<()> {
-    let mut random = Random::from_seed(seed);
+    let mut random = Rng::new(seed);
     for number in 0..count {
         let subdir = dir.join(format!("{:03}", number / 1000));
         if number % 1000 == 0 {
@@ -51,13 +23,13 @@ pub(crate) fn files(dir: &Path, count: usize, size: usize, seed: u64) -> Result<
     Ok(())
 }
 
-fn contents(size: usize, random: &mut Random) -> Vec<u8> {
+fn contents(size: usize, random: &mut Rng) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(size + 8);
     while bytes.len() < size / 2 {
-        bytes.extend(format!("{:x} ", random.next()).bytes());
+        bytes.extend(format!("{:x} ", random.next_u64()).bytes());
     }
     while bytes.len() < size {
-        bytes.extend(random.next().to_le_bytes());
+        bytes.extend(random.next_u64().to_le_bytes());
     }
     bytes.truncate(size);
     bytes
@@ -79,14 +51,14 @@ const WORDS: [&str; 32] = [
 pub(crate) fn rules(numbers: Range<u32>, changed: Option<u32>) -> String {
     let mut source = String::new();
     for number in numbers {
-        let mut random = Random::from_seed(u64::from(number));
-        let mut word = || WORDS[usize::try_from(random.next() % WORDS.len() as u64).expect("below 32")];
+        let mut random = Rng::new(u64::from(number));
+        let mut word = || random.pick(&WORDS);
         let (call, command, position, verb, noun) = (word(), word(), word(), word(), word());
-        let tag = random.next() % 10_000;
-        let code = random.next();
+        let tag = random.below(10_000);
+        let code = random.next_u64();
         let code = if changed == Some(number) { !code } else { code };
         let hex = |value: u64| value.to_be_bytes().map(|byte| format!("{byte:02X}")).join(" ");
-        let (before, after) = (hex(code), hex(random.next()));
+        let (before, after) = (hex(code), hex(random.next_u64()));
         writeln!(
             source,
             r#"rule generated_{number:04} {{

@@ -5,6 +5,7 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use testkit::Rng;
 
 pub(crate) const KEY_BYTES: usize = 16;
 pub(crate) const VALUE_BYTES: usize = 200;
@@ -38,9 +39,9 @@ pub(crate) fn write_key(number: u64, key: &mut [u8; KEY_BYTES]) {
 /// Writes random characters with 6 bits of entropy per byte, so compression can save at most 25%.
 pub(crate) fn write_value(number: u64, version: Version, value: &mut [u8; VALUE_BYTES]) {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let mut random = Random::new(number ^ u64::from(version.marker()) << 56);
+    let mut random = Rng::at_step(number ^ u64::from(version.marker()) << 56);
     for ten in value.chunks_mut(10) {
-        let mut bits = random.next();
+        let mut bits = random.next_u64();
         for character in ten {
             *character = LETTERS[usize::try_from(bits & 63).expect("6 bits")];
             bits >>= 6;
@@ -63,27 +64,6 @@ pub(crate) fn write_csv(file: &Path, keys: u64, version: Version) -> Result<()> 
         }
     }
     out.flush().with_context(failed)
-}
-
-/// A SplitMix64 generator (Steele, Lea and Flood, OOPSLA 2014), which gives the same sequence on every platform.
-pub(crate) struct Random(u64);
-
-impl Random {
-    pub(crate) fn new(seed: u64) -> Self {
-        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15))
-    }
-
-    pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut bits = self.0;
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        bits ^ (bits >> 31)
-    }
-
-    pub(crate) fn below(&mut self, limit: u64) -> u64 {
-        self.next() % limit
-    }
 }
 
 #[cfg(test)]

@@ -28,8 +28,9 @@ use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
 use rustix::io::Errno;
 use rustix::thread::set_current_timer_slack;
+use testkit::Rng;
 
-use super::data::{KEY_BYTES, Random, Version, write_key};
+use super::data::{KEY_BYTES, Version, write_key};
 use crate::machine::{client_cores, pinned_to};
 
 const REQUEST: &[u8] = b"*2\r\n$3\r\nGET\r\n$16\r\n";
@@ -182,7 +183,7 @@ impl Schedule {
 
 /// Generates batches of requests for random keys.
 struct Requests {
-    random: Random,
+    random: Rng,
     keys: u64,
     misses_percent: u64,
     pipeline: usize,
@@ -192,7 +193,7 @@ struct Requests {
 impl Requests {
     fn new(load: &Load, number: u64) -> Self {
         let Load { keys, misses_percent, pipeline, seed, .. } = *load;
-        let random = Random::new(seed.wrapping_add(number.wrapping_mul(0x1_0001)));
+        let random = Rng::at_step(seed.wrapping_add(number.wrapping_mul(0x1_0001)));
         Self { random, keys, misses_percent, pipeline, bytes: Vec::new() }
     }
 
@@ -201,7 +202,7 @@ impl Requests {
         let mut hits = 0;
         let mut key = [0; KEY_BYTES];
         for request in 0..self.pipeline {
-            let is_miss = self.random.below(100) < self.misses_percent;
+            let is_miss = self.random.percent(self.misses_percent);
             let number = self.random.below(self.keys);
             write_key(if is_miss { number + self.keys } else { number }, &mut key);
             hits |= u64::from(!is_miss) << request;

@@ -9,8 +9,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-
-use crate::generate::Random;
+use testkit::Rng;
 
 /// Number of rules per generated file. Public collections average about 7.
 const RULES_PER_FILE: u32 = 10;
@@ -61,16 +60,16 @@ pub(super) fn write(dir: &Path, count: u32) -> Result<()> {
 }
 
 fn rule(number: u32) -> String {
-    let mut random = Random::from_seed(u64::from(number) << 20);
+    let mut random = Rng::new(u64::from(number) << 20);
     let strings = 1 + random.below(8) + random.below(4);
-    let is_code = random.chance(30);
+    let is_code = random.percent(30);
     let mut source = format!("\nrule mixture_{number:05} {{\n  strings:\n");
     for string in 0..strings {
         let pattern = match random.below(100) {
             0..3 => expression(&mut random),
             _ if is_code => code(&mut random),
             // A common string is never a rule's only pattern.
-            _ => text(string == 0 && strings > 1 && random.chance(30), &mut random),
+            _ => text(string == 0 && strings > 1 && random.percent(30), &mut random),
         };
         writeln!(source, "    $s{string} = {pattern}").expect("writing to a string cannot fail");
     }
@@ -79,10 +78,10 @@ fn rule(number: u32) -> String {
     source
 }
 
-fn text(is_common: bool, random: &mut Random) -> String {
-    let (one, other, tag) = (random.one_of(&WORDS), random.one_of(&WORDS), random.below(100_000));
+fn text(is_common: bool, random: &mut Rng) -> String {
+    let (one, other, tag) = (random.pick(&WORDS), random.pick(&WORDS), random.below(100_000));
     let text = match random.below(10) {
-        _ if is_common => random.one_of(&COMMON).to_owned(),
+        _ if is_common => random.pick(&COMMON).to_owned(),
         0..4 => format!("{one}_{other}{tag}.exe"),
         4..6 => format!("\\\\{one}\\\\{other}\\\\{tag}.pdb"),
         6..8 => format!("{one} {other} failed: {tag}"),
@@ -99,10 +98,10 @@ fn text(is_common: bool, random: &mut Random) -> String {
     format!("\"{text}\" {modifiers}")
 }
 
-fn code(random: &mut Random) -> String {
+fn code(random: &mut Rng) -> String {
     let mut bytes = |count: u64| (0..count).map(|_| format!("{:02X}", random.below(256))).collect::<Vec<_>>().join(" ");
     let (before, between, after) = (bytes(4), bytes(6), bytes(5));
-    let start = random.one_of(&CODE);
+    let start = random.pick(&CODE);
     match random.below(4) {
         0 => format!("{{ {start} {before} {between} }}"),
         1 => format!("{{ {start} ?? {before} ?? ?? {between} }}"),
@@ -111,8 +110,8 @@ fn code(random: &mut Random) -> String {
     }
 }
 
-fn expression(random: &mut Random) -> String {
-    let (one, other, tag) = (random.one_of(&WORDS), random.one_of(&WORDS), random.below(1_000));
+fn expression(random: &mut Rng) -> String {
+    let (one, other, tag) = (random.pick(&WORDS), random.pick(&WORDS), random.below(1_000));
     match random.below(3) {
         0 => format!("/{one}[_-]{other}[0-9]{{2,6}}={tag}/"),
         1 => format!("/https?:\\/\\/[a-z0-9.-]{{4,24}}\\/{one}{tag}\\.php/ nocase"),
@@ -120,7 +119,7 @@ fn expression(random: &mut Random) -> String {
     }
 }
 
-fn condition(strings: u64, random: &mut Random) -> String {
+fn condition(strings: u64, random: &mut Rng) -> String {
     let some = (strings / 2).max(2).min(strings);
     let found = match random.below(100) {
         0..50 => "all of them".to_owned(),
@@ -140,8 +139,8 @@ fn condition(strings: u64, random: &mut Random) -> String {
         _ => String::new(),
     };
     let header = match random.below(100) {
-        0..2 => format!("pe.imphash() == \"{:016x}{:016x}\" or ", random.next(), random.next()),
-        2 => format!("pe.exports(\"{}{}\") or ", random.one_of(&WORDS), random.below(100)),
+        0..2 => format!("pe.imphash() == \"{:016x}{:016x}\" or ", random.next_u64(), random.next_u64()),
+        2 => format!("pe.exports(\"{}{}\") or ", random.pick(&WORDS), random.below(100)),
         3 => "pe.number_of_sections > 4 and ".to_owned(),
         _ => String::new(),
     };

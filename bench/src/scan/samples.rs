@@ -5,8 +5,9 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use testkit::Rng;
 
-use crate::generate::{self, Random};
+use crate::generate;
 
 const SMALL_FILES: u64 = 20_000;
 const SMALL_FILE_BYTES: usize = 4 << 10;
@@ -114,7 +115,7 @@ pub(super) fn shuffled(from: &[PathBuf]) -> Result<Vec<(PathBuf, u64)>> {
     from.iter().try_for_each(|dir| list(dir, &mut files))?;
     files.sort_by_cached_key(|(path, _)| {
         let bytes = path.as_os_str().as_encoded_bytes();
-        bytes.iter().fold(SEED, |hash, byte| Random::from_seed(hash ^ u64::from(*byte)).next())
+        bytes.iter().fold(SEED, |hash, byte| Rng::new(hash ^ u64::from(*byte)).next_u64())
     });
     Ok(files)
 }

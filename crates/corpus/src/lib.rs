@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Source::list ──FileEntry──► Diff::classify ──new or changed──► Packer ──► Manifest ──► object storage
-//!      │                        │
+//!      │                          │
 //!      └─ Listing::finish ──► Diff::finish ──► files that are gone, by segment
 //!
 //! Manifest ──FileEntry──► Source::open_file ──► File ──scan──► Source::is_unchanged

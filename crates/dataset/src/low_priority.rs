@@ -4,13 +4,6 @@ use std::{cell::Cell, convert::Infallible, io, sync::mpsc, thread, time::Duratio
 
 use tokio::sync::oneshot;
 
-/// Niceness of a low-priority thread.
-///
-/// At 10, a competing thread gets 90% of the core. At 19 it would get nearly all of it, and a new version could take an
-/// hour to arrive on a machine that is busy scanning.
-#[cfg(target_os = "linux")]
-const NICE: i32 = 10;
-
 /// Bytes that a low-priority thread processes between sleeps: about 0.2 ms of hashing or copying.
 ///
 /// Regardless of niceness, a running thread keeps its core for several milliseconds unless it sleeps.
@@ -36,7 +29,8 @@ impl BackgroundThread {
         let (tasks, queue) = mpsc::channel::<Task>();
         thread::Builder::new().name(name.to_owned()).spawn(move || {
             if low_priority {
-                lower_priority();
+                IS_LOW_PRIORITY.set(true);
+                service::process::lower_thread_priority();
             }
             queue.iter().for_each(|work| work());
         })?;
@@ -73,16 +67,6 @@ pub(crate) fn try_in_slices<E>(bytes: &[u8], mut work: impl FnMut(&[u8]) -> Resu
     })
 }
 
-/// Lowers the CPU priority, and with it the I/O priority, of the calling thread. Failure is ignored.
-fn lower_priority() {
-    IS_LOW_PRIORITY.set(true);
-    // Niceness is per thread on Linux. Elsewhere this call would affect the whole process.
-    #[cfg(target_os = "linux")]
-    if rustix::process::getpriority_process(None).is_ok_and(|nice| nice < NICE) {
-        let _ = rustix::process::setpriority_process(None, NICE);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -115,7 +99,7 @@ mod tests {
         let niceness = || rustix::process::getpriority_process(None).unwrap();
         let before = niceness();
         let worker = BackgroundThread::start("test", true).unwrap();
-        assert_eq!(worker.run(niceness).await.unwrap(), before.max(NICE));
+        assert_eq!(worker.run(niceness).await.unwrap(), before.max(10));
         assert_eq!(BackgroundThread::start("test", false).unwrap().run(niceness).await.unwrap(), before);
         assert_eq!(niceness(), before);
     }

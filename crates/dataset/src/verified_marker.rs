@@ -6,8 +6,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
-    io::{self, Write as _},
+    fs, io,
     os::unix::fs::MetadataExt as _,
     path::Path,
 };
@@ -40,12 +39,7 @@ struct FileStamp {
 /// Replaces any earlier marker. The marker is durable when this returns.
 pub fn record<'a>(dir: &Path, manifest: &Manifest, shards: impl IntoIterator<Item = &'a ShardEntry>) -> io::Result<()> {
     let marker = snapshot(dir, manifest, shards)?;
-    let staged = dir.join(format!(".{FILE}"));
-    let mut file = File::create(&staged)?;
-    file.write_all(&serde_json::to_vec(&marker)?)?;
-    file.sync_all()?;
-    fs::rename(&staged, dir.join(FILE))?;
-    File::open(dir)?.sync_all()
+    service::fs::write_atomic_via(&dir.join(format!(".{FILE}")), &dir.join(FILE), &serde_json::to_vec(&marker)?)
 }
 
 /// Returns whether the files of `shards` are unchanged since they were verified. Returns `false` if there is no marker.

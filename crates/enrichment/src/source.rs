@@ -125,9 +125,8 @@ impl Source {
 }
 
 fn address(text: &str) -> Result<String, SourceError> {
-    let valid = |(host, port): (&str, &str)| !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0);
-    match text.rsplit_once(':').is_some_and(valid) {
-        true => Ok(text.to_owned()),
-        false => Err(SourceError::Address { address: text.chars().take(80).collect() }),
+    match types::parse::split_address(text) {
+        Some(_) => Ok(text.to_owned()),
+        None => Err(SourceError::Address { address: text.chars().take(80).collect() }),
     }
 }

@@ -139,7 +139,8 @@ impl Cluster {
         self.dragnet(&["hunt", "watch", ruleset, "--until-caught-up", "--timeout", SWEEP_TIMEOUT])?;
         let cpu = self.cpu()?.since(before);
         let receipt = self.receipt(ruleset, corpora)?;
-        let caught_up = receipt.caught_up_at_ms.context("the hunt has caught up, but its receipt has no completion time")?;
+        let caught_up =
+            receipt.caught_up_at_ms.context("the hunt has caught up, but its receipt has no completion time")?;
         let Receipt { stored_files, matched, clean, .. } = receipt;
         ensure!(stored_files > 0, "the corpus has no files");
         let unscanned = stored_files.saturating_sub(matched + clean);

@@ -90,7 +90,11 @@ fn sample(dir: &Path) -> Result<Vec<u8>> {
     files.sort_by_key(fs::DirEntry::file_name);
     let is_large =
         |path: &PathBuf| path.is_file() && fs::metadata(path).is_ok_and(|file| file.len() >= FILE_BYTES as u64);
-    let large = files.iter().map(fs::DirEntry::path).find(is_large).context("the --files directory has no file of at least 1 MiB")?;
+    let large = files
+        .iter()
+        .map(fs::DirEntry::path)
+        .find(is_large)
+        .context("the --files directory has no file of at least 1 MiB")?;
     let mut bytes = fs::read(large).context("failed to read the sample file")?;
     bytes.truncate(FILE_BYTES);
     Ok(bytes)

@@ -186,7 +186,8 @@ mod tests {
 
     #[test]
     fn columns_line_up() {
-        let rows = vec![Row::standalone("short", "%", 2.5), Row::standalone("a longer description", "files/s", 12_345.0)];
+        let rows =
+            vec![Row::standalone("short", "%", 2.5), Row::standalone("a longer description", "files/s", 12_345.0)];
         let table = Report(rows).to_string();
         let unit_columns: Vec<_> = table.lines().skip(1).map(|line| line.find(['%', 'f']).unwrap()).collect();
         assert_eq!(unit_columns[0], unit_columns[1], "{table}");

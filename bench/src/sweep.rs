@@ -48,7 +48,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     for detail in machine::describe() {
         println!("{detail}");
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("failed to start the async runtime")?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("failed to start the async runtime")?;
     let cores = machine::cores()?.get();
     let mut rows = Vec::new();
     if args.rounds > 0 {

@@ -289,7 +289,8 @@ impl<'a> Session<'a> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).context("failed to create an epoll instance")?;
         for (number, client) in self.clients.iter_mut().enumerate() {
             let data = epoll::EventData::new_u64(number as u64);
-            epoll::add(&epoll, &client.stream, data, epoll::EventFlags::IN).context("failed to register a connection with epoll")?;
+            epoll::add(&epoll, &client.stream, data, epoll::EventFlags::IN)
+                .context("failed to register a connection with epoll")?;
             if self.schedule.is_none() {
                 self.requests.send(client)?;
             }

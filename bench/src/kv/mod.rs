@@ -147,8 +147,13 @@ impl Bench<'_> {
         }
         let (own, peer) = (ours.memory()?, redis.memory()?);
         println!("memory: ours {own:?}, redis {peer:?}");
-        let memory =
-            Row::against_peer("resident memory, excluding the page cache", "MiB", own.anonymous, peer.anonymous, Better::Lower);
+        let memory = Row::against_peer(
+            "resident memory, excluding the page cache",
+            "MiB",
+            own.anonymous,
+            peer.anonymous,
+            Better::Lower,
+        );
         rows.push(memory.with_ratio_at_least(5.0));
         rows.push(Row::against_peer("resident file-backed pages", "MiB", own.files, peer.files, Better::Lower));
         redis.stop()?;
@@ -178,7 +183,8 @@ impl Bench<'_> {
             let mut command = Command::new(&self.dragnet);
             run_program(command.arg("--json").args(arguments).args(["--no-announce", "--to", &self.url()]))
         })?;
-        let built: Built = serde_json::from_slice(&printed).context("failed to parse the output of `dragnet dataset build`")?;
+        let built: Built =
+            serde_json::from_slice(&printed).context("failed to parse the output of `dragnet dataset build`")?;
         let cpu = exited_children()? - before;
         fs::remove_file(&source).with_context(|| format!("failed to remove {}", source.display()))?;
         let megabytes = as_f64(self.args.keys * (KEY_BYTES + VALUE_BYTES) as u64) / 1e6;

@@ -73,7 +73,11 @@ impl Server {
             if let Some(status) = server.child.try_wait().context("failed to poll the server process")? {
                 bail!("the server exited with {status}; its log ends with:\n{}", tail(log));
             }
-            ensure!(started.elapsed() < READY_TIMEOUT, "timed out waiting for the server; its log ends with:\n{}", tail(log));
+            ensure!(
+                started.elapsed() < READY_TIMEOUT,
+                "timed out waiting for the server; its log ends with:\n{}",
+                tail(log)
+            );
             sleep(Duration::from_millis(2));
         }
     }

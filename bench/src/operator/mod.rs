@@ -236,12 +236,8 @@ impl Bench<'_> {
         Ok(vec![
             Row::standalone(&format!("{count} rulesets at once: all have status"), "s", time.as_secs_f64()),
             Row::standalone(&format!("{count} rulesets at once: operator CPU time"), "s", cpu),
-            Row::standalone(
-                &format!("{count} rulesets at once: operator peak memory"),
-                "MiB",
-                peak_mebibytes,
-            )
-            .with_ours_below(256.0),
+            Row::standalone(&format!("{count} rulesets at once: operator peak memory"), "MiB", peak_mebibytes)
+                .with_ours_below(256.0),
         ])
     }
 
@@ -267,8 +263,10 @@ impl Bench<'_> {
         let summary: Value = serde_json::from_str(&text).context("failed to parse the kubelet's summary")?;
         let uid = &json!(pod["metadata"]["uid"]);
         let pods = summary["pods"].as_array().context("the kubelet's summary has no pods")?;
-        let ours =
-            pods.iter().find(|one| &one["podRef"]["uid"] == uid).context("the kubelet's summary does not include the operator")?;
+        let ours = pods
+            .iter()
+            .find(|one| &one["podRef"]["uid"] == uid)
+            .context("the kubelet's summary does not include the operator")?;
         Usage::parse(ours).context("the kubelet's summary has no CPU or memory usage for the operator")
     }
 }

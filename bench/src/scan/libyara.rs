@@ -31,10 +31,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let (pairs, time) = timed(|| {
         thread::scope(|scope| {
             let threads: Vec<_> = (0..args.threads).map(|_| scope.spawn(|| scan(&rules, &files, &next))).collect();
-            threads
-                .into_iter()
-                .map(|thread| thread.join().expect("a scan thread panicked"))
-                .sum::<Result<u64>>()
+            threads.into_iter().map(|thread| thread.join().expect("a scan thread panicked")).sum::<Result<u64>>()
         })
     })?;
     let measurement = Measurement { seconds: time.as_secs_f64(), pairs };

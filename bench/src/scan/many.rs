@@ -91,9 +91,8 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
         let pe: Vec<_> = options.pe.iter().filter(|dir| dir.is_dir()).cloned().collect();
         match Sample::collect("PE files", 10.0, &pe, (bytes, PE_SUBSET_DIVISOR), is_pe, &to)? {
             Some(sample) => samples.push((Pe, sample)),
-            None => skipped.push(Row::skipped(
-                "found no PE files; install Debian's libwine, or specify a directory with --pe",
-            )),
+            None => skipped
+                .push(Row::skipped("found no PE files; install Debian's libwine, or specify a directory with --pe")),
         }
     }
     if options.selects(&[Sources, Examples]) {

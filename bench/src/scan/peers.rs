@@ -108,7 +108,9 @@ impl Peer {
         let output_text = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "{self} failed with {}: {}", output.status, output_text.trim());
         let pairs = match self {
-            Self::Libyara => return serde_json::from_slice(&output.stdout).context("failed to parse the libyara measurement"),
+            Self::Libyara => {
+                return serde_json::from_slice(&output.stdout).context("failed to parse the libyara measurement");
+            }
             Self::Yara => {
                 let lines = output.stdout.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
                 lines.filter(|line| is_compared(&String::from_utf8_lossy(line))).count() as u64

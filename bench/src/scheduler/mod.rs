@@ -82,7 +82,8 @@ impl FromStr for LoadSpec {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let parts: Vec<u32> = text.split(':').map(str::parse).collect::<Result<_, _>>().context("expected three integers")?;
+        let parts: Vec<u32> =
+            text.split(':').map(str::parse).collect::<Result<_, _>>().context("expected three integers")?;
         let [sessions, rate, rulesets] = parts[..] else { bail!("expected three integers, such as 2000:5000:1") };
         ensure!(sessions > 0 && rate > 0 && rulesets > 0, "all three integers must be greater than 0");
         Ok(Self { sessions: sessions as usize, rate: rate.into(), rulesets })
@@ -93,7 +94,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     for detail in machine::describe() {
         println!("{detail}");
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("failed to start the async runtime")?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("failed to start the async runtime")?;
     let mut bench = Bench { args, runtime, pushes: 0, faults: 0, tls: None };
     if args.tenants {
         println!("\n{}", Report(bench.tenants()?));

@@ -138,9 +138,12 @@ impl Forwarder {
     }
 
     pub(super) fn resident_megabytes(&self) -> Result<f64> {
-        let status =
-            fs::read_to_string(format!("/proc/{}/status", self.child.id())).context("failed to read the forwarder's process status")?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("the process status has no VmRSS line")?;
+        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()))
+            .context("failed to read the forwarder's process status")?;
+        let line = status
+            .lines()
+            .find_map(|line| line.strip_prefix("VmRSS:"))
+            .context("the process status has no VmRSS line")?;
         let kibibytes: u64 = line.trim().trim_end_matches(" kB").parse().context("failed to parse VmRSS")?;
         Ok(as_f64(kibibytes) * 1024.0 / 1e6)
     }
@@ -172,7 +175,11 @@ pub(super) fn socket(port: u16) -> Result<Option<Socket>> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let queued = fields[4].split_once(':').context("/proc/net/udp has no queue sizes")?.1;
     let queued = u64::from_str_radix(queued, 16).context("failed to parse a queue size in /proc/net/udp")?;
-    let drops = fields.last().context("/proc/net/udp has no drop count")?.parse().context("failed to parse a drop count in /proc/net/udp")?;
+    let drops = fields
+        .last()
+        .context("/proc/net/udp has no drop count")?
+        .parse()
+        .context("failed to parse a drop count in /proc/net/udp")?;
     Ok(Some(Socket { queued, drops }))
 }
 
@@ -201,7 +208,8 @@ fn build_filter() -> Result<PathBuf> {
 
 fn proxy() -> Result<PathBuf> {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
-    let cache = cache.or_else(|| Some(std::env::home_dir()?.join(".cache"))).context("failed to find the home directory")?;
+    let cache =
+        cache.or_else(|| Some(std::env::home_dir()?.join(".cache"))).context("failed to find the home directory")?;
     let tools = cache.join("dragnet").join("tools");
     let program = tools.join("bin").join("statsdproxy");
     if !program.exists() {

@@ -194,8 +194,9 @@ impl Credentials {
 
 /// Rejects members of another cluster, which may share the same CA.
 fn check_domain(own: &CertificateInfo, peer_certificate: Option<&CertificateDer<'_>>) -> io::Result<()> {
-    let member =
-        peer_certificate.map(CertificateInfo::from_der).ok_or_else(|| io::Error::other("the server presented no certificate"))?;
+    let member = peer_certificate
+        .map(CertificateInfo::from_der)
+        .ok_or_else(|| io::Error::other("the server presented no certificate"))?;
     let member = member.map_err(io::Error::other)?.identity;
     if member.domain == own.identity.domain {
         return Ok(());
@@ -329,7 +330,10 @@ mod tests {
         assert_eq!(peer.identity.to_string(), "spiffe://test.local/ns/red/analyst/ada");
 
         let expired = issue(&ca, "spiffe://test.local/admin/late", now - 3 * DAY, DAY);
-        assert!(handshake(&member, &Credentials::read(expired.path()).unwrap()).await.is_err(), "the certificate has expired");
+        assert!(
+            handshake(&member, &Credentials::read(expired.path()).unwrap()).await.is_err(),
+            "the certificate has expired"
+        );
         let foreign = issue(&other_ca, "spiffe://test.local/admin/root", now, DAY);
         fs::copy(ada.path().join(CA_FILE), foreign.path().join(CA_FILE)).unwrap();
         assert!(handshake(&member, &Credentials::read(foreign.path()).unwrap()).await.is_err(), "signed by another CA");

@@ -16,11 +16,15 @@ pub enum Error {
     NotADirectory { path: PathBuf },
     #[error("failed to open the corpus directory {path:?}")]
     Open { path: PathBuf, source: io::Error },
-    #[error("the corpus directory {path:?} holds Dragnet's own state; scanning it would endlessly create new \
-         files to scan")]
+    #[error(
+        "the corpus directory {path:?} holds Dragnet's own state; scanning it would endlessly create new \
+         files to scan"
+    )]
     OwnState { path: PathBuf },
-    #[error("the corpus directory {path:?} is on a pseudo file system such as /proc or /sys; choose a directory \
-         on a disk")]
+    #[error(
+        "the corpus directory {path:?} is on a pseudo file system such as /proc or /sys; choose a directory \
+         on a disk"
+    )]
     PseudoFs { path: PathBuf },
     #[error(
         "the corpus directory {path:?} does not resolve to a directory in its approved location; check for \

@@ -188,7 +188,11 @@ mod tests {
         );
         assert_eq!(announcement, before, "a rejected change has no effect");
         announcement.announce_built(id(4)).unwrap();
-        assert_eq!(announcement.roll_back(&existing, "again", Timestamp(12)), Ok((id(4), id(1))), "versions 2 and 3 are marked bad");
+        assert_eq!(
+            announcement.roll_back(&existing, "again", Timestamp(12)),
+            Ok((id(4), id(1))),
+            "versions 2 and 3 are marked bad"
+        );
     }
 
     #[test]

@@ -149,7 +149,8 @@ impl Manifest {
             }
             let SlotRange { first, last } = shard.slots;
             if first != next {
-                let problem = if first < next { "overlap the previous shard" } else { "leave a gap after the previous shard" };
+                let problem =
+                    if first < next { "overlap the previous shard" } else { "leave a gap after the previous shard" };
                 return reject(format!("hash slots {first} to {last} {problem}; expected them to start at {next}"));
             }
             if last < first || last >= HASH_SLOTS {

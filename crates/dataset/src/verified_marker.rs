@@ -4,12 +4,7 @@
 //! It stores each file's size, modification time and inode. It is a cache, not tamper protection: a change that
 //! preserves all three goes undetected.
 
-use std::{
-    collections::BTreeMap,
-    fs, io,
-    os::unix::fs::MetadataExt as _,
-    path::Path,
-};
+use std::{collections::BTreeMap, fs, io, os::unix::fs::MetadataExt as _, path::Path};
 
 use serde::{Deserialize, Serialize};
 use types::Digest;

@@ -54,7 +54,9 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotConfigured => f.write_str("the worker has no server configured for this dataset"),
-            Self::CircuitOpen { server } => write!(f, "requests to {server} are paused after repeated failures (circuit breaker open)"),
+            Self::CircuitOpen { server } => {
+                write!(f, "requests to {server} are paused after repeated failures (circuit breaker open)")
+            }
             Self::TimedOut { server, deadline } => write!(f, "{server} did not answer within {deadline:?}"),
             Self::Disconnected { server, message } => write!(f, "no connection to {server}: {message}"),
             Self::Rejected { server, message } => write!(f, "{server} refused the request: {message}"),

@@ -89,7 +89,11 @@ impl Metrics {
         registry.register("hits", "Keys found in a dataset", hits.clone());
         registry.register("misses", "Keys not found in a dataset", misses.clone());
         registry.register("unavailable", "Keys that could not be looked up, by reason", unavailable.clone());
-        registry.register("lookup_seconds", "Duration of one lookup, which covers at most one segment's files", latency.clone());
+        registry.register(
+            "lookup_seconds",
+            "Duration of one lookup, which covers at most one segment's files",
+            latency.clone(),
+        );
         registry.register("server_left_alone", "1 while the server's circuit breaker is open", circuit_open.clone());
     }
 

@@ -52,9 +52,7 @@ pub enum SourceError {
     ClusterDatabase,
     #[error("several servers require cluster=true; add it, or specify one server")]
     SeveralServers,
-    #[error(
-        "do not put a password on the command line, where every local user can read it; use password_file=PATH"
-    )]
+    #[error("do not put a password on the command line, where every local user can read it; use password_file=PATH")]
     Password,
 }
 

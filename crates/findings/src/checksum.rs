@@ -31,11 +31,7 @@ pub(crate) fn verify(file: &[u8]) -> Result<(), &'static str> {
     let (before, footer) = file.split_at(footer);
     let (pages, checksum) = before.split_last_chunk::<CHECKSUM_BYTES>().ok_or("missing checksum")?;
     let expected = checksum.strip_prefix(MARKER).ok_or("missing checksum")?;
-    if digest(pages, footer).as_bytes() == expected {
-        Ok(())
-    } else {
-        Err("checksum mismatch")
-    }
+    if digest(pages, footer).as_bytes() == expected { Ok(()) } else { Err("checksum mismatch") }
 }
 
 /// Returns whether an encoded object matches its checksum. This is much cheaper than decoding it.

@@ -164,7 +164,8 @@ fn matches_array(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
 }
 
 fn enrichment_array(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
-    let wrong_builder = || ArrowError::SchemaError("the enrichment builder does not match ENRICHMENT_FIELDS".to_owned());
+    let wrong_builder =
+        || ArrowError::SchemaError("the enrichment builder does not match ENRICHMENT_FIELDS".to_owned());
     let structs = StructBuilder::from_fields(ENRICHMENT_FIELDS.clone(), 0);
     let mut lists = ListBuilder::new(structs).with_field(enrichment_field());
     for row in rows {

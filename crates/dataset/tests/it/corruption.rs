@@ -155,7 +155,10 @@ async fn verified_marker_is_valid_until_a_file_changes() {
     assert!(is_current());
     let mut other = manifest.clone();
     other.builder.host = "elsewhere".to_owned();
-    assert!(!verified_marker::is_current(version, &other, &other.shards).unwrap(), "the marker is for another manifest");
+    assert!(
+        !verified_marker::is_current(version, &other, &other.shards).unwrap(),
+        "the marker is for another manifest"
+    );
 
     let file = shard.join(&manifest.shards[0].files[0].name);
     let content = fs::read(&file).unwrap();

@@ -79,16 +79,24 @@ async fn rejects_implausible_sizes() {
         let message = manifest_error(|manifest| manifest["shards"][0]["files"][0]["size"] = size).await;
         assert!(message.contains(expected), "{message}");
     }
-    assert!(manifest_error(|manifest| manifest["shards"][0]["files"] = json!([])).await.contains("invalid number of files: 0"));
+    assert!(
+        manifest_error(|manifest| manifest["shards"][0]["files"] = json!([]))
+            .await
+            .contains("invalid number of files: 0")
+    );
 }
 
 #[tokio::test]
 async fn distinguishes_newer_format_from_invalid_json() {
     assert!(
-        manifest_error(|manifest| *manifest = json!({ "format": 2, "all": "new" })).await.contains("unsupported format 2")
+        manifest_error(|manifest| *manifest = json!({ "format": 2, "all": "new" }))
+            .await
+            .contains("unsupported format 2")
     );
     assert!(manifest_error(|manifest| *manifest = json!("text")).await.contains("invalid JSON for a manifest"));
-    assert!(manifest_error(|manifest| manifest["dataset"] = json!("../x")).await.contains("invalid JSON for a manifest"));
+    assert!(
+        manifest_error(|manifest| manifest["dataset"] = json!("../x")).await.contains("invalid JSON for a manifest")
+    );
 }
 
 #[tokio::test]

@@ -115,7 +115,10 @@ async fn a_version_on_s3_is_fetched_and_verified() {
     let source = fixture.write("rows.csv", format!("key,value\n{rows}"));
     let repository = Repository::open(&url).unwrap();
     let manifest = run(Build { shards: 2, ..build_config(&source) }, &repository).await.unwrap().manifest;
-    assert!(manifest.shards.iter().all(|shard| shard.file_bytes() > 16 << 20), "the files must need a multipart upload");
+    assert!(
+        manifest.shards.iter().all(|shard| shard.file_bytes() > 16 << 20),
+        "the files must need a multipart upload"
+    );
     assert_eq!(repository.manifest(&manifest.version).await.unwrap(), manifest);
     let dir = local.path().join("version");
     repository.fetch(&manifest, &[0, 1], &dir, &FetchOptions::default()).await.unwrap();

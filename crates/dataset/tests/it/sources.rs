@@ -337,13 +337,21 @@ async fn malformed_text_error_names_the_row() {
         ("a.csv", b"key,value\na,1\nb,\"cut o", "a.csv, row 2: unterminated quoted value"),
         ("a.csv", b"key,value\na,1\nb,\"", "a.csv, row 2: unterminated quoted value"),
         ("a.csv", b"key,value\n\"a,1\nb,2\n", "a.csv, row 1: unterminated quoted value"),
-        ("a.csv", b"key,value,\"more\na,1,x\n", "a.csv is not a valid CSV file: invalid header: unterminated quoted value"),
+        (
+            "a.csv",
+            b"key,value,\"more\na,1,x\n",
+            "a.csv is not a valid CSV file: invalid header: unterminated quoted value",
+        ),
         (
             "a.jsonl",
             b"{\"key\":\"a\",\"value\":\"\xff\"}\n",
             "a.jsonl, row 1: failed to read the row: invalid UTF-8 at byte 20",
         ),
-        ("a.jsonl", b"{\"key\":\"a\",\"value\":1}\n{\"key\":\"b\",\"val", "a.jsonl, row 2: expected a JSON object: EOF"),
+        (
+            "a.jsonl",
+            b"{\"key\":\"a\",\"value\":1}\n{\"key\":\"b\",\"val",
+            "a.jsonl, row 2: expected a JSON object: EOF",
+        ),
         (
             "a.jsonl",
             b"{\"key\":\"a\",\"n\":NaN}\n",

@@ -71,9 +71,8 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
     let partitions: Vec<_> = partitions.collect();
     // Reject a JSON array early, since it may be one huge line.
     if reader.fill_buf().map_err(|error| convert_error(context, 1, error))?.trim_ascii_start().starts_with(b"[") {
-        return Err(
-            context.row_error(1, RowError::Json("found an array; convert it to JSON Lines with `jq -c '.[]'`".to_owned()))
-        );
+        return Err(context
+            .row_error(1, RowError::Json("found an array; convert it to JSON Lines with `jq -c '.[]'`".to_owned())));
     }
     // Writers often omit null fields, so a row may lack a selected column.
     let mut missing: Vec<&str> = match context.value {

@@ -55,7 +55,10 @@ impl FileKind {
             (b"\x28\xb5\x2f\xfd", Self::Zstd),
             (b"\xfd7zXZ\0", Self::Other("xz", "xz -d")),
             (b"\x04\x22\x4d\x18", Self::Other("lz4", "lz4 -d")),
-            (b"PK\x03\x04", Self::Other("zip (also used by spreadsheet workbooks)", "unzip, or save a workbook as CSV")),
+            (
+                b"PK\x03\x04",
+                Self::Other("zip (also used by spreadsheet workbooks)", "unzip, or save a workbook as CSV"),
+            ),
             (b"\xff\x06\0\0sNaPpY", Self::Other("snappy", "snzip -d")),
             (b"PAR1", Self::Parquet),
         ];

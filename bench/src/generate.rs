@@ -53,7 +53,7 @@ pub(crate) fn rules(numbers: Range<u32>, changed: Option<u32>) -> String {
     for number in numbers {
         let mut random = Rng::new(u64::from(number));
         let mut word = || random.pick(&WORDS);
-        let (call, command, position, verb, noun) = (word(), word(), word(), word(), word());
+        let (call, command, dir_name, verb, noun) = (word(), word(), word(), word(), word());
         let tag = random.below(10_000);
         let code = random.next_u64();
         let code = if changed == Some(number) { !code } else { code };
@@ -67,7 +67,7 @@ pub(crate) fn rules(numbers: Range<u32>, changed: Option<u32>) -> String {
   strings:
     $call = "{call}_{tag}" ascii wide
     $command = "{command} --{tag}" nocase
-    $place = "/{position}/{verb}{tag}" fullword
+    $place = "/{dir_name}/{verb}{tag}" fullword
     $code = {{ {before} ?? ?? [2-6] {after} }}
     $line = /{verb}[_-]{noun}[0-9]{{2,6}}={tag}/
   condition:

@@ -81,8 +81,8 @@ impl Outcome {
         self.requests as f64 / self.seconds
     }
 
-    /// Returns the `per_thread` quantile (such as 0.99) of the latency of the batches that match `filter`, in milliseconds.
-    pub(crate) fn percentile(&self, per_thread: f64, filter: impl Fn(&Completion) -> bool) -> f64 {
+    /// Returns a `quantile` (such as 0.99) of the latency of the batches that match `filter`, in milliseconds.
+    pub(crate) fn percentile(&self, quantile: f64, filter: impl Fn(&Completion) -> bool) -> f64 {
         let mut latencies: Vec<u32> = self
             .completions
             .iter()
@@ -99,7 +99,7 @@ impl Outcome {
             clippy::cast_possible_truncation,
             reason = "the value is a small index"
         )]
-        let index = ((latencies.len() as f64 * per_thread).ceil() as usize).clamp(1, latencies.len()) - 1;
+        let index = ((latencies.len() as f64 * quantile).ceil() as usize).clamp(1, latencies.len()) - 1;
         f64::from(latencies[index]) / 1e3
     }
 
@@ -165,9 +165,9 @@ impl Schedule {
     fn new(load: &Load, rate: f64, thread: usize, started: Instant) -> Self {
         #[expect(clippy::cast_precision_loss, reason = "at most 64 requests in a batch")]
         let between = Duration::from_secs_f64(load.pipeline as f64 / rate);
-        let next_client = u32::try_from(thread).expect("at most 64 threads");
+        let offset = u32::try_from(thread).expect("at most 64 threads");
         let threads = u32::try_from(load.threads).expect("at most 64 threads");
-        let due = started + between * next_client;
+        let due = started + between * offset;
         Self { interval: between * threads, due, earliest: due }
     }
 

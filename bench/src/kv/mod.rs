@@ -349,8 +349,8 @@ impl Bench<'_> {
                 let load = self.load(*address, pipeline, 0, 100 + round);
                 let outcome = load::open(&load, rate, &AtomicBool::new(false))?;
                 ensure!(outcome.failed == 0, "{} of {} replies were wrong", outcome.failed, outcome.requests);
-                for ((quantile, _name), latencies_by_server) in QUANTILES.iter().zip(&mut latencies_by_server.0) {
-                    latencies_by_server.push(outcome.percentile(*quantile, |_| true));
+                for ((quantile, _name), samples) in QUANTILES.iter().zip(&mut latencies_by_server.0) {
+                    samples.push(outcome.percentile(*quantile, |_| true));
                 }
             }
         }

@@ -47,13 +47,13 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     for detail in machine::describe() {
         println!("{detail}");
     }
-    let position = Checkout::find()?;
-    if let Some(reason) = position.cluster_skip_reason() {
+    let checkout = Checkout::find()?;
+    if let Some(reason) = checkout.cluster_skip_reason() {
         bail!("cannot start a cluster on this machine: {reason}");
     }
     let program = std::env::current_exe().context("failed to locate the current executable")?;
     let programs: PathBuf = program.parent().context("the current executable has no parent directory")?.to_owned();
-    let installation = Installation::on_local_cluster(&position, NAME, IpFamily::Ipv4, false, &programs)?;
+    let installation = Installation::on_local_cluster(&checkout, NAME, IpFamily::Ipv4, false, &programs)?;
     let bench = Bench { args, installation };
     let outcome = bench.all();
     if outcome.is_err() {

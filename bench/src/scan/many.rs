@@ -32,8 +32,8 @@ const REPEATS: u8 = 8;
 /// A program gets no more rounds once its total time exceeds this. Long rounds vary little.
 const TIME_BUDGET_SECONDS: f64 = 5.0;
 
-/// Target speedup over `yara` with the example rules. `MIN_RATIO_WITH_PREFILTER` is the target against a worker without the prefilter,
-/// and allows for the 5% noise between identical runs.
+/// Target speedup over `yara` with the example rules. `MIN_RATIO_WITH_PREFILTER` is the target against a worker
+/// without the prefilter, and allows for the 5% noise between identical runs.
 const EXAMPLES_TARGET: f64 = 4.0;
 const MIN_RATIO_WITH_PREFILTER: f64 = 0.95;
 

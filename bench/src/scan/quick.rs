@@ -135,8 +135,8 @@ impl Category {
                 libyara_seconds += libyara_time;
             }
             let mut in_libyara = Duration::ZERO;
-            for UnitCost { index: position, files, time, .. } in ours.take_costs() {
-                let (unit_time, runs) = spent.entry(position).or_default();
+            for UnitCost { index, files, time, .. } in ours.take_costs() {
+                let (unit_time, runs) = spent.entry(index).or_default();
                 (*unit_time, *runs, in_libyara) = (*unit_time + time, *runs + files, in_libyara + time);
             }
             println!("  {seconds:.2} s, {:.2} s of it in libyara; {libyara_seconds:.2} s", in_libyara.as_secs_f64());

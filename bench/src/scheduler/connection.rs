@@ -1,8 +1,8 @@
 //! A minimal HTTP/2 client for one worker's gRPC stream.
 //!
 //! A full client would use as much CPU as the server under test, and this one uses 20% of that. It does not parse
-//! headers. Any end of the stream counts as a failure, and [`super::control::LeaderTracker`] supplies the address to reconnect
-//! to.
+//! headers. Any end of the stream counts as a failure, and [`super::control::LeaderTracker`] supplies the address to
+//! reconnect to.
 
 use std::{
     io::{self, ErrorKind, Read as _, Write as _},
@@ -117,8 +117,8 @@ impl Connection {
         Ok(!self.unsent.is_empty())
     }
 
-    /// Reads into the shared `buffer` and passes each complete message to `on_message`. An error means that the stream has
-    /// ended.
+    /// Reads into the shared `buffer` and passes each complete message to `on_message`. An error means that the stream
+    /// has ended.
     pub(super) fn receive(&mut self, buffer: &mut [u8], mut on_message: impl FnMut(LeaderMessage)) -> io::Result<()> {
         // Drain the TLS buffer, whose contents do not trigger epoll. Data left in the socket does, so read the socket
         // only once, as for plaintext.

@@ -192,7 +192,8 @@ impl Bench<'_> {
         let outcome = self.load_with_fault(&members.addresses, sessions, rate, rulesets, None)?;
         println!(
             "  {sessions} sessions, {rate} jobs/s, {rulesets} rulesets: {:.0}/s, p50 {:.1} ms, p95 {:.1} ms, p99 \
-             {:.1} ms; connected in {:.1} s; {} broken streams; CPU time: orchestrators {:.1} s, load generator {:.1} s",
+             {:.1} ms; connected in {:.1} s; {} broken streams; CPU time: orchestrators {:.1} s, \
+             load generator {:.1} s",
             outcome.granted_per_second,
             outcome.latency(0.5),
             outcome.latency(0.95),

@@ -144,7 +144,8 @@ impl Credentials {
             if stamps != state.stamps {
                 match load(dir) {
                     Ok(loaded) => {
-                        tracing::info!(folder = %dir.display(), until = %loaded.certificate.expires_at, "certificate reloaded");
+                        let until = loaded.certificate.expires_at;
+                        tracing::info!(folder = %dir.display(), %until, "certificate reloaded");
                         state.loaded = loaded;
                     }
                     Err(error) => tracing::warn!(%error, "failed to reload the certificate; keeping the previous one"),

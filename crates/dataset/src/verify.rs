@@ -42,7 +42,10 @@ pub enum Error {
     Shard(#[from] shard::Error),
     #[error("{} does not match the manifest: {what} is {found}, expected {expected}", dir.display())]
     Content { dir: PathBuf, what: &'static str, found: String, expected: String },
-    #[error("{} contains key {} with hash slot {slot}, outside its slots {} to {}", dir.display(), key.escape_ascii(), slots.first, slots.last)]
+    #[error(
+        "{} contains key {} with hash slot {slot}, outside its slots {} to {}",
+        dir.display(), key.escape_ascii(), slots.first, slots.last
+    )]
     Slot { dir: PathBuf, key: Vec<u8>, slot: u16, slots: SlotRange },
     #[error("verification was cancelled")]
     Cancelled,

@@ -374,7 +374,8 @@ impl PermitGuard<'_> {
         }
         match failure {
             Some(reason) if breaker.record_failure(permit, created_at.elapsed()) => {
-                warn!(%dataset, %server, %reason, cool_down = ?settings.breaker.cool_down, "circuit breaker opened for a dataset server");
+                let cool_down = settings.breaker.cool_down;
+                warn!(%dataset, %server, %reason, ?cool_down, "circuit breaker opened for a dataset server");
                 settings.metrics.set_circuit_open(dataset, server, true);
             }
             Some(_) => {}

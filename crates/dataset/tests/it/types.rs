@@ -20,7 +20,7 @@ use crate::fixture::{Fixture, build_config, records, run};
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/datasets.md");
 
-/// One leaf of the column `column`: its values in the only row, with definition and repetition levels where it has some.
+/// One leaf of the column `column`: its values in the only row, with any definition and repetition levels.
 enum Leaf {
     Bool(bool),
     Int(i32),

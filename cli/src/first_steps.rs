@@ -5,10 +5,7 @@ use std::time::Duration;
 use futures::future::select_ok;
 use tokio::time::timeout;
 
-use crate::{
-    client::PermissionDenied,
-    up::{self, cluster::member_status},
-};
+use crate::up::{self, cluster::member_status};
 
 /// Timeout for detecting a cluster. Local members respond in milliseconds, and the hint is not worth a longer wait.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,7 +44,7 @@ async fn first_reachable<'a>(members: impl Iterator<Item = &'a str>) -> Option<&
     let probe = |address: &'a str| {
         Box::pin(async move {
             match member_status(address).await {
-                Err(error) if !error.is::<PermissionDenied>() => Err(error),
+                Err(error) if !matches!(error.downcast_ref(), Some(client::Error::AccessDenied(_))) => Err(error),
                 _ => Ok(address), // a member that denies access is running too
             }
         })

@@ -11,7 +11,6 @@
 //! lists, and print them.
 
 pub mod args;
-pub mod client;
 pub mod commands;
 pub mod demo;
 pub mod examples;

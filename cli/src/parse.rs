@@ -2,11 +2,8 @@
 
 use std::{
     num::{NonZeroU64, NonZeroUsize},
-    path::PathBuf,
     time::Duration,
 };
-
-use url::Url;
 
 use crate::render::{bytes, count};
 
@@ -14,13 +11,6 @@ use crate::render::{bytes, count};
 const MAX_FILE_BYTES: u64 = 2_000_000_000;
 /// Maximum number of scanners. A larger value is probably a typo.
 const MAX_SCANNERS: usize = 1024;
-
-/// Returns the directory of a `file://` URL if it does not exist. Opening a store would create it, even for a mistyped
-/// URL.
-pub fn missing_dir(url: &str) -> Option<PathBuf> {
-    let dir = Url::parse(url).ok().filter(|url| url.scheme() == "file")?.to_file_path().ok()?;
-    (!dir.is_dir()).then_some(dir)
-}
 
 /// Parses a size in bytes, such as `4096`, `64KiB`, `1.5GiB` or `10MB`.
 pub fn size(text: &str) -> Result<u64, String> {

@@ -5,11 +5,16 @@ use std::{
     process::ExitCode,
 };
 
-use protocol::client;
+use client::{
+    Notice,
+    text::{cause_message, error_chain},
+};
+use protocol::client::Error as CallError;
+use sql::QueryError;
 use telemetry::exit;
 
 use crate::{
-    render::{StdoutClosed, eprint_line},
+    render::{StdoutClosed, eprint_line, one_line, plural},
     signals::Interrupted,
 };
 
@@ -57,6 +62,23 @@ pub fn notify(text: impl fmt::Display) {
     eprint_line(text);
 }
 
+/// Prints a notice of the cluster client to standard error.
+pub fn print_notice(notice: Notice) {
+    notify(match notice {
+        Notice::WaitingForLeader { timeout } => {
+            format!("note: no leader is reachable; waiting up to {} s", timeout.as_secs())
+        }
+        Notice::StaleRead => "note: no leader is reachable; the result may be out of date".to_owned(),
+        Notice::ReadingThroughLeader { cause } => {
+            format!("note: reading findings through the leader: {}", error_chain(&cause))
+        }
+        Notice::SkippedFindings { ruleset, corpus, segment, findings, cause } => {
+            let (findings, cause) = (plural(findings.into(), "finding"), one_line(&error_chain(&cause)));
+            format!("warning: skipped {findings} of {ruleset} in segment {segment} of {corpus}: {cause}")
+        }
+    });
+}
+
 /// Prints the error and its causes to standard error, and returns the exit code.
 ///
 /// A closed standard output (`dragnet findings | head`) counts as success. An interruption prints nothing.
@@ -73,7 +95,9 @@ pub fn print_error(error: &anyhow::Error) -> ExitCode {
     if let Some(failed) = error.downcast_ref::<CheckFailed>() {
         return ExitCode::from(failed.exit_code);
     }
-    let usage = error.chain().any(|cause| cause.is::<UsageError>());
+    let usage = error
+        .chain()
+        .any(|cause| cause.is::<UsageError>() || matches!(cause.downcast_ref(), Some(sql::Error::Query(_))));
     ExitCode::from(if usage { exit::USAGE } else { exit::FAILURE })
 }
 
@@ -101,34 +125,55 @@ pub fn format_error(error: &anyhow::Error) -> String {
     text
 }
 
-/// Returns an error's message. For a gRPC status, omits the code and metadata.
-fn cause_message(cause: &(dyn std::error::Error + 'static)) -> String {
-    let boxed = || cause.downcast_ref::<Box<tonic::Status>>().map(Box::as_ref);
-    match cause.downcast_ref::<tonic::Status>().or_else(boxed) {
-        Some(status) if status.message().is_empty() => status.code().description().to_owned(),
-        Some(status) => status.message().to_owned(),
-        None => cause.to_string(),
-    }
+/// Returns a suggestion for what to do about an error.
+fn help(error: &anyhow::Error) -> Option<&'static str> {
+    let is_tls_failure = error.chain().any(is_certificate_error);
+    error.chain().find_map(|cause| {
+        let call = || call_help(cause.downcast_ref()?, is_tls_failure);
+        call().or_else(|| client_help(cause.downcast_ref()?)).or_else(|| query_help(cause.downcast_ref()?))
+    })
 }
 
-fn help(error: &anyhow::Error) -> Option<&'static str> {
-    error.chain().find_map(|cause| match cause.downcast_ref::<client::Error>()? {
-        client::Error::NoLeader { .. } if error.chain().any(is_certificate_error) => Some(
+fn call_help(error: &CallError, is_tls_failure: bool) -> Option<&'static str> {
+    match error {
+        CallError::NoLeader { .. } if is_tls_failure => Some(
             "you and the cluster do not trust the same CA, or a certificate has expired; check --identity or \
              DRAGNET_IDENTITY, or run `dragnet login` for a cluster in Kubernetes",
         ),
-        client::Error::NoLeader { .. } => Some(
-            "start a cluster on this machine with `dragnet up`, or name a running one with --cluster HOST:PORT or \
-             DRAGNET_CLUSTER; `dragnet status` says which members answer",
+        CallError::NoLeader { .. } => Some(
+            "start a local cluster with `dragnet up`, or select a running one with --cluster HOST:PORT or \
+             DRAGNET_CLUSTER; `dragnet status` shows which members are reachable",
         ),
-        client::Error::Address { .. } => Some("addresses look like 127.0.0.1:7601, several are separated by commas"),
-        client::Error::Busy { .. } => Some("nothing is lost: try again in a while; `dragnet status` shows what waits"),
-        client::Error::Failing { .. } => Some("try again once that is mended"),
-        client::Error::Rejected(status) if status.code() == tonic::Code::Unimplemented => {
-            Some("the cluster is of an older release than this program; it can do so once it is upgraded")
+        CallError::Address { .. } => Some("use HOST:PORT, such as 127.0.0.1:7601, and separate addresses with commas"),
+        CallError::Busy { .. } => Some("try again later; `dragnet status` shows the backlog"),
+        CallError::Failing { .. } => Some("fix the cause and try again"),
+        CallError::Rejected(status) if status.code() == tonic::Code::Unimplemented => {
+            Some("the cluster runs an older release than this client; upgrade the cluster first")
         }
-        client::Error::Rejected(_) => None,
-    })
+        CallError::Rejected(_) => None,
+    }
+}
+
+fn client_help(error: &client::Error) -> Option<&'static str> {
+    match error {
+        client::Error::NoSuchRuleset(_) => Some("`dragnet rules list` shows all rulesets"),
+        client::Error::NoSuchCorpus(_) => Some("`dragnet corpus list` shows all corpora"),
+        client::Error::Incomplete { .. } => Some(
+            "active hunts rescan those segments automatically (see `dragnet cluster storage`); to run a whole hunt \
+             again, use `dragnet hunt rescan RULESET`",
+        ),
+        _ => None,
+    }
+}
+
+fn query_help(error: &sql::Error) -> Option<&'static str> {
+    let sql::Error::Query(error) = error else { return None };
+    match error {
+        QueryError::Empty => Some("try `dragnet sql 'select * from hunts'`"),
+        QueryError::MultipleStatements => Some("to run several queries, pass them on standard input"),
+        QueryError::UnknownColumn(_) => Some("`dragnet sql .tables` lists the columns"),
+        QueryError::NotSelect | QueryError::UnknownTable { .. } | QueryError::Other(_) => None,
+    }
 }
 
 /// Returns whether this is a TLS certificate error. Matches on text, because HTTP/2 passes on only the message.
@@ -157,7 +202,7 @@ mod tests {
     fn unreachable_cluster_error_has_a_hint() {
         let source = Box::new(tonic::Status::unavailable("connection refused"));
         let waited = std::time::Duration::from_secs(1);
-        let error = client::Error::NoLeader { waited, addresses: "a:1".to_owned(), source };
+        let error = CallError::NoLeader { waited, addresses: "a:1".to_owned(), source };
         let text = format_error(&anyhow::Error::new(error));
         assert!(text.contains("dragnet up") && text.contains("because: connection refused"), "{text}");
         assert!(!text.contains("MetadataMap"), "{text}");

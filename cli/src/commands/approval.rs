@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use clap::Subcommand;
 use protocol::{
-    client,
+    client::Error as CallError,
     v1::{self, approvals_client::ApprovalsClient},
 };
 use serde_json::json;
@@ -156,7 +156,7 @@ async fn call<Request: Clone, Answer, Fut: Future<Output = Result<Response<Answe
         async move { response.await.map(Response::into_inner) }
     });
     match response.await {
-        Err(client::Error::Rejected(status)) if status.code() == Code::Unimplemented => {
+        Err(CallError::Rejected(status)) if status.code() == Code::Unimplemented => {
             bail!("the leader runs a release without approvals; upgrade every orchestrator first")
         }
         response => Ok(response?),

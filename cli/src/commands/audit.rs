@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use client::next_message;
 use protocol::v1;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -10,7 +11,6 @@ use types::Digest;
 
 use super::Context;
 use crate::{
-    client::{is_rejected, next_message},
     render::{Align, Out, Table, count, utc},
     report::notify,
 };
@@ -71,7 +71,7 @@ enum BatchOutcome {
     /// The archive could not be read, for this reason.
     ArchiveUnreadable(String),
     /// The request failed. Repeating it neither skips nor repeats a record.
-    Failed(anyhow::Error),
+    Failed(client::Error),
 }
 
 struct Printer {
@@ -102,9 +102,9 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
                 }
                 (last_response, is_waiting) = (Some(Instant::now()), true);
             }
-            BatchOutcome::Failed(error) if is_rejected(&error) => return Err(error),
+            BatchOutcome::Failed(error) if error.is_rejected() => return Err(error.into()),
             BatchOutcome::Failed(_) if last_response.is_some_and(|at| at.elapsed() < RECONNECT_TIMEOUT) => {}
-            BatchOutcome::Failed(error) => return Err(error),
+            BatchOutcome::Failed(error) => return Err(error.into()),
         }
         sleep(POLL_INTERVAL).await;
     }

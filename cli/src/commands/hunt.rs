@@ -8,24 +8,28 @@ use std::{
 
 use anyhow::{Result, bail};
 use clap::Subcommand;
+use client::{
+    RuleFailures,
+    eta::{EtaEstimator, HuntEta},
+    names::{self, key_name},
+    receipt::{Receipt, is_caught_up, state_name},
+};
 use futures::StreamExt as _;
 use protocol::v1;
 use serde::Serialize;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use types::Name;
 
-use super::{
-    Context,
-    eta::{EtaEstimator, HuntEta},
-    names::{self, key_name},
-    receipt::{Receipt, is_caught_up, state_name},
-    rule_failures::RuleFailures,
-};
+use super::Context;
 use crate::{
     parse,
     render::{Align, HuntBars, Out, Progress, Speed, Table, bytes, count, elapsed, one_line, percent, plural},
     signals::Interrupt,
 };
+
+/// The message for an empty list of hunts.
+pub(super) const NO_HUNTS: &str =
+    "no hunts yet; add a corpus with `dragnet corpus add` and a ruleset with `dragnet rules push`";
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -95,7 +99,7 @@ struct Row<'a> {
     units_new: u32,
     units_carried: u32,
     #[serde(flatten)]
-    expected: Option<HuntEta>,
+    eta: Option<HuntEta>,
 }
 
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
@@ -137,12 +141,10 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
     let (status, rulesets) = (ctx.cluster.leader_status().await?, ctx.cluster.rulesets().await?);
     let estimator = EtaEstimator::new(ctx.cluster.tenant().0.as_str(), &status, &rulesets);
     if ctx.out.is_json() {
-        return hunts
-            .iter()
-            .try_for_each(|hunt| ctx.out.object(&Row { expected: estimator.estimate(hunt), ..row(hunt)? }));
+        return hunts.iter().try_for_each(|hunt| ctx.out.object(&Row { eta: estimator.estimate(hunt), ..row(hunt)? }));
     }
     if hunts.is_empty() {
-        return ctx.out.line(names::NO_HUNTS);
+        return ctx.out.line(NO_HUNTS);
     }
     let (remaining, right) = (Align::Left, Align::Right);
     let mut table = Table::new(&[
@@ -161,7 +163,7 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
         ("done in", remaining),
     ]);
     for hunt in &hunts {
-        let Row { receipt, units_new, units_carried, expected: _ } = row(hunt)?;
+        let Row { receipt, units_new, units_carried, eta: _ } = row(hunt)?;
         table.row([
             receipt.ruleset.to_owned(),
             receipt.version.to_string(),
@@ -175,13 +177,13 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
             count(receipt.exceptions()),
             count(units_new.into()),
             count(units_carried.into()),
-            estimator.estimate(hunt).map_or("-".to_owned(), |expected| expected.text()),
+            estimator.estimate(hunt).map_or("-".to_owned(), |eta| eta.text()),
         ]);
     }
     ctx.out.line(table)?;
     for hunt in &hunts {
         let (ruleset, corpus) = (key_name(hunt.ruleset.as_ref()), key_name(hunt.corpus.as_ref()));
-        if let Some(failure) = estimator.estimate(hunt).and_then(|expected| expected.failure_text()) {
+        if let Some(failure) = estimator.estimate(hunt).and_then(|eta| retry_text(&eta)) {
             ctx.out.line(format!("{ruleset} in {corpus}: {failure}"))?;
         }
         if let Some(gaps) = RuleFailures::from_proto(hunt.gaps.as_ref()) {
@@ -189,6 +191,12 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns the last error of a hunt as a line for below the table, because it is too long for a column.
+fn retry_text(eta: &HuntEta) -> Option<String> {
+    let (segments, error) = (plural(eta.retrying_segments, "segment"), one_line(eta.last_error.as_deref()?));
+    Some(format!("{segments} will be retried; last error: {error}"))
 }
 
 /// Returns the state to display. A failing listing takes precedence, because new files may be undiscovered.
@@ -202,7 +210,7 @@ fn state(hunt: &v1::Hunt) -> String {
 fn row(hunt: &v1::Hunt) -> Result<Row<'_>> {
     let units = hunt.version.as_ref().map(|version| (version.units_new, version.units_carried));
     let (units_new, units_carried) = units.unwrap_or_default();
-    Ok(Row { receipt: Receipt::from_hunt(hunt)?, units_new, units_carried, expected: None })
+    Ok(Row { receipt: Receipt::from_hunt(hunt)?, units_new, units_carried, eta: None })
 }
 
 async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
@@ -405,6 +413,13 @@ mod tests {
         assert!(
             select_hunts(hunts[1..].to_vec(), &BTreeSet::new()).unwrap_err().to_string().contains("nothing to watch")
         );
+    }
+
+    #[test]
+    fn last_error_is_escaped() {
+        let last_error = Some("disk\u{1b}[2J\nfull".to_owned());
+        let eta = HuntEta { waits_because: None, done_in_s: None, retrying_segments: 2, last_error };
+        assert_eq!(retry_text(&eta).unwrap(), r"2 segments will be retried; last error: disk\x1b[2J\nfull");
     }
 
     #[test]

@@ -4,7 +4,10 @@ use std::ffi::OsString;
 
 use anyhow::Result;
 
-use crate::{kubectl::{Kubectl, login}, render::Out};
+use crate::{
+    kubectl::{Kubectl, login},
+    render::Out,
+};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

@@ -6,17 +6,13 @@ pub mod cluster;
 pub mod completions;
 pub mod corpus;
 pub mod dataset;
-mod eta;
-mod exceptions;
 pub mod findings;
 pub mod hunt;
 pub mod identity;
 pub mod lint;
 pub mod login;
 pub mod manual;
-mod names;
 pub mod receipt;
-mod rule_failures;
 pub mod rules;
 pub mod scan;
 pub mod sql;
@@ -27,15 +23,15 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use auth::credentials::Credentials;
+use client::Cluster;
 use protocol::dialer::{Dialer, Tunnel};
 
 use crate::{
     args::{Args, Command, Global},
-    client::Cluster,
     demo,
     kubectl::login::credentials_if_required,
     render::Out,
-    up,
+    report, up,
 };
 
 /// The cluster client and the output that commands share.
@@ -64,7 +60,10 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, programs: fn() -> 
     };
     let tenant = tenant.or_else(|| credentials.as_ref()?.certificate().identity.tenant).unwrap_or_default();
     let dialer = credentials.map_or_else(Dialer::default, Dialer::mtls).with_tunnel(tunnel);
-    let cluster = Cluster::new(cluster, tenant).with_dialer(dialer).with_bucket_access(read_bucket);
+    let cluster = Cluster::new(cluster, tenant)
+        .with_dialer(dialer)
+        .with_bucket_access(read_bucket)
+        .with_notice_handler(report::print_notice);
     let mut ctx = Context { cluster, out: Out::new(json) };
     // Boxed: the futures of some commands are large, and only one of them runs.
     let result = match command {

@@ -25,12 +25,14 @@ use types::{Digest, Name, Skipped};
 
 use self::{fail_on::FailOn, selection::Selection};
 use super::{
-    Context, findings as shown, receipt,
+    Context,
     rules::{Options, compile},
 };
 use crate::{
     examples,
-    render::{Out, Progress, ScanBar, StdoutClosed, bytes, elapsed, plural, rate, shell_quote},
+    render::{
+        Out, Progress, ScanBar, StdoutClosed, bytes, elapsed, findings as shown, plural, rate, receipt, shell_quote,
+    },
     report::notify,
     scan::{self, FileReport, ListedFile, ListingTotals, Outcome, ScanFailure, ScanPlan},
     signals::{Interrupt, Interrupted},

@@ -22,14 +22,14 @@ mod sweep;
 use std::sync::{Arc, mpsc::sync_channel};
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use client::Cluster;
 use tokio::time::Instant;
 use types::Tenant;
 
 use self::{corpus_dirs::DirSelection, inputs::Examples, memory::MemoryTracker, steps::Demo};
 use crate::{
-    client::Cluster,
     render::Out,
-    report::UsageError,
+    report::{UsageError, print_notice},
     up::{
         self, DEFAULT_PORT, StatusCallback, StopSignals,
         cluster::{ClusterConfig, LocalCluster},
@@ -102,7 +102,7 @@ pub async fn run(args: up::Args, out: &mut Out) -> Result<()> {
 
     let (notices, receive_notices) = sync_channel(MAX_NOTICES);
     let on_status: StatusCallback = Arc::new(move |line: &str| drop(notices.try_send(line.to_owned())));
-    let cluster = Cluster::new(settings.addresses(), Tenant::default());
+    let cluster = Cluster::new(settings.addresses(), Tenant::default()).with_notice_handler(print_notice);
     let config = ClusterConfig {
         layout: layout.clone(),
         settings,

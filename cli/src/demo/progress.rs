@@ -3,15 +3,12 @@
 use std::{pin::pin, sync::mpsc::Receiver, time::Duration};
 
 use anyhow::{Result, bail};
+use client::{Cluster, receipt::is_caught_up};
 use futures::StreamExt as _;
 use protocol::v1;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::{
-    client::Cluster,
-    commands::receipt::is_caught_up,
-    render::{HuntBars, Out, Progress, Speed, plural},
-};
+use crate::render::{HuntBars, Out, Progress, Speed, plural};
 
 /// Interval between progress lines when the output is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(3);

@@ -4,16 +4,14 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use ::findings::{Finding, LookupResult};
 use anyhow::{Result, bail};
+use client::{
+    Cluster,
+    findings::{self, Filter, ObjectReader},
+    receipt::Receipt,
+};
 use protocol::v1;
 
-use crate::{
-    client::Cluster,
-    commands::{
-        findings::{self, Filter, ObjectReader},
-        receipt::Receipt,
-    },
-    render::{Align, Out, Table, count, elapsed, plural},
-};
+use crate::render::{self, Align, Out, Table, count, elapsed, plural};
 
 /// Maximum number of files shown per rule.
 const FILES_SHOWN: usize = 2;
@@ -54,7 +52,7 @@ impl FindingsSummary {
                     *summary.incoming.entry(corpus::display_key(&row.key)).or_default() += 1;
                 }
             }
-            Ok(ControlFlow::Continue(()))
+            anyhow::Ok(ControlFlow::Continue(()))
         })
         .await?;
         ended.skipped.check()?;
@@ -72,7 +70,7 @@ impl FindingsSummary {
         for ((ruleset, rule), (files, first)) in rules.iter().take(RULES_SHOWN) {
             out.line(format!("  {ruleset}/{rule} fired on {}", plural(*files, "file")))?;
             for finding in first {
-                for line in findings::format_finding(finding, &finding.rule, false).lines() {
+                for line in render::findings::format_finding(finding, &finding.rule, false).lines() {
                     out.line(format!("    {line}"))?;
                 }
             }
@@ -160,7 +158,7 @@ fn check(hunts: &[v1::Hunt]) -> Result<()> {
     for hunt in hunts {
         let receipt = Receipt::from_hunt(hunt)?;
         if !is_complete(&receipt) {
-            bail!("a receipt does not add up, or is not complete:\n{}", receipt.text());
+            bail!("a receipt does not add up, or is not complete:\n{}", render::receipt::text(&receipt));
         }
     }
     Ok(())

@@ -8,6 +8,11 @@ use std::{
 
 use ::dataset::VersionId;
 use anyhow::{Context as _, Result, bail};
+use client::{
+    Cluster,
+    findings::{Filter, Glob},
+    receipt::{Receipt, is_caught_up},
+};
 use futures::future::try_join_all;
 use protocol::v1;
 use tokio::time::Instant;
@@ -25,14 +30,8 @@ use super::{
     sweep,
 };
 use crate::{
-    client::Cluster,
-    commands::{
-        corpus,
-        findings::{Filter, Glob},
-        receipt::{Receipt, is_caught_up},
-        rules,
-    },
-    render::{Out, Progress, bytes, count, elapsed, plural, rate},
+    commands::{corpus, rules},
+    render::{self, Out, Progress, bytes, count, elapsed, plural, rate},
     up::{cluster::LocalCluster, kv::KvConfig, layout::Layout},
 };
 
@@ -316,7 +315,7 @@ impl Demo<'_> {
         results::print_corpus_totals(hunts, self.out)?;
         if let Some(example) = hunts.iter().max_by_key(|hunt| hunt.outcomes.unwrap_or_default().matched) {
             self.print("one of them in full, as `dragnet receipt` prints it:")?;
-            for line in Receipt::from_hunt(example)?.text().lines() {
+            for line in render::receipt::text(&Receipt::from_hunt(example)?).lines() {
                 self.print(format!("  {line}"))?;
             }
         }

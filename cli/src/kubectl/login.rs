@@ -31,7 +31,7 @@ use serde_json::{Value, json};
 use types::Digest;
 
 use super::Kubectl;
-use crate::{client, up::layout};
+use crate::up::layout;
 
 /// Minimum remaining validity of a cached certificate. Below this it is renewed.
 const MIN_VALIDITY: SignedDuration = SignedDuration::from_mins(10);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use client::text::severity;
 use findings::{Enrichment, Finding, LookupResult, Match, ndjson};
 use types::Timestamp;
 
@@ -57,11 +58,6 @@ fn format_match(found: &Match) -> String {
 /// Formats a dataset value, such as `packages: coreutils 9.1-1`. Values are untrusted, so they are escaped.
 fn format_fact(fact: &Enrichment) -> String {
     format!("{}: {}", fact.dataset, escape_bytes(fact.summary().as_bytes(), MAX_VALUE_BYTES))
-}
-
-/// Returns the severity that the rule's metadata states, escaped for a terminal.
-pub fn severity(finding: &Finding) -> Option<String> {
-    findings::severity(finding).map(|severity| escape_bytes(severity.as_bytes(), 20))
 }
 
 /// Prints one JSON line per file in the format of `yr`. `rows` must be sorted by file.

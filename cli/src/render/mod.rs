@@ -7,14 +7,16 @@ pub mod findings;
 mod number;
 mod out;
 mod progress;
+pub mod receipt;
 mod shell_quote;
 pub mod skipped;
 mod table;
 
 pub use bar::{HuntBars, ScanBar};
-pub use bytes::{escape_bytes, file_name, hex_dump};
+pub use bytes::hex_dump;
+pub use client::text::{count, escape_bytes, file_name, plural};
 pub use escape::{escape_control, escape_control_bytes, escape_control_json, one_line};
-pub use number::{bytes, count, elapsed, percent, plural, rate, utc};
+pub use number::{bytes, elapsed, percent, rate, utc};
 pub use out::{
     Out, StdoutClosed, eprint_bytes, eprint_colored, eprint_json, eprint_line, print_bytes, stderr_is_terminal,
     stdout_is_terminal,

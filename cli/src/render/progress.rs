@@ -5,7 +5,7 @@ use std::{collections::VecDeque, time::Duration};
 use protocol::v1;
 use tokio::time::Instant;
 
-use super::number;
+use super::{count, number};
 
 /// Window for measuring throughput. Short enough to track changes, and long enough to smooth over segment boundaries.
 const WINDOW: Duration = Duration::from_secs(8);
@@ -49,7 +49,7 @@ impl Progress {
     /// Formats the progress, as in `1,234/20,000 files  1.2 GiB of 2.0 GiB`. A total over several hunts counts each
     /// file once per ruleset.
     pub fn amounts(&self, noun: &str) -> String {
-        let files = format!("{}/{} {noun}", number::count(self.files_done), number::count(self.files));
+        let files = format!("{}/{} {noun}", count(self.files_done), count(self.files));
         format!("{files}  {} of {}", number::bytes(self.bytes_done), number::bytes(self.bytes))
     }
 }

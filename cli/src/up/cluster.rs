@@ -16,7 +16,6 @@ use super::{
     layout::{Layout, Settings},
     process::{self, DesiredState, ProcessSpec, StatusCallback},
 };
-use crate::client;
 
 /// Startup timeout. Allows for a first start, including fsyncs and elections, on a slow and busy disk.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -369,5 +368,5 @@ pub async fn wait_other_leader(addresses: &[String], killed: u16, timeout: Durat
 
 /// Returns a local member's status. Needs no certificate, because local clusters authenticate by Unix user.
 pub async fn member_status(address: &str) -> Result<v1::StatusResponse> {
-    client::member_status(&Dialer::default(), address).await
+    Ok(client::member_status(&Dialer::default(), address).await?)
 }

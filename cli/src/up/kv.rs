@@ -9,12 +9,13 @@
 use std::{ffi::OsString, fs, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use client::storage::missing_dir;
 use dataset::Repository;
 use serde_json::json;
 use types::Name;
 
 use super::layout::{Layout, Settings};
-use crate::{parse, report::UsageError};
+use crate::report::UsageError;
 
 pub const MAX_SERVERS: u16 = 8;
 /// Offset of the first client port from the first orchestrator's port. The next two constants are also offsets.
@@ -189,7 +190,7 @@ fn write(path: &Path, text: &str) -> Result<()> {
 }
 
 async fn resolve(url: &str) -> Result<LocalDataset> {
-    if let Some(dir) = parse::missing_dir(url) {
+    if let Some(dir) = missing_dir(url) {
         bail!("there is no folder {}; `dragnet dataset build` makes a dataset", dir.display());
     }
     let repository = Repository::open(url)?;

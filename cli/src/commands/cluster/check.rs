@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use client::Members;
 use protocol::v1;
 use serde_json::json;
 
 use super::call_node;
 use crate::{
-    commands::{Context, sql::Members},
+    commands::Context,
     parse,
     render::{count, plural},
 };
@@ -38,7 +39,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let Args { member, within } = args;
     let members = match member {
         Some(member) => vec![member],
-        None => Members::find(&ctx.cluster).await?.into_addresses(),
+        None => Members::find(&ctx.cluster).await?.addresses,
     };
     let request = v1::CheckRequest { within_ms: u64::try_from(within.as_millis()).unwrap_or(u64::MAX).max(1) };
     let mut first_error = None;

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use client::names::key_name;
 use protocol::v1::{self, retention_client::RetentionClient};
 use serde_json::json;
 
 use crate::{
-    commands::{Context, names::key_name},
+    commands::Context,
     parse,
     render::{bytes, plural},
     report::notify,

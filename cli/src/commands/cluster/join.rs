@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use client::member_status;
 use protocol::v1::{self, MemberRole};
 
 use super::{BACKUP_TIMEOUT, CATCH_UP_TIMEOUT, REQUEST_TIMEOUT, backups, call_leader, call_node, leader_status};
-use crate::{client::member_status, commands::Context, render::bytes};
+use crate::{commands::Context, render::bytes};
 
 pub(super) async fn init(ctx: &mut Context, node: &str, name: String) -> Result<()> {
     let operation = format!("found a cluster at {node}");

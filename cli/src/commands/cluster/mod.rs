@@ -283,5 +283,5 @@ async fn find_member(ctx: &Context, node: &str) -> Result<(v1::StatusResponse, v
 
 /// Returns the leader's status, which includes the member list.
 async fn leader_status(ctx: &Context) -> Result<v1::StatusResponse> {
-    ctx.cluster.find_leader(REQUEST_TIMEOUT).await.context("could not ask the leader for its members")
+    Ok(ctx.cluster.find_leader(REQUEST_TIMEOUT).await?)
 }

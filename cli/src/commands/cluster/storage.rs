@@ -1,12 +1,13 @@
 //! `dragnet cluster storage`: missing and corrupt objects, and adopting storage that replaces a lost one.
 
 use anyhow::{Context as _, Result, bail};
+use client::names::key_name;
 use protocol::v1::{self, storage_client::StorageClient};
 use serde_json::json;
 
 use super::{REQUEST_TIMEOUT, leader_status};
 use crate::{
-    commands::{Context, names::key_name},
+    commands::Context,
     render::{Align, Table, one_line, plural},
 };
 

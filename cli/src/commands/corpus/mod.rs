@@ -11,13 +11,14 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use clap::Subcommand;
+use client::names;
 use protocol::v1;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use types::{Name, Skipped};
 use url::Url;
 
-use super::{Context, names};
+use super::Context;
 use crate::{
     parse,
     render::{Align, Table, bytes, count, one_line, plural, skipped, utc},

@@ -4,6 +4,7 @@ use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
 use clap::{ArgGroup, ValueEnum};
+use client::storage::missing_dir;
 use dataset::{
     AnnounceOutcome, MAX_SHARDS, Repository, RetentionPolicy, VersionId,
     build::{Build, BuildId, Built, Format, MIN_MEMORY, OnDuplicate, Part, Value},
@@ -150,7 +151,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         FormatArg::Jsonl => Format::Jsonl,
     });
     let sources = if args.finish { Vec::new() } else { expand_sources(&args.from, format)? };
-    let _dir_guard = parse::missing_dir(&args.to).map(|dir| NewDirsGuard::new(&dir));
+    let _dir_guard = missing_dir(&args.to).map(|dir| NewDirsGuard::new(&dir));
     let repository = open_or_create(&args.to)?;
     let name = args.name.clone().or_else(|| repository.name().cloned()).ok_or_else(no_name)?;
     let value = match args.value {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use client::storage::missing_dir;
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 use store::Store;
@@ -19,7 +20,6 @@ use super::{
 };
 use crate::{
     commands::Context,
-    parse,
     render::{bytes, plural},
 };
 
@@ -83,7 +83,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
 }
 
 fn open(url: &str) -> Result<Store> {
-    if let Some(dir) = parse::missing_dir(url) {
+    if let Some(dir) = missing_dir(url) {
         bail!("there is no folder {}", dir.display());
     }
     Store::open(url).with_context(|| format!("cannot use {url}"))

@@ -20,11 +20,11 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::Subcommand;
+use client::storage::missing_dir;
 use dataset::{Repository, VersionId};
 use types::Timestamp;
 
 use super::Context;
-use crate::parse;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -92,7 +92,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 
 /// Opens an existing dataset. Fails if its local directory does not exist.
 fn open(url: &str) -> Result<Repository> {
-    if let Some(dir) = parse::missing_dir(url) {
+    if let Some(dir) = missing_dir(url) {
         bail!("there is no dataset at {url}: {} does not exist; `dragnet dataset build` makes one", dir.display());
     }
     open_or_create(url)

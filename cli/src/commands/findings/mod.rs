@@ -1,31 +1,27 @@
 //! `dragnet findings`: prints findings with their files and matched bytes.
 
-mod glob;
-mod incomplete;
-mod objects;
-mod read;
 mod since;
-mod skipped;
 
 use std::{num::NonZeroU64, ops::ControlFlow};
 
 use anyhow::Result;
+use client::{
+    findings::{Filter, Glob, ObjectReader, ReadSummary, incomplete, read},
+    names,
+};
 use types::Name;
 
 use self::since::Since;
-use super::{Context, names};
+use super::Context;
 use crate::{
     parse,
-    render::{count, plural, utc},
+    render::{
+        count,
+        findings::{RuleSummary, format_finding, print_ndjson},
+        plural, utc,
+    },
     report::notify,
 };
-
-pub use glob::Glob;
-pub use objects::ObjectReader;
-pub(super) use objects::open_storage;
-pub use read::{Filter, ReadSummary, read};
-pub use crate::render::findings::{RuleSummary, format_finding, print_ndjson};
-pub use skipped::SkippedObjects;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -94,7 +90,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
                 out.line(format_finding(row, &summary.name(row), matches))?;
             }
         }
-        Ok(if remaining == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        anyhow::Ok(if remaining == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })
     .await?;
     if undated > 0 {
@@ -114,7 +110,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         if !unfinished.is_empty() {
             notify(format!("note: these may not be all findings yet: {unfinished}"));
         }
-        return skipped.check();
+        return Ok(skipped.check()?);
     }
     if summary.is_empty() && !stopped_early {
         skipped.check()?;
@@ -144,5 +140,5 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if !unfinished.is_empty() {
         out.line(format!("so far; {unfinished}"))?;
     }
-    skipped.check()
+    Ok(skipped.check()?)
 }

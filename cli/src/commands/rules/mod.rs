@@ -13,13 +13,14 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::{Subcommand, ValueEnum};
+use client::{Cluster, names};
 use protocol::v1;
 use serde::Serialize;
 use types::{Digest, Name, RulesetArtifact, RulesetSource, SkippedSource};
 
 use self::compile::Compiled;
 pub use self::compile::Options;
-use super::{Context, names};
+use super::Context;
 use crate::{
     examples,
     render::{Align, Out, Table, bytes, count, plural, shell_quote, utc},
@@ -309,7 +310,7 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
 }
 
 /// Returns those of `corpora` that do not exist yet.
-async fn missing_corpora<'a>(cluster: &crate::client::Cluster, corpora: &'a [Name]) -> Result<BTreeSet<&'a Name>> {
+async fn missing_corpora<'a>(cluster: &Cluster, corpora: &'a [Name]) -> Result<BTreeSet<&'a Name>> {
     if corpora.is_empty() {
         return Ok(BTreeSet::new());
     }
@@ -361,7 +362,7 @@ fn format_corpora(corpora: &[String]) -> String {
 
 /// Pushes a compiled ruleset to the cluster.
 pub async fn put(
-    cluster: &crate::client::Cluster,
+    cluster: &Cluster,
     name: &Name,
     artifact: &RulesetArtifact,
     corpora: &[Name],
@@ -373,7 +374,7 @@ pub async fn put(
         corpora: corpora.iter().map(ToString::to_string).collect(),
         priority: v1::RulesetPriority::from(priority).into(),
     };
-    cluster.put_ruleset(request).await
+    Ok(cluster.put_ruleset(request).await?)
 }
 
 /// Derives a ruleset name from a directory name or file stem.

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use ::client::names;
 use anyhow::{Context as _, Result, bail};
 use findings::{Enrichment, Finding, LookupResult, Match};
 use futures::{Stream, stream};
@@ -22,7 +23,7 @@ use tonic::Code;
 use types::{Digest, Exception, FileOrdinal};
 
 use super::{Args, Context, Reporter, UNREADABLE, Unscanned, escaped};
-use crate::{commands::names, render::plural, report::UsageError, scan::ListingTotals, signals::Interrupt};
+use crate::{render::plural, report::UsageError, scan::ListingTotals, signals::Interrupt};
 
 /// Upload chunk size. The leader accepts chunks up to 4 times as large.
 const CHUNK_BYTES: usize = 256 << 10;

@@ -1,8 +1,8 @@
 //! Parses dot commands such as `.tables`. They work the same in the shell, on standard input and as an argument.
 
 use anyhow::Result;
+use sql::lexer::skip_blank;
 
-use super::shell::skip_blank;
 use crate::report::UsageError;
 
 pub(super) const HELP: [&str; 5] = [

@@ -1,34 +1,24 @@
 //! `dragnet sql`: runs SELECT queries over the cluster's current state.
-//!
-//! ```text
-//!  query ──► database: which tables and columns? ──► member: a frozen view of these ──► database ──► print
-//! ```
-//!
-//! A member sends the tables, and SQLite runs the query locally. Followers are tried first. A query that reads
-//! `findings` goes to the leader, because such reads are audited and only the leader writes the audit log.
 
 mod command;
-mod database;
-mod member;
-mod names;
 mod print;
 mod shell;
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::{
+    ops::ControlFlow,
+    sync::{Arc, OnceLock},
+};
 
-use anyhow::{Context as _, Result, bail};
-use protocol::v1::{self, read_tables_response::Part};
+use anyhow::Result;
+use sql::{Query, Scope};
 
-use super::{Context, findings};
+use self::{command::Command, print::Format};
+use super::Context;
 use crate::{
-    render::plural,
+    render::{one_line, plural},
     report::{UsageError, notify},
     signals::Interrupt,
 };
-use command::Command;
-use database::Database;
-pub(super) use member::Members;
-use print::Format;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -57,7 +47,7 @@ pub struct Args {
 /// Options that apply to every query.
 struct Options {
     format: Format,
-    all_tenants: bool,
+    scope: Scope,
 }
 
 pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
@@ -68,7 +58,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         (false, true) => Format::Json,
         (false, false) => Format::Table,
     };
-    let options = Options { format, all_tenants };
+    let options = Options { format, scope: if all_tenants { Scope::AllTenants } else { Scope::Tenant } };
     match query {
         Some(query) => execute(&query, &options, None, ctx).await.map(drop),
         None => shell::run(&options, ctx).await,
@@ -84,46 +74,30 @@ async fn execute(
 ) -> Result<ControlFlow<()>> {
     match Command::parse(text)? {
         Command::Query => run_query(text, options, interrupt, ctx).await?,
-        Command::Tables => print::tables(&tables(options, ctx).await?, &mut ctx.out)?,
-        Command::Schema(name) => print::schema(&tables(options, ctx).await?, name, &mut ctx.out)?,
+        Command::Tables => print::tables(&sql::tables(&ctx.cluster, options.scope).await?, &mut ctx.out)?,
+        Command::Schema(name) => print::schema(&sql::tables(&ctx.cluster, options.scope).await?, name, &mut ctx.out)?,
         Command::Help => print::help(options.format, &mut ctx.out)?,
         Command::Quit => return Ok(ControlFlow::Break(())),
     }
     Ok(ControlFlow::Continue(()))
 }
 
-async fn tables(options: &Options, ctx: &Context) -> Result<Vec<v1::Table>> {
-    let members = Members::find(&ctx.cluster).await?;
-    let (head, _) = members.read(request_without_rows(&members, options, ctx)).await?;
-    Ok(database::tables(head.tables))
-}
-
-fn request_without_rows(members: &Members, options: &Options, ctx: &Context) -> v1::ReadTablesRequest {
-    let tenant = if options.all_tenants { String::new() } else { ctx.cluster.tenant().to_string() };
-    v1::ReadTablesRequest { tenant, from_index: members.log_index, ..v1::ReadTablesRequest::default() }
-}
-
-async fn run_query(query: &str, options: &Options, interrupt: Option<Arc<Interrupt>>, ctx: &mut Context) -> Result<()> {
-    let members = Members::find(&ctx.cluster).await?;
-    let schema_request = request_without_rows(&members, options, ctx);
-    let (head, _) = members.read(schema_request.clone()).await?;
-    let mut database = Database::new(database::tables(head.tables))?;
-    let reads = database.reads(query)?;
-    let (mut log_index, mut skipped) = (head.log_index, findings::SkippedObjects::default());
-    let tables = reads.member_tables();
-    if !tables.is_empty() || reads.has("findings") {
-        let request = v1::ReadTablesRequest { tables, findings: reads.has("findings"), ..schema_request };
-        log_index = load_tables(&mut database, &reads, &members, request, &mut skipped, ctx).await?;
+async fn run_query(text: &str, options: &Options, interrupt: Option<Arc<Interrupt>>, ctx: &mut Context) -> Result<()> {
+    let mut query = Query::load(&ctx.cluster, options.scope, text).await?;
+    if let Some(reason) = &query.missing_names {
+        notify(format!("warning: some files in exceptions have no name: {}", one_line(reason)));
     }
+    // SQLite has to poll for signals, because the query blocks the only thread.
+    let received = Arc::new(OnceLock::new());
     if let Some(interrupt) = interrupt {
-        database.stop_at(interrupt)?;
+        let received = Arc::clone(&received);
+        query.stop_when(move || interrupt.try_recv().is_some_and(|signal| received.set(signal).is_ok()))?;
     }
-    let rows = print::rows(&mut database, query, options.format, &mut ctx.out);
-    if let Some(interrupted) = database.interrupted() {
+    let rows = print::rows(&query, options.format, &mut ctx.out);
+    if let Some(&interrupted) = received.get() {
         return Err(interrupted.into());
     }
-    let rows = rows?;
-    let snapshot = format!("log index {log_index}");
+    let (rows, snapshot) = (rows?, format!("log index {}", query.log_index));
     match options.format {
         Format::Table => ctx.out.line(format!("\n{}, {snapshot}", plural(rows, "row")))?,
         Format::Json | Format::Csv => {
@@ -131,37 +105,5 @@ async fn run_query(query: &str, options: &Options, interrupt: Option<Arc<Interru
             notify(format!("note: {snapshot}"));
         }
     }
-    skipped.check()
-}
-
-/// Loads the tables that the query reads. Returns the log index of the snapshot.
-async fn load_tables(
-    database: &mut Database,
-    reads: &database::Reads,
-    members: &Members,
-    request: v1::ReadTablesRequest,
-    skipped: &mut findings::SkippedObjects,
-    ctx: &Context,
-) -> Result<u64> {
-    let tenant = request.tenant.clone();
-    let (head, mut parts) = members.read(request).await?;
-    // Drain the stream first, because fetching findings would exceed the member's timeout.
-    let mut findings_objects = Vec::new();
-    loop {
-        match member::next_part(&mut parts).await? {
-            Part::Rows(rows) => database.insert(rows)?,
-            Part::Findings(object) => findings_objects.push(object),
-            Part::End(v1::TablesEnd {}) => break,
-            Part::Tables(_) => bail!("the member's answer is not valid"),
-        }
-    }
-    let mut objects = findings::ObjectReader::new(&ctx.cluster);
-    for object in findings_objects {
-        let rows = skipped.fetch(&object, &mut objects).await;
-        database.insert_findings(&rows.context("findings cannot be read")?, &object.gone, reads)?;
-    }
-    if reads.has_column("exceptions", "name") {
-        names::fill(database, &ctx.cluster, &head.storage_url, tenant).await?;
-    }
-    Ok(head.log_index)
+    Ok(query.skipped.check()?)
 }

@@ -4,13 +4,10 @@ use std::{collections::BTreeSet, net::SocketAddr};
 
 use anyhow::{Context as _, Result};
 use protocol::v1;
-use rusqlite::types::{Value, ValueRef};
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
+use sql::{Query, Value, create_table};
 
-use super::{
-    command::HELP,
-    database::{Database, create_table},
-};
+use super::command::HELP;
 use crate::{
     render::{Align, Out, Table, escape_control},
     report::{UsageError, notify},
@@ -46,19 +43,17 @@ const MONTHS: [&str; 12] = [
 ];
 
 /// Runs the query, prints the result and returns the number of rows.
-pub(super) fn rows(database: &mut Database, query: &str, format: Format, out: &mut Out) -> Result<u64> {
-    let mut statement = database.prepare(query)?;
-    let names: Vec<String> = statement.column_names().map(ToOwned::to_owned).collect();
-    let mut rows = statement.raw_query();
+pub(super) fn rows(query: &Query, format: Format, out: &mut Out) -> Result<u64> {
+    let mut statement = query.prepare()?;
+    let names = statement.column_names();
     let mut count = 0;
     let mut table = Table::new(&names.iter().map(|name| (name.as_str(), Align::Right)).collect::<Vec<_>>());
     if format == Format::Csv {
         csv(names.iter().map(|name| escape_for_spreadsheet(name)).collect(), out)?;
     }
     let keys = unique_names(&names);
-    // Errors here are caused by values, such as a malformed JSON path or an overflow.
-    while let Some(row) = rows.next().map_err(|error| UsageError(error.to_string()))? {
-        let cells = (0..names.len()).map(|cell| Ok(to_owned_value(row.get_ref(cell)?))).collect::<Result<Vec<_>>>()?;
+    for cells in statement.rows() {
+        let cells = cells?;
         match format {
             Format::Table => table_row(&mut table, &cells, out)?,
             Format::Json => out.object(&JsonRow { keys: &keys, cells: &cells })?,
@@ -114,17 +109,6 @@ pub(super) fn help(format: Format, out: &mut Out) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Copies a value. Text is converted lossily, because a blob that is cast to text need not be valid UTF-8.
-fn to_owned_value(value: ValueRef<'_>) -> Value {
-    match value {
-        ValueRef::Null => Value::Null,
-        ValueRef::Integer(integer) => Value::Integer(integer),
-        ValueRef::Real(real) => Value::Real(real),
-        ValueRef::Text(text) => Value::Text(String::from_utf8_lossy(text).into_owned()),
-        ValueRef::Blob(bytes) => Value::Blob(bytes.to_vec()),
-    }
 }
 
 fn to_text(value: &Value) -> String {

@@ -5,13 +5,13 @@ mod survey;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
+use client::RuleFailures;
 use protocol::v1;
 use serde::Serialize;
 use types::Digest;
 
-use super::{Context, rule_failures::RuleFailures};
+use super::Context;
 use crate::{
-    client::PermissionDenied,
     render::{Align, Out, Table, count, elapsed, one_line, plural},
     report::notify,
     up::DEFAULT_CLUSTER,
@@ -80,8 +80,9 @@ struct Session<'a> {
 pub(super) async fn run(ctx: &mut Context) -> Result<()> {
     let Survey { responses, reachable_by_leader } = survey::run(&ctx.cluster).await;
     let Some(reference) = most_recent_status(&responses) else {
-        let errors = responses.values().filter_map(|response| response.as_ref().err());
-        if let Some(denied) = errors.filter_map(|error| error.downcast_ref::<PermissionDenied>()).next() {
+        let mut errors = responses.values().filter_map(|response| response.as_ref().err());
+        let is_denied = |error: &&anyhow::Error| matches!(error.downcast_ref(), Some(client::Error::AccessDenied(_)));
+        if let Some(denied) = errors.find(is_denied) {
             bail!("{denied}");
         }
         for (address, response) in &responses {

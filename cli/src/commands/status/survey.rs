@@ -6,11 +6,10 @@ use std::{
 };
 
 use anyhow::Result;
+use client::{Cluster, member_status};
 use futures::future::join_all;
 use protocol::v1;
 use tokio::time::{Instant, sleep};
-
-use crate::client::{Cluster, member_status};
 
 /// A member that has acknowledged no heartbeat for this long is down, as in the leader's own metrics.
 const MAX_SILENCE: Duration = Duration::from_secs(5);
@@ -62,7 +61,7 @@ async fn query_all(cluster: &Cluster) -> Responses {
     let mut next: BTreeSet<String> = cluster.addresses().iter().cloned().collect();
     while !next.is_empty() {
         let results = join_all(next.iter().map(|address| member_status(cluster.dialer(), address))).await;
-        responses.extend(next.into_iter().zip(results));
+        responses.extend(next.into_iter().zip(results.into_iter().map(|result| Ok(result?))));
         let responded = responding_ids(&responses);
         let members = responses.values().flatten().flat_map(|status| &status.members);
         let unqueried = members.filter(|it| !responded.contains(&it.node_id) && !responses.contains_key(&it.address));

@@ -5,12 +5,11 @@ use std::{collections::BTreeMap, time::Duration};
 use protocol::v1::{self, WorkClass};
 use serde::Serialize;
 
-use super::names;
-use crate::render::{one_line, plural};
+use crate::{names, text::plural};
 
 /// The cluster statistics from which the estimates are computed.
 #[derive(Debug)]
-pub(super) struct EtaEstimator {
+pub struct EtaEstimator {
     /// Throughput of all workers over about the last minute.
     files_per_second: f64,
     workers: usize,
@@ -22,20 +21,22 @@ pub(super) struct EtaEstimator {
     classes: BTreeMap<String, WorkClass>,
 }
 
+/// The estimated time until a hunt catches up, and the reason why it waits.
 #[derive(Debug, PartialEq, Serialize)]
-pub(super) struct HuntEta {
+pub struct HuntEta {
     /// The reason for waiting, or `None` if the hunt is making progress.
-    pub(super) waits_because: Option<String>,
+    pub waits_because: Option<String>,
     /// Estimated seconds left if no other work arrives. `None` without recent throughput, and while attempts fail.
-    pub(super) done_in_s: Option<u64>,
+    pub done_in_s: Option<u64>,
     /// Number of segments whose last attempt failed, including transient failures.
-    pub(super) retrying_segments: u64,
+    pub retrying_segments: u64,
     /// The worker's last error for one of those segments.
-    pub(super) last_error: Option<String>,
+    pub last_error: Option<String>,
 }
 
 impl EtaEstimator {
-    pub(super) fn new(tenant: &str, status: &v1::StatusResponse, rulesets: &[v1::Ruleset]) -> Self {
+    /// Creates an estimator from the leader's full status and the tenant's rulesets.
+    pub fn new(tenant: &str, status: &v1::StatusResponse, rulesets: &[v1::Ruleset]) -> Self {
         let mut backlog = BTreeMap::new();
         for entry in status.backlog.iter().filter(|entry| entry.tenant == tenant) {
             *backlog.entry(class_rank(entry.class())).or_default() += entry.files;
@@ -61,7 +62,7 @@ impl EtaEstimator {
     }
 
     /// Returns the estimate for a hunt, or `None` if it is not running or its listing fails.
-    pub(super) fn estimate(&self, hunt: &v1::Hunt) -> Option<HuntEta> {
+    pub fn estimate(&self, hunt: &v1::Hunt) -> Option<HuntEta> {
         if hunt.state() != v1::HuntState::Running || !hunt.listing_error.is_empty() {
             return None;
         }
@@ -107,7 +108,8 @@ impl EtaEstimator {
         // The total number of files that the cluster scans until this tenant's are done.
         let mut total_files = files as f64 * 1_000.0 / f64::from(share.permille);
         if share.contended && self.other_tenants_files > 0 {
-            total_files = total_files.min(files.saturating_add(self.other_tenants_files) as f64); // others may finish first
+            // The other tenants may finish first.
+            total_files = total_files.min(files.saturating_add(self.other_tenants_files) as f64);
         }
         Duration::try_from_secs_f64(total_files / self.files_per_second).ok()
     }
@@ -126,7 +128,8 @@ fn queue_reasons(files_ahead: u64, share: v1::WorkerShare) -> Option<String> {
 }
 
 impl HuntEta {
-    pub(super) fn text(&self) -> String {
+    /// Formats the estimate, as in `about 2 min, other files go first`.
+    pub fn text(&self) -> String {
         let remaining = self.done_in_s.map(format_rough);
         match (remaining, self.waits_because.as_deref()) {
             (Some(remaining), None) => remaining,
@@ -134,12 +137,6 @@ impl HuntEta {
             (None, Some(why)) => why.to_owned(),
             (None, None) => "not known yet".to_owned(),
         }
-    }
-
-    /// Returns the last error as a line for below the table, because it is too long for a column.
-    pub(super) fn failure_text(&self) -> Option<String> {
-        let (segments, error) = (plural(self.retrying_segments, "segment"), one_line(self.last_error.as_deref()?));
-        Some(format!("{segments} will be tried again; last error: {error}"))
     }
 }
 
@@ -220,7 +217,11 @@ mod tests {
         let unlisted = |hunt: &mut v1::Hunt| (hunt.listed_once, hunt.pending_files) = (false, 0);
         assert_eq!(eta_text(1, "first", unlisted).unwrap(), "its files are being listed");
         assert_eq!(eta_text(1, "first", |hunt| hunt.state = v1::HuntState::CaughtUp.into()), None);
-        assert_eq!(eta_text(1, "first", |hunt| hunt.state = v1::HuntState::Paused.into()), None, "its state says it");
+        assert_eq!(
+            eta_text(1, "first", |hunt| hunt.state = v1::HuntState::Paused.into()),
+            None,
+            "a paused hunt has no ETA"
+        );
     }
 
     #[test]
@@ -230,12 +231,12 @@ mod tests {
             state: v1::HuntState::Running.into(),
             pending_files: 100,
             listed_once: true,
-            retries: Some(v1::Retries { segments: 2, last_error: "disk\u{1b}[2J\nfull".to_owned() }),
+            retries: Some(v1::Retries { segments: 2, last_error: "disk full".to_owned() }),
             ..v1::Hunt::default()
         };
         let eta = estimator(2).estimate(&hunt).unwrap();
         assert_eq!((eta.text().as_str(), eta.done_in_s), ("attempts failed", None));
-        assert_eq!(eta.failure_text().unwrap(), r"2 segments will be tried again; last error: disk\x1b[2J\nfull");
+        assert_eq!((eta.retrying_segments, eta.last_error.as_deref()), (2, Some("disk full")));
     }
 
     /// Estimates a sweep of 6,000 files at 10 files/s. `blue_files` is tenant blue's urgent backlog, if the caller can

@@ -6,12 +6,12 @@ use protocol::v1;
 use types::Name;
 
 use crate::{
-    commands::names::{has_name, key_name},
-    render::plural,
+    names::{has_name, key_name},
+    text::plural,
 };
 
 /// Returns the hunts that match the filters, except retired and superseded ones, which have no pending work.
-pub(super) fn relevant_hunts(hunts: Vec<v1::Hunt>, ruleset: Option<&Name>, corpus: Option<&Name>) -> Vec<v1::Hunt> {
+pub fn relevant_hunts(hunts: Vec<v1::Hunt>, ruleset: Option<&Name>, corpus: Option<&Name>) -> Vec<v1::Hunt> {
     let wanted = |key: Option<&v1::Key>, wanted: Option<&Name>| wanted.is_none_or(|name| has_name(key, name.as_str()));
     let is_active = |state| !matches!(state, v1::HuntState::Retired | v1::HuntState::Superseded);
     let relevant = hunts.into_iter().filter(|hunt| {
@@ -21,7 +21,7 @@ pub(super) fn relevant_hunts(hunts: Vec<v1::Hunt>, ruleset: Option<&Name>, corpu
 }
 
 /// Returns the reasons why findings may be incomplete. Empty if every file has a result.
-pub(super) fn reasons(hunts: &[v1::Hunt]) -> Vec<String> {
+pub fn reasons(hunts: &[v1::Hunt]) -> Vec<String> {
     let mut reasons = Vec::new();
     let with_pending: Vec<_> = hunts.iter().filter(|hunt| hunt.pending_files > 0).collect();
     let pending = with_pending.iter().map(|hunt| hunt.pending_files).sum();

@@ -1,20 +1,22 @@
 //! `dragnet receipt --exceptions`: files without a result, and rules without a result for files that others match.
 
-mod source;
+use std::collections::BTreeSet;
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
+use client::{
+    RuleFailure,
+    exceptions::{self, Exceptions, FileException},
+    names,
+};
 use protocol::v1;
 use serde::Serialize;
-use types::{Exception, FileOrdinal, Name};
+use types::{Exception, Name};
 
-use super::{Context, names};
 use crate::{
+    commands::Context,
     render::{Out, file_name, one_line, plural},
     report::notify,
 };
-pub(super) use source::Exceptions;
 
 /// The reason shown for a file that has findings and no result from some rules.
 const MATCHED: &str = "matched";
@@ -38,12 +40,6 @@ struct Row<'a> {
     /// Rules that have no result for the file although other rules do.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     rules: Vec<RuleFailure<'a>>,
-}
-
-#[derive(Debug, Serialize)]
-struct RuleFailure<'a> {
-    rule: &'a str,
-    why: &'a str,
 }
 
 #[derive(Debug, Default)]
@@ -98,53 +94,41 @@ fn summarize(totals: &Totals, is_complete: bool, out: &mut Out) -> Result<()> {
 
 /// Prints the files of one segment.
 fn print_segment(details: &v1::ReadExceptionsResponse, totals: &mut Totals, out: &mut Out) -> Result<()> {
-    let invalid = "the leader's answer is not valid";
-    let listed = details.segment.as_ref().context(invalid)?;
-    let (ruleset, corpus) = (names::key_name(listed.ruleset.as_ref()), names::key_name(listed.corpus.as_ref()));
-    let version = listed.version.as_ref().context(invalid)?.number;
-    let segment = listed.segment.as_ref().context(invalid)?.ordinal;
-    let last_error = Some(listed.last_error.as_str()).filter(|error| !error.is_empty());
-    let mut files: BTreeMap<u32, (Option<Exception>, Vec<RuleFailure<'_>>)> = BTreeMap::new();
-    for excepted in &listed.files {
-        let (FileOrdinal(file), reason) = excepted.try_into().context(invalid)?;
-        files.insert(file, (Some(reason), Vec::new()));
-    }
-    for v1::RuleGap { file, rule, why } in &details.gaps {
-        let (reason, rules) = files.entry(*file).or_default();
-        if reason.is_none_or(can_result_from_rule_failure) {
-            rules.push(RuleFailure { rule, why });
-        }
-    }
-    for (file_index, (exception, rules)) in files {
-        let storage_reason = listed.reasons.iter().find(|reason| reason.files.binary_search(&file_index).is_ok());
-        let last_error = storage_reason.map(|reason| reason.reason.as_str()).or(last_error);
-        match exception {
+    for file in exceptions::files(details)? {
+        match file.exception {
             Some(_) => totals.excepted += 1,
             None => totals.matched += 1,
         }
-        let reason = exception.map_or_else(|| MATCHED.to_owned(), |exception| exception.to_string());
-        let key = details.names.get(&file_index);
-        if out.is_json() {
-            let name = key.map(|key| file_name(key));
-            let file = name.as_ref().map(|(file, _)| &**file);
-            let file_hex = name.as_ref().and_then(|(_, hex)| hex.as_deref());
-            out.object(&Row { ruleset, version, corpus, file, file_hex, reason: &reason, segment, last_error, rules })?;
-        } else {
-            let unnamed = || format!("<file {file_index} of segment {segment}>");
-            let file = key.map_or_else(unnamed, |key| corpus::display_key(key));
-            let cause = last_error
-                .filter(|_| storage_reason.is_some() || exception == Some(Exception::Abandoned))
-                .map(ToOwned::to_owned);
-            let why = rules.iter().map(|RuleFailure { rule, why }| format!("{rule} has no answer, {why}")).chain(cause);
-            let why = why.collect::<Vec<_>>().join("; ");
-            let because = if why.is_empty() { why } else { format!(": {}", one_line(&why)) };
-            out.line(format!("{reason:<10}  {corpus}/{file}  ({ruleset} v{version}){because}"))?;
-        }
+        if out.is_json() { print_json(file, out)? } else { out.line(format_file(&file))? }
     }
     Ok(())
 }
 
-/// Returns whether a file can get this outcome because some rules have no result for it and none matches.
-fn can_result_from_rule_failure(reason: Exception) -> bool {
-    matches!(reason, Exception::TimedOut | Exception::Crashed | Exception::Unreadable)
+fn print_json(file: FileException<'_>, out: &mut Out) -> Result<()> {
+    let name = file.key.map(file_name);
+    out.object(&Row {
+        ruleset: file.ruleset,
+        version: file.version,
+        corpus: file.corpus,
+        file: name.as_ref().map(|(name, _)| &**name),
+        file_hex: name.as_ref().and_then(|(_, hex)| hex.as_deref()),
+        reason: &reason(file.exception),
+        segment: file.segment,
+        last_error: file.storage_error.or(file.segment_error),
+        rules: file.rules,
+    })
+}
+
+fn format_file(file: &FileException<'_>) -> String {
+    let FileException { ruleset, version, corpus, segment, exception, .. } = *file;
+    let name = file.key.map_or_else(|| format!("<file {} of segment {segment}>", file.file), corpus::display_key);
+    let error = file.storage_error.or(file.segment_error.filter(|_| exception == Some(Exception::Abandoned)));
+    let failures = file.rules.iter().map(|RuleFailure { rule, why }| format!("rule {rule} failed: {why}"));
+    let causes = failures.chain(error.map(str::to_owned)).collect::<Vec<_>>().join("; ");
+    let causes = if causes.is_empty() { causes } else { format!(": {}", one_line(&causes)) };
+    format!("{:<10}  {corpus}/{name}  ({ruleset} v{version}){causes}", reason(exception))
+}
+
+fn reason(exception: Option<Exception>) -> String {
+    exception.map_or_else(|| MATCHED.to_owned(), |exception| exception.to_string())
 }

@@ -2,12 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use anyhow::{Context as _, Result};
 use findings::Finding;
 use protocol::{ConvertError, v1};
 use types::{CorpusKey, LeaseId, Name, RulesetKey, RulesetVersion, SegmentOrdinal, Timestamp};
 
-use super::{Glob, ObjectReader, SkippedObjects, skipped::CountMismatch};
+use super::{Glob, ObjectReader, SkippedObjects};
+use crate::{Error, Result};
 
 /// A filter for findings. A field that is `None` matches everything.
 #[derive(Debug, Default)]
@@ -38,17 +38,17 @@ pub struct ReadSummary {
 ///
 /// Each call gets the findings of one segment, sorted by file, provided that the leader lists a segment's objects
 /// consecutively. Only one segment's findings are held in memory.
-pub async fn read(
+pub async fn read<E: From<Error>>(
     mut reader: ObjectReader<'_>,
     filter: &Filter,
-    mut on_segment: impl FnMut(&[Finding]) -> Result<ControlFlow<()>>,
-) -> Result<ReadSummary> {
+    mut on_segment: impl FnMut(&[Finding]) -> Result<ControlFlow<()>, E>,
+) -> Result<ReadSummary, E> {
     let name = |name: &Option<Name>| name.as_ref().map(ToString::to_string).unwrap_or_default();
     let mut stream = reader.cluster().findings(name(&filter.ruleset), name(&filter.corpus)).await?;
     let mut segment: Option<(u32, u32)> = None;
     let mut rows: Vec<Finding> = Vec::new();
     let mut summary = ReadSummary::default();
-    while let Some(object) = stream.message().await.context("the answer broke off; run the command again")? {
+    while let Some(object) = stream.message().await.map_err(Error::interrupted)? {
         let position = (object.corpus_id, object.segment.as_ref().map_or(0, |segment| segment.ordinal));
         if segment.replace(position) != Some(position) && flush_segment(&mut rows, &mut on_segment)?.is_break() {
             return Ok(ReadSummary { stopped_early: true, ..summary });
@@ -67,10 +67,10 @@ pub async fn read(
     Ok(ReadSummary { stopped_early: flush_segment(&mut rows, &mut on_segment)?.is_break(), ..summary })
 }
 
-fn flush_segment(
+fn flush_segment<E>(
     rows: &mut Vec<Finding>,
-    on_segment: &mut impl FnMut(&[Finding]) -> Result<ControlFlow<()>>,
-) -> Result<ControlFlow<()>> {
+    on_segment: &mut impl FnMut(&[Finding]) -> Result<ControlFlow<()>, E>,
+) -> Result<ControlFlow<()>, E> {
     if rows.is_empty() {
         return Ok(ControlFlow::Continue(()));
     }
@@ -82,12 +82,13 @@ fn flush_segment(
 
 /// Fetches and decodes one object. Drops rows of any version or segment other than the one that the leader listed.
 pub(super) async fn fetch(object: &v1::FindingsObject, reader: &mut ObjectReader<'_>) -> Result<Vec<Finding>> {
-    let (key, version, segment) = object_key(object).context("the leader's answer is not valid")?;
-    let bytes = reader.get(object, &key).await.context("failed to read findings")?;
-    let mut rows = findings::decode(bytes.into()).with_context(|| format!("object {key} is not readable"))?;
+    let (key, version, segment) = object_key(object)?;
+    let bytes = reader.get(object, &key).await?;
+    let mut rows =
+        findings::decode(bytes.into()).map_err(|source| Error::DecodeFindings { key: key.clone(), source })?;
     rows.retain(|row| row.version == version.0 && row.segment == segment.0);
     if rows.len() != object.findings as usize {
-        return Err(CountMismatch { key, found: rows.len(), expected: object.findings }.into());
+        return Err(Error::CountMismatch { key, found: rows.len(), expected: object.findings });
     }
     Ok(rows)
 }

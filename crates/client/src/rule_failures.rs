@@ -3,9 +3,9 @@
 use protocol::v1;
 use serde::Serialize;
 
-use crate::render::plural;
+use crate::text::plural;
 
-/// The summary as `--json` prints it.
+/// The number of files for which some rules failed, and a sample of those rules.
 #[derive(Debug, Clone, Serialize)]
 pub struct RuleFailures<'a> {
     pub files: u64,
@@ -13,6 +13,7 @@ pub struct RuleFailures<'a> {
     pub rules: Vec<RuleFailure<'a>>,
 }
 
+/// A rule that has no result for a file, and the reason.
 #[derive(Debug, Clone, Serialize)]
 pub struct RuleFailure<'a> {
     pub rule: &'a str,
@@ -28,7 +29,7 @@ impl<'a> RuleFailures<'a> {
 
     /// Formats the summary as one line.
     pub fn text(&self) -> String {
-        let rules: Vec<_> = self.rules.iter().map(|RuleFailure { rule, why }| format!("{rule}, {why}")).collect();
-        format!("some rules have no answer about {} ({})", plural(self.files, "file"), rules.join("; "))
+        let rules: Vec<_> = self.rules.iter().map(|RuleFailure { rule, why }| format!("{rule}: {why}")).collect();
+        format!("some rules failed on {} ({})", plural(self.files, "file"), rules.join("; "))
     }
 }

@@ -1,11 +1,8 @@
 //! A temporary SQLite database that holds the tables for one query.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Arc, OnceLock},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context as _, Result};
+use client::text::{file_name, severity};
 use findings::{Finding, ndjson};
 use protocol::v1::{self, cell};
 use rusqlite::{
@@ -16,49 +13,41 @@ use rusqlite::{
 };
 use types::Digest;
 
-use super::shell::skip_blank;
-use crate::{
-    render::{file_name, findings::severity},
-    report::UsageError,
-    signals::{Interrupt, Interrupted},
-};
+use crate::{Error, QueryError, Result, lexer::skip_blank};
 
 /// Size of SQLite's page cache. Data that does not fit spills to a temporary file.
 const CACHE_KIB: u32 = 256 << 10;
-/// Number of SQLite instructions between checks for Ctrl-C. Each check is a system call.
+/// Number of SQLite instructions between checks for cancellation. A check may cost a system call.
 const STEPS_PER_CHECK: i32 = 10_000;
 /// The allowed pragmas, which only describe tables.
 const ALLOWED_PRAGMAS: [&str; 3] = ["table_info", "table_list", "table_xinfo"];
 
-const ONLY_SELECT: &str = "only SELECT is answered; nothing can be changed here";
-
-pub(super) struct Database {
+pub(crate) struct Database {
     connection: Connection,
     tables: Vec<v1::Table>,
-    interrupted: Arc<OnceLock<Interrupted>>,
 }
 
 /// The tables and columns that a query reads.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Reads(BTreeMap<String, BTreeSet<String>>);
+pub(crate) struct Reads(BTreeMap<String, BTreeSet<String>>);
 
 impl Reads {
-    pub(super) fn has(&self, table: &str) -> bool {
+    pub(crate) fn has(&self, table: &str) -> bool {
         self.0.contains_key(table)
     }
 
-    pub(super) fn has_column(&self, table: &str, column: &str) -> bool {
+    pub(crate) fn has_column(&self, table: &str, column: &str) -> bool {
         self.0.get(table).is_some_and(|columns| columns.contains(column))
     }
 
     /// Returns the tables that are fetched from a member, which are all except `findings`.
-    pub(super) fn member_tables(&self) -> Vec<String> {
+    pub(crate) fn member_tables(&self) -> Vec<String> {
         self.0.keys().filter(|table| *table != "findings").cloned().collect()
     }
 }
 
 /// Extends the members' schema with the data from object storage: `exceptions.name` and the `findings` table.
-pub(super) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
+pub(crate) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
     let column = |name: &str, integer| v1::Column { name: name.to_owned(), integer };
     if let Some(exceptions) = tables.iter_mut().find(|table| table.name == "exceptions") {
         exceptions.columns.push(column("name", false));
@@ -94,30 +83,23 @@ pub(super) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
 }
 
 impl Database {
-    pub(super) fn new(tables: Vec<v1::Table>) -> Result<Self> {
+    pub(crate) fn new(tables: Vec<v1::Table>) -> Result<Self> {
         // An empty name creates a temporary database, which SQLite writes to disk only when its cache is full.
-        let connection = Connection::open("").context("SQLite does not start")?;
+        let connection = Connection::open("")?;
         connection.execute_batch(&format!("pragma cache_size = -{CACHE_KIB}; pragma journal_mode = off"))?;
         for table in &tables {
             connection.execute_batch(&create_table(table))?;
         }
-        Ok(Self { connection, tables, interrupted: Arc::default() })
+        Ok(Self { connection, tables })
     }
 
-    /// Makes a running query fail on a signal. SQLite has to poll for it, because the query blocks the only thread.
-    pub(super) fn stop_at(&mut self, interrupt: Arc<Interrupt>) -> Result<()> {
-        let interrupted = Arc::clone(&self.interrupted);
-        let must_stop = move || interrupt.try_recv().is_some_and(|signal| interrupted.set(signal).is_ok());
-        Ok(self.connection.progress_handler(STEPS_PER_CHECK, Some(must_stop))?)
-    }
-
-    /// Returns the signal that stopped the query, if any.
-    pub(super) fn interrupted(&self) -> Option<Interrupted> {
-        self.interrupted.get().copied()
+    /// Makes a running query fail once `should_stop` returns true.
+    pub(crate) fn stop_when(&mut self, should_stop: impl FnMut() -> bool + Send + 'static) -> Result<()> {
+        Ok(self.connection.progress_handler(STEPS_PER_CHECK, Some(should_stop))?)
     }
 
     /// Returns the tables and columns that the query reads. Fails if it is not a SELECT or uses unknown names.
-    pub(super) fn reads(&mut self, query: &str) -> Result<Reads> {
+    pub(crate) fn reads(&mut self, query: &str) -> Result<Reads> {
         self.connection.authorizer(Some(|context: AuthContext<'_>| match context.action {
             AuthAction::Read { .. } | AuthAction::Select | AuthAction::Recursive | AuthAction::Function { .. } => {
                 Authorization::Allow
@@ -130,12 +112,12 @@ impl Database {
         let (is_readonly, is_explain) = prepared?;
         // SQLite does not ask the authorizer about VACUUM INTO.
         if !is_readonly {
-            return Err(UsageError(ONLY_SELECT.to_owned()).into());
+            return Err(QueryError::NotSelect.into());
         }
         if is_explain {
             return Ok(Reads::default());
         }
-        self.compiled_reads(query).context("failed to find the tables that the query reads")
+        self.compiled_reads(query)
     }
 
     /// Extracts tables and columns from the query's bytecode (<https://sqlite.org/opcode.html>), which does not depend
@@ -172,33 +154,32 @@ impl Database {
         Ok(reads)
     }
 
-    pub(super) fn prepare(&self, query: &str) -> Result<Statement<'_>> {
+    pub(crate) fn prepare(&self, query: &str) -> Result<Statement<'_>> {
         let query = query.trim();
         if query.trim_matches(';').is_empty() {
-            return Err(UsageError("there is no query; try: dragnet sql 'select * from hunts'".to_owned()).into());
+            return Err(QueryError::Empty.into());
         }
-        self.connection.prepare(query).map_err(|error| UsageError(self.describe_error(&error)).into())
+        self.connection.prepare(query).map_err(|error| self.classify(error).into())
     }
 
-    fn describe_error(&self, error: &rusqlite::Error) -> String {
-        let names = || self.tables.iter().map(|table| table.name.as_str()).collect::<Vec<_>>().join(", ");
-        let text = match error {
-            rusqlite::Error::MultipleStatement => return "one query at a time; the shell takes several".to_owned(),
-            rusqlite::Error::SqlInputError { msg, .. } => msg.clone(),
-            rusqlite::Error::SqliteFailure(_, Some(text)) => text.clone(),
+    fn classify(&self, error: rusqlite::Error) -> QueryError {
+        let message = match error {
+            rusqlite::Error::MultipleStatement => return QueryError::MultipleStatements,
+            rusqlite::Error::SqlInputError { msg, .. } | rusqlite::Error::SqliteFailure(_, Some(msg)) => msg,
             other => other.to_string(),
         };
-        match text.as_str() {
-            "not authorized" => ONLY_SELECT.to_owned(),
-            text if text.starts_with("no such table") => format!("{text}; there are {}", names()),
-            text if text.starts_with("no such column") => {
-                format!("{text}; `dragnet sql .tables` lists the columns, and text stands in 'single quotes'")
-            }
-            text => text.to_owned(),
+        if message == "not authorized" {
+            QueryError::NotSelect
+        } else if message.starts_with("no such table") {
+            QueryError::UnknownTable { message, tables: self.tables.iter().map(|table| table.name.clone()).collect() }
+        } else if message.starts_with("no such column") {
+            QueryError::UnknownColumn(message)
+        } else {
+            QueryError::Other(message)
         }
     }
 
-    pub(super) fn insert(&mut self, rows: v1::TableRows) -> Result<()> {
+    pub(crate) fn insert(&mut self, rows: v1::TableRows) -> Result<()> {
         let v1::TableRows { table, rows } = rows;
         let cell = |cell: v1::Cell| match cell.value {
             Some(cell::Value::Integer(integer)) => Value::Integer(integer),
@@ -209,7 +190,7 @@ impl Database {
     }
 
     /// Inserts the findings of one segment. `gone` lists the segment's deleted or changed files in ascending order.
-    pub(super) fn insert_findings(&mut self, findings: &[Finding], gone: &[u32], reads: &Reads) -> Result<()> {
+    pub(crate) fn insert_findings(&mut self, findings: &[Finding], gone: &[u32], reads: &Reads) -> Result<()> {
         let text = |text: &str| Value::Text(text.to_owned());
         let integer = |number: u64| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
         let matches_wanted = reads.has_column("findings", "matches");
@@ -243,31 +224,30 @@ impl Database {
     fn insert_into(&mut self, table: &str, rows: impl Iterator<Item = Vec<Value>>) -> Result<()> {
         let mut rows = rows.peekable();
         let Some(cells) = rows.peek().map(Vec::len) else { return Ok(()) };
-        let schema =
-            self.tables.iter().find(|schema| schema.name == table).context("the member's answer is not valid")?;
+        let schema = self.tables.iter().find(|schema| schema.name == table).ok_or(Error::InvalidResponse)?;
         let names = schema.columns.iter().take(cells).map(|column| quoted(&column.name)).collect::<Vec<_>>().join(", ");
         let placeholders = vec!["?"; cells].join(", ");
         let transaction = self.connection.transaction()?;
         let insert = format!("insert into {} ({names}) values ({placeholders})", quoted(table));
         let mut insert = transaction.prepare(&insert)?;
         for row in rows {
-            insert.execute(params_from_iter(row)).context("the member's answer is not valid")?;
+            insert.execute(params_from_iter(row))?;
         }
         drop(insert);
         Ok(transaction.commit()?)
     }
 
     /// Returns the manifests that rows of `exceptions` refer to, and prepares for [`Database::set_exception_names`].
-    pub(super) fn exception_manifests(&self) -> Result<BTreeSet<Digest>> {
+    pub(crate) fn exception_manifests(&self) -> Result<BTreeSet<Digest>> {
         self.connection.execute_batch("create index exceptions_by_manifest on exceptions (manifest, file)")?;
         let mut select =
             self.connection.prepare("select distinct manifest from exceptions where manifest is not null")?;
         let manifests = select.query_map([], |row| row.get::<_, String>(0))?;
-        manifests.map(|digest| Ok(digest?.parse()?)).collect()
+        manifests.map(|digest| digest?.parse().map_err(|_| Error::InvalidResponse)).collect()
     }
 
     /// Fills in the names of the exceptions in one segment. `key_of` returns a file's path by its index in the segment.
-    pub(super) fn set_exception_names<'a>(
+    pub(crate) fn set_exception_names<'a>(
         &mut self,
         manifest: &Digest,
         key_of: impl Fn(u32) -> Option<&'a [u8]>,
@@ -284,7 +264,8 @@ impl Database {
     }
 }
 
-pub(super) fn create_table(table: &v1::Table) -> String {
+/// Returns the CREATE TABLE statement of a table.
+pub fn create_table(table: &v1::Table) -> String {
     let column = |column: &v1::Column| {
         let kind = if column.integer { "integer" } else { "text" };
         format!("{} {kind}", quoted(&column.name))
@@ -388,9 +369,9 @@ mod tests {
     #[test]
     fn errors_include_hints() {
         assert!(error_for("select * from hunt").contains("hunts, members, findings"));
-        assert!(error_for("select rule from hunts").contains(".tables"));
+        assert!(error_for("select rule from hunts").contains("no such column"));
         assert!(error_for("select 1; select 2").contains("one query at a time"));
         assert!(error_for("selct").contains("syntax error"));
-        assert!(error_for(" ; ").contains("there is no query"));
+        assert!(error_for(" ; ").contains("the query is empty"));
     }
 }

@@ -1,0 +1,158 @@
+//! Formats receipts as text.
+
+use client::receipt::Receipt;
+
+use super::{bytes, count, elapsed, plural, skipped, utc};
+
+/// Formats a receipt as text: a heading, then the terms and their total.
+pub fn text(receipt: &Receipt<'_>) -> String {
+    let mut lines = vec![
+        format!("{} in {}: {}", receipt.ruleset, receipt.corpus, receipt.state.replace('_', " ")),
+        format!("  rules    version {}, sha256:{}", receipt.version, receipt.digest),
+        format!("  time     {}", times(receipt)),
+        format!(
+            "  bytes    {} stored, {} given to the engine; {}",
+            bytes(receipt.stored_bytes),
+            bytes(receipt.scanned_bytes),
+            plural(receipt.findings, "finding")
+        ),
+    ];
+    lines.extend(sum(&receipt.terms(), receipt.stored_files, "stored"));
+    if receipt.missing_files > 0 {
+        let missing = plural(receipt.missing_files, "file");
+        lines.push(format!("  not confirmed gone: {missing}; those that a listing still finds are scanned again"));
+    }
+    if receipt.not_listed.total() > 0 {
+        let skipped_text = skipped::text(receipt.not_listed);
+        lines.push(format!("  not listed: {skipped_text} (dragnet corpus show {})", receipt.corpus));
+    }
+    if let Some(error) = receipt.listing_error {
+        lines.push(format!("  listing failed: {error}"));
+    }
+    if let Some(gaps) = &receipt.without_some_rules {
+        lines.push(format!("  {}: dragnet receipt --exceptions", gaps.text()));
+    }
+    lines.join("\n")
+}
+
+fn times(receipt: &Receipt<'_>) -> String {
+    let from = utc(receipt.started_at_ms);
+    // No rate is shown, because the interval includes an unknown amount of idle time.
+    match (receipt.time(), receipt.caught_up_at_ms) {
+        (Some(time), Some(caught_up)) => {
+            format!("started {from}, last caught up {} ({} later)", utc(caught_up), elapsed(time))
+        }
+        _ => format!("started {from}, not caught up yet"),
+    }
+}
+
+/// Formats terms and their total as lines. `stored` is the label of `expected_total`.
+pub fn sum(terms: &[(u64, &str)], expected_total: u64, stored: &str) -> Vec<String> {
+    let sum: u64 = terms.iter().map(|(files, _)| files).sum();
+    let width = count(expected_total.max(sum)).len() + 2;
+    let term = |(index, (files, label)): (usize, &(u64, &str))| {
+        let (head, sign) = if index == 0 { ("files", ' ') } else { ("", '+') };
+        format!("  {head:5}  {sign} {:>width$} {label}", count(*files))
+    };
+    let mut lines: Vec<_> = terms.iter().enumerate().map(term).collect();
+    lines.push(format!("           {}", "─".repeat(width)));
+    let conclusion = match sum == expected_total {
+        true => format!("{stored}; the sum adds up"),
+        false => format!("is the sum, but {} are {stored}: THE RECEIPT DOES NOT ADD UP", count(expected_total)),
+    };
+    lines.push(format!("         = {:>width$} {conclusion}", count(sum)));
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::v1;
+
+    use super::*;
+
+    fn hunt() -> v1::Hunt {
+        let key = |name: &str| Some(v1::Key { tenant: "default".to_owned(), name: name.to_owned() });
+        let version = v1::VersionRef { number: 2, digest: vec![0xab; 32] };
+        v1::Hunt {
+            ruleset: key("webshells"),
+            corpus: key("programs"),
+            version: Some(v1::RulesetVersion { version: Some(version), ..v1::RulesetVersion::default() }),
+            state: v1::HuntState::CaughtUp.into(),
+            stored_files: 12_345,
+            stored_bytes: 1 << 30,
+            outcomes: Some(v1::OutcomeCounts {
+                matched: 23,
+                clean: 12_300,
+                too_large: 2,
+                ..v1::OutcomeCounts::default()
+            }),
+            pending_files: 20,
+            scanned_bytes: 1 << 30,
+            findings: 24,
+            started_at_ms: 1_795_355_063_000,
+            caught_up_at_ms: Some(1_795_355_073_000),
+            ..v1::Hunt::default()
+        }
+    }
+
+    #[test]
+    fn text_shows_terms_and_total() {
+        let hunt = hunt();
+        let receipt = Receipt::from_hunt(&hunt).unwrap();
+        assert!(receipt.adds_up());
+        let text = text(&receipt);
+        let expected = "\
+  files          23 matched
+         +   12,300 clean
+         +        0 timed out
+         +        0 crashed the scanner
+         +        2 too large
+         +        0 unreadable
+         +        0 gone before the scan
+         +        0 abandoned after failed attempts
+         +       20 pending
+           ────────
+         =   12,345 stored; the sum adds up";
+        assert!(text.ends_with(expected), "{text}");
+        let times = "started 2026-11-22 13:44:23Z, last caught up 2026-11-22 13:44:33Z (10 s later)";
+        assert!(text.contains(times), "{text}");
+    }
+
+    #[test]
+    fn unlisted_entries_follow_the_total() {
+        let mut hunt = hunt();
+        hunt.skipped = Some(v1::Skipped { unreadable: 1, symlinks: 2, ..v1::Skipped::default() });
+        hunt.listing_error = "the folder is gone".to_owned();
+        let receipt = Receipt::from_hunt(&hunt).unwrap();
+        let expected = "\
+ stored; the sum adds up
+  not listed: 1 folder or file unreadable, 2 symbolic links (dragnet corpus show programs)
+  listing failed: the folder is gone";
+        assert!(text(&receipt).ends_with(expected), "{}", text(&receipt));
+        let object = serde_json::to_value(receipt).unwrap();
+        assert_eq!((&object["not_listed"]["symlinks"], &object["not_listed"]["special"]), (&2.into(), &0.into()));
+        assert_eq!(object["listing_error"], "the folder is gone");
+    }
+
+    #[test]
+    fn rule_failures_are_shown_with_a_hint() {
+        let mut hunt = hunt();
+        assert!(serde_json::to_value(Receipt::from_hunt(&hunt).unwrap()).unwrap().get("without_some_rules").is_none());
+        let rules = vec![v1::RuleWithoutAnswer { rule: "slow".to_owned(), why: "it took too long".to_owned() }];
+        hunt.gaps = Some(v1::Gaps { files: 2, rules });
+        let receipt = Receipt::from_hunt(&hunt).unwrap();
+        let expected = "some rules failed on 2 files (slow: it took too long): dragnet receipt --exceptions";
+        assert!(text(&receipt).ends_with(expected), "{}", text(&receipt));
+        let object = serde_json::to_value(receipt).unwrap();
+        assert_eq!(object["without_some_rules"]["rules"][0]["rule"], "slow");
+    }
+
+    #[test]
+    fn mismatched_total_is_flagged() {
+        let mut hunt = hunt();
+        hunt.stored_files += 1;
+        let receipt = Receipt::from_hunt(&hunt).unwrap();
+        assert!(!receipt.adds_up());
+        assert!(text(&receipt).contains("DOES NOT ADD UP"));
+    }
+}

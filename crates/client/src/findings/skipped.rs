@@ -1,0 +1,71 @@
+//! Skips missing or corrupt findings objects, so that a caller can use the rest and fail at the end.
+
+use std::time::Duration;
+
+use findings::Finding;
+use protocol::v1::{self, storage_client::StorageClient};
+
+use super::{ObjectReader, read::fetch};
+use crate::{Cluster, Error, ErrorKind, Notice, Result, names::key_name};
+
+/// Maximum number of damaged objects to report. The leader finds any others itself.
+const MAX_REPORTED: u64 = 10;
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The findings objects that could not be read.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub struct SkippedObjects {
+    objects: u64,
+    findings: u64,
+}
+
+impl SkippedObjects {
+    /// Returns the rows of an object, or none if it is lost. A failure of the whole storage is an error.
+    pub async fn fetch(&mut self, object: &v1::FindingsObject, reader: &mut ObjectReader<'_>) -> Result<Vec<Finding>> {
+        let cause = match fetch(object, reader).await {
+            Err(error) if is_lost_object(&error) => error,
+            other => return other,
+        };
+        self.objects += 1;
+        self.findings += u64::from(object.findings);
+        if self.objects <= MAX_REPORTED {
+            report(reader.cluster(), object, cause).await;
+        }
+        Ok(Vec::new())
+    }
+
+    pub fn is_empty(self) -> bool {
+        self.objects == 0
+    }
+
+    /// Returns [`Error::Incomplete`] if anything was skipped.
+    pub fn check(self) -> Result<()> {
+        let Self { objects, findings } = self;
+        if self.is_empty() { Ok(()) } else { Err(Error::Incomplete { findings, objects }) }
+    }
+}
+
+/// Reports a lost object to the notice handler and to the leader.
+async fn report(cluster: &Cluster, object: &v1::FindingsObject, cause: Error) {
+    let (ruleset, corpus) = (key_name(object.ruleset.as_ref()).to_owned(), key_name(object.corpus.as_ref()).to_owned());
+    let segment = object.segment.as_ref().map_or(0, |segment| segment.ordinal);
+    cluster.notify(Notice::SkippedFindings { ruleset, corpus, segment, findings: object.findings, cause });
+    let request = v1::VerifySegmentRequest { tenant: String::new(), corpus_id: object.corpus_id, segment };
+    let verify = |channel| {
+        let request = request.clone();
+        async move { StorageClient::new(channel).verify_segment(request).await }
+    };
+    // Ignore errors: the call only speeds up the repair, and older leaders do not implement it.
+    let _ = cluster.leader().call(REPORT_TIMEOUT, verify).await;
+}
+
+fn is_lost_object(error: &Error) -> bool {
+    use findings::Error::{Corrupt, Read};
+    let is_lost = matches!(
+        error,
+        Error::CountMismatch { .. }
+            | Error::DecodeFindings { source: Corrupt { .. } | Read { .. }, .. }
+            | Error::ReadObject { source: store::Error::NotFound { .. }, .. }
+    );
+    is_lost || (error.is_rejected() && error.kind() == ErrorKind::NotFound)
+}

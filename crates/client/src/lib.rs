@@ -1,0 +1,32 @@
+//! A client for a Dragnet cluster.
+//!
+//! [`Cluster`] sends requests to the current leader. The modules turn the responses into receipts, ETAs, exceptions
+//! and findings, so that every front end shows the same results.
+//!
+//! This crate prints nothing. A failure is an [`Error`], which [`Error::kind`] classifies. Events that do not fail a
+//! call are passed to the handler set with [`Cluster::with_notice_handler`].
+
+mod cluster;
+mod error;
+pub mod eta;
+pub mod exceptions;
+pub mod findings;
+mod members;
+pub mod names;
+mod notice;
+pub mod receipt;
+mod rule_failures;
+mod status;
+pub mod storage;
+mod stream;
+pub mod text;
+mod watch;
+
+pub use cluster::Cluster;
+pub use error::{Error, ErrorKind, Result};
+pub use members::Members;
+pub use notice::Notice;
+pub use rule_failures::{RuleFailure, RuleFailures};
+pub use status::{member_status, required_trust_domain};
+pub use stream::next_message;
+pub use watch::HuntWatch;

@@ -1,0 +1,100 @@
+//! Orders a cluster's members for work that any of them can do, so that it is kept off the leader where possible.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use protocol::{client::Error as CallError, v1};
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+use crate::{Cluster, Error, Notice, Result, status::brief_status};
+
+/// Timeout for finding a leader, the same as for other requests.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(150);
+/// A member that has had no contact with the leader for this long is tried after other followers.
+const MAX_SILENCE_MS: u64 = 2_000;
+
+/// The members of a cluster, in the order in which to try them.
+#[derive(Debug)]
+pub struct Members {
+    /// Member addresses, followers first.
+    pub addresses: Vec<String>,
+    /// The leader's address, if one is known.
+    pub leader: Option<String>,
+    /// The leader's applied index, or that of the member that responded if there is no leader.
+    pub log_index: u64,
+}
+
+impl Members {
+    /// Discovers the members. Without a leader, uses any member's view and reports [`Notice::StaleRead`].
+    pub async fn find(cluster: &Cluster) -> Result<Self> {
+        // Each member that is contacted through a tunnel needs its own kubectl process.
+        if cluster.dialer().has_tunnel()
+            && let Ok(status) = cluster.find_leader(SEARCH_TIMEOUT).await
+        {
+            return Ok(Self { leader: cluster.leader().known_leader().await, ..Self::from_status(cluster, &status) });
+        }
+        let started = Instant::now();
+        loop {
+            let mut responses =
+                join_all(cluster.addresses().iter().map(|address| brief_status(cluster.dialer(), address))).await;
+            let with_leader = responses.iter().flatten().find(|status| !status.leader_address.is_empty());
+            if let Some(leader) = with_leader.map(|status| status.leader_address.clone())
+                && current_leader(responses.iter().flatten()).is_none()
+            {
+                responses.push(brief_status(cluster.dialer(), &leader).await);
+            }
+            if let Some(status) = current_leader(responses.iter().flatten()) {
+                return Ok(Self::from_status(cluster, status));
+            }
+            if let Some(status) = responses.iter().flatten().next() {
+                cluster.notify(Notice::StaleRead);
+                return Ok(Self::from_status(cluster, status));
+            }
+            if started.elapsed() + RETRY_INTERVAL >= SEARCH_TIMEOUT {
+                let source =
+                    responses.into_iter().find_map(Result::err).unwrap_or_else(|| Status::unavailable("no response"));
+                let (waited, addresses) = (started.elapsed(), cluster.addresses().join(", "));
+                let error = CallError::NoLeader { waited, addresses, source: Box::new(source) };
+                return Err(Error::request("find the cluster's members")(error));
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    fn from_status(cluster: &Cluster, status: &v1::StatusResponse) -> Self {
+        let rank =
+            |member: &&v1::Member| (member.leader, member.silent_ms.is_none_or(|silent| silent > MAX_SILENCE_MS));
+        let mut members: Vec<_> = status.members.iter().collect();
+        members.sort_by_key(rank);
+        let mut addresses: Vec<_> = members.into_iter().map(|member| member.address.clone()).collect();
+        // The addresses given by the user may be reachable when the advertised ones are not.
+        let configured = cluster.addresses().iter().filter(|address| !addresses.contains(address)).cloned();
+        addresses.extend(configured.collect::<Vec<_>>());
+        let leader = Some(status.leader_address.clone()).filter(|address| !address.is_empty());
+        Self { addresses, leader, log_index: status.applied_index }
+    }
+}
+
+/// Returns the self-reported leader with the highest term. Ignores nodes that await a role, whose own ID and leader ID
+/// are both 0.
+fn current_leader<'a>(members: impl Iterator<Item = &'a v1::StatusResponse>) -> Option<&'a v1::StatusResponse> {
+    members
+        .filter(|member| member.leader_id != 0 && member.node_id == member.leader_id)
+        .max_by_key(|member| member.term)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leader_with_highest_term_wins() {
+        let member = |node_id, leader_id, term| v1::StatusResponse { node_id, leader_id, term, ..Default::default() };
+        let newcomer = member(0, 0, 0);
+        assert_eq!(current_leader([&newcomer, &member(2, 1, 7)].into_iter()), None);
+        let (deposed, elected) = (member(1, 1, 7), member(3, 3, 8));
+        assert_eq!(current_leader([&newcomer, &deposed, &elected, &deposed].into_iter()), Some(&elected));
+    }
+}

@@ -1,0 +1,33 @@
+//! Events that a user should see although the call that caused them continues.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use crate::Error;
+
+/// A non-fatal event during a call.
+#[derive(Debug)]
+pub enum Notice {
+    /// A watch found no leader, and retries for up to `timeout`.
+    WaitingForLeader { timeout: Duration },
+    /// No leader is reachable, so the state comes from a member that may be behind.
+    StaleRead,
+    /// The object storage cannot be read directly, so findings are read through the leader.
+    ReadingThroughLeader { cause: Error },
+    /// A missing or corrupt findings object was skipped. Only the first few are reported.
+    SkippedFindings { ruleset: String, corpus: String, segment: u32, findings: u32, cause: Error },
+}
+
+/// The receiver of a client's notices.
+pub(crate) struct NoticeHandler(pub(crate) Arc<dyn Fn(Notice) + Send + Sync>);
+
+impl Default for NoticeHandler {
+    fn default() -> Self {
+        Self(Arc::new(drop))
+    }
+}
+
+impl fmt::Debug for NoticeHandler {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("NoticeHandler")
+    }
+}

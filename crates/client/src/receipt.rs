@@ -1,0 +1,177 @@
+//! Receipts: the coverage reports of hunts, which account for every file.
+
+use std::time::Duration;
+
+use protocol::{ConvertError, v1};
+use serde::Serialize;
+use types::{Digest, OutcomeCounts, Skipped};
+
+use crate::{Result, RuleFailures};
+
+/// A hunt's receipt. Its serialized form is a public format.
+#[derive(Debug, Clone, Serialize)]
+pub struct Receipt<'a> {
+    pub tenant: &'a str,
+    pub ruleset: &'a str,
+    pub corpus: &'a str,
+    pub version: u32,
+    pub digest: Digest,
+    pub state: &'static str,
+    pub stored_files: u64,
+    pub stored_bytes: u64,
+    #[serde(flatten)]
+    pub outcomes: OutcomeCounts,
+    pub pending_files: u64,
+    pub findings: u64,
+    pub done_bytes: u64,
+    pub scanned_bytes: u64,
+    pub started_at_ms: u64,
+    pub caught_up_at_ms: Option<u64>,
+    /// Files counted as gone that no listing has confirmed yet.
+    pub missing_files: u64,
+    /// Entries that the listing skipped. They are not counted in `stored_files`.
+    pub not_listed: Skipped,
+    pub listing_error: Option<&'a str>,
+    /// Files of any outcome for which only some rules have a result. Not a term of the sum.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub without_some_rules: Option<RuleFailures<'a>>,
+}
+
+impl<'a> Receipt<'a> {
+    pub fn from_hunt(hunt: &'a v1::Hunt) -> Result<Self> {
+        let missing = ConvertError::missing;
+        let ruleset = hunt.ruleset.as_ref().ok_or_else(missing("ruleset"))?;
+        let corpus = hunt.corpus.as_ref().ok_or_else(missing("corpus"))?;
+        let version = hunt.version.as_ref().and_then(|it| it.version.as_ref()).ok_or_else(missing("version"))?;
+        Ok(Self {
+            tenant: &ruleset.tenant,
+            ruleset: &ruleset.name,
+            corpus: &corpus.name,
+            version: version.number,
+            digest: version.digest()?,
+            state: state_name(hunt.state()),
+            stored_files: hunt.stored_files,
+            stored_bytes: hunt.stored_bytes,
+            outcomes: hunt.outcomes.unwrap_or_default().into(),
+            pending_files: hunt.pending_files,
+            findings: hunt.findings,
+            done_bytes: hunt.done_bytes,
+            scanned_bytes: hunt.scanned_bytes,
+            started_at_ms: hunt.started_at_ms,
+            caught_up_at_ms: hunt.caught_up_at_ms,
+            missing_files: hunt.missing_files,
+            not_listed: hunt.skipped.unwrap_or_default().into(),
+            listing_error: Some(hunt.listing_error.as_str()).filter(|error| !error.is_empty()),
+            without_some_rules: RuleFailures::from_proto(hunt.gaps.as_ref()),
+        })
+    }
+
+    /// Returns the file count and label of each term of the sum, in display order.
+    pub fn terms(&self) -> [(u64, &'static str); 9] {
+        let OutcomeCounts { matched, clean, timed_out, crashed, too_large, unreadable, gone, abandoned } =
+            self.outcomes;
+        [
+            (matched, "matched"),
+            (clean, "clean"),
+            (timed_out, "timed out"),
+            (crashed, "crashed the scanner"),
+            (too_large, "too large"),
+            (unreadable, "unreadable"),
+            (gone, "gone before the scan"),
+            (abandoned, "abandoned after failed attempts"),
+            (self.pending_files, "pending"),
+        ]
+    }
+
+    /// Returns the total of the terms.
+    pub fn sum(&self) -> u64 {
+        self.terms().iter().map(|(files, _)| files).sum()
+    }
+
+    /// Returns whether the terms account for exactly the stored files. A mismatch is a bug.
+    pub fn adds_up(&self) -> bool {
+        self.sum() == self.stored_files
+    }
+
+    /// Returns the number of files that have an outcome.
+    pub fn done_files(&self) -> u64 {
+        self.stored_files.saturating_sub(self.pending_files)
+    }
+
+    /// Returns the number of files that have no result and will not be retried automatically.
+    pub fn exceptions(&self) -> u64 {
+        self.outcomes.excepted()
+    }
+
+    /// Returns the time from the push until the hunt last caught up, including any wait for new files.
+    pub fn time(&self) -> Option<Duration> {
+        Some(Duration::from_millis(self.caught_up_at_ms?.saturating_sub(self.started_at_ms)))
+    }
+}
+
+/// Returns whether the corpus has been listed completely and every file has an outcome.
+pub fn is_caught_up(hunt: &v1::Hunt) -> bool {
+    hunt.state() == v1::HuntState::CaughtUp && hunt.pending_files == 0
+}
+
+/// Returns the name of a hunt's state, as it appears in JSON.
+pub fn state_name(state: v1::HuntState) -> &'static str {
+    match state {
+        v1::HuntState::Unspecified => "unknown",
+        v1::HuntState::Running => "running",
+        v1::HuntState::CaughtUp => "caught_up",
+        v1::HuntState::Paused => "paused",
+        v1::HuntState::Superseded => "superseded",
+        v1::HuntState::Retired => "retired",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hunt() -> v1::Hunt {
+        let key = |name: &str| Some(v1::Key { tenant: "default".to_owned(), name: name.to_owned() });
+        let version = v1::VersionRef { number: 2, digest: vec![0xab; 32] };
+        v1::Hunt {
+            ruleset: key("webshells"),
+            corpus: key("programs"),
+            version: Some(v1::RulesetVersion { version: Some(version), ..v1::RulesetVersion::default() }),
+            state: v1::HuntState::CaughtUp.into(),
+            stored_files: 12_345,
+            stored_bytes: 1 << 30,
+            outcomes: Some(v1::OutcomeCounts {
+                matched: 23,
+                clean: 12_300,
+                too_large: 2,
+                ..v1::OutcomeCounts::default()
+            }),
+            pending_files: 20,
+            scanned_bytes: 1 << 30,
+            findings: 24,
+            started_at_ms: 1_795_355_063_000,
+            caught_up_at_ms: Some(1_795_355_073_000),
+            ..v1::Hunt::default()
+        }
+    }
+
+    #[test]
+    fn json_has_every_term() {
+        let hunt = hunt();
+        let object = serde_json::to_value(Receipt::from_hunt(&hunt).unwrap()).unwrap();
+        let terms = [
+            "matched",
+            "clean",
+            "timed_out",
+            "crashed",
+            "too_large",
+            "unreadable",
+            "gone",
+            "abandoned",
+            "pending_files",
+        ];
+        let sum: u64 = terms.iter().map(|term| object[term].as_u64().unwrap()).sum();
+        assert_eq!(object["stored_files"], sum);
+        assert_eq!(object["digest"], "ab".repeat(32));
+    }
+}

@@ -1,0 +1,60 @@
+//! Status requests to individual members, which work without a leader.
+
+use std::time::Duration;
+
+use futures::future::select_ok;
+use protocol::{
+    DOMAIN_METADATA,
+    client::is_retryable,
+    dialer::Dialer,
+    v1::{self, cluster_client::ClusterClient},
+};
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+use crate::{Error, Result};
+
+/// Timeout for a status request, which a member serves from memory.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns the status of one member, which need not be the leader.
+pub async fn member_status(dialer: &Dialer, address: &str) -> Result<v1::StatusResponse> {
+    let mut client = ClusterClient::new(dialer.channel(address).map_err(Error::request("connect"))?);
+    let time_limit = dialer.timeout(STATUS_TIMEOUT);
+    let response = timeout(time_limit, client.status(v1::StatusRequest { brief: false })).await;
+    match response.map_err(|_| Error::Timeout(time_limit))? {
+        Ok(response) => Ok(response.into_inner()),
+        Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated) => {
+            Err(Error::AccessDenied(Box::new(status)))
+        }
+        Err(status) => Err(Error::Member { address: address.to_owned(), source: Box::new(status) }),
+    }
+}
+
+/// Returns a member's status without its sessions and backlog.
+pub(crate) async fn brief_status(dialer: &Dialer, address: &str) -> Result<v1::StatusResponse, Status> {
+    let channel = dialer.channel(address).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let mut client = ClusterClient::new(channel);
+    let response = timeout(dialer.timeout(STATUS_TIMEOUT), client.status(v1::StatusRequest { brief: true })).await;
+    Ok(response.unwrap_or_else(|_| Err(Status::deadline_exceeded("the request timed out")))?.into_inner())
+}
+
+/// Returns the cluster's trust domain if it requires a client certificate. Returns `None` if it does not, or if no
+/// member responds.
+pub async fn required_trust_domain(addresses: &[String]) -> Option<String> {
+    let (domain, _) = select_ok(addresses.iter().map(|address| Box::pin(probe_trust_domain(address)))).await.ok()?;
+    domain
+}
+
+/// Returns the trust domain that one member requires, or an error if the member is unreachable.
+async fn probe_trust_domain(address: &str) -> Result<Option<String>, ()> {
+    let mut client = ClusterClient::new(Dialer::default().channel(address).map_err(drop)?);
+    match timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true })).await.map_err(drop)? {
+        Err(status) if status.code() == Code::Unauthenticated => {
+            let domain = status.metadata().get(DOMAIN_METADATA).and_then(|domain| domain.to_str().ok());
+            Ok(domain.map(str::to_owned))
+        }
+        Err(status) if is_retryable(&status) => Err(()),
+        Ok(_) | Err(_) => Ok(None),
+    }
+}

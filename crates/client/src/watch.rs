@@ -1,0 +1,92 @@
+//! A stream of changes to a tenant's hunts.
+
+use std::time::Duration;
+
+use futures::{Stream, stream};
+use protocol::{
+    client::{Error as CallError, is_connection_refused, is_transport_error},
+    v1,
+};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Streaming;
+
+use crate::{Cluster, Error, Notice, Result, cluster::REQUEST_TIMEOUT};
+
+/// Time for which a watch retries, so that it survives elections and restarts.
+const WATCH_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Minimum interval between watch updates from the leader.
+const WATCH_INTERVAL_MS: u64 = 250;
+/// Idle time after which a watch reconnects. A watch without changes is silent, so its connection may be dead.
+const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A watch on hunts that reconnects after connection failures and elections.
+#[derive(Debug)]
+pub struct HuntWatch<'a> {
+    cluster: &'a Cluster,
+    stream: Option<Streaming<v1::ListHuntsResponse>>,
+    has_connected: bool,
+}
+
+impl<'a> HuntWatch<'a> {
+    pub(crate) fn new(cluster: &'a Cluster) -> Self {
+        Self { cluster, stream: None, has_connected: false }
+    }
+
+    /// Returns an endless stream that yields the hunts after each change. Polling it in `select!` does not restart the
+    /// search for a leader.
+    pub fn changes(self) -> impl Stream<Item = Result<Vec<v1::Hunt>>> {
+        stream::unfold(self, async |mut watch| Some((watch.next().await, watch)))
+    }
+
+    async fn next(&mut self) -> Result<Vec<v1::Hunt>> {
+        let (mut disconnected_at, mut has_warned) = (None, false);
+        loop {
+            if let Some(stream) = &mut self.stream {
+                // If the connection fails or the leader changes, reconnect.
+                let cause = match timeout(WATCH_IDLE_TIMEOUT, stream.message()).await {
+                    Ok(Ok(Some(response))) => return Ok(response.hunts),
+                    Ok(Err(status)) => Error::interrupted(status),
+                    Ok(Ok(None)) | Err(_) => Error::Interrupted { source: None },
+                };
+                self.stream = None;
+                if disconnected_at.get_or_insert_with(Instant::now).elapsed() >= WATCH_RETRY_TIMEOUT {
+                    return Err(cause);
+                }
+                sleep(Duration::from_millis(WATCH_INTERVAL_MS)).await;
+            }
+            let request = v1::WatchHuntsRequest {
+                tenant: self.cluster.tenant().to_string(),
+                interval_ms: WATCH_INTERVAL_MS,
+                include_superseded: false,
+            };
+            let time_limit = WATCH_RETRY_TIMEOUT
+                .saturating_sub(disconnected_at.get_or_insert_with(Instant::now).elapsed())
+                .max(REQUEST_TIMEOUT);
+            let watch = self.cluster.call_leader_with_timeout(
+                time_limit,
+                "watch hunts",
+                request,
+                async |mut client, request| client.watch_hunts(request).await,
+            );
+            match watch.await {
+                Ok(stream) => (self.stream, self.has_connected) = (Some(stream), true),
+                Err(error)
+                    if self.may_recover(&error)
+                        && disconnected_at.is_some_and(|at| at.elapsed() < WATCH_RETRY_TIMEOUT) =>
+                {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        self.cluster.notify(Notice::WaitingForLeader { timeout: WATCH_RETRY_TIMEOUT });
+                    }
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Returns whether the error may be transient, as during startup or an election. Other failures of the first
+    /// connection, such as an untrusted certificate, are permanent.
+    fn may_recover(&self, error: &Error) -> bool {
+        let Error::Request { source: CallError::NoLeader { source, .. }, .. } = error else { return false };
+        self.has_connected || is_connection_refused(source) || !is_transport_error(source)
+    }
+}

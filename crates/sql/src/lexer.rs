@@ -1,0 +1,41 @@
+//! Finds the boundaries of queries in SQL text, without parsing them.
+
+/// Delimiters of strings, quoted identifiers and comments, inside which a semicolon does not end a query.
+const DELIMITERS: [(&str, &str); 6] = [("'", "'"), ("\"", "\""), ("`", "`"), ("[", "]"), ("--", "\n"), ("/*", "*/")];
+
+/// Returns the first token: a span delimited by one of [`DELIMITERS`], or one character. Returns `None` if the text is
+/// empty or the span is unterminated.
+fn first_token(text: &str) -> Option<&str> {
+    let Some((open, close)) = DELIMITERS.iter().find(|(open, _)| text.starts_with(open)) else {
+        return text.get(..text.chars().next()?.len_utf8());
+    };
+    let inner_len = text.get(open.len()..)?.find(close)?;
+    text.get(..open.len() + inner_len + close.len())
+}
+
+/// Returns the offset after the semicolon that ends the first query.
+pub fn query_end(text: &str) -> Option<usize> {
+    let mut offset = 0;
+    loop {
+        let token = first_token(text.get(offset..)?)?;
+        offset += token.len();
+        if token == ";" {
+            return Some(offset);
+        }
+    }
+}
+
+/// Returns whether the text has only whitespace, comments and semicolons.
+pub fn is_blank(text: &str) -> bool {
+    skip_blank(text).is_empty()
+}
+
+/// Strips leading whitespace, comments and semicolons.
+pub fn skip_blank(mut text: &str) -> &str {
+    let is_blank_token =
+        |token: &str| token.trim().is_empty() || token == ";" || token.starts_with("--") || token.starts_with("/*");
+    while let Some(token) = first_token(text).filter(|token| is_blank_token(token)) {
+        text = text.strip_prefix(token).unwrap_or_default();
+    }
+    text
+}

@@ -1,0 +1,57 @@
+//! Streams tables from one member of the cluster.
+
+use std::time::Duration;
+
+use client::{Cluster, Members, next_message};
+use protocol::{
+    MAX_MESSAGE_BYTES,
+    client::Error as CallError,
+    dialer::Dialer,
+    v1::{self, read_tables_response::Part, tables_client::TablesClient},
+};
+use tokio::time::timeout;
+use tonic::{Status, Streaming};
+
+use crate::{Error, Result};
+
+/// Timeout for the first response. A follower may wait several seconds to catch up.
+const FIRST_PART_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Starts a read on the first member that accepts it. Returns the table schemas and the stream of the remaining parts.
+pub(crate) async fn read(
+    cluster: &Cluster,
+    members: &Members,
+    request: v1::ReadTablesRequest,
+) -> Result<(v1::FrozenTables, Streaming<v1::ReadTablesResponse>)> {
+    let mut last_error = Status::unavailable("the cluster has no members");
+    // Findings are read from the leader, which records the read in the audit log.
+    let leader_first = members.leader.as_ref().filter(|_| request.findings || cluster.dialer().has_tunnel());
+    for address in leader_first.into_iter().chain(&members.addresses) {
+        last_error = match timeout(FIRST_PART_TIMEOUT, start_read(cluster.dialer(), address, request.clone())).await {
+            Ok(Ok(started)) => return Ok(started),
+            Ok(Err(error)) => error,
+            Err(_) => Status::deadline_exceeded(format!("no response from {address}")),
+        };
+    }
+    Err(client::Error::request("read the tables from any member")(CallError::Rejected(Box::new(last_error))).into())
+}
+
+async fn start_read(
+    dialer: &Dialer,
+    address: &str,
+    request: v1::ReadTablesRequest,
+) -> Result<(v1::FrozenTables, Streaming<v1::ReadTablesResponse>), Status> {
+    let channel = dialer.channel(address).map_err(|error| Status::unavailable(error.to_string()))?;
+    let mut client = TablesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+    let mut parts = client.read_tables(request).await?.into_inner();
+    match parts.message().await?.and_then(|first| first.part) {
+        Some(Part::Tables(head)) => Ok((head, parts)),
+        _ => Err(Status::data_loss(format!("{address} sent no table schemas"))),
+    }
+}
+
+/// Returns the next part of a read. A complete read ends with [`Part::End`], so the end of the stream is an error.
+pub(crate) async fn next_part(parts: &mut Streaming<v1::ReadTablesResponse>) -> Result<Part> {
+    let message = next_message(parts).await?.ok_or(client::Error::Interrupted { source: None })?;
+    message.part.ok_or(Error::UnknownPart)
+}

@@ -1,0 +1,51 @@
+//! Fills in `exceptions.name`, which is stored in manifests and not in the members' state.
+
+use client::{Cluster, exceptions::Exceptions, storage, text::error_chain};
+use protocol::v1;
+use store::{Store, keys};
+use types::Digest;
+
+use crate::{Error, Result, database::Database};
+
+/// Reads the names from object storage if this client can, and otherwise through the leader.
+///
+/// A name that cannot be read stays NULL, and the reason is returned. An empty `tenant` means all tenants.
+pub(crate) async fn fill(
+    database: &mut Database,
+    cluster: &Cluster,
+    storage_url: &str,
+    tenant: String,
+) -> Result<Option<String>> {
+    let manifests = database.exception_manifests()?;
+    let Some(first) = manifests.first() else { return Ok(None) };
+    let Ok(store) = storage::open(cluster, storage_url, &keys::manifest(first)).await else {
+        return Ok(from_leader(database, cluster, tenant).await.unwrap_or_else(|error| Some(error_chain(&error))));
+    };
+    let mut first_error = None;
+    for digest in &manifests {
+        let result = from_storage(database, &store, digest).await;
+        first_error = first_error.or(result.err());
+    }
+    Ok(first_error.map(|error| error_chain(&error)))
+}
+
+async fn from_storage(database: &mut Database, store: &Store, digest: &Digest) -> Result<()> {
+    let manifest = storage::read_manifest(store, digest).await?;
+    database.set_exception_names(digest, |file| Some(manifest.files.get(file as usize)?.key.as_slice()))
+}
+
+/// Fills in the names that the leader sends. Returns the leader's last error for a segment, if any.
+async fn from_leader(database: &mut Database, cluster: &Cluster, tenant: String) -> Result<Option<String>> {
+    let request = v1::ReadExceptionsRequest { tenant, ..v1::ReadExceptionsRequest::default() };
+    let mut exceptions = Exceptions::read(cluster, request).await?;
+    let mut last_error = None;
+    while let Some(v1::ReadExceptionsResponse { segment, names, error, .. }) = exceptions.next().await? {
+        let segment = segment.and_then(|listed| listed.segment).ok_or(Error::InvalidResponse)?;
+        let manifest = segment.manifest().map_err(client::Error::from)?;
+        database.set_exception_names(&manifest, |file| names.get(&file).map(Vec::as_slice))?;
+        if !error.is_empty() {
+            last_error = Some(error);
+        }
+    }
+    Ok(last_error)
+}

@@ -1,0 +1,154 @@
+//! Loads the tables that a query reads, and runs it.
+
+use client::{
+    Cluster, Members,
+    findings::{ObjectReader, SkippedObjects},
+};
+use protocol::v1::{self, read_tables_response::Part};
+use rusqlite::types::{Value, ValueRef};
+
+use crate::{
+    Error, QueryError, Result,
+    database::{self, Database, Reads},
+    member, names,
+};
+
+/// The tenants whose rows a query sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// The tenant of the [`Cluster`] client.
+    Tenant,
+    AllTenants,
+}
+
+/// Returns the names, descriptions and columns of all tables.
+pub async fn tables(cluster: &Cluster, scope: Scope) -> Result<Vec<v1::Table>> {
+    let members = Members::find(cluster).await?;
+    let (head, _) = member::read(cluster, &members, schema_request(cluster, &members, scope)).await?;
+    Ok(database::tables(head.tables))
+}
+
+/// Returns a request for the schemas without any rows. A follower serves it once it has caught up with the leader.
+fn schema_request(cluster: &Cluster, members: &Members, scope: Scope) -> v1::ReadTablesRequest {
+    let tenant = match scope {
+        Scope::Tenant => cluster.tenant().to_string(),
+        Scope::AllTenants => String::new(),
+    };
+    v1::ReadTablesRequest { tenant, from_index: members.log_index, ..v1::ReadTablesRequest::default() }
+}
+
+/// A validated query, with a snapshot of the tables that it reads.
+pub struct Query {
+    text: String,
+    database: Database,
+    /// The Raft log index of the snapshot.
+    pub log_index: u64,
+    /// Findings objects that could not be read. The caller must check this.
+    pub skipped: SkippedObjects,
+    /// The reason why some values of `exceptions.name` are NULL, if any are.
+    pub missing_names: Option<String>,
+}
+
+impl Query {
+    /// Validates a query and fetches the tables that it reads.
+    pub async fn load(cluster: &Cluster, scope: Scope, text: &str) -> Result<Self> {
+        let members = Members::find(cluster).await?;
+        let request = schema_request(cluster, &members, scope);
+        let (head, _) = member::read(cluster, &members, request.clone()).await?;
+        let mut database = Database::new(database::tables(head.tables))?;
+        let reads = database.reads(text)?;
+        let (text, skipped) = (text.to_owned(), SkippedObjects::default());
+        let mut query = Self { text, database, log_index: head.log_index, skipped, missing_names: None };
+        let request =
+            v1::ReadTablesRequest { tables: reads.member_tables(), findings: reads.has("findings"), ..request };
+        if !request.tables.is_empty() || request.findings {
+            query.load_tables(cluster, &members, request, &reads).await?;
+        }
+        Ok(query)
+    }
+
+    async fn load_tables(
+        &mut self,
+        cluster: &Cluster,
+        members: &Members,
+        request: v1::ReadTablesRequest,
+        reads: &Reads,
+    ) -> Result<()> {
+        let tenant = request.tenant.clone();
+        let (head, mut parts) = member::read(cluster, members, request).await?;
+        self.log_index = head.log_index;
+        // Drain the stream first, because fetching findings would exceed the member's timeout.
+        let mut findings_objects = Vec::new();
+        loop {
+            match member::next_part(&mut parts).await? {
+                Part::Rows(rows) => self.database.insert(rows)?,
+                Part::Findings(object) => findings_objects.push(object),
+                Part::End(v1::TablesEnd {}) => break,
+                Part::Tables(_) => return Err(Error::InvalidResponse),
+            }
+        }
+        let mut reader = ObjectReader::new(cluster);
+        for object in findings_objects {
+            let findings = self.skipped.fetch(&object, &mut reader).await?;
+            self.database.insert_findings(&findings, &object.gone, reads)?;
+        }
+        if reads.has_column("exceptions", "name") {
+            self.missing_names = names::fill(&mut self.database, cluster, &head.storage_url, tenant).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes the query fail once `should_stop` returns true. SQLite calls it periodically while the query runs.
+    pub fn stop_when(&mut self, should_stop: impl FnMut() -> bool + Send + 'static) -> Result<()> {
+        self.database.stop_when(should_stop)
+    }
+
+    /// Compiles the query.
+    pub fn prepare(&self) -> Result<Statement<'_>> {
+        self.database.prepare(&self.text).map(Statement)
+    }
+}
+
+/// A compiled query.
+pub struct Statement<'a>(rusqlite::Statement<'a>);
+
+impl Statement<'_> {
+    /// Returns the names of the result's columns. They need not be unique.
+    pub fn column_names(&self) -> Vec<String> {
+        self.0.column_names().map(ToOwned::to_owned).collect()
+    }
+
+    /// Runs the query. Rows are computed as the iterator advances, which blocks the calling thread.
+    pub fn rows(&mut self) -> impl Iterator<Item = Result<Vec<Value>>> {
+        let columns = self.0.column_count();
+        let mut rows = self.0.raw_query();
+        std::iter::from_fn(move || match rows.next().transpose()? {
+            Ok(row) => Some((0..columns).map(|column| Ok(to_owned_value(row.get_ref(column)?))).collect()),
+            // Errors here are caused by values, such as a malformed JSON path or an overflow.
+            Err(error) => Some(Err(QueryError::Other(error.to_string()).into())),
+        })
+    }
+}
+
+/// Copies a value. Text is converted lossily, because a blob that is cast to text need not be valid UTF-8.
+fn to_owned_value(value: ValueRef<'_>) -> Value {
+    match value {
+        ValueRef::Null => Value::Null,
+        ValueRef::Integer(integer) => Value::Integer(integer),
+        ValueRef::Real(real) => Value::Real(real),
+        ValueRef::Text(text) => Value::Text(String::from_utf8_lossy(text).into_owned()),
+        ValueRef::Blob(bytes) => Value::Blob(bytes.to_vec()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loading_can_run_on_a_multithreaded_runtime() {
+        fn assert_send(_: impl Send) {}
+        let cluster = Cluster::new(Vec::new(), types::Tenant::default());
+        assert_send(Query::load(&cluster, Scope::Tenant, "select 1"));
+    }
+}

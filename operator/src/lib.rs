@@ -13,25 +13,14 @@ pub mod config;
 pub mod controllers;
 pub mod fail_point;
 pub mod http;
-pub mod hunting;
 pub mod metrics;
 pub mod pki;
 pub mod probe;
-pub mod ruleset;
 pub mod runtime;
 pub mod server;
 pub mod webhook;
 
-#[cfg(test)]
-mod argo;
-mod corpus;
 mod crd_check;
-mod dataset;
-#[cfg(test)]
-mod golden;
-mod judgement;
-mod metrics_tls;
-mod orchestrator;
-mod scan_worker;
 mod tenant_watch;
-mod user_certs;
+#[cfg(test)]
+mod testing;

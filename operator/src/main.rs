@@ -3,10 +3,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use clap::Parser;
-use operator::{
-    config::{Args, Config, Task},
-    fail_point, probe, ruleset, server,
-};
+use operator::{config::{Args, Config, Task}, fail_point, probe, controllers::ruleset, server};
 use telemetry::exit;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;

@@ -19,19 +19,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-use crate::{
-    config::{Config, Settings},
-    controllers, crd_check, fail_point,
-    http::{self, Health},
-    metrics::Metrics,
-    pki::Pki,
-    ruleset::Compiler,
-    runtime::{
-        Context,
-        leadership::{self, Leadership},
-    },
-    webhook,
-};
+use crate::{config::{Config, Settings}, controllers::{self, ruleset::Compiler}, crd_check, fail_point, http::{self, Health}, metrics::Metrics, pki::Pki, runtime::{Context, leadership::{self, Leadership}}, webhook};
 
 /// Interval for rechecking inaccessible namespaces.
 const NAMESPACE_POLL_INTERVAL: Duration = Duration::from_secs(60);
@@ -80,7 +68,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
         warn!(?fail_points, "fail points are enabled");
         fail_point::enable(fail_points);
     }
-    crate::metrics_tls::write_placeholder(&scraping).map_err(Error::Certificate)?;
+    crate::pki::metrics_tls::write_placeholder(&scraping).map_err(Error::Certificate)?;
     let metrics_auth = MetricsAuth::new(&scraping)?;
     let listener = telemetry::listen(http_listen).and_then(TcpListener::from_std);
     let listener = listener.map_err(|source| Error::Listen { address: http_listen, source })?;
@@ -101,7 +89,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
     {
         let pki = Pki::new(client.clone(), metrics.clone(), settings.ca.clone());
         serving.spawn(async move {
-            crate::metrics_tls::renew_forever(scraping, pki).await;
+            crate::pki::metrics_tls::renew_forever(scraping, pki).await;
             Error::TaskStopped("the renewal of the metrics certificate")
         });
     }

@@ -69,11 +69,11 @@ fn each_component_reaches_what_it_needs_and_no_more() {
     };
     let http = default_of("operator/src/config.rs", "DRAGNET_HTTP_LISTEN");
     let webhook = default_of("operator/src/config.rs", "DRAGNET_WEBHOOK_LISTEN");
-    let grpc = constant("operator/src/frame/orchestrators.rs", "GRPC_PORT");
-    let orchestrator_http = constant("operator/src/orchestrator/objects.rs", "HTTP_PORT");
-    let worker_http = constant("operator/src/scan_worker/objects.rs", "HTTP_PORT");
-    let redis = constant("operator/src/dataset/names.rs", "REDIS_PORT");
-    let admin = constant("operator/src/dataset/names.rs", "ADMIN_PORT");
+    let grpc = constant("operator/src/runtime/orchestrators.rs", "GRPC_PORT");
+    let orchestrator_http = constant("operator/src/controllers/orchestrator/objects.rs", "HTTP_PORT");
+    let worker_http = constant("operator/src/controllers/scan_worker/objects.rs", "HTTP_PORT");
+    let redis = constant("operator/src/controllers/dataset/names.rs", "REDIS_PORT");
+    let admin = constant("operator/src/controllers/dataset/names.rs", "ADMIN_PORT");
     let (dns, storage, api_servers) = ([53, 5353], [80, 443], [6443, 8443, 16443]);
     let outside = [dns, storage].concat();
 

@@ -10,7 +10,7 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
-use ::auth::authority::{Authority, CA_KEY_FILE};
+use auth::authority::{Authority, CA_KEY_FILE};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use kube::{
@@ -285,7 +285,7 @@ fn parse(secret: &Secret, location: &str) -> Result<Authority, Error> {
 
 #[cfg(test)]
 mod tests {
-    use ::auth::credentials::Credentials;
+    use auth::credentials::Credentials;
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;

@@ -9,6 +9,8 @@
 //! that Secret. Certificates are renewed long before they expire, and programs reload them without a restart.
 
 mod ca;
+pub(crate) mod metrics_tls;
+pub(crate) mod user_certs;
 mod workload_certs;
 
 use std::{
@@ -16,7 +18,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use ::auth::{authority::Authority, credentials::Credentials, identity::Role};
+use auth::{authority::Authority, credentials::Credentials, identity::Role};
 use crd::Access;
 use jiff::{SignedDuration, Timestamp};
 use kube::Client;
@@ -28,7 +30,7 @@ use crate::{
     runtime::{Error, pods::digest_of},
 };
 
-pub(crate) use ::auth::identity::Identity;
+pub(crate) use auth::identity::Identity;
 pub use ca::CaLocation;
 pub use workload_certs::METRICS_NAME;
 pub(crate) use workload_certs::{EntryGroup, SECRET, SecretEntry, Subject, files, secure_metrics, volume};

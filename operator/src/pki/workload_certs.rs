@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use ::auth::{
+use auth::{
     authority::Authority,
     certificate::{self, CertificateInfo},
     identity::Identity,

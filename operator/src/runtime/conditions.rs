@@ -4,10 +4,28 @@ use crd::{Condition, ConditionType, Kind, reason};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::judgement::ConditionUpdate;
-
 /// Maximum length of a condition message, in bytes.
 const MAX_MESSAGE_BYTES: usize = 4096;
+
+/// A controller's update to one condition, before it is merged into a status.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ConditionUpdate {
+    pub(crate) condition: ConditionType,
+    /// `None` means `Unknown`.
+    pub(crate) status: Option<bool>,
+    pub(crate) reason: &'static str,
+    pub(crate) message: String,
+}
+
+impl ConditionUpdate {
+    pub(crate) fn yes(condition: ConditionType, reason: &'static str, message: impl Into<String>) -> Self {
+        Self { condition, status: Some(true), reason, message: message.into() }
+    }
+
+    pub(crate) fn no(condition: ConditionType, reason: &'static str, message: impl Into<String>) -> Self {
+        Self { condition, status: Some(false), reason, message: message.into() }
+    }
+}
 
 /// Returns all conditions of `kind` in their defined order: the update if there is one, else the previous value, else
 /// `Unknown`.

@@ -14,7 +14,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use super::{Context, Error, apply::FIELD_MANAGER, conditions};
-use crate::judgement::ConditionUpdate;
+use crate::runtime::conditions::ConditionUpdate;
 
 /// Conditions whose unhealthy state produces a Warning Event.
 const WARNINGS: [&str; 4] = ["Degraded", "QuorumHealthy", "BackupHealthy", "StorageHealthy"];

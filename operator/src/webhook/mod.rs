@@ -21,7 +21,7 @@ use kube::Client;
 use tokio::sync::watch;
 use tokio_rustls::rustls::ServerConfig;
 
-use crate::ruleset::Compiler;
+use crate::controllers::ruleset::Compiler;
 
 pub use cert_rotation::maintain_certificate;
 pub use certificate::{Issued, issue};

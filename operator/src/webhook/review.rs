@@ -14,7 +14,7 @@ use kube::core::{
 use tokio::sync::Semaphore;
 use tracing::warn;
 
-use crate::ruleset::{CompileOptions, Compiler, Gathered, Rejection, gather_inline, status::format_problem};
+use crate::controllers::ruleset::{CompileOptions, Compiler, Gathered, Rejection, gather_inline, status::format_problem};
 
 /// Maximum number of running or queued checks. More would time out anyway, and each holds memory.
 const MAX_CONCURRENT_CHECKS: usize = 8;
@@ -149,7 +149,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::ruleset::webhook_probe::invalid_spec;
+    use crate::controllers::ruleset::webhook_probe::invalid_spec;
 
     fn request() -> AdmissionRequest<DynamicObject> {
         let named =

@@ -8,11 +8,7 @@ use std::{
 use serde_json::{Value, json};
 use testcluster::{ApiServer, Checkout, Kubectl};
 
-use crate::{
-    api::condition,
-    process::{Operator, free_port, install_crds},
-    user_certs::path_with_kubectl,
-};
+use crate::{api::condition, process::{Operator, free_port, install_crds}, user_certs::path_with_kubectl};
 
 /// Loopback addresses reserved for these tests, because members always use the same port.
 const ADDRESSES: [&str; 3] = ["127.76.1.1", "127.76.1.2", "127.76.1.3"];

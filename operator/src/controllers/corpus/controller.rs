@@ -1,0 +1,215 @@
+//! Reconciles Corpus resources with the Orchestrator, and writes their status.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use crd::{Corpus, Kind, reason};
+use futures::{Stream, StreamExt as _};
+use jiff::Timestamp;
+use kube::{ResourceExt as _, runtime::reflector::ObjectRef};
+use protocol::v1;
+use tokio_util::sync::CancellationToken;
+use tracing::info;
+
+use super::plan::{State, StatusInputs, is_same, needs_update, request, status};
+use crate::{runtime::{conditions::{ConditionUpdate, self}, self, Context, Error, Outcome}, tenant_watch::{self, Resolved, TenantClient, TenantClients, finalizer::{self, Cleanup}}};
+
+/// Ensures that a deleted corpus is removed from the Orchestrator, which would otherwise keep listing it.
+const FINALIZER: &str = "dragnet.dev/give-up";
+/// Requeue delay while waiting for the first status of a corpus.
+const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(5);
+/// Requeue delay while a dependency that has no watch is missing.
+const MISSING_REQUEUE_DELAY: Duration = Duration::from_secs(15);
+
+/// The last request sent for each corpus, so that fields which the cluster does not echo do not cause repeated
+/// requests.
+type SentRequests = Arc<Mutex<BTreeMap<(String, String), v1::PutCorpusRequest>>>;
+
+pub(crate) async fn run(
+    ctx: Arc<Context>,
+    clients: Arc<TenantClients>,
+    triggers: impl Stream<Item = ObjectRef<Corpus>> + Send + 'static,
+    stop: CancellationToken,
+) {
+    let sent = SentRequests::default();
+    let on_delete = {
+        let (clients, sent) = (Arc::clone(&clients), Arc::clone(&sent));
+        Arc::new(move |deleted: &runtime::Key| {
+            clients.withdraw_corpus(&deleted.0, &deleted.1);
+            sent.lock().unwrap_or_else(PoisonError::into_inner).remove(deleted);
+        })
+    };
+    let reconcile = move |corpus: Arc<Corpus>, ctx: Arc<Context>| {
+        let (clients, sent) = (Arc::clone(&clients), Arc::clone(&sent));
+        async move { reconcile(&corpus, &ctx, &clients, &sent).await }
+    };
+    runtime::run(ctx, Kind::Corpus, stop, triggers.boxed(), reconcile, on_delete).await;
+}
+
+async fn reconcile(
+    corpus: &Corpus,
+    ctx: &Context,
+    clients: &TenantClients,
+    sent: &SentRequests,
+) -> Result<Outcome, Error> {
+    let key = (corpus.namespace().unwrap_or_default(), corpus.name_any());
+    let before = corpus.status.clone().unwrap_or_default();
+    let reference = corpus.spec.orchestrator_ref.as_ref();
+    let resolved = tenant_watch::resolve(ctx, clients, &key.0, reference, before.orchestrator.as_deref()).await;
+    if corpus.metadata.deletion_timestamp.is_some() {
+        clients.withdraw_corpus(&key.0, &key.1);
+        return finalize(corpus, before.orchestrator.is_some(), resolved.ok(), ctx).await;
+    }
+    finalizer::add(ctx, corpus, FINALIZER).await?;
+    match &resolved {
+        Ok(resolved) if !corpus.spec.paused => clients.declare_corpus(resolved.client.key(), &key.1),
+        // A paused corpus that was never sent belongs to no Orchestrator. If it was sent, the cluster reports it.
+        Ok(_) | Err(_) => clients.withdraw_corpus(&key.0, &key.1),
+    }
+    let missing = missing_datasets(corpus, &key.0, ctx);
+    let inputs = |orchestrator, state| StatusInputs {
+        spec: &corpus.spec,
+        generation: corpus.metadata.generation,
+        orchestrator,
+        state,
+        missing_datasets: &missing,
+    };
+    let mut is_waiting = !missing.is_empty();
+    let (mut status, updates) = match &resolved {
+        Err(unresolved) => {
+            is_waiting = true;
+            let (status, mut updates) = status(&inputs("", State::Unreachable));
+            refine_reason(&mut updates, unresolved.reason, &unresolved.message);
+            (status, updates)
+        }
+        Ok(Resolved { name, client, .. }) => {
+            let synced = sync(corpus, &key, client, ctx, sent).await;
+            let state = match &synced {
+                Ok(Some(corpus)) => State::Present(corpus),
+                Ok(None) if corpus.spec.paused => State::NeverSent,
+                Ok(None) => State::Pending,
+                Err(Failure::Rejected(message)) => State::Rejected(message),
+                Err(Failure::Transient { message, .. }) => {
+                    info!(corpus = key.1, why = message, "corpus is waiting for its orchestrator");
+                    State::Unreachable
+                }
+            };
+            is_waiting |= matches!(state, State::Unreachable | State::Rejected(_));
+            let (status, mut updates) = status(&inputs(name, state));
+            if let Err(Failure::Transient { reason, message }) = &synced {
+                refine_reason(&mut updates, reason, message);
+            }
+            (status, updates)
+        }
+    };
+    // The Orchestrator that accepted the corpus keeps it, whatever the spec says now. If that Orchestrator is gone, one
+    // restored from its backup has the corpus, or none does.
+    let previous = before.orchestrator.clone().filter(|previous| match &resolved {
+        Ok(now) => now.is_restored || now.name == *previous,
+        Err(unresolved) => unresolved.reason != reason::ORCHESTRATOR_AMBIGUOUS,
+    });
+    let current_name = |previous| resolved.as_ref().map_or(previous, |now| now.name.clone());
+    status.orchestrator = status.orchestrator.or_else(|| previous.map(current_name));
+    let is_unreachable = updates.iter().any(|it| it.condition == crd::ConditionType::Listed && it.status.is_none());
+    if is_unreachable && before.observed_generation.is_some() {
+        // Keep the last counts while the Orchestrator is unreachable.
+        let crd::CorpusStatus { observed_generation, orchestrator, .. } = status;
+        status = crd::CorpusStatus { observed_generation, orchestrator, ..before.clone() };
+    }
+    status.conditions =
+        conditions::merge(Kind::Corpus, &before.conditions, &updates, corpus.metadata.generation, Timestamp::now());
+    runtime::status::write(ctx, Kind::Corpus, corpus, corpus.status.as_ref(), &status).await?;
+    Ok(match (is_waiting, is_unreachable) {
+        (_, true) => Outcome::After(PENDING_REQUEUE_DELAY),
+        (true, false) => Outcome::After(MISSING_REQUEUE_DELAY),
+        (false, false) => Outcome::Resync,
+    })
+}
+
+/// Replaces the generic "unreachable" reason with a more specific one.
+fn refine_reason(updates: &mut [ConditionUpdate], reason: &'static str, message: &str) {
+    for update in updates {
+        if update.reason == reason::ORCHESTRATOR_UNREACHABLE {
+            (update.reason, update.message) = (reason, message.to_owned());
+        }
+    }
+}
+
+enum Failure {
+    /// A transient failure.
+    Transient { reason: &'static str, message: String },
+    /// The spec is invalid, or the cluster rejected it.
+    Rejected(String),
+}
+
+impl Failure {
+    fn new(client: &TenantClient, error: &tenant_watch::Error) -> Self {
+        match error.transient_reason(&client.key().orchestrator) {
+            Some((reason, message)) => Self::Transient { reason, message },
+            None => Self::Rejected(error.to_string()),
+        }
+    }
+}
+
+/// Sends the corpus to the cluster if it differs there, and returns the cluster's copy.
+async fn sync(
+    corpus: &Corpus,
+    key: &(String, String),
+    client: &TenantClient,
+    ctx: &Context,
+    sent: &SentRequests,
+) -> Result<Option<v1::Corpus>, Failure> {
+    let failed = |error: tenant_watch::Error| Failure::new(client, &error);
+    let wanted = request(&key.1, &corpus.spec).map_err(Failure::Rejected)?;
+    let was_sent = sent.lock().unwrap_or_else(PoisonError::into_inner).get(key) == Some(&wanted);
+    let cached = client.cached_status().and_then(|cached| cached.corpora.get(&key.1).cloned());
+    let existing = match cached {
+        // The cache may not have a corpus that was just sent.
+        None if was_sent || corpus.spec.paused => client.corpora().await.map_err(failed)?.remove(&key.1),
+        cached => cached,
+    };
+    if corpus.spec.paused || !needs_update(&wanted, existing.as_ref(), was_sent) {
+        return Ok(existing);
+    }
+    let is_changed = existing.is_some_and(|existing| !is_same(&wanted, &existing));
+    let response = client.put_corpus(wanted.clone()).await.map_err(failed)?;
+    sent.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), wanted);
+    if response.created {
+        ctx.event(corpus, "Created", "the corpus was added to the Orchestrator").await;
+    } else if is_changed {
+        ctx.event(corpus, "Changed", "the corpus was updated in the Orchestrator").await;
+    }
+    Ok(client.corpora().await.map_err(failed)?.remove(&key.1))
+}
+
+/// Returns the datasets in the spec that do not exist.
+fn missing_datasets(corpus: &Corpus, namespace: &str, ctx: &Context) -> Vec<String> {
+    let is_missing = |name: &&String| ctx.datasets.get(namespace, name).is_none();
+    corpus.spec.datasets.iter().filter(is_missing).cloned().collect()
+}
+
+/// Removes a deleted corpus from the Orchestrator, which ends its listings and hunts, and then removes the finalizer.
+async fn finalize(
+    corpus: &Corpus,
+    was_registered: bool,
+    resolved: Option<Resolved>,
+    ctx: &Context,
+) -> Result<Outcome, Error> {
+    // No cleanup is needed if the Orchestrator is gone or being deleted, or is not the one that had the corpus.
+    let registered_with = corpus.status.as_ref().and_then(|status| status.orchestrator.as_deref());
+    let resolved =
+        resolved.filter(|resolved| resolved.is_restored || registered_with.is_none_or(|name| name == resolved.name));
+    if let Some(Resolved { name, is_terminating: false, is_restored: _, client }) = resolved {
+        let failure = "the corpus cannot be removed";
+        let cleanup = Cleanup { failure, orchestrator: &name, finalizer: FINALIZER, was_registered };
+        if let Some(blocked) = finalizer::check_cleanup(client.delete_corpus(&corpus.name_any()).await, &cleanup) {
+            ctx.warning(corpus, blocked.reason, blocked.message).await;
+            return Ok(Outcome::After(blocked.retry_after));
+        }
+    }
+    finalizer::remove(ctx, corpus, FINALIZER).await?;
+    Ok(Outcome::Resync)
+}

@@ -1,0 +1,332 @@
+//! Pure functions that compute the request for a Corpus and its status.
+
+use crd::{
+    ConditionType::{Degraded, Listed, Paused, Progressing, Ready},
+    CorpusSpec, CorpusStatus, bytes_of, reason,
+};
+use protocol::v1;
+
+use crate::{runtime::conditions::ConditionUpdate, controllers::ruleset::status::{saturating_i64, truncate}};
+
+/// Builds the request that applies the spec. The caller fills in the tenant.
+///
+/// Fails for an invalid field, which can only have been stored under an earlier schema.
+pub(crate) fn request(name: &str, spec: &CorpusSpec) -> Result<v1::PutCorpusRequest, String> {
+    let bytes = bytes_of(&spec.max_file_size).and_then(|bytes| u64::try_from(bytes).ok());
+    let max_file_bytes =
+        bytes.ok_or_else(|| format!("spec.maxFileSize: {:?} is not a valid size", spec.max_file_size.0))?;
+    let interval = spec.listing_interval.duration().map_err(|error| format!("spec.listingInterval: {error}"))?;
+    Ok(v1::PutCorpusRequest {
+        key: Some(v1::Key { tenant: String::new(), name: name.to_owned() }),
+        url: spec.url.clone(),
+        max_file_bytes,
+        listing_interval_ms: u64::try_from(interval.as_millis()).unwrap_or(u64::MAX),
+        datasets: spec.datasets.clone(),
+        include: spec.include.clone(),
+        exclude: spec.exclude.clone(),
+    })
+}
+
+/// Returns whether the cluster's copy matches the request in all fields that it reports.
+pub(crate) fn is_same(wanted: &v1::PutCorpusRequest, existing: &v1::Corpus) -> bool {
+    let v1::PutCorpusRequest { key: _, url, max_file_bytes, listing_interval_ms, datasets, include, exclude } = wanted;
+    (url, max_file_bytes, listing_interval_ms, datasets, include, exclude)
+        == (
+            &existing.url,
+            &existing.max_file_bytes,
+            &existing.listing_interval_ms,
+            &existing.datasets,
+            &existing.include,
+            &existing.exclude,
+        )
+}
+
+/// Returns whether the request must be sent. `existing` is the cluster's copy, which can be missing or outdated despite
+/// `was_sent` if the cluster was recreated or restored.
+pub(crate) fn needs_update(wanted: &v1::PutCorpusRequest, existing: Option<&v1::Corpus>, was_sent: bool) -> bool {
+    !was_sent || !existing.is_some_and(|existing| is_same(wanted, existing))
+}
+
+/// Inputs for computing the status.
+pub(crate) struct StatusInputs<'a> {
+    pub(crate) spec: &'a CorpusSpec,
+    pub(crate) generation: Option<i64>,
+    pub(crate) orchestrator: &'a str,
+    pub(crate) state: State<'a>,
+    /// BatchDatasets in the spec that do not exist in the namespace.
+    pub(crate) missing_datasets: &'a [String],
+}
+
+/// State of the corpus in the cluster.
+pub(crate) enum State<'a> {
+    /// The cluster has the corpus.
+    Present(&'a v1::Corpus),
+    /// The corpus was sent, but is not visible yet.
+    Pending,
+    /// The Orchestrator does not respond.
+    Unreachable,
+    /// The spec is invalid, or the cluster rejected it.
+    Rejected(&'a str),
+    /// The corpus was paused before it was first sent.
+    NeverSent,
+}
+
+pub(crate) fn status(inputs: &StatusInputs<'_>) -> (CorpusStatus, Vec<ConditionUpdate>) {
+    // A corpus that no cluster accepted needs no cleanup, so it can be deleted while the Orchestrator is down.
+    let is_registered = matches!(inputs.state, State::Present(_) | State::Pending);
+    let mut status = CorpusStatus {
+        observed_generation: inputs.generation,
+        orchestrator: is_registered.then(|| inputs.orchestrator.to_owned()),
+        ..CorpusStatus::default()
+    };
+    if let State::Present(corpus) = inputs.state {
+        let v1::Skipped { special, symlinks, unreadable, vanished, filtered } = corpus.skipped.unwrap_or_default();
+        status.files = saturating_i64(corpus.files);
+        status.bytes = saturating_i64(corpus.bytes);
+        status.gone = saturating_i64(corpus.gone_files);
+        status.segments = i64::from(corpus.segments);
+        status.skipped = saturating_i64(special + symlinks + unreadable + vanished + filtered);
+    }
+    let updates = condition_updates(inputs);
+    (status, updates)
+}
+
+fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
+    let listed = listed_condition(inputs);
+    let unreachable = || format!("Orchestrator {} does not respond; see its conditions", inputs.orchestrator);
+    let ready = match inputs.state {
+        State::Present(_) if listed.reason == reason::LISTING_FAILED => {
+            ConditionUpdate::no(Ready, reason::LISTING_FAILED, listed.message.clone())
+        }
+        State::Present(corpus) => {
+            let notes = corpus
+                .dataset_notes
+                .iter()
+                .filter(|note| !note.passing)
+                .map(|note| format!("; dataset {}: {}", note.dataset, note.note));
+            let message = format!("its files are scanned continuously{}", notes.collect::<String>());
+            ConditionUpdate::yes(Ready, reason::AS_EXPECTED, truncate(&message))
+        }
+        State::Pending => ConditionUpdate::no(Ready, reason::UNKNOWN, "the corpus was sent to the Orchestrator"),
+        State::Unreachable => ConditionUpdate::no(Ready, reason::ORCHESTRATOR_UNREACHABLE, unreachable()),
+        State::Rejected(cause) => ConditionUpdate::no(Ready, reason::INVALID_SPEC, cause),
+        State::NeverSent => ConditionUpdate::no(
+            Ready,
+            reason::PAUSED_BY_SPEC,
+            "spec.paused is true, so the corpus has not been added to the Orchestrator",
+        ),
+    };
+    let progressing = match inputs.state {
+        State::Present(_) if listed.reason == reason::LISTING => {
+            ConditionUpdate::yes(Progressing, reason::LISTING, "the first listing is in progress or waits for a worker")
+        }
+        State::Pending | State::Unreachable => {
+            ConditionUpdate::yes(Progressing, reason::UNKNOWN, "waiting for the Orchestrator")
+        }
+        State::Present(_) | State::Rejected(_) | State::NeverSent => {
+            ConditionUpdate::no(Progressing, reason::AS_EXPECTED, "")
+        }
+    };
+    let degraded = match inputs.state {
+        State::Unreachable => ConditionUpdate::yes(Degraded, reason::ORCHESTRATOR_UNREACHABLE, unreachable()),
+        State::Rejected(cause) => ConditionUpdate::yes(Degraded, reason::INVALID_SPEC, cause),
+        State::Present(_) if listed.reason == reason::LISTING_FAILED => {
+            ConditionUpdate::yes(Degraded, reason::LISTING_FAILED, listed.message.clone())
+        }
+        _ if !inputs.missing_datasets.is_empty() => {
+            let message = format!(
+                "spec.datasets: there is no BatchDataset {} in this namespace; findings lack its data until it is \
+                 created",
+                inputs.missing_datasets.join(", ")
+            );
+            ConditionUpdate::yes(Degraded, reason::REFERENCE_NOT_FOUND, message)
+        }
+        State::Present(_) | State::Pending | State::NeverSent => ConditionUpdate::no(Degraded, reason::AS_EXPECTED, ""),
+    };
+    let paused = match inputs.spec.paused {
+        true => ConditionUpdate::yes(
+            Paused,
+            reason::PAUSED_BY_SPEC,
+            "spec.paused is true; changes are not applied, and listings continue",
+        ),
+        false => ConditionUpdate::no(Paused, reason::AS_EXPECTED, ""),
+    };
+    vec![ready, progressing, degraded, paused, listed]
+}
+
+fn listed_condition(inputs: &StatusInputs<'_>) -> ConditionUpdate {
+    match inputs.state {
+        State::Present(corpus) if !corpus.listing_error.is_empty() => {
+            let error = &corpus.listing_error;
+            let message = format!("new files are not discovered: {}{}", truncate(error), remedy(error));
+            ConditionUpdate::no(Listed, reason::LISTING_FAILED, message)
+        }
+        State::Present(corpus) if corpus.last_listed_at_ms.is_some() => {
+            let v1::Skipped { special, symlinks, unreadable, vanished, filtered } = corpus.skipped.unwrap_or_default();
+            let message = match special + symlinks + unreadable + vanished + filtered {
+                0 => "every file below the URL is listed".to_owned(),
+                _ => format!(
+                    "skipped: {special} special files, {symlinks} links, {unreadable} unreadable, {vanished} deleted \
+                     during the listing, {filtered} filtered by spec.include and spec.exclude"
+                ),
+            };
+            ConditionUpdate::yes(Listed, reason::AS_EXPECTED, message)
+        }
+        State::Present(_) => {
+            let message = "the first listing has not finished; it needs a ready ScanWorker";
+            ConditionUpdate::no(Listed, reason::LISTING, message)
+        }
+        State::Pending | State::Unreachable | State::Rejected(_) | State::NeverSent => ConditionUpdate {
+            condition: Listed,
+            status: None,
+            reason: reason::UNKNOWN,
+            message: "the Orchestrator has not reported yet".to_owned(),
+        },
+    }
+}
+
+/// Returns a hint about which field to check after a failed listing. Workers do the listing, so their credentials
+/// apply.
+fn remedy(error: &str) -> &'static str {
+    let contains_any = |codes: &[&str]| codes.iter().any(|code| error.contains(code));
+    if contains_any(&["RequestTimeTooSkewed"]) {
+        "; check the clocks of the nodes: they differ too much from that of the object storage"
+    } else if contains_any(&["NoSuchBucket", "404 Not Found"]) {
+        "; check spec.url"
+    } else if contains_any(&["401 Unauthorized", "403 Forbidden"]) {
+        "; check the Secret in spec.storage.credentialsSecret of the ScanWorkers, and its permissions"
+    } else {
+        ""
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn spec() -> CorpusSpec {
+        let spec = serde_json::json!({"url": "s3://samples/in", "maxFileSize": "1Mi", "listingInterval": "1m", "datasets": ["known"]});
+        serde_json::from_value(spec).unwrap()
+    }
+
+    fn listed_corpus() -> v1::Corpus {
+        v1::Corpus {
+            url: "s3://samples/in".into(),
+            max_file_bytes: 1 << 20,
+            listing_interval_ms: 60_000,
+            datasets: vec!["known".into()],
+            files: 7,
+            bytes: 700,
+            segments: 1,
+            last_listed_at_ms: Some(1),
+            skipped: Some(v1::Skipped { symlinks: 2, ..v1::Skipped::default() }),
+            ..v1::Corpus::default()
+        }
+    }
+
+    fn conditions(state: State<'_>, missing: &[String]) -> String {
+        let spec = spec();
+        let inputs =
+            StatusInputs { spec: &spec, generation: Some(1), orchestrator: "main", state, missing_datasets: missing };
+        let formatted = |it: ConditionUpdate| {
+            let is_true = it.status.map_or("?", |is_true| if is_true { "+" } else { "-" });
+            format!("{}{is_true}{}", it.condition, it.reason)
+        };
+        status(&inputs).1.into_iter().map(formatted).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn request_matches_the_spec() {
+        let wanted = request("in", &spec()).unwrap();
+        assert!(is_same(&wanted, &listed_corpus()));
+        assert!(!is_same(&wanted, &v1::Corpus { max_file_bytes: 1, ..listed_corpus() }));
+        let mut unreadable = spec();
+        unreadable.max_file_size.0 = "much".into();
+        assert!(request("in", &unreadable).unwrap_err().contains("spec.maxFileSize"));
+    }
+
+    #[test]
+    fn corpus_is_sent_until_the_cluster_has_it() {
+        let (wanted, existing) = (request("in", &spec()).unwrap(), listed_corpus());
+        assert!(needs_update(&wanted, None, false));
+        assert!(!needs_update(&wanted, Some(&existing), true));
+        assert!(needs_update(&wanted, None, true), "its volumes were lost, or it was restored");
+        assert!(needs_update(&wanted, Some(&v1::Corpus { max_file_bytes: 1, ..existing }), true));
+    }
+
+    #[test]
+    fn status_names_the_orchestrator_once_it_has_the_corpus() {
+        let named = |state: State<'_>| {
+            let spec = spec();
+            let inputs =
+                StatusInputs { spec: &spec, generation: Some(1), orchestrator: "main", state, missing_datasets: &[] };
+            status(&inputs).0.orchestrator.is_some()
+        };
+        assert!(named(State::Present(&listed_corpus())) && named(State::Pending));
+        assert!(!named(State::Unreachable) && !named(State::Rejected("no")) && !named(State::NeverSent));
+    }
+
+    #[test]
+    fn a_listed_corpus_is_ready() {
+        let expected =
+            "Ready+AsExpected Progressing-AsExpected Degraded-AsExpected Paused-AsExpected Listed+AsExpected";
+        assert_eq!(conditions(State::Present(&listed_corpus()), &[]), expected);
+        let new = v1::Corpus { last_listed_at_ms: None, ..listed_corpus() };
+        let expected = "Ready+AsExpected Progressing+Listing Degraded-AsExpected Paused-AsExpected Listed-Listing";
+        assert_eq!(conditions(State::Present(&new), &[]), expected);
+    }
+
+    /// Returns the message of the Ready condition.
+    fn ready(corpus: &v1::Corpus) -> String {
+        let (spec, state) = (spec(), State::Present(corpus));
+        let inputs =
+            StatusInputs { spec: &spec, generation: Some(1), orchestrator: "main", state, missing_datasets: &[] };
+        status(&inputs).1.into_iter().find(|it| it.condition == Ready).unwrap().message
+    }
+
+    #[test]
+    fn dataset_warnings_appear_in_the_ready_message() {
+        let note = v1::DatasetNote { dataset: "known".into(), note: "it has other keys".into(), passing: false };
+        let reported = ready(&v1::Corpus { dataset_notes: vec![note], ..listed_corpus() });
+        assert_eq!(reported, "its files are scanned continuously; dataset known: it has other keys");
+    }
+
+    #[test]
+    fn failed_listing_names_the_field_to_check() {
+        let reported = |error: &str| ready(&v1::Corpus { listing_error: error.to_owned(), ..listed_corpus() });
+        let denied = reported("failed to list objects below \"in\": 403 Forbidden (SignatureDoesNotMatch)");
+        assert!(denied.contains("spec.storage.credentialsSecret of the ScanWorkers"), "{denied}");
+        let missing = reported("failed to list objects below \"in\": 404 Not Found (NoSuchBucket)");
+        assert!(missing.ends_with("; check spec.url"), "{missing}");
+        let skewed = reported("failed to list objects below \"in\": 403 Forbidden (RequestTimeTooSkewed)");
+        assert!(skewed.contains("check the clocks of the nodes"), "{skewed}");
+        assert!(reported("connection refused").ends_with(": connection refused"));
+    }
+
+    #[test]
+    fn argo_cd_reports_corpus_health() {
+        let assert_health = |spec: &CorpusSpec, state: State<'_>, health| {
+            let inputs = StatusInputs { spec, generation: Some(1), orchestrator: "main", state, missing_datasets: &[] };
+            crate::testing::argo::assert_health(crd::Kind::Corpus, &status(&inputs).1, health);
+        };
+        assert_health(&spec(), State::Present(&listed_corpus()), "Healthy");
+        assert_health(&spec(), State::Pending, "Progressing");
+        assert_health(&spec(), State::Rejected("no"), "Degraded");
+        assert_health(&CorpusSpec { paused: true, ..spec() }, State::Present(&listed_corpus()), "Suspended");
+    }
+
+    #[test]
+    fn failures_appear_in_conditions() {
+        let failing = v1::Corpus { listing_error: "no such bucket".into(), ..listed_corpus() };
+        let expected =
+            "Ready-ListingFailed Progressing-AsExpected Degraded+ListingFailed Paused-AsExpected Listed-ListingFailed";
+        assert_eq!(conditions(State::Present(&failing), &[]), expected);
+        let expected = "Ready-InvalidSpec Progressing-AsExpected Degraded+InvalidSpec Paused-AsExpected Listed?Unknown";
+        assert_eq!(conditions(State::Rejected("no"), &[]), expected);
+        let expected = "Ready-OrchestratorUnreachable Progressing+Unknown Degraded+OrchestratorUnreachable Paused-AsExpected \
+                        Listed?Unknown";
+        assert_eq!(conditions(State::Unreachable, &[]), expected);
+        let missing = conditions(State::Present(&listed_corpus()), &["known".to_owned()]);
+        assert!(missing.contains("Degraded+ReferenceNotFound") && missing.starts_with("Ready+"), "{missing}");
+    }
+}

@@ -1,0 +1,599 @@
+//! Reconciles the servers and builds of BatchDatasets, and writes their status.
+
+use std::{
+    collections::BTreeMap,
+    fmt::Write as _,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use crd::{BatchDataset, BatchDatasetStatus, BuildStatus, Kind, RolloutStatus, reason};
+use futures::future::join_all;
+use jiff::Timestamp;
+use k8s_openapi::{
+    api::{
+        apps::v1::StatefulSet,
+        batch::v1::Job,
+        core::v1::{ConfigMap, ContainerStatus, Pod, Secret},
+    },
+    apimachinery::pkg::api::resource::Quantity,
+};
+use kube::{Api, ResourceExt as _, api::DeleteParams};
+use tokio::time::Instant;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, info};
+
+use super::{
+    admin::{self, AdminClient, Tokens},
+    build::{self, NextJob, Observed},
+    names::{self, TOKEN_FILE, TOPOLOGY_FILE},
+    objects,
+    observed::Server,
+    rollout::{ACTIVE_POLL_INTERVAL, IDLE_POLL_INTERVAL, RolloutInputs, decide},
+    status::{StatusInputs, status},
+    topology::{Topology, topology},
+    volume_resize::{ResizeStep, plan_resize},
+};
+use crate::{runtime::{conditions::{ConditionUpdate, self}, self, Context, Error, Outcome, affinity, apply::apply, labels::{Component, selector}, network_policies, pods, upgrade_limit::{self, UpgradeLimiter}, volumes}, pki::{self, EntryGroup, SecretEntry, Subject}};
+
+/// Retry delay after a rejected write. A name conflict or an exhausted quota may clear soon.
+const REJECTION_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// Interval at which the admin token is reread while servers are not ready.
+const TOKEN_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Requeue delay after a rollout enters a new phase.
+const NEXT_PHASE_DELAY: Duration = Duration::from_millis(500);
+
+/// State cached between reconciles. All of it can be rebuilt.
+#[derive(Default)]
+struct ControllerState {
+    entries: Mutex<BTreeMap<(String, String), DatasetState>>,
+    upgrade_limiter: UpgradeLimiter,
+}
+
+#[derive(Clone, Default)]
+struct DatasetState {
+    /// Distinguishes this resource from an earlier one with the same name.
+    uid: Option<String>,
+    /// Admin tokens and the time at which they were read.
+    token: Option<(Instant, Tokens)>,
+    topology: Option<Topology>,
+    /// Topology epoch that was sent to each pod, by UID.
+    sent_epochs: BTreeMap<String, u64>,
+    /// Tracks missing server pods and missing build pods.
+    missing: (pods::MissingPod, pods::MissingPod),
+}
+
+impl ControllerState {
+    fn get(&self, key: &(String, String)) -> DatasetState {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned().unwrap_or_default()
+    }
+
+    fn insert(&self, key: &(String, String), cached: DatasetState) {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), cached);
+    }
+
+    fn remove(&self, key: &(String, String)) {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+    }
+}
+
+pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
+    let state = Arc::new(ControllerState::default());
+    let client = admin::client();
+    let on_delete = {
+        let state = Arc::clone(&state);
+        Arc::new(move |deleted: &runtime::Key| state.remove(deleted))
+    };
+    let reconcile = move |dataset: Arc<BatchDataset>, ctx: Arc<Context>| {
+        let (state, client) = (Arc::clone(&state), client.clone());
+        async move { reconcile(&dataset, &ctx, &state, client).await }
+    };
+    runtime::run(ctx, Kind::BatchDataset, stop, Box::pin(futures::stream::empty()), reconcile, on_delete).await;
+}
+
+async fn reconcile(
+    dataset: &BatchDataset,
+    ctx: &Context,
+    state: &ControllerState,
+    client: reqwest::Client,
+) -> Result<Outcome, Error> {
+    let key = (dataset.namespace().unwrap_or_default(), dataset.name_any());
+    if dataset.metadata.deletion_timestamp.is_some() {
+        // Kubernetes deletes the owned objects, and volumes follow their retention policy.
+        return Ok(Outcome::Resync);
+    }
+    let stored = dataset.status.clone();
+    let mut dataset = dataset.clone();
+    if stored.is_none() {
+        dataset.status.get_or_insert_default().architecture = Some(affinity::own_architecture());
+    }
+    if let Some(value) = pods::restart_value(&dataset, stored.as_ref().and_then(|status| status.restarted.as_ref())) {
+        dataset.status.get_or_insert_default().restarted = Some(value);
+    }
+    let dataset = &dataset;
+    let before = dataset.status.clone().unwrap_or_default();
+    let mut cached = state.get(&key);
+    if cached.uid != dataset.uid() {
+        cached = DatasetState { uid: dataset.uid(), ..DatasetState::default() };
+    }
+    let result = sync(dataset, &key, &before, ctx, &mut cached, &state.upgrade_limiter, client).await;
+    state.insert(&key, cached);
+    let (mut status, updates, outcome) = match result {
+        Ok((status, updates, outcome)) => (status, updates, Ok(outcome)),
+        Err(error) if error.is_conflict() => return Err(error),
+        Err(error) => {
+            let (updates, is_rejected) = failure_conditions(&error);
+            let outcome = if is_rejected { Ok(Outcome::After(REJECTION_RETRY_DELAY)) } else { Err(error) };
+            // Keep the old observed generation, because the spec change has not been applied.
+            (before.clone(), updates, outcome)
+        }
+    };
+    let generation = dataset.metadata.generation;
+    status.conditions =
+        conditions::merge(Kind::BatchDataset, &before.conditions, &updates, generation, Timestamp::now());
+    runtime::status::write(ctx, Kind::BatchDataset, dataset, stored.as_ref(), &status).await?;
+    outcome
+}
+
+/// Returns the conditions for an error, and whether it is a rejection that is worth retrying soon. Other errors do not
+/// affect `Ready`.
+fn failure_conditions(error: &Error) -> (Vec<ConditionUpdate>, bool) {
+    let is_taken = matches!(error, Error::NameTaken { .. });
+    let reason = if is_taken { reason::NAME_TAKEN } else { reason::API_REFUSED };
+    let is_rejected = is_taken || error.rejection_message().is_some();
+    let degraded = ConditionUpdate::yes(crd::ConditionType::Degraded, reason, error.message());
+    let ready = is_rejected.then(|| ConditionUpdate::no(crd::ConditionType::Ready, reason, error.message()));
+    (ready.into_iter().chain([degraded]).collect(), is_rejected)
+}
+
+async fn sync(
+    dataset: &BatchDataset,
+    key: &(String, String),
+    before: &BatchDatasetStatus,
+    ctx: &Context,
+    cached: &mut DatasetState,
+    limiter: &UpgradeLimiter,
+    client: reqwest::Client,
+) -> Result<(BatchDatasetStatus, Vec<ConditionUpdate>, Outcome), Error> {
+    let (namespace, name) = (key.0.as_str(), key.1.as_str());
+    let paused = dataset.spec.paused;
+    let pods = ctx.children.pods.with_labels(namespace, &selector(Component::KvServer, name));
+    let is_waiting = !pods.iter().all(|pod| pods::is_ready(pod));
+    // The Secret may have been deleted, and new pods would wait for it.
+    cached.token.take_if(|(read_at, _)| is_waiting && read_at.elapsed() >= TOKEN_REFRESH_INTERVAL);
+    let token = admin_tokens(dataset, key, ctx, &pods, cached).await?;
+    let topology = current_topology(dataset, key, &pods, before, ctx, cached).await?;
+    issue_credentials(dataset, key, ctx).await?; // Also while paused, because a pause can outlast a certificate.
+    let mut applied = ServerChanges::default();
+    if !paused {
+        apply_objects(dataset, ctx, topology.as_ref()).await?;
+        applied = apply_servers(dataset, ctx, limiter).await?;
+    }
+    let build = sync_build(dataset, key, before, ctx).await?;
+    let admin = AdminClient::new(client, token, name.to_owned());
+    let servers = observe_servers(dataset, name, &pods, &admin).await;
+    let invalid = |field: &str, error: &crd::SpanError| Error::Other(format!("spec.rollout.{field}: {error}"));
+    let rules = &dataset.spec.rollout;
+    let decision = decide(&RolloutInputs {
+        rules,
+        wait: rules.wait.duration().map_err(|error| invalid("wait", &error))?,
+        deadline: rules.deadline.duration().map_err(|error| invalid("deadline", &error))?,
+        pin: dataset.spec.pin(),
+        spec_changed: before.observed_generation != dataset.metadata.generation,
+        paused,
+        servers: &servers,
+        before,
+        now: Timestamp::now(),
+    });
+    if let Some(failed) = &decision.failed {
+        let note = format!("rollout of version {} failed ({}): {}", failed.version, failed.reason, failed.message);
+        ctx.warning(dataset, "RolloutFailed", note).await;
+    }
+    if let Some(version) = &decision.finished {
+        ctx.event(dataset, "RolledOut", format!("all servers serve version {version}")).await;
+    }
+    let mut switch_errors = BTreeMap::new();
+    if !paused {
+        switch_errors = switch_servers(name, &admin, &pods, &servers, &decision.switch).await;
+        send_topology(&admin, &pods, topology.as_ref(), cached).await;
+    }
+    let builders = ctx.children.pods.with_labels(namespace, &selector(Component::DatasetBuild, name));
+    let running = build.as_ref().is_some_and(|build| build.phase == build::RUNNING);
+    let (now, (missing_servers, missing_builders)) = (Timestamp::now(), &mut cached.missing);
+    let missing = missing_servers.startup_problem(missing_server(ctx, key, &pods), now);
+    let problem = pods::startup_problem(pods.iter().map(AsRef::as_ref)).or(missing);
+    let job = build.as_ref().filter(|_| running && builders.is_empty()).map(|build| build.job.as_str());
+    let missing = missing_builders.startup_problem(job.map(|job| format!("every pod of Job {job}")), now);
+    let build_problem =
+        running.then(|| pods::startup_problem(builders.iter().map(AsRef::as_ref))).flatten().or(missing);
+    let (mut status, updates) = status(&StatusInputs {
+        spec: &dataset.spec,
+        generation: dataset.metadata.generation,
+        service: (namespace, &names::servers(name)),
+        servers: &servers,
+        decision: &decision,
+        build,
+        topology_epoch: topology.as_ref().map(|topology| topology.epoch),
+        problem: problem.as_deref(),
+        build_problem: build_problem.as_deref(),
+        switch_errors: &switch_errors,
+        resize_error: applied.resize_error.as_deref(),
+        staged: applied.staged,
+        in_progress: applied.in_progress,
+        before,
+    });
+    status.volume_capacity = applied.capacity.or(status.volume_capacity);
+    let phase = |rollout: &Option<RolloutStatus>| rollout.as_ref().map(|rollout| rollout.phase);
+    let wait = match decision.requeue_after.unwrap_or(IDLE_POLL_INTERVAL) {
+        wait if !switch_errors.is_empty() => wait.max(ACTIVE_POLL_INTERVAL),
+        wait if phase(&status.rollout) != phase(&before.rollout) => wait.min(NEXT_PHASE_DELAY),
+        wait => wait,
+    };
+    Ok((status, updates, Outcome::After(wait)))
+}
+
+/// Returns the first pod that the StatefulSet should have but does not.
+fn missing_server(ctx: &Context, (namespace, name): &(String, String), pods: &[Arc<Pod>]) -> Option<String> {
+    let set = ctx.children.stateful_sets.get(namespace, &names::servers(name))?;
+    let wanted = set.spec.as_ref()?.replicas.filter(|_| set.metadata.deletion_timestamp.is_none())?;
+    let mut servers = (0..u16::try_from(wanted).ok()?).map(|ordinal| names::pod(name, ordinal));
+    servers.find(|server| pods.iter().all(|pod| pod.name_any() != *server))
+}
+
+/// Asks servers concurrently to switch versions. Returns the errors by pod name.
+async fn switch_servers(
+    name: &str,
+    admin: &AdminClient,
+    pods: &[Arc<Pod>],
+    servers: &[Server],
+    wanted: &BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    let requests = wanted.iter().filter_map(|(pod, version)| {
+        let in_progress = servers.iter().any(|server| server.pod == *pod && server.is_preparing(version));
+        let address = pods.iter().find(|it| it.name_any() == *pod).and_then(|pod| address(pod))?;
+        let request = async move {
+            info!(dataset = name, pod, version, "switching server to version");
+            let rejection = admin.switch(&address, version).await.err()?;
+            Some((pod.clone(), rejection.to_string()))
+        };
+        (!in_progress).then_some(request)
+    });
+    join_all(requests).await.into_iter().flatten().collect()
+}
+
+/// Issues the certificates and passwords with which servers and scan workers authenticate.
+async fn issue_credentials(dataset: &BatchDataset, key: &(String, String), ctx: &Context) -> Result<(), Error> {
+    ctx.pki.ensure_metrics(&ctx.settings, dataset).await?;
+    let Some(access) = &dataset.spec.access else { return Ok(()) };
+    if access.users_secret.is_some() {
+        ctx.pki
+            .ensure_token(EntryGroup::WorkerPassword, dataset, &names::worker_password(&key.1), random_token)
+            .await?;
+    }
+    if access.tls.as_ref().is_some_and(|tls| tls.certificate_secret.is_none()) {
+        let host = Subject::Host(names::hosts(&key.0, &key.1));
+        let entries = SecretEntry { key: names::host_certificate(&key.1), subject: host };
+        ctx.pki.ensure_in(pki::SECRET, EntryGroup::Host, dataset, &[entries]).await?;
+    }
+    Ok(())
+}
+
+/// Applies all objects except the StatefulSet and the Jobs.
+async fn apply_objects(dataset: &BatchDataset, ctx: &Context, topology: Option<&Topology>) -> Result<(), Error> {
+    let set = names::servers(&dataset.name_any());
+    let is_new = ctx.children.stateful_sets.get(&dataset.namespace().unwrap_or_default(), &set).is_none();
+    network_policies::ensure(ctx, dataset, Component::KvServer, is_new && dataset.status.is_none()).await?;
+    apply(ctx, &objects::service_account(dataset)).await?;
+    for service in objects::services(dataset) {
+        apply(ctx, &service).await?;
+    }
+    apply(ctx, &objects::topology_map(dataset, topology)).await?;
+    apply(ctx, &objects::disruption_budget(dataset)).await?;
+    Ok(())
+}
+
+/// Outstanding changes to the servers, which keep serving meanwhile.
+#[derive(Default)]
+struct ServerChanges {
+    /// An operator upgrade changed the pod template, and other datasets are updated first.
+    staged: bool,
+    /// Reason why the volumes cannot be expanded.
+    resize_error: Option<String>,
+    /// Capacity of the largest volume.
+    capacity: Option<Quantity>,
+    /// Reason and message of the change in progress.
+    in_progress: Option<(&'static str, &'static str)>,
+}
+
+const RESIZING: (&str, &str) = (reason::RESIZING, "volumes are being expanded");
+
+/// Applies the StatefulSet and expands its volumes.
+async fn apply_servers(
+    dataset: &BatchDataset,
+    ctx: &Context,
+    limiter: &UpgradeLimiter,
+) -> Result<ServerChanges, Error> {
+    let mut wanted = objects::stateful_set(&ctx.settings, dataset);
+    let (namespace, name) = (dataset.namespace().unwrap_or_default(), dataset.name_any());
+    let existing = ctx.children.stateful_sets.get(&namespace, &wanted.name_any());
+    if existing.as_ref().is_some_and(|set| set.metadata.deletion_timestamp.is_some()) {
+        return Ok(ServerChanges { in_progress: Some(RESIZING), ..ServerChanges::default() });
+    }
+    let size = &dataset.spec.volume.size;
+    let server_selector = selector(Component::KvServer, &name);
+    volumes::protect(ctx, &namespace, &server_selector).await?;
+    let claims = ctx.children.claims.with_labels(&namespace, &server_selector);
+    let resize = plan_resize(crd::bytes_of(size).unwrap_or(0), existing.as_deref(), claims.iter().map(AsRef::as_ref));
+    let capacity = volumes::largest(claims.iter().map(AsRef::as_ref));
+    let mut rejection = claims.iter().find_map(|claim| volumes::resize_error(claim));
+    if let (ResizeStep::Template, Some(set)) = (&resize, &existing) {
+        volumes::recreate(ctx, dataset, set.as_ref()).await?;
+        return Ok(ServerChanges { in_progress: Some(RESIZING), capacity, ..ServerChanges::default() });
+    }
+    let mut staged = false;
+    if let Some(existing) = &existing {
+        volumes::keep_template(existing, &mut wanted);
+        let applied = (existing.annotations(), wanted.annotations());
+        staged =
+            limiter.must_wait(&(namespace, name), applied, is_settled(existing), ctx.settings.max_concurrent_upgrades);
+        if staged {
+            upgrade_limit::keep_pods(existing, &mut wanted);
+        }
+    }
+    apply(ctx, &wanted).await?;
+    // The cached StatefulSet may predate this apply.
+    let is_current = |set: &Arc<StatefulSet>| {
+        is_settled(set) && upgrade_limit::is_same_template(set.annotations(), wanted.annotations())
+    };
+    let rolling = (reason::ROLLING, "a rolling update of the servers is in progress");
+    let in_progress = (!existing.as_ref().is_some_and(is_current)).then_some(rolling);
+    let ResizeStep::Claims(to_resize) = resize else {
+        return Ok(ServerChanges { staged, resize_error: rejection, capacity, in_progress });
+    };
+    for claim in to_resize {
+        match volumes::resize(ctx, dataset, &claim, size).await {
+            Err(error) if volumes::is_resize_rejection(&error) => {
+                rejection = rejection.or_else(|| Some(error.message()))
+            }
+            other => other?,
+        }
+    }
+    let in_progress = in_progress.or_else(|| rejection.is_none().then_some(RESIZING));
+    Ok(ServerChanges { staged, resize_error: rejection, capacity, in_progress })
+}
+
+/// Returns whether all pods are ready and use the current template.
+fn is_settled(set: &StatefulSet) -> bool {
+    let wanted = set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
+    set.status.as_ref().is_some_and(|status| {
+        status.observed_generation >= set.metadata.generation
+            && status.updated_replicas.unwrap_or(0) >= wanted
+            && status.ready_replicas.unwrap_or(0) >= wanted
+    })
+}
+
+/// Returns the admin token, creating it once, and the token of servers that an older operator started.
+async fn admin_tokens(
+    dataset: &BatchDataset,
+    key: &(String, String),
+    ctx: &Context,
+    pods: &[Arc<Pod>],
+    cached: &mut DatasetState,
+) -> Result<Tokens, Error> {
+    if let Some((_, tokens)) = &cached.token {
+        return Ok(tokens.clone());
+    }
+    let current = ctx.pki.ensure_token(EntryGroup::Own, dataset, &names::token(&key.1), random_token).await?;
+    let legacy_secret = names::legacy_secret(&key.1);
+    let legacy = match pods.iter().any(|pod| mounts_secret(pod, &legacy_secret)) {
+        true => legacy_token(ctx, &key.0, &legacy_secret).await,
+        false => None,
+    };
+    let tokens = Tokens { current, legacy };
+    cached.token = Some((Instant::now(), tokens.clone()));
+    Ok(tokens)
+}
+
+fn mounts_secret(pod: &Pod, secret: &str) -> bool {
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let mut secrets = volumes.filter_map(|volume| volume.secret.as_ref()?.secret_name.as_deref());
+    secrets.any(|name| name == secret)
+}
+
+/// Reads the token Secret of an older operator. The chart grants access to the Secrets that existed at upgrade time.
+/// Without it, those servers are unreachable until they are replaced.
+async fn legacy_token(ctx: &Context, namespace: &str, secret: &str) -> Option<String> {
+    let secrets: Api<Secret> = Api::namespaced(ctx.client.clone(), namespace);
+    ctx.metrics.request("get");
+    match secrets.get_opt(secret).await {
+        Ok(found) => String::from_utf8(found?.data?.remove(TOKEN_FILE)?.0).ok(),
+        Err(error) => {
+            info!(namespace, secret, %error, "failed to read the admin token of servers that an older operator started");
+            None
+        }
+    }
+}
+
+fn random_token() -> Result<String, Error> {
+    let mut bytes = [0; 32];
+    let filled = aws_lc_rs::default_provider().secure_random.fill(&mut bytes);
+    filled.map_err(|_| Error::Other("failed to generate random bytes".to_owned()))?;
+    Ok(bytes.iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    }))
+}
+
+/// Computes the current topology.
+async fn current_topology(
+    dataset: &BatchDataset,
+    key: &(String, String),
+    pods: &[Arc<Pod>],
+    before: &BatchDatasetStatus,
+    ctx: &Context,
+    cached: &mut DatasetState,
+) -> Result<Option<Topology>, Error> {
+    let spec = &dataset.spec;
+    if spec.shards > 1 && cached.topology.is_none() {
+        let maps: Api<ConfigMap> = Api::namespaced(ctx.client.clone(), &key.0);
+        let name = names::topology(&key.1);
+        ctx.metrics.request("get");
+        let found = maps.get_opt(&name).await.map_err(Error::api(format!("read ConfigMap {name}")))?;
+        let text = found.and_then(|map| map.data?.remove(TOPOLOGY_FILE));
+        cached.topology = text.and_then(|text| serde_json::from_str(&text).ok());
+    }
+    let is_ready = |name: &str| pods.iter().any(|pod| pod.name_any() == name && pods::is_ready(pod));
+    let count = |number: i32| u16::try_from(number.max(0)).unwrap_or(u16::MAX);
+    let epoch = before.topology_epoch.and_then(|epoch| u64::try_from(epoch).ok()).unwrap_or(0);
+    let location = (key.0.as_str(), key.1.as_str());
+    let known = cached.topology.as_ref();
+    let topology = topology(location, count(spec.shards), count(spec.replicas).max(1), is_ready, known, epoch);
+    if topology.is_some() {
+        cached.topology.clone_from(&topology);
+    }
+    Ok(topology)
+}
+
+async fn send_topology(admin: &AdminClient, pods: &[Arc<Pod>], topology: Option<&Topology>, cached: &mut DatasetState) {
+    let Some(topology) = topology else { return };
+    // Send concurrently and skip terminating pods, because many may be on a failed node.
+    let untold = pods.iter().filter_map(|pod| {
+        let (address, uid) = (address(pod)?, pod.uid()?);
+        let needs_update = !is_terminating(pod) && cached.sent_epochs.get(&uid) != Some(&topology.epoch);
+        needs_update.then_some(async move {
+            match admin.send_topology(&address, topology).await {
+                Ok(()) => Some(uid),
+                // The server also reads the topology from its mounted file shortly afterwards.
+                Err(error) => {
+                    debug!(pod = pod.name_any(), %error, "failed to send the topology to a server");
+                    None
+                }
+            }
+        })
+    });
+    let told = join_all(untold).await;
+    cached.sent_epochs.extend(told.into_iter().flatten().map(|uid| (uid, topology.epoch)));
+    cached.sent_epochs.retain(|uid, _| pods.iter().any(|pod| pod.uid().as_ref() == Some(uid)));
+}
+
+/// Creates the next Job of the build, if any, and returns the build's status.
+async fn sync_build(
+    dataset: &BatchDataset,
+    (namespace, name): &(String, String),
+    before: &BatchDatasetStatus,
+    ctx: &Context,
+) -> Result<Option<BuildStatus>, Error> {
+    let Some(source) = &dataset.spec.source else { return Ok(None) };
+    if dataset.spec.paused {
+        return Ok(before.build.clone());
+    }
+    let input = names::build_input(dataset, source);
+    let id = names::build_id(dataset, &input);
+    let (build_name, finish_name) = (names::build_job(name, &id), names::finish_job(name, &id));
+    let (job, finish) = (ctx.children.jobs.get(namespace, &build_name), ctx.children.jobs.get(namespace, &finish_name));
+    let pods = ctx.children.pods.with_labels(namespace, &selector(Component::DatasetBuild, name));
+    let (status, missing) = build::plan(&Observed {
+        input: &input,
+        id: &id,
+        shards: dataset.spec.shards,
+        retries: dataset.spec.build.as_ref().map_or(crd::Build::default().retries, |build| build.retries),
+        build_name: build_name.clone(),
+        build: job.as_deref(),
+        finish: finish.as_deref(),
+        pods: &pods,
+        before: before.build.as_ref(),
+    });
+    match missing {
+        Some(NextJob::Build) => {
+            // Delete the Jobs of outdated builds.
+            for old in ctx.children.jobs.with_labels(namespace, &selector(Component::DatasetBuild, name)) {
+                if ![&build_name, &finish_name].contains(&&old.name_any()) {
+                    delete_job(ctx, namespace, &old.name_any()).await?;
+                }
+            }
+            if apply(ctx, &objects::build_job(&ctx.settings, dataset, source, &id)).await? {
+                ctx.event(dataset, "BuildStarted", format!("Job {build_name} builds a version from spec.source")).await;
+            }
+        }
+        Some(NextJob::Finish) => {
+            apply(ctx, &objects::finish_job(&ctx.settings, dataset, source, &id)).await?;
+        }
+        None => {}
+    }
+    let previous_phase = before.build.as_ref().filter(|build| build.input == input).map(|build| build.phase.as_str());
+    // The failure is already recorded, and the Job would otherwise run until its deadline.
+    if previous_phase == Some(build::FAILED) && job.as_deref().is_some_and(build::is_running) {
+        delete_job(ctx, namespace, &build_name).await?;
+    }
+    if previous_phase != Some(build::SUCCEEDED) && status.phase == build::SUCCEEDED {
+        let version = status.version.as_deref().unwrap_or("a version");
+        ctx.event(dataset, "Built", format!("version {version} was built and announced")).await;
+    }
+    Ok(Some(status))
+}
+
+/// Deletes a Job and its pods. By default, the API would orphan the pods.
+async fn delete_job(ctx: &Context, namespace: &str, name: &str) -> Result<(), Error> {
+    let jobs: Api<Job> = Api::namespaced(ctx.client.clone(), namespace);
+    ctx.metrics.request("delete");
+    match jobs.delete(name, &DeleteParams::background()).await {
+        Ok(_) => Ok(()),
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+        Err(error) => Err(Error::api(format!("delete Job {name}"))(error)),
+    }
+}
+
+/// Collects the state of every expected server.
+async fn observe_servers(dataset: &BatchDataset, name: &str, pods: &[Arc<Pod>], admin: &AdminClient) -> Vec<Server> {
+    let shards = u16::try_from(dataset.spec.shards.max(1)).unwrap_or(1);
+    let found: Vec<(u16, Option<&Arc<Pod>>)> = (0..objects::server_count(&dataset.spec))
+        .map(|ordinal| (ordinal, pods.iter().find(|pod| pod.name_any() == names::pod(name, ordinal))))
+        .collect();
+    let addresses: Vec<String> =
+        found.iter().map(|(_, pod)| pod.and_then(|pod| address(pod)).unwrap_or_default()).collect();
+    let requested: Vec<String> = addresses.iter().filter(|address| !address.is_empty()).cloned().collect();
+    let mut responses: BTreeMap<_, _> = requested.iter().cloned().zip(admin.fetch_statuses(&requested).await).collect();
+    let server = |((ordinal, pod), address): ((u16, Option<&Arc<Pod>>), &String)| Server {
+        pod: names::pod(name, ordinal),
+        shard: ordinal % shards,
+        ready: pod.is_some_and(|pod| pods::is_ready(pod)),
+        terminating: pod.is_some_and(|pod| is_terminating(pod)),
+        restarts: pod.map_or(0, |pod| restarts(pod)),
+        node_reboots: pod.map_or(0, |pod| node_reboots(pod)),
+        report: responses.remove(address).flatten(),
+    };
+    found.into_iter().zip(&addresses).map(server).collect()
+}
+
+/// Returns a pod's IP address, which is usable before its DNS name has propagated.
+fn address(pod: &Pod) -> Option<String> {
+    let ip = pod.status.as_ref()?.pod_ip.as_ref()?;
+    Some(if ip.contains(':') { format!("[{ip}]") } else { ip.clone() })
+}
+
+/// Returns whether the pod is being evicted, drained or replaced, or has terminated.
+fn is_terminating(pod: &Pod) -> bool {
+    let status = pod.status.as_ref();
+    let has_ended =
+        status.and_then(|status| status.phase.as_deref()).is_some_and(|it| ["Failed", "Succeeded"].contains(&it));
+    let mut conditions = status.into_iter().flat_map(|status| status.conditions.iter().flatten());
+    let is_disrupted = conditions.any(|it| it.type_ == "DisruptionTarget" && it.status == "True");
+    pod.metadata.deletion_timestamp.is_some() || has_ended || is_disrupted
+}
+
+fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten())
+}
+
+fn restarts(pod: &Pod) -> i32 {
+    containers(pod).map(|container| container.restart_count).sum()
+}
+
+/// Counts restarts that were probably caused by a node reboot, for which the termination reason is `Unknown`.
+fn node_reboots(pod: &Pod) -> i32 {
+    let last = |container: &ContainerStatus| container.last_state.as_ref()?.terminated.as_ref()?.reason.clone();
+    containers(pod).map(|container| i32::from(last(container).as_deref() == Some("Unknown"))).sum()
+}

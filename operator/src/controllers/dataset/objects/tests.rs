@@ -1,0 +1,188 @@
+use crd::{BatchDatasetStatus, BuildStatus};
+
+use super::*;
+use crate::{controllers::dataset::topology::topology, testing::golden};
+
+fn settings() -> Settings {
+    Settings { image: "dragnet:1".to_owned(), max_concurrent_upgrades: 1, ..Settings::default() }
+}
+
+fn dataset() -> BatchDataset {
+    let spec = serde_json::json!({
+        "versions": {"url": "s3://facts/packages", "endpoint": "http://s3:7070", "allowHttp": true, "credentialsSecret": {"name": "keys"}},
+        "source": {"storage": {"url": "s3://in/rows.csv"}, "format": "csv", "key": "sha256", "value": "package", "prefix": "p:"},
+        "shards": 3,
+        "build": {"resources": {"limits": {"memory": "1Gi"}}},
+    });
+    let mut dataset = BatchDataset::new("packages", serde_json::from_value(spec).unwrap());
+    dataset.metadata.namespace = Some("team".to_owned());
+    dataset
+}
+
+fn args(container: &Container) -> String {
+    container.args.as_ref().unwrap().join(" ")
+}
+
+#[test]
+fn servers_hold_their_shard_and_switch_on_request() {
+    let set = stateful_set(&settings(), &dataset()).spec.unwrap();
+    assert_eq!(set.replicas, Some(6));
+    let pod = set.template.spec.unwrap();
+    assert_eq!(
+        args(&pod.containers[0]),
+        "--dataset=s3://facts/packages,name=packages,prefix=p: --data-dir=/data --listen=[::]:6379 \
+         --admin-listen=[::]:9121 --admin-token-file=/etc/dragnet/admin/token --switch=when-told --keep=1 \
+         --shards=part:$(POD_INDEX)/3 --cluster-node=name:$(POD_NAME) --cluster-topology=/etc/dragnet/topology/topology.json"
+    );
+    let mut single_shard = dataset();
+    single_shard.spec.shards = 1;
+    let pod = stateful_set(&settings(), &single_shard).spec.unwrap().template.spec.unwrap();
+    assert!(!args(&pod.containers[0]).contains("--cluster"), "one part needs no topology");
+}
+
+#[test]
+fn build_has_one_pod_per_shard_and_its_own_source_credentials() {
+    let dataset = dataset();
+    let source = dataset.spec.source.clone().unwrap();
+    let job = build_job(&settings(), &dataset, &source, "0123456789");
+    assert_eq!(job.metadata.name.as_deref(), Some("packages-build-0123456789"));
+    let spec = job.spec.unwrap();
+    assert_eq!((spec.completions, spec.completion_mode.as_deref()), (Some(3), Some("Indexed")));
+    assert_eq!((spec.backoff_limit, spec.backoff_limit_per_index), (None, Some(3)));
+    let pod = spec.template.spec.unwrap();
+    assert_eq!(args(&pod.init_containers.unwrap()[0]), "dataset fetch s3://in/rows.csv --to=/scratch/source");
+    assert_eq!(
+        args(&pod.containers[0]),
+        "--json dataset build --to=s3://facts/packages --name=packages --format=csv --key=sha256 --shards=3 \
+         --on-duplicate=error --build-id=0123456789 --report=/dev/termination-log --value=package --prefix=p: \
+         --from=/scratch/source --part=$(JOB_COMPLETION_INDEX) --temp-dir=/scratch --memory=512MiB"
+    );
+    let finish = finish_job(&settings(), &dataset, &source, "0123456789").spec.unwrap();
+    assert!(args(&finish.template.spec.unwrap().containers[0]).ends_with("--prefix=p: --finish"));
+}
+
+#[test]
+fn pruning_spares_versions_in_use() {
+    let mut dataset = dataset();
+    let source = dataset.spec.source.clone().unwrap();
+    let serving = Some("000002-bbbbbbbb".to_owned());
+    dataset.status = Some(BatchDatasetStatus { serving_version: serving, ..BatchDatasetStatus::default() });
+    dataset.spec.version = "000001-aaaaaaaa".to_owned();
+    let build_variables = |dataset: &BatchDataset| {
+        let finish = finish_job(&settings(), dataset, &source, "a").spec.unwrap().template.spec.unwrap();
+        let variables = finish.containers[0].env.clone().unwrap().into_iter();
+        let ours = variables.filter(|variable| variable.name.starts_with("DRAGNET_BUILD_"));
+        ours.map(|variable| variable.value.unwrap()).collect::<Vec<_>>()
+    };
+    assert_eq!(build_variables(&dataset), [""; 0], "nobody asked for any to go");
+    dataset.spec.build.get_or_insert_default().keep = Some(10);
+    assert_eq!(build_variables(&dataset), ["10", "000001-aaaaaaaa,000002-bbbbbbbb"]);
+}
+
+#[test]
+fn every_pod_is_restricted_and_has_resource_requests() {
+    let dataset = dataset();
+    let source = dataset.spec.source.clone().unwrap();
+    let templates = [
+        stateful_set(&settings(), &dataset).spec.unwrap().template,
+        build_job(&settings(), &dataset, &source, "a").spec.unwrap().template,
+        finish_job(&settings(), &dataset, &source, "a").spec.unwrap().template,
+    ];
+    for template in templates {
+        let pod = template.spec.unwrap();
+        assert_eq!(pod.security_context.unwrap().run_as_non_root, Some(true));
+        for container in pod.containers.iter().chain(pod.init_containers.iter().flatten()) {
+            let context = container.security_context.as_ref().unwrap();
+            assert_eq!(context.allow_privilege_escalation, Some(false), "{}", container.name);
+            assert_eq!(context.read_only_root_filesystem, Some(true), "{}", container.name);
+            // A namespace with a quota rejects containers without requests. A limit implies a request.
+            let resources = container.resources.clone().unwrap_or_default();
+            let requests_resource =
+                |what| [&resources.requests, &resources.limits].into_iter().flatten().any(|of| of.contains_key(what));
+            assert!(requests_resource("cpu") && requests_resource("memory"), "{}", container.name);
+        }
+    }
+}
+
+#[test]
+fn build_input_depends_only_on_the_source() {
+    let mut dataset = dataset();
+    let source = dataset.spec.source.clone().unwrap();
+    let input = names::build_input(&dataset, &source);
+    assert_eq!(names::build_input(&dataset, &source), input);
+    let mut other = source.clone();
+    other.revision = Some("2".to_owned());
+    assert_ne!(names::build_input(&dataset, &other), input);
+    dataset.spec.replicas = 7;
+    assert_eq!(names::build_input(&dataset, &source), input, "how many servers there are is nothing to a build");
+}
+
+#[test]
+fn returning_to_an_earlier_source_rebuilds() {
+    let mut dataset = dataset();
+    let mut ids = Vec::new();
+    for input in ["a", "b", "a"] {
+        let id = names::build_id(&dataset, input);
+        assert_eq!(names::build_id(&dataset, input), id, "before its status is written");
+        let build = BuildStatus { input: input.to_owned(), id: id.clone(), ..BuildStatus::default() };
+        dataset.status = Some(BatchDatasetStatus { build: Some(build), ..BatchDatasetStatus::default() });
+        assert_eq!(names::build_id(&dataset, input), id, "and after it");
+        ids.push(id);
+    }
+    let saved = dataset.status.take();
+    dataset.metadata.generation = Some(9); // The source was removed and added again.
+    ids.push(names::build_id(&dataset, "a"));
+    dataset.status = saved;
+    ids.sort();
+    ids.dedup();
+    assert_eq!(ids.len(), 4, "{ids:?}");
+}
+
+#[test]
+fn topology_is_stored_in_a_config_map() {
+    let topology = topology(("team", "packages"), 3, 2, |_| true, None, 0);
+    let map = topology_map(&dataset(), topology.as_ref());
+    let json: Topology = serde_json::from_str(&map.data.unwrap()[TOPOLOGY_FILE]).unwrap();
+    assert_eq!(Some(json), topology);
+    assert_eq!(topology_map(&dataset(), None).data.unwrap().len(), 0);
+}
+
+#[test]
+fn annotations_record_the_template_inputs() {
+    let rendered = |image: &str, dataset: &BatchDataset| {
+        let settings = Settings { image: image.to_owned(), ..settings() };
+        stateful_set(&settings, dataset).metadata.annotations.unwrap()
+    };
+    let differ = |other: &BTreeMap<String, String>| {
+        let before = rendered("dragnet:1", &dataset());
+        before.into_iter().filter(|(key, value)| other.get(key) != Some(value)).map(|(key, _)| key).collect::<Vec<_>>()
+    };
+    assert_eq!(
+        differ(&rendered("dragnet:2", &dataset())),
+        ["dragnet.dev/template"],
+        "another operator, and nobody asked"
+    );
+    let mut changed = dataset();
+    changed.spec.keep = 5;
+    changed.metadata.generation = Some(2);
+    let all = ["dragnet.dev/generation", "dragnet.dev/requested", "dragnet.dev/template"];
+    assert_eq!(differ(&rendered("dragnet:1", &changed)), all);
+}
+
+#[test]
+fn objects_match_the_golden_file() {
+    let mut dataset = dataset();
+    (dataset.metadata.uid, dataset.metadata.generation) = (Some("uid".to_owned()), Some(4));
+    let source = dataset.spec.source.clone().unwrap();
+    let topology = topology(("team", "packages"), 3, 2, |_| true, None, 0);
+    let rendered = serde_json::json!([
+        service_account(&dataset),
+        services(&dataset),
+        disruption_budget(&dataset),
+        topology_map(&dataset, topology.as_ref()),
+        stateful_set(&settings(), &dataset),
+        build_job(&settings(), &dataset, &source, "0123456789"),
+        finish_job(&settings(), &dataset, &source, "0123456789"),
+    ]);
+    golden::check("batch-dataset", &rendered);
+}

@@ -1,0 +1,569 @@
+//! Computes the status and conditions of a BatchDataset.
+
+use std::collections::BTreeMap;
+
+use crd::{
+    BadVersion, BatchDatasetSpec, BatchDatasetStatus, BuildStatus,
+    ConditionType::{Degraded, Paused, Progressing, Ready, SourceBuilt},
+    Phase, RolloutStatus, ServerStatus, StorageLocation, reason,
+};
+
+use super::{
+    build::{FAILED, RUNNING, SUCCEEDED},
+    names::REDIS_PORT,
+    observed::{Server, ServerReport},
+    rollout::Decision,
+};
+use crate::runtime::{conditions::ConditionUpdate, pods};
+
+/// Inputs for computing the status.
+pub(crate) struct StatusInputs<'a> {
+    pub(crate) spec: &'a BatchDatasetSpec,
+    pub(crate) generation: Option<i64>,
+    /// Namespace and name of the client Service.
+    pub(crate) service: (&'a str, &'a str),
+    pub(crate) servers: &'a [Server],
+    pub(crate) decision: &'a Decision,
+    pub(crate) build: Option<BuildStatus>,
+    pub(crate) topology_epoch: Option<u64>,
+    /// Kubernetes' reason why server pods do not start.
+    pub(crate) problem: Option<&'a str>,
+    /// Kubernetes' reason why the pods of a running build do not start.
+    pub(crate) build_problem: Option<&'a str>,
+    /// Errors of servers that failed to switch, by pod name.
+    pub(crate) switch_errors: &'a BTreeMap<String, String>,
+    /// An operator upgrade changed the pod template, and the update is queued.
+    pub(crate) staged: bool,
+    /// Reason and message of a change to the server pods that is in progress.
+    pub(crate) in_progress: Option<(&'static str, &'static str)>,
+    /// The API server's reason why the volumes cannot be expanded.
+    pub(crate) resize_error: Option<&'a str>,
+    pub(crate) before: &'a BatchDatasetStatus,
+}
+
+pub(crate) fn status(inputs: &StatusInputs<'_>) -> (BatchDatasetStatus, Vec<ConditionUpdate>) {
+    let StatusInputs { decision, servers, before, .. } = inputs;
+    let all = servers.len();
+    let is_good =
+        |server: &&Server| server.ready && server.serving().is_some_and(|version| is_wanted(decision, version));
+    let good = servers.iter().filter(is_good).count();
+    let serving = decision.serving.clone();
+    let built = inputs.build.as_ref().filter(|build| build.version.is_some() && build.version == serving);
+    let same = Some(*before).filter(|before| before.serving_version == serving);
+    let sum =
+        |value_of: fn(&ServerReport) -> Option<i64>| sum(servers, serving.as_deref(), inputs.spec.shards, value_of);
+    let bytes = sum(|report| report.bytes).or(built.and_then(|build| build.bytes)).or(same.and_then(|it| it.bytes));
+    let status = BatchDatasetStatus {
+        observed_generation: inputs.generation,
+        serving_version: serving.clone(),
+        previous_version: decision.previous.clone(),
+        target_version: decision.target.clone(),
+        bad_versions: decision.bad.clone(),
+        rollout: decision.rollout.clone(),
+        build: inputs.build.clone(),
+        keys: sum(|report| Some(report.keys)).or(same.and_then(|it| it.keys)),
+        bytes,
+        servers: Some(format!("{good}/{all}")),
+        replicas: servers.iter().map(server_status).collect(),
+        topology_epoch: inputs.topology_epoch.and_then(|epoch| i64::try_from(epoch).ok()).or(before.topology_epoch),
+        address: Some(format!("redis://{}.{}.svc:{REDIS_PORT}", inputs.service.1, inputs.service.0)),
+        restarted: before.restarted.clone(),
+        architecture: before.architecture.clone(),
+        volume_capacity: before.volume_capacity.clone(),
+        conditions: Vec::new(),
+    };
+    let updates = condition_updates(inputs, &status, good == all);
+    (status, updates)
+}
+
+/// Returns whether serving `version` is acceptable: either version during a rollout or rollback, and any while none has
+/// been chosen.
+fn is_wanted(decision: &Decision, version: &str) -> bool {
+    let Some(serving) = &decision.serving else { return true };
+    let rollout_versions = decision.rollout.iter().flat_map(|rollout| [&rollout.version, &rollout.from]);
+    rollout_versions.chain([serving]).any(|wanted| wanted == version)
+}
+
+fn server_status(server: &Server) -> ServerStatus {
+    let report = server.report.clone().unwrap_or_default();
+    ServerStatus {
+        name: server.pod.clone(),
+        shard: i32::from(server.shard),
+        version: report.serving,
+        prepared: report.prepared,
+        ready: server.ready,
+        state: if server.report.is_some() { report.state } else { "silent".to_owned() },
+        keys: report.keys,
+        error: report.last_error.map(|error| error.text.chars().take(300).collect()),
+    }
+}
+
+/// Sums a value over one server per shard. Returns `None` unless every shard has a server that serves `version` and
+/// reports it.
+fn sum(
+    servers: &[Server],
+    version: Option<&str>,
+    shards: i32,
+    value_of: fn(&ServerReport) -> Option<i64>,
+) -> Option<i64> {
+    let version = version?;
+    (0..shards)
+        .map(|shard| {
+            let shard_servers = servers.iter().filter(|server| i32::from(server.shard) == shard);
+            shard_servers.filter(|server| server.serves(version)).find_map(|server| value_of(server.report.as_ref()?))
+        })
+        .sum()
+}
+
+fn condition_updates(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus, all_good: bool) -> Vec<ConditionUpdate> {
+    let source_built = source_condition(inputs.build.as_ref());
+    let version = status.serving_version.as_deref();
+    let rollout = status.rollout.as_ref();
+    // Ignore container problems while all servers are serving, but always report a build that cannot start.
+    let problem =
+        inputs.problem.filter(|_| !all_good).or(inputs.build_problem).map(|cause| explain_problem(inputs, cause));
+
+    let ready = match (version, all_good, &problem) {
+        _ if inputs.servers.is_empty() => {
+            ConditionUpdate::no(Ready, reason::NOT_CONFIGURED, "spec.replicas is 0, so there are no servers")
+        }
+        (_, false, Some((cause, message))) => ConditionUpdate::no(Ready, cause, message.clone()),
+        (None, ..) if inputs.servers.iter().any(|server| server.report.is_some()) => {
+            ConditionUpdate::no(Ready, reason::NO_VERSION, no_version_message(inputs))
+        }
+        (None, ..) | (_, false, None) => {
+            let message = format!("ready servers: {}", status.servers.as_deref().unwrap_or_default());
+            ConditionUpdate::no(Ready, reason::WAITING_FOR_PODS, message)
+        }
+        (Some(version), true, _) if rollout.is_none() && inputs.spec.pin().is_some_and(|pin| pin != version) => {
+            let pin = inputs.spec.pin().unwrap_or_default();
+            let message = format!("version {version} is served, and spec.version is {pin}");
+            let exists = rejected_version(inputs).is_none_or(|bad| bad.reason != reason::VERSION_NOT_FOUND);
+            ConditionUpdate::no(Ready, if exists { reason::ROLLED_BACK } else { reason::VERSION_NOT_FOUND }, message)
+        }
+        (Some(version), true, _) => {
+            ConditionUpdate::yes(Ready, reason::AS_EXPECTED, format!("version {version} is served"))
+        }
+    };
+    // Without servers, a rollout is suspended indefinitely.
+    let progressing = match (rollout.filter(|_| !inputs.servers.is_empty()), inputs.build.as_ref()) {
+        (Some(rollout), _) => match rollout.phase {
+            Phase::Preparing | Phase::Canary | Phase::Waiting | Phase::Everywhere => {
+                let RolloutStatus { version, from, phase, .. } = rollout;
+                let message = format!(
+                    "rolling out version {version} ({phase:?}); previous version: {from}{}",
+                    blocking_server(inputs)
+                );
+                ConditionUpdate::yes(Progressing, reason::ROLLING_OUT, message)
+            }
+            Phase::RollingBack => {
+                let message = format!("rolling back from version {} to {}", rollout.version, rollout.from);
+                ConditionUpdate::yes(Progressing, reason::ROLLED_BACK, message)
+            }
+            Phase::Stopped => ConditionUpdate::no(
+                Progressing,
+                reason::ROLLED_BACK,
+                "the rollout is stopped; set spec.version to continue",
+            ),
+        },
+        // A build that just finished is announced, and servers will see it shortly.
+        (None, Some(build)) if build.phase == RUNNING || (build.phase == SUCCEEDED && was_building(inputs)) => {
+            ConditionUpdate::yes(
+                Progressing,
+                reason::BUILDING,
+                "a version is being built; status.build shows the progress",
+            )
+        }
+        (None, _) if !all_good => {
+            ConditionUpdate::yes(Progressing, reason::WAITING_FOR_PODS, "some servers are not serving yet")
+        }
+        (None, _) if inputs.staged => {
+            let message = "an operator upgrade changed the pod template; other datasets are updated first";
+            ConditionUpdate::yes(Progressing, reason::UPGRADE_STAGED, message)
+        }
+        (None, _) => match inputs.in_progress {
+            Some((reason, message)) => ConditionUpdate::yes(Progressing, reason, message),
+            None => ConditionUpdate::no(Progressing, reason::AS_EXPECTED, ""),
+        },
+    };
+    let switch_errors = inputs.switch_errors.iter().next();
+    let degraded = match (&problem, rejected_version(inputs), switch_errors) {
+        (Some((cause, message)), ..) => ConditionUpdate::yes(Degraded, cause, message.clone()),
+        _ if source_built.reason == reason::BUILD_FAILED => {
+            ConditionUpdate::yes(Degraded, reason::BUILD_FAILED, source_built.message.clone())
+        }
+        (_, Some(bad), _) => {
+            let exists = bad.reason != reason::VERSION_NOT_FOUND;
+            let reason = if exists { reason::ROLLED_BACK } else { reason::VERSION_NOT_FOUND };
+            let message = format!(
+                "version {} was rejected ({}): {}. Serving: {}. Build a new version, or set spec.version to this one \
+                 to retry it",
+                bad.version,
+                bad.reason,
+                bad.message,
+                version.unwrap_or("nothing"),
+            );
+            ConditionUpdate::yes(Degraded, reason, message)
+        }
+        (_, None, Some((pod, cause))) => {
+            ConditionUpdate::yes(Degraded, reason::API_REFUSED, format!("{pod} failed to switch: {cause}"))
+        }
+        (_, None, None) => match inputs.resize_error {
+            Some(cause) => {
+                let message = format!("{cause}; check the storage class in spec.volume.storageClassName");
+                ConditionUpdate::yes(Degraded, reason::RESIZE_REFUSED, message)
+            }
+            None => ConditionUpdate::no(Degraded, reason::AS_EXPECTED, ""),
+        },
+    };
+    let paused = match inputs.spec.paused {
+        true => ConditionUpdate::yes(Paused, reason::PAUSED_BY_SPEC, "spec.paused is true; the servers keep serving"),
+        false => ConditionUpdate::no(Paused, reason::AS_EXPECTED, ""),
+    };
+    vec![ready, progressing, degraded, paused, source_built]
+}
+
+fn was_building(inputs: &StatusInputs<'_>) -> bool {
+    inputs.before.build.as_ref().is_some_and(|build| build.phase == RUNNING)
+}
+
+fn source_condition(build: Option<&BuildStatus>) -> ConditionUpdate {
+    let Some(build) = build else {
+        return ConditionUpdate::yes(
+            SourceBuilt,
+            reason::NOT_CONFIGURED,
+            "there is no spec.source: versions are built elsewhere",
+        );
+    };
+    match build.phase.as_str() {
+        RUNNING => {
+            ConditionUpdate::no(SourceBuilt, reason::BUILDING, "the build is running; status.build shows the progress")
+        }
+        FAILED => {
+            let cause = build.error.as_deref().unwrap_or("see the Job's pods");
+            let message = format!(
+                "the build failed: {cause}. Check spec.source and spec.versions and the credentialsSecret of each, \
+                 then change spec.source.revision to build again"
+            );
+            ConditionUpdate::no(SourceBuilt, reason::BUILD_FAILED, message)
+        }
+        _ => {
+            let version = build.version.as_deref().unwrap_or("a version");
+            ConditionUpdate::yes(SourceBuilt, reason::AS_EXPECTED, format!("{version} was built from spec.source"))
+        }
+    }
+}
+
+/// Returns the pinned or announced version if it was rejected.
+fn rejected_version<'a>(inputs: &'a StatusInputs<'_>) -> Option<&'a BadVersion> {
+    let announced = || inputs.servers.iter().filter_map(|server| server.report.as_ref()?.announced.as_deref()).max();
+    let wanted = inputs.spec.pin().or_else(announced)?;
+    inputs.decision.bad.iter().find(|bad| bad.version == wanted)
+}
+
+/// Returns the condition reason for a Kubernetes error, and the error with a hint about the field to check.
+fn explain_problem(inputs: &StatusInputs<'_>, cause: &str) -> (&'static str, String) {
+    let BatchDatasetSpec { versions, source, volume, .. } = inputs.spec;
+    let secret = |location: &StorageLocation| location.credentials_secret.as_ref().map(|secret| secret.name.clone());
+    let named = [
+        ("spec.source.storage.credentialsSecret", source.as_ref().and_then(|source| secret(&source.storage))),
+        ("spec.versions.credentialsSecret", secret(versions)),
+    ];
+    let named: Vec<_> = named.iter().filter_map(|(field, name)| Some((*field, name.as_deref()?))).collect();
+    let remedy = pods::remedy(cause, volume.storage_class_name.as_deref(), &named);
+    (pods::problem_reason(cause), format!("{cause}{remedy}"))
+}
+
+/// Describes the server that a rollout waits for through no fault of the version.
+fn blocking_server(inputs: &StatusInputs<'_>) -> String {
+    let deleted = inputs.servers.iter().find_map(|server| match server {
+        Server { terminating: true, pod, .. } => Some(format!("; waiting for {pod}, which is being replaced")),
+        Server { report: None, pod, .. } => Some(format!("; waiting for {pod}, which does not respond")),
+        Server { ready: false, pod, .. } => Some(format!("; waiting for {pod}, which is not ready")),
+        Server { .. } => None,
+    });
+    deleted.unwrap_or_default()
+}
+
+fn no_version_message(inputs: &StatusInputs<'_>) -> String {
+    let failing = inputs.servers.iter().find_map(|server| server.report.as_ref()?.last_error.as_ref());
+    match (failing, &inputs.build) {
+        (Some(error), _) if error.is_storage_error => format!(
+            "no version can be fetched: {}; check spec.versions, and the Secret that its credentialsSecret names; {}",
+            error.text,
+            pods::KEY_REFRESH_HINT
+        ),
+        (Some(error), _) => format!("no version can be fetched: {}", error.text),
+        (None, Some(_)) => "there is no version yet; the first one is being built".to_owned(),
+        (None, None) => format!(
+            "no version is announced at {}; create one with `dragnet dataset build --to {}`",
+            inputs.spec.versions.url, inputs.spec.versions.url
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controllers::dataset::observed::{ServerReport, VersionError};
+
+    const A: &str = "000001-aaaaaaaa";
+    const B: &str = "000002-bbbbbbbb";
+
+    fn server(ordinal: u16, serving: Option<&str>, ready: bool) -> Server {
+        let report = ServerReport {
+            serving: serving.map(Into::into),
+            keys: 10,
+            state: "serving".into(),
+            ..ServerReport::default()
+        };
+        let (pod, shard) = (format!("kv-{ordinal}"), ordinal % 2);
+        Server { pod, shard, ready, report: Some(report), ..Server::default() }
+    }
+
+    fn summarize(
+        servers: &[Server],
+        decision: &Decision,
+        build: Option<BuildStatus>,
+        problem: Option<&str>,
+    ) -> (BatchDatasetStatus, String) {
+        let problem = Problems { servers: problem, ..Problems::default() };
+        let (status, updates) = evaluate(servers, decision, build, &problem);
+        let formatted = |it: ConditionUpdate| {
+            let is_true = it.status.map_or("?", |is_true| if is_true { "+" } else { "-" });
+            format!("{}{is_true}{}", it.condition, it.reason)
+        };
+        (status, updates.into_iter().map(formatted).collect::<Vec<_>>().join(" "))
+    }
+
+    /// Errors from Kubernetes, and the previous status.
+    #[derive(Default)]
+    struct Problems<'a> {
+        servers: Option<&'a str>,
+        build: Option<&'a str>,
+        resize_error: Option<&'a str>,
+        in_progress: Option<(&'static str, &'static str)>,
+        before: BatchDatasetStatus,
+    }
+
+    /// Like the function above, with all messages.
+    fn evaluate(
+        servers: &[Server],
+        decision: &Decision,
+        build: Option<BuildStatus>,
+        problem: &Problems<'_>,
+    ) -> (BatchDatasetStatus, Vec<ConditionUpdate>) {
+        let source = serde_json::json!({
+            "storage": {"url": "s3://in/rows.csv", "credentialsSecret": {"name": "of-rows"}}, "format": "csv", "key": "k"
+        });
+        let versions = serde_json::json!({"url": "s3://facts/p", "credentialsSecret": {"name": "keys"}});
+        let spec = serde_json::json!({"versions": versions, "source": source, "shards": 2});
+        let spec: BatchDatasetSpec = serde_json::from_value(spec).unwrap();
+        let inputs = StatusInputs {
+            spec: &spec,
+            generation: Some(1),
+            service: ("team", "p-kv"),
+            servers,
+            decision,
+            build,
+            topology_epoch: Some(1),
+            problem: problem.servers,
+            build_problem: problem.build,
+            switch_errors: &BTreeMap::new(),
+            resize_error: problem.resize_error,
+            staged: false,
+            in_progress: problem.in_progress,
+            before: &problem.before,
+        };
+        status(&inputs)
+    }
+
+    fn server_problem(cause: &str) -> Problems<'_> {
+        Problems { servers: Some(cause), ..Problems::default() }
+    }
+
+    fn find(updates: &[ConditionUpdate], condition: crd::ConditionType) -> (Option<bool>, &'static str, &str) {
+        let found = updates.iter().find(|it| it.condition == condition).unwrap();
+        (found.status, found.reason, found.message.as_str())
+    }
+
+    fn serving(version: &str) -> Decision {
+        Decision { serving: Some(version.into()), target: Some(version.into()), ..Decision::default() }
+    }
+
+    #[test]
+    fn serving_dataset_is_ready_and_counts_each_shard_once() {
+        let servers: Vec<_> = (0..4).map(|ordinal| server(ordinal, Some(A), true)).collect();
+        let (status, conditions) = summarize(&servers, &serving(A), None, None);
+        assert_eq!((status.keys, status.servers.as_deref()), (Some(20), Some("4/4")));
+        assert_eq!(status.address.as_deref(), Some("redis://p-kv.team.svc:6379"));
+        let expected =
+            "Ready+AsExpected Progressing-AsExpected Degraded-AsExpected Paused-AsExpected SourceBuilt+NotConfigured";
+        assert_eq!(conditions, expected);
+    }
+
+    #[test]
+    fn argo_cd_reports_dataset_health() {
+        let assert_health = |servers: &[Server], decision: &Decision, problem: &Problems<'_>, health| {
+            crate::testing::argo::assert_health(crd::Kind::BatchDataset, &evaluate(servers, decision, None, problem).1, health);
+        };
+        assert_health(&[server(0, Some(A), true)], &serving(A), &Problems::default(), "Healthy");
+        assert_health(&[server(0, None, false)], &Decision::default(), &Problems::default(), "Progressing");
+        let cause = server_problem("pod kv-0: ErrImagePull: failed to pull image \"nobody/made-it\"");
+        assert_health(&[server(0, None, false)], &Decision::default(), &cause, "Degraded");
+    }
+
+    #[test]
+    fn only_servers_with_an_expected_version_are_counted() {
+        let servers = [server(0, Some(A), true), server(1, Some(B), true)];
+        let (status, conditions) = summarize(&servers, &serving(A), None, None);
+        assert_eq!(status.servers.as_deref(), Some("1/2"));
+        assert!(conditions.starts_with("Ready-WaitingForPods"), "{conditions}");
+        let rollout =
+            RolloutStatus { version: B.into(), from: A.into(), phase: Phase::Canary, ..RolloutStatus::default() };
+        let (status, _) = summarize(&servers, &Decision { rollout: Some(rollout), ..serving(A) }, None, None);
+        assert_eq!(status.servers.as_deref(), Some("2/2"), "both are, while one is rolled out");
+        assert_eq!(summarize(&servers, &Decision::default(), None, None).0.servers.as_deref(), Some("2/2"));
+    }
+
+    #[test]
+    fn dataset_without_a_version_is_not_ready() {
+        let (_, conditions) = summarize(&[server(0, None, false)], &Decision::default(), None, None);
+        assert!(conditions.starts_with("Ready-NoVersion Progressing+WaitingForPods"), "{conditions}");
+    }
+
+    #[test]
+    fn rejected_version_is_reported_until_a_newer_one_exists() {
+        let bad = BadVersion { version: B.into(), reason: "TooFewKeys".into(), message: "1 of 10".into() };
+        let decision = Decision { bad: vec![bad], ..serving(A) };
+        let mut servers = [server(0, Some(A), true)];
+        servers[0].report.as_mut().unwrap().announced = Some(B.into());
+        let (_, conditions) = summarize(&servers, &decision, None, None);
+        assert!(conditions.contains("Ready+AsExpected") && conditions.contains("Degraded+RolledBack"), "{conditions}");
+        servers[0].report.as_mut().unwrap().announced = Some("000003-cccccccc".into());
+        assert!(summarize(&servers, &decision, None, None).1.contains("Degraded-AsExpected"), "there is a newer one");
+    }
+
+    #[test]
+    fn failed_build_degrades_a_serving_dataset() {
+        let build = BuildStatus { phase: FAILED.into(), error: Some("no column".into()), ..BuildStatus::default() };
+        let (_, conditions) = summarize(&[server(0, Some(A), true)], &serving(A), Some(build), None);
+        assert!(conditions.starts_with("Ready+AsExpected"), "{conditions}");
+        assert!(
+            conditions.contains("Degraded+BuildFailed") && conditions.ends_with("SourceBuilt-BuildFailed"),
+            "{conditions}"
+        );
+    }
+
+    #[test]
+    fn pods_that_do_not_start_name_the_field() {
+        let cause = "pod kv-0: CreateContainerConfigError: secret \"keys\" not found";
+        let (_, conditions) = summarize(&[server(0, None, false)], &Decision::default(), None, Some(cause));
+        assert!(conditions.starts_with("Ready-SecretMissing"), "{conditions}");
+        let (decision, servers) = (Decision::default(), [server(0, None, false)]);
+        let (_, updates) = evaluate(&servers, &decision, None, &server_problem(cause));
+        let (_, reason, message) = find(&updates, Degraded);
+        assert!(reason == "SecretMissing" && message.contains("correct spec.versions.credentialsSecret"), "{message}");
+        let cause = "pod kv-0: not scheduled: pod has unbound immediate PersistentVolumeClaims";
+        let (_, updates) = evaluate(&servers, &decision, None, &server_problem(cause));
+        let (_, reason, message) = find(&updates, Ready);
+        assert!(reason == "PodsNotStarting" && message.contains("spec.volume.storageClassName"), "{message}");
+    }
+
+    #[test]
+    fn build_that_cannot_start_is_reported_while_serving() {
+        let building = || Some(BuildStatus { phase: RUNNING.into(), ..BuildStatus::default() });
+        let (servers, decision) = ([server(0, Some(A), true)], serving(A));
+        let degraded_with = |cause: &'static str| {
+            let (_, updates) =
+                evaluate(&servers, &decision, building(), &Problems { build: Some(cause), ..Problems::default() });
+            assert_eq!(find(&updates, Ready).0, Some(true), "what serves goes on");
+            let (is_true, reason, message) = find(&updates, Degraded);
+            (is_true, reason, message.to_owned())
+        };
+        let (is_true, reason, message) =
+            degraded_with("pod p-build-0: CreateContainerConfigError: secret \"of-rows\" not found");
+        assert_eq!((is_true, reason), (Some(true), "SecretMissing"));
+        assert!(message.contains("correct spec.source.storage.credentialsSecret"), "{message}");
+        let (is_true, reason, message) =
+            degraded_with("pod p-build-0: ErrImagePull: failed to pull image \"nobody/made-it\"");
+        assert_eq!((is_true, reason), (Some(true), "PodsNotStarting"));
+        assert!(message.contains("correct spec.image"), "{message}");
+    }
+
+    #[test]
+    fn container_problems_are_ignored_while_all_servers_serve() {
+        let (_, conditions) = summarize(&[server(0, Some(A), true)], &serving(A), None, Some("pod kv-0: whatever"));
+        assert!(conditions.contains("Degraded-AsExpected"), "{conditions}");
+    }
+
+    #[test]
+    fn rollout_names_the_server_it_waits_for() {
+        let rollout =
+            RolloutStatus { version: B.into(), from: A.into(), phase: Phase::Canary, ..RolloutStatus::default() };
+        let decision = Decision { rollout: Some(rollout), ..serving(A) };
+        let mut servers = [server(0, Some(A), true), server(1, Some(A), true)];
+        let message = |servers: &[Server]| {
+            find(&evaluate(servers, &decision, None, &Problems::default()).1, Progressing).2.to_owned()
+        };
+        assert!(message(&servers).ends_with(A), "{}", message(&servers));
+        (servers[1].ready, servers[1].report) = (false, None);
+        assert!(message(&servers).ends_with("waiting for kv-1, which does not respond"), "{}", message(&servers));
+        servers[1].terminating = true;
+        assert!(message(&servers).ends_with("waiting for kv-1, which is being replaced"), "{}", message(&servers));
+    }
+
+    #[test]
+    fn change_is_progressing_until_servers_have_it() {
+        let (servers, decision) = ([server(0, Some(A), true)], serving(A));
+        let rolling = Problems { in_progress: Some((reason::ROLLING, "one by one")), ..Problems::default() };
+        let (_, updates) = evaluate(&servers, &decision, None, &rolling);
+        assert_eq!(find(&updates, Ready).0, Some(true), "it serves meanwhile");
+        assert_eq!(find(&updates, Progressing), (Some(true), "Rolling", "one by one"));
+
+        let build = |phase: &str| Some(BuildStatus { phase: phase.into(), ..BuildStatus::default() });
+        let progressing = |before: &str, now: &str| {
+            let before = BatchDatasetStatus { build: build(before), ..BatchDatasetStatus::default() };
+            let (_, updates) = evaluate(&servers, &decision, build(now), &Problems { before, ..Problems::default() });
+            find(&updates, Progressing).0
+        };
+        assert_eq!(progressing(RUNNING, SUCCEEDED), Some(true), "servers have not heard of it yet");
+        assert_eq!(progressing(SUCCEEDED, SUCCEEDED), Some(false));
+        assert_eq!(progressing(RUNNING, FAILED), Some(false));
+    }
+
+    #[test]
+    fn failed_resize_degrades_a_serving_dataset() {
+        let cause = "failed to expand volume data-0 (spec.volume.size): only a storageclass that supports resize";
+        let (servers, decision) = ([server(0, Some(A), true)], serving(A));
+        let (_, updates) =
+            evaluate(&servers, &decision, None, &Problems { resize_error: Some(cause), ..Problems::default() });
+        assert_eq!((find(&updates, Ready).0, find(&updates, Degraded).1), (Some(true), "ResizeRefused"));
+    }
+
+    #[test]
+    fn storage_errors_name_the_credential_fields() {
+        let mut failing = server(0, None, false);
+        let error = VersionError { is_storage_error: true, text: "access denied".into(), ..VersionError::default() };
+        failing.report.as_mut().unwrap().last_error = Some(error);
+        let (_, updates) = evaluate(&[failing], &Decision::default(), None, &Problems::default());
+        let (_, _, message) = find(&updates, Ready);
+        assert!(
+            message.contains("access denied; check spec.versions") && message.contains("credentialsSecret"),
+            "{message}"
+        );
+        let build = BuildStatus { phase: FAILED.into(), error: Some("denied".into()), ..BuildStatus::default() };
+        let message = source_condition(Some(&build)).message;
+        assert!(message.contains("spec.source and spec.versions"), "{message}");
+    }
+
+    #[test]
+    fn server_errors_appear_in_the_status() {
+        let mut failing = server(0, None, false);
+        let text = "chunk 3 is wrong".to_owned();
+        let error = VersionError { version: Some(B.into()), is_permanent: true, text, ..VersionError::default() };
+        failing.report.as_mut().unwrap().last_error = Some(error);
+        let (status, _) = summarize(&[failing], &Decision::default(), None, None);
+        assert_eq!(status.replicas[0].error.as_deref(), Some("chunk 3 is wrong"));
+    }
+}

@@ -1,0 +1,26 @@
+//! Starts one controller per kind, and the signer of user certificates.
+
+mod corpus;
+mod dataset;
+mod hunting;
+pub(crate) mod orchestrator;
+pub mod ruleset;
+mod scan_worker;
+
+use std::sync::Arc;
+
+use tokio_util::sync::CancellationToken;
+
+use crate::{pki::user_certs, runtime::Context};
+use ruleset::Compiler;
+
+/// Runs all controllers until `stop`.
+pub async fn run(ctx: Arc<Context>, compiler: Arc<Compiler>, stop: CancellationToken) {
+    tokio::join!(
+        dataset::run(Arc::clone(&ctx), stop.clone()),
+        hunting::run(Arc::clone(&ctx), compiler, stop.clone()),
+        orchestrator::run(Arc::clone(&ctx), stop.clone()),
+        user_certs::run(Arc::clone(&ctx), stop.clone()),
+        scan_worker::run(Arc::clone(&ctx), stop.clone()),
+    );
+}

@@ -1,0 +1,263 @@
+//! The Orchestrator controller, which runs a Raft cluster as a StatefulSet and replaces its pods itself.
+//!
+//! ```text
+//! caches, members ──observe──► Observed ──plan──► Plan ──execute──► objects, one step
+//!                                            └──status──► conditions, members, backlog
+//! ```
+
+pub(crate) mod access;
+mod backups;
+mod execute;
+mod member_client;
+mod objects;
+mod observe;
+mod observed;
+mod plan;
+mod quorum;
+mod status;
+#[cfg(test)]
+mod tests;
+mod upgrade_limit;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use crd::{Kind, Orchestrator};
+use futures::StreamExt as _;
+use jiff::Timestamp;
+use kube::ResourceExt as _;
+use protocol::dialer::Dialer;
+use tokio_util::sync::CancellationToken;
+
+use crate::{fail_point, pki::{EntryGroup, user_certs}, runtime::{self, Context, Error, Outcome, affinity, orchestrators::member_address, pods, status as frame_status, volumes}};
+use plan::{SetPlan, Step};
+use upgrade_limit::UpgradeLimiter;
+
+pub(crate) use member_client::MemberClient;
+pub(crate) use observe::host as member_host;
+pub(crate) use status::round_down;
+
+/// Poll interval of an idle cluster. Polling members makes no requests to the API server.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// Poll interval while a change is in progress.
+const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Requeue delay after a step, since another is likely to follow.
+const NEXT_STEP_DELAY: Duration = Duration::from_millis(500);
+
+/// Minimum interval between backlog requests.
+const BACKLOG_CACHE_TTL: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
+
+/// The backlog per class, and when the leader reported it.
+type CachedBacklog = (Timestamp, Vec<(String, u64)>);
+
+/// State cached between reconciles.
+#[derive(Default)]
+struct ControllerState {
+    upgrade_limiter: UpgradeLimiter,
+    /// Cached backlogs, which are expensive for the leader to compute.
+    backlogs: Mutex<BTreeMap<(String, String), CachedBacklog>>,
+    backups: backups::RunningBackups,
+    /// Time since which each bootstrapped cluster has shown no sign of a quorum.
+    no_quorum_since: Mutex<BTreeMap<(String, String), Timestamp>>,
+    missing: Mutex<BTreeMap<(String, String), pods::MissingPod>>,
+}
+
+impl ControllerState {
+    fn remove(&self, key: &runtime::Key) {
+        self.backlogs.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.backups.remove(key);
+        self.no_quorum_since.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.missing.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+    }
+}
+
+/// Runs the controller until `stop`.
+pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
+    let state = Arc::new(ControllerState::default());
+    let on_delete = {
+        let state = Arc::clone(&state);
+        Arc::new(move |deleted: &runtime::Key| state.remove(deleted))
+    };
+    let reconcile = move |orchestrator: Arc<Orchestrator>, ctx: Arc<Context>| {
+        let state = Arc::clone(&state);
+        // Boxed, because this future is too large for the stack.
+        async move { Box::pin(reconcile(&orchestrator, &ctx, &state)).await }
+    };
+    runtime::run(ctx, Kind::Orchestrator, stop, futures::stream::pending().boxed(), reconcile, on_delete).await;
+}
+
+async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, state: &ControllerState) -> Result<Outcome, Error> {
+    if orchestrator.metadata.deletion_timestamp.is_some() {
+        // Kubernetes deletes the owned objects, and volumes follow their retention policy.
+        return Ok(Outcome::Resync);
+    }
+    let key = (orchestrator.namespace().unwrap_or_default(), orchestrator.name_any());
+    let mut resource = orchestrator.clone();
+    if orchestrator.status.is_none() {
+        resource.status.get_or_insert_default().architecture = Some(affinity::own_architecture());
+    }
+    let restarted = resource.status.as_ref().and_then(|status| status.restarted.as_ref());
+    if let Some(value) = pods::restart_value(orchestrator, restarted) {
+        resource.status.get_or_insert_default().restarted = Some(value);
+    }
+    let stage = access::stage(ctx, orchestrator);
+    resource.status.get_or_insert_default().access = Some(stage.access.clone());
+    let (dialer, certificate_error) = match issue_certificates(ctx, &resource).await {
+        Ok(dialer) => (dialer, None),
+        Err(error) => (Dialer::default(), Some(error)),
+    };
+    let mut observed = observe::observe(ctx, &resource, stage, &dialer, false).await;
+    track_missing_pods(state, &key, &mut observed);
+    track_quorum(state, &key, &mut observed);
+    add_backlog(ctx, state, &dialer, &key, &mut observed).await;
+    state.upgrade_limiter.retain(|(namespace, name)| ctx.orchestrators.exists(namespace, name));
+    let mut planned = state.upgrade_limiter.plan(&key, &mut observed, ctx.settings.max_concurrent_upgrades);
+    if orchestrator.spec.paused {
+        planned =
+            plan::Plan { set: SetPlan::Leave, resize: Vec::new(), step: paused(planned.step), roll: planned.roll };
+    }
+
+    let (done, failed) = match certificate_error {
+        // Pods would wait indefinitely for their certificates.
+        Some(error) => ((None, false), Some(error)),
+        None => execute_plan(ctx, &dialer, &observed, &planned).await,
+    };
+    // Backups continue while paused, because a pause may last for weeks and they change no Kubernetes object.
+    let (backup, backup_running) = state.backups.poll(ctx, &dialer, &key, &observed);
+
+    let (next, progressed) = done;
+    let chosen = next.is_some() && matches!(planned.step, Step::ChooseClusterId { .. } | Step::FindBackup { .. });
+    if let Some(next) = next {
+        observed.resource.status = Some(next);
+    }
+    let status = status::status(&observed, &planned, backup, failed.as_ref());
+    frame_status::write(ctx, Kind::Orchestrator, orchestrator, orchestrator.status.as_ref(), &status).await?;
+    if chosen {
+        fail_point::hit(fail_point::AFTER_CLUSTER_ID);
+    }
+    // A rejected volume expansion is reported in the status and does not trigger backoff.
+    let is_rejected = failed.as_ref().is_some_and(volumes::is_resize_rejection);
+    let grows = !planned.resize.is_empty() && !is_rejected;
+    match failed.filter(|_| !is_rejected) {
+        Some(error) => Err(error),
+        None if progressed => Ok(Outcome::After(NEXT_STEP_DELAY)),
+        None if backup_running => Ok(Outcome::After(ACTIVE_POLL_INTERVAL)),
+        None if planned.step == Step::Nothing && planned.roll.is_none() && !grows => {
+            Ok(Outcome::After(IDLE_POLL_INTERVAL))
+        }
+        None => Ok(Outcome::After(ACTIVE_POLL_INTERVAL)),
+    }
+}
+
+/// Issues the certificates that the pods need, and returns a dialer for the members.
+async fn issue_certificates(ctx: &Context, orchestrator: &Orchestrator) -> Result<Dialer, Error> {
+    let (name, namespace) = (orchestrator.name_any(), orchestrator.namespace().unwrap_or_default());
+    ctx.pki.ensure_metrics(&ctx.settings, orchestrator).await?;
+    let reached = access::member_mode(ctx, orchestrator);
+    let wanted = orchestrator.status.as_ref().and_then(|status| status.access.as_ref()).map(|access| access.members);
+    if reached.max(wanted.unwrap_or_default()) != crd::Access::Open {
+        ctx.pki.ensure(orchestrator, &objects::certificates(orchestrator)?).await?;
+        if !ctx.settings.signs_user_certs() {
+            for (secret, entries) in user_certs::secrets(orchestrator)? {
+                ctx.pki.ensure_in(secret, EntryGroup::Own, orchestrator, &[entries]).await?;
+            }
+        }
+    }
+    ctx.pki.dialer(&namespace, &name, reached).await
+}
+
+/// Reports a pod that is never created, unless there is another problem.
+fn track_missing_pods(state: &ControllerState, key: &(String, String), observed: &mut observed::Observed) {
+    let wanted = observed.set.as_ref().filter(|set| !set.terminating).map_or(0, |set| set.replicas);
+    let missing = (0..wanted).find(|ordinal| !observed.pods.contains_key(ordinal));
+    let missing = missing.map(|ordinal| objects::pod_name(&observed.resource, ordinal));
+    let mut state = state.missing.lock().unwrap_or_else(PoisonError::into_inner);
+    let problem = state.entry(key.clone()).or_default().startup_problem(missing, observed.now);
+    let problem = problem.map(|problem| format!("{problem}{}", pods::remedy(&problem, None, &[])));
+    observed.problem = observed.problem.take().or(problem);
+}
+
+/// Records since when the cluster has shown no sign of a quorum.
+fn track_quorum(state: &ControllerState, key: &(String, String), observed: &mut observed::Observed) {
+    let mut no_quorum = state.no_quorum_since.lock().unwrap_or_else(PoisonError::into_inner);
+    if observed.shows_quorum() || !observed.is_bootstrapped() {
+        no_quorum.remove(key);
+    } else {
+        observed.no_quorum_since = Some(*no_quorum.entry(key.clone()).or_insert(observed.now));
+    }
+}
+
+/// Adds the leader's backlog, refreshing it if the cached one is stale.
+async fn add_backlog(
+    ctx: &Context,
+    state: &ControllerState,
+    dialer: &Dialer,
+    key: &(String, String),
+    observed: &mut observed::Observed,
+) {
+    let Some((leader_ordinal, _)) = observed.leader() else { return };
+    let cached = state.backlogs.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned();
+    let fresh =
+        cached.filter(|(at, _)| observed.now.duration_since(*at) < BACKLOG_CACHE_TTL).map(|(_, backlog)| backlog);
+    let backlog = match fresh {
+        Some(backlog) => backlog,
+        None => {
+            let Some(host) = member_host(ctx, &observed.resource, leader_ordinal) else { return };
+            let Ok(mut peer) = MemberClient::new(&host, dialer) else { return };
+            let Ok(response) = peer.status(&member_address(&key.0, &key.1, leader_ordinal), false).await else {
+                return;
+            };
+            let mut backlogs = state.backlogs.lock().unwrap_or_else(PoisonError::into_inner);
+            backlogs.insert(key.clone(), (observed.now, response.backlog.clone()));
+            response.backlog
+        }
+    };
+    if let Some(response) = observed.pods.get_mut(&leader_ordinal).and_then(|pod| pod.report.as_mut()) {
+        response.backlog = backlog;
+    }
+}
+
+type StepResult = (Option<crd::OrchestratorStatus>, bool);
+
+/// Applies the objects and then executes the step, which may need their pods.
+async fn execute_plan(
+    ctx: &Context,
+    dialer: &Dialer,
+    observed: &observed::Observed,
+    planned: &plan::Plan,
+) -> (StepResult, Option<Error>) {
+    let nothing = (None, false);
+    if observed.resource.spec.paused {
+        return (nothing, None);
+    }
+    // Members can be managed even if a volume cannot be expanded.
+    let objects = execute::objects(ctx, observed, planned).await.err();
+    if objects.as_ref().is_some_and(|error| must_wait(&planned.step, error)) {
+        return (nothing, objects);
+    }
+    match execute::step(ctx, dialer, observed, &planned.step).await {
+        Ok(done) => (done, objects),
+        Err(error) => (nothing, Some(objects.unwrap_or(error))),
+    }
+}
+
+/// Returns whether the step must wait after applying the objects failed with `error`: they belong to another owner, or
+/// a deleted pod would return unchanged.
+fn must_wait(step: &Step, error: &Error) -> bool {
+    let is_pointless = matches!(step, Step::DeletePod { .. }) && !volumes::is_resize_rejection(error);
+    is_pointless || matches!(error, Error::NameTaken { .. })
+}
+
+/// Replaces a change with a wait while paused. Problems are still reported.
+fn paused(step: Step) -> Step {
+    match step {
+        step @ (Step::Nothing | Step::Stuck { .. } | Step::Wait { .. }) => step,
+        _change => Step::Wait {
+            reason: crd::reason::PAUSED_BY_SPEC,
+            message: "a change is pending, but spec.paused is true".to_owned(),
+        },
+    }
+}

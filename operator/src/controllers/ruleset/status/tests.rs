@@ -1,0 +1,352 @@
+use super::*;
+
+struct Scenario {
+    spec: YaraRulesetSpec,
+    report: CompileReport,
+    rejection: Option<Rejection>,
+    intent: Intent,
+    ruleset: Option<v1::Ruleset>,
+    hunts: Option<Vec<HuntStatus>>,
+    /// Corpora in the cluster, or `None` if they have not been fetched.
+    corpora: Option<BTreeSet<String>>,
+    declared: BTreeSet<String>,
+    unreachable: Option<Unreachable>,
+    before: YaraRulesetStatus,
+}
+
+fn hunt(corpus: &str, version: u32, files: u64, pending: u64) -> HuntStatus {
+    let state = if pending == 0 { v1::HuntState::CaughtUp } else { v1::HuntState::Running };
+    let named = v1::VersionRef { number: version, digest: vec![1; 32] };
+    let outcomes =
+        v1::OutcomeCounts { matched: 1, clean: files - pending - 2, too_large: 1, ..v1::OutcomeCounts::default() };
+    let hunt = v1::Hunt {
+        corpus: Some(v1::Key { tenant: "team".into(), name: corpus.into() }),
+        version: Some(v1::RulesetVersion { version: Some(named), ..v1::RulesetVersion::default() }),
+        state: state.into(),
+        stored_files: files,
+        pending_files: pending,
+        outcomes: Some(outcomes),
+        findings: 3,
+        listed_once: true,
+        ..v1::Hunt::default()
+    };
+    let remaining = (pending > 0).then(|| std::time::Duration::from_secs(pending));
+    HuntStatus { hunt, eta: remaining }
+}
+
+fn ruleset(version: u32) -> v1::Ruleset {
+    let named = v1::VersionRef { number: version, digest: vec![1; 32] };
+    let version =
+        v1::RulesetVersion { version: Some(named), units_new: 2, units_carried: 5, ..v1::RulesetVersion::default() };
+    v1::Ruleset { state: v1::RulesetState::Active.into(), versions: vec![version], ..v1::Ruleset::default() }
+}
+
+impl Scenario {
+    fn hunting(hunts: Vec<HuntStatus>) -> Self {
+        let corpora = Some(hunts.iter().map(|it| it.hunt.corpus.as_ref().unwrap().name.clone()).collect());
+        Self {
+            spec: serde_json::from_value(serde_json::json!({"sources": []})).unwrap(),
+            report: CompileReport::default(),
+            rejection: None,
+            intent: Intent::Hunt,
+            ruleset: Some(ruleset(2)),
+            hunts: Some(hunts),
+            corpora,
+            declared: BTreeSet::new(),
+            unreachable: None,
+            before: YaraRulesetStatus::default(),
+        }
+    }
+
+    fn evaluate(&self) -> (YaraRulesetStatus, Vec<ConditionUpdate>) {
+        let locations = BTreeMap::from([("web".to_owned(), "ConfigMap rules, key web.yar".to_owned())]);
+        let rules = match &self.rejection {
+            Some(rejection) => Rules::Rejected(rejection),
+            None => Rules::Checked { report: &self.report, locations: &locations },
+        };
+        status(&StatusInputs {
+            spec: &self.spec,
+            generation: Some(4),
+            orchestrator: "main",
+            rules,
+            intent: self.intent,
+            ruleset: self.ruleset.as_ref(),
+            hunts: self.hunts.as_deref(),
+            corpora: self.corpora.as_ref(),
+            declared_corpora: &self.declared,
+            unreachable: self.unreachable.as_ref(),
+            before: &self.before,
+        })
+    }
+
+    fn set_corpora(&mut self, corpora: &[&str]) {
+        self.corpora = Some(corpora.iter().map(|name| (*name).to_owned()).collect());
+    }
+
+    /// Formats the conditions with their statuses and reasons.
+    fn conditions(&self) -> String {
+        let formatted = |it: ConditionUpdate| {
+            let is_true = it.status.map_or("?", |is_true| if is_true { "+" } else { "-" });
+            format!("{}{is_true}{}", it.condition, it.reason)
+        };
+        self.evaluate().1.into_iter().map(formatted).collect::<Vec<_>>().join(" ")
+    }
+
+    fn message(&self, condition: crd::ConditionType) -> String {
+        self.evaluate().1.into_iter().find(|it| it.condition == condition).unwrap().message
+    }
+}
+
+fn compile_error() -> Problem {
+    let source = rules::LoadedSource::from_source(&types::RulesetSource {
+        namespace: "web".into(),
+        text: "rule a {\n  x\n}".into(),
+    });
+    Problem::at(&source, rules::Severity::Error, "nothing is called \"x\" here", 11..12)
+        .with_hint(Some("import it".into()))
+}
+
+#[test]
+fn counts_are_summed_and_the_slowest_corpus_sets_the_eta() {
+    let (status, _) = Scenario::hunting(vec![hunt("a", 2, 100, 10), hunt("b", 2, 100, 70)]).evaluate();
+    assert_eq!((status.files_owed, status.files_done, status.findings, status.excepted), (80, 120, 6, 2));
+    assert_eq!((status.progress.as_deref(), status.eta.as_deref()), (Some("60%"), Some("2m")));
+    assert_eq!((status.version, status.rules, status.rules_new), (Some(2), Some(7), Some(2)));
+    assert_eq!(status.state, Some(RulesetState::Hunting));
+    assert_eq!(status.corpora[0].eta.as_deref(), Some("10s"));
+}
+
+#[test]
+fn complete_requires_results_for_the_current_version() {
+    let scenario = Scenario::hunting(vec![hunt("a", 2, 100, 0)]);
+    let expected = "Ready+AsExpected Progressing-AsExpected Degraded-AsExpected Paused-AsExpected RulesValid+AsExpected \
+                    Complete+AsExpected";
+    assert_eq!(scenario.conditions(), expected);
+    let stale = Scenario::hunting(vec![hunt("a", 1, 100, 0)]);
+    assert!(
+        stale.conditions().ends_with("Complete-Unknown"),
+        "the version before says nothing: {}",
+        stale.conditions()
+    );
+    let running = Scenario::hunting(vec![hunt("a", 2, 100, 0), hunt("b", 2, 100, 1)]);
+    let expected = "Ready+Scanning Progressing+Scanning Degraded-AsExpected Paused-AsExpected RulesValid+AsExpected \
+                    Complete-Scanning";
+    assert_eq!(running.conditions(), expected);
+}
+
+#[test]
+fn complete_message_mentions_exceptions() {
+    let mut scenario = Scenario::hunting(vec![hunt("a", 2, 100, 0)]);
+    assert!(scenario.message(Complete).contains("status.excepted"), "{}", scenario.message(Complete));
+    scenario.hunts.as_mut().unwrap()[0].hunt.outcomes = None;
+    assert_eq!(scenario.message(Complete), "every file has a result");
+}
+
+#[test]
+fn failed_rules_are_named() {
+    let mut scenario = Scenario::hunting(vec![hunt("a", 2, 100, 0), hunt("b", 2, 100, 0)]);
+    assert_eq!((scenario.evaluate().0.without_some_rules, scenario.evaluate().0.unanswered_rules), (0, vec![]));
+    for hunt_status in scenario.hunts.as_mut().unwrap() {
+        let rules = vec![v1::RuleWithoutAnswer { rule: "slow".into(), why: "it took too long".into() }];
+        hunt_status.hunt.gaps = Some(v1::Gaps { files: 2, rules });
+        hunt_status.hunt.outcomes = None;
+    }
+    let (status, _) = scenario.evaluate();
+    assert_eq!((status.without_some_rules, status.unanswered_rules), (4, vec!["slow: it took too long".to_owned()]));
+    assert!(scenario.message(Complete).ends_with("see status.unansweredRules"), "{}", scenario.message(Complete));
+}
+
+#[test]
+fn incomplete_corpora_are_listed_first_when_truncated() {
+    let hunts = (0..300).map(|number| hunt(&format!("c{number:03}"), 2, 100, if number < 290 { 0 } else { 10 }));
+    let (status, _) = Scenario::hunting(hunts.collect()).evaluate();
+    assert_eq!((status.files_owed, status.files_done, status.findings), (100, 29_900, 900), "all of them count");
+    assert_eq!(status.corpora.len(), MAX_CORPORA);
+    let names: Vec<_> = status.corpora.iter().map(|it| it.name.as_str()).take(11).collect();
+    assert_eq!((names[0], names[9], names[10]), ("c290", "c299", "c000"));
+}
+
+#[test]
+fn declared_corpus_prevents_completion() {
+    let mut scenario = Scenario::hunting(vec![hunt("a", 2, 100, 0)]);
+    scenario.declared.insert("b".to_owned());
+    assert!(scenario.conditions().ends_with("Complete-Listing"), "{}", scenario.conditions());
+    scenario.spec.corpora = vec!["a".to_owned()];
+    assert!(scenario.conditions().ends_with("Complete+AsExpected"), "it does not hunt in b");
+}
+
+#[test]
+fn hunt_proves_that_its_corpus_exists() {
+    let mut scenario = Scenario::hunting(vec![hunt("a", 2, 100, 0), hunt("b", 2, 100, 0)]);
+    scenario.declared = ["a", "b"].map(str::to_owned).into();
+    scenario.set_corpora(&["a"]); // Fetched before b existed.
+    assert!(scenario.conditions().ends_with("Complete+AsExpected"), "{}", scenario.conditions());
+    scenario.spec.corpora = vec!["b".to_owned()];
+    assert!(
+        scenario.conditions().ends_with("Complete+AsExpected"),
+        "nor is one that the spec names: {}",
+        scenario.conditions()
+    );
+}
+
+#[test]
+fn complete_requires_a_hunt_in_every_selected_corpus() {
+    // Adding b to the spec creates no new version, and the cached hunts predate it.
+    let mut widened = Scenario::hunting(vec![hunt("a", 2, 100, 0)]);
+    widened.set_corpora(&["a", "b"]);
+    widened.spec.corpora = vec!["a".to_owned()];
+    assert!(widened.conditions().ends_with("Complete+AsExpected"), "{}", widened.conditions());
+    widened.spec.corpora.push("b".to_owned());
+    assert!(widened.conditions().ends_with("Complete-Listing"), "{}", widened.conditions());
+    assert!(widened.message(Complete).contains("hunt in corpus b"), "{}", widened.message(Complete));
+    widened.spec.corpora.clear();
+    assert!(widened.conditions().ends_with("Complete-Listing"), "all of them are no fewer: {}", widened.conditions());
+
+    let reported = Scenario::hunting(vec![hunt("a", 2, 100, 0), hunt("b", 2, 10, 8)]);
+    assert!(reported.conditions().ends_with("Complete-Scanning"), "{}", reported.conditions());
+    let reported = Scenario::hunting(vec![hunt("a", 2, 100, 0), hunt("b", 2, 10, 0)]);
+    assert!(reported.conditions().ends_with("Complete+AsExpected"), "{}", reported.conditions());
+}
+
+#[test]
+fn complete_requires_the_list_of_corpora() {
+    let scenario = Scenario { corpora: None, ..Scenario::hunting(vec![hunt("a", 2, 100, 0)]) };
+    assert!(scenario.conditions().ends_with("Complete-Listing"), "{}", scenario.conditions());
+}
+
+#[test]
+fn deselected_corpus_is_ignored() {
+    // The cluster still reports the hunt, because its findings are kept.
+    let mut remaining = hunt("b", 2, 50, 20);
+    remaining.hunt.state = v1::HuntState::Retired.into();
+    let mut scenario = Scenario::hunting(vec![hunt("a", 2, 100, 0), remaining]);
+    scenario.spec.corpora = vec!["a".to_owned()];
+    assert!(scenario.conditions().ends_with("Complete+AsExpected"), "{}", scenario.conditions());
+    let (status, _) = scenario.evaluate();
+    let names: Vec<_> = status.corpora.iter().map(|it| it.name.as_str()).collect();
+    assert_eq!((names, status.files_owed, status.state), (vec!["a"], 0, Some(RulesetState::CaughtUp)));
+}
+
+#[test]
+fn compile_error_is_reported_while_the_previous_version_runs() {
+    let mut scenario = Scenario::hunting(vec![hunt("a", 2, 100, 0)]);
+    scenario.report.problems = vec![compile_error(), compile_error()];
+    let expected = "Ready-RulesBroken Progressing-AsExpected Degraded+RulesBroken Paused-AsExpected RulesValid-RulesBroken \
+                    Complete-RulesBroken";
+    assert_eq!(scenario.conditions(), expected);
+    let location =
+        "ConfigMap rules, key web.yar, line 2, column 3: nothing is called \"x\" here (import it); and 1 more";
+    assert!(scenario.message(RulesValid).starts_with(location), "{}", scenario.message(RulesValid));
+    assert!(scenario.message(Degraded).ends_with("version 2 stays active"), "{}", scenario.message(Degraded));
+    let (status, _) = scenario.evaluate();
+    assert_eq!((status.version, status.problems.len(), status.state), (Some(2), 2, Some(RulesetState::CaughtUp)));
+    scenario.ruleset = None;
+    assert_eq!(scenario.evaluate().0.state, Some(RulesetState::Refused));
+}
+
+#[test]
+fn skipped_rules_are_reported_while_the_others_run() {
+    let mut scenario = Scenario::hunting(vec![hunt("a", 2, 100, 0)]);
+    scenario.report.skipped = vec![compile_error()];
+    scenario.report.unused = vec!["level".to_owned()];
+    let expected = "Ready+AsExpected Progressing-AsExpected Degraded-AsExpected Paused-AsExpected \
+                    RulesValid+SourcesLeftOut Complete+AsExpected";
+    assert_eq!(scenario.conditions(), expected);
+    let (status, _) = scenario.evaluate();
+    assert_eq!(status.warnings, ["spec.variables: no rule uses level"]);
+    assert!(status.left_out[0].starts_with("ConfigMap rules, key web.yar, line 2"), "{:?}", status.left_out);
+}
+
+#[test]
+fn missing_references_are_named() {
+    let mut scenario = Scenario::hunting(vec![hunt("a", 2, 100, 0)]);
+    scenario.spec.corpora = vec!["a".to_owned(), "z".to_owned()];
+    assert!(scenario.conditions().contains("Degraded+ReferenceNotFound"), "{}", scenario.conditions());
+    assert!(scenario.message(Complete).contains("no Corpus z"), "{}", scenario.message(Complete));
+    let nowhere = Scenario::hunting(Vec::new());
+    assert!(nowhere.message(Complete).contains("create a Corpus"), "{}", nowhere.message(Complete));
+    let rejection = Some(Rejection { reason: reason::REFERENCE_NOT_FOUND, message: "spec.sources[0]: …".to_owned() });
+    let rejected = Scenario { rejection, ruleset: None, ..Scenario::hunting(Vec::new()) };
+    assert!(rejected.conditions().starts_with("Ready-ReferenceNotFound"), "{}", rejected.conditions());
+}
+
+#[test]
+fn unreachable_cluster_is_reported_and_not_complete() {
+    let unreachable = Some(Unreachable { reason: reason::ORCHESTRATOR_UNREACHABLE, message: "no answer".to_owned() });
+    let before = YaraRulesetStatus { version: Some(2), findings: 9, ..YaraRulesetStatus::default() };
+    let offline = Scenario { ruleset: None, hunts: None, unreachable, before, ..Scenario::hunting(Vec::new()) };
+    let expected = "Ready-OrchestratorUnreachable Progressing+Unknown Degraded+OrchestratorUnreachable Paused-AsExpected \
+                    RulesValid+AsExpected Complete-OrchestratorUnreachable";
+    assert_eq!(offline.conditions(), expected);
+    assert_eq!((offline.evaluate().0.version, offline.evaluate().0.findings), (Some(2), 9), "what was known stays");
+}
+
+#[test]
+fn previous_status_is_kept_until_hunts_are_reported() {
+    let mut scenario = Scenario::hunting(vec![hunt("a", 2, 100, 0)]);
+    let reported = scenario.evaluate().0;
+    scenario.before = reported.clone();
+    (scenario.hunts, scenario.corpora) = (None, None);
+    let (status, updates) = scenario.evaluate();
+    assert_eq!(status, reported);
+    let updated: Vec<_> = updates.iter().map(|it| it.condition).collect();
+    assert_eq!(updated, [Paused, RulesValid], "the other conditions stay as they are");
+
+    scenario.before.observed_generation = Some(3);
+    assert_eq!(scenario.evaluate().0.findings, 3);
+    assert!(
+        scenario.conditions().ends_with("Complete-Unknown"),
+        "another spec was complete: {}",
+        scenario.conditions()
+    );
+    scenario.ruleset = Some(ruleset(3));
+    assert_eq!(scenario.evaluate().0.findings, 0, "those were of the version before");
+}
+
+#[test]
+fn new_version_is_pending_until_the_cluster_reports_it() {
+    let mut new = Scenario::hunting(Vec::new());
+    new.set_corpora(&["a"]);
+    let expected = "Ready-Unknown Progressing+Unknown Degraded-AsExpected Paused-AsExpected RulesValid+AsExpected \
+                    Complete-Unknown";
+    assert_eq!(new.conditions(), expected);
+}
+
+#[test]
+fn pause_and_expiry_are_reported() {
+    let mut scenario = Scenario::hunting(vec![hunt("a", 2, 100, 0)]);
+    (scenario.intent, scenario.spec.paused) = (Intent::Pause, true);
+    let expected = "Ready-PausedBySpec Progressing-AsExpected Degraded-AsExpected Paused+PausedBySpec RulesValid+AsExpected \
+                    Complete-PausedBySpec";
+    assert_eq!(scenario.conditions(), expected);
+    (scenario.intent, scenario.spec.paused) = (Intent::Expire, false);
+    scenario.spec.expires = serde_json::from_value("2026-01-01T00:00:00Z".into()).unwrap();
+    assert!(scenario.message(Ready).contains("2026-01-01T00:00:00Z"));
+}
+
+#[test]
+fn argo_cd_reports_ruleset_health() {
+    let assert_health = |scenario: &Scenario, health| {
+        crate::testing::argo::assert_health(crd::Kind::YaraRuleset, &scenario.evaluate().1, health)
+    };
+    let mut scenario = Scenario::hunting(vec![hunt("a", 2, 100, 10)]);
+    assert_health(&scenario, "Healthy");
+    (scenario.intent, scenario.spec.paused) = (Intent::Pause, true);
+    assert_health(&scenario, "Suspended");
+    (scenario.intent, scenario.spec.paused) = (Intent::Expire, false);
+    assert_health(&scenario, "Suspended");
+    scenario.intent = Intent::Hunt;
+    (scenario.ruleset, scenario.hunts) = (None, Some(Vec::new()));
+    assert_health(&scenario, "Progressing");
+    scenario.rejection = Some(Rejection { reason: reason::RULES_BROKEN, message: "line 3".to_owned() });
+    assert_health(&scenario, "Degraded");
+}
+
+#[test]
+fn failed_listing_degrades_the_ruleset() {
+    let mut failing = hunt("a", 2, 100, 1);
+    (failing.hunt.listing_error, failing.hunt.pending_files) = ("no such bucket".to_owned(), 0);
+    let scenario = Scenario::hunting(vec![failing]);
+    assert!(scenario.conditions().contains("Degraded+ListingFailed"), "{}", scenario.conditions());
+    assert!(scenario.conditions().ends_with("Complete-Listing"), "{}", scenario.conditions());
+}

@@ -1,0 +1,178 @@
+//! Tests of a ScanWorker's Kubernetes objects.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use crd::{ScanWorker, ScanWorkerSpec};
+use serde_json::json;
+
+use super::{
+    controller::{history_of, replicas_manager},
+    objects::{Dependencies, account, deployment, is_pod_of},
+    scaling::recommend,
+};
+use crate::{config::Settings, testing::golden};
+
+fn settings() -> Settings {
+    Settings { image: "dragnet:1".to_owned(), max_concurrent_upgrades: 1, ..Settings::default() }
+}
+
+fn worker(spec: serde_json::Value) -> ScanWorker {
+    let spec: ScanWorkerSpec = serde_json::from_value(spec).unwrap();
+    let mut worker = ScanWorker::new("y", spec);
+    worker.metadata.namespace = Some("n".to_owned());
+    worker.metadata.uid = Some("uid".to_owned());
+    worker
+}
+
+fn dependencies() -> Dependencies {
+    Dependencies {
+        orchestrators: vec!["x-orchestrator.n.svc:7601".to_owned()],
+        storage: serde_json::from_value(json!({ "endpoint": "https://s3", "credentialsSecret": { "name": "keys" } }))
+            .unwrap(),
+        certified: false,
+        datasets: vec!["known=redis://known-kv.n.svc:6379".to_owned()],
+        access: BTreeMap::new(),
+        generations: [("Orchestrator x".to_owned(), 3), ("BatchDataset known".to_owned(), 1)].into(),
+    }
+}
+
+#[test]
+fn recreated_pool_has_no_scaling_history() {
+    let (mut histories, key) = (BTreeMap::new(), ("n".to_owned(), "y".to_owned()));
+    let autoscaling = serde_json::from_value(json!({ "maxReplicas": 10 })).unwrap();
+    let mut manual = |uid: &str, replicas| {
+        let history = history_of(&mut histories, &key, Some(uid.to_owned()));
+        recommend(&autoscaling, 1, 8, replicas, Duration::ZERO, history).manual
+    };
+    assert!(!manual("first", 8));
+    assert!(manual("first", 1), "somebody wrote another number");
+    assert!(!manual("second", 3));
+}
+
+#[test]
+fn last_writer_of_replicas_is_found() {
+    let entry = |manager: &str, minute: u32, fields: serde_json::Value| {
+        let time = format!("2027-01-01T00:{minute:02}:00Z");
+        json!({ "manager": manager, "operation": "Update", "time": time, "fieldsType": "FieldsV1", "fieldsV1": fields })
+    };
+    let replicas = json!({ "f:spec": { "f:replicas": {} } });
+    let managed = json!([
+        entry("dragnet-operator", 1, replicas.clone()),
+        entry("argocd-controller", 2, replicas),
+        entry("kubectl", 3, json!({ "f:spec": { "f:cores": {} } })),
+    ]);
+    let managed: Vec<_> = serde_json::from_value(managed).unwrap();
+    assert_eq!(replicas_manager(&managed).as_deref(), Some("argocd-controller"));
+    assert_eq!(replicas_manager(&managed[2..]), None);
+}
+
+#[test]
+fn worker_gets_its_flags_and_environment() {
+    let worker = worker(json!({
+        "replicas": 2, "cores": 3, "scannerMemory": "1Gi", "fileTimeout": "90s", "drainTimeout": "2m", "datasets": ["known"]
+    }));
+    let deployment = deployment(&settings(), &worker, &dependencies());
+    let pod = deployment.spec.unwrap().template.spec.unwrap();
+    let container = &pod.containers[0];
+    assert_eq!(
+        container.args.as_ref().unwrap().join(" "),
+        "--orchestrators=x-orchestrator.n.svc:7601 --name=$(POD_NAME) --scanners=3 --drain-s=120 \
+         --metrics-listen=[::]:7691 --file-timeout-s=90 --memory-limit-mib=1024 --kv=known=redis://known-kv.n.svc:6379"
+    );
+    assert_eq!(pod.termination_grace_period_seconds, Some(135));
+    let names: Vec<&str> = container.env.as_ref().unwrap().iter().map(|variable| variable.name.as_str()).collect();
+    assert_eq!(
+        names,
+        [
+            "POD_NAME",
+            "DRAGNET_LOG_FORMAT",
+            "DRAGNET_BUCKETS_ONLY",
+            "AWS_ENDPOINT",
+            "AWS_ACCESS_KEY_ID",
+            "AWS_SECRET_ACCESS_KEY",
+            "AWS_SESSION_TOKEN",
+            "AWS_CREDENTIALS_FOLDER"
+        ]
+    );
+}
+
+#[test]
+fn a_worker_has_the_cores_it_uses_and_no_privileges() {
+    let deployment = deployment(&settings(), &worker(json!({ "cores": 2 })), &dependencies());
+    let pod = deployment.spec.unwrap().template.spec.unwrap();
+    let container = &pod.containers[0];
+    let resources = container.resources.clone().unwrap();
+    assert_eq!(resources.limits.unwrap()["cpu"].0, "2");
+    let security = container.security_context.clone().unwrap();
+    assert_eq!(
+        (security.allow_privilege_escalation, security.read_only_root_filesystem, security.run_as_non_root),
+        (Some(false), Some(true), Some(true))
+    );
+    assert_eq!(security.capabilities.unwrap().drop.unwrap(), ["ALL"]);
+    assert_eq!(pod.security_context.unwrap().seccomp_profile.unwrap().type_, "RuntimeDefault");
+    assert_eq!(pod.automount_service_account_token, Some(false));
+}
+
+#[test]
+fn pod_overrides_are_merged_with_operator_labels() {
+    let worker = worker(
+        json!({ "pods": { "labels": { "team": "a", "app.kubernetes.io/name": "mine" }, "annotations": { "x": "y" } } }),
+    );
+    let metadata = deployment(&settings(), &worker, &dependencies()).spec.unwrap().template.metadata.unwrap();
+    let labels = metadata.labels.unwrap();
+    assert_eq!((labels["team"].as_str(), labels["app.kubernetes.io/name"].as_str()), ("a", "dragnet"));
+    assert_eq!(metadata.annotations.unwrap()["x"], "y");
+}
+
+#[test]
+fn pods_send_traces_where_the_operator_does() {
+    let env = |endpoint: Option<&str>| {
+        let settings = Settings { tracing_endpoint: endpoint.map(str::to_owned), ..settings() };
+        let built = serde_json::to_value(deployment(&settings, &worker(json!({})), &dependencies())).unwrap();
+        let env = built["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap().clone();
+        env.into_iter().find(|variable| variable["name"] == "OTEL_EXPORTER_OTLP_ENDPOINT")
+    };
+    assert_eq!(env(Some("http://collector:4317")).unwrap()["value"], "http://collector:4317");
+    assert_eq!(env(None), None);
+}
+
+#[test]
+fn objects_match_the_golden_file() {
+    let mut worker = worker(json!({
+        "replicas": 2, "cores": 3, "scannerMemory": "1Gi", "fileTimeout": "90s", "drainTimeout": "2m", "datasets": ["known"],
+        "resources": { "requests": { "memory": "2Gi" } },
+        "pods": { "annotations": { "team": "a" }, "tolerations": [{ "operator": "Exists" }] }
+    }));
+    worker.metadata.generation = Some(4);
+    let built = json!([account(&worker), deployment(&settings(), &worker, &dependencies())]);
+    golden::check("scan-worker", &built);
+}
+
+#[test]
+fn template_depends_on_orchestrator_storage_but_not_its_size() {
+    let built = |dependencies: &Dependencies| {
+        let built = deployment(&settings(), &worker(json!({})), dependencies);
+        (built.spec.unwrap().template, built.metadata.annotations.unwrap())
+    };
+    let (template, annotations) = built(&dependencies());
+    let mut scaled = dependencies();
+    scaled.generations.insert("Orchestrator x".to_owned(), 4);
+    let (same, others) = built(&scaled);
+    assert_eq!(same, template);
+    assert_eq!(others["dragnet.dev/surroundings"], annotations["dragnet.dev/surroundings"]);
+    let mut elsewhere = scaled;
+    elsewhere.storage.endpoint = Some("https://elsewhere".to_owned());
+    let (other, others) = built(&elsewhere);
+    assert_ne!(other, template);
+    let differ = |key: &str| others[key] != annotations[key];
+    assert!(differ("dragnet.dev/surroundings") && differ("dragnet.dev/surrounded-by"), "a person did that");
+    assert!(!differ("dragnet.dev/requested"), "and not to the ScanWorker");
+}
+
+#[test]
+fn pods_belong_to_one_pool_despite_similar_names() {
+    let of = |pod: &str| ["a", "a-scan-worker-b"].map(|name| is_pod_of(&format!("{name}-scan-worker"), pod));
+    assert_eq!(of("a-scan-worker-5d9c7b8f6-x2x4z"), [true, false]);
+    assert_eq!(of("a-scan-worker-b-scan-worker-5d9c7b8f6-x2x4z"), [false, true]);
+    assert_eq!(of("ab-scan-worker-5d9c7b8f6-x2x4z"), [false, false]);
+}

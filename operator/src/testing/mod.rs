@@ -1,0 +1,4 @@
+//! Helpers that the unit tests of several controllers share.
+
+pub(crate) mod argo;
+pub(crate) mod golden;

@@ -2,14 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use axum::{
-    Router,
-    extract::State,
-    http::{HeaderMap, StatusCode, header},
-    response::IntoResponse,
-    routing::get,
-};
-use service::MetricsAuth;
+use service::{MetricsAuth, routes};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -34,30 +27,13 @@ impl Health {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(reason);
     }
 
-    fn reason(&self) -> Option<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn readiness(&self) -> Result<&'static str, String> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone().map_or(Ok("ok"), Err)
     }
 }
 
 /// Serves the endpoints until the process exits.
-pub async fn serve(listener: TcpListener, health: Health, metrics: Metrics, scraping: MetricsAuth) {
-    let routes = Router::new()
-        .route("/healthz", get(async || "ok\n"))
-        .route("/readyz", get(readyz))
-        .route("/metrics", get(text))
-        .with_state((health, metrics));
-    service::http::serve(listener, routes, scraping, CancellationToken::new()).await;
-}
-
-async fn readyz(State((health, _)): State<(Health, Metrics)>) -> impl IntoResponse {
-    match health.reason() {
-        None => (StatusCode::OK, "ok\n".to_owned()),
-        Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
-    }
-}
-
-async fn text(State((_, metrics)): State<(Health, Metrics)>, headers: HeaderMap) -> impl IntoResponse {
-    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
-    let (kind, text) = telemetry::exposition(accept, metrics.text());
-    ([(header::CONTENT_TYPE, kind)], text)
+pub async fn serve(listener: TcpListener, health: Health, metrics: Metrics, metrics_auth: MetricsAuth) {
+    let router = routes::health(move || health.readiness()).merge(routes::metrics(move |text| metrics.encode(text)));
+    service::http::serve(listener, router, metrics_auth, CancellationToken::new()).await;
 }

@@ -5,7 +5,6 @@ use std::{process::ExitCode, time::Duration};
 use clap::Parser;
 use operator::{config::{Args, Config, Task}, fail_point, probe, controllers::ruleset, server};
 use telemetry::exit;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 fn main() -> ExitCode {
@@ -41,10 +40,9 @@ fn main() -> ExitCode {
 
 async fn run(config: Config) -> Result<(), server::Error> {
     let stop = CancellationToken::new();
-    let mut terminate = signal(SignalKind::terminate()).map_err(server::Error::Signals)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(server::Error::Signals)?;
+    let shutdown = service::signal::try_shutdown().map_err(server::Error::Signals)?;
     let on_signal = async {
-        tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
+        shutdown.await;
         stop.cancel();
         std::future::pending::<()>().await;
     };

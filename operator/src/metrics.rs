@@ -147,13 +147,9 @@ impl Metrics {
         });
     }
 
-    /// Encodes all metrics in the OpenMetrics text format.
-    pub fn text(&self) -> String {
-        let mut text = String::new();
-        let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
-        // Writing to a string cannot fail.
-        let _ = encode(&mut text, &registry);
-        text
+    /// Appends all metrics to `text` in the OpenMetrics text format.
+    pub fn encode(&self, text: &mut String) -> std::fmt::Result {
+        encode(text, &self.registry.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -196,14 +192,20 @@ impl Collector for Conditions {
 mod tests {
     use super::*;
 
+    fn scrape(metrics: &Metrics) -> String {
+        let mut text = String::new();
+        metrics.encode(&mut text).unwrap();
+        text
+    }
+
     #[test]
     fn stale_condition_series_expire() {
         let metrics = Metrics::default();
         metrics.set_condition(Kind::Corpus, "n", "x", "Ready", Some(true));
         let line = r#"dragnet_operator_resource_condition{kind="Corpus",namespace="n",name="x",type="Ready"} 1"#;
-        assert!(metrics.text().contains(line), "{}", metrics.text());
+        assert!(scrape(&metrics).contains(line), "{}", scrape(&metrics));
         metrics.conditions.remove_expired(Instant::now() + CONDITION_TTL);
-        assert!(!metrics.text().contains("name=\"x\""));
+        assert!(!scrape(&metrics).contains("name=\"x\""));
     }
 
     #[test]
@@ -215,7 +217,7 @@ mod tests {
             metrics.set_condition(kind, namespace, "main", "Degraded", Some(true));
         }
         metrics.remove_resource(Kind::Orchestrator, "red", "main");
-        let text = metrics.text();
+        let text = scrape(&metrics);
         assert!(!text.contains(r#"kind="Orchestrator",namespace="red""#), "{text}");
         assert_eq!(text.matches("name=\"main\"").count(), 4, "the others are there: {text}");
     }
@@ -225,7 +227,7 @@ mod tests {
         let metrics = Metrics::default();
         metrics.record_reconcile(Kind::ScanWorker, Duration::from_millis(5));
         metrics.request("apply");
-        let text = metrics.text();
+        let text = scrape(&metrics);
         assert!(text.contains(r#"dragnet_operator_reconciles_total{kind="ScanWorker"} 1"#), "{text}");
         assert!(text.contains(r#"dragnet_operator_api_requests_total{verb="apply"} 1"#), "{text}");
     }

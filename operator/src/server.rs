@@ -12,7 +12,6 @@ use futures::future;
 use kube::{Api, Client, api::ListParams};
 use service::MetricsAuth;
 use tokio::{
-    net::TcpListener,
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -70,7 +69,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
     }
     crate::pki::metrics_tls::write_placeholder(&scraping).map_err(Error::Certificate)?;
     let metrics_auth = MetricsAuth::new(&scraping)?;
-    let listener = telemetry::listen(http_listen).and_then(TcpListener::from_std);
+    let listener = service::accept::bind(http_listen);
     let listener = listener.map_err(|source| Error::Listen { address: http_listen, source })?;
     info!(address = %http_listen, "serving metrics and health checks");
     let client = Client::try_default().await.map_err(|source| Error::Client(Box::new(source)))?;

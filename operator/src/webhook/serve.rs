@@ -1,11 +1,6 @@
 //! The webhook's HTTPS server, with limits on connections and request bodies.
 
-use std::{
-    net::SocketAddr,
-    pin::pin,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use axum::{
     Extension, Json, Router,
@@ -15,26 +10,17 @@ use axum::{
     routing::post,
 };
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use hyper::{
-    Request,
-    body::Incoming,
-    server::conn::http1,
-    service::{Service as _, service_fn},
-};
-use hyper_util::{
-    rt::{TokioIo, TokioTimer},
-    service::TowerToHyperService,
-};
 use kube::core::{DynamicObject, admission::AdmissionReview};
 use serde::Deserialize;
+use service::{ConnectionPermit, accept};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::{Semaphore, watch},
-    task::{AbortHandle, JoinSet},
     time::{Instant, sleep, timeout},
 };
 use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
-use tracing::{debug, warn};
+use tokio_util::sync::CancellationToken;
+use tracing::debug;
 
 use super::{Error, Reviewer};
 
@@ -43,8 +29,9 @@ use super::{Error, Reviewer};
 /// Callers are not authenticated, so any pod can connect. At the limit, the connection that has waited longest without
 /// a complete request is closed, so that no client can block the API server.
 const MAX_CONNECTIONS: usize = 256;
-/// Larger bodies share a budget of `ROOM` bytes while they are read: 12 of the maximum size, or 48 of 1 MiB.
+/// Maximum size of a body that does not count towards [`BODY_BUDGET_BYTES`].
 const SMALL_BODY_BYTES: u32 = 64 << 10;
+/// Budget that larger bodies share while they are read: 12 of the maximum size, or 48 of 1 MiB.
 const BODY_BUDGET_BYTES: usize = 48 << 20;
 /// Unit in which a sender's time is counted. Each step starts when the previous one is seen to end, so a stall of this
 /// process costs the sender only one step.
@@ -55,7 +42,6 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a body, which an API server has ready to send.
 const BODY_TIMEOUT: Duration = Duration::from_secs(3);
-const MAX_HEADER_BYTES: usize = 16 << 10;
 /// Maximum body size. A request holds the old and the new object, and etcd limits each to 1.5 MiB.
 const MAX_BODY_BYTES: usize = 4 << 20;
 /// Default and maximum webhook timeout of an API server, in seconds.
@@ -87,7 +73,7 @@ pub struct Server {
 impl Server {
     pub async fn bind(address: SocketAddr) -> Result<Self, Error> {
         let failed = |source| Error::Listen { address, source };
-        let listener = telemetry::listen(address).and_then(TcpListener::from_std).map_err(failed)?;
+        let listener = accept::bind(address).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         Ok(Self { listener, address })
     }
@@ -101,45 +87,24 @@ impl Server {
 pub async fn serve(server: Server, tls_config: watch::Receiver<Option<Arc<ServerConfig>>>, reviewer: Arc<Reviewer>) {
     let budget = Arc::new(Semaphore::new(BODY_BUDGET_BYTES));
     let router = Router::new().route("/validate-yararuleset", post(validate)).with_state((reviewer, budget));
-    let mut connections = JoinSet::new();
-    let mut open = OpenConnections::default();
-    loop {
-        let accepted = tokio::select! {
-            Some(_) = connections.join_next() => continue,
-            accepted = server.listener.accept() => accepted,
-        };
-        match accepted {
-            Ok((stream, _)) => {
-                let Some(config) = tls_config.borrow().clone() else { continue };
-                open.evict_if_full();
-                let idle_timer = IdleTimer::default();
-                let task = connections.spawn(connection(stream, config, router.clone(), idle_timer.clone()));
-                open.0.push((idle_timer, task));
-            }
-            Err(error) => {
-                // Usually the process is out of file descriptors. Pause to avoid a busy loop.
-                warn!(%error, "failed to accept a connection to the webhook");
-                sleep(Duration::from_millis(100)).await;
-            }
-        }
-    }
+    accept::run(server.listener, MAX_CONNECTIONS, CancellationToken::new(), move |stream, permit| {
+        let config = tls_config.borrow().clone();
+        serve_connection(stream, config, router.clone(), permit)
+    })
+    .await;
 }
 
-async fn connection(stream: TcpStream, config: Arc<ServerConfig>, router: Router, idle_timer: IdleTimer) {
-    let stream = match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(stream)).await {
-        Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return debug!(%error, "a TLS handshake with the webhook failed"),
-        Err(_) => return debug!("a TLS handshake with the webhook timed out"),
-    };
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(MAX_HEADER_BYTES);
-    let router = TowerToHyperService::new(router);
-    let service = service_fn(move |mut request: Request<Incoming>| {
-        request.extensions_mut().insert(idle_timer.clone());
-        router.call(request)
-    });
-    if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
-        debug!(%error, "a connection to the webhook ended");
+async fn serve_connection(
+    stream: TcpStream,
+    config: Option<Arc<ServerConfig>>,
+    router: Router,
+    permit: ConnectionPermit,
+) {
+    let Some(config) = config else { return };
+    match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(stream)).await {
+        Ok(Ok(stream)) => accept::serve_connection(stream, router, HEADER_TIMEOUT, permit).await,
+        Ok(Err(error)) => debug!(%error, "webhook TLS handshake failed"),
+        Err(_) => debug!("webhook TLS handshake timed out"),
     }
 }
 
@@ -148,16 +113,15 @@ type Rejection = (StatusCode, String);
 async fn validate(
     State((reviewer, budget)): State<(Arc<Reviewer>, Arc<Semaphore>)>,
     Query(parameters): Query<Parameters>,
-    Extension(idle_timer): Extension<IdleTimer>,
+    Extension(permit): Extension<ConnectionPermit>,
     body: Body,
 ) -> Result<Json<AdmissionReview<DynamicObject>>, Rejection> {
     let started = Instant::now();
     let steps = stream::repeat(STEP).then(sleep);
     let body = read(body, &budget, parameters.time_limit(), steps).await?;
-    idle_timer.set_idle(false);
-    let response = respond(&reviewer, parameters.time_limit().saturating_sub(started.elapsed()), body).await;
-    idle_timer.set_idle(true);
-    response
+    // The connection counts as busy only now, so that a client that sends its body slowly can be evicted.
+    let _busy = permit.start_request();
+    respond(&reviewer, parameters.time_limit().saturating_sub(started.elapsed()), body).await
 }
 
 /// Reads a body with a timeout. `steps` yields once per [`STEP`].
@@ -224,44 +188,6 @@ async fn respond(
     let request =
         parsed.try_into().map_err(|_| (StatusCode::BAD_REQUEST, "the AdmissionReview has no request".to_owned()))?;
     Ok(Json(reviewer.review(request, time_limit).await.into_review()))
-}
-
-/// Time since which a connection has had no complete request, or `None` while one is being handled.
-#[derive(Clone, Debug)]
-struct IdleTimer(Arc<Mutex<Option<Instant>>>);
-
-impl Default for IdleTimer {
-    fn default() -> Self {
-        Self(Arc::new(Mutex::new(Some(Instant::now()))))
-    }
-}
-
-impl IdleTimer {
-    fn set_idle(&self, is_idle: bool) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = is_idle.then(Instant::now);
-    }
-
-    fn idle_since(&self) -> Option<Instant> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Open connections, oldest first.
-#[derive(Debug, Default)]
-struct OpenConnections(Vec<(IdleTimer, AbortHandle)>);
-
-impl OpenConnections {
-    /// At the connection limit, closes the connection that has been idle longest, or the newest if all are busy.
-    fn evict_if_full(&mut self) {
-        self.0.retain(|(_, task)| !task.is_finished());
-        if self.0.len() < MAX_CONNECTIONS {
-            return;
-        }
-        let since = |at: &usize| self.0[*at].0.idle_since().map_or((true, None), |since| (false, Some(since)));
-        if let Some(longest) = (0..self.0.len()).rev().min_by_key(since) {
-            self.0.remove(longest).1.abort();
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,17 +1,15 @@
 //! Issues the webhook's certificate and builds its TLS configuration.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
+use auth::authority::{Authority, IssuedCertificate};
 use jiff::{SignedDuration, Timestamp};
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    date_time_ymd,
-};
 use tokio_rustls::rustls::{
     ServerConfig,
     crypto::aws_lc_rs,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
+use types::Name;
 
 use super::Error;
 
@@ -19,8 +17,6 @@ use super::Error;
 pub(super) const LIFETIME: SignedDuration = SignedDuration::from_hours(90 * 24);
 /// Time before expiry at which to renew. It leaves a month to fix a failing renewal.
 pub(super) const RENEW_BEFORE_EXPIRY: SignedDuration = SignedDuration::from_hours(30 * 24);
-/// Allowance for API servers whose clocks are behind.
-const BACKDATED: SignedDuration = SignedDuration::from_hours(1);
 
 /// A certificate with its single-use CA. The CA's key is discarded, so it cannot sign another certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,43 +34,12 @@ impl Issued {
     }
 }
 
-/// Issues a certificate for `names`, with the first as its common name.
+/// Issues a certificate for the host `names` from a new CA.
 pub fn issue(names: &[String], now: Timestamp) -> Result<Issued, Error> {
-    let expires_at = now + LIFETIME;
-    let mut authority = params(Vec::new(), "dragnet-operator webhook authority", now, expires_at)?;
-    authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
-    let authority_key = KeyPair::generate().map_err(Error::Issue)?;
-    let authority_certificate = authority.self_signed(&authority_key).map_err(Error::Issue)?;
-    let issuer = Issuer::new(authority, authority_key);
-
-    let common_name = names.first().map_or("dragnet-operator", String::as_str);
-    let mut leaf = params(names.to_vec(), common_name, now, expires_at)?;
-    leaf.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    leaf.use_authority_key_identifier_extension = true;
-    let key = KeyPair::generate().map_err(Error::Issue)?;
-    let certificate = leaf.signed_by(&key, &issuer).map_err(Error::Issue)?;
-    Ok(Issued {
-        authority: authority_certificate.pem(),
-        certificate: certificate.pem(),
-        key: key.serialize_pem(),
-        expires_at,
-    })
-}
-
-fn params(
-    names: Vec<String>,
-    common_name: &str,
-    now: Timestamp,
-    expires_at: Timestamp,
-) -> Result<CertificateParams, Error> {
-    let mut params = CertificateParams::new(names).map_err(Error::Issue)?;
-    params.distinguished_name.push(DnType::CommonName, common_name);
-    let epoch = date_time_ymd(1970, 1, 1);
-    let at = |moment: Timestamp| epoch + Duration::from_secs(u64::try_from(moment.as_second()).unwrap_or(0));
-    (params.not_before, params.not_after) = (at(now - BACKDATED), at(expires_at));
-    Ok(params)
+    let domain = Name::new("webhook").expect("the constant is a valid name");
+    let issued = Authority::new(domain, now).and_then(|authority| authority.issue_host(names, now, LIFETIME));
+    let IssuedCertificate { ca_bundle, certificate, key } = issued.map_err(Error::Issue)?;
+    Ok(Issued { authority: ca_bundle, certificate, key, expires_at: now + LIFETIME })
 }
 
 /// Builds the TLS server configuration. `location` describes the source of the files in errors.

@@ -59,7 +59,7 @@ pub enum Error {
     #[error("failed to listen on {address} for the webhook")]
     Listen { address: SocketAddr, source: std::io::Error },
     #[error("failed to issue a certificate")]
-    Issue(#[source] rcgen::Error),
+    Issue(#[source] auth::authority::Error),
     #[error("failed to read {}", path.display())]
     Read { path: PathBuf, source: std::io::Error },
     #[error("{location} has no matching certificate and key")]

@@ -69,7 +69,7 @@ pub struct Args {
     pub http_listen: SocketAddr,
 
     /// Authentication mode of new clusters that do not set spec.access: open, both or strict
-    #[arg(long, env = "DRAGNET_DEFAULT_ACCESS", value_name = "WHO", default_value_t = Access::Strict)]
+    #[arg(long, env = "DRAGNET_DEFAULT_ACCESS", value_name = "MODE", default_value_t = Access::Strict)]
     pub default_access: Access,
 
     /// NetworkPolicy peers for the pods of new resources, as JSON: {"operator": [..], "clients": [..], "metrics": [..]}
@@ -79,15 +79,17 @@ pub struct Args {
 
     /// Secret that holds the CA for member, worker and user certificates
     #[arg(long, env = "DRAGNET_AUTHORITY_SECRET", value_name = "NAME", default_value = "dragnet-operator-authority")]
-    pub authority_secret: String,
+    #[arg(alias = "authority-secret")]
+    pub ca_secret: String,
 
     /// Secret with a CA managed by cert-manager, to use instead [default: the operator creates its own CA]
-    #[arg(long, env = "DRAGNET_ISSUED_AUTHORITY_SECRET", value_name = "NAME")]
-    pub issued_authority_secret: Option<String>,
+    #[arg(long, alias = "issued-authority-secret", env = "DRAGNET_ISSUED_AUTHORITY_SECRET", value_name = "NAME")]
+    pub issued_ca_secret: Option<String>,
 
     /// Number of clusters that are updated at once after an operator upgrade
     #[arg(long, env = "DRAGNET_UPGRADES_AT_A_TIME", value_name = "N", default_value_t = 1)]
-    pub upgrades_at_a_time: u32,
+    #[arg(alias = "upgrades-at-a-time")]
+    pub max_concurrent_upgrades: u32,
 
     /// Mode of the admission webhook that validates rules
     #[arg(long, env = "DRAGNET_WEBHOOK", value_enum, default_value = "off")]
@@ -110,13 +112,13 @@ pub struct Args {
     pub webhook_secret: String,
 
     /// Directory with tls.crt and tls.key, for a mounted webhook certificate
-    #[arg(long, env = "DRAGNET_WEBHOOK_CERTIFICATES", value_name = "FOLDER", default_value = "/etc/dragnet/webhook")]
+    #[arg(long, env = "DRAGNET_WEBHOOK_CERTIFICATES", value_name = "DIR", default_value = "/etc/dragnet/webhook")]
     pub webhook_certificates: PathBuf,
 
-    /// Duration of the leader election Lease, in seconds
-    #[arg(long, env = "DRAGNET_LEASE_SECONDS", value_name = "SECONDS", default_value_t = 30)]
-    #[arg(value_parser = clap::value_parser!(u16).range(6..=3600))]
-    pub lease_seconds: u16,
+    /// Duration of the leader election Lease, from 6s to 1h; a number without a unit is seconds
+    #[arg(long, env = "DRAGNET_LEASE_SECONDS", value_name = "DURATION", default_value = "30s")]
+    #[arg(alias = "lease-seconds", value_parser = parse_lease_duration)]
+    pub lease_duration: Duration,
 
     /// OTLP endpoint for traces, including those of managed pods
     #[arg(long, env = "OTEL_EXPORTER_OTLP_ENDPOINT", value_name = "URL", hide = true)]
@@ -147,9 +149,9 @@ pub enum Task {
     Probe {
         /// http://HOST:PORT/PATH
         url: String,
-        /// Time to keep polling, in seconds
-        #[arg(long, value_name = "SECONDS", default_value_t = 0)]
-        wait: u64,
+        /// Time to keep polling, such as 2m; a number without a unit is seconds
+        #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = types::parse::duration_or_secs)]
+        wait: Duration,
     },
     /// List the fail points that DRAGNET_FAIL_POINTS accepts
     FailPoints,
@@ -278,16 +280,16 @@ impl Config {
             http_listen,
             default_access,
             network_peers,
-            authority_secret,
-            issued_authority_secret,
-            upgrades_at_a_time,
+            ca_secret,
+            issued_ca_secret,
+            max_concurrent_upgrades,
             webhook,
             webhook_listen,
             webhook_service,
             webhook_configuration,
             webhook_secret,
             webhook_certificates,
-            lease_seconds,
+            lease_duration,
             tracing_endpoint,
             tracing_protocol,
             memory_mib,
@@ -325,10 +327,10 @@ impl Config {
             access: default_access,
             ca: CaLocation {
                 namespace: pod_namespace.clone(),
-                secret: authority_secret,
-                issued: issued_authority_secret.filter(|name| !name.is_empty()),
+                secret: ca_secret,
+                issued: issued_ca_secret.filter(|name| !name.is_empty()),
             },
-            max_concurrent_upgrades: usize::try_from(upgrades_at_a_time.max(1)).unwrap_or(1),
+            max_concurrent_upgrades: usize::try_from(max_concurrent_upgrades.max(1)).unwrap_or(1),
             metrics_token: scraping.metrics_token_file.clone(),
             metrics_tls: scraping.metrics_tls.is_some(),
             webhook: webhook != WebhookMode::Off,
@@ -344,7 +346,6 @@ impl Config {
             secret: webhook_secret,
             certificates: webhook_certificates,
         };
-        let lease_duration = Duration::from_secs(lease_seconds.into());
         Ok(Self {
             settings,
             pod_name,
@@ -373,6 +374,12 @@ impl Webhook {
     }
 }
 
+fn parse_lease_duration(text: &str) -> Result<Duration, String> {
+    let duration = types::parse::duration_or_secs(text).map_err(|error| error.to_string())?;
+    let is_in_range = (Duration::from_secs(6)..=Duration::from_secs(3600)).contains(&duration);
+    is_in_range.then_some(duration).ok_or_else(|| "must be between 6s and 1h".to_owned())
+}
+
 /// Removes empty names. An empty environment variable parses as a list with one empty name.
 fn non_empty(names: Vec<String>) -> Vec<String> {
     names.into_iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect()
@@ -397,6 +404,24 @@ mod tests {
     fn image_is_required() {
         assert!(matches!(config(&[]), Err(Error::NoImage)));
         assert_eq!(config(&["--image", "dragnet:1"]).unwrap().settings.image, "dragnet:1");
+    }
+
+    #[test]
+    fn old_flag_names_are_aliases() {
+        let new = "--ca-secret=a --issued-ca-secret=b --max-concurrent-upgrades=3 --lease-duration=2m";
+        let old = "--authority-secret=a --issued-authority-secret=b --upgrades-at-a-time=3 --lease-seconds=120";
+        for flags in [new, old] {
+            let flags: Vec<_> = flags.split(' ').chain(["--image=i"]).collect();
+            let Config { settings, lease_duration, .. } = config(&flags).unwrap();
+            assert_eq!((settings.ca.secret.as_str(), settings.ca.issued.as_deref()), ("a", Some("b")));
+            assert_eq!((settings.max_concurrent_upgrades, lease_duration.as_secs()), (3, 120));
+        }
+    }
+
+    #[test]
+    fn lease_duration_is_bounded() {
+        let accepted = ["5", "6", "1h", "3601", "soon"].map(|text| parse_lease_duration(text).is_ok());
+        assert_eq!(accepted, [false, true, true, false, false]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Entry point of the operator.
 
-use std::{process::ExitCode, time::Duration};
+use std::process::ExitCode;
 
 use clap::Parser;
 use operator::{config::{Args, Config, Task}, fail_point, probe, controllers::ruleset, server};
@@ -18,7 +18,7 @@ fn main() -> ExitCode {
         Err(error) => return telemetry::init(&args.telemetry).fail(exit::FAILURE, &error),
     };
     match args.task.take() {
-        Some(Task::Probe { url, wait }) => return runtime.block_on(probe::run(&url, Duration::from_secs(wait))),
+        Some(Task::Probe { url, wait }) => return runtime.block_on(probe::run(&url, wait)),
         Some(Task::FailPoints) => {
             fail_point::ALL.iter().for_each(|(name, description)| println!("{name:<24}{description}"));
             return ExitCode::SUCCESS;

@@ -16,8 +16,9 @@ fn parse_error(place: &Checkout, words: &[String]) -> Option<String> {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn documented_commands_parse() {
-    let Some(helm) = Helm::or_skip("every_command_of_the_documentation_is_understood") else { return };
+    let Some(helm) = Helm::or_skip("documented_commands_parse") else { return };
     let place = helm.place();
     let mut rejected = Vec::new();
     let mut count = 0;
@@ -41,8 +42,9 @@ fn documented_commands_parse() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn documented_values_exist_in_the_chart() {
-    let Some(helm) = Helm::or_skip("every_value_that_the_documentation_sets_is_one_of_the_chart") else { return };
+    let Some(helm) = Helm::or_skip("documented_values_exist_in_the_chart") else { return };
     let mut count = 0;
     for command in documented_commands(helm.place().repository(), "helm", 2).unwrap() {
         let settings = command.argv.windows(2).filter(|pair| pair[0] == "--set");
@@ -57,8 +59,9 @@ fn documented_values_exist_in_the_chart() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn unknown_commands_and_flags_are_detected() {
-    let Some(helm) = Helm::or_skip("what_is_unknown_is_noticed") else { return };
+    let Some(helm) = Helm::or_skip("unknown_commands_and_flags_are_detected") else { return };
     for invalid in
         ["kubectl get pods --watched", "kubectl gett pods", "helm install a b --reuse-value", "helm instal a b"]
     {

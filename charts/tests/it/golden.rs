@@ -13,16 +13,18 @@ use crate::SETS;
 const REVIEWED: &[&str] = &["default", "everything", "scoped", "bare"];
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn charts_pass_helm_lint() {
-    let Some(helm) = Helm::or_skip("helm_has_nothing_to_say_about_the_charts") else { return };
+    let Some(helm) = Helm::or_skip("charts_pass_helm_lint") else { return };
     for chart in ["dragnet", "dragnet-crds"] {
         helm.lint(chart).unwrap();
     }
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn rendered_chart_matches_the_golden_files() {
-    let Some(helm) = Helm::or_skip("what_is_rendered_is_what_was_reviewed") else { return };
+    let Some(helm) = Helm::or_skip("rendered_chart_matches_the_golden_files") else { return };
     let mut different = Vec::new();
     for (name, chart, values) in SETS.iter().filter(|(name, ..)| REVIEWED.contains(name)) {
         let mut rendered: Vec<String> = helm
@@ -53,8 +55,9 @@ fn rendered_chart_matches_the_golden_files() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn names_fit_with_a_long_release_name() {
-    let Some(helm) = Helm::or_skip("names_fit_however_long_the_releases_name_is") else { return };
+    let Some(helm) = Helm::or_skip("names_fit_with_a_long_release_name") else { return };
     let name = format!("fullnameOverride=\"{}\"", "a-long-name-".repeat(6).trim_end_matches('-'));
     for object in helm.template("dragnet", &[&name, r#"webhook={"certificate":"certManager"}"#]).unwrap() {
         assert!(object.name().len() <= 63, "{} {}", object.kind(), object.name());
@@ -63,8 +66,9 @@ fn names_fit_with_a_long_release_name() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn every_object_has_the_chart_labels() {
-    let Some(helm) = Helm::or_skip("everything_is_labelled_as_of_this_chart") else { return };
+    let Some(helm) = Helm::or_skip("every_object_has_the_chart_labels") else { return };
     for (set, chart, values) in SETS {
         for object in helm.template(chart, values).unwrap() {
             if object.name().ends_with("-more") {
@@ -79,8 +83,9 @@ fn every_object_has_the_chart_labels() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn user_labels_cannot_replace_selector_labels() {
-    let Some(helm) = Helm::or_skip("no_label_of_a_user_replaces_one_that_selectors_rely_on") else { return };
+    let Some(helm) = Helm::or_skip("user_labels_cannot_replace_selector_labels") else { return };
     let mine = r#"{"app.kubernetes.io/name":"mine","app.kubernetes.io/part-of":"mine","team":"security"}"#;
     let objects = helm.template("dragnet", &[&format!("commonLabels={mine}"), &format!("podLabels={mine}")]).unwrap();
     let operator = objects.iter().find(|object| object.kind() == "Deployment").unwrap();

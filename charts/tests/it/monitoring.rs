@@ -125,8 +125,9 @@ fn every_alert_has_a_severity_and_a_summary() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn pod_monitors_use_the_metrics_token_and_tls() {
-    let Some(helm) = Helm::or_skip("prometheus_shows_what_metrics_ask_for") else { return };
+    let Some(helm) = Helm::or_skip("pod_monitors_use_the_metrics_token_and_tls") else { return };
     let values = [r#"podMonitor={"enabled":true}"#, r#"metrics={"tokenSecret":"scraping","tls":true}"#];
     let objects = helm.template("dragnet", &values).unwrap();
     let monitors: Vec<_> = objects.iter().filter(|object| object.kind() == "PodMonitor").collect();
@@ -145,6 +146,7 @@ fn pod_monitors_use_the_metrics_token_and_tls() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn rendered_alerts_link_to_a_published_runbook_and_disabled_ones_are_gone() {
     let test = "rendered_alerts_link_to_a_published_runbook_and_disabled_ones_are_gone";
     let Some(helm) = Helm::or_skip(test) else { return };

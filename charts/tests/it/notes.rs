@@ -5,8 +5,9 @@ use std::fs;
 use charts::{Helm, documents};
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn missing_crds_are_mentioned_first() {
-    let Some(helm) = Helm::or_skip("missing_kinds_are_the_first_thing_said") else { return };
+    let Some(helm) = Helm::or_skip("missing_crds_are_mentioned_first") else { return };
     let notes = helm.notes("dragnet", &[]).unwrap();
     let first = notes.find("FIRST: the kinds").unwrap();
     assert!(first < notes.find("1. Wait until").unwrap(), "{notes}");
@@ -16,8 +17,9 @@ fn missing_crds_are_mentioned_first() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn disabled_features_are_mentioned() {
-    let Some(helm) = Helm::or_skip("what_is_switched_off_is_said") else { return };
+    let Some(helm) = Helm::or_skip("disabled_features_are_mentioned") else { return };
     let notes = helm.notes("dragnet", &[r#"webhook={"enabled":false}"#, r#"watchNamespaces=["red","blue"]"#]).unwrap();
     assert!(notes.contains("The webhook is off"), "{notes}");
     assert!(notes.contains("these namespaces alone: red, blue"), "{notes}");
@@ -25,8 +27,9 @@ fn disabled_features_are_mentioned() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn suggested_network_policy_lets_the_quickstart_reach_its_storage() {
-    let Some(helm) = Helm::or_skip("what_guards_the_quickstart_lets_it_reach_its_storage") else { return };
+    let Some(helm) = Helm::or_skip("suggested_network_policy_lets_the_quickstart_reach_its_storage") else { return };
     let notes = helm.notes("dragnet", &[]).unwrap();
     let settings = notes.split("--set '").nth(1).unwrap().split('\'').next().unwrap();
     let readme = fs::read_to_string(helm.place().repository().join("examples/quickstart/README.md")).unwrap();
@@ -56,8 +59,9 @@ fn suggested_network_policy_lets_the_quickstart_reach_its_storage() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn blocked_storage_ports_are_mentioned() {
-    let Some(helm) = Helm::or_skip("ports_that_guarded_pods_do_not_reach_are_said") else { return };
+    let Some(helm) = Helm::or_skip("blocked_storage_ports_are_mentioned") else { return };
     let watched = r#"watchNamespaces=["dragnet-quickstart"]"#;
     let notes = helm.notes("dragnet", &[watched]).unwrap();
     assert!(notes.contains("in dragnet-quickstart as well: they reach object storage on port 443 only"), "{notes}");
@@ -67,8 +71,9 @@ fn blocked_storage_ports_are_mentioned() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn host_network_operator_needs_an_ip_block() {
-    let Some(helm) = Helm::or_skip("an_operator_in_the_nodes_network_is_let_in_by_address") else { return };
+    let Some(helm) = Helm::or_skip("host_network_operator_needs_an_ip_block") else { return };
     let (host, guarded) = (r#"webhook={"hostNetwork":true}"#, r#"networkPolicy={"operandNamespaces":["red"]}"#);
     assert!(helm.notes("dragnet", &[host, guarded]).unwrap().contains("as `ipBlock`"));
     assert!(!helm.notes("dragnet", &[guarded]).unwrap().contains("ipBlock"));
@@ -76,8 +81,9 @@ fn host_network_operator_needs_an_ip_block() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn paths_and_names_in_the_notes_exist() {
-    let Some(helm) = Helm::or_skip("the_paths_and_names_in_it_exist") else { return };
+    let Some(helm) = Helm::or_skip("paths_and_names_in_the_notes_exist") else { return };
     let notes = helm.notes("dragnet", &[]).unwrap();
     let root = helm.place().repository();
     let paths = notes

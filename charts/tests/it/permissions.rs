@@ -18,8 +18,9 @@ fn roles(objects: &[Object]) -> impl Iterator<Item = &Object> {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn no_role_has_a_wildcard_or_an_escalating_verb() {
-    let Some(helm) = Helm::or_skip("no_role_has_a_wildcard_or_a_verb_that_grants_more") else { return };
+    let Some(helm) = Helm::or_skip("no_role_has_a_wildcard_or_an_escalating_verb") else { return };
     let mut count = 0;
     for (set, chart, values) in SETS {
         let objects = helm.template(chart, values).unwrap();
@@ -54,6 +55,7 @@ fn no_role_has_a_wildcard_or_an_escalating_verb() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn secrets_are_never_listed() {
     let Some(helm) = Helm::or_skip("secrets_are_never_listed") else { return };
     for (_set, chart, values) in SETS {
@@ -69,8 +71,9 @@ fn secrets_are_never_listed() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn namespaced_operator_has_no_permissions_elsewhere() {
-    let Some(helm) = Helm::or_skip("with_a_list_of_namespaces_nothing_is_granted_elsewhere") else { return };
+    let Some(helm) = Helm::or_skip("namespaced_operator_has_no_permissions_elsewhere") else { return };
     let objects =
         helm.template("dragnet", &[r#"watchNamespaces=["red","blue"]"#, r#"rbac={"aggregate":false}"#]).unwrap();
     let cluster_wide: Vec<&str> = objects
@@ -98,8 +101,9 @@ fn namespaced_operator_has_no_permissions_elsewhere() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn namespaced_and_cluster_wide_rules_match() {
-    let Some(helm) = Helm::or_skip("scoped_or_not_the_operator_may_do_the_same_in_a_namespace") else { return };
+    let Some(helm) = Helm::or_skip("namespaced_and_cluster_wide_rules_match") else { return };
     let everywhere = helm.template("dragnet", &[]).unwrap();
     let scoped = helm.template("dragnet", &[r#"watchNamespaces=["red"]"#]).unwrap();
     let of = |objects: &[Object], kind: &str, namespace: &str| -> Vec<Value> {
@@ -117,8 +121,9 @@ fn namespaced_and_cluster_wide_rules_match() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn edit_role_covers_hunts_and_admin_role_covers_infrastructure() {
-    let Some(helm) = Helm::or_skip("analysts_edit_what_to_look_for_and_administrators_the_machinery") else { return };
+    let Some(helm) = Helm::or_skip("edit_role_covers_hunts_and_admin_role_covers_infrastructure") else { return };
     let objects = helm.template("dragnet", &[]).unwrap();
     let resources = |name: &str| -> Vec<String> {
         let role = objects.iter().find(|object| object.kind() == "ClusterRole" && object.name() == name).unwrap();

@@ -28,6 +28,7 @@ fn promtool(test: &str, arguments: &[&str], file: &Path) {
 }
 
 #[test]
+#[ignore = "needs promtool; run by `make e2e`"]
 fn every_alert_fires_when_it_should_and_not_before() {
     promtool("every_alert_fires_when_it_should_and_not_before", &["test", "rules"], &root().join(ALERT_TESTS));
 }
@@ -49,8 +50,9 @@ fn each_alert_is_tested_firing_and_silent() {
 }
 
 #[test]
+#[ignore = "needs helm and promtool; run by `make e2e`"]
 fn rendered_rules_pass_promtool() {
-    let test = "what_is_rendered_is_read_by_prometheus";
+    let test = "rendered_rules_pass_promtool";
     let Some(helm) = Helm::or_skip(test) else { return };
     let objects = helm.template("dragnet", &[r#"prometheusRule={"enabled":true}"#]).unwrap();
     let rule = objects.iter().find(|object| object.kind() == "PrometheusRule").unwrap();
@@ -61,6 +63,7 @@ fn rendered_rules_pass_promtool() {
 }
 
 #[test]
+#[ignore = "needs promtool; run by `make e2e`"]
 fn dashboard_queries_pass_promtool() {
     let text = fs::read_to_string(root().join("charts/dragnet/files/dashboard.json")).unwrap();
     let mut rules = Vec::new();
@@ -78,7 +81,7 @@ fn dashboard_queries_pass_promtool() {
     let file = dir.path().join("panels.yaml");
     let groups = json!({"groups": [{"name": "dashboard", "rules": rules}]});
     fs::write(&file, yaml_serde::to_string(&groups).unwrap()).unwrap();
-    promtool("the_dashboard_asks_what_prometheus_understands", &["check", "rules"], &file);
+    promtool("dashboard_queries_pass_promtool", &["check", "rules"], &file);
 }
 
 /// Returns the label names in the last column of a `metrics.rs` table, written as `kind, namespace` or
@@ -92,6 +95,7 @@ fn labels(source: &str) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn a_metric_keeps_its_own_labels_when_it_is_scraped() {
     let Some(helm) = Helm::or_skip("a_metric_keeps_its_own_labels_when_it_is_scraped") else { return };
     let objects = helm.template("dragnet", &[r#"podMonitor={"enabled":true}"#]).unwrap();

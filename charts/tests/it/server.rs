@@ -63,8 +63,9 @@ fn path(path: &Path) -> &str {
 }
 
 #[test]
+#[ignore = "needs helm and an API server; run by `make e2e`"]
 fn uninstall_keeps_crds_and_reinstall_adopts_them() {
-    let test = "uninstalling_keeps_kinds_and_resources_and_installing_again_takes_them_over";
+    let test = "uninstall_keeps_crds_and_reinstall_adopts_them";
     let Some(server) = Server::or_skip(test) else { return };
     server.install("dragnet-crds", "dragnet-crds", &[]);
     let kubectl = server.kubectl();
@@ -96,8 +97,9 @@ fn uninstall_keeps_crds_and_reinstall_adopts_them() {
 }
 
 #[test]
+#[ignore = "needs helm and an API server; run by `make e2e`"]
 fn crds_installed_by_the_main_chart_survive_uninstall() {
-    let Some(server) = Server::or_skip("one_chart_can_bring_the_kinds_and_leaves_them_behind") else { return };
+    let Some(server) = Server::or_skip("crds_installed_by_the_main_chart_survive_uninstall") else { return };
     let notes = server.install("dragnet", "dragnet", &["--set", "installCrds=true"]);
     assert!(!notes.contains("FIRST"), "they are there: {notes}");
     let kubectl = server.kubectl();
@@ -114,8 +116,9 @@ fn crds_installed_by_the_main_chart_survive_uninstall() {
 }
 
 #[test]
+#[ignore = "needs helm and an API server; run by `make e2e`"]
 fn two_operators_cannot_watch_one_namespace() {
-    let Some(server) = Server::or_skip("no_two_operators_look_after_one_namespace") else { return };
+    let Some(server) = Server::or_skip("two_operators_cannot_watch_one_namespace") else { return };
     let (red, blue) = (["--set", "watchNamespaces={default}"], ["--set", "watchNamespaces={kube-public}"]);
     let rejected = |release: &str, more: &[&str]| {
         let rejection = server.try_install(release, "dragnet", more).expect_err("it is refused").to_string();
@@ -133,8 +136,9 @@ fn two_operators_cannot_watch_one_namespace() {
 }
 
 #[test]
+#[ignore = "needs helm and an API server; run by `make e2e`"]
 fn upgrade_keeps_the_injected_ca_bundle() {
-    let Some(server) = Server::or_skip("an_upgrade_keeps_what_the_operator_wrote_into_the_webhook") else { return };
+    let Some(server) = Server::or_skip("upgrade_keeps_the_injected_ca_bundle") else { return };
     server.install("dragnet", "dragnet", &[]);
     // Patch the CA bundle as the operator does, with its ServiceAccount.
     let certificate = "LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tCg==";
@@ -152,8 +156,9 @@ fn upgrade_keeps_the_injected_ca_bundle() {
 }
 
 #[test]
+#[ignore = "needs helm and an API server; run by `make e2e`"]
 fn operator_account_has_only_the_required_permissions() {
-    let Some(server) = Server::or_skip("the_operators_account_may_do_its_work_and_nothing_beside") else { return };
+    let Some(server) = Server::or_skip("operator_account_has_only_the_required_permissions") else { return };
     server.install("dragnet-crds", "dragnet-crds", &[]);
     server.install("dragnet", "dragnet", &["--set", "watchNamespaces={default}"]);
     let can = |arguments: &[&str]| {

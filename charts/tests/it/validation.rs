@@ -8,6 +8,7 @@ use testcluster::Checkout;
 use crate::SETS;
 
 #[test]
+#[ignore = "needs helm, kubeconform and Go; run by `make e2e`"]
 fn every_rendered_object_fits_its_schema() {
     let test = "every_rendered_object_fits_its_schema";
     let (Some(helm), Some(schemas)) = (Helm::or_skip(test), Schemas::or_skip(test)) else { return };
@@ -18,6 +19,7 @@ fn every_rendered_object_fits_its_schema() {
 }
 
 #[test]
+#[ignore = "needs kubeconform and Go; run by `make e2e`"]
 fn every_example_fits_its_schema() {
     let Some(schemas) = Schemas::or_skip("every_example_fits_its_schema") else { return };
     let examples = Checkout::find().unwrap().repository().join("examples/quickstart");
@@ -29,8 +31,9 @@ fn every_example_fits_its_schema() {
 }
 
 #[test]
+#[ignore = "needs kubeconform and Go; run by `make e2e`"]
 fn schema_violations_are_detected() {
-    let Some(schemas) = Schemas::or_skip("what_the_api_does_not_know_is_found") else { return };
+    let Some(schemas) = Schemas::or_skip("schema_violations_are_detected") else { return };
     let service =
         "apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec:\n  ports: [{port: 80, targetPort: http}]\n";
     schemas.validate(service).unwrap();

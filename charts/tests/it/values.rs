@@ -7,8 +7,9 @@ use serde_json::Value;
 use testcluster::Checkout;
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn invalid_values_are_rejected_by_name() {
-    let Some(helm) = Helm::or_skip("mistaken_values_are_refused_by_name") else { return };
+    let Some(helm) = Helm::or_skip("invalid_values_are_rejected_by_name") else { return };
     for (value, named) in [
         ("replica=3", "replica"),
         ("replicas=-1", "replicas"),

@@ -20,8 +20,9 @@ fn configuration(objects: &[Object]) -> Option<&Object> {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn chart_does_not_create_the_operators_own_certificate() {
-    let Some(helm) = Helm::or_skip("the_operators_own_certificate_is_left_to_the_operator") else { return };
+    let Some(helm) = Helm::or_skip("chart_does_not_create_the_operators_own_certificate") else { return };
     let objects = helm.template("dragnet", &[]).unwrap();
     let expected = [
         ("DRAGNET_WEBHOOK", "own"),
@@ -41,8 +42,9 @@ fn chart_does_not_create_the_operators_own_certificate() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn cert_manager_certificate_is_requested_and_mounted() {
-    let Some(helm) = Helm::or_skip("cert_managers_certificate_is_asked_for_and_mounted") else { return };
+    let Some(helm) = Helm::or_skip("cert_manager_certificate_is_requested_and_mounted") else { return };
     let objects = helm.template("dragnet", &[r#"webhook={"certificate":"certManager"}"#]).unwrap();
     assert!(environment(&objects).contains(&("DRAGNET_WEBHOOK".to_owned(), "mounted".to_owned())));
     let certificate = objects.iter().find(|object| object.kind() == "Certificate").unwrap();
@@ -61,8 +63,9 @@ fn cert_manager_certificate_is_requested_and_mounted() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn existing_certificate_is_mounted_with_its_ca_bundle() {
-    let test = "a_given_certificate_is_mounted_and_who_signed_it_is_told_to_the_api_server";
+    let test = "existing_certificate_is_mounted_with_its_ca_bundle";
     let Some(helm) = Helm::or_skip(test) else { return };
     let entries = r#"webhook={"certificate":"existingSecret","existingSecret":{"name":"given","caBundle":"-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n"}}"#;
     let objects = helm.template("dragnet", &[entries]).unwrap();
@@ -83,8 +86,9 @@ fn existing_certificate_is_mounted_with_its_ca_bundle() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn disabled_webhook_leaves_no_objects() {
-    let Some(helm) = Helm::or_skip("switched_off_nothing_of_it_is_left") else { return };
+    let Some(helm) = Helm::or_skip("disabled_webhook_leaves_no_objects") else { return };
     let objects = helm.template("dragnet", &[r#"webhook={"enabled":false}"#]).unwrap();
     assert_eq!(environment(&objects), pairs(&[("DRAGNET_WEBHOOK", "off")]));
     assert!(configuration(&objects).is_none());
@@ -93,8 +97,9 @@ fn disabled_webhook_leaves_no_objects() {
 }
 
 #[test]
+#[ignore = "needs helm; run by `make e2e`"]
 fn webhook_selects_only_watched_namespaces() {
-    let Some(helm) = Helm::or_skip("only_watched_namespaces_are_asked_about") else { return };
+    let Some(helm) = Helm::or_skip("webhook_selects_only_watched_namespaces") else { return };
     let objects = helm.template("dragnet", &[r#"watchNamespaces=["red"]"#]).unwrap();
     let selector = &configuration(&objects).unwrap().0["webhooks"][0]["namespaceSelector"];
     assert_eq!(selector["matchExpressions"][0]["values"], serde_json::json!(["red"]));

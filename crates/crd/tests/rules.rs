@@ -401,8 +401,9 @@ fn every_rule_is_covered_by_a_test() {
 
 /// The local CEL evaluation is only meaningful if a real API server gives the same results.
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn api_server_gives_the_same_results() {
-    let Some(server) = ApiServer::start_or_skip("an_api_server_gives_the_same_answers") else { return };
+    let Some(server) = ApiServer::start_or_skip("api_server_gives_the_same_results") else { return };
     let kubectl = server.kubectl();
     let definitions: Vec<_> = crd::crds().iter().map(|crd| crd::yaml(crd).unwrap()).collect();
     kubectl.apply(&definitions.join("\n---\n")).unwrap();
@@ -439,8 +440,9 @@ fn api_server_gives_the_same_results() {
 
 /// Exceeds every schema limit of every kind, and checks that the error names the field.
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn every_schema_limit_is_enforced_and_names_its_field() {
-    let Some(server) = ApiServer::start_or_skip("every_limit_of_a_schema_is_kept_and_names_its_field") else { return };
+    let Some(server) = ApiServer::start_or_skip("every_schema_limit_is_enforced_and_names_its_field") else { return };
     let kubectl = server.kubectl();
     let mut cases = Vec::new();
     for crd in crd::crds() {

@@ -65,8 +65,9 @@ fn pod(set: &Value, ordinal: u32) -> Value {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn members_spread_across_zones_on_matching_architectures() {
-    let test = "members_start_in_three_zones_and_only_where_their_image_runs";
+    let test = "members_spread_across_zones_on_matching_architectures";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);

@@ -27,8 +27,9 @@ pub(crate) fn condition(object: &Value, name: &str) -> Option<(String, String)> 
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn waits_for_missing_crds() {
-    let Some(server) = ApiServer::start_or_skip("it_waits_for_its_definitions_and_says_so") else { return };
+    let Some(server) = ApiServer::start_or_skip("waits_for_missing_crds") else { return };
     let operator = Operator::start(&server, "one", &[]);
     let (status, reason) = operator.eventually("it says what is missing", || {
         operator.get("/readyz").filter(|(_, body)| body.contains("custom resource definitions are missing"))
@@ -45,8 +46,9 @@ fn waits_for_missing_crds() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn waits_for_outdated_crds() {
-    let Some(server) = ApiServer::start_or_skip("it_waits_for_definitions_that_are_older_than_itself") else { return };
+    let Some(server) = ApiServer::start_or_skip("waits_for_outdated_crds") else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let mut older = kubectl.get("crd", "orchestrators.dragnet.dev").unwrap()["spec"]["versions"].take();
@@ -72,6 +74,7 @@ fn waits_for_outdated_crds() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn an_orchestrator_gets_its_objects_and_a_status() {
     let Some(server) = ApiServer::start_or_skip("an_orchestrator_gets_its_objects_and_a_status") else { return };
     let kubectl = server.kubectl();
@@ -108,8 +111,9 @@ fn an_orchestrator_gets_its_objects_and_a_status() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn drift_is_corrected_and_foreign_fields_are_kept() {
-    let test = "what_somebody_changes_is_mended_and_what_is_not_ours_is_left";
+    let test = "drift_is_corrected_and_foreign_fields_are_kept";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
@@ -133,8 +137,9 @@ fn drift_is_corrected_and_foreign_fields_are_kept() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn name_conflict_is_reported_and_the_object_is_untouched() {
-    let Some(server) = ApiServer::start_or_skip("a_name_that_is_taken_is_told_and_nothing_is_stolen") else { return };
+    let Some(server) = ApiServer::start_or_skip("name_conflict_is_reported_and_the_object_is_untouched") else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let theirs = "
@@ -164,8 +169,9 @@ fn identity_flags(object: &Value) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn new_cluster_is_strict_and_existing_cluster_stays_open() {
-    let test = "a_new_cluster_is_strict_and_one_that_was_there_stays_open";
+    let test = "new_cluster_is_strict_and_existing_cluster_stays_open";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
@@ -226,8 +232,9 @@ fn new_cluster_is_strict_and_existing_cluster_stays_open() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn recreated_cluster_gets_certificates_at_once() {
-    let test = "a_cluster_that_is_made_anew_has_its_certificates_at_once";
+    let test = "recreated_cluster_gets_certificates_at_once";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
@@ -247,8 +254,9 @@ fn recreated_cluster_gets_certificates_at_once() {
 /// Restoring a backup removes all owner references, as does `kubectl delete --cascade=orphan` followed by a new
 /// resource.
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn orphaned_objects_are_adopted() {
-    let Some(server) = ApiServer::start_or_skip("what_lost_its_owner_is_looked_after_again") else { return };
+    let Some(server) = ApiServer::start_or_skip("orphaned_objects_are_adopted") else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let objects = [
@@ -293,8 +301,9 @@ fn claim_first_volume(operator: &Operator, kubectl: &Kubectl) {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn unbound_claim_is_recreated_with_the_corrected_size() {
-    let test = "a_claim_that_never_got_a_volume_is_made_anew_with_the_right_size";
+    let test = "unbound_claim_is_recreated_with_the_corrected_size";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
@@ -318,8 +327,9 @@ fn unbound_claim_is_recreated_with_the_corrected_size() {
 
 /// Reverts a mistyped size under the API server's real validation rules.
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn failed_expansion_can_be_reverted() {
-    let test = "a_volume_that_was_to_be_too_large_goes_back_to_the_size_that_it_has";
+    let test = "failed_expansion_can_be_reverted";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
@@ -350,8 +360,9 @@ fn failed_expansion_can_be_reverted() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn unparsable_object_does_not_block_others() {
-    let test = "one_object_that_cannot_be_read_does_not_stop_the_others";
+    let test = "unparsable_object_does_not_block_others";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
@@ -374,6 +385,7 @@ fn unparsable_object_does_not_block_others() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn a_scan_worker_gets_pods_and_follows_kubectl_scale() {
     let Some(server) = ApiServer::start_or_skip("a_scan_worker_gets_pods_and_follows_kubectl_scale") else { return };
     let kubectl = server.kubectl();
@@ -431,8 +443,9 @@ fn wait_for_event(operator: &Operator, kubectl: &Kubectl, name: &str, reason: &s
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn paused_scan_worker_is_not_reconciled() {
-    let Some(server) = ApiServer::start_or_skip("a_scan_worker_that_is_paused_is_left_alone") else { return };
+    let Some(server) = ApiServer::start_or_skip("paused_scan_worker_is_not_reconciled") else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
@@ -457,8 +470,9 @@ fn paused_scan_worker_is_not_reconciled() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn paused_dataset_is_not_reconciled() {
-    let Some(server) = ApiServer::start_or_skip("a_dataset_that_is_paused_is_left_alone") else { return };
+    let Some(server) = ApiServer::start_or_skip("paused_dataset_is_not_reconciled") else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
@@ -485,8 +499,9 @@ fn paused_dataset_is_not_reconciled() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn api_server_error_appears_in_the_dataset_status() {
-    let test = "an_api_server_that_fails_is_told_in_the_status_of_a_dataset";
+    let test = "api_server_error_appears_in_the_dataset_status";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
@@ -516,8 +531,9 @@ fn api_server_error_appears_in_the_dataset_status() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn standby_replica_takes_over() {
-    let Some(server) = ApiServer::start_or_skip("of_two_replicas_one_acts_and_the_other_takes_over") else { return };
+    let Some(server) = ApiServer::start_or_skip("standby_replica_takes_over") else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let first = Operator::start(&server, "one", &[]);
@@ -532,8 +548,9 @@ fn standby_replica_takes_over() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn replica_exits_when_it_loses_the_lease() {
-    let Some(server) = ApiServer::start_or_skip("who_loses_the_lease_ends_at_once") else { return };
+    let Some(server) = ApiServer::start_or_skip("replica_exits_when_it_loses_the_lease") else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let mut operator = Operator::start(&server, "one", &[]);
@@ -547,8 +564,9 @@ fn replica_exits_when_it_loses_the_lease() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn idle_reconciles_make_no_api_requests() {
-    let Some(server) = ApiServer::start_or_skip("what_nobody_changes_costs_no_requests") else { return };
+    let Some(server) = ApiServer::start_or_skip("idle_reconciles_make_no_api_requests") else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);

@@ -22,8 +22,9 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 ";
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn clock_skew_does_not_affect_leader_election() {
-    let test = "an_hour_between_two_clocks_makes_no_second_leader_and_keeps_none_from_leading";
+    let test = "clock_skew_does_not_affect_leader_election";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);

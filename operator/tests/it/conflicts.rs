@@ -21,8 +21,9 @@ spec: {selector: {app.kubernetes.io/instance: other}}
 ";
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn operator_reclaims_its_fields_from_another_manager() {
-    let test = "whoever_claims_a_field_of_the_operators_is_told_and_does_not_keep_it_by_force";
+    let test = "operator_reclaims_its_fields_from_another_manager";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);

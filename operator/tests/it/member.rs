@@ -78,8 +78,9 @@ fn make_pod(operator: &Operator, kubectl: &Kubectl, address: &str) {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn paused_orchestrator_is_still_backed_up() {
-    let test = "an_orchestrator_that_is_paused_is_backed_up_all_the_same";
+    let test = "paused_orchestrator_is_still_backed_up";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
@@ -131,8 +132,9 @@ fn mount_identity(kubectl: &Kubectl, dir: &Path) {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn strict_cluster_bootstraps_and_requires_a_certificate() {
-    let test = "a_strict_cluster_is_founded_and_answers_who_shows_a_certificate";
+    let test = "strict_cluster_bootstraps_and_requires_a_certificate";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
@@ -168,8 +170,9 @@ fn strict_cluster_bootstraps_and_requires_a_certificate() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn other_member_at_a_reused_pod_ip_is_ignored() {
-    let test = "whoever_has_the_address_of_a_pod_by_now_is_not_taken_for_it";
+    let test = "other_member_at_a_reused_pod_ip_is_ignored";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);

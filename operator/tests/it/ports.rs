@@ -187,8 +187,9 @@ fn exchange(port: u16, text: &str, caller: &Caller, authorities: Option<&Path>) 
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn each_port_serves_the_documented_clients() {
-    let Some(server) = ApiServer::start_or_skip("each_port_answers_whom_the_documentation_names") else { return };
+    let Some(server) = ApiServer::start_or_skip("each_port_serves_the_documented_clients") else { return };
     install_crds(&server.kubectl());
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);

@@ -81,8 +81,9 @@ fn wait_for_condition(
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn compile_error_is_reported_without_a_webhook() {
-    let test = "a_mistake_in_rules_is_told_with_line_and_column_also_without_a_webhook";
+    let test = "compile_error_is_reported_without_a_webhook";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
@@ -105,8 +106,9 @@ fn compile_error_is_reported_without_a_webhook() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn config_map_changes_are_noticed() {
-    let Some(server) = ApiServer::start_or_skip("a_config_map_that_comes_later_or_changes_is_noticed") else { return };
+    let Some(server) = ApiServer::start_or_skip("config_map_changes_are_noticed") else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
@@ -124,8 +126,9 @@ fn config_map_changes_are_noticed() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn corpus_with_a_missing_reference_is_reported_and_deletable() {
-    let test = "what_a_corpus_refers_to_in_vain_is_told_and_it_can_be_deleted";
+    let test = "corpus_with_a_missing_reference_is_reported_and_deletable";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
@@ -138,8 +141,9 @@ fn corpus_with_a_missing_reference_is_reported_and_deletable() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn resource_from_a_newer_version_can_be_deleted() {
-    let Some(server) = ApiServer::start_or_skip("what_a_newer_version_wrote_can_be_deleted") else { return };
+    let Some(server) = ApiServer::start_or_skip("resource_from_a_newer_version_can_be_deleted") else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
@@ -157,8 +161,9 @@ fn resource_from_a_newer_version_can_be_deleted() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn dataset_gets_servers_a_build_and_a_token() {
-    let Some(server) = ApiServer::start_or_skip("a_dataset_gets_servers_a_build_and_a_token_of_its_own") else {
+    let Some(server) = ApiServer::start_or_skip("dataset_gets_servers_a_build_and_a_token") else {
         return;
     };
     let kubectl = server.kubectl();
@@ -204,8 +209,9 @@ fn dataset_gets_servers_a_build_and_a_token() {
 
 /// The webhook's Service has no pods here, as if a firewall blocked the API server.
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn uncalled_webhook_is_reported() {
-    let Some(server) = ApiServer::start_or_skip("a_webhook_that_nobody_asks_is_told") else { return };
+    let Some(server) = ApiServer::start_or_skip("uncalled_webhook_is_reported") else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     kubectl.apply(&WEBHOOK.replace("[nothings]", "[yararulesets]").replace("[CREATE]", "[CREATE, UPDATE]")).unwrap();
@@ -222,8 +228,9 @@ fn uncalled_webhook_is_reported() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn webhook_certificate_is_issued_once_and_published() {
-    let test = "the_webhooks_certificate_is_made_once_and_told_to_the_api_server";
+    let test = "webhook_certificate_is_issued_once_and_published";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);

@@ -62,8 +62,9 @@ fn log_in(dir: &Path, kubeconfig: &str) -> Output {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn users_get_the_role_that_matches_their_permissions() {
-    let test = "people_get_a_certificate_with_the_role_that_their_rights_come_to";
+    let test = "users_get_the_role_that_matches_their_permissions";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let (kubectl, dir) = (server.kubectl(), tempfile::tempdir().unwrap());
     install_crds(&kubectl);
@@ -106,8 +107,9 @@ fn users_get_the_role_that_matches_their_permissions() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn namespaced_operator_stores_one_certificate_per_role() {
-    let test = "an_operator_for_some_namespaces_keeps_a_certificate_for_each_role";
+    let test = "namespaced_operator_stores_one_certificate_per_role";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let (kubectl, dir) = (server.kubectl(), tempfile::tempdir().unwrap());
     install_crds(&kubectl);
@@ -132,8 +134,9 @@ fn namespaced_operator_stores_one_certificate_per_role() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn cert_manager_ca_signs_member_certificates() {
-    let test = "an_authority_that_cert_manager_made_vouches_for_members";
+    let test = "cert_manager_ca_signs_member_certificates";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);

@@ -304,6 +304,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs glua; run by `make e2e`"]
     fn argo_cd_reports_corpus_health() {
         let assert_health = |spec: &CorpusSpec, state: State<'_>, health| {
             let inputs = StatusInputs { spec, generation: Some(1), orchestrator: "main", state, missing_datasets: &[] };

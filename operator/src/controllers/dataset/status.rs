@@ -403,6 +403,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs glua; run by `make e2e`"]
     fn argo_cd_reports_dataset_health() {
         let assert_health = |servers: &[Server], decision: &Decision, problem: &Problems<'_>, health| {
             crate::testing::argo::assert_health(crd::Kind::BatchDataset, &evaluate(servers, decision, None, problem).1, health);

@@ -333,6 +333,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs glua; run by `make e2e`"]
     fn argo_cd_reports_pool_health() {
         let assert_health = |scenario: &Scenario, health| {
             let conditions = scenario.status().conditions;

@@ -391,6 +391,7 @@ fn open_access_is_reported_until_a_mode_is_chosen() {
 }
 
 #[test]
+#[ignore = "needs glua; run by `make e2e`"]
 fn argo_cd_reports_orchestrator_health() {
     let assert_health = |observed: &Observed, step: Step, health| {
         let actual = status_for(observed, &plan_with(step), None);

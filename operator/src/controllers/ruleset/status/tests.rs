@@ -325,6 +325,7 @@ fn pause_and_expiry_are_reported() {
 }
 
 #[test]
+#[ignore = "needs glua; run by `make e2e`"]
 fn argo_cd_reports_ruleset_health() {
     let assert_health = |scenario: &Scenario, health| {
         crate::testing::argo::assert_health(crd::Kind::YaraRuleset, &scenario.evaluate().1, health)

@@ -70,7 +70,7 @@ impl Helm {
     /// If helm rejects the arguments or the chart.
     pub fn render_with(&self, chart: &str, arguments: &[&str]) -> Result<String> {
         let key: Vec<String> = [&[chart], arguments].concat().into_iter().map(str::to_owned).collect();
-        let cache = || RENDERED.lock().expect("nobody panics under the lock");
+        let cache = || RENDERED.lock().expect("the cache lock is never poisoned");
         if let Some(rendered) = cache().get(&key) {
             return Ok(rendered.clone());
         }

@@ -57,7 +57,7 @@ pub fn documents(text: &str) -> Result<Vec<Object>> {
     }
     let mut objects = Vec::new();
     for text in texts {
-        let value: Value = yaml_serde::from_str(&text).with_context(|| format!("no YAML:\n{text}"))?;
+        let value: Value = yaml_serde::from_str(&text).with_context(|| format!("invalid YAML:\n{text}"))?;
         if !value.is_null() {
             objects.push(Object(value));
         }

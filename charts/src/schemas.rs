@@ -47,7 +47,7 @@ impl Schemas {
     fn build() -> Result<Self> {
         let place = Checkout::find()?;
         let program = place.program("kubeconform")?;
-        let dir = TempDir::new().context("failed to make a folder for schemas")?;
+        let dir = TempDir::new().context("failed to create a directory for schemas")?;
         kubernetes(&module(KUBERNETES)?, dir.path())?;
         for definitions in [
             module(PROMETHEUS)?.join("example/prometheus-operator-crd"),
@@ -79,16 +79,16 @@ fn module(name: &str) -> Result<PathBuf> {
     // Run outside any module so that no go.mod is read or written.
     command.current_dir(env::temp_dir());
     let output = testcluster::run(command, None).with_context(|| format!("failed to fetch the Go module {name}"))?;
-    let output: Value = serde_json::from_str(&output).context("failed to read what go tells of a module")?;
-    Ok(PathBuf::from(output["Dir"].as_str().with_context(|| format!("go tells no folder of {name}"))?))
+    let output: Value = serde_json::from_str(&output).context("failed to parse the output of `go mod download`")?;
+    Ok(PathBuf::from(output["Dir"].as_str().with_context(|| format!("`go mod download` reported no directory for {name}"))?))
 }
 
 /// Writes one self-contained schema file per built-in kind.
 fn kubernetes(module: &Path, dir: &Path) -> Result<()> {
     let path = module.join("api/openapi-spec/swagger.json");
     let text = fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
-    let document: Value = serde_json::from_slice(&text).context("Kubernetes' OpenAPI document is no JSON")?;
-    let mut definitions = document["definitions"].as_object().context("it has no definitions")?.clone();
+    let document: Value = serde_json::from_slice(&text).context("failed to parse the Kubernetes OpenAPI document")?;
+    let mut definitions = document["definitions"].as_object().context("the Kubernetes OpenAPI document has no definitions")?.clone();
     for definition in definitions.values_mut() {
         make_strict(definition);
     }

@@ -219,7 +219,7 @@ mod tests {
         metrics.remove_resource(Kind::Orchestrator, "red", "main");
         let text = scrape(&metrics);
         assert!(!text.contains(r#"kind="Orchestrator",namespace="red""#), "{text}");
-        assert_eq!(text.matches("name=\"main\"").count(), 4, "the others are there: {text}");
+        assert_eq!(text.matches("name=\"main\"").count(), 4, "other resources keep their series: {text}");
     }
 
     #[test]

@@ -49,7 +49,7 @@ fn rendered_chart_matches_the_golden_files() {
     }
     assert!(
         different.is_empty(),
-        "look at it, and if it is right run again with DRAGNET_UPDATE_GOLDEN=1:\n{}",
+        "review the differences, and accept them with DRAGNET_UPDATE_GOLDEN=1:\n{}",
         different.join("\n")
     );
 }

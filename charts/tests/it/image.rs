@@ -28,7 +28,7 @@ fn dockerignore_matches_containerignore() {
     // BuildKit reads `<name of the Containerfile>.dockerignore` rather than `.containerignore`.
     assert_eq!(read("Containerfile.dockerignore"), read(".containerignore"));
     for line in read(".containerignore").lines().filter_map(|line| line.strip_prefix('!')) {
-        assert!(root().join(line).exists(), "{line} is not there any more");
+        assert!(root().join(line).exists(), "{line} does not exist");
     }
 }
 
@@ -42,7 +42,7 @@ fn build_context_has_every_crate() {
         let member = member.trim_end_matches("/*");
         // The image build needs the `charts` crate, but not the Helm charts.
         let parts = if member == "charts" { vec!["charts/Cargo.toml", "charts/src"] } else { vec![member] };
-        assert!(parts.iter().all(|part| is_in_context(part)), "{member} is left out by .containerignore");
+        assert!(parts.iter().all(|part| is_in_context(part)), "{member} is excluded by .containerignore");
     }
     assert!(is_in_context("Cargo.lock") && is_in_context("Cargo.toml"));
 }
@@ -84,6 +84,6 @@ fn image_uses_the_required_rust_version() {
     assert_eq!(version(&read("Containerfile"), "library/rust:"), version(&read("Cargo.toml"), "\nrust-version = \""));
     assert!(
         read("examples/quickstart/README.md").contains("--build-arg REVISION="),
-        "an image says of what it was built"
+        "the documented build should record the revision"
     );
 }

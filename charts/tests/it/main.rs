@@ -1,5 +1,5 @@
 //! Tests of the rendered charts and of the files that must stay consistent with them.
-#![expect(clippy::unwrap_used, reason = "a test may end at the first surprise")]
+#![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 mod commands;
 mod golden;

@@ -185,7 +185,7 @@ fn the_dashboard_shows_metrics_that_exist() {
     let mut ids: Vec<i64> = panels.iter().map(|panel| panel["id"].as_i64().unwrap()).collect();
     ids.sort_unstable();
     ids.dedup();
-    assert_eq!(ids.len(), panels.len(), "ids are given once");
+    assert_eq!(ids.len(), panels.len(), "panel IDs must be unique");
 }
 
 /// Returns every `expr` and `query` in a dashboard.

@@ -13,7 +13,7 @@ fn missing_crds_are_mentioned_first() {
     assert!(first < notes.find("1. Wait until").unwrap(), "{notes}");
     assert!(notes.contains("helm install dragnet-crds charts/dragnet-crds"), "{notes}");
     let complete = helm.notes("dragnet", &["installCrds=true"]).unwrap();
-    assert!(!complete.contains("FIRST"), "they come with it: {complete}");
+    assert!(!complete.contains("FIRST"), "the chart installs the CRDs itself: {complete}");
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn suggested_network_policy_lets_the_quickstart_reach_its_storage() {
     let notes = helm.notes("dragnet", &[]).unwrap();
     let settings = notes.split("--set '").nth(1).unwrap().split('\'').next().unwrap();
     let readme = fs::read_to_string(helm.place().repository().join("examples/quickstart/README.md")).unwrap();
-    assert!(readme.contains(settings), "the quickstart says {settings} as well");
+    assert!(readme.contains(settings), "the quickstart should also mention {settings}");
     // Convert to `--set-json` syntax.
     let list = |key: &str| {
         let items = settings.split(&format!("{key}={{")).nth(1).unwrap().split('}').next().unwrap();
@@ -77,7 +77,7 @@ fn host_network_operator_needs_an_ip_block() {
     let (host, guarded) = (r#"webhook={"hostNetwork":true}"#, r#"networkPolicy={"operandNamespaces":["red"]}"#);
     assert!(helm.notes("dragnet", &[host, guarded]).unwrap().contains("as `ipBlock`"));
     assert!(!helm.notes("dragnet", &[guarded]).unwrap().contains("ipBlock"));
-    assert!(!helm.notes("dragnet", &[host]).unwrap().contains("ipBlock"), "no pod is guarded from it");
+    assert!(!helm.notes("dragnet", &[host]).unwrap().contains("ipBlock"), "no NetworkPolicy blocks the operator");
 }
 
 #[test]

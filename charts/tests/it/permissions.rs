@@ -51,7 +51,7 @@ fn no_role_has_a_wildcard_or_an_escalating_verb() {
             }
         }
     }
-    assert!(count > 20, "only {count} rules were looked at");
+    assert!(count > 20, "only {count} rules were checked");
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn secrets_are_never_listed() {
                 let named = rule["resourceNames"].is_array();
                 assert!(named || !texts(&rule["verbs"]).contains(&verb), "{rule}");
             }
-            assert_eq!(texts(&rule["resources"]), ["secrets"], "a rule for secrets is for nothing else");
+            assert_eq!(texts(&rule["resources"]), ["secrets"], "a rule for secrets must not cover other resources");
         }
     }
 }

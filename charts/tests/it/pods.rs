@@ -141,7 +141,7 @@ fn operator_reads_every_variable_that_the_chart_sets() {
             let variables = object.0["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap();
             for name in variables.iter().map(|variable| variable["name"].as_str().unwrap()) {
                 let is_the_users = name == "RUST_BACKTRACE";
-                assert!(is_the_users || known.contains(&format!("\"{name}\"")), "{set}: nobody reads {name}");
+                assert!(is_the_users || known.contains(&format!("\"{name}\"")), "{set}: the operator does not read {name}");
             }
         }
     }
@@ -185,7 +185,7 @@ fn webhook_port_and_host_network_are_configurable() {
         pod["containers"][0]["ports"].as_array().unwrap().iter().map(|port| &port["containerPort"]).collect();
     assert_eq!(ports, [18080, 10250]);
     assert_eq!((&pod["hostNetwork"], &pod["dnsPolicy"]), (&true.into(), &"ClusterFirstWithHostNet".into()));
-    assert_eq!(operator["strategy"]["rollingUpdate"]["maxSurge"], 0, "a node has each port once");
+    assert_eq!(operator["strategy"]["rollingUpdate"]["maxSurge"], 0, "two pods cannot share a host port");
 }
 
 #[test]

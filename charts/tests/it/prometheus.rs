@@ -44,7 +44,7 @@ fn each_alert_is_tested_firing_and_silent() {
     for alert in alerts() {
         let name = alert["alert"].as_str().unwrap();
         let ways = seen.remove(name).unwrap_or_default();
-        assert_eq!(ways, [false, true].into(), "{name}: whether {ALERT_TESTS} has it silent");
+        assert_eq!(ways, [false, true].into(), "{name}: {ALERT_TESTS} needs a firing and a silent case");
     }
     assert!(seen.is_empty(), "no such alerts: {seen:?}");
 }
@@ -76,7 +76,7 @@ fn dashboard_queries_pass_promtool() {
             rules.push(json!({"record": format!("panel:{number}"), "expr": expression}));
         }
     }
-    assert!(rules.len() > 30, "only {} questions", rules.len());
+    assert!(rules.len() > 30, "only {} queries", rules.len());
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("panels.yaml");
     let groups = json!({"groups": [{"name": "dashboard", "rules": rules}]});
@@ -108,11 +108,11 @@ fn a_metric_keeps_its_own_labels_when_it_is_scraped() {
         let monitor =
             if path.starts_with(root().join("operator")) { "dragnet-operator" } else { "dragnet-operator-operands" };
         for label in labels(&source).into_iter().filter(|label| TARGET_LABELS.contains(&label.as_str())) {
-            assert!(honours(monitor), "{}: its label {label} would be that of the pod: see {monitor}", path.display());
+            assert!(honours(monitor), "{}: the target label {label} would override the metric's; set honorLabels in {monitor}", path.display());
             own.insert(label, monitor);
         }
     }
-    assert_eq!(own, [("namespace".to_owned(), "dragnet-operator")].into(), "labels of our own by that name");
+    assert_eq!(own, [("namespace".to_owned(), "dragnet-operator")].into(), "metric labels that collide with target labels");
 }
 
 #[test]

@@ -53,7 +53,7 @@ fn every_resource_passes_validation() {
             "BatchDataset" => typed::<BatchDataset>(&object).validate_cel(),
             "Corpus" => typed::<Corpus>(&object).validate_cel(),
             "YaraRuleset" => typed::<YaraRuleset>(&object).validate_cel(),
-            other => panic!("{other} is no kind of ours"),
+            other => panic!("unknown kind {other}"),
         };
         checked.unwrap_or_else(|error| panic!("{} {}: {error}", object.kind(), object.name()));
         kinds.insert(object.kind().to_owned());
@@ -155,7 +155,7 @@ fn findings_match_the_readme() {
     let readme = fs::read_to_string(folder().join("README.md")).unwrap();
     let next =
         [("ransom-note.txt", "ransom_note"), ("reverse-shell.txt", "reverse_shell"), ("web-shell.txt", "web_shell")];
-    assert_eq!(findings(&ruleset("edited/ruleset.yaml")), expected(&next), "the dataset vouches for the key");
+    assert_eq!(findings(&ruleset("edited/ruleset.yaml")), expected(&next), "the dataset marks the key as known good");
     for (_file, rule) in first.into_iter().chain(next) {
         assert!(readme.contains(rule), "{rule}");
     }
@@ -168,7 +168,7 @@ fn the_edit_keeps_a_rule_and_the_broken_one_does_not_compile() {
     };
     let (before, after) = (ruleset("40-hunt.yaml"), ruleset("edited/ruleset.yaml"));
     assert_eq!(before.metadata.name, after.metadata.name);
-    assert_eq!(source(&before, "notes.yar"), source(&after, "notes.yar"), "what did not change is not scanned again");
+    assert_eq!(source(&before, "notes.yar"), source(&after, "notes.yar"), "unchanged rules are not rescanned");
     let broken = ruleset("edited/broken.yaml");
     let sources = [RulesetSource { namespace: "broken".to_owned(), text: source(&broken, "broken.yar").unwrap() }];
     let failure = engine::compile(&[Part { name: "broken", sources: &sources }]).unwrap_err();

@@ -71,7 +71,7 @@ fn generate() -> String {
     for alert in alerts() {
         let name = alert["alert"].as_str().unwrap().to_owned();
         let page = fs::read_to_string(root().join(format!("docs/runbooks/{name}.md"))).unwrap();
-        assert!(!page.contains("{{"), "{name}: Prometheus would take that for a template");
+        assert!(!page.contains("{{"), "{name}: Prometheus would treat double braces as a template");
         let text = steps(&page, alert["annotations"]["summary"].as_str().unwrap());
         pages.insert(name, text);
     }
@@ -87,7 +87,7 @@ fn chart_runbooks_match_the_documentation() {
     }
     assert!(
         fs::read_to_string(&path).unwrap_or_default() == generated,
-        "{GENERATED_FILE} is not current; run this test with DRAGNET_UPDATE_GOLDEN=1"
+        "{GENERATED_FILE} is out of date; run this test with DRAGNET_UPDATE_GOLDEN=1"
     );
 }
 
@@ -103,7 +103,7 @@ fn alerts_embed_their_runbook() {
     for alert in rules {
         let runbook = alert["annotations"]["runbook"].as_str().unwrap();
         assert!(runbook.contains("What to look at") && runbook.contains("What to do"), "{alert}");
-        assert!(alert["annotations"].get("runbook_url").is_none(), "there is no such place by default: {alert}");
+        assert!(alert["annotations"].get("runbook_url").is_none(), "there is no runbook URL by default: {alert}");
     }
 }
 

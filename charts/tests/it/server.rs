@@ -81,7 +81,7 @@ fn uninstall_keeps_crds_and_reinstall_adopts_them() {
         .unwrap();
     eventually("corpora are served", Deadline::after(TIMEOUT), || Ok(kubectl.apply(CORPUS).ok())).unwrap();
     let notes = server.install("dragnet", "dragnet", &[]);
-    assert!(!notes.contains("FIRST"), "the kinds are there: {notes}");
+    assert!(!notes.contains("FIRST"), "the CRDs are installed: {notes}");
 
     server.helm(&["uninstall", "dragnet"]);
     server.helm(&["uninstall", "dragnet-crds"]);
@@ -89,7 +89,7 @@ fn uninstall_keeps_crds_and_reinstall_adopts_them() {
     let corpus = kubectl.get("corpora", "kept").unwrap();
     assert!(corpus["metadata"]["deletionTimestamp"].is_null(), "{corpus}");
     assert_eq!(count_crds(&kubectl), 5);
-    assert!(kubectl.try_get("clusterrole", "dragnet-operator").unwrap().is_none(), "the rest is gone");
+    assert!(kubectl.try_get("clusterrole", "dragnet-operator").unwrap().is_none(), "other objects are deleted");
 
     server.install("dragnet-crds", "dragnet-crds", &[]);
     server.install("dragnet", "dragnet", &[]);
@@ -101,7 +101,7 @@ fn uninstall_keeps_crds_and_reinstall_adopts_them() {
 fn crds_installed_by_the_main_chart_survive_uninstall() {
     let Some(server) = Server::or_skip("crds_installed_by_the_main_chart_survive_uninstall") else { return };
     let notes = server.install("dragnet", "dragnet", &["--set", "installCrds=true"]);
-    assert!(!notes.contains("FIRST"), "they are there: {notes}");
+    assert!(!notes.contains("FIRST"), "the CRDs are installed: {notes}");
     let kubectl = server.kubectl();
     eventually("corpora are served", Deadline::after(TIMEOUT), || Ok(kubectl.apply(CORPUS).ok())).unwrap();
 
@@ -121,7 +121,7 @@ fn two_operators_cannot_watch_one_namespace() {
     let Some(server) = Server::or_skip("two_operators_cannot_watch_one_namespace") else { return };
     let (red, blue) = (["--set", "watchNamespaces={default}"], ["--set", "watchNamespaces={kube-public}"]);
     let rejected = |release: &str, more: &[&str]| {
-        let rejection = server.try_install(release, "dragnet", more).expect_err("it is refused").to_string();
+        let rejection = server.try_install(release, "dragnet", more).expect_err("the installation should be rejected").to_string();
         assert!(rejection.contains("looks after the same namespaces"), "{rejection}");
     };
     server.install("dragnet", "dragnet", &[]);
@@ -145,7 +145,7 @@ fn upgrade_keeps_the_injected_ca_bundle() {
     let patch = format!(r#"[{{"op": "add", "path": "/webhooks/0/clientConfig/caBundle", "value": "{certificate}"}}]"#);
     let operator = server.kubectl().as_user(OPERATOR);
     let patch = ["patch", "validatingwebhookconfiguration", "dragnet-operator", "--type=json", "--patch", &patch];
-    eventually("the API server knows its rights", Deadline::after(TIMEOUT), || Ok(operator.run(&patch).ok())).unwrap();
+    eventually("the RBAC rules take effect", Deadline::after(TIMEOUT), || Ok(operator.run(&patch).ok())).unwrap();
 
     server.install("dragnet", "dragnet", &["--set", "webhook.failurePolicy=Fail"]);
 
@@ -173,7 +173,7 @@ fn operator_account_has_only_the_required_permissions() {
         &["create", "events.events.k8s.io", "-n", "default"],
         &["update", "leases.coordination.k8s.io/dragnet-operator", "-n", "dragnet-system"],
     ] {
-        eventually(&format!("it may {allowed:?}"), Deadline::after(TIMEOUT), || Ok(can(allowed).then_some(())))
+        eventually(&format!("the operator may {allowed:?}"), Deadline::after(TIMEOUT), || Ok(can(allowed).then_some(())))
             .unwrap();
     }
     for rejected in [

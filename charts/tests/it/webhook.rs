@@ -37,7 +37,7 @@ fn chart_does_not_create_the_operators_own_certificate() {
     assert_eq!(webhook["failurePolicy"], "Ignore");
     assert!(
         objects.iter().all(|object| object.kind() != "Secret"),
-        "keys are not made by Helm, whose releases keep them readable"
+        "Helm must not generate keys, because it stores them in its releases"
     );
 }
 
@@ -59,7 +59,7 @@ fn cert_manager_certificate_is_requested_and_mounted() {
         .filter(|object| object.kind() == "ClusterRole")
         .map(|role| role.0["rules"].to_string())
         .collect::<String>();
-    assert!(!rules.contains("validatingwebhookconfigurations"), "cert-manager writes it, so the operator need not");
+    assert!(!rules.contains("validatingwebhookconfigurations"), "cert-manager injects the CA bundle");
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn disabled_webhook_leaves_no_objects() {
     assert_eq!(environment(&objects), pairs(&[("DRAGNET_WEBHOOK", "off")]));
     assert!(configuration(&objects).is_none());
     let all: String = objects.iter().map(|object| object.0.to_string()).collect();
-    assert!(!all.contains("9443"), "no port either");
+    assert!(!all.contains("9443"), "the webhook port should be absent");
 }
 
 #[test]

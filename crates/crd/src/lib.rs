@@ -8,7 +8,7 @@
 //! Every check that a schema or a CEL rule can express is defined here, with a message written for users. The operator
 //! performs the checks that need another object or the YARA compiler.
 
-#![expect(unreachable_pub, reason = "the derive makes a second, public struct of each, inside a function")]
+#![expect(unreachable_pub, reason = "the derive generates a public copy of each struct inside a function")]
 
 mod batch_dataset;
 mod columns;

@@ -72,7 +72,7 @@ fn validate_as<K: CustomResourceExt + Serialize + DeserializeOwned>(object: &Val
 fn schema<K: CustomResourceExt>() -> Value {
     let crd = K::crd();
     let schema = crd.spec.versions.into_iter().next().and_then(|version| version.schema?.open_api_v3_schema);
-    serde_json::to_value(schema).expect("a schema is always JSON")
+    serde_json::to_value(schema).expect("a schema always serializes to JSON")
 }
 
 /// Reports fields that are not in the schema, which are usually typos.

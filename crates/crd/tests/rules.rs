@@ -1,5 +1,5 @@
 //! Tests the CEL rules of the schemas: which specs they reject, and with which messages.
-#![expect(clippy::unwrap_used, reason = "these are tests")]
+#![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::{cell::RefCell, collections::BTreeSet};
 
@@ -76,7 +76,7 @@ fn merged(base: &Value, change: &Value) -> Value {
 
 /// Asserts that `base` is accepted, and that with `change` it is rejected with a message that contains `words`.
 fn assert_rejects<K: CustomResourceExt>(base: &Value, change: &Value, words: &str) {
-    assert_eq!(rejections::<K>("x", base, None), [""; 0], "the base itself");
+    assert_eq!(rejections::<K>("x", base, None), [""; 0], "the base spec must be valid");
     let messages = rejections::<K>("x", &merged(base, change), None);
     assert!(messages.iter().any(|message| message.contains(words)), "{change}: {messages:?} lacks {words:?}");
 }
@@ -160,7 +160,7 @@ fn an_orchestrator_may_change_within_limits() {
         let change = merged(&mistyped, &volume(size, "fast"));
         rejections_with_status::<Orchestrator>("x", &change, Some(&mistyped), Some(&status)).join(" ")
     };
-    assert_eq!(back("20Gi"), "", "no volume ever had more");
+    assert_eq!(back("20Gi"), "", "no volume has reached the larger size");
     assert!(back("9Gi").contains("status.volumeCapacity"));
     rejects(volume("10Gi", "slow"), "cannot change after volumes are created");
     rejects(json!({ "volume": { "size": "10Gi" } }), "cannot change after volumes are created");
@@ -309,7 +309,7 @@ fn only_the_current_orchestrator_can_be_referenced_later() {
         "{:?}",
         messages("b")
     );
-    assert_eq!(rejections::<YaraRuleset>("x", &named("b"), Some(&bare)), [""; 0], "nobody has it yet");
+    assert_eq!(rejections::<YaraRuleset>("x", &named("b"), Some(&bare)), [""; 0], "no Orchestrator manages it yet");
 }
 
 #[test]
@@ -435,7 +435,7 @@ fn api_server_gives_the_same_results() {
             assert!(about.contains(message), "{} {}: {message:?} is not in {about}", case.kind, case.name);
         }
     }
-    assert!(cases.iter().filter(|case| !case.messages.is_empty()).count() > 50, "few refusals were asked for");
+    assert!(cases.iter().filter(|case| !case.messages.is_empty()).count() > 50, "too few cases are rejections");
 }
 
 /// Exceeds every schema limit of every kind, and checks that the error names the field.
@@ -531,6 +531,6 @@ fn generated_crds_are_up_to_date() {
         let here = std::env::var("CARGO_MANIFEST_DIR").unwrap();
         let path = format!("{here}/../../crds/{}_{}.yaml", crd.spec.group, crd.spec.names.plural);
         let stored = std::fs::read_to_string(&path).unwrap_or_default();
-        assert!(stored == crd::yaml(&crd).unwrap(), "{path} is not current; run `cargo xtask fix`");
+        assert!(stored == crd::yaml(&crd).unwrap(), "{path} is out of date; run `cargo xtask fix`");
     }
 }

@@ -173,7 +173,7 @@ fn parse_issued(name: &str, secret: &Secret) -> Result<CaPem, Error> {
 }
 
 fn new_authority() -> Result<CaPem, Error> {
-    let domain = Name::new("dragnet").expect("it is a name");
+    let domain = Name::new("dragnet").expect("the constant is a valid name");
     let authority = Authority::new(domain, Timestamp::now()).map_err(|error| Error::Other(error.to_string()))?;
     Ok(CaPem { certificate: authority.certificates().to_owned(), key: authority.key(), issued: None })
 }
@@ -297,7 +297,7 @@ mod tests {
         assert_eq!(authority.certificates(), text(secret.data.as_ref().unwrap(), CA_BUNDLE));
         assert!(
             rotation_step(&secret, DesiredCa::Own, Timestamp::now()).unwrap().is_none(),
-            "nobody asked for another one"
+            "no rotation was requested"
         );
         let broken = parse(&Secret::default(), "Secret a/b").unwrap_err().to_string();
         assert!(broken.contains("Secret a/b"), "{broken}");
@@ -326,7 +326,7 @@ mod tests {
         for wait in [SignedDuration::ZERO, TRUST_PROPAGATION_DELAY, LIFETIME] {
             *now += wait - SignedDuration::from_secs(i64::from(!wait.is_zero()));
             if !wait.is_zero() {
-                assert!(rotation_step(&secret, wanted(), *now).unwrap().is_none(), "it is too soon");
+                assert!(rotation_step(&secret, wanted(), *now).unwrap().is_none(), "the step is not due yet");
                 *now += SignedDuration::from_secs(1);
             }
             secret = rotation_step(&secret, wanted(), *now).unwrap().unwrap().0;
@@ -339,7 +339,7 @@ mod tests {
             before = next;
         }
         *now += LIFETIME;
-        assert!(rotation_step(&secret, wanted(), *now).unwrap().is_none(), "that was all");
+        assert!(rotation_step(&secret, wanted(), *now).unwrap().is_none(), "the rotation is complete");
         assert!(!can_connect(&first, &before).await);
         secret
     }
@@ -366,7 +366,7 @@ mod tests {
         assert_eq!(text(secret.data.as_ref().unwrap(), CA_KEY_FILE), theirs.key());
         assert!(
             rotation_step(&secret, DesiredCa::Current, now).unwrap().is_none(),
-            "cert-manager's Secret is gone for a while"
+            "a missing cert-manager Secret changes nothing"
         );
         rotate(secret, || DesiredCa::Own, &mut now).await;
 

@@ -88,7 +88,7 @@ impl Pki {
             return Ok(own.credentials.clone());
         }
         let failed = |error: &dyn std::error::Error| Error::Other(format!("failed to issue a certificate: {error}"));
-        let name = Name::new("operator").expect("it is a name");
+        let name = Name::new("operator").expect("the constant is a valid name");
         let identity = Identity { domain: domain.clone(), tenant: None, role: Role::Admin, name };
         let issued = authority.issue(&identity, now, LIFETIME).map_err(|error| failed(&error))?;
         let credentials = match existing {
@@ -118,7 +118,7 @@ impl Pki {
 pub(crate) fn trust_domain(namespace: &str, orchestrator: &str) -> Name {
     let readable = Name::new(format!("{orchestrator}.{namespace}"));
     let short = || Name::new(format!("{orchestrator}.{}.ns", digest_of(namespace)));
-    readable.or_else(|_| short()).expect("an Orchestrator's name has 39 characters at most")
+    readable.or_else(|_| short()).expect("an Orchestrator's name has at most 39 characters")
 }
 
 /// Returns a program's identity in the cluster of an Orchestrator.

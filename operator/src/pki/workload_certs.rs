@@ -364,16 +364,16 @@ mod tests {
         assert_eq!(renew(&authority, &entries, &first, later(47)).unwrap(), None);
         let second = renew(&authority, &entries, &first, later(49)).unwrap().unwrap();
         assert_ne!(second["x.member.key"], first["x.member.key"]);
-        assert!(renew(&authority, &[member("y")], &first, now).unwrap().is_some(), "another one needs its own");
+        assert!(renew(&authority, &[member("y")], &first, now).unwrap().is_some(), "a new identity needs a certificate");
         let host =
             [SecretEntry { key: "known.host".to_owned(), subject: Subject::Host(vec!["known-kv.n.svc".to_owned()]) }];
         let host_data = renew(&authority, &host, &BTreeMap::new(), now).unwrap().unwrap();
         assert_eq!(renew(&authority, &host, &host_data, later(47)).unwrap(), None);
         assert!(renew(&authority, &host, &host_data, later(49)).unwrap().is_some());
         let next = Authority::new("test".parse().unwrap(), now).unwrap();
-        assert!(renew(&next, &entries, &first, now).unwrap().is_some(), "another authority signs");
+        assert!(renew(&next, &entries, &first, now).unwrap().is_some(), "a new CA reissues certificates");
         let mut shared = renew(&next, &[member("y")], &first, now).unwrap().unwrap();
         shared.extend(first.into_iter().filter(|(key, _)| key != CA_BUNDLE));
-        assert!(renew(&next, &entries, &shared, now).unwrap().is_some(), "somebody else wrote that it is trusted");
+        assert!(renew(&next, &entries, &shared, now).unwrap().is_some(), "another owner updated the CA bundle");
     }
 }

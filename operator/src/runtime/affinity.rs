@@ -157,8 +157,8 @@ mod tests {
         };
         assert_eq!(effective(&[], requiring("disk"), Some("amd64")), ["amd64"]);
         assert_eq!(effective(&["amd64", "arm64"], json!({}), Some("amd64")), ["amd64", "arm64"]);
-        assert!(effective(&[], requiring(ARCHITECTURE), Some("amd64")).is_empty(), "a person knows better");
-        assert!(effective(&[], json!({}), None).is_empty(), "what was there before keeps its nodes");
+        assert!(effective(&[], requiring(ARCHITECTURE), Some("amd64")).is_empty(), "the user's setting takes precedence");
+        assert!(effective(&[], json!({}), None).is_empty(), "an existing resource keeps its nodes");
     }
 
     #[test]
@@ -175,6 +175,6 @@ mod tests {
         let both = json!([{ "matchExpressions": [disk, expected] }, {}]);
         assert_eq!(affinity_for(own, &["arm64"]).pointer(terms), Some(&both));
         let chosen = affinity_for(json!({ "nodeSelector": { (ARCHITECTURE): "amd64" } }), &["arm64"]);
-        assert_eq!(chosen.pointer(terms), None, "a person knows better");
+        assert_eq!(chosen.pointer(terms), None, "the user's setting takes precedence");
     }
 }

@@ -253,7 +253,7 @@ mod tests {
         applied.invalidate_kind::<ConfigMap>();
         assert!(applied.is_current(&key, &digest));
         applied.invalidate_kind::<Service>();
-        assert!(!applied.is_current(&key, &digest), "it may have been deleted while nobody watched");
+        assert!(!applied.is_current(&key, &digest), "a relist does not report deletions");
     }
 
     fn owned(uid: &str) -> ObjectMeta {
@@ -280,7 +280,7 @@ mod tests {
         let key = key_of::<StatefulSet>(&object("1"));
         applied.record(key.clone(), digest, &set(owned("x"), "1"));
         applied.observe::<StatefulSet>(&set(owned("x"), "2"), false);
-        assert!(applied.is_current(&key, &digest), "its status changes all the time");
+        assert!(applied.is_current(&key, &digest), "status changes are ignored");
         applied.observe::<StatefulSet>(&set(ObjectMeta::default(), "3"), false);
         assert!(!applied.is_current(&key, &digest));
     }

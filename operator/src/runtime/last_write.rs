@@ -59,7 +59,7 @@ mod tests {
         written.record(&at("10"));
         assert!(written.is_ahead_of(&at("9")));
         assert!(!written.is_ahead_of(&at("10")));
-        assert!(!written.is_ahead_of(&at("9")), "it was seen");
+        assert!(!written.is_ahead_of(&at("9")), "the entry is dropped once the cache catches up");
         written.record(&at("12"));
         assert!(written.is_ahead_of(&at("11")));
         written.0.lock().unwrap().get_mut("a").unwrap().1 -= MAX_STALENESS;

@@ -146,7 +146,7 @@ mod tests {
         let peers = json!({ "operator": [{ "namespaceSelector": {} }], "clients": [friend], "metrics": [] });
         let policy = render(Component::Orchestrator, peers);
         let ingress = policy["spec"]["ingress"].as_array().unwrap();
-        assert_eq!(ingress.len(), 1, "metrics are for nobody: {policy}");
+        assert_eq!(ingress.len(), 1, "metrics have no peers: {policy}");
         assert_eq!(ingress[0]["ports"], json!([{ "port": 7601, "protocol": "TCP" }]));
         assert_eq!(ingress[0]["from"].as_array().unwrap().len(), 3);
         assert_eq!(ingress[0]["from"][2], friend);
@@ -157,6 +157,6 @@ mod tests {
     #[test]
     fn port_without_peers_is_closed() {
         let policy = render(Component::ScanWorker, json!({ "operator": [], "clients": [], "metrics": [] }));
-        assert_eq!(policy["spec"]["ingress"], json!([]), "and not absent, which is the same to Kubernetes");
+        assert_eq!(policy["spec"]["ingress"], json!([]), "an empty list allows no traffic");
     }
 }

@@ -428,7 +428,7 @@ mod tests {
         let (mut missing, at) = (MissingPod::default(), |second| Timestamp::from_second(second).unwrap());
         let pod = |ordinal: i32| Some(format!("x-{ordinal}"));
         assert_eq!(missing.startup_problem(pod(2), at(0)), None);
-        assert_eq!(missing.startup_problem(pod(1), at(14)), None, "that one is back, and another one is replaced");
+        assert_eq!(missing.startup_problem(pod(1), at(14)), None, "a different missing pod restarts the timer");
         assert_eq!(missing.startup_problem(pod(1), at(28)), None);
         let problem = missing.startup_problem(pod(1), at(29)).unwrap();
         assert!(problem.contains("x-1 is missing"), "{problem}");

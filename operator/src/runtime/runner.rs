@@ -377,7 +377,7 @@ mod tests {
         }
         let mut names: Vec<String> = expand_lost(received(receiver), store).map(|it| it.name).collect().await;
         names.sort();
-        assert_eq!(names, ["b", "c", "x", "y"], "the first was lost, so it may have been any");
+        assert_eq!(names, ["b", "c", "x", "y"], "a lost notification reconciles everything");
     }
 
     #[tokio::test]

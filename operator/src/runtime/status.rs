@@ -204,7 +204,7 @@ mod tests {
         ];
         let first = conditions(&healthy, &[]);
         let types = |changes: Vec<&Condition>| changes.iter().map(|it| it.type_.clone()).collect::<Vec<_>>();
-        assert_eq!(types(notable_changes(&[], &first)), [""; 0], "that all is well from the start is no news");
+        assert_eq!(types(notable_changes(&[], &first)), [""; 0], "an initially healthy status produces no Events");
         let second = conditions(&lost, &first);
         assert_eq!(types(notable_changes(&first, &second)), ["Degraded"]);
         let third = conditions(&healthy, &second);

@@ -171,10 +171,10 @@ mod tests {
         };
         assert!(!waits("a", &old, true));
         assert!(waits("b", &old, true));
-        assert!(!waits("a", &new, false), "it goes on");
-        assert!(waits("b", &old, true), "a is not whole yet");
+        assert!(!waits("a", &new, false), "a running update continues");
+        assert!(waits("b", &old, true), "a has not finished");
         assert!(!waits("a", &new, true));
-        assert!(!waits("b", &old, true), "a is");
+        assert!(!waits("b", &old, true), "a has finished");
     }
 
     #[test]
@@ -185,7 +185,7 @@ mod tests {
         };
         assert!(!waits("a", &annotations_with("2", "r", "1")));
         assert!(!waits("b", &annotations_with("2", "other", "2")));
-        assert!(waits("c", &annotations_with("2", "r", "2")), "another field was changed, which is no reason");
+        assert!(waits("c", &annotations_with("2", "r", "2")), "an unrelated spec change does not bypass the limit");
         let mut restarted = annotations_with("2", "r", "1");
         restarted.insert(RESTART.to_owned(), "now".to_owned());
         assert!(!waits("c", &restarted));
@@ -207,13 +207,13 @@ mod tests {
         let waits = |name: &str, existing: &Annotations, wanted: &Annotations| {
             limiter.must_wait_at(Duration::ZERO, &key(name), (existing, wanted), true, 1)
         };
-        assert!(!waits("a", &old, &with_dependency("2", "these keys", 1)), "another operator, and it has the turn");
-        assert!(waits("b", &old, &with_dependency("2", "these keys", 2)), "another field was changed there");
-        assert!(waits("b", &old, &with_dependency("2", "other keys", 1)), "another operator that says it otherwise");
-        assert!(!waits("b", &old, &with_dependency("2", "other keys", 2)), "a person did that");
+        assert!(!waits("a", &old, &with_dependency("2", "these keys", 1)), "the first upgrade gets the slot");
+        assert!(waits("b", &old, &with_dependency("2", "these keys", 2)), "an unrelated field of the dependency changed");
+        assert!(waits("b", &old, &with_dependency("2", "other keys", 1)), "a newer operator computes a different digest");
+        assert!(!waits("b", &old, &with_dependency("2", "other keys", 2)), "a user changed the dependency");
         assert!(
             waits("c", &annotations_with("1", "r", "1"), &with_dependency("2", "these keys", 1)),
-            "made before this was written"
+            "an older operator wrote no dependency annotations"
         );
     }
 

@@ -160,7 +160,7 @@ impl TenantClient {
         // The server may run a tenant's own image, so it must not redirect the operator to arbitrary addresses.
         let members = (0..MAX_MEMBERS).map(|ordinal| member_address(&key.namespace, &key.orchestrator, ordinal));
         let leader = LeaderClient::new(addresses).with_dialer(dialer).restrict_redirects(members.collect());
-        let addressee = member_domain(&key.namespace, &key.orchestrator).parse().expect("names of resources are ASCII");
+        let addressee = member_domain(&key.namespace, &key.orchestrator).parse().expect("resource names are ASCII");
         let (rulesets, unreachable_at) = Default::default();
         Self { key, addressee, leader, access, has_certificate, status, rulesets, unreachable_at, closed }
     }

@@ -66,7 +66,7 @@ mod tests {
         assert_eq!(speed.estimate(100), None);
         speed.record(start, 50);
         speed.record(start + secs(1), 60);
-        assert_eq!(speed.estimate(100), None, "too early to say");
+        assert_eq!(speed.estimate(100), None, "too few samples");
         speed.record(start + secs(10), 150);
         assert_eq!(speed.estimate(100), Some(secs(10)));
     }

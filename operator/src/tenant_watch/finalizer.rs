@@ -153,7 +153,7 @@ mod tests {
         let reasons = |error, was_registered| blocked_by(error, was_registered).map(|blocked| blocked.reason);
         assert_eq!(reasons(unreachable(), true), Some("OrchestratorUnreachable"));
         assert_eq!(reasons(busy(), true), Some("OrchestratorBusy"));
-        assert_eq!(reasons(busy(), false), Some("OrchestratorBusy"), "it answers, so it can be asked");
+        assert_eq!(reasons(busy(), false), Some("OrchestratorBusy"), "a busy cluster may have the object");
         for code in [Code::Internal, Code::PermissionDenied, Code::FailedPrecondition, Code::Unknown] {
             assert_eq!(reasons(rejected(code), false), Some("TakeBackRefused"), "{code:?}");
         }
@@ -169,7 +169,7 @@ mod tests {
     fn unregistered_resource_is_deleted_without_cleanup() {
         let cleanup = Cleanup { failure: "", orchestrator: "main", finalizer: "", was_registered: true };
         assert_eq!(check_cleanup(Ok(()), &cleanup), None);
-        assert_eq!(blocked_by(unreachable(), false), None, "it never was there, as far as anybody knows");
-        assert_eq!(blocked_by(rejected(Code::InvalidArgument), false), None, "a name that no cluster takes");
+        assert_eq!(blocked_by(unreachable(), false), None, "the object was never registered");
+        assert_eq!(blocked_by(rejected(Code::InvalidArgument), false), None, "an invalid name cannot exist in the cluster");
     }
 }

@@ -224,7 +224,7 @@ mod tests {
         assert!(is_due(&secret(Some("2027-01-30T00:00:00Z"), &all), now));
         assert!(is_due(&secret(Some("soon"), &all), now));
         assert!(is_due(&secret(None, &all), now));
-        assert!(is_due(&secret(Some("2027-02-15T00:00:00Z"), &all[..2]), now), "a part is missing");
+        assert!(is_due(&secret(Some("2027-02-15T00:00:00Z"), &all[..2]), now), "a key is missing");
     }
 
     #[test]

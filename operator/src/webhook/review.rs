@@ -172,7 +172,7 @@ mod tests {
         let mut probe = request();
         probe.object.as_mut().unwrap().data["spec"] = invalid_spec();
         assert!(!reviewer.review(probe, Duration::ZERO).await.allowed);
-        assert!(reviewer.review(request(), Duration::ZERO).await.allowed, "nobody can check these");
+        assert!(reviewer.review(request(), Duration::ZERO).await.allowed, "rules are admitted without a compiler");
     }
 
     #[tokio::test]
@@ -182,7 +182,7 @@ mod tests {
         let mut checks: Vec<_> =
             (0..MAX_CONCURRENT_CHECKS).map(|_| Box::pin(reviewer.review(request(), time_limit))).collect();
         for check in &mut checks {
-            assert!(poll!(check).is_pending(), "nobody listens to a compiler yet");
+            assert!(poll!(check).is_pending(), "the check should still be running");
         }
         let response = reviewer.review(request(), time_limit).await;
         assert!(response.allowed && response.warnings.unwrap()[0].contains("too many rulesets"));

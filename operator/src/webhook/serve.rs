@@ -136,7 +136,7 @@ async fn read(
 ) -> Result<Vec<u8>, Rejection> {
     let busy = || (StatusCode::SERVICE_UNAVAILABLE, "too many concurrent large requests".to_owned());
     let bytes = body.size_hint().exact().unwrap_or(u64::MAX).min(MAX_BODY_BYTES as u64);
-    let bytes = u32::try_from(bytes).expect("the largest body has a few megabytes");
+    let bytes = u32::try_from(bytes).expect("the maximum body size fits in a u32");
     let permit = if bytes > SMALL_BODY_BYTES {
         Some(timeout(time_limit, budget.acquire_many(bytes)).await.ok().and_then(Result::ok).ok_or_else(busy)?)
     } else {
@@ -236,6 +236,6 @@ mod tests {
         };
         assert_eq!([Some("30s"), Some("1s")].map(time_limit), [24_000, 800]);
         assert_eq!([None, Some("soon"), Some("10s")].map(time_limit), [8_000; 3]);
-        assert_eq!(time_limit(Some("86400s")), 24_000, "no API server waits so long");
+        assert_eq!(time_limit(Some("86400s")), 24_000, "the timeout is capped");
     }
 }

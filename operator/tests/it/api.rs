@@ -31,15 +31,15 @@ pub(crate) fn condition(object: &Value, name: &str) -> Option<(String, String)> 
 fn waits_for_missing_crds() {
     let Some(server) = ApiServer::start_or_skip("waits_for_missing_crds") else { return };
     let operator = Operator::start(&server, "one", &[]);
-    let (status, reason) = operator.eventually("it says what is missing", || {
+    let (status, reason) = operator.eventually("readiness names the missing CRDs", || {
         operator.get("/readyz").filter(|(_, body)| body.contains("custom resource definitions are missing"))
     });
     assert_eq!(status, 503);
     assert!(reason.contains("Orchestrator, ScanWorker, BatchDataset, Corpus, YaraRuleset"), "{reason}");
-    assert_eq!(operator.get("/healthz").unwrap().0, 200, "waiting is no reason to be restarted");
+    assert_eq!(operator.get("/healthz").unwrap().0, 200, "a waiting operator is live");
     let other = Operator::start(&server, "two", &[]);
-    other.eventually("it waits as well", || other.get("/readyz").filter(|(_, body)| body.contains("are missing")));
-    assert_eq!(other.stop().code(), Some(0), "waiting is no reason not to stop");
+    other.eventually("the second replica waits too", || other.get("/readyz").filter(|(_, body)| body.contains("are missing")));
+    assert_eq!(other.stop().code(), Some(0), "a waiting operator stops cleanly");
     install_crds(&server.kubectl());
     operator.wait_until_leading();
     assert_eq!(operator.get("/readyz").unwrap().0, 200);
@@ -64,7 +64,7 @@ fn waits_for_outdated_crds() {
     };
     eventually("the older schema is published", Deadline::after(TIMEOUT), || Ok(is_published())).unwrap();
     let operator = Operator::start(&server, "one", &[]);
-    let (status, reason) = operator.eventually("it says what is too old", || {
+    let (status, reason) = operator.eventually("readiness names the outdated CRD", || {
         operator.get("/readyz").filter(|(_, body)| body.contains("older than this operator"))
     });
     assert_eq!(status, 503);
@@ -103,7 +103,7 @@ fn an_orchestrator_gets_its_objects_and_a_status() {
     assert_eq!(condition(&orchestrator, "Ready").unwrap(), ("False".to_owned(), "WaitingForPods".to_owned()));
     assert_eq!(condition(&orchestrator, "QuorumHealthy").unwrap().0, "Unknown");
     assert_eq!(orchestrator["status"]["observedGeneration"], 1);
-    let found = operator.eventually("an Event tells of it", || {
+    let found = operator.eventually("an Event is published", || {
         let events = kubectl.list("events.events.k8s.io", None).ok()?;
         events.into_iter().find(|event| event["reason"] == "Created" && event["regarding"]["name"] == "main")
     });
@@ -126,14 +126,14 @@ fn drift_is_corrected_and_foreign_fields_are_kept() {
         "spec": { "selector": { "app.kubernetes.io/instance": "other" } }
     });
     kubectl.patch("service", "main-orchestrator", &change).unwrap();
-    let service = operator.eventually("the selector is as it was", || {
+    let service = operator.eventually("the selector is restored", || {
         let service = kubectl.get("service", "main-orchestrator").ok()?;
         (service["spec"]["selector"]["app.kubernetes.io/instance"] == "main").then_some(service)
     });
-    assert_eq!(service["metadata"]["annotations"]["team"], "theirs", "an annotation of somebody else stays");
+    assert_eq!(service["metadata"]["annotations"]["team"], "theirs", "a foreign annotation is kept");
 
     kubectl.run(&["delete", "poddisruptionbudget", "main-orchestrator"]).unwrap();
-    operator.eventually("the budget is back", || kubectl.try_get("poddisruptionbudget", "main-orchestrator").ok()?);
+    operator.eventually("the PodDisruptionBudget is recreated", || kubectl.try_get("poddisruptionbudget", "main-orchestrator").ok()?);
 }
 
 #[test]
@@ -151,7 +151,7 @@ spec: {ports: [{port: 80}], selector: {app: theirs}}
     kubectl.apply(theirs).unwrap();
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
-    let orchestrator = operator.eventually("it is told", || {
+    let orchestrator = operator.eventually("the status reports the problem", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         (condition(&orchestrator, "Degraded")? == ("True".to_owned(), "NameTaken".to_owned())).then_some(orchestrator)
     });
@@ -179,7 +179,7 @@ fn new_cluster_is_strict_and_existing_cluster_stays_open() {
     let before = Operator::start(&server, "one", &[("DRAGNET_DEFAULT_ACCESS", "open")]);
     kubectl.apply(ORCHESTRATOR).unwrap();
     assert_eq!(identity_flags(&before.eventually("there is a StatefulSet", || set("main"))), [""; 0]);
-    before.eventually("it is written down", || {
+    before.eventually("the mode is recorded in the status", || {
         kubectl.get("orchestrator", "main").ok()?["status"]["access"]["wanted"].as_str().map(str::to_owned)
     });
     before.stop();
@@ -192,7 +192,7 @@ fn new_cluster_is_strict_and_existing_cluster_stays_open() {
     kubectl.apply(&ORCHESTRATOR.replace("name: main", "name: new")).unwrap();
     let worker = WORKER.replace("cores: 2", "cores: 2, orchestratorRef: {name: new}");
     kubectl.apply(&worker).unwrap();
-    let new = operator.eventually("the new one has a StatefulSet", || set("new"));
+    let new = operator.eventually("the new cluster has a StatefulSet", || set("new"));
     assert_eq!(identity_flags(&new), ["--access=strict", "--identity=/etc/dragnet/identity/member"]);
     let pool = operator
         .eventually("its workers have a Deployment", || kubectl.try_get("deployment", "pool-scan-worker").ok()?);
@@ -201,27 +201,27 @@ fn new_cluster_is_strict_and_existing_cluster_stays_open() {
     for key in ["ca.crt", "new.member.crt", "new.member.key", "new.admin.crt", "pool.worker.crt", "pool.worker.key"] {
         assert!(secret["data"][key].is_string(), "{key} is missing");
     }
-    assert!(secret["data"]["main.member.crt"].is_null(), "nobody needs it");
+    assert!(secret["data"]["main.member.crt"].is_null(), "an open cluster needs no certificate");
     let owners: Vec<_> =
         secret["metadata"]["ownerReferences"].as_array().unwrap().iter().map(|it| &it["name"]).collect();
     assert!(owners.len() == 2 && owners.contains(&&json!("new")) && owners.contains(&&json!("pool")), "{owners:?}");
     let secured = |name: &str| condition(&kubectl.get("orchestrator", name).ok()?, "Secured");
     let expected = |status: &str, reason: &str| Some((status.to_owned(), reason.to_owned()));
-    operator.eventually("it is said of the old one", || {
+    operator.eventually("the old cluster is reported as open", || {
         (secured("main") == expected("False", "AccessNotChosen")).then_some(())
     });
-    operator.eventually("and not of the new one", || (secured("new") == expected("True", "AsExpected")).then_some(()));
+    operator.eventually("the new cluster is reported as secured", || (secured("new") == expected("True", "AsExpected")).then_some(()));
     assert_eq!(identity_flags(&set("main").unwrap()), [""; 0]);
 
     // There are no pods to wait for.
     kubectl.patch("orchestrator", "main", &json!({ "spec": { "access": "strict" } })).unwrap();
-    operator.eventually("it becomes strict by way of both", || {
+    operator.eventually("the cluster becomes strict", || {
         let is_strict = identity_flags(&set("main")?).first().is_some_and(|word| word == "--access=strict");
         is_strict.then_some(())
     });
     // Removing the field does not open the cluster.
     kubectl.patch("orchestrator", "main", &json!({ "spec": { "access": null, "sessionTtl": "20s" } })).unwrap();
-    operator.eventually("the set follows the spec", || {
+    operator.eventually("the StatefulSet has the new setting", || {
         let ttl = "--session-ttl-ms=20000";
         set("main")?["spec"]["template"]["spec"]["containers"][0]["args"]
             .as_array()?
@@ -312,17 +312,17 @@ fn unbound_claim_is_recreated_with_the_corrected_size() {
     claim_first_volume(&operator, &kubectl);
     let size = json!({ "spec": { "resources": { "requests": { "storage": "10Gi" } } } });
     let rejection = kubectl.patch("pvc", "data-main-orchestrator-0", &size).unwrap_err().to_string();
-    assert!(rejection.contains("immutable"), "then it could be changed in place: {rejection}");
+    assert!(rejection.contains("immutable"), "an unbound PVC should be immutable: {rejection}");
 
     kubectl.patch("orchestrator", "main", &json!({ "spec": { "volume": { "size": "10Gi" } } })).unwrap();
     let is_deleted = |kind: &str, name: &str| {
         let object = kubectl.try_get(kind, name).ok()?;
         object.is_none_or(|object| object["metadata"]["deletionTimestamp"].is_string()).then_some(())
     };
-    operator.eventually("the set goes without its pods", || is_deleted("statefulset", "main-orchestrator"));
+    operator.eventually("the StatefulSet is deleted", || is_deleted("statefulset", "main-orchestrator"));
     // Simulate the garbage collector.
     kubectl.patch("statefulset", "main-orchestrator", &json!({ "metadata": { "finalizers": null } })).unwrap();
-    operator.eventually("the claim goes", || is_deleted("pvc", "data-main-orchestrator-0"));
+    operator.eventually("the PVC is deleted", || is_deleted("pvc", "data-main-orchestrator-0"));
 }
 
 /// Reverts a mistyped size under the API server's real validation rules.
@@ -342,7 +342,7 @@ fn failed_expansion_can_be_reverted() {
     }});
     let patch = ["patch", "pvc", "data-main-orchestrator-0", "--subresource=status", "--patch", &status.to_string()];
     kubectl.run(&patch).unwrap();
-    let orchestrator = operator.eventually("it is told", || {
+    let orchestrator = operator.eventually("the status reports the problem", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         (condition(&orchestrator, "Degraded")?.1 == "ResizeRefused").then_some(orchestrator)
     });
@@ -350,13 +350,13 @@ fn failed_expansion_can_be_reverted() {
     assert_eq!(orchestrator["status"]["volumeCapacity"], "1Gi");
 
     kubectl.patch("orchestrator", "main", &json!({ "spec": { "volume": { "size": "1Gi" } } })).unwrap();
-    let claim = operator.eventually("the claim asks for less", || {
+    let claim = operator.eventually("the PVC's request is lowered", || {
         let claim = kubectl.get("pvc", "data-main-orchestrator-0").ok()?;
         (claim["spec"]["resources"]["requests"]["storage"] != "100Ti").then_some(claim)
     });
-    assert_eq!(claim["spec"]["resources"]["requests"]["storage"], "1025Mi", "the least that Kubernetes allows");
+    assert_eq!(claim["spec"]["resources"]["requests"]["storage"], "1025Mi", "the minimum that Kubernetes allows");
     let options = &claim["metadata"]["annotations"]["argocd.argoproj.io/sync-options"];
-    assert_eq!(options, "Prune=false,Delete=false", "a claim that was there before is protected as well");
+    assert_eq!(options, "Prune=false,Delete=false", "an existing PVC is protected too");
 }
 
 #[test]
@@ -374,14 +374,14 @@ fn unparsable_object_does_not_block_others() {
     kubectl.patch("crd", "orchestrators.dragnet.dev", &lax).unwrap();
     let bad = ORCHESTRATOR.replace("name: main", "name: bad").replace("replicas: 3", "replicas: three");
     let operator = Operator::start(&server, "one", &[]);
-    operator.eventually("the lax definition is in force", || kubectl.apply(&bad).ok());
+    operator.eventually("the lax CRD takes effect", || kubectl.apply(&bad).ok());
     kubectl.apply(ORCHESTRATOR).unwrap();
-    let bad = operator.eventually("the bad one is told", || {
+    let bad = operator.eventually("the invalid resource is reported", || {
         let bad = kubectl.get("orchestrator", "bad").ok()?;
         (condition(&bad, "Degraded")? == ("True".to_owned(), "InvalidSpec".to_owned())).then_some(bad)
     });
     assert!(bad["status"]["conditions"].to_string().contains("three"), "{bad}");
-    operator.eventually("the good one is served", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
+    operator.eventually("the valid resource is reconciled", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
 }
 
 #[test]
@@ -392,7 +392,7 @@ fn a_scan_worker_gets_pods_and_follows_kubectl_scale() {
     install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(WORKER).unwrap();
-    let worker = operator.eventually("it is told what is missing", || {
+    let worker = operator.eventually("the missing reference is reported", || {
         let worker = kubectl.get("scanworker", "pool").ok()?;
         (condition(&worker, "Degraded")?.1 == "ReferenceNotFound").then_some(worker)
     });
@@ -402,9 +402,9 @@ fn a_scan_worker_gets_pods_and_follows_kubectl_scale() {
     let replicas = |wanted: i64| {
         kubectl.try_get("deployment", "pool-scan-worker").ok()??["spec"]["replicas"].as_i64().filter(|it| *it == wanted)
     };
-    operator.eventually("there is a Deployment of two", || replicas(2));
+    operator.eventually("the Deployment has 2 replicas", || replicas(2));
     kubectl.run(&["scale", "scanworker", "pool", "--replicas=5"]).unwrap();
-    operator.eventually("there is a Deployment of five", || replicas(5));
+    operator.eventually("the Deployment has 5 replicas", || replicas(5));
     let scale = kubectl.run(&["get", "--raw", "/apis/dragnet.dev/v1alpha1/namespaces/default/scanworkers/pool/scale"]);
     let scale: Value = serde_json::from_str(&scale.unwrap()).unwrap();
     assert_eq!(
@@ -435,7 +435,7 @@ fn wait_until_paused(operator: &Operator, kubectl: &Kubectl, kind: &str, name: &
 
 /// Waits for an Event about the object, and returns its note.
 fn wait_for_event(operator: &Operator, kubectl: &Kubectl, name: &str, reason: &str) -> String {
-    operator.eventually(&format!("an Event tells that {name} is {reason}"), || {
+    operator.eventually(&format!("{name} has an Event with reason {reason}"), || {
         let events = kubectl.list("events.events.k8s.io", None).ok()?;
         let found = events.into_iter().find(|event| event["reason"] == reason && event["regarding"]["name"] == name)?;
         found["note"].as_str().map(str::to_owned)
@@ -462,10 +462,10 @@ fn paused_scan_worker_is_not_reconciled() {
     kubectl.run(&["delete", "deployment", "pool-scan-worker"]).unwrap();
     kubectl.patch("scanworker", "pool", &json!({ "spec": { "replicas": 6 } })).unwrap();
     wait_until_paused(&operator, &kubectl, "scanworker", "pool", generation + 2);
-    assert_eq!(deployment(), None, "not even what is gone is made anew");
+    assert_eq!(deployment(), None, "a deleted Deployment is not recreated while paused");
 
     kubectl.patch("scanworker", "pool", &json!({ "spec": { "paused": false } })).unwrap();
-    let after = operator.eventually("there is a Deployment again", deployment);
+    let after = operator.eventually("the Deployment is recreated", deployment);
     assert_eq!(after["spec"]["replicas"], 6);
 }
 
@@ -491,11 +491,11 @@ fn paused_dataset_is_not_reconciled() {
     let change = json!({ "spec": { "paused": true, "replicas": 1, "source": { "revision": "again" } } });
     kubectl.patch("batchdataset", "known", &change).unwrap();
     wait_until_paused(&operator, &kubectl, "batchdataset", "known", generation + 1);
-    assert_eq!((&set().unwrap()["spec"], jobs()), (&before["spec"], built.clone()), "and nothing is built");
+    assert_eq!((&set().unwrap()["spec"], jobs()), (&before["spec"], built.clone()), "no build starts while paused");
 
     kubectl.patch("batchdataset", "known", &json!({ "spec": { "paused": false } })).unwrap();
     operator.eventually("there are fewer servers", || (set()?["spec"]["replicas"] == 2).then_some(()));
-    operator.eventually("the other source is built", || jobs().iter().any(|job| !built.contains(job)).then_some(()));
+    operator.eventually("the new revision is built", || jobs().iter().any(|job| !built.contains(job)).then_some(()));
 }
 
 #[test]
@@ -518,13 +518,13 @@ fn api_server_error_appears_in_the_dataset_status() {
     kubectl.apply(&broken.to_string()).unwrap();
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(DATASET).unwrap();
-    let dataset = operator.eventually("it is told", || {
+    let dataset = operator.eventually("the status reports the problem", || {
         let dataset = kubectl.get("batchdataset", "known").ok()?;
         (condition(&dataset, "Degraded")? == ("True".to_owned(), "ApiRefused".to_owned())).then_some(dataset)
     });
     assert!(dataset["status"]["conditions"].to_string().contains("broken.example.com"), "{dataset}");
     kubectl.run(&["delete", "validatingwebhookconfiguration", "broken"]).unwrap();
-    operator.eventually("it goes on", || {
+    operator.eventually("a running update continues", || {
         let dataset = kubectl.get("batchdataset", "known").ok()?;
         (condition(&dataset, "Degraded")?.0 == "False").then_some(())
     });
@@ -539,7 +539,7 @@ fn standby_replica_takes_over() {
     let first = Operator::start(&server, "one", &[]);
     first.wait_until_leading();
     let second = Operator::start(&server, "two", &[]);
-    second.eventually("the other is ready", || second.get("/readyz").filter(|(status, _)| *status == 200));
+    second.eventually("the standby replica is ready", || second.get("/readyz").filter(|(status, _)| *status == 200));
     assert!(!second.is_leader());
     assert_eq!(first.stop().code(), Some(0));
     second.wait_until_leading();
@@ -571,7 +571,7 @@ fn idle_reconciles_make_no_api_requests() {
     install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(&[ORCHESTRATOR, DATASET].join("---\n")).unwrap();
-    operator.eventually("there is a budget", || kubectl.try_get("poddisruptionbudget", "main-orchestrator").ok()?);
+    operator.eventually("there is a PodDisruptionBudget", || kubectl.try_get("poddisruptionbudget", "main-orchestrator").ok()?);
     // No node runs the server, so it never becomes ready.
     let set = operator.eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "known-kv").ok()?);
     let mut metadata = set["spec"]["template"]["metadata"].clone();
@@ -593,7 +593,7 @@ fn idle_reconciles_make_no_api_requests() {
     };
     // It keeps reconciling while it waits for pods that never become ready.
     let mut settled = counts().unwrap();
-    operator.eventually("three looks in a row at each without a request", || {
+    operator.eventually("each resource is reconciled 3 times without an API request", || {
         let now = counts()?;
         if now.1 != settled.1 {
             settled = now;

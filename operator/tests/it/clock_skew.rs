@@ -44,7 +44,7 @@ fn clock_skew_does_not_affect_leader_election() {
     drop(right); // Killed, so it does not release the Lease.
     early.wait_until_leading();
     let after = renew_time(&kubectl);
-    assert!(after[..13] > before[..13], "its clock is not an hour ahead: {before}, then {after}");
+    assert!(after[..13] > before[..13], "the replica's clock should be an hour ahead: {before}, then {after}");
 
     // By this replica's clock, the Lease expires in an hour.
     let right = Operator::start(&server, "right", &[term]);
@@ -56,7 +56,7 @@ fn clock_skew_does_not_affect_leader_election() {
 
 /// Waits until a replica is on standby and the holder has since renewed twice.
 fn assert_keeps_leading(standby: &Operator, kubectl: &Kubectl, holder: &str) {
-    standby.eventually("it stands by", || standby.get("/readyz").filter(|(status, _)| *status == 200));
+    standby.eventually("the replica is on standby", || standby.get("/readyz").filter(|(status, _)| *status == 200));
     let mut last = renew_time(kubectl);
     for _ in 0..2 {
         last = standby.eventually("the holder renews", || Some(renew_time(kubectl)).filter(|now| *now != last));

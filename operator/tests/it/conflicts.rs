@@ -36,11 +36,11 @@ fn operator_reclaims_its_fields_from_another_manager() {
     assert!(rejection.contains(".spec.selector"), "{rejection}");
 
     apply_as_other(&kubectl, &["--force-conflicts"]).unwrap();
-    let service = operator.eventually("the selector is the operator's again", || {
+    let service = operator.eventually("the selector is restored", || {
         let service = kubectl.get("service", "main-orchestrator").ok()?;
         (service["spec"]["selector"]["app.kubernetes.io/instance"] == "main").then_some(service)
     });
-    assert_eq!(service["metadata"]["annotations"]["team"], "theirs", "what the operator says nothing of stays");
+    assert_eq!(service["metadata"]["annotations"]["team"], "theirs", "fields that the operator does not set are kept");
     assert_eq!(managers_of(&kubectl, "/f:spec/f:selector"), ["dragnet-operator"]);
     assert_eq!(managers_of(&kubectl, "/f:metadata/f:annotations/f:team"), ["somebody"]);
 }

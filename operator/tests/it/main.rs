@@ -1,5 +1,5 @@
 //! Integration tests of the operator, with real processes and sockets.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on ends here")]
+#![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 mod affinity;
 mod api;

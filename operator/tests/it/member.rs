@@ -90,7 +90,7 @@ fn paused_orchestrator_is_still_backed_up() {
     let _storage = Program::storage(&dir.path().join("s3"), &address);
     let _member = Program::member(dir.path(), &address, ADDRESSES[0], FIRST, &[]);
     make_pod(&operator, &kubectl, ADDRESSES[0]);
-    operator.eventually("it is founded", || {
+    operator.eventually("the cluster is bootstrapped", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         (condition(&orchestrator, "QuorumHealthy")?.0 == "True").then_some(())
     });
@@ -103,11 +103,11 @@ fn paused_orchestrator_is_still_backed_up() {
     });
     assert_eq!(condition(&orchestrator, "Paused").unwrap().0, "True");
     assert_eq!(condition(&orchestrator, "BackupHealthy").unwrap().0, "True");
-    assert!(kubectl.try_get("pod", "main-orchestrator-0").unwrap().is_some(), "and nothing else was done");
+    assert!(kubectl.try_get("pod", "main-orchestrator-0").unwrap().is_some(), "the pod is untouched");
 
     let annotation = json!({ "metadata": { "annotations": { "dragnet.dev/backup": "before the upgrade" } } });
     kubectl.patch("orchestrator", "main", &annotation).unwrap();
-    let backup = operator.eventually("there is the one that was asked for", || {
+    let backup = operator.eventually("the requested backup is written", || {
         let backup = kubectl.get("orchestrator", "main").ok()?["status"]["backup"].take();
         (backup["asked"] == "before the upgrade").then_some(backup)
     });
@@ -145,7 +145,7 @@ fn strict_cluster_bootstraps_and_requires_a_certificate() {
     mount_identity(&kubectl, &identity);
     let more = ["--access=strict".to_owned(), format!("--identity={}", identity.join("member").display())];
     let _member = Program::member(dir.path(), "127.0.0.1:1", ADDRESSES[2], FIRST, &more);
-    operator.eventually("it is founded", || {
+    operator.eventually("the cluster is bootstrapped", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         (condition(&orchestrator, "QuorumHealthy")?.0 == "True").then_some(())
     });
@@ -189,10 +189,10 @@ fn other_member_at_a_reused_pod_ip_is_ignored() {
         let line = text.lines().find(|line| line.contains("reconciles_total{kind=\"Orchestrator\"}"));
         line?.rsplit(' ').next()?.parse::<u64>().ok()
     };
-    let before = operator.eventually("it is looked at", reconciles);
+    let before = operator.eventually("the Orchestrator is reconciled", reconciles);
     // One reconcile chooses the ID, and one bootstraps the cluster.
-    operator.eventually("it was looked at again and again", || (reconciles()? > before + 3).then_some(()));
+    operator.eventually("the Orchestrator is reconciled several more times", || (reconciles()? > before + 3).then_some(()));
     let orchestrator = kubectl.get("orchestrator", "main").unwrap();
-    assert!(orchestrator["status"].get("clusterId").is_none(), "it is silent, so nothing is founded: {orchestrator}");
-    assert!(!dir.path().join("data/identity.json").exists(), "the other is told nothing");
+    assert!(orchestrator["status"].get("clusterId").is_none(), "an unresponsive pod is not bootstrapped: {orchestrator}");
+    assert!(!dir.path().join("data/identity.json").exists(), "the other member is untouched");
 }

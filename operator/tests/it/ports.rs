@@ -265,7 +265,7 @@ fn each_port_serves_the_documented_clients() {
             9121 => admin,
             6379 => redis,
             9443 => webhook,
-            other => panic!("nobody listens on {other}"),
+            other => panic!("no program listens on {other}"),
         };
         let callers = callers(&at(&format!("callers-{is_secured}")));
         let (anonymous, trusted) = (&callers[0], at("ca.crt"));
@@ -273,7 +273,7 @@ fn each_port_serves_the_documented_clients() {
         for (documented_port, _, _, audience) in TABLE.iter().filter(|row| row.3 != Audience::Users) {
             let authorities = (*audience == Audience::OverTls).then_some(trusted.as_path());
             let responses = || Ok(http_status(port(*documented_port), "GET /healthz", anonymous, authorities));
-            eventually("the port answers", Deadline::after(TIMEOUT), responses).unwrap();
+            eventually("the port responds", Deadline::after(TIMEOUT), responses).unwrap();
         }
         for (documented_port, program, requests, audience) in TABLE {
             let uses_tls = match audience {
@@ -311,7 +311,7 @@ fn each_port_serves_the_documented_clients() {
                 );
                 assert_eq!(is_allowed(uses_tls.then_some(trusted.as_path())), expected, "{case}");
                 if uses_tls && matches!(audience, Audience::Users | Audience::OverTls) {
-                    assert!(!is_allowed(None), "in clear text: {case}");
+                    assert!(!is_allowed(None), "without TLS: {case}");
                 }
             }
         }

@@ -86,13 +86,13 @@ impl Operator {
     }
 
     pub(crate) fn wait_until_leading(&self) {
-        self.eventually("the operator leads", || self.is_leader().then_some(()));
+        self.eventually("the operator is the leader", || self.is_leader().then_some(()));
     }
 
     /// Polls `check` until it returns a value. On timeout, prints the operator's log.
     pub(crate) fn eventually<T>(&self, what: &str, mut check: impl FnMut() -> Option<T>) -> T {
         let found = eventually(what, Deadline::after(TIMEOUT), || Ok(check()));
-        found.unwrap_or_else(|error| panic!("{error:#}; its log:\n{}", self.log()))
+        found.unwrap_or_else(|error| panic!("{error:#}; operator log:\n{}", self.log()))
     }
 
     /// Stops the operator and waits for it to exit.
@@ -106,7 +106,7 @@ impl Operator {
     /// Waits for the operator to exit by itself.
     pub(crate) fn wait_for_exit(&mut self) -> ExitStatus {
         let process = &mut self.process;
-        eventually("the operator ends", Deadline::after(TIMEOUT), || Ok(process.try_wait()?)).unwrap()
+        eventually("the operator exits", Deadline::after(TIMEOUT), || Ok(process.try_wait()?)).unwrap()
     }
 
     pub(crate) fn log(&self) -> String {
@@ -137,7 +137,7 @@ fn install(server: &ApiServer, dir: &Path, values: &[&str]) -> (PathBuf, Vec<(St
     let user = format!("system:serviceaccount:{OPERATOR_NAMESPACE}:{account}");
     let is_allowed =
         || kubectl.in_namespace(OPERATOR_NAMESPACE).as_user(&user).run(&["auth", "can-i", "create", "leases"]);
-    eventually("the API server knows its rights", Deadline::after(TIMEOUT), || Ok(is_allowed().ok())).unwrap();
+    eventually("the RBAC rules take effect", Deadline::after(TIMEOUT), || Ok(is_allowed().ok())).unwrap();
     let token = kubectl.in_namespace(OPERATOR_NAMESPACE).run(&["create", "token", account]).unwrap();
     let kubeconfig = dir.join("kubeconfig");
     std::fs::copy(server.kubeconfig(), &kubeconfig).unwrap();

@@ -154,7 +154,7 @@ fn resource_from_a_newer_version_can_be_deleted() {
     let newer = json!([{ "op": "add", "path": class, "value": "someday" }]).to_string();
     kubectl.run(&["patch", "crd", "yararulesets.dragnet.dev", "--type=json", "--patch", &newer]).unwrap();
     let change = json!({ "spec": { "priorityClass": "someday" } });
-    operator.eventually("the API server takes it", || kubectl.patch("yararuleset", "web", &change).ok());
+    operator.eventually("the API server accepts the new value", || kubectl.patch("yararuleset", "web", &change).ok());
     let ruleset = wait_for_condition(&operator, &kubectl, ("yararuleset", "web"), ("Ready", "False", "InvalidSpec"));
     assert!(message(&ruleset, "Ready").contains("someday"), "{ruleset}");
     kubectl.run(&["delete", "yararuleset", "web", "--timeout=30s"]).unwrap();
@@ -191,7 +191,7 @@ fn dataset_gets_servers_a_build_and_a_token() {
     let token = || kubectl.get("secret", "dragnet-identities").unwrap()["data"]["known.kv-server.token"].clone();
     let before = token();
     assert!(before.as_str().unwrap().len() > 40, "{before}");
-    assert_eq!(operator.stop().code(), Some(0), "and gives up its lease");
+    assert_eq!(operator.stop().code(), Some(0), "the operator stops cleanly");
     // Simulate a restore from a backup.
     kubectl.patch("secret", "dragnet-identities", &json!({ "metadata": { "ownerReferences": null } })).unwrap();
     let operator = Operator::start(&server, "two", &[]);
@@ -203,8 +203,8 @@ fn dataset_gets_servers_a_build_and_a_token() {
         let secret = kubectl.get("secret", "dragnet-identities").ok()?;
         (secret["metadata"]["ownerReferences"][0]["kind"] == "BatchDataset").then_some(())
     });
-    assert_eq!(token(), before, "another operator keeps it");
-    assert_eq!(kubectl.list("jobs", None).unwrap().len(), 1, "and builds nothing again");
+    assert_eq!(token(), before, "a new operator keeps the token");
+    assert_eq!(kubectl.list("jobs", None).unwrap().len(), 1, "the build is not repeated");
 }
 
 /// The webhook's Service has no pods here, as if a firewall blocked the API server.
@@ -218,13 +218,13 @@ fn uncalled_webhook_is_reported() {
     kubectl.apply(&BROKEN.replace("nonsense", "true")).unwrap();
     let variables = [("DRAGNET_WEBHOOK", "own"), ("DRAGNET_WEBHOOK_LISTEN", "127.0.0.1:0")];
     let operator = Operator::start(&server, "one", &variables);
-    operator.eventually("it is told", || {
+    operator.eventually("the status reports the problem", || {
         let ruleset =
             wait_for_condition(&operator, &kubectl, ("yararuleset", "web"), ("RulesValid", "True", "AsExpected"));
         message(&ruleset, "RulesValid").contains("does not call the webhook").then_some(())
     });
     let ruleset = kubectl.get("yararuleset", "web").unwrap();
-    assert!(ruleset["spec"]["sources"].to_string().contains("rule a"), "trying it changes nothing: {ruleset}");
+    assert!(ruleset["spec"]["sources"].to_string().contains("rule a"), "the probe changes nothing: {ruleset}");
 }
 
 #[test]
@@ -237,7 +237,7 @@ fn webhook_certificate_is_issued_once_and_published() {
     kubectl.apply(WEBHOOK).unwrap();
     let variables = [("DRAGNET_WEBHOOK", "own"), ("DRAGNET_WEBHOOK_LISTEN", "127.0.0.1:0")];
     let ca_bundle = |operator: &Operator| {
-        operator.eventually("the configuration has an authority", || {
+        operator.eventually("the configuration has a CA bundle", || {
             let configuration = kubectl.get("validatingwebhookconfiguration", "dragnet-operator").ok()?;
             configuration["webhooks"][0]["clientConfig"]["caBundle"].as_str().map(str::to_owned)
         })
@@ -247,12 +247,12 @@ fn webhook_certificate_is_issued_once_and_published() {
     let secret = kubectl.in_namespace(OPERATOR_NAMESPACE).get("secret", "dragnet-operator-webhook").unwrap();
     assert_eq!(secret["data"]["ca.crt"], bundle);
     let configuration = kubectl.get("validatingwebhookconfiguration", "dragnet-operator").unwrap();
-    assert_eq!(configuration["webhooks"][0]["clientConfig"]["service"]["name"], "dragnet-operator", "the rest stays");
+    assert_eq!(configuration["webhooks"][0]["clientConfig"]["service"]["name"], "dragnet-operator", "other fields are kept");
     drop(operator);
 
     let unset = json!([{ "op": "remove", "path": "/webhooks/0/clientConfig/caBundle" }]);
     let patch = ["patch", "validatingwebhookconfiguration", "dragnet-operator", "--type=json", "-p"];
     kubectl.run(&[&patch[..], &[&unset.to_string()]].concat()).unwrap();
     let operator = Operator::start(&server, "two", &variables);
-    assert_eq!(ca_bundle(&operator), bundle, "another replica takes the certificate that is there");
+    assert_eq!(ca_bundle(&operator), bundle, "another replica reuses the certificate");
 }

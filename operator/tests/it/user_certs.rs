@@ -71,7 +71,7 @@ fn users_get_the_role_that_matches_their_permissions() {
     kubectl.apply(&rendered("rbac-people")).unwrap();
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
-    operator.eventually("it is said who signs", || {
+    operator.eventually("the status names the signer", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         orchestrator["status"]["access"]["signer"].as_str().map(str::to_owned)
     });
@@ -115,8 +115,8 @@ fn namespaced_operator_stores_one_certificate_per_role() {
     install_crds(&kubectl);
     let operator = Operator::start_for(&server, "one", "default", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
-    operator.eventually("there is one for viewers", || kubectl.try_get("secret", "dragnet-viewer").ok()?);
-    operator.eventually("it is said who is let in", || {
+    operator.eventually("the viewer Secret exists", || kubectl.try_get("secret", "dragnet-viewer").ok()?);
+    operator.eventually("the status has the authentication mode", || {
         kubectl.get("orchestrator", "main").ok()?["status"]["access"]["members"].as_str().map(str::to_owned)
     });
     let reader = json!({
@@ -142,7 +142,7 @@ fn cert_manager_ca_signs_member_certificates() {
     install_crds(&kubectl);
     let operator = Operator::start_with_issuer(&server, "one");
     kubectl.apply(ORCHESTRATOR).unwrap();
-    operator.eventually("it is told what is awaited", || {
+    operator.eventually("the status reports the missing CA", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         orchestrator["status"].to_string().contains("cert-manager has not issued the CA").then_some(())
     });

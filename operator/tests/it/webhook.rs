@@ -197,7 +197,7 @@ fn compiler_respects_its_memory_limit() {
         output.status.success().then(|| serde_json::from_slice::<Value>(&output.stdout).unwrap())
     };
     assert_eq!(compile("4096").unwrap()["problems"], json!([]));
-    assert_eq!(compile("48"), None, "and not a container that is ended as a whole");
+    assert_eq!(compile("48"), None, "only the child process should fail");
 }
 
 #[tokio::test]
@@ -227,11 +227,11 @@ async fn unchanged_rules_are_not_checked() {
     let mut paused = ruleset(broken.clone());
     paused["spec"]["paused"] = json!(true);
     let response = webhook.send(&review("UPDATE", &paused, &ruleset(broken.clone()))).await;
-    assert_eq!(response["allowed"], true, "what is stored already must stay changeable");
+    assert_eq!(response["allowed"], true, "a stored resource must stay editable");
     let mut terminating = ruleset(broken.clone());
     terminating["metadata"]["deletionTimestamp"] = json!("2027-01-01T00:00:00Z");
     let response = webhook.send(&review("UPDATE", &terminating, &ruleset(json!([])))).await;
-    assert_eq!(response["allowed"], true, "its finalizer must come off");
+    assert_eq!(response["allowed"], true, "the finalizer must be removable");
     let response = webhook.send(&review("DELETE", &Value::Null, &ruleset(broken))).await;
     assert_eq!(response["allowed"], true);
 }
@@ -257,7 +257,7 @@ async fn slow_or_oversized_bodies_do_not_block_others() {
         }
         webhook.send(&create(json!([{ "name": "web.yar", "inline": large_rule() }]))).await
     };
-    let response = timeout(Duration::from_secs(60), requested).await.expect("the API server has its turn");
+    let response = timeout(Duration::from_secs(60), requested).await.expect("the request should not be starved");
     assert_eq!((&response["allowed"], &response["warnings"]), (&json!(true), &Value::Null));
     assert_eq!(webhook.post_part("10s", 5 << 20, "").await.0, 413);
 }

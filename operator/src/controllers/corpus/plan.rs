@@ -250,7 +250,7 @@ mod tests {
         let (wanted, existing) = (request("in", &spec()).unwrap(), listed_corpus());
         assert!(needs_update(&wanted, None, false));
         assert!(!needs_update(&wanted, Some(&existing), true));
-        assert!(needs_update(&wanted, None, true), "its volumes were lost, or it was restored");
+        assert!(needs_update(&wanted, None, true), "the cluster lost its volumes or was restored");
         assert!(needs_update(&wanted, Some(&v1::Corpus { max_file_bytes: 1, ..existing }), true));
     }
 

@@ -219,7 +219,7 @@ fn sum_counter(metrics: &str, name: &str) -> i64 {
         rest.split_whitespace().next()?.parse::<f64>().ok()
     });
     // Counters are integers below 2^53.
-    #[expect(clippy::cast_possible_truncation, reason = "see above")]
+    #[expect(clippy::cast_possible_truncation, reason = "counters are integers below 2^53")]
     values.map(|value| value as i64).sum()
 }
 

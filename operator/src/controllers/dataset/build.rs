@@ -241,8 +241,8 @@ mod tests {
         let running = job("b", 0, None);
         let status_with = |pods: &[Arc<Pod>]| plan_for(Some(&running), None, pods, None).0;
         let disk = |index: &str| evicted(index, "ephemeral-storage");
-        assert_eq!(status_with(&[disk("0"), disk("1")]).phase, RUNNING, "each has another try");
-        assert_eq!(status_with(&[disk("1"), evicted("1", "memory")]).phase, RUNNING, "another node may have more");
+        assert_eq!(status_with(&[disk("0"), disk("1")]).phase, RUNNING, "each shard has a retry left");
+        assert_eq!(status_with(&[disk("1"), evicted("1", "memory")]).phase, RUNNING, "memory evictions do not count");
         let status = status_with(&[disk("0"), disk("1"), disk("1")]);
         assert_eq!(status.phase, FAILED);
         let eviction_message = status.error.unwrap();
@@ -265,7 +265,7 @@ mod tests {
         let finish = job("f", 1, Some("Complete"));
         let (status, next_job) = plan_for(Some(&built), Some(&finish), &[report], Some(&status));
         assert_eq!((status.version.as_deref(), status.bytes, next_job), (Some("000001-aaaaaaaa"), Some(12), None));
-        assert_eq!(plan_for(None, None, &[], Some(&status)), (status.clone(), None), "it is not built again");
+        assert_eq!(plan_for(None, None, &[], Some(&status)), (status.clone(), None), "a finished build is not repeated");
     }
 
     #[test]
@@ -279,8 +279,8 @@ mod tests {
                 && eviction_message.ends_with("(BackoffLimitExceeded: too often)"),
             "{eviction_message}"
         );
-        assert_eq!(plan_for(None, None, &[], Some(&status)), (status.clone(), None), "it is not tried for ever");
+        assert_eq!(plan_for(None, None, &[], Some(&status)), (status.clone(), None), "a failed build is not retried");
         let other = BuildStatus { input: "before".into(), ..status };
-        assert_eq!(plan_for(None, None, &[], Some(&other)).1, Some(NextJob::Build), "another source is another build");
+        assert_eq!(plan_for(None, None, &[], Some(&other)).1, Some(NextJob::Build), "a changed source starts a new build");
     }
 }

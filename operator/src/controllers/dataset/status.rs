@@ -423,7 +423,7 @@ mod tests {
         let rollout =
             RolloutStatus { version: B.into(), from: A.into(), phase: Phase::Canary, ..RolloutStatus::default() };
         let (status, _) = summarize(&servers, &Decision { rollout: Some(rollout), ..serving(A) }, None, None);
-        assert_eq!(status.servers.as_deref(), Some("2/2"), "both are, while one is rolled out");
+        assert_eq!(status.servers.as_deref(), Some("2/2"), "both versions count during a rollout");
         assert_eq!(summarize(&servers, &Decision::default(), None, None).0.servers.as_deref(), Some("2/2"));
     }
 
@@ -442,7 +442,7 @@ mod tests {
         let (_, conditions) = summarize(&servers, &decision, None, None);
         assert!(conditions.contains("Ready+AsExpected") && conditions.contains("Degraded+RolledBack"), "{conditions}");
         servers[0].report.as_mut().unwrap().announced = Some("000003-cccccccc".into());
-        assert!(summarize(&servers, &decision, None, None).1.contains("Degraded-AsExpected"), "there is a newer one");
+        assert!(summarize(&servers, &decision, None, None).1.contains("Degraded-AsExpected"), "a newer version is announced");
     }
 
     #[test]
@@ -478,7 +478,7 @@ mod tests {
         let degraded_with = |cause: &'static str| {
             let (_, updates) =
                 evaluate(&servers, &decision, building(), &Problems { build: Some(cause), ..Problems::default() });
-            assert_eq!(find(&updates, Ready).0, Some(true), "what serves goes on");
+            assert_eq!(find(&updates, Ready).0, Some(true), "the current version is still served");
             let (is_true, reason, message) = find(&updates, Degraded);
             (is_true, reason, message.to_owned())
         };
@@ -519,7 +519,7 @@ mod tests {
         let (servers, decision) = ([server(0, Some(A), true)], serving(A));
         let rolling = Problems { in_progress: Some((reason::ROLLING, "one by one")), ..Problems::default() };
         let (_, updates) = evaluate(&servers, &decision, None, &rolling);
-        assert_eq!(find(&updates, Ready).0, Some(true), "it serves meanwhile");
+        assert_eq!(find(&updates, Ready).0, Some(true), "the dataset keeps serving");
         assert_eq!(find(&updates, Progressing), (Some(true), "Rolling", "one by one"));
 
         let build = |phase: &str| Some(BuildStatus { phase: phase.into(), ..BuildStatus::default() });
@@ -528,7 +528,7 @@ mod tests {
             let (_, updates) = evaluate(&servers, &decision, build(now), &Problems { before, ..Problems::default() });
             find(&updates, Progressing).0
         };
-        assert_eq!(progressing(RUNNING, SUCCEEDED), Some(true), "servers have not heard of it yet");
+        assert_eq!(progressing(RUNNING, SUCCEEDED), Some(true), "servers have not seen the new version yet");
         assert_eq!(progressing(SUCCEEDED, SUCCEEDED), Some(false));
         assert_eq!(progressing(RUNNING, FAILED), Some(false));
     }

@@ -115,7 +115,7 @@ mod tests {
         let larger = topology_for(2, 3, &[], Some(&first)).unwrap();
         assert_eq!((larger.epoch, larger.nodes.len()), (2, 6));
         let rebuilt = topology(("team", "facts"), 2, 2, |_| true, None, 7).unwrap();
-        assert_eq!(rebuilt.epoch, 8, "the status remembers when the ConfigMap is gone");
+        assert_eq!(rebuilt.epoch, 8, "the status keeps the epoch if the ConfigMap is lost");
     }
 
     #[test]
@@ -124,8 +124,8 @@ mod tests {
         let moved = topology_for(2, 2, &["facts-kv-0"], Some(&first)).unwrap();
         assert_eq!((moved.epoch, primaries(&moved)), (2, vec!["facts-kv-2", "facts-kv-1"]));
         let back = topology_for(2, 2, &[], Some(&moved)).unwrap();
-        assert_eq!(back, moved, "coming back changes nothing");
+        assert_eq!(back, moved, "the former primary does not take over again");
         let all_down = topology_for(2, 2, &["facts-kv-0", "facts-kv-2"], Some(&moved)).unwrap();
-        assert_eq!(all_down, moved, "with nobody ready nothing moves");
+        assert_eq!(all_down, moved, "the primary stays if no server is ready");
     }
 }

@@ -73,7 +73,7 @@ mod tests {
         assert_eq!(next(2 * GIB, "1Gi", &[&small, &large]), ResizeStep::Template);
         assert_eq!(next(2 * GIB, "2Gi", &[&small, &large]), ResizeStep::Claims(vec!["data-0".to_owned()]));
         assert_eq!(next(2 * GIB, "2Gi", &[&large]), ResizeStep::Done);
-        assert_eq!(next(GIB, "1Gi", &[&large]), ResizeStep::Done, "a person made it larger");
+        assert_eq!(next(GIB, "1Gi", &[&large]), ResizeStep::Done, "a user expanded the volume");
         assert_eq!(plan_resize(2 * GIB, None, [&large].into_iter()), ResizeStep::Done);
     }
 
@@ -105,7 +105,7 @@ mod tests {
         assert_eq!(next("100Ti", with("Pending", None)), ResizeStep::Template);
         assert_eq!(next("2Gi", with("Pending", None)), ResizeStep::Claims(vec!["data-0".to_owned()]));
         assert_eq!(next("2Gi", with("Pending", Some("chosen-by-hand"))), ResizeStep::Done);
-        assert_eq!(next("2Gi", with("Lost", None)), ResizeStep::Done, "there may be something on it");
+        assert_eq!(next("2Gi", with("Lost", None)), ResizeStep::Done, "a lost volume may hold data");
     }
 
     #[test]

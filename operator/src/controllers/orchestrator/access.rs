@@ -227,7 +227,7 @@ mod tests {
                     if !moved && steps > change_at {
                         break;
                     }
-                    assert!(steps < 60, "{from} to {to} has no end: {:?}", cluster.inputs);
+                    assert!(steps < 60, "{from} to {to} does not terminate: {:?}", cluster.inputs);
                 }
                 assert_eq!(cluster.inputs.pods, [to; 3]);
                 assert_eq!(cluster.certified_workers, [to != Access::Open; 2], "{from} to {to}");

@@ -338,14 +338,14 @@ mod tests {
         assert_eq!(
             baseline,
             LogPosition { node_id: 1, log_bytes: 500 },
-            "what was appended before the first look may be in a backup"
+            "growth is measured from the first observation"
         );
         assert_eq!(growth_baseline(Some(baseline), &leader(1, 900)), baseline);
         assert_eq!(growth_baseline(Some(baseline), &leader(2, 9000)), LogPosition { node_id: 2, log_bytes: 9000 });
         assert_eq!(
             growth_baseline(Some(baseline), &leader(1, 10)),
             LogPosition { node_id: 1, log_bytes: 10 },
-            "its process is another one"
+            "the leader restarted"
         );
     }
 
@@ -367,14 +367,14 @@ mod tests {
         let unrecorded = |before: Option<BackupStatus>, newest: u64, now| {
             unrecorded_backup(before.as_ref(), &[stored("x", newest), stored("x", 1)], "x", hour, at(now))
         };
-        assert_eq!(unrecorded(Some(status_for(&stored("x", 1))), 10, 20), Some(at(10)), "written, and not told of");
-        assert_eq!(unrecorded(None, 30, 20), Some(at(20)), "by a clock that is ahead");
+        assert_eq!(unrecorded(Some(status_for(&stored("x", 1))), 10, 20), Some(at(10)), "the backup was written but not recorded");
+        assert_eq!(unrecorded(None, 30, 20), Some(at(20)), "the leader's clock is ahead");
         assert_eq!(
             unrecorded(Some(status_for(&stored("x", 9000))), 9000, 3600),
             None,
-            "told of, whatever the leader's clock says"
+            "a recorded backup is ignored regardless of its time"
         );
-        assert_eq!(unrecorded(None, 2, 3700), None, "of a life before");
+        assert_eq!(unrecorded(None, 2, 3700), None, "the backup is older than the interval");
     }
 
     #[test]
@@ -390,7 +390,7 @@ mod tests {
     fn backups_of_other_clusters_are_ignored() {
         let hour = SignedDuration::from_hours(1);
         let both = [stored("theirs", 5000), stored("ours", 1000), stored("theirs", 900), stored("ours", 800)];
-        assert_eq!(unrecorded_backup(None, &both, "ours", hour, at(5001)), None, "theirs is new and ours is not");
+        assert_eq!(unrecorded_backup(None, &both, "ours", hour, at(5001)), None, "only the other cluster has a recent backup");
         let reported = summary(&both, "ours", at(5001));
         assert_eq!((reported.last_url, reported.last_index, reported.kept), (Some(both[1].url.clone()), Some(1000), 2));
         assert_eq!(summary(&both[..1], "ours", at(5001)).last_url, None);
@@ -403,7 +403,7 @@ mod tests {
             assert_eq!(is_for_url(&before, url), matches, "{url}");
         }
         let failed = BackupStatus { error: Some("denied".to_owned()), ..BackupStatus::default() };
-        assert!(is_for_url(&failed, "s3://b/y"), "what went wrong is told until another try");
+        assert!(is_for_url(&failed, "s3://b/y"), "the error is kept until the next attempt");
     }
 
     #[test]
@@ -414,10 +414,10 @@ mod tests {
         };
         let select_error =
             |stored: &[StoredBackup], url: &str, cluster: Option<&str>| selected(stored, url, cluster).unwrap_err();
-        assert_eq!(selected(&both, "s3://b/x", Some("blue")), Ok(20), "the newest of the lost one");
+        assert_eq!(selected(&both, "s3://b/x", Some("blue")), Ok(20), "the newest backup of the lost cluster");
         assert_eq!(selected(&both, &both[2].url, None), Ok(10));
-        assert_eq!(selected(&both, &both[0].url, Some("blue")), Ok(30), "whoever names it whole means it");
-        assert_eq!(selected(&both[1..], "s3://b/x/", None), Ok(20), "the only cluster there is");
+        assert_eq!(selected(&both, &both[0].url, Some("blue")), Ok(30), "a full URL overrides the cluster ID");
+        assert_eq!(selected(&both[1..], "s3://b/x/", None), Ok(20), "there is only one cluster");
         assert!(select_error(&both, "s3://b/x", None).contains("(blue, green)"));
         assert!(
             select_error(&both, "s3://b/x", Some("red")).contains("of cluster red at s3://b/x, only of blue, green")

@@ -140,10 +140,10 @@ mod tests {
         };
         assert!(take("a", None));
         assert!(!take("b", None));
-        assert!(take("a", None), "a goes on");
+        assert!(take("a", None), "a keeps its slot");
         limiter.0.lock().unwrap().release(&key("a"));
         assert!(take("b", None));
-        assert!(take("c", Some(&RollStatus::default())), "what was begun is not left half done");
+        assert!(take("c", Some(&RollStatus::default())), "a started update continues");
         assert!(!take("d", None));
         limiter.retain(|(_, name)| name == "d");
         assert!(take("d", None), "the others were deleted");
@@ -153,14 +153,14 @@ mod tests {
     fn unhealthy_cluster_is_updated_later_and_blocks_no_others() {
         let (mut state, key) = (State::default(), |name: &str| ("n".to_owned(), name.to_owned()));
         let at = |second| Timestamp::from_second(second).unwrap();
-        assert!(!state.acquire(&key("broken"), None, false, at(0), 1), "perhaps it is for a moment only");
-        assert!(state.acquire(&key("a"), None, true, at(0), 1), "who is whole comes first");
+        assert!(!state.acquire(&key("broken"), None, false, at(0), 1), "the cluster may recover soon");
+        assert!(state.acquire(&key("a"), None, true, at(0), 1), "a healthy cluster goes first");
         assert!(!state.acquire(&key("broken"), None, false, at(60), 1));
         state.release(&key("a"));
         assert!(state.acquire(&key("broken"), None, false, at(61), 1));
         assert!(state.acquire(&key("b"), None, true, at(62), 1));
         assert_eq!(state.slot_holders(), ["n/b"]);
-        assert!(!state.acquire(&key("c"), None, true, at(9999), 1), "b may have been broken by its turn");
+        assert!(!state.acquire(&key("c"), None, true, at(9999), 1), "b keeps its slot until it is healthy");
 
         let (mut after_a_restart, exempt) = (State::default(), RollStatus { aside: true, ..RollStatus::default() });
         assert!(after_a_restart.acquire(&key("broken"), Some(&exempt), false, at(0), 1));

@@ -150,7 +150,7 @@ mod tests {
         cache.set_config_maps(&name("web"), &["rules"].into());
         let is_cached = |uid, generation| cache.checked(&name("web"), &spec_version(uid, generation)).is_some();
         assert!(is_cached("a", 1) && !is_cached("a", 2));
-        assert!(!is_cached("b", 1), "it was deleted and made again");
+        assert!(!is_cached("b", 1), "the resource was recreated");
         assert_eq!(cache.invalidate(&name("others")), [""; 0]);
         assert!(is_cached("a", 1));
         assert_eq!(cache.invalidate(&name("rules")), ["web"]);
@@ -158,7 +158,7 @@ mod tests {
         cache.insert(&name("web"), cache.change_count(), compiled(b"a"));
         assert_eq!(cache.invalidate_all(), [name("web")].into());
         assert!(!is_cached("a", 1));
-        assert!(cache.report(&name("web"), Digest::of(b"a")).is_some(), "the same texts need no compiler");
+        assert!(cache.report(&name("web"), Digest::of(b"a")).is_some(), "unchanged sources are not recompiled");
         assert!(cache.report(&name("web"), Digest::of(b"b")).is_none());
     }
 
@@ -173,7 +173,7 @@ mod tests {
         let since = cache.change_count();
         cache.invalidate(&name("others"));
         cache.insert(&name("web"), since, compiled(b"a"));
-        assert!(cache.checked(&name("web"), &spec_version("a", 1)).is_some(), "nobody reads what changed");
+        assert!(cache.checked(&name("web"), &spec_version("a", 1)).is_some(), "an unrelated ConfigMap changed");
     }
 
     #[test]

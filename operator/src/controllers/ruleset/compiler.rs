@@ -186,7 +186,7 @@ impl Compiler {
 
     async fn run(&self, task: Task, sources: &[RulesetSource], options: &CompileOptions) -> Result<Output<'_>, Error> {
         let request = Request { sources, options: options.clone() };
-        let request = serde_json::to_vec(&request).expect("strings are always JSON");
+        let request = serde_json::to_vec(&request).expect("strings always serialize to JSON");
         let shared = self.memory_mib.map(|all| all / u64::from(MAX_CHILDREN));
         match self.run_limited(1, task, &request, shared).await {
             Err(Error::Crashed { .. }) if self.memory_mib.is_some() => {
@@ -272,7 +272,7 @@ pub fn child(task: Task, memory_mib: Option<u64>) -> ExitCode {
             if report.problems.iter().chain(&report.skipped).any(is_out_of_memory) {
                 return ExitCode::FAILURE;
             }
-            (0, serde_json::to_vec(&report).expect("strings and numbers are always JSON"))
+            (0, serde_json::to_vec(&report).expect("strings and numbers always serialize to JSON"))
         }
         Task::Split => split(sources, &definitions),
     };
@@ -286,7 +286,7 @@ fn split(mut sources: Vec<RulesetSource>, definitions: &[Definition]) -> (u8, Ve
     rules::substitute_variables(&mut sources, definitions);
     let artifact = rules::split(sources);
     match artifact.validate() {
-        Ok(()) => (0, serde_json::to_vec(&artifact).expect("strings and numbers are always JSON")),
+        Ok(()) => (0, serde_json::to_vec(&artifact).expect("strings and numbers always serialize to JSON")),
         Err(error) => (EXIT_REJECTED, error.to_string().into_bytes()),
     }
 }
@@ -382,7 +382,7 @@ mod tests {
         let pushed = rules::split(all.into());
         assert_eq!((Some(pushed.digest()), pushed.units.len()), (accepted.digest, 1));
         assert_eq!(types::SkippedSource::from_sources(&pushed.sources).len(), 2);
-        assert_eq!(compile_plain(&[bad("x")], true).problems.len(), 1, "nothing is left");
+        assert_eq!(compile_plain(&[bad("x")], true).problems.len(), 1, "no valid rule remains");
     }
 
     #[test]

@@ -141,9 +141,9 @@ mod tests {
         assert_eq!(step(&wanted, Some(&cluster_ruleset(A, active))), None);
         let mut elsewhere = wanted.clone();
         elsewhere.corpora.insert("incoming".to_owned());
-        assert_eq!(step(&elsewhere, Some(&cluster_ruleset(A, active))), Some(Step::Push), "other corpora");
+        assert_eq!(step(&elsewhere, Some(&cluster_ruleset(A, active))), Some(Step::Push), "the corpora changed");
         let urgent = Desired { priority: PriorityClass::Urgent, ..wanted };
-        assert_eq!(step(&urgent, Some(&cluster_ruleset(A, active))), Some(Step::Push), "another priority");
+        assert_eq!(step(&urgent, Some(&cluster_ruleset(A, active))), Some(Step::Push), "the priority changed");
     }
 
     #[test]
@@ -178,7 +178,7 @@ mod tests {
             retired
         );
         assert_eq!(step(&desired(Some(A), Intent::Expire), Some(&cluster_ruleset(A, v1::RulesetState::Retired))), None);
-        assert_eq!(step(&desired(Some(A), Intent::Expire), None), None, "nothing is pushed only to be retired");
+        assert_eq!(step(&desired(Some(A), Intent::Expire), None), None, "an expired ruleset is not pushed");
         assert_eq!(
             step(&desired(Some(A), Intent::Hunt), Some(&cluster_ruleset(A, v1::RulesetState::Retired))),
             Some(Step::Push)

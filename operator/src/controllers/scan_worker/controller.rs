@@ -288,7 +288,7 @@ async fn fetch_load(ctx: &Context, orchestrator: &Orchestrator, worker: &ScanWor
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "a rate is small, and never below zero"
+        reason = "the rate is clamped to between 0 and 10^12"
     )]
     let files_per_second = round_down(rate.min(1e12) as u64);
     Some(PoolLoad {

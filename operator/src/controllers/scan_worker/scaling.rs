@@ -178,7 +178,7 @@ mod tests {
         let wanted = |work| recommend(&autoscaling(), 2, work, 1, secs(0), &mut History::default()).wanted;
         let alone = wanted(share(64, 20, 0));
         assert_eq!(alone, 8);
-        assert_eq!([wanted(share(64, 20, 20)), wanted(share(64, 20, 60))], [4, 2], "and not eight each");
+        assert_eq!([wanted(share(64, 20, 20)), wanted(share(64, 20, 60))], [4, 2], "the pools divide the work");
         assert_eq!([share(100, 30, 10), share(100, 10, 30)], [75, 25]);
     }
 
@@ -195,7 +195,7 @@ mod tests {
         assert_eq!(pool(serde_json::json!({ "cores": 4, "replicas": 3 })), 12);
         let mut paused = autoscaled;
         paused["paused"] = true.into();
-        assert_eq!(pool(paused), 4, "its number stays");
+        assert_eq!(pool(paused), 4, "a paused pool keeps its size");
     }
 
     #[test]
@@ -205,7 +205,7 @@ mod tests {
         assert_eq!(at(0, 16), 4);
         assert_eq!(at(100, 0), 4);
         assert_eq!(at(299, 0), 4);
-        assert_eq!(at(301, 0), 2, "half of them at a time");
+        assert_eq!(at(301, 0), 2, "at most half of the pods per step");
     }
 
     #[test]
@@ -237,7 +237,7 @@ mod tests {
         };
         assert_eq!((at(3).replicas, at(3).manual), (0, true));
         assert_eq!(at(302).replicas, 0);
-        assert_eq!(at(303).replicas, 2, "the condition is as it was until this look has written it");
+        assert_eq!(at(303).replicas, 2, "the window is not restarted by the stale condition");
     }
 
     #[test]
@@ -259,9 +259,9 @@ mod tests {
         assert_eq!(recommend(&autoscaling(), 1, 8, 1, secs(0), &mut failed).replicas, 2);
         failed.record_failed_write(1);
         let next = |current| recommend(&autoscaling(), 1, 8, current, secs(15), &mut failed.clone());
-        assert_eq!((next(1).replicas, next(1).manual), (2, false), "it is tried again");
-        assert!(!next(2).manual, "it was written, and only the answer was lost");
-        assert_eq!((next(7).replicas, next(7).manual), (7, true), "a person was in between");
+        assert_eq!((next(1).replicas, next(1).manual), (2, false), "the write is retried");
+        assert!(!next(2).manual, "the write succeeded and only the response was lost");
+        assert_eq!((next(7).replicas, next(7).manual), (7, true), "a user changed the size in between");
     }
 
     #[test]

@@ -261,7 +261,7 @@ mod tests {
         assert_eq!((status.recommended_replicas, status.observed_generation), (None, Some(2)));
         assert_eq!((status.orchestrator.as_deref(), status.selector.is_some()), (Some("main"), true));
         let none = Scenario::new(json!({ "replicas": 0 }));
-        assert_eq!(none.conditions(), expected, "nobody was asked for, and nobody is there");
+        assert_eq!(none.conditions(), expected, "an empty pool is healthy");
     }
 
     #[test]

@@ -45,7 +45,7 @@ fn recreated_pool_has_no_scaling_history() {
         recommend(&autoscaling, 1, 8, replicas, Duration::ZERO, history).manual
     };
     assert!(!manual("first", 8));
-    assert!(manual("first", 1), "somebody wrote another number");
+    assert!(manual("first", 1), "a user changed the size");
     assert!(!manual("second", 3));
 }
 
@@ -165,8 +165,8 @@ fn template_depends_on_orchestrator_storage_but_not_its_size() {
     let (other, others) = built(&elsewhere);
     assert_ne!(other, template);
     let differ = |key: &str| others[key] != annotations[key];
-    assert!(differ("dragnet.dev/surroundings") && differ("dragnet.dev/surrounded-by"), "a person did that");
-    assert!(!differ("dragnet.dev/requested"), "and not to the ScanWorker");
+    assert!(differ("dragnet.dev/surroundings") && differ("dragnet.dev/surrounded-by"), "a user changed the dependency");
+    assert!(!differ("dragnet.dev/requested"), "the ScanWorker itself is unchanged");
 }
 
 #[test]

@@ -36,7 +36,7 @@ pub(super) fn name(username: &str) -> Name {
     let readable: String = username.chars().take(MAX_LEN).map(plain).collect();
     let readable = readable.trim_matches('-');
     let prefix = if readable.is_empty() { "somebody" } else { readable };
-    Name::new(format!("{prefix}-{}", digest_of(username))).expect("it has letters, digits and dashes only")
+    Name::new(format!("{prefix}-{}", digest_of(username))).expect("the name has only letters, digits and dashes")
 }
 
 /// Returns each role's Secret name and certificate, for a namespace-scoped operator.

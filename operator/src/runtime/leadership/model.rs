@@ -118,7 +118,7 @@ fn run(seed: u64) -> usize {
             .filter(|replica| replica.restart_at.is_none() && replica.election.is_leader(replica.clock(now)))
             .map(|replica| replica.name.as_str())
             .collect();
-        assert!(leaders.len() <= 1, "seed {seed}: at {now} ms {leaders:?} lead at a time");
+        assert!(leaders.len() <= 1, "seed {seed}: at {now} ms {leaders:?} lead at once");
         leader_steps += leaders.len();
     }
     leader_steps
@@ -201,5 +201,5 @@ fn deliver(replica: &mut Replica, now: u64, server: &mut Server) {
 fn two_replicas_never_lead_at_once() {
     let leader_steps: usize = (1..=400).map(run).sum();
     // At least half of all steps must have a leader, although replicas sleep for up to a minute.
-    assert!(leader_steps > 400 * 6000 / 2, "somebody led in {leader_steps} of {} steps", 400 * 6000);
+    assert!(leader_steps > 400 * 6000 / 2, "only {leader_steps} of {} steps had a leader", 400 * 6000);
 }

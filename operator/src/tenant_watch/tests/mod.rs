@@ -210,7 +210,7 @@ fn tenant_key() -> TenantKey {
 }
 
 async fn with_timeout<T>(description: &str, future: impl Future<Output = T>) -> T {
-    timeout(Duration::from_secs(30), future).await.unwrap_or_else(|_| panic!("{description} within 30 s"))
+    timeout(Duration::from_secs(30), future).await.unwrap_or_else(|_| panic!("timed out after 30 s waiting until {description}"))
 }
 
 #[tokio::test]
@@ -220,20 +220,20 @@ async fn changed_counts_trigger_a_reconcile() {
     let (clients, watchers, mut triggers) = tenant_clients();
     tasks.spawn(watchers.run());
     let client = clients.get_or_create(&tenant_key(), endpoints_at(address));
-    let corpus = with_timeout("the corpus is told", triggers.corpora.recv()).await.unwrap();
+    let corpus = with_timeout("the corpus is triggered", triggers.corpora.recv()).await.unwrap();
     assert_eq!((corpus.name.as_str(), corpus.namespace.as_deref()), ("incoming", Some("team")));
 
     leader.hunts.send_replace(vec![hunt("web", 4)]);
-    assert_eq!(with_timeout("the first hunt is told", triggers.rulesets.recv()).await.unwrap().name, "web");
+    assert_eq!(with_timeout("the first ruleset is triggered", triggers.rulesets.recv()).await.unwrap().name, "web");
     leader.hunts.send_replace(vec![hunt("web", 4), hunt("other", 1)]);
-    assert_eq!(with_timeout("another one is told", triggers.rulesets.recv()).await.unwrap().name, "other");
+    assert_eq!(with_timeout("the second ruleset is triggered", triggers.rulesets.recv()).await.unwrap().name, "other");
     leader.hunts.send_replace(vec![hunt("web", 0), hunt("other", 1)]);
-    assert_eq!(with_timeout("its end is told", triggers.rulesets.recv()).await.unwrap().name, "web");
+    assert_eq!(with_timeout("the end of the hunt is reported", triggers.rulesets.recv()).await.unwrap().name, "web");
     let seen = client.cached_status().unwrap();
     assert_eq!((seen.hunts["web"][0].hunt.pending_files, seen.corpora["incoming"].files), (0, 7));
 
     clients.remove(&tenant_key());
-    with_timeout("what was seen is forgotten", async {
+    with_timeout("the cached status is discarded", async {
         while client.cached_status().is_some() {
             tokio::task::yield_now().await;
         }
@@ -250,11 +250,11 @@ async fn corpora_are_refreshed_before_a_hunt_is_reported() {
     let (clients, watchers, mut triggers) = tenant_clients();
     tasks.spawn(watchers.run());
     let client = clients.get_or_create(&tenant_key(), endpoints_at(address));
-    with_timeout("the hunt is told", triggers.rulesets.recv()).await.unwrap();
+    with_timeout("the ruleset is triggered", triggers.rulesets.recv()).await.unwrap();
 
     leader.corpora.send_replace(vec!["incoming"]);
     leader.hunts.send_replace(vec![hunt("web", 0)]);
-    with_timeout("its end is told", async {
+    with_timeout("the end of the hunt is reported", async {
         while client.cached_status().is_none_or(|seen| seen.hunts["web"][0].hunt.pending_files > 0) {
             triggers.rulesets.recv().await.unwrap();
         }
@@ -274,7 +274,7 @@ async fn idle_watch_is_reopened() {
     let idle_timeout = Duration::from_millis(1500);
     tasks.spawn(watcher::watch_tenant(client, watcher::TriggerSenders { ruleset, corpus }, idle_timeout));
     let mut watches = leader.watches.subscribe();
-    with_timeout("it is asked for again", watches.wait_for(|count| *count >= 2)).await.unwrap();
+    with_timeout("the watch is reopened", watches.wait_for(|count| *count >= 2)).await.unwrap();
 }
 
 #[tokio::test]
@@ -287,7 +287,7 @@ async fn ruleset_list_is_cached_until_a_push() {
         assert_eq!(client.ruleset("web").await.unwrap().unwrap().id, 3);
         assert_eq!(client.ruleset("none").await.unwrap(), None);
     }
-    assert!(leader.listings.load(Ordering::SeqCst) <= 2, "a second may have passed");
+    assert!(leader.listings.load(Ordering::SeqCst) <= 2, "the cache may have expired once");
     let before = leader.listings.load(Ordering::SeqCst);
     client.put_ruleset("web", Vec::new(), Vec::new(), crd::PriorityClass::Sweep).await.unwrap();
     client.ruleset("web").await.unwrap();
@@ -319,7 +319,7 @@ async fn busy_leader_is_retried() {
 
     leader.busy.store(usize::MAX, Ordering::SeqCst);
     let error = client.set_ruleset_state("web", v1::RulesetState::Retired).await.unwrap_err();
-    assert!(matches!(error, super::Error::Busy(_)), "no refusal, and no silence: {error:?}");
+    assert!(matches!(error, super::Error::Busy(_)), "expected a busy error: {error:?}");
     let (reason, message) = error.transient_reason("main").unwrap();
     assert_eq!(reason, "OrchestratorBusy");
     assert!(message.contains("overloaded"), "{message}");
@@ -335,7 +335,7 @@ async fn changed_corpora_trigger_rulesets() {
     tasks.spawn(watchers.run());
     let client = clients.get_or_create(&tenant_key(), endpoints_at(address));
     let mut triggered_with = async |corpora: &[&str]| {
-        with_timeout("the ruleset is woken with what is there now", async {
+        with_timeout("the ruleset is triggered with the current corpora", async {
             loop {
                 assert_eq!(triggers.rulesets.recv().await.unwrap().name, "web");
                 let seen = client.cached_status().unwrap();
@@ -363,7 +363,7 @@ async fn client_is_replaced_once_a_certificate_is_available() {
     let [first, second, third] =
         [&has_none, &has_one, &has_none].map(|endpoints| clients.get_or_create(&tenant_key(), endpoints.clone()));
     assert!(!Arc::ptr_eq(&first, &second));
-    assert!(Arc::ptr_eq(&second, &third), "it keeps its own while no other one is to be had");
+    assert!(Arc::ptr_eq(&second, &third), "a client keeps its certificate while no other is available");
 }
 
 #[tokio::test]
@@ -376,7 +376,7 @@ async fn declared_corpora_are_per_orchestrator() {
     clients.declare_corpus(&key_for("b"), "archive");
     assert_eq!((declared("a"), declared("b")), (vec!["incoming".to_owned()], vec!["archive".to_owned()]));
     clients.declare_corpus(&key_for("b"), "incoming");
-    assert_eq!((declared("a").len(), declared("b").len()), (0, 2), "it went from one to the other");
+    assert_eq!((declared("a").len(), declared("b").len()), (0, 2), "the corpus moved to the other Orchestrator");
     clients.withdraw_corpus("team", "incoming");
     assert_eq!(declared("b"), ["archive"]);
 }

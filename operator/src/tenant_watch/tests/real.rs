@@ -85,7 +85,7 @@ async fn put_corpus(client: &TenantClient, orchestrator: &Orchestrator) -> v1::P
             }
         }
     };
-    with_timeout("the corpus is put", put).await
+    with_timeout("the corpus is added", put).await
 }
 
 async fn state(client: &TenantClient) -> v1::RulesetState {
@@ -103,19 +103,19 @@ async fn deleted_ruleset_is_retired() {
     let source = RulesetSource { namespace: "web".to_owned(), text: "rule a { condition: true }".to_owned() };
     let artifact = serde_json::to_vec(&rules::split(vec![source])).unwrap();
     client.put_ruleset("web", artifact, Vec::new(), crd::PriorityClass::Sweep).await.unwrap();
-    assert_eq!(with_timeout("the hunt is told", triggers.rulesets.recv()).await.unwrap().name, "web");
+    assert_eq!(with_timeout("the ruleset is triggered", triggers.rulesets.recv()).await.unwrap().name, "web");
     assert_eq!(state(&client).await, v1::RulesetState::Active);
 
     for times in 1..=2 {
         assert!(
             may_remove_finalizer(client.set_ruleset_state("web", v1::RulesetState::Retired).await),
-            "asked {times} times"
+            "attempt {times}"
         );
         assert_eq!(state(&client).await, v1::RulesetState::Retired);
     }
     assert!(may_remove_finalizer(client.set_ruleset_state("never-put", v1::RulesetState::Retired).await));
     assert!(may_remove_finalizer(client.delete_corpus("incoming").await));
-    assert!(may_remove_finalizer(client.delete_corpus("incoming").await), "it is gone already");
+    assert!(may_remove_finalizer(client.delete_corpus("incoming").await), "the corpus is already deleted");
     assert_eq!(client.corpora().await.unwrap().len(), 0);
 }
 

@@ -37,7 +37,7 @@ fn servers_hold_their_shard_and_switch_on_request() {
     let mut single_shard = dataset();
     single_shard.spec.shards = 1;
     let pod = stateful_set(&settings(), &single_shard).spec.unwrap().template.spec.unwrap();
-    assert!(!args(&pod.containers[0]).contains("--cluster"), "one part needs no topology");
+    assert!(!args(&pod.containers[0]).contains("--cluster"), "a single shard needs no topology");
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn pruning_spares_versions_in_use() {
         let ours = variables.filter(|variable| variable.name.starts_with("DRAGNET_BUILD_"));
         ours.map(|variable| variable.value.unwrap()).collect::<Vec<_>>()
     };
-    assert_eq!(build_variables(&dataset), [""; 0], "nobody asked for any to go");
+    assert_eq!(build_variables(&dataset), [""; 0], "pruning is off by default");
     dataset.spec.build.get_or_insert_default().keep = Some(10);
     assert_eq!(build_variables(&dataset), ["10", "000001-aaaaaaaa,000002-bbbbbbbb"]);
 }
@@ -114,7 +114,7 @@ fn build_input_depends_only_on_the_source() {
     other.revision = Some("2".to_owned());
     assert_ne!(names::build_input(&dataset, &other), input);
     dataset.spec.replicas = 7;
-    assert_eq!(names::build_input(&dataset, &source), input, "how many servers there are is nothing to a build");
+    assert_eq!(names::build_input(&dataset, &source), input, "the number of replicas does not affect the build");
 }
 
 #[test]
@@ -123,10 +123,10 @@ fn returning_to_an_earlier_source_rebuilds() {
     let mut ids = Vec::new();
     for input in ["a", "b", "a"] {
         let id = names::build_id(&dataset, input);
-        assert_eq!(names::build_id(&dataset, input), id, "before its status is written");
+        assert_eq!(names::build_id(&dataset, input), id, "the ID is stable before the status is written");
         let build = BuildStatus { input: input.to_owned(), id: id.clone(), ..BuildStatus::default() };
         dataset.status = Some(BatchDatasetStatus { build: Some(build), ..BatchDatasetStatus::default() });
-        assert_eq!(names::build_id(&dataset, input), id, "and after it");
+        assert_eq!(names::build_id(&dataset, input), id, "the ID is stable after the status is written");
         ids.push(id);
     }
     let saved = dataset.status.take();
@@ -160,7 +160,7 @@ fn annotations_record_the_template_inputs() {
     assert_eq!(
         differ(&rendered("dragnet:2", &dataset())),
         ["dragnet.dev/template"],
-        "another operator, and nobody asked"
+        "an operator upgrade changes only the template digest"
     );
     let mut changed = dataset();
     changed.spec.keep = 5;

@@ -121,7 +121,7 @@ fn rollout_switches_canaries_then_waits_then_switches_all() {
     let done = scenario.decide();
     assert_eq!((done.serving.as_deref(), done.previous.as_deref(), done.rollout), (Some(B), Some(A), None));
     assert_eq!(done.finished.as_deref(), Some(B));
-    assert_eq!(scenario.step(), [], "and stays so");
+    assert_eq!(scenario.step(), [], "the state is stable");
 }
 
 #[test]
@@ -144,10 +144,10 @@ fn version_that_fails_verification_is_never_served() {
     assert_eq!(decision.switch, BTreeMap::new());
     assert_eq!(decision.failed.unwrap().reason, "VerificationFailed");
     assert_eq!((scenario.status.serving_version.as_deref(), scenario.phase()), (Some(A), None));
-    assert_eq!(scenario.step(), [], "it is not tried again");
+    assert_eq!(scenario.step(), [], "the version is not retried");
     scenario.servers.iter_mut().for_each(|it| it.report.as_mut().unwrap().announced = Some(C.into()));
     scenario.decide();
-    assert_eq!(scenario.status.target_version.as_deref(), Some(C), "the next version is");
+    assert_eq!(scenario.status.target_version.as_deref(), Some(C), "the next version is rolled out");
 }
 
 fn waiting() -> Scenario {
@@ -165,14 +165,14 @@ fn fails_with(scenario: &mut Scenario, reason: &str) {
     assert_eq!((scenario.phase(), scenario.status.target_version.as_deref()), (Some(Phase::RollingBack), Some(A)));
     assert_eq!(scenario.step(), []);
     assert_eq!((scenario.phase(), scenario.status.serving_version.as_deref()), (None, Some(A)));
-    assert_eq!(scenario.step(), [], "it is not tried again");
+    assert_eq!(scenario.step(), [], "the version is not retried");
 }
 
 #[test]
 fn unready_server_causes_a_rollback() {
     let mut scenario = waiting();
     scenario.servers[3].ready = false;
-    assert_eq!(scenario.step(), [], "a probe that fails once is no fault of the version");
+    assert_eq!(scenario.step(), [], "one failed probe does not fail the rollout");
     scenario.advance(29);
     assert_eq!(scenario.step(), []);
     scenario.advance(1);
@@ -192,10 +192,10 @@ fn briefly_unready_server_does_not_fail_the_rollout() {
     assert_eq!(
         (scenario.step(), scenario.phase()),
         (vec![], Some(Phase::Waiting)),
-        "twenty seconds again, and not forty"
+        "the timer restarts after the server was ready"
     );
     scenario.advance(20);
-    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Waiting)), "the others wait for it");
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Waiting)), "the other servers wait for the canary");
     scenario.servers[3].ready = true;
     assert_eq!(scenario.step(), switches(&["kv-0", "kv-1", "kv-2"], B));
 }
@@ -209,9 +209,9 @@ fn evicted_server_delays_the_rollout() {
         scenario.advance(1800);
     }
     let report = scenario.servers[3].report.take();
-    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Waiting)), "its place is empty");
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Waiting)), "the pod is missing");
     (scenario.servers[3].ready, scenario.servers[3].terminating, scenario.servers[3].report) = (true, false, report);
-    assert_eq!(scenario.step(), switches(&["kv-0", "kv-1", "kv-2"], B), "another pod is in its place");
+    assert_eq!(scenario.step(), switches(&["kv-0", "kv-1", "kv-2"], B), "the pod was replaced");
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn dead_node_delays_the_rollout() {
     assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Everywhere)));
     assert_eq!(scenario.status.bad_versions, []);
     (scenario.servers[1].ready, scenario.servers[1].report) = (true, report);
-    assert_eq!(scenario.step(), switches(&["kv-1"], B), "it has its time like the others");
+    assert_eq!(scenario.step(), switches(&["kv-1"], B), "the returned server gets the full deadline");
     scenario.decide();
     assert_eq!((scenario.phase(), scenario.status.serving_version.as_deref()), (None, Some(B)));
 }
@@ -264,7 +264,7 @@ fn previously_unready_server_counts_only_after_it_recovers() {
     assert_eq!(scenario.step(), switches(&["kv-3"], B));
     scenario.servers[3].restarts = 7;
     scenario.advance(86_400);
-    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Canary)), "it is as ill as it was");
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Canary)), "the server was already unready");
     assert_eq!(scenario.status.bad_versions, []);
 
     let mut scenario = Scenario::new(4);
@@ -303,7 +303,7 @@ fn each_replicated_shard_has_a_canary() {
     assert_eq!(first(2, 2, 25), ["kv-2", "kv-3"]);
     assert_eq!(first(3, 4, 50), ["kv-10", "kv-11", "kv-6", "kv-7", "kv-8", "kv-9"]);
     assert_eq!(first(1, 4, 25), ["kv-3"]);
-    assert_eq!(first(4, 1, 25), ["kv-3"], "to try all would be no trial");
+    assert_eq!(first(4, 1, 25), ["kv-3"], "not every server can be a canary");
     assert_eq!(first(2, 2, 100), ["kv-0", "kv-1", "kv-2", "kv-3"]);
 }
 
@@ -336,7 +336,7 @@ fn node_reboot_does_not_fail_the_rollout() {
     }
     (scenario.servers[3].restarts, scenario.servers[3].node_reboots) = (4, 0);
     scenario.step();
-    assert_eq!(scenario.status.bad_versions[0].reason, "ServerRestarted", "this one was the server's");
+    assert_eq!(scenario.status.bad_versions[0].reason, "ServerRestarted", "this restart was not a node reboot");
 }
 
 #[test]
@@ -345,9 +345,9 @@ fn version_that_crashes_the_only_server_is_marked_bad() {
     assert_eq!(scenario.step(), switches(&["kv-0"], B));
     let report = scenario.servers[0].report.take();
     scenario.servers[0].ready = false;
-    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Canary)), "it may be busy");
+    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Canary)), "the server may only be busy");
     scenario.servers[0].restarts = 2;
-    assert_eq!(scenario.step(), [], "nobody is there to be told");
+    assert_eq!(scenario.step(), [], "no server responds");
     assert_eq!(scenario.status.bad_versions[0].reason, "ServerRestarted");
     scenario.servers[0].report = report;
     assert_eq!(scenario.step(), switches(&["kv-0"], A));
@@ -357,7 +357,7 @@ fn version_that_crashes_the_only_server_is_marked_bad() {
 fn key_loss_causes_a_rollback() {
     let mut scenario = waiting();
     scenario.report(3).keys = 50;
-    assert_eq!(scenario.step(), [], "half of them may be");
+    assert_eq!(scenario.step(), [], "a loss of 50% is allowed");
     scenario.report(3).keys = 49;
     fails_with(&mut scenario, "TooFewKeys");
     assert!(scenario.status.bad_versions[0].message.contains("49 keys, but the previous version had 100"));
@@ -367,7 +367,7 @@ fn key_loss_causes_a_rollback() {
 fn read_errors_cause_a_rollback() {
     let mut scenario = waiting();
     (scenario.report(3).requests, scenario.report(3).errors) = (10_000, 10);
-    assert_eq!(scenario.step(), [], "one in a thousand may");
+    assert_eq!(scenario.step(), [], "1 error per 1,000 requests is allowed");
     scenario.report(3).errors = 11;
     fails_with(&mut scenario, "TooManyErrors");
 }
@@ -379,7 +379,7 @@ fn missed_deadline_causes_a_rollback() {
     scenario.advance(1801);
     let decision = scenario.decide();
     assert_eq!(decision.failed.unwrap().reason, "DeadlineExceeded");
-    assert_eq!(decision.rollout, None, "nobody serves it");
+    assert_eq!(decision.rollout, None, "no server needs a rollback");
 }
 
 #[test]
@@ -388,7 +388,7 @@ fn clock_set_back_does_not_extend_the_wait() {
     scenario.advance(-86_400);
     assert_eq!(scenario.step(), []);
     scenario.advance(61);
-    assert_eq!(scenario.step(), switches(&["kv-0", "kv-1", "kv-2"], B), "the day is not waited for");
+    assert_eq!(scenario.step(), switches(&["kv-0", "kv-1", "kv-2"], B), "the clock change does not extend the wait");
 }
 
 #[test]
@@ -416,7 +416,7 @@ fn pinning_an_older_version_uses_a_canary_rollout() {
     assert_eq!(scenario.step(), switches(&["kv-0"], A));
     scenario.step();
     assert_eq!(scenario.status.serving_version.as_deref(), Some(A));
-    assert_eq!(scenario.step(), [], "and stays, whatever is announced");
+    assert_eq!(scenario.step(), [], "the pin overrides the announcement");
 }
 
 #[test]
@@ -445,7 +445,7 @@ fn served_version_is_adopted_and_other_servers_are_switched_back() {
     scenario.decide();
     assert_eq!(scenario.status.serving_version.as_deref(), Some(A));
     scenario.report(2).serving = Some(B.into());
-    assert_eq!(scenario.step(), switches(&["kv-2"], A), "a new server took what is announced");
+    assert_eq!(scenario.step(), switches(&["kv-2"], A), "a new server started with the announced version");
     scenario.servers[0].report = None;
     assert_eq!(scenario.step(), []);
 }
@@ -455,7 +455,7 @@ fn new_server_does_not_serve_a_bad_version() {
     let mut scenario = Scenario::new(3);
     scenario.status.bad_versions = vec![BadVersion { version: B.into(), ..BadVersion::default() }];
     *scenario.report(2) = ServerReport::default();
-    assert_eq!(scenario.step(), [], "it has not read yet what is announced");
+    assert_eq!(scenario.step(), [], "the server has not read the announcement yet");
     scenario.report(2).announced = Some(B.into());
     assert_eq!(scenario.step(), switches(&["kv-2"], A));
     assert_eq!(scenario.step(), []);
@@ -463,7 +463,7 @@ fn new_server_does_not_serve_a_bad_version() {
     let mut scenario = Scenario::new(3);
     scenario.servers.iter_mut().for_each(|it| it.report.as_mut().unwrap().announced = Some(A.into()));
     scenario.report(2).serving = None;
-    assert_eq!(scenario.step(), [], "it takes the right one by itself");
+    assert_eq!(scenario.step(), [], "the announced version is the right one");
 }
 
 #[test]
@@ -476,11 +476,11 @@ fn dataset_recreated_during_a_rollout_converges() {
         (scenario.status.serving_version.as_deref(), scenario.status.target_version.as_deref()),
         (Some(A), Some(B))
     );
-    assert!(scenario.phase().is_some(), "what is announced is rolled out from there");
+    assert!(scenario.phase().is_some(), "the announced version is rolled out");
     let mut even = Scenario::new(2);
     even.status = BatchDatasetStatus::default();
     even.report(0).serving = Some(B.into());
-    assert_eq!(even.decide().serving.as_deref(), Some(A), "the older one of two");
+    assert_eq!(even.decide().serving.as_deref(), Some(A), "the older version wins a tie");
 }
 
 #[test]
@@ -490,7 +490,7 @@ fn new_server_serves_the_old_version_during_the_canary_phase() {
     new.pod = "kv-1".into();
     new.report = Some(ServerReport::default());
     scenario.servers[1] = new;
-    assert_eq!(scenario.step(), [], "it has not read yet what is announced");
+    assert_eq!(scenario.step(), [], "the server has not read the announcement yet");
     scenario.report(1).announced = Some(B.into());
     assert_eq!(scenario.step(), switches(&["kv-1"], A));
     scenario.advance(60);
@@ -530,7 +530,7 @@ fn rollout_does_not_complete_without_servers() {
     }
     assert_eq!((scenario.status.serving_version.as_deref(), scenario.phase()), (Some(A), None));
     scenario.servers = servers;
-    assert_eq!(scenario.step(), switches(&["kv-1"], B), "it is tried when there is somebody to try it");
+    assert_eq!(scenario.step(), switches(&["kv-1"], B), "the rollout starts once there are servers");
 }
 
 #[test]
@@ -551,6 +551,6 @@ fn pause_suspends_the_rollout_and_its_deadline() {
     scenario.advance(86_400);
     assert_eq!((scenario.step(), &scenario.status), (vec![], &before));
     (scenario.paused, scenario.spec_changed) = (false, true);
-    assert_eq!(scenario.step(), switches(&["kv-3"], B), "the day does not count");
+    assert_eq!(scenario.step(), switches(&["kv-3"], B), "paused time does not count");
     assert_eq!(scenario.status.bad_versions, []);
 }

@@ -159,7 +159,7 @@ fn last_known_membership_is_kept_without_a_leader() {
     let wait = Step::Wait { reason: reason::WAITING_FOR_PODS, message: "waiting for pod x-orchestrator-0".to_owned() };
     let actual = status_for(&observed, &plan_with(wait), None);
     assert_eq!((actual.voters, actual.term, actual.leader.as_deref()), (3, Some(7), None));
-    assert_eq!(actual.backlog_segments, None, "nobody says");
+    assert_eq!(actual.backlog_segments, None, "the backlog is unknown without a leader");
     assert_condition(&actual, QuorumHealthy, "Unknown", reason::WAITING_FOR_PODS, "waiting for pod x-orchestrator-0");
     assert_condition(&actual, Ready, "False", reason::WAITING_FOR_PODS, "waiting for pod x-orchestrator-0");
 }
@@ -297,7 +297,7 @@ fn recovery_reports_the_lost_cluster_and_the_backup() {
     assert_eq!(
         status.recovery,
         observed.resource.status.as_ref().unwrap().recovery,
-        "remembered whatever is written else"
+        "the recovery stays in the status"
     );
 }
 
@@ -308,7 +308,7 @@ fn completed_recovery_is_recorded_while_the_annotation_remains() {
     let annotations = [(RECOVER_FROM.to_owned(), "s3://b/y".to_owned())];
     observed.resource.metadata.annotations = Some(annotations.into());
     let kept = status_for(&observed, &plan_with(Step::Nothing), None);
-    assert_eq!(kept.recovered_from.as_deref(), Some("s3://b/x"), "another one is no reason to follow the first again");
+    assert_eq!(kept.recovered_from.as_deref(), Some("s3://b/x"), "a changed annotation does not repeat the first recovery");
     observed.resource.metadata.annotations = None;
     assert_eq!(status_for(&observed, &plan_with(Step::Nothing), None).recovered_from, None);
 }

@@ -145,7 +145,7 @@ fn terminating_pods_of_a_deleted_orchestrator_are_not_adopted() {
     let mut observed = sim.observe();
     observed.resource.status = None;
     observed.pods.values_mut().for_each(|pod| pod.terminating = true);
-    assert!(matches!(plan(&observed).step, Step::Wait { .. }), "its volumes may go with it");
+    assert!(matches!(plan(&observed).step, Step::Wait { .. }), "the volumes may be deleted too");
     observed.pods.values_mut().for_each(|pod| pod.terminating = false);
     assert!(matches!(plan(&observed).step, Step::RecordCluster { adopted: true, .. }));
 }
@@ -242,7 +242,7 @@ fn run_with_broken_pods(sim: &mut Simulation, template: &str) {
 fn broken_pods_are_replaced_after_the_spec_is_corrected() {
     let mut sim = Simulation::new(3);
     run_with_broken_pods(&mut sim, "t1");
-    assert_eq!(sim.history, ["set 3"], "as they are asked for they stay");
+    assert_eq!(sim.history, ["set 3"], "up-to-date pods are not replaced");
     sim.change_template("t2");
     assert_eq!(sim.run().step, Step::Nothing, "{:?}", sim.history);
     assert_eq!(sim.history[1..6], ["replace 0", "replace 1", "replace 2", "choose", "found 0"]);
@@ -269,7 +269,7 @@ fn only_unresponsive_pods_are_replaced_before_bootstrap() {
     for _ in 0..2 {
         sim.reconcile();
     }
-    assert!((0..3).all(|ordinal| sim.up(ordinal)), "they wait to be told what to be");
+    assert!((0..3).all(|ordinal| sim.up(ordinal)), "the pods are waiting for bootstrap");
     sim.pods.get_mut(&2).unwrap().unresponsive = true;
     sim.change_template("t2");
     sim.run_until("record");

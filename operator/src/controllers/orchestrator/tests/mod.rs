@@ -315,7 +315,7 @@ impl Simulation {
                 continue;
             }
             let requested = volumes::size_to_request(wanted, disk.bytes, disk.capacity);
-            assert!(requested >= disk.bytes || requested > disk.capacity, "Kubernetes refuses it");
+            assert!(requested >= disk.bytes || requested > disk.capacity, "Kubernetes would reject this request");
             (disk.bytes, disk.capacity) = (requested, if requested <= largest { requested } else { disk.capacity });
             self.history.push(format!("grow {ordinal}"));
         }
@@ -338,7 +338,7 @@ impl Simulation {
                 self.history.push("choose".to_owned());
             }
             Step::FindBackup { ordinals, from, lost_cluster_id, cluster_id } => {
-                assert!(ordinals.iter().all(|ordinal| self.up(*ordinal)), "only who answers can look");
+                assert!(ordinals.iter().all(|ordinal| self.up(*ordinal)), "only responding pods can list backups");
                 if !from.starts_with(BACKUPS) {
                     self.history.push(format!("no backup at {from}"));
                     return;
@@ -384,7 +384,7 @@ impl Simulation {
             }
             Step::AddLearner { ordinal, node_id, .. } => {
                 self.history.push(format!("learner {ordinal}"));
-                assert!(self.members.iter().all(|member| member.voter), "two learners at a time");
+                assert!(self.members.iter().all(|member| member.voter), "two learners at once");
                 let mut member = self.member(*ordinal, *node_id, false);
                 member.lag = Some(5000);
                 self.members.push(member);
@@ -392,12 +392,12 @@ impl Simulation {
             Step::Promote { node_id, ordinal } => {
                 self.history.push(format!("promote {ordinal}"));
                 let member = self.members.iter_mut().find(|member| member.node_id == *node_id).unwrap();
-                assert!(member.lag.unwrap_or(0) <= 1000, "a voter that is far behind");
+                assert!(member.lag.unwrap_or(0) <= 1000, "a lagging learner was promoted");
                 (member.voter, member.lag) = (true, Some(0));
             }
             Step::RemoveMember { node_id, name, .. } => {
                 self.history.push(format!("remove {name}"));
-                assert_ne!(*node_id, self.leader, "the leader is not removed");
+                assert_ne!(*node_id, self.leader, "the leader must not be removed");
                 self.members.retain(|member| member.node_id != *node_id);
             }
             Step::TransferLeader { to, name } => {
@@ -415,7 +415,7 @@ impl Simulation {
 
     fn assign_node_id(&mut self, ordinal: i32, cluster_id: String) -> u64 {
         let disk = self.disks.get_mut(&ordinal).unwrap();
-        assert_eq!(disk.node_id, 0, "an identity is never replaced");
+        assert_eq!(disk.node_id, 0, "a node ID must never be replaced");
         (disk.node_id, disk.cluster_id) = (self.next_id, cluster_id);
         self.next_id += 1;
         disk.node_id
@@ -455,7 +455,7 @@ impl Simulation {
                 return planned;
             }
         }
-        panic!("it goes on for ever: {:?}", self.history);
+        panic!("the simulation does not converge: {:?}", self.history);
     }
 
     fn lose_volume(&mut self, ordinal: i32) {

@@ -33,10 +33,10 @@ fn backups_can_have_separate_credentials() {
     assert_eq!(env["DRAGNET_BACKUP_DEFAULT_URL"].value.as_deref(), Some("s3://bucket/backups"));
     assert!(!env.keys().any(|name| name.starts_with("DRAGNET_BACKUP_STORAGE")), "{env:?}");
     let (_, elsewhere) = render(serde_json::json!({ "url": "s3://bucket/others" }));
-    assert_ne!(without, elsewhere, "members are to know the new place");
+    assert_ne!(without, elsewhere, "members need the new backup URL");
     let (_, rarer) =
         render(serde_json::json!({ "url": "s3://bucket/backups", "interval": "12h", "keep": 3, "logMib": 9 }));
-    assert_eq!(without, rarer, "when one is taken is the operator's business");
+    assert_eq!(without, rarer, "the schedule does not affect the pods");
 
     let own = serde_json::json!({ "endpoint": "https://s3.elsewhere", "credentialsSecret": { "name": "others" } });
     let (env, with) = render(serde_json::json!({ "url": "s3://other/backups", "credentials": own }));
@@ -48,7 +48,7 @@ fn backups_can_have_separate_credentials() {
     assert_eq!((own.name.as_str(), own.key.as_str()), ("others", "AWS_ACCESS_KEY_ID"));
     assert_eq!(secret("AWS_ACCESS_KEY_ID").name, "keys");
     assert_eq!(value("AWS_REGION"), Some("eu"));
-    assert_ne!(with, without, "a person asked for it, so pods are replaced");
+    assert_ne!(with, without, "a spec change replaces the pods");
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn retention_is_set_only_if_the_spec_has_it() {
     let (after, requested) =
         render(serde_json::json!({ "storage": { "url": "s3://bucket/x" }, "forgetAfter": "720h" }));
     assert_eq!((never, after.as_deref()), (None, Some("2592000")));
-    assert_ne!(before, requested, "a person asked for it, so pods are replaced");
+    assert_ne!(before, requested, "a spec change replaces the pods");
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn nodes_can_be_drained_before_bootstrap() {
     };
     assert_eq!(policy(&orchestrator).as_deref(), Some("AlwaysAllow"));
     orchestrator.status.get_or_insert_default().founded = true;
-    assert_eq!(policy(&orchestrator), None, "who is not ready may be what a majority waits for");
+    assert_eq!(policy(&orchestrator), None, "an unready pod may be needed for a quorum");
 }
 
 #[test]

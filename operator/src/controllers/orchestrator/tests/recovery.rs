@@ -143,7 +143,7 @@ fn request_for_a_missing_backup_deletes_nothing() {
             sim.reconcile();
         }
         assert!(sim.history.iter().all(|done| *done == format!("no backup at {typo}")), "{:?}", sim.history);
-        assert!(!sim.history.is_empty() && sim.disks[&2].node_id != 0, "the survivor is there");
+        assert!(!sim.history.is_empty() && sim.disks[&2].node_id != 0, "the surviving volume is kept");
         // Removing the annotation leaves no trace, and a corrected one is followed.
         sim.annotate(None);
         sim.history.clear();
@@ -208,7 +208,7 @@ fn repeated_request_recovers_again() {
     sim.annotate(Some(BACKUPS));
     assert_eq!(sim.run().step, Step::Nothing, "{:?}", sim.history);
     assert_eq!((sim.bootstraps, sim.voter_ordinals()), (3, [0, 1, 2].into()));
-    assert_ne!(sim.status().cluster_id, second, "it is another one");
+    assert_ne!(sim.status().cluster_id, second, "the recovered cluster has a new ID");
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn restart_is_not_a_quorum_loss_but_a_long_outage_is() {
             waited += 1;
             assert!(waited < 30, "{planned:?}");
         }
-        assert!(waited > 0, "{members}: they were never away");
+        assert!(waited > 0, "{members}: the pods were never down");
         sim.now += SignedDuration::from_hours(1);
         sim.pods.values_mut().for_each(|pod| pod.unresponsive = true);
         sim.leader = 0;

@@ -54,7 +54,7 @@ fn a_member_that_never_catches_up_is_replaced_first() {
     lag(&mut sim, u64::MAX);
     sim.change_template("t2");
     sim.run();
-    assert_eq!(sim.history, ["replace 1"], "what was asked for may be what it wants");
+    assert_eq!(sim.history, ["replace 1"], "the new template may fix the member");
     lag(&mut sim, 0);
     assert_eq!(sim.run().step, Step::Nothing);
 }
@@ -111,7 +111,7 @@ fn no_pod_is_replaced_while_the_new_template_is_rejected() {
     let promote = Step::Promote { ordinal: 2, node_id: 3 };
     let template = rejected("apply StatefulSet x-orchestrator");
     assert!(must_wait(&replace, &template));
-    assert!(!must_wait(&promote, &template), "members are looked after");
+    assert!(!must_wait(&promote, &template), "membership changes continue");
     assert!(!must_wait(&replace, &rejected("expand volume data-x (spec.volume.size)")));
 }
 
@@ -140,7 +140,7 @@ fn queued_cluster_can_be_scaled() {
     sim.resource.spec.replicas = 3;
     assert!(sim.run().roll.is_some_and(|roll| roll.staged));
     assert_eq!((sim.voter_ordinals(), sim.set.as_ref().unwrap().replicas), ([0, 1, 2].into(), 3));
-    assert!(sim.pods.values().all(|pod| pod.template == "t1"), "pods are as they were");
+    assert!(sim.pods.values().all(|pod| pod.template == "t1"), "no pod was replaced");
 }
 
 /// Returns a cluster whose pods have an older operator's template.
@@ -245,7 +245,7 @@ fn update_ends_when_the_last_pod_is_healthy() {
             rounds += 1;
             assert!(rounds < 60, "{:?}", sim.history);
         }
-        assert!(finishing_rounds > 0, "{members}: the last pod was never away");
+        assert!(finishing_rounds > 0, "{members}: the last pod was never down");
         assert!((0..members).all(|ordinal| sim.up(ordinal)), "{:?}", sim.history);
     }
 }
@@ -254,7 +254,7 @@ fn update_ends_when_the_last_pod_is_healthy() {
 fn requested_restart_is_not_queued() {
     let mut sim = Simulation::settled(3);
     (sim.template, sim.may_upgrade) = ("2".to_owned(), false);
-    assert!(plan(&sim.observe()).roll.unwrap().staged, "only the operator is another one");
+    assert!(plan(&sim.observe()).roll.unwrap().staged, "only the operator changed");
     sim.status().restarted = Some("now".to_owned());
     assert!(!plan(&sim.observe()).roll.unwrap().staged);
     assert_eq!(sim.run().step, Step::Nothing);

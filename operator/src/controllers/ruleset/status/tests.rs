@@ -125,7 +125,7 @@ fn complete_requires_results_for_the_current_version() {
     let stale = Scenario::hunting(vec![hunt("a", 1, 100, 0)]);
     assert!(
         stale.conditions().ends_with("Complete-Unknown"),
-        "the version before says nothing: {}",
+        "results of the previous version do not count: {}",
         stale.conditions()
     );
     let running = Scenario::hunting(vec![hunt("a", 2, 100, 0), hunt("b", 2, 100, 1)]);
@@ -160,7 +160,7 @@ fn failed_rules_are_named() {
 fn incomplete_corpora_are_listed_first_when_truncated() {
     let hunts = (0..300).map(|number| hunt(&format!("c{number:03}"), 2, 100, if number < 290 { 0 } else { 10 }));
     let (status, _) = Scenario::hunting(hunts.collect()).evaluate();
-    assert_eq!((status.files_owed, status.files_done, status.findings), (100, 29_900, 900), "all of them count");
+    assert_eq!((status.files_owed, status.files_done, status.findings), (100, 29_900, 900), "totals include all corpora");
     assert_eq!(status.corpora.len(), MAX_CORPORA);
     let names: Vec<_> = status.corpora.iter().map(|it| it.name.as_str()).take(11).collect();
     assert_eq!((names[0], names[9], names[10]), ("c290", "c299", "c000"));
@@ -172,7 +172,7 @@ fn declared_corpus_prevents_completion() {
     scenario.declared.insert("b".to_owned());
     assert!(scenario.conditions().ends_with("Complete-Listing"), "{}", scenario.conditions());
     scenario.spec.corpora = vec!["a".to_owned()];
-    assert!(scenario.conditions().ends_with("Complete+AsExpected"), "it does not hunt in b");
+    assert!(scenario.conditions().ends_with("Complete+AsExpected"), "b is not selected");
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn hunt_proves_that_its_corpus_exists() {
     scenario.spec.corpora = vec!["b".to_owned()];
     assert!(
         scenario.conditions().ends_with("Complete+AsExpected"),
-        "nor is one that the spec names: {}",
+        "a corpus in the spec is not reported as missing: {}",
         scenario.conditions()
     );
 }
@@ -200,7 +200,7 @@ fn complete_requires_a_hunt_in_every_selected_corpus() {
     assert!(widened.conditions().ends_with("Complete-Listing"), "{}", widened.conditions());
     assert!(widened.message(Complete).contains("hunt in corpus b"), "{}", widened.message(Complete));
     widened.spec.corpora.clear();
-    assert!(widened.conditions().ends_with("Complete-Listing"), "all of them are no fewer: {}", widened.conditions());
+    assert!(widened.conditions().ends_with("Complete-Listing"), "an empty list selects all corpora: {}", widened.conditions());
 
     let reported = Scenario::hunting(vec![hunt("a", 2, 100, 0), hunt("b", 2, 10, 8)]);
     assert!(reported.conditions().ends_with("Complete-Scanning"), "{}", reported.conditions());
@@ -278,7 +278,7 @@ fn unreachable_cluster_is_reported_and_not_complete() {
     let expected = "Ready-OrchestratorUnreachable Progressing+Unknown Degraded+OrchestratorUnreachable Paused-AsExpected \
                     RulesValid+AsExpected Complete-OrchestratorUnreachable";
     assert_eq!(offline.conditions(), expected);
-    assert_eq!((offline.evaluate().0.version, offline.evaluate().0.findings), (Some(2), 9), "what was known stays");
+    assert_eq!((offline.evaluate().0.version, offline.evaluate().0.findings), (Some(2), 9), "the last counts are kept");
 }
 
 #[test]
@@ -290,17 +290,17 @@ fn previous_status_is_kept_until_hunts_are_reported() {
     let (status, updates) = scenario.evaluate();
     assert_eq!(status, reported);
     let updated: Vec<_> = updates.iter().map(|it| it.condition).collect();
-    assert_eq!(updated, [Paused, RulesValid], "the other conditions stay as they are");
+    assert_eq!(updated, [Paused, RulesValid], "the other conditions are unchanged");
 
     scenario.before.observed_generation = Some(3);
     assert_eq!(scenario.evaluate().0.findings, 3);
     assert!(
         scenario.conditions().ends_with("Complete-Unknown"),
-        "another spec was complete: {}",
+        "completeness of an earlier spec does not count: {}",
         scenario.conditions()
     );
     scenario.ruleset = Some(ruleset(3));
-    assert_eq!(scenario.evaluate().0.findings, 0, "those were of the version before");
+    assert_eq!(scenario.evaluate().0.findings, 0, "counts of the previous version are dropped");
 }
 
 #[test]

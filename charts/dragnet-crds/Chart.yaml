@@ -1,6 +1,6 @@
 apiVersion: v2
 name: dragnet-crds
-description: The custom resources of Dragnet; a chart of its own, so that they are upgraded with it and outlive it
+description: Dragnet's CRDs, in a separate chart so that Helm upgrades them and they outlive the operator
 type: application
 version: 0.1.0
 appVersion: 0.1.0

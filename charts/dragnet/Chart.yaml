@@ -1,13 +1,13 @@
 apiVersion: v2
 name: dragnet
-description: The operator of Dragnet, which keeps every stored file under examination with YARA
+description: Kubernetes operator for Dragnet, which scans stored files with YARA continuously and retroactively
 type: application
 version: 0.1.0
 appVersion: 0.1.0
-# What the custom resources' rules need of CEL, and the label `pod-index` of a StatefulSet's pods.
+# Needed for the CEL functions in the CRDs and for the `pod-index` label of StatefulSet pods.
 kubeVersion: ">=1.33.0-0"
 keywords: [yara, malware, threat-hunting, operator]
-# `charts/dragnet-crds` is a link to the chart beside this one, so that a checkout is complete and `helm package` makes it so.
+# `charts/dragnet-crds` is a symlink to the sibling chart, so a checkout needs no `helm dependency build`.
 dependencies:
   - name: dragnet-crds
     version: 0.1.0
@@ -24,24 +24,24 @@ annotations:
       version: v1alpha1
       name: orchestrators.dragnet.dev
       displayName: Orchestrator
-      description: A replicated control plane that knows which file is owed which rules
+      description: A Raft cluster that tracks pending scans and assigns them to workers
     - kind: ScanWorker
       version: v1alpha1
       name: scanworkers.dragnet.dev
       displayName: Scan worker
-      description: Pods that scan, scaled by what is owed
+      description: A pool of scan workers that can scale with the backlog
     - kind: BatchDataset
       version: v1alpha1
       name: batchdatasets.dragnet.dev
       displayName: Batch dataset
-      description: Keys and values built in versions and served over the Redis protocol
+      description: Versioned key-value data, built in batches and served over the Redis protocol
     - kind: Corpus
       version: v1alpha1
       name: corpora.dragnet.dev
       displayName: Corpus
-      description: Files in object storage that are under examination
+      description: A set of files in object storage that is scanned continuously
     - kind: YaraRuleset
       version: v1alpha1
       name: yararulesets.dragnet.dev
       displayName: YARA ruleset
-      description: What to look for, in versions
+      description: A versioned set of YARA rules

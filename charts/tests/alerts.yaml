@@ -1,10 +1,10 @@
-# When each alert of charts/dragnet/files/alerts.yaml fires, in whose words, and when it does not; told to Prometheus' own
-# `promtool test rules`. Labels are those that a scrape by the chart's PodMonitors leaves: the target's namespace and pod, the component and
-# instance of the pod's labels, and of the operator's metrics their own `namespace`, because its monitor honours it.
+# Unit tests of charts/dragnet/files/alerts.yaml for `promtool test rules`: when each alert fires, with which text, and when it does not.
+# Series have the labels that the chart's PodMonitors produce: the target's namespace and pod, and the pod's component and instance.
+# The operator's metrics keep their own `namespace`, because its PodMonitor sets honorLabels.
 rule_files: [../dragnet/files/alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: no member leads, and elsewhere one does
+  - name: one cluster has no leader, and another has one
     interval: 1m
     input_series:
       - {series: 'dragnet_orchestrator_leading{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0"}', values: 1x4 0x20}
@@ -19,7 +19,7 @@ tests:
           - exp_labels: {severity: critical, namespace: red, app_kubernetes_io_instance: main}
             exp_annotations: {summary: "red/main has no leader: no jobs are assigned and no results are committed"}
 
-  - name: a quorum is lost in one of two namespaces in which an Orchestrator has that name
+  - name: one of two Orchestrators with the same name loses its quorum
     interval: 1m
     input_series:
       - {series: 'dragnet_operator_resource_condition{kind="Orchestrator",namespace="red",name="main",type="QuorumHealthy",pod="dragnet-operator-a"}', values: 1x4 0x20}
@@ -48,7 +48,7 @@ tests:
           - exp_labels: {severity: warning, kind: ScanWorker, namespace: red, name: main}
             exp_annotations: {summary: "ScanWorker red/main is degraded; see its Degraded condition"}
 
-  - name: a resource is deleted, and nobody is woken for it any more
+  - name: alerts stop when a resource is deleted
     interval: 1m
     input_series:
       - {series: 'dragnet_operator_resource_condition{kind="Orchestrator",namespace="red",name="main",type="QuorumHealthy"}', values: 0x10 stale}
@@ -60,7 +60,7 @@ tests:
             exp_annotations: {summary: "red/main has had no healthy quorum for 2 minutes"}
       - {alertname: DragnetQuorumLost, eval_time: 12m, exp_alerts: []}
 
-  - name: a member does not answer; followers know of none
+  - name: a member is unresponsive, which only the leader reports
     interval: 1m
     input_series:
       - {series: 'dragnet_orchestrator_silent_members{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0"}', values: 0x4 1x30}
@@ -73,7 +73,7 @@ tests:
           - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main}
             exp_annotations: {summary: "1 members of red/main do not respond to the leader"}
 
-  - name: decisions take more than a second in red, and milliseconds in blue
+  - name: commits take over a second in red, and milliseconds in blue
     interval: 1m
     input_series:
       - {series: 'dragnet_orchestrator_proposal_seconds_bucket{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",le="1.0"}', values: 0+10x40}
@@ -89,7 +89,7 @@ tests:
           - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main}
             exp_annotations: {summary: "Raft commits of red/main take 1.988s at the 99th percentile"}
 
-  - name: one member takes no snapshot, one does, one has little to take
+  - name: one member takes no snapshots, one does, and one has a small log
     interval: 1m
     input_series:
       - {series: 'dragnet_orchestrator_applied_entries_total{namespace="red",pod="main-orchestrator-0"}', values: 0+100x180}
@@ -106,7 +106,7 @@ tests:
           - exp_labels: {severity: warning, namespace: red, pod: main-orchestrator-0}
             exp_annotations: {summary: "red/main-orchestrator-0 has taken no snapshot for 2 hours, and its log is growing"}
 
-  - name: a backup fails once, and six hours later that is history
+  - name: a backup fails once, and the alert clears after 6 hours
     interval: 1m
     input_series:
       - {series: 'dragnet_orchestrator_backups_total{namespace="red",pod="main-orchestrator-0",outcome="failed"}', values: 0x10 1x500}
@@ -120,7 +120,7 @@ tests:
             exp_annotations: {summary: "red/main-orchestrator-0 could not write a backup to object storage"}
       - {alertname: DragnetBackupsFailing, eval_time: 400m, exp_alerts: []}
 
-  - name: volumes fill up, and one of somebody else's
+  - name: Dragnet's volumes and an unrelated one fill up
     interval: 1m
     input_series:
       - {series: 'kubelet_volume_stats_available_bytes{namespace="red",persistentvolumeclaim="data-main-orchestrator-0"}', values: 5x30}
@@ -137,7 +137,7 @@ tests:
           - exp_labels: {severity: warning, namespace: red, persistentvolumeclaim: data-main-orchestrator-0}
             exp_annotations: {summary: "Volume red/data-main-orchestrator-0 has 5% left"}
 
-  - name: scans are owed in red, where no worker is, and in blue, where one is that stands still
+  - name: scans are pending in red without workers, and in blue with a stalled worker
     interval: 1m
     input_series:
       - {series: 'dragnet_orchestrator_backlog_segments{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",class="sweep"}', values: 7x60}
@@ -159,7 +159,7 @@ tests:
           - exp_labels: {severity: warning, namespace: blue}
             exp_annotations: {summary: "Files are pending in blue and none was scanned in 30 minutes"}
 
-  - name: scanners crash in red, where files get no answer, and all is well in blue
+  - name: scanners crash and files fail in red, and blue is healthy
     interval: 1m
     input_series:
       - {series: 'dragnet_worker_scanner_restarts_total{namespace="red",app_kubernetes_io_instance="main",pod="a",reason="crashed"}', values: 0+12x90}
@@ -202,7 +202,7 @@ tests:
           - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main}
             exp_annotations: {summary: "red/main has missing or corrupt objects in its storage"}
 
-  - name: a segment is given up, and an hour later that is history
+  - name: a segment is abandoned, and the alert clears after an hour
     interval: 1m
     input_series:
       - {series: 'dragnet_orchestrator_abandoned_segments_total{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0"}', values: 0x10 1x100}
@@ -216,7 +216,7 @@ tests:
             exp_annotations: {summary: "red/main abandoned segments: their files were not scanned"}
       - {alertname: DragnetFilesAbandoned, eval_time: 80m, exp_alerts: []}
 
-  - name: one server of a dataset serves nothing, and cannot take a version over
+  - name: one dataset server serves nothing and fails to prepare a version
     interval: 1m
     input_series:
       - {series: 'dragnet_kv_dataset_up{namespace="red",pod="known-kv-0",dataset="known"}', values: 0x40}
@@ -237,7 +237,7 @@ tests:
           - exp_labels: {severity: warning, namespace: red, pod: known-kv-0, dataset: known, kind: storage}
             exp_annotations: {summary: "red/known-kv-0 cannot load a version of dataset known (storage)"}
 
-  - name: a check finds a rule that was left out
+  - name: the self-check finds a prefilter false negative
     interval: 1m
     input_series:
       - {series: 'dragnet_worker_wrong_proofs_total{namespace="red",app_kubernetes_io_instance="scan",pod="scan-1"}', values: 0x10 1x60}
@@ -249,7 +249,7 @@ tests:
           - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: scan}
             exp_annotations: {summary: "Workers of red/scan had a prefilter false negative: a matching rule was skipped"}
 
-  - name: of two operators one leads, then none
+  - name: one of two operators is the leader, and then neither
     interval: 1m
     input_series:
       - {series: 'dragnet_operator_is_leader{namespace="dragnet-system",pod="dragnet-operator-a"}', values: 1x10 0x30}
@@ -262,7 +262,7 @@ tests:
           - exp_labels: {severity: warning}
             exp_annotations: {summary: "The operator has no leader: workloads keep running, but nothing is reconciled"}
 
-  - name: nothing tells of an operator at all
+  - name: the operator exports no metrics
     interval: 1m
     input_series: []
     alert_rule_test:
@@ -272,7 +272,7 @@ tests:
           - exp_labels: {severity: warning}
             exp_annotations: {summary: "The operator has no leader: workloads keep running, but nothing is reconciled"}
 
-  - name: looks at corpora fail, those at rulesets now and then
+  - name: corpus reconciles fail persistently, and ruleset reconciles occasionally
     interval: 1m
     input_series:
       - {series: 'dragnet_operator_reconcile_errors_total{namespace="dragnet-system",pod="dragnet-operator-a",kind="Corpus"}', values: 0+6x60}

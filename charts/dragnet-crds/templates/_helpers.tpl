@@ -1,4 +1,4 @@
-{{/* The whole of `metadata` but the name. */}}
+{{/* Renders all of `metadata` except the name. */}}
 {{- define "dragnet-crds.metadata" -}}
 labels:
   app.kubernetes.io/name: dragnet

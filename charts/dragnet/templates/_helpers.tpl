@@ -2,7 +2,7 @@
 {{- default .Chart.Name .Values.nameOverride | trunc 40 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* `dragnet-operator` for a release called dragnet. Short enough for what is added to it: at most `-webhook-issuer`. */}}
+{{/* Base name of all objects: `dragnet-operator` for the release dragnet. Leaves room for the longest suffix, `-webhook-issuer`. */}}
 {{- define "dragnet.fullname" -}}
 {{- $name := include "dragnet.name" . -}}
 {{- if .Values.fullnameOverride -}}
@@ -36,13 +36,13 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 
-{{/* Ours, and those of (list . labels-to-add), of which none can replace one of ours: selectors and policies rely on them. */}}
+{{/* Merges the chart's labels with those in (list . extra-labels). The chart's take precedence, because selectors and policies rely on them. */}}
 {{- define "dragnet.labels" -}}
 {{- $root := index . 0 -}}
 {{- toYaml (merge (include "dragnet.ownLabels" $root | fromYaml) (index . 1) $root.Values.commonLabels) -}}
 {{- end -}}
 
-{{/* The whole of `metadata` but the name: (list . annotations-to-add labels-to-add). */}}
+{{/* Renders all of `metadata` except the name. Takes (list . extra-annotations extra-labels). */}}
 {{- define "dragnet.metadata" -}}
 {{- $root := index . 0 -}}
 labels:
@@ -64,7 +64,7 @@ annotations:
 {{- end -}}
 {{- end -}}
 
-{{/* There pods have the users and groups that their namespace was given, and others are refused. */}}
+{{/* OpenShift assigns user and group IDs per namespace, and rejects pods that request others. */}}
 {{- define "dragnet.isOpenshift" -}}
 {{- if eq (toString .Values.openshift) "auto" -}}
 {{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" -}}true{{- end -}}
@@ -111,8 +111,8 @@ built-in role cluster-admin shows, it assumes the binding of releases that had n
 {{- toYaml $context -}}
 {{- end -}}
 
-{{/* That of the values, narrowed to nodes that the image is for. A pod needs one of the terms only, so each says it.
-Where nobody names them, amd64 is preferred and not required: the image may have been built for another. */}}
+{{/* The `affinity` value, restricted to the image's architectures. Terms are alternatives, so each gets the requirement.
+Without `image.architectures`, amd64 is only preferred, because the image may have been built for another architecture. */}}
 {{- define "dragnet.affinity" -}}
 {{- $affinity := deepCopy .Values.affinity -}}
 {{- with .Values.image.architectures -}}
@@ -155,7 +155,7 @@ Where nobody names them, amd64 is preferred and not required: the image may have
 {{- if and .Values.webhook.enabled (eq .Values.webhook.certificate "own") -}}true{{- end -}}
 {{- end -}}
 
-{{/* A Secret that others fill, whose files the operator reads. */}}
+{{/* Whether the operator mounts its webhook certificate from a Secret that another tool manages. */}}
 {{- define "dragnet.mountsCertificate" -}}
 {{- if and .Values.webhook.enabled (ne .Values.webhook.certificate "own") -}}true{{- end -}}
 {{- end -}}
@@ -164,7 +164,7 @@ Where nobody names them, amd64 is preferred and not required: the image may have
 {{- if and .Values.webhook.enabled (eq .Values.webhook.certificate "certManager") -}}true{{- end -}}
 {{- end -}}
 
-{{/* Names of the kinds in the API, each once. */}}
+{{/* Plural resource names of the CRDs, for RBAC rules. */}}
 {{- define "dragnet.platformResources" -}}
 [orchestrators, scanworkers, batchdatasets]
 {{- end -}}

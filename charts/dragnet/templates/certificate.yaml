@@ -40,7 +40,7 @@ spec:
 {{- end }}
 {{- with .Values.authority.issuerRef }}
 ---
-# An authority that cert-manager vouches for. The key stays, so that who is vouched for by it is understood also after a renewal.
+# A CA issued by cert-manager. Renewals keep its key, so that existing certificates stay valid.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:

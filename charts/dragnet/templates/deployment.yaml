@@ -10,7 +10,7 @@ spec:
     type: RollingUpdate
     rollingUpdate:
       {{- if .Values.webhook.hostNetwork }}
-      # Two cannot have the same ports of one node.
+      # Two pods on one node cannot use the same host ports.
       maxSurge: 0
       maxUnavailable: 1
       {{- else }}
@@ -24,7 +24,7 @@ spec:
     metadata:
       labels:
         {{- include "dragnet.labels" (list . .Values.podLabels) | nindent 8 }}
-      # Cluster Autoscaler keeps nodes for the sake of volumes on their disks, unless it is told that nothing is lost with them.
+      # Cluster Autoscaler does not remove a node with local volumes unless they are marked as safe to evict.
       {{- $dispensable := dict "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "tmp" }}
       annotations:
         {{- toYaml (merge (dict) .Values.podAnnotations .Values.commonAnnotations $dispensable) | nindent 8 }}
@@ -156,7 +156,7 @@ spec:
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-          # `kubectl describe pod` says why the last one ended.
+          # Lets `kubectl describe pod` show why the container exited.
           terminationMessagePolicy: FallbackToLogsOnError
           ports:
             - name: http

@@ -3,7 +3,7 @@
 {{- $labels := dict "app.kubernetes.io/part-of" "dragnet" "app.kubernetes.io/managed-by" "dragnet-operator" }}
 {{- range $namespace := default .Values.watchNamespaces .Values.networkPolicy.operandNamespaces }}
 ---
-# Nothing in, nothing out, for every pod that the operator makes in {{ $namespace }}; the policies below allow what each needs.
+# Denies all traffic to and from the managed pods in {{ $namespace }}. The policies below allow what each component needs.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -29,7 +29,7 @@ spec:
       app.kubernetes.io/component: orchestrator
   policyTypes: [Ingress, Egress]
   ingress:
-    # Other members, workers, the operator, and people with the command line.
+    # Other members, workers, the operator and CLI users.
     - ports:
         - port: 7601
           protocol: TCP
@@ -117,7 +117,7 @@ spec:
         {{- with $root.Values.networkPolicy.clientsFrom }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-    # Metrics and the operator's instructions share a port; instructions need a token.
+    # Metrics and the admin API share a port. The admin API requires a token.
     - ports:
         - port: 9121
           protocol: TCP
@@ -160,7 +160,7 @@ spec:
       {{- include "dragnet.selectorLabels" . | nindent 6 }}
 {{- end -}}
 
-{{/* (list root port). Nothing where nobody may ask: a rule without `from` is for everybody. */}}
+{{/* Takes (list root port). Renders nothing without peers, because a rule without `from` allows all traffic. */}}
 {{- define "dragnet.ingressForMetrics" -}}
 {{- $port := index . 1 -}}
 {{- with (index . 0).Values.networkPolicy.metricsFrom -}}
@@ -184,7 +184,7 @@ spec:
     - ipBlock: {cidr: {{ . | quote }}}
     {{- end }}
   {{- end }}
-# Where EKS Pod Identity gives a ServiceAccount its keys.
+# The EKS Pod Identity agent, which issues credentials for ServiceAccounts.
 - ports:
     - port: 80
       protocol: TCP
@@ -192,7 +192,7 @@ spec:
     - ipBlock: {cidr: 169.254.170.23/32}
     - ipBlock: {cidr: "fd00:ec2::23/128"}
 {{- if include "dragnet.isGke" . }}
-# Where GKE does. Elsewhere the second address is that of the node's own keys, which are none of a pod's business.
+# The GKE metadata server. On other clouds the second address serves the node's credentials, which pods must not reach.
 - ports:
     - port: 988
       protocol: TCP

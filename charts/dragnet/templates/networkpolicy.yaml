@@ -1,6 +1,6 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $name := include "dragnet.fullname" . }}
-# Nothing in, nothing out, for every pod of this release; the policies below allow what is needed. Policies add up.
+# Denies all traffic to and from the pods of this release. Policies are additive, and those below allow what is needed.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -27,7 +27,7 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     {{- if .Values.webhook.enabled }}
-    # The API server calls the webhook from addresses that no selector knows.
+    # The API server calls the webhook from addresses that no pod selector matches.
     - ports:
         - port: {{ .Values.webhook.port }}
           protocol: TCP
@@ -51,7 +51,7 @@ spec:
         {{- end }}
   egress:
     {{- include "dragnet.egressToDns" . | nindent 4 }}
-    # The API server, which is no pod.
+    # The API server, which pod selectors do not match.
     - ports:
         {{- range .Values.networkPolicy.apiServer.ports }}
         - port: {{ . }}
@@ -63,7 +63,7 @@ spec:
         - ipBlock: {cidr: {{ . | quote }}}
         {{- end }}
       {{- end }}
-    # Orchestrators, and the admin side of datasets' servers, wherever they run.
+    # Orchestrators and the admin API of dataset servers, in any namespace.
     - ports:
         - port: 7601
           protocol: TCP
@@ -104,7 +104,7 @@ spec:
 {{- end }}
 
 {{- define "dragnet.egressToDns" -}}
-# Names: cluster DNS may listen on a node's address, so no selector here either. OpenShift's pods for it listen on 5353.
+# DNS. It may listen on a node's address, so there is no selector. OpenShift's DNS pods listen on 5353.
 - ports:
     - port: 53
       protocol: UDP

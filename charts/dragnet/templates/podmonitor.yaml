@@ -16,10 +16,10 @@ spec:
       {{- with include "dragnet.scraping" . | trim }}
       {{- . | nindent 6 }}
       {{- end }}
-      # The operator speaks of resources, and of their `namespace`. Without this Prometheus would put the operator's own in its place.
+      # The operator's metrics carry each resource's `namespace`, which Prometheus would otherwise replace with the operator's.
       honorLabels: true
 ---
-# What the operator makes: all of it serves its metrics at /metrics of a port with this name.
+# All managed pods serve /metrics on a port with the same name.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

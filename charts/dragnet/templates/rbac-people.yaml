@@ -3,7 +3,7 @@
 {{- $toView := dict "rbac.authorization.k8s.io/aggregate-to-view" "true" "rbac.authorization.k8s.io/aggregate-to-edit" "true" "rbac.authorization.k8s.io/aggregate-to-admin" "true" }}
 {{- $toEdit := dict "rbac.authorization.k8s.io/aggregate-to-edit" "true" "rbac.authorization.k8s.io/aggregate-to-admin" "true" }}
 {{- $toAdmin := dict "rbac.authorization.k8s.io/aggregate-to-admin" "true" }}
-# Whoever may view a namespace sees what Dragnet does in it.
+# Users with the `view` role can read all Dragnet resources in the namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -17,7 +17,7 @@ rules:
   {{- nindent 2 . }}
   {{- end }}
 ---
-# Whoever may edit it says what to look for, and where.
+# Users with the `edit` role manage corpora and rulesets.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -31,7 +31,7 @@ rules:
   {{- nindent 2 . }}
   {{- end }}
 ---
-# Whoever administers it runs the machinery: these kinds name images, Secrets and volumes.
+# Users with the `admin` role manage the infrastructure. These kinds refer to images, Secrets and volumes.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -50,7 +50,7 @@ rules:
 {{- end }}
 {{- if include "dragnet.hasLoginRole" . }}
 ---
-# Allows requesting a certificate, as `dragnet login` does. The operator chooses its role by the other rights of the user.
+# Allows requesting a certificate, as `dragnet login` does. The operator derives its role from the user's other permissions.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -77,7 +77,7 @@ subjects:
 {{- end }}
 {{- end }}
 
-{{/* (list root secrets). In an installation for some namespaces, whoever may read such a Secret has that role. */}}
+{{/* Takes (list root secrets). With `watchNamespaces`, permission to read one of these Secrets grants its Dragnet role. */}}
 {{- define "dragnet.certificateOf" -}}
 {{- if (index . 0).Values.watchNamespaces -}}
 - apiGroups: [""]

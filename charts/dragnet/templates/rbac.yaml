@@ -29,7 +29,7 @@ subjects:
 {{- end }}
 {{- if or (not .Values.watchNamespaces) (include "dragnet.usesOwnCertificate" .) }}
 ---
-# {{ if .Values.watchNamespaces }}What lies in no namespace. The rest is in a Role in each watched namespace.{{ else }}In all namespaces. With `watchNamespaces` these are Roles there.{{ end }}
+# {{ if .Values.watchNamespaces }}Cluster-scoped permissions. The rest are in a Role in each watched namespace.{{ else }}Permissions in all namespaces. With `watchNamespaces`, they become one Role per namespace.{{ end }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -40,7 +40,7 @@ rules:
   {{- include "dragnet.operatorRules" . | nindent 2 }}
   {{- end }}
   {{- if include "dragnet.usesOwnCertificate" . }}
-  # To tell the API server which certificate the webhook has.
+  # To inject the webhook's CA bundle.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [validatingwebhookconfigurations]
     resourceNames: [{{ $name }}]
@@ -61,7 +61,7 @@ subjects:
 {{- end }}
 {{- if not .Values.watchNamespaces }}
 ---
-# People get certificates from the operator. The API server says who they are, and what they may do.
+# To sign user certificates. The API server authenticates the user and reports their permissions.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -95,7 +95,7 @@ subjects:
   {{- include "dragnet.operatorSubject" . | nindent 2 }}
 {{- end }}
 ---
-# What the operator keeps for itself, beside its pods.
+# Permissions in the operator's own namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -103,7 +103,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   {{- include "dragnet.metadata" (list . dict dict) | nindent 2 }}
 rules:
-  # Who leads. Creating and listing cannot be limited to a name.
+  # Leader election. `create` and `list` cannot be limited by name.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create, list, watch]
@@ -114,7 +114,7 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  # The authority that vouches for members, workers and people, and the webhook's certificate; shared by all operator pods.
+  # The CA for members, workers and users, and the webhook's certificate. All operator replicas share them.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [create]
@@ -144,7 +144,7 @@ subjects:
 {{- end -}}
 
 {{- define "dragnet.operatorRules" -}}
-# Dragnet's own kinds: what is wanted, what is, and finalizers.
+# Dragnet's resources: specs, statuses and finalizers.
 - apiGroups: [dragnet.dev]
   resources: {{ include "dragnet.allResources" . }}
   verbs: [get, list, watch, patch]
@@ -154,7 +154,7 @@ subjects:
 - apiGroups: [dragnet.dev]
   resources: [orchestrators/finalizers, scanworkers/finalizers, batchdatasets/finalizers, corpora/finalizers, yararulesets/finalizers]
   verbs: [update]
-# What the operator makes of them.
+# The objects that the operator creates for them.
 - apiGroups: [apps]
   resources: [statefulsets, deployments]
   verbs: [get, list, watch, create, patch, delete]
@@ -170,27 +170,27 @@ subjects:
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
   verbs: [get, create, patch]
-# Pods are made by workload controllers; the operator rolls and removes them, and removes volumes when told to.
+# Workload controllers create pods. The operator deletes them for rolling updates, and deletes volumes for a recovery.
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, patch, delete]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, patch, delete]
-# What the operator makes for its pods in a namespace, certificates and tokens, is in one Secret of this name. It reads no other Secret of anybody.
+# One Secret per namespace holds the certificates and tokens of managed pods. The operator cannot read users' Secrets.
 - apiGroups: [""]
   resources: [secrets]
   resourceNames: [dragnet-identities]
   verbs: [get, create, patch]
 {{- if .Values.watchNamespaces }}
-# People's certificates, one for each role: requests for them lie in no namespace, and are not for this operator to see.
+# One user certificate per role. CertificateSigningRequests are cluster-scoped, so a namespaced operator cannot sign them.
 - apiGroups: [""]
   resources: [secrets]
   resourceNames: [dragnet-viewer, dragnet-analyst, dragnet-curator, dragnet-admin]
   verbs: [get, create, patch]
 {{- end }}
 {{- with include "dragnet.formerSecrets" . }}
-# Tokens of servers that the operator before this one started, until they are replaced.
+# Admin tokens of servers that an older operator started, needed until those servers are replaced.
 - apiGroups: [""]
   resources: [secrets]
   resourceNames: [{{ . }}]
@@ -201,7 +201,7 @@ subjects:
   verbs: [create, patch]
 {{- end -}}
 
-{{/* Secrets that servers of datasets mount which are there now, as Helm sees the cluster; nothing in `helm template`. */}}
+{{/* The legacy token Secrets of existing datasets. Empty with `helm template`, which cannot query the cluster. */}}
 {{- define "dragnet.formerSecrets" -}}
 {{- $names := list -}}
 {{- if and .Release.IsUpgrade (.Capabilities.APIVersions.Has "dragnet.dev/v1alpha1/BatchDataset") -}}

@@ -2,7 +2,7 @@
 {{- if ne (toString .Values.refuseNeighbours) "false" }}
 {{- include "dragnet.refuseNeighbours" . }}
 {{- end }}
-# With its own certificate the operator adds clientConfig.caBundle, and cert-manager with one of its: so neither is named here.
+# clientConfig.caBundle is omitted if the operator or cert-manager injects it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:
@@ -44,8 +44,8 @@ webhooks:
     {{- end }}
 {{- end }}
 
-{{/* Two operators that look after one namespace would replace each other's pods without end. What each looks after is in its webhook; nothing
-is found where no cluster is asked, as by `helm template`. */}}
+{{/* Two operators that watch one namespace would keep replacing each other's pods. Each operator's webhook configuration lists its
+namespaces. `helm template` cannot query the cluster, so it skips this check. */}}
 {{- define "dragnet.refuseNeighbours" -}}
 {{- $ours := .Values.watchNamespaces -}}
 {{- range (lookup "admissionregistration.k8s.io/v1" "ValidatingWebhookConfiguration" "" "").items -}}
@@ -58,7 +58,7 @@ is found where no cluster is asked, as by `helm template`. */}}
 {{- $shared := or (not $ours) (not $theirs) -}}
 {{- range $ours -}}{{- $shared = or $shared (has . $theirs) -}}{{- end -}}
 {{- if and $shared (ne (printf "%s/%s" $namespace $release) (printf "%s/%s" $.Release.Namespace $.Release.Name)) -}}
-{{- fail (printf "the operator of release %s in namespace %s looks after the same namespaces, and two would replace each other's pods without end: give each its own in watchNamespaces, or uninstall one" $release $namespace) -}}
+{{- fail (printf "the operator of release %s in namespace %s watches the same namespaces, and the two would keep replacing each other's pods; set disjoint watchNamespaces, or uninstall one" $release $namespace) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

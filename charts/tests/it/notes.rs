@@ -9,7 +9,7 @@ use charts::{Helm, documents};
 fn missing_crds_are_mentioned_first() {
     let Some(helm) = Helm::or_skip("missing_crds_are_mentioned_first") else { return };
     let notes = helm.notes("dragnet", &[]).unwrap();
-    let first = notes.find("FIRST: the kinds").unwrap();
+    let first = notes.find("FIRST: install the CRDs").unwrap();
     assert!(first < notes.find("1. Wait until").unwrap(), "{notes}");
     assert!(notes.contains("helm install dragnet-crds charts/dragnet-crds"), "{notes}");
     let complete = helm.notes("dragnet", &["installCrds=true"]).unwrap();
@@ -22,7 +22,7 @@ fn disabled_features_are_mentioned() {
     let Some(helm) = Helm::or_skip("disabled_features_are_mentioned") else { return };
     let notes = helm.notes("dragnet", &[r#"webhook={"enabled":false}"#, r#"watchNamespaces=["red","blue"]"#]).unwrap();
     assert!(notes.contains("The webhook is off"), "{notes}");
-    assert!(notes.contains("these namespaces alone: red, blue"), "{notes}");
+    assert!(notes.contains("only these namespaces: red, blue"), "{notes}");
     assert!(!helm.notes("dragnet", &[]).unwrap().contains("The webhook is off"));
 }
 
@@ -64,7 +64,7 @@ fn blocked_storage_ports_are_mentioned() {
     let Some(helm) = Helm::or_skip("blocked_storage_ports_are_mentioned") else { return };
     let watched = r#"watchNamespaces=["dragnet-quickstart"]"#;
     let notes = helm.notes("dragnet", &[watched]).unwrap();
-    assert!(notes.contains("in dragnet-quickstart as well: they reach object storage on port 443 only"), "{notes}");
+    assert!(notes.contains("in dragnet-quickstart: they reach object storage on port 443 only"), "{notes}");
     assert!(notes.contains("--set 'networkPolicy.objectStorage.ports={443,7070}'"), "{notes}");
     let open = r#"networkPolicy={"objectStorage":{"ports":[443,7070]}}"#;
     assert!(!helm.notes("dragnet", &[watched, open]).unwrap().contains("7070"));

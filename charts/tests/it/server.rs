@@ -122,7 +122,7 @@ fn two_operators_cannot_watch_one_namespace() {
     let (red, blue) = (["--set", "watchNamespaces={default}"], ["--set", "watchNamespaces={kube-public}"]);
     let rejected = |release: &str, more: &[&str]| {
         let rejection = server.try_install(release, "dragnet", more).expect_err("the installation should be rejected").to_string();
-        assert!(rejection.contains("looks after the same namespaces"), "{rejection}");
+        assert!(rejection.contains("watches the same namespaces"), "{rejection}");
     };
     server.install("dragnet", "dragnet", &[]);
     rejected("second", &[]);

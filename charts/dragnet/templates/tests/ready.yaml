@@ -1,4 +1,4 @@
-# `helm test`: asks the operator through its Service whether it is ready, and prints what it says.
+# `helm test`: checks the operator's readiness through its Service, and prints the response.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -24,7 +24,7 @@ const CERT_MANAGER: &str = "github.com/cert-manager/cert-manager@v1.19.1";
 /// kubeconform, with schemas for every kind that the charts and examples use.
 #[derive(Debug)]
 pub struct Schemas {
-    folder: TempDir,
+    dir: TempDir,
     program: PathBuf,
 }
 
@@ -56,7 +56,7 @@ impl Schemas {
         ] {
             custom(&definitions, dir.path())?;
         }
-        Ok(Self { folder: dir, program })
+        Ok(Self { dir, program })
     }
 
     /// Validates every document in `text`.
@@ -64,7 +64,7 @@ impl Schemas {
     /// # Errors
     /// If a document violates its schema or has none. The error includes kubeconform's report.
     pub fn validate(&self, text: &str) -> Result<()> {
-        let location = format!("{}/{{{{.ResourceKind}}}}{{{{.KindSuffix}}}}.json", self.folder.path().display());
+        let location = format!("{}/{{{{.ResourceKind}}}}{{{{.KindSuffix}}}}.json", self.dir.path().display());
         let mut command = Command::new(&self.program);
         command.args(["-strict", "-summary", "-schema-location", &location, "-"]);
         testcluster::run(command, Some(text)).map(drop)

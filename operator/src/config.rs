@@ -137,7 +137,7 @@ pub struct Args {
     pub fail_points: Option<String>,
 
     #[command(flatten)]
-    pub scraping: service::MetricsAuthArgs,
+    pub metrics_args: service::MetricsAuthArgs,
 
     #[command(flatten)]
     pub telemetry: telemetry::Args,
@@ -198,7 +198,7 @@ pub struct Config {
     pub lease_duration: Duration,
     pub http_listen: SocketAddr,
     /// Authentication for the metrics endpoint.
-    pub scraping: MetricsAuthArgs,
+    pub metrics_args: MetricsAuthArgs,
     pub webhook: Webhook,
     pub memory_mib: Option<u64>,
     /// Enabled fail points. Empty except in tests.
@@ -294,7 +294,7 @@ impl Config {
             tracing_protocol,
             memory_mib,
             fail_points,
-            scraping,
+            metrics_args,
             telemetry: _,
         } = args;
         let image_pull_policy = image_pull_policy.filter(|policy| !policy.is_empty());
@@ -331,8 +331,8 @@ impl Config {
                 issued: issued_ca_secret.filter(|name| !name.is_empty()),
             },
             max_concurrent_upgrades: usize::try_from(max_concurrent_upgrades.max(1)).unwrap_or(1),
-            metrics_token: scraping.metrics_token_file.clone(),
-            metrics_tls: scraping.metrics_tls.is_some(),
+            metrics_token: metrics_args.metrics_token_file.clone(),
+            metrics_tls: metrics_args.metrics_tls.is_some(),
             webhook: webhook != WebhookMode::Off,
             tracing_endpoint: tracing_endpoint.filter(|endpoint| !endpoint.is_empty()),
             tracing_protocol: tracing_protocol.filter(|protocol| !protocol.is_empty()),
@@ -353,7 +353,7 @@ impl Config {
             lease,
             lease_duration,
             http_listen,
-            scraping,
+            metrics_args,
             webhook,
             memory_mib,
             fail_points,

@@ -58,7 +58,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
         lease,
         lease_duration,
         http_listen,
-        scraping,
+        metrics_args,
         webhook,
         memory_mib,
         fail_points,
@@ -67,8 +67,8 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
         warn!(?fail_points, "fail points are enabled");
         fail_point::enable(fail_points);
     }
-    crate::pki::metrics_tls::write_placeholder(&scraping).map_err(Error::Certificate)?;
-    let metrics_auth = MetricsAuth::new(&scraping)?;
+    crate::pki::metrics_tls::write_placeholder(&metrics_args).map_err(Error::Certificate)?;
+    let metrics_auth = MetricsAuth::new(&metrics_args)?;
     let listener = service::accept::bind(http_listen);
     let listener = listener.map_err(|source| Error::Listen { address: http_listen, source })?;
     info!(address = %http_listen, "serving metrics and health checks");
@@ -88,7 +88,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
     {
         let pki = Pki::new(client.clone(), metrics.clone(), settings.ca.clone());
         serving.spawn(async move {
-            crate::pki::metrics_tls::renew_forever(scraping, pki).await;
+            crate::pki::metrics_tls::renew_forever(metrics_args, pki).await;
             Error::TaskStopped("the renewal of the metrics certificate")
         });
     }

@@ -13,13 +13,13 @@ use sha2::{Digest, Sha256};
 use testcluster::Checkout;
 use types::RulesetSource;
 
-fn folder() -> PathBuf {
+fn quickstart_dir() -> PathBuf {
     Checkout::find().unwrap().repository().join("examples/quickstart")
 }
 
 /// Returns the objects that `kubectl apply -f examples/quickstart/` applies, which excludes subdirectories.
 fn applied() -> Vec<Object> {
-    let files = files_below(&folder(), "yaml").unwrap().into_iter().filter(|file| file.parent() == Some(&folder()));
+    let files = files_below(&quickstart_dir(), "yaml").unwrap().into_iter().filter(|file| file.parent() == Some(&quickstart_dir()));
     files.flat_map(|file| documents(&fs::read_to_string(file).unwrap()).unwrap()).collect()
 }
 
@@ -30,7 +30,7 @@ fn one(objects: &[Object], kind: &str, name: &str) -> Object {
 
 fn ruleset(file: &str) -> YaraRuleset {
     typed(
-        &documents(&fs::read_to_string(folder().join(file)).unwrap())
+        &documents(&fs::read_to_string(quickstart_dir().join(file)).unwrap())
             .unwrap()
             .into_iter()
             .find(|object| object.kind() == "YaraRuleset")
@@ -100,7 +100,7 @@ fn referenced_objects_exist() {
 fn the_image_is_the_one_that_the_chart_runs() {
     let job = one(&applied(), "Job", "upload-samples");
     let image = &job.0["spec"]["template"]["spec"]["containers"][0]["image"];
-    let chart = fs::read_to_string(folder().join("../../charts/dragnet/Chart.yaml")).unwrap();
+    let chart = fs::read_to_string(quickstart_dir().join("../../charts/dragnet/Chart.yaml")).unwrap();
     let chart: serde_json::Value = yaml_serde::from_str(&chart).unwrap();
     assert_eq!(*image, format!("dragnet:{}", chart["appVersion"].as_str().unwrap()));
 }
@@ -109,9 +109,9 @@ fn the_image_is_the_one_that_the_chart_runs() {
 fn samples_match_the_examples() {
     let samples = one(&applied(), "ConfigMap", "samples");
     let data = samples.0["data"].as_object().unwrap();
-    assert_eq!(data.len(), files_below(&folder().join("../samples"), "txt").unwrap().len());
+    assert_eq!(data.len(), files_below(&quickstart_dir().join("../samples"), "txt").unwrap().len());
     for (name, content) in data {
-        let original = fs::read_to_string(folder().join("../samples").join(name)).unwrap();
+        let original = fs::read_to_string(quickstart_dir().join("../samples").join(name)).unwrap();
         assert_eq!(content.as_str().unwrap(), original, "{name}");
     }
 }
@@ -152,7 +152,7 @@ fn expected(pairs: &[(&str, &str)]) -> BTreeMap<String, Vec<String>> {
 fn findings_match_the_readme() {
     let first = [("private-key.txt", "private_key"), ("ransom-note.txt", "ransom_note")];
     assert_eq!(findings(&ruleset("40-hunt.yaml")), expected(&first));
-    let readme = fs::read_to_string(folder().join("README.md")).unwrap();
+    let readme = fs::read_to_string(quickstart_dir().join("README.md")).unwrap();
     let next =
         [("ransom-note.txt", "ransom_note"), ("reverse-shell.txt", "reverse_shell"), ("web-shell.txt", "web_shell")];
     assert_eq!(findings(&ruleset("edited/ruleset.yaml")), expected(&next), "the dataset marks the key as known good");

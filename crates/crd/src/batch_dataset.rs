@@ -186,11 +186,11 @@ pub struct Build {
     #[x_kube(validation = ("self >= 1 && self <= 64", "build.parallelism must be between 1 and 64"))]
     pub parallelism: Option<i32>,
     /// Number of times a shard's pod is retried before the build fails.
-    #[serde(default = "three")]
+    #[serde(default = "default_retries")]
     #[x_kube(validation = ("self >= 0 && self <= 20", "build.retries must be between 0 and 20"))]
     pub retries: i32,
     /// Maximum duration of a build.
-    #[serde(default = "day")]
+    #[serde(default = "default_build_deadline")]
     #[x_kube(validation = ("duration(self) >= duration('10s') && duration(self) <= duration('168h')", "build.deadline must be between 10s and 168h"))]
     pub deadline: Span,
     /// Number of newest versions to keep in object storage after a build. Announced, pinned, served and previous
@@ -222,16 +222,16 @@ pub struct Rollout {
     /// Percentage of servers that switch first, rounded up. With 2 or more `replicas` it applies per shard, so that
     /// every shard is tested. With 1 it applies to all servers, and the other shards switch untested. 100 switches all
     /// servers at once.
-    #[serde(default = "quarter")]
+    #[serde(default = "default_canary_percent")]
     #[x_kube(validation = ("self >= 1 && self <= 100", "rollout.canaryPercent must be between 1 and 100"))]
     pub canary_percent: i32,
     /// Time for which the canaries serve the version before the other servers switch.
-    #[serde(default = "minute")]
+    #[serde(default = "default_rollout_wait")]
     #[x_kube(validation = ("duration(self) <= duration('168h')", "rollout.wait must be at most 168h"))]
     pub wait: Span,
     /// Time that servers may take to download and open the version before the rollout stops. It does not run while a
     /// server is absent.
-    #[serde(default = "half_hour")]
+    #[serde(default = "default_rollout_deadline")]
     #[x_kube(validation = ("duration(self) >= duration('5s') && duration(self) <= duration('168h')", "rollout.deadline must be between 5s and 168h"))]
     pub deadline: Span,
     /// Error rate of the canaries, in failed requests per 1,000, that fails the rollout.
@@ -239,11 +239,11 @@ pub struct Rollout {
     #[x_kube(validation = ("self >= 0 && self <= 1000", "rollout.maxErrorsPerMille must be between 0 and 1000"))]
     pub max_errors_per_mille: i32,
     /// The rollout fails if the new version has more than this percentage fewer keys than the previous one.
-    #[serde(default = "half")]
+    #[serde(default = "default_max_key_loss_percent")]
     #[x_kube(validation = ("self >= 0 && self <= 100", "rollout.maxKeyLossPercent must be between 0 and 100"))]
     pub max_key_loss_percent: i32,
     /// Rolls a failed rollout back automatically. If false, it stops and waits for manual action.
-    #[serde(default = "yes")]
+    #[serde(default = "default_automatic_rollback")]
     pub automatic_rollback: bool,
 }
 
@@ -438,8 +438,8 @@ impl Default for Build {
             resources: Resources::default(),
             scratch: None,
             parallelism: None,
-            retries: three(),
-            deadline: day(),
+            retries: default_retries(),
+            deadline: default_build_deadline(),
             keep: None,
         }
     }
@@ -448,12 +448,12 @@ impl Default for Build {
 impl Default for Rollout {
     fn default() -> Self {
         Self {
-            canary_percent: quarter(),
-            wait: minute(),
-            deadline: half_hour(),
+            canary_percent: default_canary_percent(),
+            wait: default_rollout_wait(),
+            deadline: default_rollout_deadline(),
             max_errors_per_mille: one(),
-            max_key_loss_percent: half(),
-            automatic_rollback: yes(),
+            max_key_loss_percent: default_max_key_loss_percent(),
+            automatic_rollback: default_automatic_rollback(),
         }
     }
 }
@@ -466,19 +466,19 @@ fn two() -> i32 {
     2
 }
 
-fn three() -> i32 {
+fn default_retries() -> i32 {
     3
 }
 
-fn quarter() -> i32 {
+fn default_canary_percent() -> i32 {
     25
 }
 
-fn half() -> i32 {
+fn default_max_key_loss_percent() -> i32 {
     50
 }
 
-fn yes() -> bool {
+fn default_automatic_rollback() -> bool {
     true
 }
 
@@ -486,15 +486,15 @@ fn latest() -> String {
     "latest".to_owned()
 }
 
-fn minute() -> Span {
+fn default_rollout_wait() -> Span {
     Span("1m".to_owned())
 }
 
-fn half_hour() -> Span {
+fn default_rollout_deadline() -> Span {
     Span("30m".to_owned())
 }
 
-fn day() -> Span {
+fn default_build_deadline() -> Span {
     Span("24h".to_owned())
 }
 

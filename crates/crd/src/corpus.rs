@@ -47,12 +47,12 @@ pub struct CorpusSpec {
     pub exclude: Vec<String>,
     /// Maximum size of a scanned file. Larger files are counted as too large. Raising the limit queues them for
     /// scanning at once.
-    #[serde(default = "half_gib")]
+    #[serde(default = "default_max_file_size")]
     #[schemars(schema_with = "schemas::quantity")]
     #[x_kube(validation = ("isQuantity(self) && quantity(self).isGreaterThan(quantity('0')) && quantity(self).compareTo(quantity('2G')) <= 0", "maxFileSize must be a quantity above zero and at most 2G: larger files cannot be scanned"))]
     pub max_file_size: Quantity,
     /// Time from the end of one listing to the start of the next.
-    #[serde(default = "five_minutes")]
+    #[serde(default = "default_listing_interval")]
     #[x_kube(validation = ("duration(self) >= duration('1s') && duration(self) <= duration('720h')", "listingInterval must be between 1s and 720h"))]
     pub listing_interval: Span,
     /// BatchDatasets in this namespace in which files are looked up. If several have a file, rules see the values of
@@ -95,11 +95,11 @@ pub struct CorpusStatus {
     pub conditions: Vec<Condition>,
 }
 
-fn half_gib() -> Quantity {
+fn default_max_file_size() -> Quantity {
     Quantity("512Mi".to_owned())
 }
 
-fn five_minutes() -> Span {
+fn default_listing_interval() -> Span {
     Span("5m".to_owned())
 }
 

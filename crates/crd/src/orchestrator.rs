@@ -33,7 +33,7 @@ use crate::{ObjectCredentials, PodOverrides, Resources, Span, StorageLocation, V
 #[x_kube(validation = ("has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)", "bootstrap is only for a new resource; to restore a cluster that lost its quorum, use the annotation dragnet.dev/recover-from"))]
 pub struct OrchestratorSpec {
     /// Number of members: 1, 3 or 5. Use 1 only for evaluation, because replacing the member causes downtime.
-    #[serde(default = "three")]
+    #[serde(default = "default_replicas")]
     #[x_kube(validation = ("self in [1, 3, 5]", "replicas must be 1, 3 or 5: an even number adds no fault tolerance"))]
     pub replicas: i32,
     /// Container image of the members. Default: the operator's image.
@@ -127,11 +127,11 @@ impl std::str::FromStr for Access {
 #[serde(rename_all = "camelCase")]
 pub struct Snapshots {
     /// Log growth since the last snapshot, in MiB, that triggers a snapshot.
-    #[serde(default = "sixty_four")]
+    #[serde(default = "default_snapshot_log_mib")]
     #[x_kube(validation = ("self >= 1 && self <= 65536", "snapshots.logMib must be between 1 and 65536"))]
     pub log_mib: i64,
     /// Maximum time between snapshots while the log grows.
-    #[serde(default = "ten_minutes")]
+    #[serde(default = "default_snapshot_interval")]
     #[x_kube(validation = ("duration(self) >= duration('10s') && duration(self) <= duration('168h')", "snapshots.interval must be between 10s and 168h"))]
     pub interval: Span,
 }
@@ -149,15 +149,15 @@ pub struct Backup {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credentials: Option<ObjectCredentials>,
     /// Time between backups.
-    #[serde(default = "six_hours")]
+    #[serde(default = "default_backup_interval")]
     #[x_kube(validation = ("duration(self) >= duration('10s') && duration(self) <= duration('720h')", "backup.interval must be between 10s and 720h"))]
     pub interval: Span,
     /// Log growth since the last backup, in MiB, that triggers an early backup.
-    #[serde(default = "two_hundred_and_fifty_six")]
+    #[serde(default = "default_backup_log_mib")]
     #[x_kube(validation = ("self >= 1 && self <= 65536", "backup.logMib must be between 1 and 65536"))]
     pub log_mib: i64,
     /// Number of this cluster's backups to keep. Older ones are deleted after a new one is written.
-    #[serde(default = "seven")]
+    #[serde(default = "default_backup_keep")]
     #[x_kube(validation = ("self >= 1 && self <= 1000", "backup.keep must be between 1 and 1000"))]
     pub keep: i32,
 }
@@ -367,30 +367,30 @@ pub struct BackupStatus {
 
 impl Default for Snapshots {
     fn default() -> Self {
-        Self { log_mib: sixty_four(), interval: ten_minutes() }
+        Self { log_mib: default_snapshot_log_mib(), interval: default_snapshot_interval() }
     }
 }
 
-fn three() -> i32 {
+fn default_replicas() -> i32 {
     3
 }
 
-fn seven() -> i32 {
+fn default_backup_keep() -> i32 {
     7
 }
 
-fn sixty_four() -> i64 {
+fn default_snapshot_log_mib() -> i64 {
     64
 }
 
-fn two_hundred_and_fifty_six() -> i64 {
+fn default_backup_log_mib() -> i64 {
     256
 }
 
-fn ten_minutes() -> Span {
+fn default_snapshot_interval() -> Span {
     Span("10m".to_owned())
 }
 
-fn six_hours() -> Span {
+fn default_backup_interval() -> Span {
     Span("6h".to_owned())
 }

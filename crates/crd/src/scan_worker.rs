@@ -72,7 +72,7 @@ pub struct ScanWorkerSpec {
     #[schemars(length(max = 16), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub datasets: Vec<String>,
     /// Time that a terminating pod has to finish its scans. Unfinished jobs are reassigned.
-    #[serde(default = "drain")]
+    #[serde(default = "default_drain_timeout")]
     #[x_kube(validation = ("duration(self) >= duration('1s') && duration(self) <= duration('1h')", "drainTimeout must be between 1s and 1h"))]
     pub drain_timeout: Span,
     /// Compute resources of each pod. Default: `cores` CPUs, and a memory request of 512Mi plus 512Mi per core. A
@@ -102,11 +102,11 @@ pub struct Autoscaling {
     pub max_replicas: i32,
     /// Target number of pending segments per core. The pool grows in proportion to the backlog. Pools of one
     /// Orchestrator divide the backlog in proportion to their maximum numbers of cores.
-    #[serde(default = "four")]
+    #[serde(default = "default_target_backlog")]
     #[x_kube(validation = ("self >= 1 && self <= 1000000", "autoscaling.targetBacklog must be between 1 and 1000000"))]
     pub target_backlog: i32,
     /// Time for which the pool must be too large before it scales down. A manually set size is also kept for this long.
-    #[serde(default = "five_minutes")]
+    #[serde(default = "default_stabilization")]
     #[x_kube(validation = ("duration(self) <= duration('24h')", "autoscaling.stabilization must be at most 24h"))]
     pub stabilization: Span,
     /// Maximum number of pods added in one step. Default: twice the current number, and at least 4.
@@ -197,15 +197,15 @@ fn one() -> i32 {
     1
 }
 
-fn four() -> i32 {
+fn default_target_backlog() -> i32 {
     4
 }
 
-fn drain() -> Span {
+fn default_drain_timeout() -> Span {
     Span("60s".to_owned())
 }
 
-fn five_minutes() -> Span {
+fn default_stabilization() -> Span {
     Span("5m".to_owned())
 }
 

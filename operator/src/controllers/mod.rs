@@ -1,4 +1,4 @@
-//! Starts one controller per kind, and the signer of user certificates.
+//! The controllers, one per kind of resource, and the function that starts them.
 
 mod corpus;
 mod dataset;
@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{pki::user_certs, runtime::Context};
 use ruleset::Compiler;
 
-/// Runs all controllers until `stop`.
+/// Runs all controllers, and the signer of user certificates, until `stop`.
 pub async fn run(ctx: Arc<Context>, compiler: Arc<Compiler>, stop: CancellationToken) {
     tokio::join!(
         dataset::run(Arc::clone(&ctx), stop.clone()),

@@ -18,7 +18,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Writes a temporary untrusted certificate, because health checks use the same port from the start.
 pub(crate) fn write_placeholder(args: &MetricsAuthArgs) -> Result<(), Error> {
     let Some(dir) = &args.metrics_tls else { return Ok(()) };
-    write(&Authority::new("nobody".parse().expect("the constant is a valid name"), Timestamp::now())?, dir)
+    write(&Authority::new("placeholder".parse().expect("the constant is a valid name"), Timestamp::now())?, dir)
 }
 
 /// Renews the certificate from the operator's CA until the process exits.

@@ -2,6 +2,8 @@
 //!
 //! Annotations on each workload record the inputs of its pod template. If the template changes although neither the
 //! resource nor its dependencies (Orchestrator, datasets) changed, an operator upgrade caused it.
+//!
+//! A slot expires after a timeout. Orchestrators have a stricter limiter in their controller, whose slots do not.
 
 use std::{
     collections::BTreeMap,

@@ -67,8 +67,8 @@ pub(crate) fn check_cleanup(result: Result<(), tenant_watch::Error>, cleanup: &C
             RETRY_DELAY,
         ),
     };
-    let note = format!("{failure} {cause}; retrying. To delete the resource anyway, remove its finalizer {finalizer}");
-    Some(DeletionBlocked { reason, message: note, retry_after })
+    let message = format!("{failure} {cause}; retrying. To delete the resource anyway, remove its finalizer {finalizer}");
+    Some(DeletionBlocked { reason, message, retry_after })
 }
 
 /// Adds the finalizer if it is missing. Fails on a concurrent write; see [`Error::is_conflict`].

@@ -1,8 +1,8 @@
 //! Watches Orchestrators for the status of hunts and corpora, on behalf of the YaraRuleset and Corpus controllers.
 //!
 //! ```text
-//! orchestrator ──watch and periodic poll──► feed ──► cached status
-//!                                            └─────► rate-limited reconcile triggers
+//! orchestrator ──watch and periodic poll──► watcher ──► cached status
+//!                                            └────────► rate-limited reconcile triggers
 //! ```
 //!
 //! Each tenant (namespace) of an Orchestrator has one connection and one watch, however many rulesets it has. This
@@ -33,7 +33,7 @@ pub(crate) struct ReconcileTriggers {
     pub(crate) corpora: mpsc::Receiver<ObjectRef<crd::Corpus>>,
 }
 
-/// Capacity of each trigger channel. A feed waits while the channel is full, and loses nothing because triggers carry
+/// Capacity of each trigger channel. A watcher waits while the channel is full, and loses nothing because triggers carry
 /// only names.
 const TRIGGER_CAPACITY: usize = 64;
 /// Maximum number of new clients whose watch has not started yet.

@@ -1,9 +1,9 @@
 //! Admission webhook that checks during `kubectl apply` whether the rules of a YaraRuleset compile.
 //!
 //! ```text
-//! API server ──TLS──► serve ──► review ──► ruleset::check (child process)
+//! API server ──TLS──► serve ──► review ──► rule compiler (child process)
 //!                       ▲
-//! certificate ──────────┘  own: Secret ◄─► keep ──► caBundle of the webhook configuration
+//! certificate ──────────┘  own: Secret ◄─► cert_rotation ──► caBundle of the webhook configuration
 //!                          mounted: files that another tool renews
 //! ```
 //!

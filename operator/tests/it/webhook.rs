@@ -189,7 +189,7 @@ fn compiler_respects_its_memory_limit() {
         compiler.args([CHILD_ARGUMENT, "compile", mebibytes]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut compiler = compiler.stderr(Stdio::null()).spawn().unwrap();
         let request = json!({
-            "sources": [{ "namespace": "web", "text": rules }], "wishes": { "variables": [], "skip_invalid": false },
+            "sources": [{ "namespace": "web", "text": rules }], "options": { "variables": [], "skip_invalid": false },
         });
         let request = request.to_string();
         compiler.stdin.take().unwrap().write_all(request.as_bytes()).unwrap();

@@ -1,4 +1,4 @@
-//! `crds [--check] FOLDER`: writes the CRDs to a directory, or lists those that are out of date.
+//! `crds [--check] DIR`: writes the CRDs to a directory, or lists those that are out of date.
 
 use std::{env, fs, path::PathBuf, process::ExitCode};
 
@@ -26,7 +26,7 @@ fn main() -> ExitCode {
 }
 
 fn usage_error() -> ExitCode {
-    eprintln!("usage: crds [--check] FOLDER");
+    eprintln!("usage: crds [--check] DIR");
     ExitCode::from(64)
 }
 

@@ -460,7 +460,7 @@ async fn current_topology(
 async fn send_topology(admin: &AdminClient, pods: &[Arc<Pod>], topology: Option<&Topology>, cached: &mut DatasetState) {
     let Some(topology) = topology else { return };
     // Send concurrently and skip terminating pods, because many may be on a failed node.
-    let untold = pods.iter().filter_map(|pod| {
+    let requests = pods.iter().filter_map(|pod| {
         let (address, uid) = (address(pod)?, pod.uid()?);
         let needs_update = !is_terminating(pod) && cached.sent_epochs.get(&uid) != Some(&topology.epoch);
         needs_update.then_some(async move {
@@ -474,8 +474,8 @@ async fn send_topology(admin: &AdminClient, pods: &[Arc<Pod>], topology: Option<
             }
         })
     });
-    let told = join_all(untold).await;
-    cached.sent_epochs.extend(told.into_iter().flatten().map(|uid| (uid, topology.epoch)));
+    let sent = join_all(requests).await;
+    cached.sent_epochs.extend(sent.into_iter().flatten().map(|uid| (uid, topology.epoch)));
     cached.sent_epochs.retain(|uid, _| pods.iter().any(|pod| pod.uid().as_ref() == Some(uid)));
 }
 

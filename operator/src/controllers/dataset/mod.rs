@@ -3,11 +3,11 @@
 //! ```text
 //! source ──build──► Jobs build the shards and publish a version ──► announced in object storage
 //!                                                                      │ servers poll it
-//! server status ──► facts ──rollout──► version for each server ──► admin HTTP API
+//! server status ──► observed ──rollout──► version for each server ──► admin HTTP API
 //! ready pods ──topology──► hash slot assignment ──► ConfigMap and admin HTTP API
 //! ```
 //!
-//! `build`, `rollout`, `topology` and `growth` are pure planning functions. `objects` builds the Kubernetes objects.
+//! `build`, `rollout`, `topology` and `volume_resize` are pure planning functions. `objects` builds the Kubernetes objects.
 
 pub(crate) mod access;
 mod admin;

@@ -232,7 +232,7 @@ pub(crate) fn directory(url: &str) -> &str {
 
 /// Selects the backup that `url` refers to from `stored`, which is sorted newest first.
 ///
-/// For a directory, this is the newest backup of the cluster `cluster`, which may be omitted if there is only one cluster.
+/// For a directory, this is the newest backup of `cluster`, which may be omitted if there is only one cluster.
 /// Returns a message if there is no match or the choice is ambiguous.
 pub(crate) fn select<'a>(
     stored: &'a [StoredBackup],

@@ -13,8 +13,9 @@ use crate::runtime::{Error, orchestrators::GRPC_PORT};
 
 /// Timeout for status requests. A slower member counts as unresponsive.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for changes that need a quorum. `LONG` is the timeout for uploading a backup.
+/// Timeout for changes that need a quorum.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for uploading a backup.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Client for one member.

@@ -32,7 +32,7 @@ use kube::ResourceExt as _;
 use protocol::dialer::Dialer;
 use tokio_util::sync::CancellationToken;
 
-use crate::{fail_point, pki::{EntryGroup, user_certs}, runtime::{self, Context, Error, Outcome, affinity, orchestrators::member_address, pods, status as frame_status, volumes}};
+use crate::{fail_point, pki::{EntryGroup, user_certs}, runtime::{self, Context, Error, Outcome, affinity, orchestrators::member_address, pods, volumes}};
 use plan::{SetPlan, Step};
 use upgrade_limit::UpgradeLimiter;
 
@@ -134,7 +134,7 @@ async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, state: &Controlle
         observed.resource.status = Some(next);
     }
     let status = status::status(&observed, &planned, backup, failed.as_ref());
-    frame_status::write(ctx, Kind::Orchestrator, orchestrator, orchestrator.status.as_ref(), &status).await?;
+    runtime::status::write(ctx, Kind::Orchestrator, orchestrator, orchestrator.status.as_ref(), &status).await?;
     if chosen {
         fail_point::hit(fail_point::AFTER_CLUSTER_ID);
     }

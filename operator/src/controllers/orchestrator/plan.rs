@@ -71,7 +71,7 @@ pub(crate) enum Step {
         ordinal: i32,
         cluster_id: String,
     },
-    /// Restore a backup. `of` limits the choice to one cluster's backups.
+    /// Restore a backup. `source_cluster` limits the choice to one cluster's backups.
     Restore {
         ordinal: i32,
         url: String,

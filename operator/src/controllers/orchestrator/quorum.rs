@@ -29,7 +29,7 @@ pub(crate) enum Quorum {
     Undecided { reason: &'static str, message: String },
     /// A majority responds but elects no leader.
     Leaderless { message: String },
-    /// Too few voters remain. `known` means that a majority of the volumes is gone, so waiting cannot help.
+    /// Too few voters remain. `confirmed` means that a majority of the volumes is gone, so waiting cannot help.
     Lost { confirmed: bool, message: String },
 }
 

@@ -3,6 +3,9 @@
 //! A cluster that was healthy when its update started keeps its slot until it is healthy again, so that a broken
 //! template does not reach the others. A cluster that already lacked members, or whose update a user caused, does not
 //! count towards the limit.
+//!
+//! Pools and datasets use the simpler [`crate::runtime::upgrade_limit`], whose slots expire and are not recorded in a
+//! status.
 
 use std::{
     collections::BTreeMap,

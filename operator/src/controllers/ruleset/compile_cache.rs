@@ -28,7 +28,7 @@ pub(crate) struct Checked {
 /// Rules that were read successfully, with the compiler's result.
 #[derive(Clone, Debug)]
 pub(crate) struct CompiledEntry {
-    /// Digest of the sources and options; see [`super::CompileOptions::edition`].
+    /// Digest of the sources and options; see [`super::CompileOptions::cache_key`].
     pub(crate) cache_key: Digest,
     pub(crate) report: Arc<CompileReport>,
     pub(crate) locations: Arc<BTreeMap<String, String>>,

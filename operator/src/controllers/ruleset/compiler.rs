@@ -75,7 +75,6 @@ pub(crate) struct CompileReport {
 #[derive(Debug, Serialize, Deserialize)]
 struct Request<S> {
     sources: S,
-    #[serde(rename = "wishes")]
     options: CompileOptions,
 }
 
@@ -142,7 +141,7 @@ pub struct Compiler {
 }
 
 impl Compiler {
-    /// Creates a checker that runs `program`, the operator's own executable, with [`CHILD_ARGUMENT`]. `container_mib`
+    /// Creates a compiler that runs `program`, the operator's own executable, with [`CHILD_ARGUMENT`]. `container_mib`
     /// is the container's memory limit.
     pub fn new(program: PathBuf, container_mib: Option<u64>) -> Self {
         let memory_mib = container_mib.map(|all| all.saturating_sub(RESERVED_MIB).max(RESERVED_MIB));

@@ -1,10 +1,9 @@
 //! The YaraRuleset controller, which compiles and pushes rules and reports their progress.
 //!
 //! ```text
-//! spec, ConfigMaps ──sources──► texts ──check (child process)──► verdict
-//! cluster's ruleset ─────────────────┬────────────────────────────┘
-//!                                   plan ──► push · pause · resume · retire
-//! cached hunts ──────────────────► status ──► counts, conditions
+//! spec, ConfigMaps ──sources──► rule files ──compiler (child process)──► report
+//! report, cluster's ruleset ──plan──► push · pause · resume · retire
+//! cached hunts ──status──► counts, conditions
 //! ```
 
 mod compile_cache;

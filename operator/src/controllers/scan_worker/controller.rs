@@ -27,7 +27,7 @@ use super::{
     scaling::{DELETION_COST, History, capacity, deletion_costs, recommend, share},
     status::{self, StatusInputs},
 };
-use crate::{controllers::orchestrator::{MemberClient, access::{self, Pool, pod_mode, template_mode}, member_host, round_down}, runtime::{self, Context, Error, Outcome, affinity, apply, labels::{self, Component}, network_policies, orchestrators::{Unresolved, stable_addresses}, pods, status as frame_status, upgrade_limit::{self, UpgradeLimiter}}};
+use crate::{controllers::orchestrator::{MemberClient, access::{self, Pool, pod_mode, template_mode}, member_host, round_down}, runtime::{self, Context, Error, Outcome, affinity, apply, labels::{self, Component}, network_policies, orchestrators::{Unresolved, stable_addresses}, pods, upgrade_limit::{self, UpgradeLimiter}}};
 
 /// Poll interval for the leader's sessions and backlog. Polling makes no requests to the API server.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(15);
@@ -199,7 +199,7 @@ async fn reconcile(worker: &ScanWorker, ctx: &Context, state: &ControllerState) 
     let settled = runtime::conditions::find(&status.conditions, crd::ConditionType::Progressing)
         .is_some_and(|condition| condition.status == "False")
         && status.sessions >= worker.spec.replicas;
-    frame_status::write(ctx, Kind::ScanWorker, &worker, stored.as_ref(), &status).await?;
+    runtime::status::write(ctx, Kind::ScanWorker, &worker, stored.as_ref(), &status).await?;
     match failed {
         Some(error) => Err(error),
         None if settled => Ok(Outcome::After(IDLE_POLL_INTERVAL)),

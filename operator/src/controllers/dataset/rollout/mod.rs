@@ -11,7 +11,7 @@
 //!
 //! A failed version is retried only when the spec changes and names it, so weak evidence does not count: a server that
 //! is terminating, was already unready, or does not respond. Such servers delay the rollout until they return, and a
-//! newer version may supersede it. A new server would serve the announced version by default, so it is told to serve
+//! newer version may supersede it. A new server would serve the announced version by default, so it is switched to
 //! the same version as the others.
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};

@@ -236,7 +236,7 @@ fn errors_map_to_condition_reasons() {
         Error::api(what.to_owned())(kube::Error::Api(Box::new(refused)))
     };
     let cluster = |code: tonic::Code| {
-        let source = Box::new(tonic::Status::new(code, "so it said"));
+        let source = Box::new(tonic::Status::new(code, "server error"));
         Error::Cluster { operation: "restore the backup".to_owned(), source }
     };
     let taken = Error::NameTaken { kind: "Service".to_owned(), name: "x".to_owned(), by: "a person".to_owned() };
@@ -252,8 +252,8 @@ fn errors_map_to_condition_reasons() {
         (Step::Nothing, api("expand volume data-x (spec.volume.size)", 403), reason::RESIZE_REFUSED, "forbidden"),
         (Step::Nothing, api("apply Service x", 422), reason::API_REFUSED, "forbidden here"),
         (Step::Nothing, taken, reason::NAME_TAKEN, "rename one of them"),
-        (Step::Nothing, cluster(tonic::Code::Internal), reason::ORCHESTRATOR_UNREACHABLE, "so it said"),
-        (restore(), cluster(tonic::Code::NotFound), reason::RECOVERY_FAILED, "so it said"),
+        (Step::Nothing, cluster(tonic::Code::Internal), reason::ORCHESTRATOR_UNREACHABLE, "server error"),
+        (restore(), cluster(tonic::Code::NotFound), reason::RECOVERY_FAILED, "server error"),
         (seek(), Error::Other("there is no backup at yes".to_owned()), reason::RECOVERY_FAILED, "no backup at yes"),
     ];
     for (step, error, reason, text) in table {
@@ -268,7 +268,7 @@ fn errors_map_to_condition_reasons() {
         Progressing,
         "True",
         reason::RECOVERING,
-        "last attempt: failed to restore the backup: so it said",
+        "last attempt: failed to restore the backup: server error",
     );
 }
 

@@ -19,7 +19,7 @@ fn bootstraps_three_members() {
         [
             "set 3",
             "choose",
-            "found 0",
+            "bootstrap 0",
             "record",
             "join 1",
             "learner 1",
@@ -37,7 +37,7 @@ fn bootstraps_three_members() {
 fn bootstraps_a_single_member() {
     let mut sim = Simulation::new(1);
     assert_eq!(sim.run().step, Step::Nothing);
-    assert_eq!(sim.history, ["set 1", "choose", "found 0", "record"]);
+    assert_eq!(sim.history, ["set 1", "choose", "bootstrap 0", "record"]);
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn unprovisioned_volumes_are_recreated_with_a_corrected_size() {
     sim.history.clear();
     sim.resource.spec.volume.size = sized("10Gi");
     assert_eq!(sim.run().step, Step::Nothing);
-    assert_eq!(sim.history[..5], ["orphan", "set 3", "anew 0", "anew 1", "anew 2"]);
+    assert_eq!(sim.history[..5], ["orphan", "set 3", "recreate 0", "recreate 1", "recreate 2"]);
     assert!(sim.disks.values().all(|disk| (disk.bytes, disk.capacity) == (10 * GIB, 10 * GIB)));
     assert_eq!(sim.bootstraps, 1);
 }
@@ -245,7 +245,7 @@ fn broken_pods_are_replaced_after_the_spec_is_corrected() {
     assert_eq!(sim.history, ["set 3"], "up-to-date pods are not replaced");
     sim.change_template("t2");
     assert_eq!(sim.run().step, Step::Nothing, "{:?}", sim.history);
-    assert_eq!(sim.history[1..6], ["replace 0", "replace 1", "replace 2", "choose", "found 0"]);
+    assert_eq!(sim.history[1..6], ["replace 0", "replace 1", "replace 2", "choose", "bootstrap 0"]);
     assert_eq!((sim.bootstraps, sim.voter_ordinals()), (1, [0, 1, 2].into()));
 }
 
@@ -273,7 +273,7 @@ fn only_unresponsive_pods_are_replaced_before_bootstrap() {
     sim.pods.get_mut(&2).unwrap().unresponsive = true;
     sim.change_template("t2");
     sim.run_until("record");
-    assert_eq!(sim.history, ["set 3", "replace 2", "choose", "found 0", "record"]);
+    assert_eq!(sim.history, ["set 3", "replace 2", "choose", "bootstrap 0", "record"]);
     assert_eq!(sim.run().step, Step::Nothing);
 }
 

@@ -128,7 +128,7 @@ impl Simulation {
 
     /// Changes the pod template through the spec.
     fn change_template(&mut self, template: &str) {
-        (self.template, self.requested) = (template.to_owned(), format!("asked for {template}"));
+        (self.template, self.requested) = (template.to_owned(), format!("spec for {template}"));
         let generation = self.resource.metadata.generation.get_or_insert(1);
         *generation += 1;
     }
@@ -309,7 +309,7 @@ impl Simulation {
             let (wanted, largest) = (self.wanted_bytes(), self.max_volume_bytes);
             let disk = self.disks.get_mut(ordinal).unwrap();
             if disk.capacity == 0 {
-                self.history.push(format!("anew {ordinal}"));
+                self.history.push(format!("recreate {ordinal}"));
                 self.disks.remove(ordinal);
                 self.pods.remove(ordinal);
                 continue;
@@ -347,12 +347,12 @@ impl Simulation {
                 let recovery = RecoveryStatus { from, lost_cluster_id, backup: format!("{BACKUPS}/1.backup") };
                 self.status().cluster_id = Some(cluster_id.clone());
                 (self.status().founded, self.status().recovery) = (false, Some(recovery));
-                self.history.push("give up".to_owned());
+                self.history.push("start recovery".to_owned());
             }
             Step::CancelRecovery { lost_cluster_id, .. } => {
                 self.status().cluster_id = Some(lost_cluster_id.clone());
                 (self.status().founded, self.status().recovery) = (true, None);
-                self.history.push("abandon".to_owned());
+                self.history.push("cancel recovery".to_owned());
             }
             Step::RecordCluster { cluster_id, adopted } => {
                 self.status().cluster_id = Some(cluster_id.clone());
@@ -363,7 +363,7 @@ impl Simulation {
                 self.history.push("record".to_owned());
             }
             Step::Bootstrap { ordinal, cluster_id } | Step::Restore { ordinal, cluster_id, .. } => {
-                let value = if matches!(step, Step::Bootstrap { .. }) { "found" } else { "restore" };
+                let value = if matches!(step, Step::Bootstrap { .. }) { "bootstrap" } else { "restore" };
                 self.history.push(format!("{value} {ordinal}"));
                 self.bootstraps += 1;
                 let id = self.assign_node_id(*ordinal, cluster_id.clone());

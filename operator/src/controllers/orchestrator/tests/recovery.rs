@@ -47,7 +47,7 @@ fn lost_cluster_is_restored_on_request() {
     assert_eq!(last.step, Step::Nothing, "{:?}", sim.history);
     assert_eq!(
         sim.history[..8],
-        ["give up", "delete set", "delete claim 0", "delete claim 1", "delete claim 2", "set 3", "restore 0", "record"]
+        ["start recovery", "delete set", "delete claim 0", "delete claim 1", "delete claim 2", "set 3", "restore 0", "record"]
     );
     assert_eq!(sim.bootstraps, 2);
     assert_eq!(sim.voter_ordinals(), [0, 1, 2].into());
@@ -70,8 +70,8 @@ fn annotation_does_not_destroy_a_healthy_cluster() {
     let elects = sim.reconcile();
     assert!(matches!(elects.step, Step::Wait { reason: reason::NO_LEADER, .. }), "{elects:?}");
     sim.pods.values_mut().for_each(|pod| pod.unresponsive = true);
-    let silent = sim.reconcile();
-    assert!(matches!(silent.step, Step::Wait { reason: reason::WAITING_FOR_PODS, .. }), "{silent:?}");
+    let unreachable = sim.reconcile();
+    assert!(matches!(unreachable.step, Step::Wait { reason: reason::WAITING_FOR_PODS, .. }), "{unreachable:?}");
     assert_eq!(sim.condition("QuorumHealthy").0, "Unknown");
     sim.pods.values_mut().for_each(|pod| pod.unresponsive = false);
     sim.run();
@@ -88,7 +88,7 @@ fn nothing_is_deleted_until_the_loss_was_reported_for_a_minute() {
     sim.annotate(Some(BACKUPS));
     sim.lose_volume(0);
     sim.lose_volume(1);
-    sim.run_until("give up");
+    sim.run_until("start recovery");
     let conditions = &sim.status().conditions;
     let reported = conditions.iter().find(|condition| condition.type_ == "QuorumHealthy").unwrap();
     let reported_at = reported.last_transition_time.0;
@@ -121,7 +121,7 @@ fn recovery_is_cancelled_if_the_cluster_returns() {
     sim.leader = 0;
     sim.annotate(Some(BACKUPS));
     let cluster = sim.status().cluster_id.clone();
-    sim.run_until("give up");
+    sim.run_until("start recovery");
     assert_ne!(sim.status().cluster_id, cluster);
     for ordinal in [0, 1] {
         sim.pods.get_mut(&ordinal).unwrap().unresponsive = false;
@@ -129,7 +129,7 @@ fn recovery_is_cancelled_if_the_cluster_returns() {
     sim.tick();
     let last = sim.run();
     assert!(matches!(last.step, Step::Stuck { reason: reason::RECOVERY_FAILED, .. }), "{last:?}");
-    assert_eq!(sim.history, ["give up", "abandon"]);
+    assert_eq!(sim.history, ["start recovery", "cancel recovery"]);
     assert_eq!((sim.status().cluster_id.clone(), sim.bootstraps), (cluster, 1));
     assert_eq!(sim.condition("QuorumHealthy").0, "True");
 }
@@ -152,7 +152,7 @@ fn request_for_a_missing_backup_deletes_nothing() {
         assert_eq!((sim.history.len(), sim.bootstraps), (0, 1));
         sim.annotate(Some(BACKUPS));
         assert_eq!(sim.run().step, Step::Nothing);
-        assert_eq!(sim.history[..2], ["give up", "delete set"]);
+        assert_eq!(sim.history[..2], ["start recovery", "delete set"]);
     }
 }
 
@@ -165,17 +165,17 @@ fn withdrawn_request_never_leaves_an_empty_cluster() {
         sim.run_until(after);
         sim.annotate(None);
         assert_eq!(sim.run().step, Step::Nothing, "{after}: {:?}", sim.history);
-        assert!(sim.history.iter().all(|done| !done.starts_with("found")), "{after}: {:?}", sim.history);
+        assert!(sim.history.iter().all(|done| !done.starts_with("bootstrap")), "{after}: {:?}", sim.history);
         assert!(sim.history.contains(&"restore 0".to_owned()), "{after}: {:?}", sim.history);
     }
     // Recovery can be cancelled until something is deleted.
     let mut sim = Simulation::lost();
     sim.annotate(Some(BACKUPS));
-    sim.run_until("give up");
+    sim.run_until("start recovery");
     sim.annotate(None);
     let last = sim.run();
     assert!(matches!(last.step, Step::Stuck { reason: reason::QUORUM_LOST, .. }), "{last:?}");
-    assert_eq!(sim.history, ["give up", "abandon"]);
+    assert_eq!(sim.history, ["start recovery", "cancel recovery"]);
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn corrected_request_is_verified_first() {
     sim.annotate(Some("s3://bucket/backups/other.backup"));
     assert_eq!(sim.run().step, Step::Nothing, "{:?}", sim.history);
     let done: Vec<&str> = sim.history.iter().map(String::as_str).skip_while(|done| *done != "set 3").collect();
-    assert_eq!(done[..4], ["set 3", "give up", "restore 0", "record"]);
+    assert_eq!(done[..4], ["set 3", "start recovery", "restore 0", "record"]);
     assert_eq!(sim.status().recovered_from.as_deref(), Some("s3://bucket/backups/other.backup"));
 }
 

@@ -39,7 +39,7 @@ pub(crate) async fn wait(client: &Client, health: &Health, metrics: &Metrics) {
 
 fn report_waiting(health: &Health, last_reason: &mut Option<String>, reason: String) {
     if last_reason.as_ref() != Some(&reason) {
-        warn!(reason, "waiting");
+        warn!(reason, "waiting for CRDs");
         health.not_ready(reason.clone());
         *last_reason = Some(reason);
     }

@@ -83,18 +83,29 @@ impl Default for Metrics {
 impl Metrics {
     fn register(&self) {
         let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut add = Adding(&mut registry);
-        add.gauge("dragnet_operator_is_leader", "Whether this replica is the leader", &self.is_leader);
-        add.gauge(
-            "dragnet_operator_missing_definitions",
-            "Number of CRDs that are not installed",
-            &self.missing_definitions,
+        registry.register(
+            "dragnet_operator_is_leader",
+            "1 if this replica is the leader, and 0 if it is on standby",
+            self.is_leader.clone(),
         );
-        add.0.register("dragnet_operator_reconciles", "Reconciles of a resource", self.reconciles.clone());
-        add.0.register("dragnet_operator_reconcile_errors", "Failed reconciles", self.errors.clone());
-        add.0.register("dragnet_operator_reconcile_seconds", "Duration of a reconcile", self.seconds.clone());
-        add.0.register("dragnet_operator_api_requests", "Requests sent to the API server", self.requests.clone());
-        add.0.register_collector(Box::new(self.conditions.clone()));
+        registry.register(
+            "dragnet_operator_missing_definitions",
+            "Number of Dragnet CRDs that are not installed",
+            self.missing_definitions.clone(),
+        );
+        registry.register("dragnet_operator_reconciles", "Reconciles, including failed ones", self.reconciles.clone());
+        registry.register(
+            "dragnet_operator_reconcile_errors",
+            "Failed reconciles, excluding write conflicts",
+            self.errors.clone(),
+        );
+        registry.register("dragnet_operator_reconcile_seconds", "Duration of a reconcile", self.seconds.clone());
+        registry.register(
+            "dragnet_operator_api_requests",
+            "Requests that controllers sent to the Kubernetes API server, excluding watches",
+            self.requests.clone(),
+        );
+        registry.register_collector(Box::new(self.conditions.clone()));
     }
 
     pub fn set_leader(&self, is_leader: bool) {
@@ -153,14 +164,6 @@ impl Metrics {
     }
 }
 
-struct Adding<'a>(&'a mut Registry);
-
-impl Adding<'_> {
-    fn gauge(&mut self, name: &str, help: &str, gauge: &Gauge) {
-        self.0.register(name, help, gauge.clone());
-    }
-}
-
 impl Conditions {
     /// Removes expired series.
     fn remove_expired(&self, now: Instant) {
@@ -173,7 +176,7 @@ impl Collector for Conditions {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
         self.remove_expired(Instant::now());
         let conditions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let help = "Conditions of resources";
+        let help = "Status of a resource's condition: 1 if True, 0 if False, and absent while Unknown.";
         let mut family = encoder.encode_descriptor(
             "dragnet_operator_resource_condition",
             help,
@@ -220,6 +223,16 @@ mod tests {
         let text = scrape(&metrics);
         assert!(!text.contains(r#"kind="Orchestrator",namespace="red""#), "{text}");
         assert_eq!(text.matches("name=\"main\"").count(), 4, "other resources keep their series: {text}");
+    }
+
+    #[test]
+    fn every_metric_is_documented() {
+        let metrics = Metrics::default();
+        metrics.record_reconcile(Kind::Corpus, Duration::from_millis(5));
+        metrics.record_error(Kind::Corpus);
+        metrics.request("get");
+        metrics.set_condition(Kind::Corpus, "n", "x", "Ready", Some(true));
+        testkit::metrics::assert_documented("operator", &scrape(&metrics));
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub enum Error {
     Scraping(#[from] service::MetricsAuthError),
     #[error("failed to issue the metrics certificate")]
     Certificate(#[source] auth::authority::Error),
-    #[error("failed to find the API server")]
+    #[error("failed to load the Kubernetes client configuration")]
     Client(#[source] Box<kube::Error>),
     #[error("failed to listen for signals")]
     Signals(#[source] io::Error),
@@ -205,7 +205,7 @@ async fn run_controllers(
             if !synced {
                 return Err(Error::InitialSync);
             }
-            info!("acting");
+            info!("starting controllers");
             controllers::run(ctx, compiler, stop).await;
             Ok(())
         });

@@ -49,7 +49,7 @@ fn names_in(text: &str) -> BTreeSet<String> {
     for line in text.lines().filter_map(|line| line.strip_prefix("//! |")) {
         let cell = line.split('|').next().unwrap_or_default();
         let quoted: Vec<&str> = cell.split('`').skip(1).step_by(2).collect();
-        if cell.contains("all begin with") {
+        if cell.trim_start().starts_with("name (") {
             prefix = quoted.first().copied();
         } else if let Some(prefix) = prefix {
             names.extend(quoted.iter().map(|name| base(&format!("{prefix}{name}")).to_owned()));
@@ -213,7 +213,7 @@ fn collect(value: &Value, into: &mut Vec<String>) {
 #[test]
 fn names_are_found_in_lists_and_in_tables() {
     let names = names_in(
-        "//! | name (all begin with `dragnet_kv_`) | unit |\n//! |---|---|\n//! | `hits_total`, `waits` | |\nconst A: &str = \"dragnet_x_seconds\";\n",
+        "//! | name (prefix `dragnet_kv_`) | unit |\n//! |---|---|\n//! | `hits_total`, `waits` | |\nconst A: &str = \"dragnet_x_seconds\";\n",
     );
     for name in ["dragnet_kv_hits", "dragnet_kv_waits", "dragnet_x_seconds"] {
         assert!(names.contains(name), "{name}: {names:?}");

@@ -40,7 +40,7 @@ pub fn check(object: &Value) -> Option<Vec<ValidationError>> {
     }
     let error = |field: &str, message| Some(vec![ValidationError { field: field.to_owned(), message }]);
     if version != VERSION {
-        return error("apiVersion", format!("there is no version {version}, it is {GROUP}/{VERSION}"));
+        return error("apiVersion", format!("unknown version {version}; use {GROUP}/{VERSION}"));
     }
     Some(match object["kind"].as_str().unwrap_or_default() {
         "Orchestrator" => validate_as::<Orchestrator>(object),

@@ -24,7 +24,8 @@ fn every_column_shows_a_field_that_exists() {
     }
 }
 
-/// Whether `path` leads to a value of that type: of the schema, of the object itself, or of a condition that the kind has.
+/// Whether `path` leads to a value of that type: of the schema, of the object itself, or of a condition that the kind
+/// has.
 fn resolves(schema: &Value, conditions: &[&str], path: &str, type_: &str) -> bool {
     if path == ".metadata.creationTimestamp" {
         return type_ == "date";

@@ -148,7 +148,7 @@ fn wanted(location: &CaLocation, issued: Result<Option<CaPem>, Error>) -> Desire
         (Ok(None), Some(issued)) => not_issued(&location.namespace, issued),
         (Err(error), _) => error.message(),
     };
-    warn!(cause, "keeping the current CA");
+    warn!(error = cause, "keeping the current CA");
     DesiredCa::Current
 }
 

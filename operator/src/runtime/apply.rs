@@ -80,7 +80,7 @@ where
     let meta = object.meta();
     let operation = format!("apply {} {}", K::kind(&()), object.name_any());
     let mut value =
-        serde_json::to_value(object).map_err(|error| Error::Other(format!("failed to write {operation}: {error}")))?;
+        serde_json::to_value(object).map_err(|error| Error::Other(format!("failed to {operation}: {error}")))?;
     value["apiVersion"] = K::api_version(&()).into();
     value["kind"] = K::kind(&()).into();
     let digest: [u8; 32] = Sha256::digest(value.to_string().as_bytes()).into();

@@ -42,7 +42,7 @@ where
                 let mut events = Box::pin(events);
                 while let Some(event) = events.next().await {
                     if let Err(error) = event {
-                        warn!(kind = %K::kind(&()), %error, "a watch was interrupted");
+                        warn!(kind = %K::kind(&()), %error, "watch interrupted");
                     }
                 }
             }));

@@ -206,7 +206,7 @@ fn handle_event<K: Resource<DynamicType = ()>, O: Resource<DynamicType = ()>>(
             return;
         }
         Err(error) => {
-            warn!(kind = %K::kind(&()), %error, "a watch was interrupted");
+            warn!(kind = %K::kind(&()), %error, "watch interrupted");
             return;
         }
     };

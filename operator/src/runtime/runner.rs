@@ -163,7 +163,7 @@ async fn run_for_api<K, F, Fut>(
     controller::applier(reconciled, failed, ctx, store, Box::pin(queue), config)
         .for_each(|result| {
             if let Err(controller::Error::QueueError(error)) = result {
-                warn!(%kind, %error, "a watch was interrupted");
+                warn!(%kind, %error, "watch interrupted");
             }
             std::future::ready(())
         })

@@ -177,7 +177,7 @@ fn conditions_of(status: &Value) -> Vec<Condition> {
 }
 
 fn to_value<S: Serialize>(status: &S) -> Result<Value, Error> {
-    serde_json::to_value(status).map_err(|error| Error::Other(format!("failed to write a status: {error}")))
+    serde_json::to_value(status).map_err(|error| Error::Other(format!("failed to serialize a status: {error}")))
 }
 
 #[cfg(test)]

@@ -23,7 +23,8 @@ pub(crate) const REQUESTED: &str = "dragnet.dev/requested";
 pub(crate) const GENERATION: &str = "dragnet.dev/generation";
 /// Digest of the pod template. Orchestrator pods carry the digest of the template they were created from.
 pub(crate) const TEMPLATE: &str = "dragnet.dev/template";
-/// Digest of the template inputs from other resources. `DEPENDENCY_GENERATIONS` is a digest of their names and generations.
+/// Digest of the template inputs from other resources. `DEPENDENCY_GENERATIONS` is a digest of their names and
+/// generations.
 const DEPENDENCY_INPUTS: &str = "dragnet.dev/surroundings";
 const DEPENDENCY_GENERATIONS: &str = "dragnet.dev/surrounded-by";
 
@@ -55,8 +56,8 @@ pub(crate) fn restart_annotation(template: &PodTemplateSpec) -> Option<(String, 
     Some((RESTART.to_owned(), value.clone()))
 }
 
-/// Adds the annotations for inputs from other resources: `inputs` holds the inputs, and `generations` the resources with their
-/// generations.
+/// Adds the annotations for inputs from other resources: `inputs` holds the inputs, and `generations` the resources
+/// with their generations.
 pub(crate) fn add_dependencies(
     annotations: &mut Annotations,
     inputs: &serde_json::Value,

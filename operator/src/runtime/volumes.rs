@@ -122,8 +122,8 @@ pub(crate) fn largest<'c>(claims: impl Iterator<Item = &'c PersistentVolumeClaim
     largest.status.as_ref()?.capacity.as_ref()?.get("storage").cloned()
 }
 
-/// Returns whether a PVC's request should change from `requested` to `wanted` bytes. `template_size` is the size in the claim
-/// template.
+/// Returns whether a PVC's request should change from `requested` to `wanted` bytes. `template_size` is the size in the
+/// claim template.
 ///
 /// Volumes never shrink, but an expansion that has not happened can be reverted down to `capacity`. A size that a user
 /// set on the PVC itself is kept.
@@ -147,8 +147,8 @@ pub(crate) fn is_unbound(claim: &PersistentVolumeClaim) -> bool {
     claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Pending") && !has_volume
 }
 
-/// Returns whether a PVC that [`is_unbound`] should be recreated. `template_size` is the size in the claim template, which the new
-/// PVC will have.
+/// Returns whether a PVC that [`is_unbound`] should be recreated. `template_size` is the size in the claim template,
+/// which the new PVC will have.
 pub(crate) fn needs_recreation(wanted: u128, requested: u128, template_size: Option<u128>) -> bool {
     requested != wanted && template_size == Some(wanted)
 }

@@ -33,8 +33,8 @@ pub(crate) struct ReconcileTriggers {
     pub(crate) corpora: mpsc::Receiver<ObjectRef<crd::Corpus>>,
 }
 
-/// Capacity of each trigger channel. A watcher waits while the channel is full, and loses nothing because triggers carry
-/// only names.
+/// Capacity of each trigger channel. A watcher waits while the channel is full, and loses nothing because triggers
+/// carry only names.
 const TRIGGER_CAPACITY: usize = 64;
 /// Maximum number of new clients whose watch has not started yet.
 const MAX_PENDING_CLIENTS: usize = 256;

@@ -53,13 +53,13 @@ pub(super) async fn watch_tenant(client: Arc<TenantClient>, senders: TriggerSend
         speeds: BTreeMap::new(),
         pending: PendingTriggers::default(),
     };
-    info!(cell = %client.key(), "watching orchestrator");
+    info!(orchestrator = %client.key(), "watching orchestrator");
     tokio::select! {
         () = client.closed() => {}
         () = watcher.run() => {}
     }
     client.set_cached_status(None);
-    info!(cell = %client.key(), "stopped watching orchestrator");
+    info!(orchestrator = %client.key(), "stopped watching orchestrator");
 }
 
 struct Watcher {
@@ -107,7 +107,7 @@ impl Watcher {
         loop {
             match self.client.watch_hunts(WATCH_INTERVAL).await {
                 Ok(stream) => self.consume(stream, &mut last_response).await,
-                Err(error) => debug!(cell = %self.client.key(), %error, "failed to watch hunts"),
+                Err(error) => debug!(orchestrator = %self.client.key(), %error, "failed to watch hunts"),
             }
             if last_response.elapsed() > STALE_AFTER && self.client.cached_status().is_some() {
                 self.client.set_cached_status(None);
@@ -152,7 +152,7 @@ impl Watcher {
                         }
                         Err(Error::Unreachable(_)) => return,
                         Err(error @ (Error::Busy(_) | Error::Rejected { .. })) => {
-                            debug!(cell = %self.client.key(), %error, "failed to list corpora");
+                            debug!(orchestrator = %self.client.key(), %error, "failed to list corpora");
                         }
                     }
                 }

@@ -133,7 +133,7 @@ async fn renew(secrets: &Api<Secret>, names: &Names<'_>, before: Option<&Secret>
     };
     match written {
         Ok(secret) => {
-            info!(secret = names.secret, ends = %issued.expires_at, "renewed the webhook certificate");
+            info!(secret = names.secret, expires_at = %issued.expires_at, "renewed the webhook certificate");
             Ok(secret)
         }
         Err(kube::Error::Api(status)) if status.code == 409 => {

@@ -37,15 +37,15 @@ enum Audience {
 impl Audience {
     fn description(self) -> &'static str {
         match self {
-            Self::Anyone => "whoever reaches it",
+            Self::Anyone => "any client",
             Self::Scrapers => {
-                "whoever reaches it; with `metrics.tokenSecret` of the chart who shows that token, with `metrics.tls` over TLS"
+                "any client; the chart's `metrics.tokenSecret` requires a token, and `metrics.tls` requires TLS"
             }
-            Self::Operator => "the operator, by a token of its own for each dataset",
+            Self::Operator => "the operator, with a separate token for each dataset",
             Self::Users => {
-                "who says what `spec.access` of the BatchDataset asks for, as for all lookups; without it, whoever reaches it"
+                "clients that authenticate as the BatchDataset's `spec.access` requires; without it, any client"
             }
-            Self::OverTls => "whoever reaches it, over TLS: it answers whether rules compile, and knows nothing else",
+            Self::OverTls => "any client, over TLS; it reports only whether rules compile",
         }
     }
 }
@@ -130,7 +130,7 @@ fn callers(dir: &Path) -> Vec<Caller> {
     let roles = Role::ALL.map(|role| issue(role.as_str(), &ours, &format!("spiffe://main.red/ns/red/{role}/x"), now));
     let with = |name: &str, token| Caller { name: name.to_owned(), certificate: None, token };
     let mut all = vec![
-        with("nobody", None),
+        with("anonymous", None),
         with("a guess", Some("a-token-for-nothing")),
         with("metrics", Some(METRICS)),
         with("the operator", Some(ADMIN)),
@@ -306,7 +306,7 @@ fn each_port_serves_the_documented_clients() {
                     Audience::Operator => caller.token == Some(ADMIN),
                 };
                 let case = format!(
-                    "{} asks the {program} at {documented_port}, guarded: {is_secured}: {request}",
+                    "{} calls the {program} at {documented_port}, secured: {is_secured}: {request}",
                     caller.name
                 );
                 assert_eq!(is_allowed(uses_tls.then_some(trusted.as_path())), expected, "{case}");

@@ -93,7 +93,7 @@ async fn reconcile(
                 Ok(None) => State::Pending,
                 Err(Failure::Rejected(message)) => State::Rejected(message),
                 Err(Failure::Transient { message, .. }) => {
-                    info!(corpus = key.1, why = message, "corpus is waiting for its orchestrator");
+                    info!(corpus = key.1, error = message, "corpus is waiting for its orchestrator");
                     State::Unreachable
                 }
             };

@@ -7,7 +7,8 @@
 //! ready pods ──topology──► hash slot assignment ──► ConfigMap and admin HTTP API
 //! ```
 //!
-//! `build`, `rollout`, `topology` and `volume_resize` are pure planning functions. `objects` builds the Kubernetes objects.
+//! `build`, `rollout`, `topology` and `volume_resize` are pure planning functions. `objects` builds the Kubernetes
+//! objects.
 
 pub(crate) mod access;
 mod admin;

@@ -255,7 +255,7 @@ pub(crate) async fn step(
             }
         }
     }
-    info!(?step, "done");
+    info!(?step, "executed step");
     Ok((None, true))
 }
 

@@ -100,7 +100,7 @@ async fn handle(ctx: &Context, request: &CertificateSigningRequest) -> Result<()
                 .map_err(Error::api(format!("write the certificate of request {name}")))?;
             info!(username, %identity, "issued user certificate");
         }
-        Err(cause) => info!(username, cause, "denied user certificate"),
+        Err(cause) => info!(username, reason = cause, "denied user certificate"),
     }
     Ok(())
 }

@@ -64,7 +64,7 @@ impl Leadership {
         self.read().await;
         loop {
             if self.election.is_leader(self.now()) {
-                info!(identity = self.identity, lease = self.name, "leading");
+                info!(identity = self.identity, lease = self.name, "acquired leadership");
                 return true;
             }
             let until = match self.election.step(self.now()) {

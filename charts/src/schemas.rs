@@ -80,7 +80,9 @@ fn module(name: &str) -> Result<PathBuf> {
     command.current_dir(env::temp_dir());
     let output = testcluster::run(command, None).with_context(|| format!("failed to fetch the Go module {name}"))?;
     let output: Value = serde_json::from_str(&output).context("failed to parse the output of `go mod download`")?;
-    Ok(PathBuf::from(output["Dir"].as_str().with_context(|| format!("`go mod download` reported no directory for {name}"))?))
+    Ok(PathBuf::from(
+        output["Dir"].as_str().with_context(|| format!("`go mod download` reported no directory for {name}"))?,
+    ))
 }
 
 /// Writes one self-contained schema file per built-in kind.
@@ -88,7 +90,8 @@ fn kubernetes(module: &Path, dir: &Path) -> Result<()> {
     let path = module.join("api/openapi-spec/swagger.json");
     let text = fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
     let document: Value = serde_json::from_slice(&text).context("failed to parse the Kubernetes OpenAPI document")?;
-    let mut definitions = document["definitions"].as_object().context("the Kubernetes OpenAPI document has no definitions")?.clone();
+    let mut definitions =
+        document["definitions"].as_object().context("the Kubernetes OpenAPI document has no definitions")?.clone();
     for definition in definitions.values_mut() {
         make_strict(definition);
     }

@@ -6,7 +6,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use crd::Access;
 use service::MetricsAuthArgs;
 
-use crate::{fail_point, pki::CaLocation, controllers::ruleset, runtime::network_policies::Peers, webhook};
+use crate::{controllers::ruleset, fail_point, pki::CaLocation, runtime::network_policies::Peers, webhook};
 
 /// Kubernetes operator for Orchestrators, ScanWorkers, BatchDatasets, Corpora and YaraRulesets.
 ///

@@ -63,7 +63,8 @@ fn missing_message(missing: &[Kind]) -> String {
 /// checked.
 async fn outdated(client: &Client) -> Option<String> {
     // The `system:discovery` role lets every account read this.
-    let request = Request::get(format!("/openapi/v3/apis/{GROUP}/{VERSION}")).body(Vec::new()).expect("the path is a valid URI");
+    let request =
+        Request::get(format!("/openapi/v3/apis/{GROUP}/{VERSION}")).body(Vec::new()).expect("the path is a valid URI");
     let served: Value = match timeout(REQUEST_TIMEOUT, client.request(request)).await {
         Ok(Ok(served)) => served,
         failure => {

@@ -3,7 +3,11 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use operator::{config::{Args, Config, Task}, fail_point, probe, controllers::ruleset, server};
+use operator::{
+    config::{Args, Config, Task},
+    controllers::ruleset,
+    fail_point, probe, server,
+};
 use telemetry::exit;
 use tokio_util::sync::CancellationToken;
 

@@ -18,7 +18,19 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-use crate::{config::{Config, Settings}, controllers::{self, ruleset::Compiler}, crd_check, fail_point, http::{self, Health}, metrics::Metrics, pki::Pki, runtime::{Context, leadership::{self, Leadership}}, webhook};
+use crate::{
+    config::{Config, Settings},
+    controllers::{self, ruleset::Compiler},
+    crd_check, fail_point,
+    http::{self, Health},
+    metrics::Metrics,
+    pki::Pki,
+    runtime::{
+        Context,
+        leadership::{self, Leadership},
+    },
+    webhook,
+};
 
 /// Interval for rechecking inaccessible namespaces.
 const NAMESPACE_POLL_INTERVAL: Duration = Duration::from_secs(60);

@@ -141,7 +141,10 @@ fn operator_reads_every_variable_that_the_chart_sets() {
             let variables = object.0["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap();
             for name in variables.iter().map(|variable| variable["name"].as_str().unwrap()) {
                 let is_the_users = name == "RUST_BACKTRACE";
-                assert!(is_the_users || known.contains(&format!("\"{name}\"")), "{set}: the operator does not read {name}");
+                assert!(
+                    is_the_users || known.contains(&format!("\"{name}\"")),
+                    "{set}: the operator does not read {name}"
+                );
             }
         }
     }

@@ -108,11 +108,19 @@ fn a_metric_keeps_its_own_labels_when_it_is_scraped() {
         let monitor =
             if path.starts_with(root().join("operator")) { "dragnet-operator" } else { "dragnet-operator-operands" };
         for label in labels(&source).into_iter().filter(|label| TARGET_LABELS.contains(&label.as_str())) {
-            assert!(honours(monitor), "{}: the target label {label} would override the metric's; set honorLabels in {monitor}", path.display());
+            assert!(
+                honours(monitor),
+                "{}: the target label {label} would override the metric's; set honorLabels in {monitor}",
+                path.display()
+            );
             own.insert(label, monitor);
         }
     }
-    assert_eq!(own, [("namespace".to_owned(), "dragnet-operator")].into(), "metric labels that collide with target labels");
+    assert_eq!(
+        own,
+        [("namespace".to_owned(), "dragnet-operator")].into(),
+        "metric labels that collide with target labels"
+    );
 }
 
 #[test]

@@ -19,7 +19,10 @@ fn quickstart_dir() -> PathBuf {
 
 /// Returns the objects that `kubectl apply -f examples/quickstart/` applies, which excludes subdirectories.
 fn applied() -> Vec<Object> {
-    let files = files_below(&quickstart_dir(), "yaml").unwrap().into_iter().filter(|file| file.parent() == Some(&quickstart_dir()));
+    let files = files_below(&quickstart_dir(), "yaml")
+        .unwrap()
+        .into_iter()
+        .filter(|file| file.parent() == Some(&quickstart_dir()));
     files.flat_map(|file| documents(&fs::read_to_string(file).unwrap()).unwrap()).collect()
 }
 

@@ -121,7 +121,8 @@ fn two_operators_cannot_watch_one_namespace() {
     let Some(server) = Server::or_skip("two_operators_cannot_watch_one_namespace") else { return };
     let (red, blue) = (["--set", "watchNamespaces={default}"], ["--set", "watchNamespaces={kube-public}"]);
     let rejected = |release: &str, more: &[&str]| {
-        let rejection = server.try_install(release, "dragnet", more).expect_err("the installation should be rejected").to_string();
+        let rejection =
+            server.try_install(release, "dragnet", more).expect_err("the installation should be rejected").to_string();
         assert!(rejection.contains("watches the same namespaces"), "{rejection}");
     };
     server.install("dragnet", "dragnet", &[]);
@@ -173,8 +174,10 @@ fn operator_account_has_only_the_required_permissions() {
         &["create", "events.events.k8s.io", "-n", "default"],
         &["update", "leases.coordination.k8s.io/dragnet-operator", "-n", "dragnet-system"],
     ] {
-        eventually(&format!("the operator may {allowed:?}"), Deadline::after(TIMEOUT), || Ok(can(allowed).then_some(())))
-            .unwrap();
+        eventually(&format!("the operator may {allowed:?}"), Deadline::after(TIMEOUT), || {
+            Ok(can(allowed).then_some(()))
+        })
+        .unwrap();
     }
     for rejected in [
         &["get", "secrets", "-n", "default"][..],

@@ -16,7 +16,10 @@ fn every_column_shows_a_field_that_exists() {
         assert!(!columns.is_empty());
         for column in columns {
             let shown = format!("{} of {}: {}", column.name, crd.spec.names.kind, column.json_path);
-            assert!(resolves(&schema, &conditions, &column.json_path, &column.type_), "{shown} does not resolve to a field");
+            assert!(
+                resolves(&schema, &conditions, &column.json_path, &column.type_),
+                "{shown} does not resolve to a field"
+            );
         }
         for typo in [".status.leadr", ".status.conditions[?(@.type=='Redy')].status", ".spec"] {
             assert!(!resolves(&schema, &conditions, typo, "string"), "{typo}");

@@ -6,7 +6,14 @@ use futures::{Stream, stream};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::{controllers::{corpus, ruleset::{self, CompileCache, Compiler, Shared, WebhookProbe}}, runtime::Context, tenant_watch::{ReconcileTriggers, tenant_clients}};
+use crate::{
+    controllers::{
+        corpus,
+        ruleset::{self, CompileCache, Compiler, Shared, WebhookProbe},
+    },
+    runtime::Context,
+    tenant_watch::{ReconcileTriggers, tenant_clients},
+};
 
 /// Runs until `stop`.
 pub(super) async fn run(ctx: Arc<Context>, compiler: Arc<Compiler>, stop: CancellationToken) {

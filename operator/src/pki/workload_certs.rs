@@ -364,7 +364,10 @@ mod tests {
         assert_eq!(renew(&authority, &entries, &first, later(47)).unwrap(), None);
         let second = renew(&authority, &entries, &first, later(49)).unwrap().unwrap();
         assert_ne!(second["x.member.key"], first["x.member.key"]);
-        assert!(renew(&authority, &[member("y")], &first, now).unwrap().is_some(), "a new identity needs a certificate");
+        assert!(
+            renew(&authority, &[member("y")], &first, now).unwrap().is_some(),
+            "a new identity needs a certificate"
+        );
         let host =
             [SecretEntry { key: "known.host".to_owned(), subject: Subject::Host(vec!["known-kv.n.svc".to_owned()]) }];
         let host_data = renew(&authority, &host, &BTreeMap::new(), now).unwrap().unwrap();

@@ -157,7 +157,10 @@ mod tests {
         };
         assert_eq!(effective(&[], requiring("disk"), Some("amd64")), ["amd64"]);
         assert_eq!(effective(&["amd64", "arm64"], json!({}), Some("amd64")), ["amd64", "arm64"]);
-        assert!(effective(&[], requiring(ARCHITECTURE), Some("amd64")).is_empty(), "the user's setting takes precedence");
+        assert!(
+            effective(&[], requiring(ARCHITECTURE), Some("amd64")).is_empty(),
+            "the user's setting takes precedence"
+        );
         assert!(effective(&[], json!({}), None).is_empty(), "an existing resource keeps its nodes");
     }
 

@@ -211,8 +211,14 @@ mod tests {
             limiter.must_wait_at(Duration::ZERO, &key(name), (existing, wanted), true, 1)
         };
         assert!(!waits("a", &old, &with_dependency("2", "these keys", 1)), "the first upgrade gets the slot");
-        assert!(waits("b", &old, &with_dependency("2", "these keys", 2)), "an unrelated field of the dependency changed");
-        assert!(waits("b", &old, &with_dependency("2", "other keys", 1)), "a newer operator computes a different digest");
+        assert!(
+            waits("b", &old, &with_dependency("2", "these keys", 2)),
+            "an unrelated field of the dependency changed"
+        );
+        assert!(
+            waits("b", &old, &with_dependency("2", "other keys", 1)),
+            "a newer operator computes a different digest"
+        );
         assert!(!waits("b", &old, &with_dependency("2", "other keys", 2)), "a user changed the dependency");
         assert!(
             waits("c", &annotations_with("1", "r", "1"), &with_dependency("2", "these keys", 1)),

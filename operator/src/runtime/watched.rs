@@ -120,6 +120,9 @@ mod tests {
         assert_eq!((status.orchestrator.as_deref(), status.version), (Some("main"), Some(3)));
         let corpus = super::cleanup_stub::<crd::Corpus>(Kind::Corpus, &stored(json!({ "url": 7 }), at)).unwrap();
         assert_eq!(corpus.status.unwrap().orchestrator.as_deref(), Some("main"));
-        assert!(super::cleanup_stub::<crd::YaraRuleset>(Kind::YaraRuleset, &stored(spec, None)).is_none(), "the object is not being deleted");
+        assert!(
+            super::cleanup_stub::<crd::YaraRuleset>(Kind::YaraRuleset, &stored(spec, None)).is_none(),
+            "the object is not being deleted"
+        );
     }
 }

@@ -67,7 +67,8 @@ pub(crate) fn check_cleanup(result: Result<(), tenant_watch::Error>, cleanup: &C
             RETRY_DELAY,
         ),
     };
-    let message = format!("{failure} {cause}; retrying. To delete the resource anyway, remove its finalizer {finalizer}");
+    let message =
+        format!("{failure} {cause}; retrying. To delete the resource anyway, remove its finalizer {finalizer}");
     Some(DeletionBlocked { reason, message, retry_after })
 }
 
@@ -170,6 +171,10 @@ mod tests {
         let cleanup = Cleanup { failure: "", orchestrator: "main", finalizer: "", was_registered: true };
         assert_eq!(check_cleanup(Ok(()), &cleanup), None);
         assert_eq!(blocked_by(unreachable(), false), None, "the object was never registered");
-        assert_eq!(blocked_by(rejected(Code::InvalidArgument), false), None, "an invalid name cannot exist in the cluster");
+        assert_eq!(
+            blocked_by(rejected(Code::InvalidArgument), false),
+            None,
+            "an invalid name cannot exist in the cluster"
+        );
     }
 }

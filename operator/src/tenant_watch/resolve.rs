@@ -8,7 +8,13 @@ use protocol::dialer::Dialer;
 use tracing::warn;
 
 use super::{Endpoints, TenantClient, TenantClients, TenantKey};
-use crate::{controllers::orchestrator::access, runtime::{Context, orchestrators::{Unresolved, stable_addresses}}};
+use crate::{
+    controllers::orchestrator::access,
+    runtime::{
+        Context,
+        orchestrators::{Unresolved, stable_addresses},
+    },
+};
 
 /// The Orchestrator that a resource refers to.
 pub(crate) struct Resolved {

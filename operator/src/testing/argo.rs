@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use testcluster::{Checkout, skip};
 
-use crate::runtime::conditions::{ConditionUpdate, self};
+use crate::runtime::conditions::{self, ConditionUpdate};
 
 /// Asserts that Argo CD reports the health `expected` for these condition updates.
 pub(crate) fn assert_health(kind: Kind, updates: &[ConditionUpdate], expected: &str) {

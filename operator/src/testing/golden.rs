@@ -11,5 +11,8 @@ pub(crate) fn check(name: &str, actual: &Value) {
     if std::env::var_os("DRAGNET_UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, &text).unwrap();
     }
-    assert!(text == std::fs::read_to_string(&path).unwrap_or_default(), "{path} differs; the actual output is:\n{text}");
+    assert!(
+        text == std::fs::read_to_string(&path).unwrap_or_default(),
+        "{path} differs; the actual output is:\n{text}"
+    );
 }

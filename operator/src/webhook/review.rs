@@ -14,7 +14,9 @@ use kube::core::{
 use tokio::sync::Semaphore;
 use tracing::warn;
 
-use crate::controllers::ruleset::{CompileOptions, Compiler, Gathered, Rejection, gather_inline, status::format_problem};
+use crate::controllers::ruleset::{
+    CompileOptions, Compiler, Gathered, Rejection, gather_inline, status::format_problem,
+};
 
 /// Maximum number of running or queued checks. More would time out anyway, and each holds memory.
 const MAX_CONCURRENT_CHECKS: usize = 8;

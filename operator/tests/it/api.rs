@@ -38,7 +38,9 @@ fn waits_for_missing_crds() {
     assert!(reason.contains("Orchestrator, ScanWorker, BatchDataset, Corpus, YaraRuleset"), "{reason}");
     assert_eq!(operator.get("/healthz").unwrap().0, 200, "a waiting operator is live");
     let other = Operator::start(&server, "two", &[]);
-    other.eventually("the second replica waits too", || other.get("/readyz").filter(|(_, body)| body.contains("are missing")));
+    other.eventually("the second replica waits too", || {
+        other.get("/readyz").filter(|(_, body)| body.contains("are missing"))
+    });
     assert_eq!(other.stop().code(), Some(0), "a waiting operator stops cleanly");
     install_crds(&server.kubectl());
     operator.wait_until_leading();
@@ -133,13 +135,17 @@ fn drift_is_corrected_and_foreign_fields_are_kept() {
     assert_eq!(service["metadata"]["annotations"]["team"], "theirs", "a foreign annotation is kept");
 
     kubectl.run(&["delete", "poddisruptionbudget", "main-orchestrator"]).unwrap();
-    operator.eventually("the PodDisruptionBudget is recreated", || kubectl.try_get("poddisruptionbudget", "main-orchestrator").ok()?);
+    operator.eventually("the PodDisruptionBudget is recreated", || {
+        kubectl.try_get("poddisruptionbudget", "main-orchestrator").ok()?
+    });
 }
 
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn name_conflict_is_reported_and_the_object_is_untouched() {
-    let Some(server) = ApiServer::start_or_skip("name_conflict_is_reported_and_the_object_is_untouched") else { return };
+    let Some(server) = ApiServer::start_or_skip("name_conflict_is_reported_and_the_object_is_untouched") else {
+        return;
+    };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let theirs = "
@@ -210,7 +216,9 @@ fn new_cluster_is_strict_and_existing_cluster_stays_open() {
     operator.eventually("the old cluster is reported as open", || {
         (secured("main") == expected("False", "AccessNotChosen")).then_some(())
     });
-    operator.eventually("the new cluster is reported as secured", || (secured("new") == expected("True", "AsExpected")).then_some(()));
+    operator.eventually("the new cluster is reported as secured", || {
+        (secured("new") == expected("True", "AsExpected")).then_some(())
+    });
     assert_eq!(identity_flags(&set("main").unwrap()), [""; 0]);
 
     // There are no pods to wait for.
@@ -381,7 +389,8 @@ fn unparsable_object_does_not_block_others() {
         (condition(&bad, "Degraded")? == ("True".to_owned(), "InvalidSpec".to_owned())).then_some(bad)
     });
     assert!(bad["status"]["conditions"].to_string().contains("three"), "{bad}");
-    operator.eventually("the valid resource is reconciled", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
+    operator
+        .eventually("the valid resource is reconciled", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
 }
 
 #[test]
@@ -571,7 +580,9 @@ fn idle_reconciles_make_no_api_requests() {
     install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(&[ORCHESTRATOR, DATASET].join("---\n")).unwrap();
-    operator.eventually("there is a PodDisruptionBudget", || kubectl.try_get("poddisruptionbudget", "main-orchestrator").ok()?);
+    operator.eventually("there is a PodDisruptionBudget", || {
+        kubectl.try_get("poddisruptionbudget", "main-orchestrator").ok()?
+    });
     // No node runs the server, so it never becomes ready.
     let set = operator.eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "known-kv").ok()?);
     let mut metadata = set["spec"]["template"]["metadata"].clone();

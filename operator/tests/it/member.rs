@@ -8,7 +8,11 @@ use std::{
 use serde_json::{Value, json};
 use testcluster::{ApiServer, Checkout, Kubectl};
 
-use crate::{api::condition, process::{Operator, free_port, install_crds}, user_certs::path_with_kubectl};
+use crate::{
+    api::condition,
+    process::{Operator, free_port, install_crds},
+    user_certs::path_with_kubectl,
+};
 
 /// Loopback addresses reserved for these tests, because members always use the same port.
 const ADDRESSES: [&str; 3] = ["127.76.1.1", "127.76.1.2", "127.76.1.3"];
@@ -191,8 +195,12 @@ fn other_member_at_a_reused_pod_ip_is_ignored() {
     };
     let before = operator.eventually("the Orchestrator is reconciled", reconciles);
     // One reconcile chooses the ID, and one bootstraps the cluster.
-    operator.eventually("the Orchestrator is reconciled several more times", || (reconciles()? > before + 3).then_some(()));
+    operator
+        .eventually("the Orchestrator is reconciled several more times", || (reconciles()? > before + 3).then_some(()));
     let orchestrator = kubectl.get("orchestrator", "main").unwrap();
-    assert!(orchestrator["status"].get("clusterId").is_none(), "an unresponsive pod is not bootstrapped: {orchestrator}");
+    assert!(
+        orchestrator["status"].get("clusterId").is_none(),
+        "an unresponsive pod is not bootstrapped: {orchestrator}"
+    );
     assert!(!dir.path().join("data/identity.json").exists(), "the other member is untouched");
 }

@@ -247,7 +247,10 @@ fn webhook_certificate_is_issued_once_and_published() {
     let secret = kubectl.in_namespace(OPERATOR_NAMESPACE).get("secret", "dragnet-operator-webhook").unwrap();
     assert_eq!(secret["data"]["ca.crt"], bundle);
     let configuration = kubectl.get("validatingwebhookconfiguration", "dragnet-operator").unwrap();
-    assert_eq!(configuration["webhooks"][0]["clientConfig"]["service"]["name"], "dragnet-operator", "other fields are kept");
+    assert_eq!(
+        configuration["webhooks"][0]["clientConfig"]["service"]["name"], "dragnet-operator",
+        "other fields are kept"
+    );
     drop(operator);
 
     let unset = json!([{ "op": "remove", "path": "/webhooks/0/clientConfig/caBundle" }]);

@@ -9,7 +9,10 @@ use std::{
 
 use futures::future::join_all;
 use jiff::Timestamp;
-use operator::{controllers::ruleset::{CHILD_ARGUMENT, Compiler}, webhook::{Reviewer, Server, TlsConfigSender, issue, serve}};
+use operator::{
+    controllers::ruleset::{CHILD_ARGUMENT, Compiler},
+    webhook::{Reviewer, Server, TlsConfigSender, issue, serve},
+};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},

@@ -15,7 +15,16 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::plan::{State, StatusInputs, is_same, needs_update, request, status};
-use crate::{runtime::{conditions::{ConditionUpdate, self}, self, Context, Error, Outcome}, tenant_watch::{self, Resolved, TenantClient, TenantClients, finalizer::{self, Cleanup}}};
+use crate::{
+    runtime::{
+        self, Context, Error, Outcome,
+        conditions::{self, ConditionUpdate},
+    },
+    tenant_watch::{
+        self, Resolved, TenantClient, TenantClients,
+        finalizer::{self, Cleanup},
+    },
+};
 
 /// Ensures that a deleted corpus is removed from the Orchestrator, which would otherwise keep listing it.
 const FINALIZER: &str = "dragnet.dev/give-up";

@@ -6,7 +6,10 @@ use crd::{
 };
 use protocol::v1;
 
-use crate::{runtime::conditions::ConditionUpdate, controllers::ruleset::status::{saturating_i64, truncate}};
+use crate::{
+    controllers::ruleset::status::{saturating_i64, truncate},
+    runtime::conditions::ConditionUpdate,
+};
 
 /// Builds the request that applies the spec. The caller fills in the tenant.
 ///

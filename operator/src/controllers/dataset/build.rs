@@ -265,7 +265,11 @@ mod tests {
         let finish = job("f", 1, Some("Complete"));
         let (status, next_job) = plan_for(Some(&built), Some(&finish), &[report], Some(&status));
         assert_eq!((status.version.as_deref(), status.bytes, next_job), (Some("000001-aaaaaaaa"), Some(12), None));
-        assert_eq!(plan_for(None, None, &[], Some(&status)), (status.clone(), None), "a finished build is not repeated");
+        assert_eq!(
+            plan_for(None, None, &[], Some(&status)),
+            (status.clone(), None),
+            "a finished build is not repeated"
+        );
     }
 
     #[test]
@@ -281,6 +285,10 @@ mod tests {
         );
         assert_eq!(plan_for(None, None, &[], Some(&status)), (status.clone(), None), "a failed build is not retried");
         let other = BuildStatus { input: "before".into(), ..status };
-        assert_eq!(plan_for(None, None, &[], Some(&other)).1, Some(NextJob::Build), "a changed source starts a new build");
+        assert_eq!(
+            plan_for(None, None, &[], Some(&other)).1,
+            Some(NextJob::Build),
+            "a changed source starts a new build"
+        );
     }
 }

@@ -35,7 +35,18 @@ use super::{
     topology::{Topology, topology},
     volume_resize::{ResizeStep, plan_resize},
 };
-use crate::{runtime::{conditions::{ConditionUpdate, self}, self, Context, Error, Outcome, affinity, apply::apply, labels::{Component, selector}, network_policies, pods, upgrade_limit::{self, UpgradeLimiter}, volumes}, pki::{self, EntryGroup, SecretEntry, Subject}};
+use crate::{
+    pki::{self, EntryGroup, SecretEntry, Subject},
+    runtime::{
+        self, Context, Error, Outcome, affinity,
+        apply::apply,
+        conditions::{self, ConditionUpdate},
+        labels::{Component, selector},
+        network_policies, pods,
+        upgrade_limit::{self, UpgradeLimiter},
+        volumes,
+    },
+};
 
 /// Retry delay after a rejected write. A name conflict or an exhausted quota may clear soon.
 const REJECTION_RETRY_DELAY: Duration = Duration::from_secs(5);

@@ -406,7 +406,11 @@ mod tests {
     #[ignore = "needs glua; run by `make e2e`"]
     fn argo_cd_reports_dataset_health() {
         let assert_health = |servers: &[Server], decision: &Decision, problem: &Problems<'_>, health| {
-            crate::testing::argo::assert_health(crd::Kind::BatchDataset, &evaluate(servers, decision, None, problem).1, health);
+            crate::testing::argo::assert_health(
+                crd::Kind::BatchDataset,
+                &evaluate(servers, decision, None, problem).1,
+                health,
+            );
         };
         assert_health(&[server(0, Some(A), true)], &serving(A), &Problems::default(), "Healthy");
         assert_health(&[server(0, None, false)], &Decision::default(), &Problems::default(), "Progressing");
@@ -442,7 +446,10 @@ mod tests {
         let (_, conditions) = summarize(&servers, &decision, None, None);
         assert!(conditions.contains("Ready+AsExpected") && conditions.contains("Degraded+RolledBack"), "{conditions}");
         servers[0].report.as_mut().unwrap().announced = Some("000003-cccccccc".into());
-        assert!(summarize(&servers, &decision, None, None).1.contains("Degraded-AsExpected"), "a newer version is announced");
+        assert!(
+            summarize(&servers, &decision, None, None).1.contains("Degraded-AsExpected"),
+            "a newer version is announced"
+        );
     }
 
     #[test]

@@ -15,7 +15,14 @@ use k8s_openapi::{
 use kube::ResourceExt as _;
 
 use super::objects;
-use crate::{runtime::{Context, labels::{self, Component}}, controllers::scan_worker, pki::user_certs};
+use crate::{
+    controllers::scan_worker,
+    pki::user_certs,
+    runtime::{
+        Context,
+        labels::{self, Component},
+    },
+};
 
 /// Annotation with the mode of a pod or template. Its absence means `open`.
 pub(crate) const ACCESS: &str = "dragnet.dev/access";

@@ -367,7 +367,11 @@ mod tests {
         let unrecorded = |before: Option<BackupStatus>, newest: u64, now| {
             unrecorded_backup(before.as_ref(), &[stored("x", newest), stored("x", 1)], "x", hour, at(now))
         };
-        assert_eq!(unrecorded(Some(status_for(&stored("x", 1))), 10, 20), Some(at(10)), "the backup was written but not recorded");
+        assert_eq!(
+            unrecorded(Some(status_for(&stored("x", 1))), 10, 20),
+            Some(at(10)),
+            "the backup was written but not recorded"
+        );
         assert_eq!(unrecorded(None, 30, 20), Some(at(20)), "the leader's clock is ahead");
         assert_eq!(
             unrecorded(Some(status_for(&stored("x", 9000))), 9000, 3600),
@@ -390,7 +394,11 @@ mod tests {
     fn backups_of_other_clusters_are_ignored() {
         let hour = SignedDuration::from_hours(1);
         let both = [stored("theirs", 5000), stored("ours", 1000), stored("theirs", 900), stored("ours", 800)];
-        assert_eq!(unrecorded_backup(None, &both, "ours", hour, at(5001)), None, "only the other cluster has a recent backup");
+        assert_eq!(
+            unrecorded_backup(None, &both, "ours", hour, at(5001)),
+            None,
+            "only the other cluster has a recent backup"
+        );
         let reported = summary(&both, "ours", at(5001));
         assert_eq!((reported.last_url, reported.last_index, reported.kept), (Some(both[1].url.clone()), Some(1000), 2));
         assert_eq!(summary(&both[..1], "ours", at(5001)).last_url, None);

@@ -32,7 +32,11 @@ use kube::ResourceExt as _;
 use protocol::dialer::Dialer;
 use tokio_util::sync::CancellationToken;
 
-use crate::{fail_point, pki::{EntryGroup, user_certs}, runtime::{self, Context, Error, Outcome, affinity, orchestrators::member_address, pods, volumes}};
+use crate::{
+    fail_point,
+    pki::{EntryGroup, user_certs},
+    runtime::{self, Context, Error, Outcome, affinity, orchestrators::member_address, pods, volumes},
+};
 use plan::{SetPlan, Step};
 use upgrade_limit::UpgradeLimiter;
 

@@ -27,7 +27,21 @@ use super::{
     scaling::{DELETION_COST, History, capacity, deletion_costs, recommend, share},
     status::{self, StatusInputs},
 };
-use crate::{controllers::orchestrator::{MemberClient, access::{self, Pool, pod_mode, template_mode}, member_host, round_down}, runtime::{self, Context, Error, Outcome, affinity, apply, labels::{self, Component}, network_policies, orchestrators::{Unresolved, stable_addresses}, pods, upgrade_limit::{self, UpgradeLimiter}}};
+use crate::{
+    controllers::orchestrator::{
+        MemberClient,
+        access::{self, Pool, pod_mode, template_mode},
+        member_host, round_down,
+    },
+    runtime::{
+        self, Context, Error, Outcome, affinity, apply,
+        labels::{self, Component},
+        network_policies,
+        orchestrators::{Unresolved, stable_addresses},
+        pods,
+        upgrade_limit::{self, UpgradeLimiter},
+    },
+};
 
 /// Poll interval for the leader's sessions and backlog. Polling makes no requests to the API server.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(15);

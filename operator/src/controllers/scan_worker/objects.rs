@@ -13,7 +13,16 @@ use k8s_openapi::{
 };
 use kube::ResourceExt as _;
 
-use crate::{config::Settings, controllers::{dataset, orchestrator::access::ACCESS}, pki::{self, SecretEntry, Subject}, runtime::{Error, affinity, apply, labels::{self, Component}, pods, storage, upgrade_limit}};
+use crate::{
+    config::Settings,
+    controllers::{dataset, orchestrator::access::ACCESS},
+    pki::{self, SecretEntry, Subject},
+    runtime::{
+        Error, affinity, apply,
+        labels::{self, Component},
+        pods, storage, upgrade_limit,
+    },
+};
 
 const HTTP_PORT: i32 = 7691;
 /// Time added to the drain timeout for the rest of the shutdown.

@@ -6,7 +6,13 @@ use k8s_openapi::api::apps::v1::Deployment;
 use kube::ResourceExt as _;
 
 use super::scaling::Recommendation;
-use crate::runtime::{conditions::{ConditionUpdate, self}, Error, labels::{self, Component}, orchestrators::Unresolved, pods::problem_reason};
+use crate::runtime::{
+    Error,
+    conditions::{self, ConditionUpdate},
+    labels::{self, Component},
+    orchestrators::Unresolved,
+    pods::problem_reason,
+};
 
 /// Observations and results of one reconcile.
 pub(crate) struct StatusInputs<'a> {

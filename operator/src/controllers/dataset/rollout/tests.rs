@@ -195,7 +195,11 @@ fn briefly_unready_server_does_not_fail_the_rollout() {
         "the timer restarts after the server was ready"
     );
     scenario.advance(20);
-    assert_eq!((scenario.step(), scenario.phase()), (vec![], Some(Phase::Waiting)), "the other servers wait for the canary");
+    assert_eq!(
+        (scenario.step(), scenario.phase()),
+        (vec![], Some(Phase::Waiting)),
+        "the other servers wait for the canary"
+    );
     scenario.servers[3].ready = true;
     assert_eq!(scenario.step(), switches(&["kv-0", "kv-1", "kv-2"], B));
 }

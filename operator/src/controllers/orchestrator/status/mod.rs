@@ -14,7 +14,12 @@ use super::{
     plan::{Plan, Step, healthy, is_fully_healthy},
     quorum::{self, Quorum},
 };
-use crate::runtime::{conditions::{ConditionUpdate, self}, Error, pods::{KEY_REFRESH_HINT, problem_reason}, volumes};
+use crate::runtime::{
+    Error,
+    conditions::{self, ConditionUpdate},
+    pods::{KEY_REFRESH_HINT, problem_reason},
+    volumes,
+};
 
 /// Returns the status. `failed` is the error from executing the plan, if any.
 pub(crate) fn status(

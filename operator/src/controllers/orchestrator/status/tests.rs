@@ -308,7 +308,11 @@ fn completed_recovery_is_recorded_while_the_annotation_remains() {
     let annotations = [(RECOVER_FROM.to_owned(), "s3://b/y".to_owned())];
     observed.resource.metadata.annotations = Some(annotations.into());
     let kept = status_for(&observed, &plan_with(Step::Nothing), None);
-    assert_eq!(kept.recovered_from.as_deref(), Some("s3://b/x"), "a changed annotation does not repeat the first recovery");
+    assert_eq!(
+        kept.recovered_from.as_deref(),
+        Some("s3://b/x"),
+        "a changed annotation does not repeat the first recovery"
+    );
     observed.resource.metadata.annotations = None;
     assert_eq!(status_for(&observed, &plan_with(Step::Nothing), None).recovered_from, None);
 }

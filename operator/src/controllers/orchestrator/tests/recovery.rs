@@ -47,7 +47,16 @@ fn lost_cluster_is_restored_on_request() {
     assert_eq!(last.step, Step::Nothing, "{:?}", sim.history);
     assert_eq!(
         sim.history[..8],
-        ["start recovery", "delete set", "delete claim 0", "delete claim 1", "delete claim 2", "set 3", "restore 0", "record"]
+        [
+            "start recovery",
+            "delete set",
+            "delete claim 0",
+            "delete claim 1",
+            "delete claim 2",
+            "set 3",
+            "restore 0",
+            "record"
+        ]
     );
     assert_eq!(sim.bootstraps, 2);
     assert_eq!(sim.voter_ordinals(), [0, 1, 2].into());

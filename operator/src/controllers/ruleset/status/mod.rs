@@ -15,7 +15,10 @@ use super::{
     plan::{Intent, current},
     sources::Rejection,
 };
-use crate::{runtime::conditions::ConditionUpdate, tenant_watch::{HuntStatus, format_eta}};
+use crate::{
+    runtime::conditions::ConditionUpdate,
+    tenant_watch::{HuntStatus, format_eta},
+};
 
 /// Maximum number of listed problems, to keep the status readable and small.
 const MAX_PROBLEMS: usize = 20;

@@ -160,7 +160,11 @@ fn failed_rules_are_named() {
 fn incomplete_corpora_are_listed_first_when_truncated() {
     let hunts = (0..300).map(|number| hunt(&format!("c{number:03}"), 2, 100, if number < 290 { 0 } else { 10 }));
     let (status, _) = Scenario::hunting(hunts.collect()).evaluate();
-    assert_eq!((status.files_owed, status.files_done, status.findings), (100, 29_900, 900), "totals include all corpora");
+    assert_eq!(
+        (status.files_owed, status.files_done, status.findings),
+        (100, 29_900, 900),
+        "totals include all corpora"
+    );
     assert_eq!(status.corpora.len(), MAX_CORPORA);
     let names: Vec<_> = status.corpora.iter().map(|it| it.name.as_str()).take(11).collect();
     assert_eq!((names[0], names[9], names[10]), ("c290", "c299", "c000"));
@@ -200,7 +204,11 @@ fn complete_requires_a_hunt_in_every_selected_corpus() {
     assert!(widened.conditions().ends_with("Complete-Listing"), "{}", widened.conditions());
     assert!(widened.message(Complete).contains("hunt in corpus b"), "{}", widened.message(Complete));
     widened.spec.corpora.clear();
-    assert!(widened.conditions().ends_with("Complete-Listing"), "an empty list selects all corpora: {}", widened.conditions());
+    assert!(
+        widened.conditions().ends_with("Complete-Listing"),
+        "an empty list selects all corpora: {}",
+        widened.conditions()
+    );
 
     let reported = Scenario::hunting(vec![hunt("a", 2, 100, 0), hunt("b", 2, 10, 8)]);
     assert!(reported.conditions().ends_with("Complete-Scanning"), "{}", reported.conditions());

@@ -91,7 +91,7 @@ fn compile_error_is_reported_without_a_webhook() {
     kubectl.apply(BROKEN).unwrap();
     let ruleset =
         wait_for_condition(&operator, &kubectl, ("yararuleset", "web"), ("RulesValid", "False", "RulesBroken"));
-    let expected = "spec.sources[0] (web.yar), line 2, column 14: nothing is called \"nonsense\" here";
+    let expected = "spec.sources[0] (web.yar), line 2, column 14: undefined identifier \"nonsense\"";
     assert!(message(&ruleset, "RulesValid").starts_with(expected), "{ruleset}");
     assert_eq!((&ruleset["status"]["state"], &ruleset["status"]["version"]), (&json!("Refused"), &Value::Null));
     assert_eq!(condition(&ruleset, "Complete").unwrap().0, "False");

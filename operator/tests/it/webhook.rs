@@ -145,10 +145,7 @@ async fn compile_error_is_rejected_with_line_and_column() {
     let response = webhook.send(&create(broken)).await;
     assert_eq!(response["allowed"], false);
     let text = message(&response);
-    assert!(
-        text.contains("spec.sources[0] (web.yar), line 2, column 14: nothing is called \"nonsense\" here"),
-        "{text}"
-    );
+    assert!(text.contains("spec.sources[0] (web.yar), line 2, column 14: undefined identifier \"nonsense\""), "{text}");
 }
 
 #[tokio::test]

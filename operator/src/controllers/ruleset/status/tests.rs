@@ -102,7 +102,7 @@ fn compile_error() -> Problem {
         namespace: "web".into(),
         text: "rule a {\n  x\n}".into(),
     });
-    Problem::at(&source, rules::Severity::Error, "nothing is called \"x\" here", 11..12)
+    Problem::at(&source, rules::Severity::Error, "undefined identifier \"x\"", 11..12)
         .with_hint(Some("import it".into()))
 }
 
@@ -242,8 +242,7 @@ fn compile_error_is_reported_while_the_previous_version_runs() {
     let expected = "Ready-RulesBroken Progressing-AsExpected Degraded+RulesBroken Paused-AsExpected RulesValid-RulesBroken \
                     Complete-RulesBroken";
     assert_eq!(scenario.conditions(), expected);
-    let location =
-        "ConfigMap rules, key web.yar, line 2, column 3: nothing is called \"x\" here (import it); and 1 more";
+    let location = "ConfigMap rules, key web.yar, line 2, column 3: undefined identifier \"x\" (import it); and 1 more";
     assert!(scenario.message(RulesValid).starts_with(location), "{}", scenario.message(RulesValid));
     assert!(scenario.message(Degraded).ends_with("version 2 stays active"), "{}", scenario.message(Degraded));
     let (status, _) = scenario.evaluate();

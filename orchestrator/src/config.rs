@@ -5,7 +5,7 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 use clap::{Parser, ValueEnum};
 use service::MetricsAuth;
 
-use crate::backup;
+use crate::maintenance::backup;
 
 /// Schedules scan jobs on workers and stores the cluster's job state in a Raft log
 ///

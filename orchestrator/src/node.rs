@@ -12,22 +12,7 @@ use store::Store;
 use tokio::{sync::Mutex, time::interval};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{
-    audit::AuditLog,
-    backup,
-    dataset_warnings::DatasetWarnings,
-    identity::Identity,
-    leader,
-    log_version::NegotiatedVersion,
-    metrics::Metrics,
-    on_demand,
-    raft::{HEARTBEAT, Raft, log_store::LogStore, machine::StateView},
-    read_audit::ReadAuditDedup,
-    readiness::LastLeaderContact,
-    state_digest::StateDigests,
-    storage::{Adoption, Damage},
-    storage_health::StorageHealth,
-};
+use crate::{audit::{AuditLog, reads::ReadAuditDedup}, maintenance::backup, leader::{dataset_warnings::DatasetWarnings, self, on_demand}, cluster::{identity::Identity, log_version::NegotiatedVersion, readiness::LastLeaderContact, state_digest::StateDigests}, metrics::Metrics, raft::{HEARTBEAT, Raft, log_store::LogStore, machine::StateView}, storage::{Adoption, Damage, health::StorageHealth}};
 
 pub(crate) struct Node {
     pub(crate) identity: Identity,

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Records what a release writes: its log, a backup, its receipts, its audit log and the digest of its state.
-# Every later release has to open them; see `orchestrator/src/releases.rs`.
+# Every later release has to open them; see `orchestrator/src/testing/compat.rs`.
 #
 #   record.sh COMMIT ORCHESTRATOR PROGRAMS   ORCHESTRATOR: the release's program; `cargo xtask upgrade COMMIT` builds one, and says where it is.
 #                                            PROGRAMS: a folder with `dragnet` and `scan-worker`, of any release

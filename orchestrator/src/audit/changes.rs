@@ -147,7 +147,7 @@ mod tests {
     use types::{CorpusKey, RulesetKey};
 
     use super::*;
-    use crate::fixtures::state_with;
+    use crate::testing::fixtures::state_with;
 
     #[test]
     fn a_corpus_record_names_the_location_and_the_changed_settings() {

@@ -12,10 +12,7 @@ use scheduling::AuditAction;
 use tokio::time::Instant;
 use tonic::{Code, Status, service::Routes};
 
-use crate::{
-    door::{Caller, RequestContext},
-    node::Node,
-};
+use crate::{auth::{Caller, RequestContext}, node::Node};
 
 /// Wraps `routes` so that denied calls are recorded.
 pub(crate) fn record_denials(node: Arc<Node>, routes: Routes) -> Routes {

@@ -12,6 +12,7 @@ mod backlog;
 mod changes;
 mod denials;
 mod gaps;
+pub(crate) mod reads;
 mod reader;
 
 use std::{

@@ -11,12 +11,7 @@ use tonic::{Request, Response, Status};
 use types::Tenant;
 
 use super::views;
-use crate::{
-    backup,
-    bootstrap::{self, BootstrapCommand, waiting},
-    door::admit,
-    node::Node,
-};
+use crate::{maintenance::backup, cluster::bootstrap::{self, BootstrapCommand, waiting}, auth::admit, node::Node};
 
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);

@@ -1,7 +1,6 @@
 //! The gRPC services. They validate requests and delegate to the driver or the state.
 
 pub(crate) mod approvals;
-mod artifact;
 pub(crate) mod cluster;
 mod findings;
 pub(crate) mod on_demand;

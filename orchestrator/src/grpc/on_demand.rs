@@ -16,12 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 use types::{Digest, Name, Tenant};
 
 use super::{first_message, worker::identify};
-use crate::{
-    door::admit,
-    leader::job,
-    node::Node,
-    on_demand::{Assignment, NoWorker},
-};
+use crate::{auth::admit, leader::{job, on_demand::{Assignment, NoWorker}}, node::Node};
 
 /// Maximum size of an upload. Same as the default limit of a corpus.
 const MAX_FILE_BYTES: u64 = 512 << 20;
@@ -239,7 +234,7 @@ mod tests {
     use futures::stream;
 
     use super::*;
-    use crate::on_demand::Dispatcher;
+    use crate::leader::on_demand::Dispatcher;
 
     #[tokio::test]
     async fn endless_upload_times_out() {

@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 use types::LeaseId;
 
 use super::views::{self, HuntFilter, ResultId};
-use crate::{door::admit, node::Node};
+use crate::{auth::admit, node::Node};
 
 /// Maximum size of one segment's list of gaps, about 150,000 entries. A longer list is truncated and reported as
 /// incomplete.

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use protocol::v1::{self, retention_server};
 use tonic::{Request, Response, Status};
 
-use crate::{door::admit, node::Node};
+use crate::{auth::admit, node::Node};
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 

@@ -14,8 +14,8 @@ use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 use types::{CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetId, RulesetKey, SegmentOrdinal, Timestamp};
 
-use super::{artifact, findings, ruleset, views};
-use crate::{audit, door::admit, node::Node, rescan};
+use super::{findings, ruleset, views};
+use crate::{audit, auth::admit, node::Node, maintenance::rescan, storage::artifacts};
 
 /// Default size limit of a corpus. Larger files get the outcome `too_large`.
 const DEFAULT_MAX_FILE_BYTES: u64 = 512 << 20;
@@ -174,7 +174,7 @@ impl scan_server::Scan for Service {
         let key = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
         let corpora = selection(corpora)?;
         self.0.ensure_leader().await?;
-        let sent = artifact::parse_and_recompute(Bytes::from(artifact)).await?;
+        let sent = artifacts::parse_and_recompute(Bytes::from(artifact)).await?;
         let digest = sent.digest();
         // Store the sources before the log references them.
         let artifact = self.0.store_artifact(sent).await?;
@@ -213,7 +213,7 @@ impl scan_server::Scan for Service {
         });
         for ruleset in &mut rulesets {
             if ruleset.key.as_ref().is_some_and(|key| key.name == with_left_out) {
-                ruleset.left_out = artifact::skipped_sources(&self.0.store, ruleset).await?;
+                ruleset.left_out = artifacts::skipped_sources(&self.0.store, ruleset).await?;
             }
         }
         Ok(Response::new(v1::ListRulesetsResponse { rulesets }))

@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 use types::{CorpusId, SegmentOrdinal, Tenant};
 
 use super::scan::matches_tenant;
-use crate::{door::admit, node::Node};
+use crate::{auth::admit, node::Node};
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 

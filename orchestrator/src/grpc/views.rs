@@ -10,11 +10,7 @@ use scheduling::{
 use tonic::Status;
 use types::{CorpusId, CorpusSelection, RuleFailures, RulesetId, SegmentOrdinal, SessionId, Tenant, Timestamp};
 
-use crate::{
-    dataset_warnings::DatasetWarnings,
-    leader::job,
-    node::{Member, Node},
-};
+use crate::{leader::{dataset_warnings::DatasetWarnings, job}, node::{Member, Node}};
 
 /// Returns the status of this node and its cluster. `brief` omits the fields that are expensive on a large state.
 /// `tenant` limits per-tenant data to that tenant.
@@ -355,7 +351,7 @@ mod tests {
     use types::{LeaseId, RulesetVersion};
 
     use super::*;
-    use crate::fixtures::{SESSION, state_with};
+    use crate::testing::fixtures::{SESSION, state_with};
 
     /// Applies a command. `index` must be above the indexes used by the fixture.
     fn commit(state: &mut State, index: u64, command: Command) -> Vec<Event> {

@@ -14,11 +14,7 @@ use tonic::{Extensions, Request, Response, Status, Streaming};
 use types::Tenant;
 
 use super::first_message;
-use crate::{
-    door::{Caller, RequestContext},
-    leader::Registration,
-    node::Node,
-};
+use crate::{auth::{Caller, RequestContext}, leader::Registration, node::Node};
 
 /// Capacity of a worker's outgoing queue: a grant for each credit, plus responses and headroom.
 const QUEUE_CAPACITY: usize = 2048;

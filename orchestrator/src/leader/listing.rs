@@ -4,7 +4,7 @@ use protocol::v1;
 use scheduling::{Command, ListingResult, State, Work};
 use types::{Mount, Skipped};
 
-use crate::log_version::NegotiatedVersion;
+use crate::cluster::log_version::NegotiatedVersion;
 
 /// Returns the result that a worker reported, without the mounts that exceed the limits.
 pub(super) fn done(skipped: v1::Skipped, mounts: Vec<v1::Mount>) -> ListingResult {
@@ -41,7 +41,7 @@ mod tests {
     use types::{CorpusId, LeaseId};
 
     use super::*;
-    use crate::fixtures::{SESSION, state_with};
+    use crate::testing::fixtures::{SESSION, state_with};
 
     /// Lists corpus 1 and returns the log format of the result.
     fn list(state: &mut State, format: &NegotiatedVersion, filtered: u64, inodes: &[u64]) -> u32 {

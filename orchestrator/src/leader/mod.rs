@@ -10,6 +10,8 @@
 //! Runs on every node and is idle on followers. It holds only soft state: a new leader rebuilds it from the replicated
 //! state and restarts every session's TTL.
 
+pub(crate) mod dataset_warnings;
+pub(crate) mod on_demand;
 pub(crate) mod job;
 mod listing;
 mod planning;
@@ -34,11 +36,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use types::{SessionId, Tenant};
 
-use crate::{
-    log_version::NegotiatedVersion,
-    metrics::Metrics,
-    raft::{Raft, Runtime, Term, machine::StateView},
-};
+use crate::{cluster::log_version::NegotiatedVersion, metrics::Metrics, raft::{Raft, Runtime, Term, machine::StateView}};
 use proposal::{Completed, Origin};
 use state::LeaderState;
 

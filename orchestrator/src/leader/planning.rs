@@ -6,7 +6,7 @@ use scheduling::{Command, DueRechecks, Event, Grant, Planner, Rechecks, RescanSc
 use types::{CorpusId, Exception, LeaseId, SessionId, Tenant, Timestamp};
 
 use super::{listing, sessions::Sessions};
-use crate::log_version::NegotiatedVersion;
+use crate::cluster::log_version::NegotiatedVersion;
 
 /// First log format with the compact encoding of grants and results.
 const COMPACT_FORMAT: u32 = 4;
@@ -133,11 +133,7 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::{
-        fixtures::{SESSION, state_with},
-        leader::Attached,
-        raft::Instant,
-    };
+    use crate::{testing::fixtures::{SESSION, state_with}, leader::Attached, raft::Instant};
 
     /// Returns a state with one corpus of 2 segments, one ruleset, and one session that requested `jobs`. Dropping the
     /// receiver closes the session's stream.

@@ -40,7 +40,7 @@ use prometheus_client::{
 };
 use scheduling::Event;
 
-use crate::backup::Backup;
+use crate::maintenance::backup::Backup;
 pub(crate) use exposition::register as register_node;
 pub(crate) use sessions::Sessions;
 

@@ -257,7 +257,7 @@ mod tests {
     use types::Timestamp;
 
     use super::*;
-    use crate::fixtures::log_with;
+    use crate::testing::fixtures::log_with;
 
     fn entries(count: usize) -> Vec<Entry> {
         let commands = vec![Command::OpenSession { worker: "w".repeat(200) }];

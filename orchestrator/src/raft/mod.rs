@@ -5,6 +5,7 @@ pub(crate) mod codec;
 pub mod log_store;
 pub mod machine;
 pub(crate) mod network;
+pub(crate) mod snapshot_policy;
 pub mod snapshot;
 
 use std::{fmt, sync::Arc, time::Duration};
@@ -22,10 +23,10 @@ openraft::declare_raft_types!(
     pub TypeConfig: D = LogEntry, R = Applied, Node = BasicNode
 );
 
-// Tests use the same types on virtual time. See `crate::sim`.
+// Tests use the same types on virtual time. See `crate::testing::sim`.
 #[cfg(test)]
 openraft::declare_raft_types!(
-    pub TypeConfig: D = LogEntry, R = Applied, Node = BasicNode, AsyncRuntime = crate::sim::Runtime
+    pub TypeConfig: D = LogEntry, R = Applied, Node = BasicNode, AsyncRuntime = crate::testing::sim::Runtime
 );
 
 /// The async runtime that provides time to Raft and the driver. Tests substitute a simulated one.
@@ -120,7 +121,7 @@ pub fn config(cluster_id: &str, keep_log_entries: u64) -> Result<Arc<openraft::C
         heartbeat_min_interval: Some(ms(HEARTBEAT_AFTER_ENTRIES)),
         election_timeout_min: ms(ELECTION_TIMEOUT.0),
         election_timeout_max: ms(ELECTION_TIMEOUT.1),
-        // Snapshots are triggered by log bytes and time, see `crate::snapshot_policy`.
+        // Snapshots are triggered by log bytes and time, see `crate::raft::snapshot_policy`.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: keep_log_entries,
         // A follower that lags further gets a snapshot. The threshold is at least the number of retained entries, so

@@ -123,7 +123,7 @@ mod tests {
     use types::Digest;
 
     use super::*;
-    use crate::fixtures::{manifest, state_with};
+    use crate::testing::fixtures::{manifest, state_with};
 
     fn store(dir: &Path, cluster: &str) -> Store {
         Store::open(&format!("file://{}", dir.display())).unwrap().requiring_marker(&keys::marker(cluster))

@@ -161,7 +161,7 @@ fn describe(state: &State, object: Object, problem: Problem) -> Option<v1::Damag
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::state_with;
+    use crate::testing::fixtures::state_with;
 
     #[test]
     fn a_tenant_sees_only_its_own_damage() {

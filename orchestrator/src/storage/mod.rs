@@ -8,6 +8,8 @@
 //! Only repairs enter the Raft log. A new leader finds the damage again.
 
 mod adoption;
+pub(crate) mod artifacts;
+pub(crate) mod health;
 mod damage;
 pub(crate) mod object;
 pub(crate) mod repair;

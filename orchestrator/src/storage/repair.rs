@@ -72,7 +72,7 @@ mod tests {
     use types::Timestamp;
 
     use super::*;
-    use crate::fixtures::{SESSION, state_with};
+    use crate::testing::fixtures::{SESSION, state_with};
 
     const CORPUS: CorpusId = CorpusId(1);
     const RULESET: RulesetId = RulesetId(1);

@@ -206,7 +206,7 @@ fn is_intact(object: Object, key: &str, content: &Bytes) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::state_with;
+    use crate::testing::fixtures::state_with;
 
     #[test]
     fn a_round_visits_every_ruleset_and_segment_once() {

@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::views::{self, HuntFilter};
-use crate::{door::admit, node::Node};
+use crate::{auth::admit, node::Node};
 use rows::{Frozen, TABLES};
 
 /// Maximum number of concurrent reads. Each holds a thread and an old copy of the state, possibly for minutes.

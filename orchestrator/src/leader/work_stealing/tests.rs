@@ -3,7 +3,7 @@ use scheduling::{Command, Event, Planner, Reservations, Share, Stamp};
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::{fixtures::state_with, leader::Attached, raft::Instant};
+use crate::{testing::fixtures::state_with, leader::Attached, raft::Instant};
 
 /// A leader's in-memory state, with workers that each have one unused job credit.
 struct Fleet {

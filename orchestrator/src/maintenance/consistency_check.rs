@@ -157,7 +157,7 @@ mod tests {
     use types::Timestamp;
 
     use super::*;
-    use crate::fixtures;
+    use crate::testing::fixtures;
 
     fn open_session(worker: &str) -> LogEntry {
         let commands = vec![Command::OpenSession { worker: worker.to_owned() }, Command::AllocateNode];

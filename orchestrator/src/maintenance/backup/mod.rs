@@ -14,7 +14,7 @@ mod schedule;
 
 pub(crate) use location::{Backup, BackupLocation};
 pub(crate) use restore::{RestoreOptions, first_index_since_restore, restore};
-pub use schedule::Schedule;
+pub(crate) use schedule::Schedule;
 pub(crate) use schedule::{AUDIT_CALL, BackupRunner, backup_loop};
 
 use std::io;
@@ -43,7 +43,7 @@ pub enum Error {
     #[error("failed to write the restored state to {dir}")]
     Disk { dir: std::path::PathBuf, source: io::Error },
     #[error(transparent)]
-    Identity(#[from] crate::identity::Error),
+    Identity(#[from] crate::cluster::identity::Error),
 }
 
 impl Error {

@@ -1,5 +1,7 @@
 //! Startup and graceful shutdown of the disk, ports, Raft, driver and services.
 
+mod http;
+
 use std::{
     collections::BTreeMap,
     fs::{File, TryLockError},
@@ -34,29 +36,7 @@ use tonic::{
     service::{Routes, interceptor::InterceptedService},
 };
 
-use crate::{
-    audit::{self, AuditLog},
-    backup,
-    config::{Config, Start},
-    dataset_warnings::DatasetWarnings,
-    door::{self, Authenticator},
-    grpc, http,
-    identity::{self, Origin},
-    join,
-    leader::{self, Driver},
-    log_version::{self, NegotiatedVersion},
-    membership,
-    metrics::Metrics,
-    node::Node,
-    on_demand, prefilter_misses,
-    raft::{self, Raft, log_store::LogStore, machine::Machine, network::Network, snapshot::SnapshotDir},
-    read_audit::ReadAuditDedup,
-    readiness::LastLeaderContact,
-    rescan, retention, snapshot_policy,
-    state_digest::StateDigests,
-    storage::{self, Adoption, Damage},
-    storage_health::{self, StorageHealth},
-};
+use crate::{audit::{self, AuditLog, reads::ReadAuditDedup}, maintenance::{backup, prefilter_misses, rescan, retention}, config::{Config, Start}, leader::{dataset_warnings::DatasetWarnings, self, Driver, on_demand}, auth::{self, Authenticator}, grpc, cluster::{identity::{self, Origin}, join, log_version::{self, NegotiatedVersion}, membership, readiness::LastLeaderContact, state_digest::StateDigests}, metrics::Metrics, node::Node, raft::{self, Raft, log_store::LogStore, machine::Machine, network::Network, snapshot::SnapshotDir, snapshot_policy}, storage::{self, Adoption, Damage, health::{probe_loop, StorageHealth}}};
 
 /// TCP listen backlog, sized for a whole fleet that reconnects at once. A dropped connection attempt is retried only
 /// after 1 s. The kernel caps it at `net.core.somaxconn`.
@@ -74,7 +54,7 @@ pub enum Error {
     #[error("failed to listen on {address}: is the port taken?")]
     Listen { address: SocketAddr, source: io::Error },
     #[error("no certificate to show, which --access both and strict need")]
-    Credentials { source: auth::credentials::Error },
+    Credentials { source: ::auth::credentials::Error },
     #[error("failed to open the object storage {url}")]
     Storage { url: String, source: store::Error },
     #[error(transparent)]
@@ -215,7 +195,7 @@ impl Server {
         });
         let reaching = Arc::clone(&node);
         tasks.spawn(async move {
-            storage_health::probe_loop(reaching).await;
+            probe_loop(reaching).await;
             Ok(())
         });
         let verifying = storage::scrub_loop(Arc::clone(&node), config.verify_objects_per_s);
@@ -421,8 +401,8 @@ async fn serve(
             check_addressee(node.advertise.clone()),
         ))
         .add_service(service!(WorkerServer, worker));
-    let routes = audit::record_denials(Arc::clone(&node), door::authorize(routes));
-    let router = door::server().trace_fn(|request| call_span(request.uri().path())).add_routes(routes);
+    let routes = audit::record_denials(Arc::clone(&node), auth::authorize(routes));
+    let router = auth::server().trace_fn(|request| call_span(request.uri().path())).add_routes(routes);
     let served = router
         .serve_with_incoming_shutdown(authenticator.incoming(listener), node.stop.clone().cancelled_owned())
         .await;

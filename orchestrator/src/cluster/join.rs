@@ -10,12 +10,7 @@ use tokio::{net::TcpListener, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-use crate::{
-    backup, bootstrap,
-    config::{Config, Start},
-    door::Authenticator,
-    identity::{self, Identity, Origin},
-};
+use crate::{maintenance::backup, cluster::{bootstrap, identity::{self, Identity, Origin}}, config::{Config, Start}, auth::Authenticator};
 
 /// Timeout for reserving a node ID, long enough for an election or catch-up. The process exits if it expires.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);

@@ -26,13 +26,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, service::Routes};
 
-use crate::{
-    backup::{self, Backup},
-    config::Config,
-    door::{self, Authenticator},
-    identity::{self, Identity, Origin},
-    join,
-};
+use crate::{maintenance::backup::{self, Backup}, config::Config, auth::{self, Authenticator}, cluster::{identity::{self, Identity, Origin}, join}};
 
 /// Capacity of the request queue. A client that retries after a timeout may leave several requests in it.
 const QUEUE_CAPACITY: usize = 16;
@@ -69,8 +63,8 @@ pub(crate) async fn wait_for_bootstrap(
     // Other services return `UNAVAILABLE`, so that clients retry or try another member.
     let other = async || Status::unavailable(waiting::WAITING).into_http::<axum::body::Body>();
     let routes = Routes::new(ClusterServer::new(service)).into_axum_router().fallback(other);
-    let serve = door::server()
-        .add_routes(door::authorize(Routes::from(routes)))
+    let serve = auth::server()
+        .add_routes(auth::authorize(Routes::from(routes)))
         .serve_with_incoming_shutdown(Arc::clone(authenticator).incoming(listener), stop.clone().cancelled_owned());
     tokio::pin!(serve);
     tracing::info!(address = config.advertise, "the directory is empty; waiting to be told what to be");

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tonic::Status;
 use types::{CorpusKey, CorpusSpec};
 
-use crate::{door::Caller, node::Node};
+use crate::{auth::Caller, node::Node};
 
 /// Limits how long a member that is down can delay the change of a corpus.
 const FORMAT_TIMEOUT: Duration = Duration::from_secs(1);

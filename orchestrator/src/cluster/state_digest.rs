@@ -49,7 +49,7 @@ impl StateDigests {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::state_with;
+    use crate::testing::fixtures::state_with;
 
     #[test]
     fn streamed_digest_equals_digest_of_encoded_state() {

@@ -19,7 +19,7 @@ impl Node {
     /// If the stored units do not match the stored sources, replaces the object and rescans the hunts that used it.
     /// Otherwise keeps the stored units: a push may omit one of two duplicate rules, and a unit that reappeared later
     /// would be treated as already scanned.
-    pub(super) async fn store_artifact(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
+    pub(crate) async fn store_artifact(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
         let digest = sent.digest();
         let _guard = self.artifact_locks[usize::from(digest.as_bytes()[0]) % self.artifact_locks.len()].lock().await;
         let object = keys::ruleset(&digest);
@@ -96,7 +96,7 @@ fn are_equivalent(received: &[UnitSource], recomputed: &[UnitSource]) -> bool {
 }
 
 /// Returns the sources that were skipped in the ruleset's latest version, as recorded in its artifact.
-pub(super) async fn skipped_sources(store: &Store, ruleset: &v1::Ruleset) -> Result<Vec<v1::LeftOutFile>, Status> {
+pub(crate) async fn skipped_sources(store: &Store, ruleset: &v1::Ruleset) -> Result<Vec<v1::LeftOutFile>, Status> {
     let Some(version) = ruleset.versions.last().and_then(|version| version.version.as_ref()) else {
         return Ok(Vec::new());
     };
@@ -127,7 +127,7 @@ impl ParsedArtifact {
 }
 
 /// Parses a pushed artifact and recomputes its units from the sources.
-pub(super) async fn parse_and_recompute(bytes: Bytes) -> Result<RulesetArtifact, Status> {
+pub(crate) async fn parse_and_recompute(bytes: Bytes) -> Result<RulesetArtifact, Status> {
     Ok(ParsedArtifact::read(bytes).await?.recomputed)
 }
 

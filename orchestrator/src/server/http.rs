@@ -61,7 +61,7 @@ pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, crate::server::Er
 
 async fn readyz(State(health): State<Health>) -> Response {
     let ready = match health.0.get() {
-        None => Err(crate::bootstrap::waiting::WAITING.to_owned()),
+        None => Err(crate::cluster::bootstrap::waiting::WAITING.to_owned()),
         Some(running) if running.node.stop.is_cancelled() => Err("stopping".to_owned()),
         Some(running) => running.node.readiness(),
     };

@@ -8,7 +8,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use types::Timestamp;
 
-use crate::{config::Config, identity, node::Node, server::Error};
+use crate::{config::Config, cluster::identity, node::Node, server::Error};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Size to which the log may grow, as a multiple of the last snapshot's size. Bounds write amplification, and keeps the

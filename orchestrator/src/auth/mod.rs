@@ -6,6 +6,7 @@
 //!
 //! A connection from a rejected caller stays open, so that its calls can fail with a helpful error.
 
+mod approvals;
 mod authorization;
 mod connection;
 mod limits;

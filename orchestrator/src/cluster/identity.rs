@@ -15,18 +15,18 @@ const FILE: &str = "identity.json";
 const FORMAT: u32 = 1;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Identity {
+pub(crate) struct Identity {
     format: u32,
-    pub cluster_id: String,
-    pub node_id: u64,
+    pub(crate) cluster_id: String,
+    pub(crate) node_id: u64,
     /// The operation that created the identity. Used to recognise a retry of that operation.
     #[serde(default)]
-    pub origin: Origin,
+    pub(crate) origin: Origin,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Origin {
+pub(crate) enum Origin {
     /// The identity predates this field.
     #[default]
     Unknown,
@@ -54,12 +54,12 @@ pub enum Error {
 }
 
 impl Identity {
-    pub fn new(cluster_id: String, node_id: u64, origin: Origin) -> Self {
+    pub(crate) fn new(cluster_id: String, node_id: u64, origin: Origin) -> Self {
         Self { format: FORMAT, cluster_id, node_id, origin }
     }
 
     /// Loads the identity from `dir`, or returns `None` if there is none.
-    pub fn load(dir: &Path) -> Result<Option<Self>, Error> {
+    pub(crate) fn load(dir: &Path) -> Result<Option<Self>, Error> {
         let path = dir.join(FILE);
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
@@ -78,7 +78,7 @@ impl Identity {
     }
 
     /// Durably writes the identity, and creates the log directory.
-    pub fn save(&self, dir: &Path) -> Result<(), Error> {
+    pub(crate) fn save(&self, dir: &Path) -> Result<(), Error> {
         let path = dir.join(FILE);
         let write = || {
             fs::create_dir_all(log_dir(dir))?;
@@ -94,7 +94,7 @@ impl Identity {
 }
 
 /// Generates a cluster ID of 16 random hex digits.
-pub fn random_cluster_id() -> Result<String, Error> {
+pub(crate) fn random_cluster_id() -> Result<String, Error> {
     let mut bytes = [0; 8];
     let read = File::open("/dev/urandom").and_then(|mut random| io::Read::read_exact(&mut random, &mut bytes));
     read.map_err(|source| Error::Random { source })?;

@@ -153,7 +153,7 @@ mod tests {
     use scheduling::{Command, RulesetState, Stamp};
 
     use super::*;
-    use crate::fixtures::state_with;
+    use crate::testing::fixtures::state_with;
 
     /// Returns the unit that both tenants' rulesets contain.
     fn unit() -> Digest {

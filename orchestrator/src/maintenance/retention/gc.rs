@@ -186,7 +186,7 @@ async fn read_marks(store: &Store) -> Result<(Marks, Vec<String>), store::Error>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::{manifest, state_with};
+    use crate::testing::fixtures::{manifest, state_with};
 
     fn store() -> (tempfile::TempDir, Store) {
         let dir = tempfile::tempdir().unwrap();

@@ -1,0 +1,7 @@
+//! Jobs that run on a schedule or on request: backups, retention, rescans and consistency checks.
+
+pub(crate) mod backup;
+pub(crate) mod consistency_check;
+pub(crate) mod prefilter_misses;
+pub(crate) mod rescan;
+pub(crate) mod retention;

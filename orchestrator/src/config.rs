@@ -140,7 +140,7 @@ pub struct Args {
 
 /// Authentication mode of the gRPC port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Access {
+pub(crate) enum Access {
     Open,
     Both,
     Strict,
@@ -148,7 +148,7 @@ pub enum Access {
 
 /// The way in which a node without an identity obtains one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Start {
+pub(crate) enum Start {
     Bootstrap,
     Join(Vec<String>),
     /// Wait for a bootstrap, join or restore request.
@@ -161,38 +161,38 @@ pub enum Start {
 
 /// The validated configuration of the process.
 #[derive(Clone, Debug)]
-pub struct Config {
-    pub dir: PathBuf,
-    pub listen: SocketAddr,
-    pub advertise: String,
-    pub start: Start,
+pub(crate) struct Config {
+    pub(crate) dir: PathBuf,
+    pub(crate) listen: SocketAddr,
+    pub(crate) advertise: String,
+    pub(crate) start: Start,
     /// Directory whose group determines which local users may connect. `None` disables local-user authentication.
-    pub accounts_of: Option<PathBuf>,
-    pub access: Access,
+    pub(crate) accounts_of: Option<PathBuf>,
+    pub(crate) access: Access,
     /// Directory of this member's certificate. Set unless `access` is open.
-    pub credentials: Option<PathBuf>,
-    pub storage_url: String,
-    pub http_listen: Option<SocketAddr>,
+    pub(crate) credentials: Option<PathBuf>,
+    pub(crate) storage_url: String,
+    pub(crate) http_listen: Option<SocketAddr>,
     /// Authentication for the metrics endpoint.
-    pub scraping: MetricsAuth,
-    pub backup: Option<backup::Schedule>,
+    pub(crate) scraping: MetricsAuth,
+    pub(crate) backup: Option<backup::Schedule>,
     /// Location of on-demand backups that specify no URL.
-    pub backup_default_url: Option<String>,
-    pub session_ttl: Duration,
+    pub(crate) backup_default_url: Option<String>,
+    pub(crate) session_ttl: Duration,
     /// Initial delay before failed files are retried. `None` disables automatic retries.
-    pub retry_exceptions: Option<Duration>,
+    pub(crate) retry_exceptions: Option<Duration>,
     /// Objects per second that the leader verifies in the background.
-    pub verify_objects_per_s: u32,
+    pub(crate) verify_objects_per_s: u32,
     /// Retention period. `None` disables automatic garbage collection.
-    pub forget_after: Option<Duration>,
-    pub snapshot_log_bytes: u64,
-    pub snapshot_interval: Duration,
-    pub keep_log_entries: u64,
-    pub drain_timeout: Duration,
+    pub(crate) forget_after: Option<Duration>,
+    pub(crate) snapshot_log_bytes: u64,
+    pub(crate) snapshot_interval: Duration,
+    pub(crate) keep_log_entries: u64,
+    pub(crate) drain_timeout: Duration,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("--session-ttl-ms is {0}; a session needs at least 500 ms, or a busy worker loses its work")]
     SessionTtl(u64),
     #[error("--listen has port 0, which others cannot be told; choose a port or give --advertise")]
@@ -208,7 +208,7 @@ pub enum Error {
 }
 
 impl Config {
-    pub fn from_args(args: Args) -> Result<Self, Error> {
+    pub(crate) fn from_args(args: Args) -> Result<Self, Error> {
         let Args {
             dir,
             listen,

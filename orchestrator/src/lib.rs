@@ -1,17 +1,18 @@
 //! The orchestrator: stores a cluster's job state in a Raft log and leases jobs to workers.
 //!
 //! ```text
-//!            workers                    clients                members
-//!               │                        │                         │
-//!               └──── door: authentication and authorization ──────┘
-//!               │ grpc::worker          │ grpc::scan, cluster     │ grpc::raft
-//!               ▼                       ▼                         ▼
-//!            drive (leader only) ──── log entries ───────────► raft ──► log_store (fsync before ack)
-//!               ▲                                               │
-//!               └───────────── events of applied entries ◄── machine: scheduling::State
-//!                                                               │
-//!                                                            snapshot (zstd, CRC)
+//!   workers             clients                members
+//!      │                   │                      │
+//!      ├─ auth: authentication and authorization ─┤
+//!      │ grpc::worker      │ grpc::scan, cluster  │ grpc::raft
+//!      ▼                   ▼                      ▼
+//!   leader: the event loop ───── log entries ──► raft ──► log_store (fsync before ack)
+//!      ▲                                          │
+//!      └──── events of applied entries ◄──── machine: scheduling::State ──► snapshot (zstd, CRC)
 //! ```
+//!
+//! `server` starts the process, and `node` assembles its components. `cluster` manages membership, `storage` verifies
+//! the object storage, `audit` records actions, and `maintenance` runs backups, garbage collection and rescans.
 //!
 //! The replicated state holds only digests and counts, not file contents, rules or findings.
 
@@ -27,7 +28,7 @@ mod metrics;
 mod node;
 pub mod program;
 pub mod raft;
-pub mod server;
+mod server;
 mod storage;
 #[cfg(test)]
 pub mod testing;

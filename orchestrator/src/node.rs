@@ -1,136 +1,117 @@
-//! The state of a running member, shared by its services and background tasks.
+//! Assembles the components of a running member.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, atomic::AtomicBool},
-    time::Duration,
-};
+use std::sync::{Arc, atomic::AtomicU64};
 
-use openraft::{Instant as _, async_runtime::WatchReceiver};
-use protocol::dialer::Dialer;
 use store::Store;
-use tokio::{sync::Mutex, time::interval};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{audit::{AuditLog, reads::ReadAuditDedup}, maintenance::backup, leader::{dataset_warnings::DatasetWarnings, self, on_demand}, cluster::{identity::Identity, log_version::NegotiatedVersion, readiness::LastLeaderContact, state_digest::StateDigests}, metrics::Metrics, raft::{HEARTBEAT, Raft, log_store::LogStore, machine::StateView}, storage::{Adoption, Damage, health::StorageHealth}};
+use crate::{
+    audit::{ActionPreparer, AuditLog, ReadAudit},
+    auth::{Approvals, Authenticator},
+    cluster::{LogVersions, Membership, Readiness, Replica, StateDigests, log_version::NegotiatedVersion},
+    config::Config,
+    leader::{self, Driver, Proposer, dataset_warnings::DatasetWarnings, on_demand::Dispatcher},
+    maintenance::{BackupRunner, ConsistencyCheck, Rescans, Retention},
+    metrics::Metrics,
+    raft::Term,
+    storage::{Storage, artifacts::Artifacts},
+};
 
+/// The components of a running member, for use by its services and background tasks.
+///
+/// Each component holds the others that it needs. None refers back to the node.
 pub(crate) struct Node {
-    pub(crate) identity: Identity,
-    pub(crate) raft: Raft,
-    pub(crate) view: StateView,
-    pub(crate) log: LogStore,
-    pub(crate) driver: leader::Handle,
-    pub(crate) store: Store,
-    pub(crate) adoption: Adoption,
-    pub(crate) damage: Damage,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) log_versions: Arc<LogVersions>,
+    pub(crate) membership: Membership,
+    pub(crate) readiness: Readiness,
     pub(crate) digests: StateDigests,
-    pub(crate) backups: backup::BackupRunner,
+
+    pub(crate) driver: leader::Handle,
+    pub(crate) proposer: Arc<Proposer>,
+    pub(crate) on_demand: Dispatcher,
     pub(crate) dataset_warnings: DatasetWarnings,
-    pub(crate) negotiated_version: Arc<NegotiatedVersion>,
-    pub(crate) on_demand: on_demand::Dispatcher,
-    pub(crate) read_audit: ReadAuditDedup,
-    pub(crate) audit: AuditLog,
-    /// Opens connections to other members.
-    pub(crate) dialer: Dialer,
+
     /// Name of the authentication mode.
     pub(crate) auth_mode: &'static str,
-    pub(crate) storage_health: StorageHealth,
-    /// The `host:port` that this node advertises.
-    pub(crate) advertise: String,
-    pub(crate) leader_contact: LastLeaderContact,
-    /// Whether this process has ever seen itself in the membership.
-    pub(crate) was_member: AtomicBool,
-    /// Serializes membership changes, because each is computed from the current members.
-    pub(crate) membership: Arc<Mutex<()>>,
-    /// Serializes pushes of the same sources, so that all get the units of the first. Sharded by digest.
-    pub(crate) artifact_locks: [Mutex<()>; 16],
+    pub(crate) approvals: Approvals,
+    pub(crate) audit: Arc<AuditLog>,
+    pub(crate) read_audit: ReadAudit,
+
+    pub(crate) storage: Arc<Storage>,
+    pub(crate) artifacts: Artifacts,
+
+    pub(crate) backups: BackupRunner,
+    pub(crate) consistency_check: ConsistencyCheck,
+    pub(crate) rescans: Arc<Rescans>,
+    pub(crate) retention: Retention,
+
+    pub(crate) metrics: Arc<Metrics>,
     /// Cancelled on shutdown to end every stream and task.
     pub(crate) stop: CancellationToken,
     /// Per-connection tasks, which are joined on shutdown.
     pub(crate) tasks: TaskTracker,
 }
 
-/// A member in the last known membership.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Member {
-    pub(crate) id: u64,
-    pub(crate) address: String,
-    pub(crate) voter: bool,
-}
-
 impl Node {
-    /// Returns the leader's ID and address, if known.
-    pub(crate) fn leader(&self) -> Option<(u64, String)> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let id = metrics.current_leader?;
-        let node = metrics.membership_config.membership().get_node(&id)?;
-        Some((id, node.addr.clone()))
-    }
+    /// Creates the node and its driver, which the caller must run. `startup_term` is the last term on disk at process
+    /// start.
+    pub(crate) fn new(
+        config: &Config,
+        replica: Replica,
+        startup_term: Option<Term>,
+        store: Store,
+        authenticator: &Authenticator,
+        stop: CancellationToken,
+    ) -> (Self, Driver) {
+        let replica = Arc::new(replica);
+        let metrics = Arc::<Metrics>::default();
+        let negotiated = Arc::<NegotiatedVersion>::default();
+        let archived_through = Arc::<AtomicU64>::default();
+        let tasks = TaskTracker::new();
 
-    pub(crate) fn members(&self) -> Vec<Member> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let membership = metrics.membership_config.membership();
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let nodes = membership.nodes();
-        nodes.map(|(id, node)| Member { id: *id, address: node.addr.clone(), voter: voters.contains(id) }).collect()
-    }
-
-    /// Transfers leadership to `to`, or to the most up-to-date voter. Returns the ID of the target.
-    pub(crate) async fn transfer_leadership(&self, to: Option<u64>, deadline: Duration) -> Result<u64, String> {
-        let own = self.identity.node_id;
-        let voters = self.members().into_iter().filter(|member| member.voter && member.id != own);
-        let voters: Vec<u64> = voters.map(|member| member.id).collect();
-        let to = match to {
-            Some(to) if to == own && self.raft.is_leader() => return Ok(own),
-            Some(to) if voters.contains(&to) => to,
-            Some(to) => return Err(format!("node {to} is no other voter")),
-            None => self.most_up_to_date(&voters).ok_or("there is no other voter that answers")?,
+        let driver_config = leader::Config {
+            session_ttl: config.session_ttl,
+            heartbeat: config.session_ttl / 3,
+            storage_url: config.storage_url.clone(),
+            storage_marker: store::keys::marker(&replica.identity.cluster_id),
         };
-        self.raft.trigger().transfer_leader(to).await.map_err(|error| error.to_string())?;
-        let wait = self.raft.wait(Some(deadline));
-        let transferred = wait.metrics(|metrics| metrics.current_leader.is_some_and(|id| id != own), "another leader");
-        tokio::select! {
-            transferred = transferred => transferred.map(|_| to).map_err(|error| error.to_string()),
-            () = self.all_voters_unreachable(&voters) => Err("the other voters have gone".to_owned()),
-        }
-    }
+        let (raft, view) = (replica.raft.clone(), replica.view.clone());
+        let (driver, handle) =
+            Driver::new(raft, view, driver_config, startup_term, negotiated.clone(), metrics.clone());
 
-    /// Completes when this leader has had no recent response from any of `voters`. Never completes on a follower.
-    async fn all_voters_unreachable(&self, voters: &[u64]) {
-        let mut tick = interval(HEARTBEAT);
-        loop {
-            tick.tick().await;
-            if self.raft.is_leader() && !voters.iter().any(|voter| self.responded_recently(*voter)) {
-                return;
-            }
-        }
-    }
+        let log_versions = Arc::new(LogVersions::new(replica.clone(), negotiated));
+        let actions = ActionPreparer::new(replica.clone(), log_versions.clone(), archived_through.clone());
+        let proposer = Arc::new(Proposer::new(replica.clone(), handle.clone(), log_versions.clone(), actions));
+        let audit = Arc::new(AuditLog::new(replica.clone(), proposer.clone(), log_versions.clone(), archived_through));
+        let storage = Arc::new(Storage::new(replica.clone(), store, &config.dir));
+        let rescans = Arc::new(Rescans::new(replica.clone(), proposer.clone(), log_versions.clone()));
+        let (has_certificates, backup_url) = (authenticator.accepts_certificates(), config.backup_default_url.clone());
 
-    /// Returns whether a voter responded within the last 4 heartbeat intervals.
-    fn responded_recently(&self, voter: u64) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let last_contact = metrics
-            .heartbeat
-            .as_ref()
-            .and_then(|last_contact| last_contact.get(&voter)?.as_ref().map(|at| at.elapsed()));
-        last_contact.is_some_and(|elapsed| elapsed < HEARTBEAT * 4)
-    }
-
-    fn most_up_to_date(&self, voters: &[u64]) -> Option<u64> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let replication = metrics.replication.as_ref()?;
-        let last_contact = metrics.heartbeat.as_ref()?;
-        // Break ties by the most recent response.
-        let at = |id: &u64| last_contact.get(id).and_then(|at| at.as_ref()).map(|at| **at);
-        voters
-            .iter()
-            .copied()
-            .filter(|voter| self.responded_recently(*voter))
-            .max_by_key(|id| (replication.get(id).copied().flatten().map(|id| id.index), at(id)))
+        let node = Self {
+            membership: Membership::new(replica.clone(), log_versions.clone(), tasks.clone(), stop.clone()),
+            readiness: Readiness::new(replica.clone()),
+            digests: StateDigests::default(),
+            driver: handle,
+            on_demand: Dispatcher::default(),
+            dataset_warnings: DatasetWarnings::default(),
+            auth_mode: authenticator.mode_name(),
+            approvals: Approvals::new(replica.clone(), proposer.clone(), log_versions.clone(), has_certificates),
+            read_audit: ReadAudit::new(audit.clone()),
+            artifacts: Artifacts::new(replica.clone(), storage.clone(), rescans.clone()),
+            backups: BackupRunner::new(replica.clone(), storage.clone(), audit.clone(), metrics.clone(), backup_url),
+            consistency_check: ConsistencyCheck::new(replica.clone(), metrics.clone()),
+            retention: Retention::new(replica.clone(), proposer.clone(), audit.clone(), storage.clone()),
+            replica,
+            log_versions,
+            proposer,
+            audit,
+            storage,
+            rescans,
+            metrics,
+            stop,
+            tasks,
+        };
+        (node, driver)
     }
 }

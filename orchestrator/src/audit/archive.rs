@@ -2,7 +2,11 @@
 //!
 //! Objects are never changed or deleted. After a change of leader they may overlap; readers drop the duplicates.
 
-use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use scheduling::{AuditEntry, State};
@@ -10,7 +14,7 @@ use store::{Store, keys::AuditObject};
 use tokio::time::{Instant, sleep};
 use types::Tenant;
 
-use crate::node::Node;
+use crate::cluster::Replica;
 
 /// Number of pending records at which a batch is archived immediately.
 const BATCH_RECORDS: usize = 1_000;
@@ -22,20 +26,20 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const CONCURRENT_WRITES: usize = 8;
 
 /// Archives new records whenever this node leads. Never returns.
-pub(super) async fn archive_loop(node: &Node) {
+pub(super) async fn archive_loop(replica: &Replica, store: &Store, archived_through: &AtomicU64) {
     let mut waiting_since = None;
     let mut is_failing = false;
     loop {
-        let local_cursor = node.audit.archived_through.load(Ordering::Relaxed);
+        let local_cursor = archived_through.load(Ordering::Relaxed);
         let pending =
-            node.view.read(|state| cursor(state, local_cursor).map_or(0, |index| state.audit_after(index).len()));
-        if pending == 0 || !node.raft.is_leader() {
+            replica.view.read(|state| cursor(state, local_cursor).map_or(0, |index| state.audit_after(index).len()));
+        if pending == 0 || !replica.raft.is_leader() {
             waiting_since = None;
         } else if waiting_since.get_or_insert_with(Instant::now).elapsed() >= MAX_DELAY || pending >= BATCH_RECORDS {
-            let Some(batch) = node.view.read(|state| Batch::next(state, local_cursor)) else { continue };
-            match batch.write(&node.store).await {
+            let Some(batch) = replica.view.read(|state| Batch::next(state, local_cursor)) else { continue };
+            match batch.write(store).await {
                 Ok(through) => {
-                    node.audit.archived_through.store(through, Ordering::Relaxed);
+                    archived_through.store(through, Ordering::Relaxed);
                     waiting_since = None;
                     if std::mem::take(&mut is_failing) {
                         tracing::info!("audit records are archived again");

@@ -12,23 +12,24 @@ use scheduling::AuditAction;
 use tokio::time::Instant;
 use tonic::{Code, Status, service::Routes};
 
-use crate::{auth::{Caller, RequestContext}, node::Node};
+use super::AuditLog;
+use crate::auth::{Caller, RequestContext};
 
 /// Wraps `routes` so that denied calls are recorded.
-pub(crate) fn record_denials(node: Arc<Node>, routes: Routes) -> Routes {
-    Routes::from(routes.into_axum_router().layer(middleware::from_fn_with_state(node, observe)))
+pub(crate) fn record_denials(audit: Arc<AuditLog>, routes: Routes) -> Routes {
+    Routes::from(routes.into_axum_router().layer(middleware::from_fn_with_state(audit, observe)))
 }
 
-async fn observe(State(node): State<Arc<Node>>, request: Request, next: Next) -> Response {
+async fn observe(State(audit): State<Arc<AuditLog>>, request: Request, next: Next) -> Response {
     let caller = request.extensions().get::<RequestContext>().map(|context| context.caller.clone());
     let uri = request.uri().clone();
     let response = next.run(request).await;
     // A call that fails before its first response message has its status in the headers.
     if let Some((caller, status)) = caller.zip(Status::from_header_map(response.headers()))
         && let Some(action) = denial(&caller, uri.path(), &status)
-        && node.audit.backlog().add_denial(action, Instant::now())
+        && audit.backlog().add_denial(action, Instant::now())
     {
-        node.audit.has_backlog.notify_one();
+        audit.has_backlog.notify_one();
     }
     response
 }

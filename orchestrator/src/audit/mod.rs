@@ -1,7 +1,7 @@
 //! Writes and reads the audit log.
 //!
 //! ```text
-//! a command with its deed ─────────────────────┐
+//! a command with its record ───────────────────┐
 //! a denied call ──► backlog ──► the leader ────┴─► Raft log ──► state ──► archive in object storage
 //!                                                                 └────────────┴──► reader
 //! ```
@@ -12,30 +12,35 @@ mod backlog;
 mod changes;
 mod denials;
 mod gaps;
-pub(crate) mod reads;
+mod prepare;
 mod reader;
+mod reads;
 
 use std::{
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
     time::Duration,
 };
 
 use futures::future::join_all;
 use protocol::v1::{RaftRequest, raft_client::RaftClient};
-use scheduling::{AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, AuditAction, Command, State};
+use scheduling::{AuditAction, Command};
+use store::Store;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout},
 };
 use tonic::Status;
 
-use crate::{node::Node, raft::codec};
+use crate::{
+    cluster::{LogVersions, Replica},
+    leader::Proposer,
+    raft::codec,
+};
 use backlog::Backlog;
 pub(crate) use denials::record_denials;
+pub(crate) use prepare::ActionPreparer;
 pub(crate) use reader::{read, until_stopped};
+pub(crate) use reads::ReadAudit;
 
 /// Timeout for checking the members' log format. It is short because a caller is waiting.
 const FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,85 +48,70 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time between attempts to deliver the backlog.
 const DELIVERY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The part of the audit log that this process holds outside the replicated state.
-#[derive(Debug, Default)]
+/// Records actions that have no command of their own, and archives all records.
 pub(crate) struct AuditLog {
+    replica: Arc<Replica>,
+    proposer: Arc<Proposer>,
+    log_versions: Arc<LogVersions>,
+    /// The log index up to which this process has archived records. Shared with the [`ActionPreparer`].
+    archived_through: Arc<AtomicU64>,
+    /// Records that are not delivered to the leader yet.
     backlog: Mutex<Backlog>,
     has_backlog: Notify,
-    /// The log index up to which this process has archived records.
-    archived_through: AtomicU64,
 }
 
 impl AuditLog {
-    fn backlog(&self) -> MutexGuard<'_, Backlog> {
-        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        proposer: Arc<Proposer>,
+        log_versions: Arc<LogVersions>,
+        archived_through: Arc<AtomicU64>,
+    ) -> Self {
+        Self {
+            replica,
+            proposer,
+            log_versions,
+            archived_through,
+            backlog: Mutex::default(),
+            has_backlog: Notify::new(),
+        }
     }
-}
 
-impl Node {
     /// Records an action that has no command, in a separate log entry. Leader only.
-    pub(crate) async fn record_audit(&self, action: AuditAction) -> Result<(), Status> {
+    pub(crate) async fn record(&self, action: AuditAction) -> Result<(), Status> {
         let no_op = Command::EndSessions { sessions: Vec::new() };
-        self.propose(no_op, Some(action)).await.map(drop)
+        self.proposer.propose(no_op, Some(action)).await.map(drop)
     }
 
     /// Records an action from any member, even while there is no leader. If the record cannot be written now, it is
     /// logged locally and retried in the background.
-    pub(crate) async fn record_audit_eventually(&self, action: AuditAction) {
+    pub(crate) async fn record_eventually(&self, action: AuditAction) {
         if self.deliver(action.clone()).await.is_err() {
             log(&action, "audit record is delayed");
-            self.audit.backlog().push(action);
+            self.backlog().push(action);
         }
-    }
-
-    /// Completes `action` for the log entry of `command`, and removes any fields that an older member cannot store.
-    pub(crate) async fn prepare_action(
-        &self,
-        mut action: AuditAction,
-        command: &Command,
-    ) -> Result<Option<AuditAction>, Status> {
-        if !self.raft.is_leader() {
-            return Err(self.redirect());
-        }
-        if action.change.is_empty() {
-            action = action.with_change(self.view.read(|state| changes::describe(state, command)));
-        }
-        action.archived_through = self.audit.archived_through.load(Ordering::Relaxed);
-        if action.format() >= AUDIT_ARCHIVE_FORMAT && self.all_members_support(action.format()).await {
-            return Ok(Some(action));
-        }
-        if !self.view.read(State::has_audit) && !self.all_members_support(AUDIT_FORMAT).await {
-            log(&action, "audit record omitted: a member may run an older release");
-            return Ok(None);
-        }
-        if action.format() >= AUDIT_ARCHIVE_FORMAT {
-            log(&action, "audit record shortened: a member may run an older release");
-        }
-        Ok(action.into_plain())
     }
 
     /// Writes a record from the backlog of this or another member. Leader only.
-    pub(crate) async fn accept_action(&self, action: AuditAction) -> Result<(), Status> {
+    pub(crate) async fn accept(&self, action: AuditAction) -> Result<(), Status> {
         if action.denied.is_some() {
-            self.require_format(action.format()).await?; // denials have no older format, so the record must wait
+            self.log_versions.require_format(action.format()).await?; // denials have no older format, so the record must wait
         }
-        self.record_audit(action).await
-    }
-
-    async fn all_members_support(&self, format: u32) -> bool {
-        matches!(timeout(FORMAT_TIMEOUT, self.require_format(format)).await, Ok(Ok(())))
+        self.record(action).await
     }
 
     /// Sends a record to the leader, which may be this node.
     async fn deliver(&self, action: AuditAction) -> Result<(), Status> {
         let delivery = async {
-            let (target, address) = self.leader().ok_or_else(|| self.redirect())?;
-            if target == self.identity.node_id {
-                return self.accept_action(action).await;
+            let (target, address) = self.replica.leader().ok_or_else(|| self.replica.redirect())?;
+            if target == self.replica.identity.node_id {
+                return self.accept(action).await;
             }
-            let channel = self.dialer.channel(&address).map_err(|error| Status::unavailable(error.to_string()))?;
+            let channel =
+                self.replica.dialer.channel(&address).map_err(|error| Status::unavailable(error.to_string()))?;
             let payload = codec::encode(&action).map_err(|error| Status::internal(error.to_string()))?;
-            let request = RaftRequest { cluster_id: self.identity.cluster_id.clone(), target, payload: payload.into() };
+            let request =
+                RaftRequest { cluster_id: self.replica.identity.cluster_id.clone(), target, payload: payload.into() };
             RaftClient::new(channel).record_audit(request).await.map(drop)
         };
         timeout(DELIVERY_TIMEOUT, delivery).await.map_err(|_| Status::deadline_exceeded("the leader did not answer"))?
@@ -131,7 +121,7 @@ impl Node {
     async fn deliver_backlog(&self) -> bool {
         // One record first: while delivery fails, each attempt should cost one call.
         for limit in [1, usize::MAX] {
-            let actions = self.audit.backlog().take(limit);
+            let actions = self.backlog().take(limit);
             let results = join_all(actions.iter().map(|action| self.deliver(action.clone()))).await;
             let failed: Vec<_> = actions
                 .into_iter()
@@ -139,7 +129,7 @@ impl Node {
                 .filter_map(|(action, result)| result.is_err().then_some(action))
                 .collect();
             if !failed.is_empty() {
-                self.audit.backlog().put_back(failed);
+                self.backlog().put_back(failed);
                 return false;
             }
         }
@@ -147,30 +137,30 @@ impl Node {
     }
 
     /// Makes one last attempt to write the backlog, including counts of denied calls that are not due yet.
-    pub(crate) async fn flush_audit(&self) {
-        self.audit.backlog().close_all_windows();
+    pub(crate) async fn flush(&self) {
+        self.backlog().close_all_windows();
         // The records are in this process's log already.
         let _ = timeout(FORMAT_TIMEOUT, self.deliver_backlog()).await;
     }
-}
 
-/// Delivers this member's backlog and, while it leads, archives records. Runs until the node stops.
-pub(crate) async fn run(node: Arc<Node>) {
-    tokio::select! {
-        () = node.stop.cancelled() => {}
-        () = delivery_loop(&node) => {}
-        () = archive::archive_loop(&node) => {}
+    /// Delivers this member's backlog and, while it is the leader, archives records to `store`. Never returns.
+    pub(crate) async fn run(&self, store: &Store) {
+        tokio::join!(self.delivery_loop(), archive::archive_loop(&self.replica, store, &self.archived_through));
     }
-}
 
-async fn delivery_loop(node: &Node) {
-    loop {
-        node.audit.backlog().close_windows(Instant::now());
-        if node.deliver_backlog().await {
-            let _ = timeout(DELIVERY_INTERVAL, node.audit.has_backlog.notified()).await;
-        } else {
-            sleep(DELIVERY_INTERVAL).await;
+    async fn delivery_loop(&self) {
+        loop {
+            self.backlog().close_windows(Instant::now());
+            if self.deliver_backlog().await {
+                let _ = timeout(DELIVERY_INTERVAL, self.has_backlog.notified()).await;
+            } else {
+                sleep(DELIVERY_INTERVAL).await;
+            }
         }
+    }
+
+    fn backlog(&self) -> MutexGuard<'_, Backlog> {
+        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tonic::Status;
 use types::{Digest, Name, Tenant};
 
-use crate::node::Node;
+use super::AuditLog;
 
 /// Deduplication window. A read that continues for longer is recorded again.
 const DEDUP_WINDOW: Duration = Duration::from_secs(600);
@@ -20,9 +20,9 @@ const MAX_ENTRIES: usize = 10_000;
 
 /// A cache of recently audited reads.
 #[derive(Debug, Default)]
-pub(crate) struct ReadAuditDedup(Mutex<BTreeMap<Digest, Instant>>);
+struct RecentReads(Mutex<BTreeMap<Digest, Instant>>);
 
-impl ReadAuditDedup {
+impl RecentReads {
     fn is_recent(&self, key: Digest) -> bool {
         self.lock().get(&key).is_some_and(|at| at.elapsed() < DEDUP_WINDOW)
     }
@@ -48,7 +48,17 @@ impl ReadAuditDedup {
 /// The audited calls that list findings objects.
 const LISTINGS: [&str; 2] = ["Scan/ListFindings", "Tables/ReadTables"];
 
-impl Node {
+/// Records reads of findings in the audit log.
+pub(crate) struct ReadAudit {
+    audit: Arc<AuditLog>,
+    recent: RecentReads,
+}
+
+impl ReadAudit {
+    pub(crate) fn new(audit: Arc<AuditLog>) -> Self {
+        Self { audit, recent: RecentReads::default() }
+    }
+
     /// Audits a read of findings. Call it before returning any data. An empty name means all.
     pub(crate) async fn record_read(
         &self,
@@ -75,7 +85,7 @@ impl Node {
             let pattern = |bit: u8, name| if wildcards & bit == 0 { name } else { "" };
             let (tenant, about) = (pattern(1, tenant), describe(pattern(2, ruleset), pattern(4, corpus)));
             let listing = cache_key(&action.caller, call, tenant, &about);
-            if self.read_audit.contains(listing) {
+            if self.recent.contains(listing) {
                 return self.record_once(listing, action, tenant, about).await;
             }
         }
@@ -83,12 +93,12 @@ impl Node {
     }
 
     async fn record_once(&self, key: Digest, action: AuditAction, tenant: &str, about: String) -> Result<(), Status> {
-        if self.read_audit.is_recent(key) {
+        if self.recent.is_recent(key) {
             return Ok(());
         }
         let tenant = Name::new(tenant).ok().map(Tenant);
-        self.record_audit(AuditAction { tenant, ..action.about_cluster(about) }).await?;
-        self.read_audit.insert(key);
+        self.audit.record(AuditAction { tenant, ..action.about_cluster(about) }).await?;
+        self.recent.insert(key);
         Ok(())
     }
 }

@@ -33,6 +33,7 @@ use types::Name;
 
 use crate::config::{Access, Config};
 
+pub(crate) use approvals::Approvals;
 pub(crate) use authorization::authorize;
 pub(crate) use connection::{Caller, Connection, RequestContext};
 pub(crate) use tenant::admit;
@@ -88,6 +89,11 @@ impl Authenticator {
             Self::Certificates { is_optional: true, .. } => "both",
             Self::Certificates { is_optional: false, .. } => "strict",
         }
+    }
+
+    /// Returns whether callers can authenticate with a client certificate.
+    pub(crate) fn accepts_certificates(&self) -> bool {
+        matches!(self, Self::Certificates { .. })
     }
 
     /// Returns the dialer for other members, which use the same authentication mode or are migrating to it.

@@ -36,7 +36,7 @@ pub(crate) enum Origin {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("failed to read {path}")]
     Read { path: PathBuf, source: io::Error },
     #[error("{path} is damaged; restore it, or empty the directory to come back as a new member")]

@@ -10,7 +10,15 @@ use tokio::{net::TcpListener, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-use crate::{maintenance::backup, cluster::{bootstrap, identity::{self, Identity, Origin}}, config::{Config, Start}, auth::Authenticator};
+use crate::{
+    auth::Authenticator,
+    cluster::{
+        bootstrap,
+        identity::{self, Identity, Origin},
+    },
+    config::{Config, Start},
+    maintenance::backup,
+};
 
 /// Timeout for reserving a node ID, long enough for an election or catch-up. The process exits if it expires.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -18,7 +26,7 @@ const ADD_MEMBER_TIMEOUT: Duration = Duration::from_secs(90);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error(transparent)]
     Identity(#[from] identity::Error),
     #[error(

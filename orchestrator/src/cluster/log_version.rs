@@ -18,7 +18,7 @@ use scheduling::{NEWEST_FORMAT, State};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
 
-use crate::node::{Member, Node};
+use super::{Member, Replica};
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Log format required for results that list failed rules.
@@ -46,30 +46,6 @@ impl NegotiatedVersion {
     }
 }
 
-/// Updates the node's [`NegotiatedVersion`] until the node stops. Members are polled until the log has an entry of the
-/// newest format, which every surviving member can read.
-pub(crate) async fn negotiate_loop(node: Arc<Node>) {
-    let mut tick = interval(POLL_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            () = node.stop.cancelled() => return,
-            _ = tick.tick() => {}
-        }
-        if !node.raft.is_leader() {
-            tick.reset_after(LEADERSHIP_POLL_INTERVAL);
-        }
-        let all_support_newest = node.raft.is_leader() && node.require_format(NEWEST_FORMAT).await.is_ok();
-        node.negotiated_version.set(if all_support_newest { NEWEST_FORMAT } else { 0 });
-        if all_support_newest
-            && node.uses_approvals()
-            && let Err(status) = node.adopt_corpora().await
-        {
-            tracing::debug!(error = status.message(), "failed to record approvals for existing corpora; will retry");
-        }
-    }
-}
-
 /// Returns the newest format that the log may contain. `in_state` is the format recorded in the state, which is 0 for
 /// formats below 4.
 fn newest_in_log(in_state: u32, supported_by_all: u32) -> u32 {
@@ -77,15 +53,26 @@ fn newest_in_log(in_state: u32, supported_by_all: u32) -> u32 {
     if in_state > 0 { in_state } else { supported_by_all.min(1) }
 }
 
-impl Node {
+/// Queries the log formats that members can read.
+pub(crate) struct LogVersions {
+    replica: Arc<Replica>,
+    /// Shared with the driver.
+    negotiated: Arc<NegotiatedVersion>,
+}
+
+impl LogVersions {
+    pub(crate) fn new(replica: Arc<Replica>, negotiated: Arc<NegotiatedVersion>) -> Self {
+        Self { replica, negotiated }
+    }
+
     /// Checks that every member can read `format`. Leader only. Fails with `FAILED_PRECONDITION`, naming the member
     /// that cannot or is unreachable.
     pub(crate) async fn require_format(&self, format: u32) -> Result<(), Status> {
-        if format == 0 || self.view.read(State::format) >= format {
+        if format == 0 || self.replica.view.read(State::format) >= format {
             return Ok(());
         }
-        self.ensure_leader().await?;
-        let others = self.members().into_iter().filter(|member| member.id != self.identity.node_id);
+        self.replica.ensure_leader().await?;
+        let others = self.replica.members().into_iter().filter(|member| member.id != self.replica.identity.node_id);
         let queries = others.map(|member| async move { (self.query_format(&member).await, member) });
         for (supported, Member { id, address, .. }) in join_all(queries).await {
             let problem = match supported {
@@ -108,11 +95,15 @@ impl Node {
                 "node {id} at {address} does not answer, and may run an older release; try again"
             ))
         })?;
-        let in_state = self.view.read(State::format);
+        let in_state = self.replica.view.read(State::format);
         if supported >= newest_in_log(in_state, NEWEST_FORMAT) {
             return Ok(()); // do not wait for the others: this node may be replacing one that is down
         }
-        let others = self.members().into_iter().filter(|member| ![self.identity.node_id, id].contains(&member.id));
+        let others = self
+            .replica
+            .members()
+            .into_iter()
+            .filter(|member| ![self.replica.identity.node_id, id].contains(&member.id));
         let others = others.map(|member| async move { self.query_format(&member).await });
         let supported_by_all = join_all(others).await.into_iter().flatten().min().unwrap_or(NEWEST_FORMAT);
         if supported >= newest_in_log(in_state, supported_by_all) {
@@ -125,7 +116,7 @@ impl Node {
 
     /// Removes the parts of a job result that an older member cannot read.
     pub(crate) fn downgrade_result(&self, settle: &mut v1::Settle) {
-        let supports = |format| self.view.read(|state| self.negotiated_version.supports(state, format));
+        let supports = |format| self.replica.view.read(|state| self.negotiated.supports(state, format));
         if supports(REASONS_FORMAT) {
             return;
         }
@@ -139,10 +130,29 @@ impl Node {
     }
 
     async fn query_format(&self, member: &Member) -> Option<u32> {
-        let mut client = ClusterClient::new(self.dialer.channel(&member.address).ok()?);
+        let mut client = ClusterClient::new(self.replica.dialer.channel(&member.address).ok()?);
         let status =
             timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true })).await.ok()?.ok()?.into_inner();
         (status.node_id == member.id).then_some(status.log_format)
+    }
+
+    /// Keeps the [`NegotiatedVersion`] up to date, and calls `on_newest` after each poll in which all members support the
+    /// newest format. Members are polled until the log has an entry of that format, which every surviving member can
+    /// read. Never returns.
+    pub(crate) async fn negotiate_loop<F: Future<Output = ()>>(&self, on_newest: impl Fn() -> F) {
+        let mut tick = interval(POLL_INTERVAL);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tick.tick().await;
+            if !self.replica.raft.is_leader() {
+                tick.reset_after(LEADERSHIP_POLL_INTERVAL);
+            }
+            let all_support_newest = self.replica.raft.is_leader() && self.require_format(NEWEST_FORMAT).await.is_ok();
+            self.negotiated.set(if all_support_newest { NEWEST_FORMAT } else { 0 });
+            if all_support_newest {
+                on_newest().await;
+            }
+        }
     }
 }
 

@@ -6,14 +6,15 @@
 
 use std::{collections::BTreeSet, fmt::Display, sync::Arc, time::Duration};
 
-use openraft::{BasicNode, ChangeMembers, async_runtime::WatchReceiver};
+use openraft::{BasicNode, ChangeMembers};
 use tokio::{
-    sync::OwnedMutexGuard,
+    sync::{Mutex, OwnedMutexGuard},
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{Code, Status};
 
-use crate::node::{Member, Node};
+use super::{LogVersions, Member, Replica};
 
 /// Timeout for a learner to catch up. The joining node then retries its request.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -30,57 +31,56 @@ const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 /// The membership lock, held until a change is committed or rejected.
 type ChangeGuard = OwnedMutexGuard<()>;
 
-/// Completes any unfinished joint consensus while this node is the leader.
-pub(crate) async fn finish_changes(node: Arc<Node>) {
-    let mut tick = interval(JOINT_CONSENSUS_POLL_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            () = node.stop.cancelled() => return,
-            _ = tick.tick() => {}
-        }
-        let Ok(guard) = Arc::clone(&node.membership).try_lock_owned() else { continue };
-        if !node.raft.is_leader() || !node.is_joint_consensus() {
-            continue;
-        }
-        tracing::info!("a change of voters was left unfinished; it ends now");
-        let no_change = ChangeMembers::AddVoterIds(BTreeSet::new());
-        if let Err(status) = node.change(guard, no_change, false).await {
-            tracing::warn!(error = status.message(), "the change of voters cannot be ended yet");
-        }
-    }
+/// Changes the set of voters and learners. Leader only.
+pub(crate) struct Membership {
+    replica: Arc<Replica>,
+    log_versions: Arc<LogVersions>,
+    /// Runs changes independently of their callers.
+    tasks: TaskTracker,
+    stop: CancellationToken,
+    /// Serializes changes, because each is computed from the current members.
+    lock: Arc<Mutex<()>>,
 }
 
-impl Node {
+impl Membership {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        log_versions: Arc<LogVersions>,
+        tasks: TaskTracker,
+        stop: CancellationToken,
+    ) -> Self {
+        Self { replica, log_versions, tasks, stop, lock: Arc::default() }
+    }
+
     /// Adds a node as a learner, and returns once that is committed.
     pub(crate) async fn add_learner(&self, id: u64, address: String) -> Result<(), Status> {
         let _guard = self.lock_changes().await?;
-        match self.member(id) {
+        match self.replica.member(id) {
             Some(member) if member.address == address => return Ok(()),
             Some(Member { address, .. }) => {
                 let text = format!("node {id} is a member at {address} already; remove it first");
                 return Err(Status::already_exists(text));
             }
-            None => match self.check_joining_node(id, &address).await {
+            None => match self.log_versions.check_joining_node(id, &address).await {
                 Err(status) if status.code() != Code::Unavailable => return Err(status),
                 Ok(()) | Err(_) => {} // the format is checked again before promotion
             },
         }
         tracing::info!(node_id = id, address, "a learner comes");
-        with_change_timeout(self.raft.add_learner(id, BasicNode::new(&address), false)).await.map(drop)
+        with_change_timeout(self.replica.raft.add_learner(id, BasicNode::new(&address), false)).await.map(drop)
     }
 
     /// Adds a node as a learner, promotes it, and removes any previous member with the same address.
-    pub(crate) async fn add_voter(self: &Arc<Self>, id: u64, address: String) -> Result<(), Status> {
+    pub(crate) async fn add_voter(&self, id: u64, address: String) -> Result<(), Status> {
         let failed = |error: &dyn Display| Status::unavailable(format!("cannot add node {id} yet: {error}"));
         let mut guard = self.lock_changes().await?;
-        let members = self.members();
+        let members = self.replica.members();
         let voters = voter_ids(&members);
         let replaced = members.iter().filter(|member| member.address == address && member.id != id);
         let replaced: BTreeSet<u64> = replaced.map(|member| member.id).collect();
         if !voters.contains(&id) {
-            self.check_joining_node(id, &address).await?;
-            let learner = self.raft.add_learner(id, BasicNode::new(&address), true);
+            self.log_versions.check_joining_node(id, &address).await?;
+            let learner = self.replica.raft.add_learner(id, BasicNode::new(&address), true);
             match timeout(CATCH_UP_TIMEOUT, learner).await {
                 Ok(added) => added.map_err(|error| failed(&error))?,
                 Err(_) => return Err(failed(&"it has not caught up in time")),
@@ -92,7 +92,7 @@ impl Node {
             guard = self.change(guard, desired, false).await?;
         }
         let stale: BTreeSet<u64> =
-            self.members().iter().map(|member| member.id).filter(|id| replaced.contains(id)).collect();
+            self.replica.members().iter().map(|member| member.id).filter(|id| replaced.contains(id)).collect();
         if !stale.is_empty() {
             self.change(guard, ChangeMembers::RemoveNodes(stale), false).await?;
         }
@@ -100,13 +100,13 @@ impl Node {
     }
 
     /// Promotes a learner once it has caught up, replacing any previous voter with the same address.
-    pub(crate) async fn promote(self: &Arc<Self>, id: u64, max_wait: Duration) -> Result<(), Status> {
+    pub(crate) async fn promote(&self, id: u64, max_wait: Duration) -> Result<(), Status> {
         let deadline = Instant::now() + max_wait;
         loop {
             if self.voters_after_promotion(id)?.is_none() {
                 return Ok(());
             }
-            match self.lag(id) {
+            match self.replica.lag(id) {
                 Some(lag) if lag <= MAX_PROMOTION_LAG => break,
                 lag if Instant::now() >= deadline => {
                     let behind =
@@ -115,10 +115,10 @@ impl Node {
                 }
                 _ => sleep(LAG_POLL_INTERVAL).await,
             }
-            self.ensure_leader().await?;
+            self.replica.ensure_leader().await?;
         }
-        if let Some(Member { address, .. }) = self.member(id) {
-            self.check_joining_node(id, &address).await?;
+        if let Some(Member { address, .. }) = self.replica.member(id) {
+            self.log_versions.check_joining_node(id, &address).await?;
         }
         let guard = self.lock_changes().await?;
         let Some(desired) = self.voters_after_promotion(id)? else { return Ok(()) };
@@ -129,7 +129,7 @@ impl Node {
     /// Returns the voter set that includes `id` and no other member with its address, or `None` if that is already the
     /// voter set.
     fn voters_after_promotion(&self, id: u64) -> Result<Option<BTreeSet<u64>>, Status> {
-        let members = self.members();
+        let members = self.replica.members();
         let own = members.iter().find(|member| member.id == id).ok_or_else(|| unknown_member(id))?;
         let others = members.iter().filter(|member| member.voter && member.address != own.address);
         let desired: BTreeSet<u64> = others.map(|member| member.id).chain([id]).collect();
@@ -137,13 +137,13 @@ impl Node {
     }
 
     /// Removes a member. Refuses to remove the leader and, unless `force` is set, to leave no reachable majority.
-    pub(crate) async fn remove(self: &Arc<Self>, id: u64, force: bool) -> Result<(), Status> {
+    pub(crate) async fn remove(&self, id: u64, force: bool) -> Result<(), Status> {
         let guard = self.lock_changes().await?;
-        let members = self.members();
+        let members = self.replica.members();
         let Some(member) = members.iter().find(|member| member.id == id) else {
             return Ok(());
         };
-        if id == self.identity.node_id {
+        if id == self.replica.identity.node_id {
             return Err(Status::failed_precondition(format!("node {id} leads; hand leadership over first")));
         }
         let voters = voter_ids(&members);
@@ -164,62 +164,50 @@ impl Node {
     }
 
     async fn lock_changes(&self) -> Result<ChangeGuard, Status> {
-        let guard = timeout(CHANGE_TIMEOUT, Arc::clone(&self.membership).lock_owned()).await;
+        let guard = timeout(CHANGE_TIMEOUT, Arc::clone(&self.lock).lock_owned()).await;
         guard.map_err(|_| Status::unavailable("another change of members is under way; does a majority answer?"))
     }
 
     /// Changes the membership in a separate task, so that it completes even if the caller cancels between the two
     /// steps.
     async fn change(
-        self: &Arc<Self>,
+        &self,
         guard: ChangeGuard,
         members: impl Into<ChangeMembers<u64, BasicNode>>,
         retain: bool,
     ) -> Result<ChangeGuard, Status> {
-        let (node, members) = (Arc::clone(self), members.into());
+        let (raft, stop, members) = (self.replica.raft.clone(), self.stop.clone(), members.into());
         let change = self.tasks.spawn(async move {
             tokio::select! {
-                changed = node.raft.change_membership(members, retain) => {
+                changed = raft.change_membership(members, retain) => {
                     changed.map(|_| guard).map_err(|error| error.to_string())
                 }
-                () = node.stop.cancelled() => Err("this node is stopping".to_owned()),
+                () = stop.cancelled() => Err("this node is stopping".to_owned()),
             }
         });
         with_change_timeout(async { change.await.map_err(|error| error.to_string())? }).await
     }
 
-    /// Returns whether the cluster is in joint consensus.
-    pub(crate) fn is_joint_consensus(&self) -> bool {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().get_joint_config().len() > 1
-    }
-
-    pub(crate) fn member(&self, id: u64) -> Option<Member> {
-        self.members().into_iter().find(|member| member.id == id)
-    }
-
-    /// Returns a member's replication lag in entries. Leader only.
-    pub(crate) fn lag(&self, id: u64) -> Option<u64> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let matched = metrics.replication.as_ref()?.get(&id)?.as_ref()?.index;
-        Some(metrics.last_log_index.unwrap_or(0).saturating_sub(matched))
-    }
-
-    /// Returns the time since a member last responded, or `None` if it has not in this term. Leader only.
-    pub(crate) fn time_since_contact(&self, id: u64) -> Option<Duration> {
-        if id == self.identity.node_id {
-            return Some(Duration::ZERO);
-        }
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let last_contact = metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?;
-        Some(openraft::Instant::elapsed(&**last_contact))
-    }
-
     fn is_reachable(&self, id: u64) -> bool {
-        self.time_since_contact(id).is_some_and(|elapsed| elapsed < UNREACHABLE_AFTER)
+        self.replica.time_since_contact(id).is_some_and(|elapsed| elapsed < UNREACHABLE_AFTER)
+    }
+
+    /// Completes any unfinished joint consensus while this node is the leader.
+    pub(crate) async fn finish_changes(&self) {
+        let mut tick = interval(JOINT_CONSENSUS_POLL_INTERVAL);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tick.tick().await;
+            let Ok(guard) = Arc::clone(&self.lock).try_lock_owned() else { continue };
+            if !self.replica.raft.is_leader() || !self.replica.is_joint_consensus() {
+                continue;
+            }
+            tracing::info!("a change of voters was left unfinished; it ends now");
+            let no_change = ChangeMembers::AddVoterIds(BTreeSet::new());
+            if let Err(status) = self.change(guard, no_change, false).await {
+                tracing::warn!(error = status.message(), "the change of voters cannot be ended yet");
+            }
+        }
     }
 }
 

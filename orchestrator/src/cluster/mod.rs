@@ -4,6 +4,15 @@ pub(crate) mod bootstrap;
 pub(crate) mod identity;
 pub(crate) mod join;
 pub(crate) mod log_version;
-pub(crate) mod membership;
-pub(crate) mod readiness;
-pub(crate) mod state_digest;
+mod membership;
+mod readiness;
+mod replica;
+mod state_digest;
+mod transfer;
+
+pub(crate) use log_version::LogVersions;
+pub(crate) use membership::Membership;
+pub(crate) use readiness::Readiness;
+pub(crate) use replica::{Member, Replica};
+pub(crate) use state_digest::StateDigests;
+pub(crate) use transfer::transfer_leadership;

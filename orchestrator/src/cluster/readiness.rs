@@ -1,13 +1,17 @@
 //! Determines the node's membership status and readiness. A node is ready if it is in contact with a leader and has
 //! caught up.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64, Ordering},
+};
 
 use openraft::async_runtime::WatchReceiver;
 use protocol::v1::MemberRole;
 use tokio::time::Instant;
 
-use crate::{leader, node::Node, raft::HEARTBEAT};
+use super::Replica;
+use crate::{leader, raft::HEARTBEAT};
 
 /// Maximum number of committed, unapplied entries on a ready member. A busy leader has about this many in flight
 /// between two heartbeats.
@@ -17,18 +21,18 @@ const LEADER_CONTACT_TIMEOUT_MS: u64 = 5_000;
 
 /// The time of the last contact with a leader.
 #[derive(Debug)]
-pub(crate) struct LastLeaderContact {
+struct LastLeaderContact {
     started: Instant,
     /// Milliseconds after `started`, or 0 before the first contact.
     contact_ms: AtomicU64,
 }
 
 impl LastLeaderContact {
-    pub(crate) fn new() -> Self {
+    fn new() -> Self {
         Self { started: Instant::now(), contact_ms: AtomicU64::new(0) }
     }
 
-    pub(crate) fn record(&self) {
+    fn record(&self) {
         self.contact_ms.store(self.now_ms().max(1), Ordering::Relaxed);
     }
 
@@ -42,13 +46,30 @@ impl LastLeaderContact {
     }
 }
 
-impl Node {
+/// Tracks whether this node is a member and can serve requests.
+pub(crate) struct Readiness {
+    replica: Arc<Replica>,
+    leader_contact: LastLeaderContact,
+    /// Whether this process has ever seen itself in the membership.
+    was_member: AtomicBool,
+}
+
+impl Readiness {
+    pub(crate) fn new(replica: Arc<Replica>) -> Self {
+        Self { replica, leader_contact: LastLeaderContact::new(), was_member: AtomicBool::new(false) }
+    }
+
+    /// Records that a leader has just replicated to this node.
+    pub(crate) fn record_leader_contact(&self) {
+        self.leader_contact.record();
+    }
+
     /// Returns this node's membership status according to its own log, which may be stale.
     pub(crate) fn role(&self) -> MemberRole {
-        let metrics = self.raft.server_metrics();
+        let metrics = self.replica.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
-        let id = self.identity.node_id;
+        let id = self.replica.identity.node_id;
         let role = if membership.voter_ids().any(|voter| voter == id) {
             MemberRole::Voter
         } else if membership.get_node(&id).is_some() {
@@ -65,7 +86,7 @@ impl Node {
     }
 
     /// Returns `Ok` if the node is ready, or a human-readable reason why it is not.
-    pub(crate) fn readiness(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         match self.role() {
             MemberRole::Voter | MemberRole::Learner => {}
             MemberRole::Removed => return Err("removed from the cluster".to_owned()),
@@ -73,8 +94,8 @@ impl Node {
                 return Err("no member of the cluster yet".to_owned());
             }
         }
-        if self.raft.is_leader() {
-            if !leader::quorum_is_fresh(&self.raft, HEARTBEAT * 8) {
+        if self.replica.raft.is_leader() {
+            if !leader::quorum_is_fresh(&self.replica.raft, HEARTBEAT * 8) {
                 return Err("leads, but a majority does not answer".to_owned());
             }
         } else {
@@ -87,11 +108,11 @@ impl Node {
             }
         }
         let committed = {
-            let metrics = self.raft.metrics();
+            let metrics = self.replica.raft.metrics();
             let metrics = metrics.borrow_watched();
             metrics.cluster_committed.max(metrics.local_committed).map_or(0, |id| id.index)
         };
-        let applied = self.view.last_applied().map_or(0, |id| id.index);
+        let applied = self.replica.view.last_applied().map_or(0, |id| id.index);
         let behind = committed.saturating_sub(applied);
         if committed == 0 || behind > MAX_APPLY_LAG {
             return Err(format!("catching up: {behind} entries behind what is committed"));

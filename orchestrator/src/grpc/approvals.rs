@@ -18,22 +18,22 @@ impl approvals_server::Approvals for Service {
         let (caller, v1::ApproveRequest { tenant, url }) = admit(request)?;
         let tenant = parse_tenant(&tenant)?;
         check_url(&self.0, &url)?;
-        self.0.adopt_corpora().await?;
+        self.0.approvals.adopt_corpora().await?;
         let action = about_location(caller.audit_action("Approvals/Approve"), &tenant, &url);
         let command = ApprovalCommand::Approve { tenant, url, by: action.caller.clone() };
-        let events = self.0.propose(Command::Approvals(command), Some(action)).await?;
-        Ok(Response::new(v1::ApproveResponse { resumed: self.0.affected_corpora(&events) }))
+        let events = self.0.proposer.propose(Command::Approvals(command), Some(action)).await?;
+        Ok(Response::new(v1::ApproveResponse { resumed: self.0.approvals.affected_corpora(&events) }))
     }
 
     async fn revoke(&self, request: Request<v1::RevokeRequest>) -> Result<Response<v1::RevokeResponse>, Status> {
         let (caller, v1::RevokeRequest { tenant, url }) = admit(request)?;
         let tenant = parse_tenant(&tenant)?;
-        self.0.adopt_corpora().await?;
+        self.0.approvals.adopt_corpora().await?;
         let action = about_location(caller.audit_action("Approvals/Revoke"), &tenant, &url);
         let command = ApprovalCommand::Revoke { tenant: tenant.clone(), url: url.clone() };
-        let events = self.0.propose(Command::Approvals(command), Some(action)).await?;
-        let still_within = self.0.view.read(|state| state.approved_location(&tenant, &url)).unwrap_or_default();
-        Ok(Response::new(v1::RevokeResponse { suspended: self.0.affected_corpora(&events), still_within }))
+        let events = self.0.proposer.propose(Command::Approvals(command), Some(action)).await?;
+        let still_within = self.0.replica.view.read(|state| state.approved_location(&tenant, &url)).unwrap_or_default();
+        Ok(Response::new(v1::RevokeResponse { suspended: self.0.approvals.affected_corpora(&events), still_within }))
     }
 
     async fn list_approvals(
@@ -41,8 +41,10 @@ impl approvals_server::Approvals for Service {
         request: Request<v1::ListApprovalsRequest>,
     ) -> Result<Response<v1::ListApprovalsResponse>, Status> {
         let (_, v1::ListApprovalsRequest { tenant }) = admit(request)?;
-        self.0.ensure_leader().await?;
-        Ok(Response::new(v1::ListApprovalsResponse { approvals: approvals(&self.0.state_with_authors(), &tenant) }))
+        self.0.replica.ensure_leader().await?;
+        Ok(Response::new(v1::ListApprovalsResponse {
+            approvals: approvals(&self.0.approvals.state_with_authors(), &tenant),
+        }))
     }
 }
 

@@ -11,7 +11,15 @@ use tonic::{Request, Response, Status};
 use types::Tenant;
 
 use super::views;
-use crate::{maintenance::backup, cluster::bootstrap::{self, BootstrapCommand, waiting}, auth::admit, node::Node};
+use crate::{
+    auth::admit,
+    cluster::{
+        bootstrap::{self, BootstrapCommand, waiting},
+        transfer_leadership,
+    },
+    maintenance::backup,
+    node::Node,
+};
 
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -28,15 +36,17 @@ impl cluster_server::Cluster for Service {
     }
 
     async fn found(&self, request: Request<v1::FoundRequest>) -> Result<Response<v1::RoleResponse>, Status> {
-        bootstrap::handle_on_member(&self.0.identity, &BootstrapCommand::Init(request.into_inner())).map(Response::new)
+        bootstrap::handle_on_member(&self.0.replica.identity, &BootstrapCommand::Init(request.into_inner()))
+            .map(Response::new)
     }
 
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::RoleResponse>, Status> {
-        bootstrap::handle_on_member(&self.0.identity, &BootstrapCommand::Join(request.into_inner())).map(Response::new)
+        bootstrap::handle_on_member(&self.0.replica.identity, &BootstrapCommand::Join(request.into_inner()))
+            .map(Response::new)
     }
 
     async fn restore(&self, request: Request<v1::RestoreRequest>) -> Result<Response<v1::RoleResponse>, Status> {
-        bootstrap::handle_on_member(&self.0.identity, &BootstrapCommand::Restore(request.into_inner()))
+        bootstrap::handle_on_member(&self.0.replica.identity, &BootstrapCommand::Restore(request.into_inner()))
             .map(Response::new)
     }
 
@@ -45,12 +55,12 @@ impl cluster_server::Cluster for Service {
         request: Request<v1::AllocateNodeRequest>,
     ) -> Result<Response<v1::AllocateNodeResponse>, Status> {
         let (caller, v1::AllocateNodeRequest { address, cluster_id }) = admit(request)?;
-        let own = self.0.identity.cluster_id.clone();
+        let own = self.0.replica.identity.cluster_id.clone();
         if !cluster_id.is_empty() && cluster_id != own {
             return Err(Status::failed_precondition(format!("this is cluster {own}, not {cluster_id}")));
         }
         let action = caller.audit_action("Cluster/AllocateNode").about_cluster(&*address);
-        let events = self.0.propose(Command::AllocateNode, Some(action)).await?;
+        let events = self.0.proposer.propose(Command::AllocateNode, Some(action)).await?;
         let node = events.iter().find_map(|event| match event {
             Event::NodeAllocated { node } => Some(node.0),
             _ => None,
@@ -65,20 +75,20 @@ impl cluster_server::Cluster for Service {
         request: Request<v1::AddMemberRequest>,
     ) -> Result<Response<v1::AddMemberResponse>, Status> {
         let (caller, v1::AddMemberRequest { node_id, address, cluster_id, learner_only }) = admit(request)?;
-        if cluster_id != self.0.identity.cluster_id {
+        if cluster_id != self.0.replica.identity.cluster_id {
             return Err(Status::invalid_argument("that node belongs to another cluster; give it an empty directory"));
         }
         if node_id == 0 || !address.contains(':') {
             return Err(Status::invalid_argument("a member has an id above 0 and an address HOST:PORT"));
         }
-        self.0.ensure_leader().await?;
+        self.0.replica.ensure_leader().await?;
         let action = caller.audit_action("Cluster/AddMember").about_cluster(format!("node {node_id} at {address}"));
         if learner_only {
-            self.0.add_learner(node_id, address).await?;
+            self.0.membership.add_learner(node_id, address).await?;
         } else {
-            self.0.add_voter(node_id, address).await?;
+            self.0.membership.add_voter(node_id, address).await?;
         }
-        self.0.record_audit_eventually(action).await;
+        self.0.audit.record_eventually(action).await;
         Ok(Response::new(v1::AddMemberResponse {}))
     }
 
@@ -87,12 +97,11 @@ impl cluster_server::Cluster for Service {
         request: Request<v1::PromoteMemberRequest>,
     ) -> Result<Response<v1::PromoteMemberResponse>, Status> {
         let (caller, v1::PromoteMemberRequest { node_id, wait_ms }) = admit(request)?;
-        self.0.ensure_leader().await?;
-        self.0.promote(node_id, Duration::from_millis(wait_ms).min(MAX_WAIT)).await?;
+        self.0.replica.ensure_leader().await?;
+        self.0.membership.promote(node_id, Duration::from_millis(wait_ms).min(MAX_WAIT)).await?;
         self.0
-            .record_audit_eventually(
-                caller.audit_action("Cluster/PromoteMember").about_cluster(format!("node {node_id}")),
-            )
+            .audit
+            .record_eventually(caller.audit_action("Cluster/PromoteMember").about_cluster(format!("node {node_id}")))
             .await;
         Ok(Response::new(v1::PromoteMemberResponse {}))
     }
@@ -102,12 +111,11 @@ impl cluster_server::Cluster for Service {
         request: Request<v1::RemoveMemberRequest>,
     ) -> Result<Response<v1::RemoveMemberResponse>, Status> {
         let (caller, v1::RemoveMemberRequest { node_id, force }) = admit(request)?;
-        self.0.ensure_leader().await?;
-        self.0.remove(node_id, force).await?;
+        self.0.replica.ensure_leader().await?;
+        self.0.membership.remove(node_id, force).await?;
         self.0
-            .record_audit_eventually(
-                caller.audit_action("Cluster/RemoveMember").about_cluster(format!("node {node_id}")),
-            )
+            .audit
+            .record_eventually(caller.audit_action("Cluster/RemoveMember").about_cluster(format!("node {node_id}")))
             .await;
         Ok(Response::new(v1::RemoveMemberResponse {}))
     }
@@ -118,19 +126,19 @@ impl cluster_server::Cluster for Service {
     ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
         let (caller, v1::TransferLeaderRequest { to: requested }) = admit(request)?;
         let to = (requested != 0).then_some(requested);
-        if to.is_some() && self.0.leader().map(|(id, _)| id) == to && !self.0.raft.is_leader() {
+        if to.is_some() && self.0.replica.leader().map(|(id, _)| id) == to && !self.0.replica.raft.is_leader() {
             return Ok(Response::new(v1::TransferLeaderResponse { to: requested })); // a retry of a successful transfer
         }
-        self.0.ensure_leader().await?;
+        self.0.replica.ensure_leader().await?;
         if let Some(to) = to
-            && !self.0.member(to).is_some_and(|member| member.voter)
+            && !self.0.replica.member(to).is_some_and(|member| member.voter)
         {
             return Err(Status::failed_precondition(format!("node {to} is no voter")));
         }
         // Write the audit record first, because this node cannot write to the log after the transfer.
         let about = to.map_or_else(|| "to any voter".to_owned(), |to| format!("to node {to}"));
-        self.0.record_audit_eventually(caller.audit_action("Cluster/TransferLeader").about_cluster(about)).await;
-        let to = self.0.transfer_leadership(to, TRANSFER_TIMEOUT).await.map_err(Status::unavailable)?;
+        self.0.audit.record_eventually(caller.audit_action("Cluster/TransferLeader").about_cluster(about)).await;
+        let to = transfer_leadership(&self.0.replica, to, TRANSFER_TIMEOUT).await.map_err(Status::unavailable)?;
         Ok(Response::new(v1::TransferLeaderResponse { to }))
     }
 
@@ -139,9 +147,9 @@ impl cluster_server::Cluster for Service {
         _: Request<v1::TakeSnapshotRequest>,
     ) -> Result<Response<v1::TakeSnapshotResponse>, Status> {
         let unavailable = |error: &dyn std::fmt::Display| Status::unavailable(error.to_string());
-        let (wanted, _) = self.0.view.freeze();
-        self.0.raft.trigger().snapshot().await.map_err(|error| unavailable(&error))?;
-        let wait = self.0.raft.wait(Some(SNAPSHOT_TIMEOUT));
+        let (wanted, _) = self.0.replica.view.freeze();
+        self.0.replica.raft.trigger().snapshot().await.map_err(|error| unavailable(&error))?;
+        let wait = self.0.replica.raft.wait(Some(SNAPSHOT_TIMEOUT));
         let built = wait.metrics(|metrics| metrics.snapshot.is_some_and(|id| id.index >= wanted), "the snapshot");
         let metrics = built.await.map_err(|error| unavailable(&error))?;
         let index = metrics.snapshot.map_or(0, |id| id.index);
@@ -150,7 +158,7 @@ impl cluster_server::Cluster for Service {
 
     async fn check(&self, request: Request<v1::CheckRequest>) -> Result<Response<v1::CheckResponse>, Status> {
         let v1::CheckRequest { within_ms } = request.into_inner();
-        self.0.check_consistency(Duration::from_millis(within_ms)).await.map(Response::new)
+        self.0.consistency_check.run(Duration::from_millis(within_ms)).await.map(Response::new)
     }
 
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<v1::BackupResponse>, Status> {
@@ -160,7 +168,7 @@ impl cluster_server::Cluster for Service {
         let url = url.ok_or_else(|| failed(backup::Error::NoLocation))?;
         // Run in a separate task so that the backup completes even if the caller disconnects. A retry then finds it.
         let (node, action) = (Arc::clone(&self.0), caller.audit_action(backup::AUDIT_CALL));
-        let result = self.0.tasks.spawn(async move { node.back_up(&url, keep, action).await });
+        let result = self.0.tasks.spawn(async move { node.backups.back_up(&url, keep, action).await });
         let result = result.await.map_err(|error| Status::internal(error.to_string()))?;
         let (backup, removed) = result.map_err(failed)?;
         Ok(Response::new(v1::BackupResponse { backup: Some(backup.to_wire()), removed }))
@@ -180,8 +188,8 @@ impl cluster_server::Cluster for Service {
         let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let share = Share { weight, max_jobs: Some(max_jobs).filter(|max| *max > 0) };
         let action = caller.audit_action("Cluster/SetShare").about_cluster(format!("tenant {tenant}"));
-        self.0.propose(Command::SetShare { tenant: tenant.clone(), share }, Some(action)).await?;
-        let tenant_is_empty = self.0.view.read(|state| {
+        self.0.proposer.propose(Command::SetShare { tenant: tenant.clone(), share }, Some(action)).await?;
+        let tenant_is_empty = self.0.replica.view.read(|state| {
             state.corpora().all(|(_, corpus)| corpus.key.tenant != tenant)
                 && state.rulesets().all(|(_, ruleset)| ruleset.key.tenant != tenant)
         });
@@ -189,7 +197,7 @@ impl cluster_server::Cluster for Service {
     }
 
     async fn list_shares(&self, _: Request<v1::ListSharesRequest>) -> Result<Response<v1::ListSharesResponse>, Status> {
-        self.0.ensure_leader().await?;
-        Ok(Response::new(v1::ListSharesResponse { shares: self.0.view.read(views::shares) }))
+        self.0.replica.ensure_leader().await?;
+        Ok(Response::new(v1::ListSharesResponse { shares: self.0.replica.view.read(views::shares) }))
     }
 }

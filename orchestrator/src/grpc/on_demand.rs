@@ -16,7 +16,14 @@ use tonic::{Request, Response, Status, Streaming};
 use types::{Digest, Name, Tenant};
 
 use super::{first_message, worker::identify};
-use crate::{auth::admit, leader::{job, on_demand::{Assignment, NoWorker}}, node::Node};
+use crate::{
+    auth::admit,
+    leader::{
+        job,
+        on_demand::{Assignment, NoWorker},
+    },
+    node::Node,
+};
 
 /// Maximum size of an upload. Same as the default limit of a corpus.
 const MAX_FILE_BYTES: u64 = 512 << 20;
@@ -40,7 +47,7 @@ impl on_demand_server::OnDemand for Service {
         &self,
         request: Request<Streaming<v1::ScanFileRequest>>,
     ) -> Result<Response<v1::ScanFileResponse>, Status> {
-        self.0.ensure_leader().await?;
+        self.0.replica.ensure_leader().await?;
         let (metadata, extensions, mut parts) = request.into_parts();
         let header = first_message(&mut parts).await?.and_then(|first| first.part);
         let Some(scan_file_request::Part::Wish(header)) = header else {
@@ -51,10 +58,10 @@ impl on_demand_server::OnDemand for Service {
             header.tenant = Tenant::default().to_string();
         }
         if !matches!(header.file, Some(scan_file_wish::File::Sent(_))) {
-            self.0.record_read(caller.audit_action("OnDemand/ScanFile"), &header.tenant, "", "").await?;
+            self.0.read_audit.record_read(caller.audit_action("OnDemand/ScanFile"), &header.tenant, "", "").await?;
         }
         let tenant = header.tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let order = self.0.view.read(|state| build_order(state, &tenant, header, &self.0.store))?;
+        let order = self.0.replica.view.read(|state| build_order(state, &tenant, header, &self.0.storage.store))?;
         let sent_bytes = match &order.file {
             Some(scan_file_order::File::Sent(sent)) => sent.bytes,
             Some(_) | None => 0,
@@ -92,7 +99,7 @@ impl on_demand_server::OnDemand for Service {
         &self,
         request: Request<Streaming<v1::ScanReport>>,
     ) -> Result<Response<Self::ServeScansStream>, Status> {
-        self.0.ensure_leader().await?;
+        self.0.replica.ensure_leader().await?;
         let (_, extensions, mut reports) = request.into_parts();
         let ready = first_message(&mut reports).await?.and_then(|first| first.report);
         let Some(v1::scan_report::Report::Ready(v1::ScanReady { worker })) = ready else {
@@ -122,8 +129,8 @@ impl on_demand_server::OnDemand for Service {
 }
 
 async fn leadership_lost(node: &Node) {
-    let mut metrics = node.raft.server_metrics();
-    while node.raft.is_leader() && metrics.changed().await.is_ok() {}
+    let mut metrics = node.replica.raft.server_metrics();
+    while node.replica.raft.is_leader() && metrics.changed().await.is_ok() {}
 }
 
 /// Returns the upload timeout for a file of this size.

@@ -34,8 +34,8 @@ impl raft_server::Raft for Service {
 
     async fn append(&self, request: Request<RaftRequest>) -> Result<Response<RaftResponse>, Status> {
         let request: AppendEntriesRequest<TypeConfig> = self.unpack(request.into_inner())?;
-        let response = self.0.raft.append_entries(request).await.map_err(fatal)?;
-        self.0.leader_contact.record();
+        let response = self.0.replica.raft.append_entries(request).await.map_err(fatal)?;
+        self.0.readiness.record_leader_contact();
         pack(&response)
     }
 
@@ -47,10 +47,10 @@ impl raft_server::Raft for Service {
         let requests = request.into_inner().map(move |request| check_target(&node, request?));
         // End the stream at the first invalid request. The leader then opens a new one.
         let requests = requests.scan((), |(), request| std::future::ready(request.and_then(|r| decode(&r)).ok()));
-        let responses = self.0.raft.stream_append(requests);
+        let responses = self.0.replica.raft.stream_append(requests);
         let responses = responses.map(move |result| {
             let result = result.map_err(fatal)?;
-            contact.leader_contact.record();
+            contact.readiness.record_leader_contact();
             Ok(RaftResponse { payload: encode(&result)? })
         });
         Ok(Response::new(Box::pin(responses)))
@@ -58,21 +58,21 @@ impl raft_server::Raft for Service {
 
     async fn vote(&self, request: Request<RaftRequest>) -> Result<Response<RaftResponse>, Status> {
         let request: VoteRequest<TypeConfig> = self.unpack(request.into_inner())?;
-        pack(&self.0.raft.vote(request).await.map_err(fatal)?)
+        pack(&self.0.replica.raft.vote(request).await.map_err(fatal)?)
     }
 
     async fn pre_vote(&self, request: Request<RaftRequest>) -> Result<Response<RaftResponse>, Status> {
         let request: VoteRequest<TypeConfig> = self.unpack(request.into_inner())?;
-        pack(&self.0.raft.pre_vote(request).await.map_err(fatal)?)
+        pack(&self.0.replica.raft.pre_vote(request).await.map_err(fatal)?)
     }
 
     async fn transfer_leader(&self, request: Request<RaftRequest>) -> Result<Response<RaftResponse>, Status> {
         let request: TransferLeaderRequest<TypeConfig> = self.unpack(request.into_inner())?;
-        pack(&self.0.raft.handle_transfer_leader(request).await.map_err(fatal)?)
+        pack(&self.0.replica.raft.handle_transfer_leader(request).await.map_err(fatal)?)
     }
 
     async fn record_audit(&self, request: Request<RaftRequest>) -> Result<Response<RaftResponse>, Status> {
-        self.0.accept_action(self.unpack(request.into_inner())?).await?;
+        self.0.audit.accept(self.unpack(request.into_inner())?).await?;
         pack(&())
     }
 
@@ -95,7 +95,7 @@ impl raft_server::Raft for Service {
             body.extend_from_slice(&chunk.payload);
         }
         let snapshot = Snapshot { meta, snapshot: body.freeze() };
-        pack(&self.0.raft.install_full_snapshot(vote, snapshot).await.map_err(fatal)?)
+        pack(&self.0.replica.raft.install_full_snapshot(vote, snapshot).await.map_err(fatal)?)
     }
 }
 
@@ -112,7 +112,7 @@ async fn next_chunk(chunks: &mut Streaming<RaftRequest>) -> Result<Option<RaftRe
 
 /// Rejects a request addressed to another cluster, or to a previous node at this address.
 fn check_target(node: &Node, request: RaftRequest) -> Result<RaftRequest, Status> {
-    let identity = &node.identity;
+    let identity = &node.replica.identity;
     if request.cluster_id == identity.cluster_id && request.target == identity.node_id {
         Ok(request)
     } else {

@@ -44,13 +44,16 @@ impl receipts_server::Receipts for Service {
         request: Request<v1::ReadExceptionsRequest>,
     ) -> Result<Response<Self::ReadExceptionsStream>, Status> {
         let (caller, v1::ReadExceptionsRequest { tenant, ruleset, corpus, with_gaps }) = admit(request)?;
-        self.0.ensure_leader().await?;
+        self.0.replica.ensure_leader().await?;
         let gaps_withheld = with_gaps && caller.role() == Some(Role::Viewer);
         let with_gaps = with_gaps && !gaps_withheld;
         if with_gaps {
-            self.0.record_read(caller.audit_action("Receipts/ReadExceptions"), &tenant, &ruleset, &corpus).await?;
+            self.0
+                .read_audit
+                .record_read(caller.audit_action("Receipts/ReadExceptions"), &tenant, &ruleset, &corpus)
+                .await?;
         }
-        let (_, state) = self.0.view.freeze();
+        let (_, state) = self.0.replica.view.freeze();
         let filter = HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus };
         let mut results = filter.with_exceptions(&state);
         if with_gaps {
@@ -58,7 +61,7 @@ impl receipts_server::Receipts for Service {
         }
         results.sort_unstable_by_key(|&(corpus, segment, ruleset)| (corpus, ruleset, segment));
         results.dedup();
-        let reader = Reader { store: self.0.store.clone(), with_gaps, listings: BTreeMap::new(), outage: None };
+        let reader = Reader { store: self.0.storage.store.clone(), with_gaps, listings: BTreeMap::new(), outage: None };
         let segments =
             stream::unfold((reader, state, results.into_iter()), |(mut reader, state, mut results)| async move {
                 loop {

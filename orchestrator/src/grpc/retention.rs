@@ -19,7 +19,7 @@ impl retention_server::Retention for Service {
         let collected = self.0.tasks.spawn(async move {
             tokio::select! {
                 () = node.stop.cancelled() => Err(Status::unavailable("the orchestrator is stopping")),
-                collected = node.collect_garbage(Duration::from_millis(after_ms), dry_run, action) => collected,
+                collected = node.retention.collect_garbage(Duration::from_millis(after_ms), dry_run, action) => collected,
             }
         });
         collected.await.map_err(|error| Status::internal(error.to_string()))?.map(Response::new)

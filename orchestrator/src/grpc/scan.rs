@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 use types::{CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetId, RulesetKey, SegmentOrdinal, Timestamp};
 
 use super::{findings, ruleset, views};
-use crate::{audit, auth::admit, node::Node, maintenance::rescan, storage::artifacts};
+use crate::{audit, auth::admit, maintenance::rescan, node::Node, storage::artifacts};
 
 /// Default size limit of a corpus. Larger files get the outcome `too_large`.
 const DEFAULT_MAX_FILE_BYTES: u64 = 512 << 20;
@@ -73,16 +73,16 @@ impl scan_server::Scan for Service {
         let dataset_notes = self.0.dataset_warnings.for_datasets(&key.tenant, &spec.datasets);
         let limit = spec.max_file_bytes;
         let limit_before = |state: &State| Some(state.corpus(state.corpus_id(&key)?)?.spec.max_file_bytes);
-        let is_raised = self.0.view.read(limit_before).is_some_and(|before| before < limit);
-        let command = self.0.put_corpus_command(&caller, &action, key, spec).await?;
-        let events = self.0.propose(command, Some(action)).await?;
+        let is_raised = self.0.replica.view.read(limit_before).is_some_and(|before| before < limit);
+        let command = self.0.approvals.put_corpus_command(&caller, &action, key, spec).await?;
+        let events = self.0.proposer.propose(command, Some(action)).await?;
         let put = events.iter().find_map(|event| match event {
             Event::CorpusPut { corpus, created } => Some((corpus.0, *created)),
             _ => None,
         });
         let (id, created) = put.ok_or_else(|| Status::internal("the corpus was not put"))?;
         if is_raised {
-            self.0.rescan_too_large(CorpusId(id)).await;
+            self.0.rescans.rescan_too_large(CorpusId(id)).await;
         }
         Ok(Response::new(v1::PutCorpusResponse { id, created, dataset_notes }))
     }
@@ -94,10 +94,10 @@ impl scan_server::Scan for Service {
         let (caller, request) = admit(request)?;
         let key = CorpusKey::try_from(request.key.ok_or_else(ConvertError::missing("key"))?)?;
         let action = caller.audit_action("Scan/DeleteCorpus").about(&key.tenant, &key.name);
-        let command = self.0.delete_corpus_command(&caller, key).await?;
-        let events = self.0.propose(command, Some(action)).await?;
+        let command = self.0.approvals.delete_corpus_command(&caller, key).await?;
+        let events = self.0.proposer.propose(command, Some(action)).await?;
         let deleted = events.iter().any(|event| matches!(event, Event::CorpusDeleted { .. }));
-        Ok(Response::new(v1::DeleteCorpusResponse { deleted, suspended: self.0.affected_corpora(&events) }))
+        Ok(Response::new(v1::DeleteCorpusResponse { deleted, suspended: self.0.approvals.affected_corpora(&events) }))
     }
 
     async fn list_corpora(
@@ -105,8 +105,8 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListCorporaRequest>,
     ) -> Result<Response<v1::ListCorporaResponse>, Status> {
         let (_, v1::ListCorporaRequest { tenant }) = admit(request)?;
-        self.0.ensure_leader().await?;
-        let corpora = self.0.view.read(|state| {
+        self.0.replica.ensure_leader().await?;
+        let corpora = self.0.replica.view.read(|state| {
             let corpora = state.corpora().filter(|(_, corpus)| matches_tenant(&tenant, &corpus.key.tenant.0));
             corpora.map(|(id, corpus)| views::corpus(id, corpus, &self.0.dataset_warnings)).collect()
         });
@@ -118,8 +118,8 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListSegmentsRequest>,
     ) -> Result<Response<Self::ListSegmentsStream>, Status> {
         let (caller, v1::ListSegmentsRequest { corpus_id, from_ordinal, omit_gone, mut scanned_of }) = admit(request)?;
-        self.0.ensure_leader().await?;
-        let (_, state) = self.0.view.freeze();
+        self.0.replica.ensure_leader().await?;
+        let (_, state) = self.0.replica.view.freeze();
         let corpus = state.corpus(CorpusId(corpus_id));
         // Report another tenant's corpus as not found, so that its existence does not leak.
         let corpus = corpus.filter(|corpus| caller.check_tenant(corpus.key.tenant.0.as_str()).is_ok());
@@ -173,22 +173,23 @@ impl scan_server::Scan for Service {
         let v1::PutRulesetRequest { key, artifact, corpora, priority: _ } = request;
         let key = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
         let corpora = selection(corpora)?;
-        self.0.ensure_leader().await?;
+        self.0.replica.ensure_leader().await?;
         let sent = artifacts::parse_and_recompute(Bytes::from(artifact)).await?;
         let digest = sent.digest();
         // Store the sources before the log references them.
-        let artifact = self.0.store_artifact(sent).await?;
+        let artifact = self.0.artifacts.store(sent).await?;
         let source_bytes = artifact.source_bytes() as u64;
         let units = artifact.unit_digests();
         let action = caller.audit_action("Scan/PutRuleset").about(&key.tenant, &key.name).with_digest(digest);
         let command = Command::PutRuleset { key, digest, units, corpora, source_bytes, priority };
-        let events = self.0.propose(command, Some(action)).await?;
+        let events = self.0.proposer.propose(command, Some(action)).await?;
         let put = events.iter().find_map(|event| match event {
             Event::RulesetPut { ruleset, version, created } => Some((*ruleset, *version, *created)),
             _ => None,
         });
         let (id, number, created) = put.ok_or_else(|| Status::internal("the ruleset was not put"))?;
-        let version = self.0.view.read(|state| state.ruleset(id).and_then(|ruleset| ruleset.version(number)).cloned());
+        let version =
+            self.0.replica.view.read(|state| state.ruleset(id).and_then(|ruleset| ruleset.version(number)).cloned());
         let version = version.ok_or_else(|| Status::internal("the version is not there"))?;
         Ok(Response::new(v1::PutRulesetResponse {
             id: id.0,
@@ -206,14 +207,14 @@ impl scan_server::Scan for Service {
         let (caller, v1::ListRulesetsRequest { tenant, with_left_out }) = admit(request)?;
         // Compile errors reveal rule contents, which viewers may not read.
         let with_left_out = if caller.role() == Some(Role::Viewer) { String::new() } else { with_left_out };
-        self.0.ensure_leader().await?;
-        let mut rulesets: Vec<_> = self.0.view.read(|state| {
+        self.0.replica.ensure_leader().await?;
+        let mut rulesets: Vec<_> = self.0.replica.view.read(|state| {
             let rulesets = state.rulesets().filter(|(_, ruleset)| matches_tenant(&tenant, &ruleset.key.tenant.0));
             rulesets.map(|(id, ruleset)| views::ruleset(id, ruleset)).collect()
         });
         for ruleset in &mut rulesets {
             if ruleset.key.as_ref().is_some_and(|key| key.name == with_left_out) {
-                ruleset.left_out = artifacts::skipped_sources(&self.0.store, ruleset).await?;
+                ruleset.left_out = artifacts::skipped_sources(&self.0.storage.store, ruleset).await?;
             }
         }
         Ok(Response::new(v1::ListRulesetsResponse { rulesets }))
@@ -234,7 +235,7 @@ impl scan_server::Scan for Service {
         };
         let key = RulesetKey::try_from(request.key.ok_or_else(ConvertError::missing("key"))?)?;
         let action = caller.audit_action("Scan/SetRulesetState").about(&key.tenant, &key.name);
-        self.0.propose(Command::SetRulesetState { key, state }, Some(action)).await?;
+        self.0.proposer.propose(Command::SetRulesetState { key, state }, Some(action)).await?;
         Ok(Response::new(v1::SetRulesetStateResponse {}))
     }
 
@@ -248,18 +249,18 @@ impl scan_server::Scan for Service {
         let corpus = Some(corpus).filter(|name| !name.is_empty()).map(Name::new).transpose();
         let corpus = corpus.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let corpus = corpus.map(|name| CorpusKey { tenant: ruleset.tenant.clone(), name });
-        self.0.ensure_leader().await?;
+        self.0.replica.ensure_leader().await?;
         let action = caller.audit_action("Scan/HuntAgain").about(&ruleset.tenant, &ruleset.name);
-        let hunts = self.0.view.read(|state| rescan::select_hunts(state, &ruleset, corpus))?;
+        let hunts = self.0.replica.view.read(|state| rescan::select_hunts(state, &ruleset, corpus))?;
         let scope = match (exceptions_only, answered_before_ms) {
-            (true, _) => self.0.widest_exception_scope().await,
+            (true, _) => self.0.rescans.widest_exception_scope().await,
             (false, 0) => RescanScope::Everything { before: Timestamp(u64::MAX) },
             // Allow a day of clock skew. A timestamp far in the future must not block other rescans until then.
             (false, before) => {
-                RescanScope::Everything { before: Timestamp(before).min(self.0.view.time().plus_ms(DAY_MS)) }
+                RescanScope::Everything { before: Timestamp(before).min(self.0.replica.view.time().plus_ms(DAY_MS)) }
             }
         };
-        let segments = self.0.request_rescan(hunts, scope, Some(action)).await?;
+        let segments = self.0.rescans.request(hunts, scope, Some(action)).await?;
         Ok(Response::new(v1::HuntAgainResponse { segments }))
     }
 
@@ -268,11 +269,11 @@ impl scan_server::Scan for Service {
         request: Request<v1::ReadRulesetRequest>,
     ) -> Result<Response<Self::ReadRulesetStream>, Status> {
         let (_, v1::ReadRulesetRequest { key }) = admit(request)?;
-        self.0.ensure_leader().await?;
+        self.0.replica.ensure_leader().await?;
         let key = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
-        let current = self.0.view.read(|state| ruleset::CurrentVersion::find(state, &key));
+        let current = self.0.replica.view.read(|state| ruleset::CurrentVersion::find(state, &key));
         let current = current.ok_or_else(|| Status::not_found(format!("there is no ruleset {key}")))?;
-        let messages = ruleset::read(&self.0.store, current).await?;
+        let messages = ruleset::read(&self.0.storage.store, current).await?;
         Ok(Response::new(messages.take_until(self.0.stop.clone().cancelled_owned()).boxed()))
     }
 
@@ -281,10 +282,10 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListHuntsRequest>,
     ) -> Result<Response<v1::ListHuntsResponse>, Status> {
         let (_, v1::ListHuntsRequest { tenant, include_superseded }) = admit(request)?;
-        self.0.ensure_leader().await?;
-        let (index, state) = self.0.view.freeze();
+        self.0.replica.ensure_leader().await?;
+        let (index, state) = self.0.replica.view.freeze();
         let mut response = views::hunts(index, &state, &tenant, include_superseded);
-        views::explain_waits(&state, self.0.view.time(), &mut response.hunts);
+        views::explain_waits(&state, self.0.replica.view.time(), &mut response.hunts);
         Ok(Response::new(response))
     }
 
@@ -293,13 +294,13 @@ impl scan_server::Scan for Service {
         request: Request<v1::WatchHuntsRequest>,
     ) -> Result<Response<Self::WatchHuntsStream>, Status> {
         let (_, v1::WatchHuntsRequest { tenant, interval_ms, include_superseded }) = admit(request)?;
-        self.0.ensure_leader().await?;
+        self.0.replica.ensure_leader().await?;
         let interval = match interval_ms {
             0 => DEFAULT_WATCH_INTERVAL,
             ms => Duration::from_millis(ms.clamp(20, 3_600_000)),
         };
         let node = Arc::clone(&self.0);
-        let applied = node.view.watch_applied();
+        let applied = node.replica.view.watch_applied();
         let stop = node.stop.clone();
         let hunts = stream::unfold((node, applied, true), move |(node, mut applied, first)| {
             let tenant = tenant.clone();
@@ -309,10 +310,10 @@ impl scan_server::Scan for Service {
                     applied.changed().await.ok()?;
                 }
                 applied.borrow_and_update();
-                if let Err(status) = node.ensure_leader().await {
+                if let Err(status) = node.replica.ensure_leader().await {
                     return Some((Err(status), (node, applied, false)));
                 }
-                let (index, state) = node.view.freeze();
+                let (index, state) = node.replica.view.freeze();
                 let hunts = views::hunts(index, &state, &tenant, include_superseded);
                 Some((Ok(hunts), (node, applied, false)))
             }
@@ -325,9 +326,9 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListFindingsRequest>,
     ) -> Result<Response<Self::ListFindingsStream>, Status> {
         let (caller, v1::ListFindingsRequest { tenant, ruleset, corpus }) = admit(request)?;
-        self.0.ensure_leader().await?;
-        self.0.record_read(caller.audit_action("Scan/ListFindings"), &tenant, &ruleset, &corpus).await?;
-        let ((_, state), store) = (self.0.view.freeze(), self.0.store.clone());
+        self.0.replica.ensure_leader().await?;
+        self.0.read_audit.record_read(caller.audit_action("Scan/ListFindings"), &tenant, &ruleset, &corpus).await?;
+        let ((_, state), store) = (self.0.replica.view.freeze(), self.0.storage.store.clone());
         let ids = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_findings(&state);
         let objects = ids.into_iter().filter_map(move |id| views::findings(&state, store.url(), id));
         Ok(Response::new(stream::iter(objects.map(Ok)).boxed()))
@@ -338,18 +339,18 @@ impl scan_server::Scan for Service {
         request: Request<v1::ReadFindingsRequest>,
     ) -> Result<Response<Self::ReadFindingsStream>, Status> {
         let (caller, request) = admit(request)?;
-        self.0.ensure_leader().await?;
+        self.0.replica.ensure_leader().await?;
         let (corpus, ruleset) = (CorpusId(request.corpus_id), RulesetId(request.ruleset_id));
-        let (key, names) = self.0.view.read(|state| {
+        let (key, names) = self.0.replica.view.read(|state| {
             let names = state.corpus(corpus).zip(state.ruleset(ruleset));
             let names = names.map(|(corpus, ruleset)| (ruleset.key.clone(), corpus.key.name.clone()));
             findings::key(state, request).map(|key| (key, names))
         })?;
         if let Some((RulesetKey { tenant, name }, corpus)) = names {
             let action = caller.audit_action("Scan/ReadFindings");
-            self.0.record_object_read(action, tenant.0.as_str(), name.as_str(), corpus.as_str()).await?;
+            self.0.read_audit.record_object_read(action, tenant.0.as_str(), name.as_str(), corpus.as_str()).await?;
         }
-        let chunks = findings::read(self.0.store.clone(), key).await?;
+        let chunks = findings::read(self.0.storage.store.clone(), key).await?;
         Ok(Response::new(chunks.take_until(self.0.stop.clone().cancelled_owned()).boxed()))
     }
 
@@ -358,8 +359,8 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListExceptionsRequest>,
     ) -> Result<Response<Self::ListExceptionsStream>, Status> {
         let (_, v1::ListExceptionsRequest { tenant, ruleset, corpus }) = admit(request)?;
-        self.0.ensure_leader().await?;
-        let ((_, state), store) = (self.0.view.freeze(), self.0.store.clone());
+        self.0.replica.ensure_leader().await?;
+        let ((_, state), store) = (self.0.replica.view.freeze(), self.0.storage.store.clone());
         let ids = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_exceptions(&state);
         let segments = ids.into_iter().filter_map(move |id| views::exceptions(&state, store.url(), id));
         Ok(Response::new(stream::iter(segments.map(Ok)).boxed()))
@@ -370,11 +371,11 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListAuditRequest>,
     ) -> Result<Response<Self::ListAuditStream>, Status> {
         let (_, v1::ListAuditRequest { tenant, after_index }) = admit(request)?;
-        self.0.ensure_leader().await?;
+        self.0.replica.ensure_leader().await?;
         let tenant = Some(tenant).filter(|name| !name.is_empty()).map(|name| name.parse::<types::Tenant>()).transpose();
         let tenant = tenant.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let (index, state) = self.0.view.freeze();
-        let records = audit::read(self.0.store.clone(), (index, &state), tenant, after_index).map(Ok);
+        let (index, state) = self.0.replica.view.freeze();
+        let records = audit::read(self.0.storage.store.clone(), (index, &state), tenant, after_index).map(Ok);
         Ok(Response::new(audit::until_stopped(records, self.0.stop.clone()).boxed()))
     }
 }
@@ -404,7 +405,7 @@ pub(super) fn check_url(node: &Node, url: &str) -> Result<(), Status> {
              az://CONTAINER@ACCOUNT.blob.core.windows.net/PREFIX"
         )));
     }
-    if node.store.prefix_of(&location::normalize(url)).is_some() {
+    if node.storage.store.prefix_of(&location::normalize(url)).is_some() {
         return Err(Status::invalid_argument(format!(
             "{url:?} is in Dragnet's own object storage; hunting there would find what it wrote itself, for ever"
         )));

@@ -19,9 +19,9 @@ impl storage_server::Storage for Service {
         request: Request<v1::ListDamageRequest>,
     ) -> Result<Response<v1::ListDamageResponse>, Status> {
         let (_, request) = admit(request)?;
-        self.0.ensure_leader().await?;
-        let (_, state) = self.0.view.freeze();
-        Ok(Response::new(self.0.damage.list(&state, &request)))
+        self.0.replica.ensure_leader().await?;
+        let (_, state) = self.0.replica.view.freeze();
+        Ok(Response::new(self.0.storage.damage.list(&state, &request)))
     }
 
     async fn verify_segment(
@@ -29,16 +29,16 @@ impl storage_server::Storage for Service {
         request: Request<v1::VerifySegmentRequest>,
     ) -> Result<Response<v1::VerifySegmentResponse>, Status> {
         let (_, v1::VerifySegmentRequest { tenant, corpus_id, segment }) = admit(request)?;
-        self.0.ensure_leader().await?;
+        self.0.replica.ensure_leader().await?;
         let (id, segment) = (CorpusId(corpus_id), SegmentOrdinal(segment));
-        let exists = self.0.view.read(|state| {
+        let exists = self.0.replica.view.read(|state| {
             let corpus = state.corpus(id).filter(|corpus| matches_tenant(&tenant, &corpus.key.tenant.0));
             corpus.is_some_and(|corpus| corpus.segment(segment).is_some())
         });
         if !exists {
             return Err(Status::not_found("there is no such segment"));
         }
-        self.0.damage.suspect(id, segment);
+        self.0.storage.damage.suspect(id, segment);
         Ok(Response::new(v1::VerifySegmentResponse {}))
     }
 
@@ -47,10 +47,10 @@ impl storage_server::Storage for Service {
         request: Request<v1::AdoptStorageRequest>,
     ) -> Result<Response<v1::AdoptStorageResponse>, Status> {
         let (caller, _) = admit(request)?;
-        self.0.ensure_leader().await?;
-        let storage_url = self.0.store.url().to_owned();
-        self.0.record_audit(caller.audit_action("Storage/AdoptStorage").about_cluster(&*storage_url)).await?;
-        let adopted = self.0.force_adoption().await.map_err(|error| {
+        self.0.replica.ensure_leader().await?;
+        let storage_url = self.0.storage.store.url().to_owned();
+        self.0.audit.record(caller.audit_action("Storage/AdoptStorage").about_cluster(&*storage_url)).await?;
+        let adopted = self.0.storage.force_adoption().await.map_err(|error| {
             protocol::client::failing_persistently(format!("failed to write the marker: {}", error.summary()))
         })?;
         Ok(Response::new(v1::AdoptStorageResponse { storage_url, adopted }))
@@ -67,8 +67,8 @@ pub(super) fn add_to_status(node: &Node, state: &State, tenant: Option<&Tenant>,
         corpus.listing.last_error.clone().into_iter().chain(scan_errors)
     });
     // Only `store::Error::Unmarked` and a failed read of the marker mention its key.
-    let mentions_marker = |error: &String| node.store.marker().is_some_and(|marker| error.contains(marker));
+    let mentions_marker = |error: &String| node.storage.store.marker().is_some_and(|marker| error.contains(marker));
     status.worker_storage_trouble = errors.find(mentions_marker).unwrap_or_default();
     let request = v1::ListDamageRequest { tenant: tenant.clone(), manifests_of_corpus: 0 };
-    status.damaged_objects = node.damage.list(state, &request).total;
+    status.damaged_objects = node.storage.damage.list(state, &request).total;
 }

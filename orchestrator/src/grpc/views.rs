@@ -10,23 +10,27 @@ use scheduling::{
 use tonic::Status;
 use types::{CorpusId, CorpusSelection, RuleFailures, RulesetId, SegmentOrdinal, SessionId, Tenant, Timestamp};
 
-use crate::{leader::{dataset_warnings::DatasetWarnings, job}, node::{Member, Node}};
+use crate::{
+    cluster::Member,
+    leader::{dataset_warnings::DatasetWarnings, job},
+    node::Node,
+};
 
 /// Returns the status of this node and its cluster. `brief` omits the fields that are expensive on a large state.
 /// `tenant` limits per-tenant data to that tenant.
 pub(crate) async fn status(node: Arc<Node>, brief: bool, tenant: Option<Tenant>) -> Result<v1::StatusResponse, Status> {
-    let metrics = openraft::async_runtime::WatchReceiver::borrow_watched(&node.raft.metrics()).clone();
-    let (applied_index, state) = node.view.freeze();
-    let (leader_id, leader_address) = node.leader().unwrap_or_default();
+    let metrics = openraft::async_runtime::WatchReceiver::borrow_watched(&node.replica.raft.metrics()).clone();
+    let (applied_index, state) = node.replica.view.freeze();
+    let (leader_id, leader_address) = node.replica.leader().unwrap_or_default();
     let is_leader = metrics.state.is_leader();
-    let members = node.members().into_iter().map(|member| member_view(&node, member, leader_id, is_leader));
+    let members = node.replica.members().into_iter().map(|member| member_view(&node, member, leader_id, is_leader));
     let backlog = state.backlog();
     let last_log_index = metrics.last_log_index.unwrap_or(0);
     let snapshot_index = metrics.snapshot.map_or(0, |id| id.index);
-    let not_ready = node.readiness().err();
+    let not_ready = node.readiness.check().err();
     let mut status = v1::StatusResponse {
-        node_id: node.identity.node_id,
-        cluster_id: node.identity.cluster_id.clone(),
+        node_id: node.replica.identity.node_id,
+        cluster_id: node.replica.identity.cluster_id.clone(),
         leader_id,
         leader_address,
         term: metrics.current_term,
@@ -39,19 +43,19 @@ pub(crate) async fn status(node: Arc<Node>, brief: bool, tenant: Option<Tenant>)
         owed_segments: backlog.pending_segments,
         leased_segments: backlog.leased_segments,
         listings: backlog.listings,
-        storage_url: node.store.url().to_owned(),
+        storage_url: node.storage.store.url().to_owned(),
         program_version: env!("CARGO_PKG_VERSION").to_owned(),
         ready: not_ready.is_none(),
-        role: node.role().into(),
+        role: node.readiness.role().into(),
         not_ready_reason: not_ready.unwrap_or_default(),
-        advertised_address: node.advertise.clone(),
+        advertised_address: node.replica.advertise.clone(),
         last_backup: node.backups.last().map(|last| last.to_wire()),
-        listings_due: state.listings_due(node.view.time()),
+        listings_due: state.listings_due(node.replica.view.time()),
         log_entries_since_snapshot: last_log_index.saturating_sub(snapshot_index),
-        log_appended_bytes: node.log.appended_bytes(),
-        voters_change: node.is_joint_consensus(),
+        log_appended_bytes: node.replica.log.appended_bytes(),
+        voters_change: node.replica.is_joint_consensus(),
         log_format: scheduling::NEWEST_FORMAT,
-        storage_trouble: node.storage_health.last_error(),
+        storage_trouble: node.storage.health.last_error(),
         access: node.auth_mode.to_owned(),
         ..v1::StatusResponse::default()
     };
@@ -81,12 +85,12 @@ pub(crate) async fn status(node: Arc<Node>, brief: bool, tenant: Option<Tenant>)
 fn member_view(node: &Node, member: Member, leader_id: u64, is_leader: bool) -> v1::Member {
     let Member { id, address, voter } = member;
     let role = if voter { v1::MemberRole::Voter } else { v1::MemberRole::Learner };
-    let since_contact = node.time_since_contact(id).filter(|_| is_leader);
+    let since_contact = node.replica.time_since_contact(id).filter(|_| is_leader);
     v1::Member {
         node_id: id,
         address,
         voter,
-        lag: node.lag(id).filter(|_| is_leader),
+        lag: node.replica.lag(id).filter(|_| is_leader),
         role: role.into(),
         leader: id == leader_id,
         silent_ms: since_contact.map(|since_contact| u64::try_from(since_contact.as_millis()).unwrap_or(u64::MAX)),

@@ -14,7 +14,11 @@ use tonic::{Extensions, Request, Response, Status, Streaming};
 use types::Tenant;
 
 use super::first_message;
-use crate::{auth::{Caller, RequestContext}, leader::Registration, node::Node};
+use crate::{
+    auth::{Caller, RequestContext},
+    leader::Registration,
+    node::Node,
+};
 
 /// Capacity of a worker's outgoing queue: a grant for each credit, plus responses and headroom.
 const QUEUE_CAPACITY: usize = 2048;
@@ -39,9 +43,10 @@ impl worker_server::Worker for Service {
         let tenant;
         (hello.worker, tenant) = identify(&extensions, &hello.worker)?;
         let worker = Registration { hello, tenant: tenant.clone() };
-        let _ = node.await_adoption().await; // without storage, the worker's jobs fail and are retried
+        let _ = node.storage.await_adoption().await; // without storage, the worker's jobs fail and are retried
         let (to_worker, from_driver) = mpsc::channel(QUEUE_CAPACITY);
-        let attached = node.driver.attach(worker, to_worker).await.map_err(|error| node.driver_status(&error))?;
+        let attached =
+            node.driver.attach(worker, to_worker).await.map_err(|error| node.proposer.driver_status(&error))?;
         let stop = node.stop.clone();
         let tasks = node.tasks.clone();
         tasks.spawn(async move {
@@ -59,7 +64,7 @@ impl worker_server::Worker for Service {
                 let Some(mut message) = message else { continue };
                 match &mut message {
                     worker_message::Message::SurveyedDatasets(surveyed) => warnings.replace(surveyed),
-                    worker_message::Message::Settle(settle) => node.downgrade_result(settle),
+                    worker_message::Message::Settle(settle) => node.log_versions.downgrade_result(settle),
                     _ => {}
                 }
                 if node.driver.send_worker_message(attached, message).await.is_err() {

@@ -11,11 +11,12 @@
 //! state and restarts every session's TTL.
 
 pub(crate) mod dataset_warnings;
-pub(crate) mod on_demand;
 pub(crate) mod job;
 mod listing;
+pub(crate) mod on_demand;
 mod planning;
 mod proposal;
+mod proposer;
 mod sessions;
 mod state;
 #[cfg(test)]
@@ -36,8 +37,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use types::{SessionId, Tenant};
 
-use crate::{cluster::log_version::NegotiatedVersion, metrics::Metrics, raft::{Raft, Runtime, Term, machine::StateView}};
+use crate::{
+    cluster::log_version::NegotiatedVersion,
+    metrics::Metrics,
+    raft::{Raft, Runtime, Term, machine::StateView},
+};
 use proposal::{Completed, Origin};
+pub(crate) use proposer::{Proposer, rejection_status};
 use state::LeaderState;
 
 /// Capacity of the input queue. Each gRPC stream has only a few requests in flight, so this serves thousands of

@@ -133,7 +133,11 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::{testing::fixtures::{SESSION, state_with}, leader::Attached, raft::Instant};
+    use crate::{
+        leader::Attached,
+        raft::Instant,
+        testing::fixtures::{SESSION, state_with},
+    };
 
     /// Returns a state with one corpus of 2 segments, one ruleset, and one session that requested `jobs`. Dropping the
     /// receiver closes the session's stream.

@@ -20,7 +20,11 @@ use super::{
     wire::{self, refusal},
     work_stealing::StealCoordinator,
 };
-use crate::{cluster::log_version::NegotiatedVersion, metrics::Metrics, raft::{Applied, Instant, LogEntry, Term, machine::StateView}};
+use crate::{
+    cluster::log_version::NegotiatedVersion,
+    metrics::Metrics,
+    raft::{Applied, Instant, LogEntry, Term, machine::StateView},
+};
 
 /// Maximum number of queued commands. Beyond it, callers get an overload error.
 const MAX_QUEUE: usize = 65_536;

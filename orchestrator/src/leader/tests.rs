@@ -7,7 +7,14 @@ use scheduling::Command;
 use types::Timestamp;
 
 use super::{Config, state::LeaderState};
-use crate::{testing::fixtures::{SESSION, state_with, term}, raft::{Runtime, SnapshotMeta, machine::Machine, snapshot::{self, SnapshotDir}}};
+use crate::{
+    raft::{
+        Runtime, SnapshotMeta,
+        machine::Machine,
+        snapshot::{self, SnapshotDir},
+    },
+    testing::fixtures::{SESSION, state_with, term},
+};
 
 #[test]
 fn leader_without_a_fresh_quorum_expires_no_session() {

@@ -20,13 +20,12 @@ use tokio::{sync::Semaphore, time::Instant};
 use tonic::Status;
 
 use crate::{
+    cluster::Replica,
     low_priority::spawn_low_priority,
-    node::Node,
+    metrics::Metrics,
     raft::{LogEntry, log_store::LogStore, snapshot},
 };
 
-/// Allows one check at a time, because each holds a second state and the model's rows.
-static CHECK_PERMIT: Semaphore = Semaphore::const_new(1);
 /// Maximum number of results that the model may hold, about 200 MB.
 const MAX_RESULTS: u64 = 1_000_000;
 const DEFAULT_TIME_LIMIT: Duration = Duration::from_secs(60);
@@ -40,14 +39,26 @@ pub(crate) struct ReplayStart {
     pub(crate) state: State,
 }
 
-impl Node {
+/// Runs consistency checks on this member.
+pub(crate) struct ConsistencyCheck {
+    replica: Arc<Replica>,
+    metrics: Arc<Metrics>,
+    /// Allows one check at a time, because each holds a second state and the model's rows.
+    permit: Arc<Semaphore>,
+}
+
+impl ConsistencyCheck {
+    pub(crate) fn new(replica: Arc<Replica>, metrics: Arc<Metrics>) -> Self {
+        Self { replica, metrics, permit: Arc::new(Semaphore::new(1)) }
+    }
+
     /// Runs a consistency check for at most `time_limit` (zero means 60 s). Entries not replayed by then are not checked.
-    pub(crate) async fn check_consistency(self: &Arc<Self>, time_limit: Duration) -> Result<v1::CheckResponse, Status> {
-        let permit = CHECK_PERMIT.try_acquire();
+    pub(crate) async fn run(&self, time_limit: Duration) -> Result<v1::CheckResponse, Status> {
+        let permit = Arc::clone(&self.permit).try_acquire_owned();
         let permit = permit.map_err(|_| Status::resource_exhausted("a check is under way here; try again later"))?;
         let failed = |error: &dyn std::fmt::Display| Status::internal(format!("the check broke off: {error}"));
         let start = self.replay_start().await.map_err(|error| failed(&error))?;
-        let (applied_index, state) = self.view.freeze();
+        let (applied_index, state) = self.replica.view.freeze();
         let results = Model::result_count(&state).max(Model::result_count(&start.state));
         if results > MAX_RESULTS {
             return Err(Status::failed_precondition(format!(
@@ -55,7 +66,7 @@ impl Node {
             )));
         }
         let time_limit = if time_limit.is_zero() { DEFAULT_TIME_LIMIT } else { time_limit.min(MAX_TIME_LIMIT) };
-        let (log, deadline) = (self.log.clone(), Instant::now() + time_limit);
+        let (log, deadline) = (self.replica.log.clone(), Instant::now() + time_limit);
         let checked = spawn_low_priority(move || {
             let _permit = permit; // hold the permit even if the caller disconnects
             replay(&log, start, (applied_index, &state), deadline)
@@ -70,10 +81,10 @@ impl Node {
     }
 
     async fn replay_start(&self) -> io::Result<ReplayStart> {
-        if !self.log.is_purged()? {
+        if !self.replica.log.is_purged()? {
             return Ok(ReplayStart { next_index: 0, state: State::default() });
         }
-        let newest = self.raft.get_snapshot().await.map_err(io::Error::other)?;
+        let newest = self.replica.raft.get_snapshot().await.map_err(io::Error::other)?;
         let newest = newest
             .ok_or_else(|| io::Error::other("the log does not begin with its first entry, and there is no snapshot"))?;
         let next_index = newest.meta.last_log_id.map_or(0, |id| id.index + 1);

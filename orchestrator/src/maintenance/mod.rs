@@ -5,3 +5,8 @@ pub(crate) mod consistency_check;
 pub(crate) mod prefilter_misses;
 pub(crate) mod rescan;
 pub(crate) mod retention;
+
+pub(crate) use backup::BackupRunner;
+pub(crate) use consistency_check::ConsistencyCheck;
+pub(crate) use rescan::Rescans;
+pub(crate) use retention::Retention;

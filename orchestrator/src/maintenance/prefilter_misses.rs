@@ -4,7 +4,7 @@
 //! handles all other hunts, including those that are caught up, paused or reactivated later. It uses only cluster time,
 //! because workers' clocks are unreliable.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use scheduling::{RescanScope, State};
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,8 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
 use types::{CorpusId, Digest, RulesetId, Timestamp};
 
-use crate::node::Node;
+use super::Rescans;
+use crate::cluster::Replica;
 
 /// Interval between polls. Each costs one storage request as long as there are no false negatives.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -52,38 +53,35 @@ enum Error {
 }
 
 /// Polls for false negatives and rescans the affected hunts while this node is the leader.
-pub(crate) async fn poll_loop(node: Arc<Node>) {
-    let polling = async {
-        let mut tick = interval(POLL_INTERVAL);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            tick.tick().await;
-            if !node.raft.is_leader() {
-                continue;
-            }
-            // Log at debug level: failures of the storage or the cluster are reported elsewhere.
-            match timeout(POLL_TIMEOUT, poll(&node)).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::debug!(error = telemetry::chain(&error), "wrong proofs are looked at later"),
-                Err(_) => tracing::debug!("wrong proofs are looked at later: there was no answer in time"),
-            }
+pub(crate) async fn poll_loop(replica: &Replica, store: &Store, rescans: &Rescans) {
+    let mut tick = interval(POLL_INTERVAL);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tick.tick().await;
+        if !replica.raft.is_leader() {
+            continue;
         }
-    };
-    node.stop.run_until_cancelled(polling).await;
+        // Log at debug level: failures of the storage or the cluster are reported elsewhere.
+        match timeout(POLL_TIMEOUT, poll(replica, store, rescans)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::debug!(error = telemetry::chain(&error), "wrong proofs are looked at later"),
+            Err(_) => tracing::debug!("wrong proofs are looked at later: there was no answer in time"),
+        }
+    }
 }
 
-async fn poll(node: &Node) -> Result<(), Error> {
-    let Some(misses) = node.store.get_optional(keys::PREFILTER_MISSES).await? else { return Ok(()) };
+async fn poll(replica: &Replica, store: &Store, rescans: &Rescans) -> Result<(), Error> {
+    let Some(misses) = store.get_optional(keys::PREFILTER_MISSES).await? else { return Ok(()) };
     let misses: PrefilterMisses = serde_json::from_slice(&misses)?;
     let log_error = |status: Status| Error::Log(Box::new(status));
-    node.ensure_leader().await.map_err(log_error)?;
+    replica.ensure_leader().await.map_err(log_error)?;
     // Read the time after the list: any job granted from now on runs the listed units on every file.
-    let now = node.view.time();
-    let (_, state) = node.view.freeze();
-    let detections = record_detections(&node.store, &state, &misses, now).await?;
+    let now = replica.view.time();
+    let (_, state) = replica.view.freeze();
+    let detections = record_detections(store, &state, &misses, now).await?;
     for (before, hunts) in stale_hunts(&state, &detections) {
         let count = hunts.len();
-        let segments = node.request_rescan(hunts, RescanScope::Everything { before }, None).await.map_err(log_error)?;
+        let segments = rescans.request(hunts, RescanScope::Everything { before }, None).await.map_err(log_error)?;
         tracing::warn!(hunts = count, segments, "a proof was wrong, so all hunts with its rule begin anew");
     }
     Ok(())

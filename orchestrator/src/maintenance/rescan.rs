@@ -7,16 +7,30 @@ use tokio::time::{MissedTickBehavior, interval};
 use tonic::Status;
 use types::{CorpusId, CorpusKey, Exception, RulesetId, RulesetKey};
 
-use crate::node::Node;
+use crate::{
+    cluster::{LogVersions, Replica},
+    leader::Proposer,
+};
 
 /// Maximum interval between checks for files that are due for a retry.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// Log format required by [`RescanScope::Incomplete`].
 const RULE_FAILURE_RESCAN_FORMAT: u32 = 5;
 
-impl Node {
+/// Makes scanned segments pending again. Leader only.
+pub(crate) struct Rescans {
+    replica: Arc<Replica>,
+    proposer: Arc<Proposer>,
+    log_versions: Arc<LogVersions>,
+}
+
+impl Rescans {
+    pub(crate) fn new(replica: Arc<Replica>, proposer: Arc<Proposer>, log_versions: Arc<LogVersions>) -> Self {
+        Self { replica, proposer, log_versions }
+    }
+
     /// Proposes a rescan of `hunts`. Returns the number of completed segments that are pending again.
-    pub(crate) async fn request_rescan(
+    pub(crate) async fn request(
         &self,
         hunts: Vec<(CorpusId, RulesetId)>,
         scope: RescanScope,
@@ -25,7 +39,7 @@ impl Node {
         if hunts.is_empty() {
             return Ok(0);
         }
-        let events = self.propose(Command::Rescan { hunts, scope }, action).await?;
+        let events = self.proposer.propose(Command::Rescan { hunts, scope }, action).await?;
         let segments = events.iter().filter_map(|event| match event {
             Event::RescanScheduled { segments, .. } => Some(u64::from(*segments)),
             _ => None,
@@ -36,7 +50,7 @@ impl Node {
     /// Returns the widest scope for a rescan of exceptions that all members support. Older releases can rescan files
     /// without any result, but not files on which only some rules failed.
     pub(crate) async fn widest_exception_scope(&self) -> RescanScope {
-        match self.require_format(RULE_FAILURE_RESCAN_FORMAT).await {
+        match self.log_versions.require_format(RULE_FAILURE_RESCAN_FORMAT).await {
             Ok(()) => RescanScope::Incomplete,
             Err(_) => RescanScope::Exceptions { kinds: Exception::ALL.to_vec(), automatic: false },
         }
@@ -44,7 +58,7 @@ impl Node {
 
     /// Rescans the `too_large` files of a corpus after its size limit was raised.
     pub(crate) async fn rescan_too_large(&self, corpus: CorpusId) {
-        let hunts = self.view.read(|state| {
+        let hunts = self.replica.view.read(|state| {
             let too_large = |(ruleset, coverage): (RulesetId, &scheduling::Coverage)| {
                 let mut files = coverage.excepted().flat_map(|(_, files)| files.values());
                 let is_active = !state.has_ended((corpus, ruleset));
@@ -53,9 +67,30 @@ impl Node {
             state.coverage_of(corpus).filter_map(too_large).collect::<Vec<_>>()
         });
         let scope = RescanScope::Exceptions { kinds: vec![Exception::TooLarge], automatic: false };
-        if let Err(status) = self.request_rescan(hunts, scope, None).await {
+        if let Err(status) = self.request(hunts, scope, None).await {
             let error = status.message();
             tracing::warn!(%corpus, error, "files that were too large are not scanned yet: dragnet hunt again --exceptions");
+        }
+    }
+
+    /// Retries unreadable and abandoned files while this node is the leader. The first retry is `delay` after the hunt
+    /// caught up, and later ones back off exponentially.
+    pub(crate) async fn retry_failed_files(&self, delay: Duration) {
+        let mut tick = interval(delay.min(POLL_INTERVAL));
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+        loop {
+            tick.tick().await;
+            if !self.replica.raft.is_leader() {
+                continue;
+            }
+            let now = self.replica.view.time();
+            let (hunts, scope) = self.replica.view.read(|state| state.due_retries(now, delay_ms));
+            if !hunts.is_empty()
+                && let Err(status) = self.request(hunts, scope, None).await
+            {
+                tracing::debug!(error = status.message(), "files without an answer are tried again later");
+            }
         }
     }
 }
@@ -67,8 +102,8 @@ pub(crate) fn select_hunts(
     ruleset: &RulesetKey,
     corpus: Option<CorpusKey>,
 ) -> Result<Vec<(CorpusId, RulesetId)>, Status> {
-    let not_found = |scope: String| Status::not_found(scope);
-    let id = state.ruleset_id(ruleset).ok_or_else(|| not_found(format!("there is no ruleset {}", ruleset.name)))?;
+    let id =
+        state.ruleset_id(ruleset).ok_or_else(|| Status::not_found(format!("there is no ruleset {}", ruleset.name)))?;
     if state.ruleset(id).is_some_and(|ruleset| ruleset.state == RulesetState::Retired) {
         let text = format!("the ruleset {} is retired, and scans nothing; push it again", ruleset.name);
         return Err(Status::failed_precondition(text));
@@ -78,31 +113,8 @@ pub(crate) fn select_hunts(
     let Some(key) = corpus else {
         return Ok(state.corpora().filter_map(|(corpus, _)| hunts_in(corpus)).collect());
     };
-    let corpus = state.corpus_id(&key).ok_or_else(|| not_found(format!("there is no corpus {}", key.name)))?;
+    let corpus = state.corpus_id(&key).ok_or_else(|| Status::not_found(format!("there is no corpus {}", key.name)))?;
     let hunt = hunts_in(corpus);
-    hunt.map(|hunt| vec![hunt]).ok_or_else(|| not_found(format!("{} does not hunt in {}", ruleset.name, key.name)))
-}
-
-/// Retries unreadable and abandoned files while this node is the leader. The first retry is `delay` after the hunt
-/// caught up, and later ones back off exponentially.
-pub(crate) async fn retry_failed_files(node: Arc<Node>, delay: Duration) {
-    let mut tick = interval(delay.min(POLL_INTERVAL));
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
-    loop {
-        tokio::select! {
-            () = node.stop.cancelled() => return,
-            _ = tick.tick() => {}
-        }
-        if !node.raft.is_leader() {
-            continue;
-        }
-        let now = node.view.time();
-        let (hunts, scope) = node.view.read(|state| state.due_retries(now, delay_ms));
-        if !hunts.is_empty()
-            && let Err(status) = node.request_rescan(hunts, scope, None).await
-        {
-            tracing::debug!(error = status.message(), "files without an answer are tried again later");
-        }
-    }
+    hunt.map(|hunt| vec![hunt])
+        .ok_or_else(|| Status::not_found(format!("{} does not hunt in {}", ruleset.name, key.name)))
 }

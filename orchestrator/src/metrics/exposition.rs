@@ -43,49 +43,61 @@ impl Collector for NodeCollector {
 }
 
 fn raft(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
-    let metrics = node.raft.metrics().borrow_watched().clone(); // clone, because holding the borrow blocks Raft
+    let metrics = node.replica.raft.metrics().borrow_watched().clone(); // clone, because holding the borrow blocks Raft
     let index = |id: Option<crate::raft::LogId>| id.map_or(0, |id| id.index);
     let (last, snapshot) = (metrics.last_log_index.unwrap_or(0), index(metrics.snapshot));
-    let applied = node.view.last_applied().map_or(0, |id| id.index);
+    let applied = node.replica.view.last_applied().map_or(0, |id| id.index);
     out.counter("applied_entries", "Log entries applied of all time: the applied index", applied)?;
-    out.counter("log_appended_bytes", "Bytes of log entries appended since the start", node.log.appended_bytes())?;
+    out.counter(
+        "log_appended_bytes",
+        "Bytes of log entries appended since the start",
+        node.replica.log.appended_bytes(),
+    )?;
     out.gauge("last_log_index", "Index of the last log entry on this node's disk", last)?;
     out.gauge("committed_index", "Index of the last log entry known to be committed", index(metrics.local_committed))?;
     out.gauge("snapshot_index", "Index of the last log entry in this node's newest snapshot", snapshot)?;
     out.gauge("log_entries_since_snapshot", "Log entries behind the newest snapshot", last.saturating_sub(snapshot))?;
     out.gauge("term", "Raft term of this node", metrics.current_term)?;
     out.gauge("leading", "1 while this node leads", u64::from(metrics.state.is_leader()))?;
-    out.gauge("ready", "1 while this node hears from a leader and has caught up", u64::from(node.readiness().is_ok()))
+    out.gauge(
+        "ready",
+        "1 while this node hears from a leader and has caught up",
+        u64::from(node.readiness.check().is_ok()),
+    )
 }
 
 fn members(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
-    let members = node.members();
+    let members = node.replica.members();
     let count_role = |voter| members.iter().filter(|member| member.voter == voter).count() as u64;
     let by_role = [([("role", "voter")], count_role(true)), ([("role", "learner")], count_role(false))];
     out.family("members", "Members of the cluster as this node knows them", &by_role)?;
-    if !node.raft.is_leader() {
+    if !node.replica.raft.is_leader() {
         return Ok(());
     }
-    let silent = |id| node.time_since_contact(id).is_none_or(|silent| silent > UNREACHABLE_AFTER);
+    let silent = |id| node.replica.time_since_contact(id).is_none_or(|silent| silent > UNREACHABLE_AFTER);
     let silent = members.iter().filter(|member| silent(member.id)).count() as u64;
     out.gauge("silent_members", "Members of which the leader has not heard for 5 seconds", silent)?;
-    let lag = members.iter().filter_map(|member| node.lag(member.id)).max().unwrap_or(0);
+    let lag = members.iter().filter_map(|member| node.replica.lag(member.id)).max().unwrap_or(0);
     out.gauge("replication_lag_entries", "Log entries that the furthest member is behind the leader", lag)
 }
 
 fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
-    let (_, state) = node.view.freeze();
+    let (_, state) = node.replica.view.freeze();
     let backlog = state.backlog();
     out.gauge("sessions", "Open sessions of workers", state.sessions().count() as u64)?;
     out.gauge("leased_segments", "Segments under a lease", backlog.leased_segments)?;
     out.gauge("listings", "Listings under way", backlog.listings)?;
-    let due = state.listings_due(node.view.time());
+    let due = state.listings_due(node.replica.view.time());
     out.gauge("listings_due", "Listings that are due and not under way", due)?;
-    let is_unavailable = node.storage_health.last_error().is_some_and(|error| !error.is_empty());
+    let is_unavailable = node.storage.health.last_error().is_some_and(|error| !error.is_empty());
     out.gauge("storage_unavailable", "1 while this node cannot use the object storage", u64::from(is_unavailable))?;
-    let damaged = node.damage.list(&state, &protocol::v1::ListDamageRequest::default()).total;
+    let damaged = node.storage.damage.list(&state, &protocol::v1::ListDamageRequest::default()).total;
     out.gauge("damaged_objects", "Missing or corrupt objects that are not repaired yet", damaged)?;
-    out.counter("damaged_objects_found", "Objects that this node found missing or corrupt", node.damage.found_total())?;
+    out.counter(
+        "damaged_objects_found",
+        "Objects that this node found missing or corrupt",
+        node.storage.damage.found_total(),
+    )?;
     let pending = limit_tenants(state.pending_work());
     let mut family = |name: &str, help: &str, value: fn(&PendingWork) -> u64| {
         let series: Vec<_> = pending

@@ -5,8 +5,8 @@ pub(crate) mod codec;
 pub mod log_store;
 pub mod machine;
 pub(crate) mod network;
-pub(crate) mod snapshot_policy;
 pub mod snapshot;
+pub(crate) mod snapshot_policy;
 
 use std::{fmt, sync::Arc, time::Duration};
 

@@ -3,12 +3,17 @@
 //! A snapshot's cost grows with the state, and it competes with scheduling for CPU and disk. Larger states are
 //! therefore snapshotted less often. Members take turns in slots of cluster time, which needs no coordination.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, time::Duration};
 
+use openraft::errors::Fatal;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use types::Timestamp;
 
-use crate::{config::Config, cluster::identity, node::Node, server::Error};
+use super::TypeConfig;
+use crate::{
+    cluster::{Replica, identity},
+    config::Config,
+};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Size to which the log may grow, as a multiple of the last snapshot's size. Bounds write amplification, and keeps the
@@ -27,26 +32,25 @@ struct LogGrowth {
     has_entries: bool,
 }
 
-/// Triggers snapshots until the node stops.
-pub(crate) async fn snapshot_loop(node: Arc<Node>, config: Config) -> Result<(), Error> {
+/// Triggers snapshots until Raft fails, and returns that error.
+pub(crate) async fn snapshot_loop(replica: &Replica, config: &Config) -> Fatal<TypeConfig> {
     let dir = identity::snapshot_dir(&config.dir);
     let mut tick = interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut bytes_at_last, mut last, mut index_at_last) = (node.log.appended_bytes(), Instant::now(), 0);
+    let (mut bytes_at_last, mut last, mut index_at_last) = (replica.log.appended_bytes(), Instant::now(), 0);
     loop {
-        tokio::select! {
-            () = node.stop.cancelled() => return Ok(()),
-            _ = tick.tick() => {}
-        }
-        let (bytes, index) = (node.log.appended_bytes(), node.view.last_applied().map_or(0, |id| id.index));
+        tick.tick().await;
+        let (bytes, index) = (replica.log.appended_bytes(), replica.view.last_applied().map_or(0, |id| id.index));
         let growth = LogGrowth {
             log_bytes: bytes.saturating_sub(bytes_at_last),
             time: last.elapsed(),
             has_entries: index > index_at_last,
         };
         let snapshot_bytes = || largest_file(&dir);
-        if is_due(growth, &config, snapshot_bytes, || is_own_slot(&node)) {
-            node.raft.trigger().snapshot().await.map_err(|fatal| Error::Raft { reason: fatal.to_string() })?;
+        if is_due(growth, config, snapshot_bytes, || is_own_slot(replica)) {
+            if let Err(fatal) = replica.raft.trigger().snapshot().await {
+                return fatal;
+            }
             (bytes_at_last, last, index_at_last) = (bytes, Instant::now(), index);
         }
     }
@@ -66,10 +70,10 @@ fn is_due(
     growth.has_entries && growth.time >= config.snapshot_interval && is_own_slot()
 }
 
-fn is_own_slot(node: &Node) -> bool {
-    let members = node.members();
-    let position = members.iter().position(|member| member.id == node.identity.node_id);
-    position.is_none_or(|position| position as u64 == slot_owner(node.view.time(), members.len() as u64))
+fn is_own_slot(replica: &Replica) -> bool {
+    let members = replica.members();
+    let position = members.iter().position(|member| member.id == replica.identity.node_id);
+    position.is_none_or(|position| position as u64 == slot_owner(replica.view.time(), members.len() as u64))
 }
 
 fn slot_owner(now: Timestamp, members: u64) -> u64 {

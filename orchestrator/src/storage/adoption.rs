@@ -9,39 +9,33 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
 };
 
 use scheduling::State;
 use store::{Error, Store, keys};
-use tokio::time::timeout;
-
-use crate::node::Node;
 
 /// File in the member's directory that records the storage in which it has seen the marker.
 const FILE: &str = "storage-marker";
-/// Maximum time that a call waits for the marker to be written.
-const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Remembers, across restarts, whether this member has seen the marker in its storage.
-pub(crate) struct Adoption {
+pub(super) struct Adoption {
     file: PathBuf,
     content: String,
     seen: AtomicBool,
 }
 
 impl Adoption {
-    pub(crate) fn load(dir: &Path, store: &Store) -> Self {
+    pub(super) fn load(dir: &Path, store: &Store) -> Self {
         let (file, content) = (dir.join(FILE), format!("{} {}\n", store.marker().unwrap_or_default(), store.url()));
         let seen = fs::read_to_string(&file).is_ok_and(|stored| stored == content).into();
         Self { file, content, seen }
     }
 
-    pub(crate) fn has_seen_marker(&self) -> bool {
+    pub(super) fn has_seen_marker(&self) -> bool {
         self.seen.load(Ordering::Relaxed)
     }
 
-    async fn record_marker_seen(&self) {
+    pub(super) async fn record_marker_seen(&self) {
         if self.seen.swap(true, Ordering::Relaxed) {
             return;
         }
@@ -53,54 +47,8 @@ impl Adoption {
     }
 }
 
-impl Node {
-    /// Checks the marker. The leader writes a missing one if the storage is evidently the cluster's.
-    pub(crate) async fn check_storage(&self) -> Result<(), Error> {
-        match self.store.check_marker().await {
-            Ok(()) => {}
-            Err(error @ Error::MarkerMissing { .. }) => {
-                // Only the leader may adopt: a follower's stale state could make an empty directory look correct.
-                if !self.raft.is_leader() || self.ensure_leader().await.is_err() {
-                    return Err(error);
-                }
-                let oldest = self.view.read(oldest_objects);
-                if !is_adoptable(&self.store, &oldest, self.adoption.has_seen_marker()).await? {
-                    return Err(error);
-                }
-                self.store.write_marker().await?;
-                tracing::info!(url = self.store.url(), "object storage adopted");
-            }
-            Err(error) => return Err(error),
-        }
-        self.adoption.record_marker_seen().await;
-        Ok(())
-    }
-
-    /// Ensures that the marker exists before a new cluster's first writes. Ignores a timeout, which the following write
-    /// reports.
-    pub(crate) async fn await_adoption(&self) -> Result<(), Error> {
-        if self.adoption.has_seen_marker() {
-            return Ok(());
-        }
-        timeout(ADOPTION_TIMEOUT, self.check_storage()).await.unwrap_or(Ok(()))
-    }
-
-    /// Writes the marker at an administrator's request. Returns false if it already existed.
-    pub(crate) async fn force_adoption(&self) -> Result<bool, Error> {
-        match self.store.check_marker().await {
-            Err(Error::MarkerMissing { .. }) => self.store.write_marker().await?,
-            checked => return checked.map(|()| false),
-        }
-        tracing::warn!(url = self.store.url(), "object storage adopted on request");
-        self.adoption.record_marker_seen().await;
-        self.storage_health.record(String::new());
-        self.damage.restart_round();
-        Ok(true)
-    }
-}
-
 /// Returns the keys of the oldest ruleset version and the oldest manifest, where the state has them.
-fn oldest_objects(state: &State) -> Vec<String> {
+pub(super) fn oldest_objects(state: &State) -> Vec<String> {
     let versions = state.rulesets().filter_map(|(_, ruleset)| ruleset.versions.first());
     let ruleset = versions.min_by_key(|version| version.put_at).map(|version| keys::ruleset(&version.digest));
     let segment = state.corpora().find_map(|(_, corpus)| corpus.segments().first());
@@ -109,7 +57,7 @@ fn oldest_objects(state: &State) -> Vec<String> {
 
 /// Returns whether the marker may be written. A first adoption tolerates the loss of one of the `oldest` objects.
 /// Replacing a marker needs all of them.
-async fn is_adoptable(store: &Store, oldest: &[String], had_marker: bool) -> Result<bool, Error> {
+pub(super) async fn is_adoptable(store: &Store, oldest: &[String], had_marker: bool) -> Result<bool, Error> {
     let unguarded = store.clone().requiring_marker("");
     let mut present = 0;
     for key in oldest {

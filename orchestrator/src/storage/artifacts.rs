@@ -4,24 +4,41 @@
 //! recompute the units. Otherwise a client could forge the units of public rules and control what other users find with
 //! them.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use protocol::{client, v1};
 use scheduling::{RescanScope, State};
 use store::{Store, keys};
+use tokio::sync::Mutex;
 use tonic::Status;
 use types::{CorpusId, Digest, FileTypeConstraint, RulesetArtifact, RulesetId, SkippedSource, Timestamp, UnitSource};
 
-use crate::node::Node;
+use super::Storage;
+use crate::{cluster::Replica, maintenance::Rescans};
 
-impl Node {
+/// Stores pushed rulesets.
+pub(crate) struct Artifacts {
+    replica: Arc<Replica>,
+    storage: Arc<Storage>,
+    rescans: Arc<Rescans>,
+    /// Serializes pushes of the same sources, so that all get the units of the first. Sharded by digest.
+    locks: [Mutex<()>; 16],
+}
+
+impl Artifacts {
+    pub(crate) fn new(replica: Arc<Replica>, storage: Arc<Storage>, rescans: Arc<Rescans>) -> Self {
+        Self { replica, storage, rescans, locks: Default::default() }
+    }
+
     /// Stores a pushed ruleset and returns it, or returns the stored copy if it is the same ruleset.
     ///
     /// If the stored units do not match the stored sources, replaces the object and rescans the hunts that used it.
     /// Otherwise keeps the stored units: a push may omit one of two duplicate rules, and a unit that reappeared later
     /// would be treated as already scanned.
-    pub(crate) async fn store_artifact(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
+    pub(crate) async fn store(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
         let digest = sent.digest();
-        let _guard = self.artifact_locks[usize::from(digest.as_bytes()[0]) % self.artifact_locks.len()].lock().await;
+        let _guard = self.locks[usize::from(digest.as_bytes()[0]) % self.locks.len()].lock().await;
         let object = keys::ruleset(&digest);
         let failed = |error: store::Error| {
             let reason = format!("the object storage does not take the ruleset: {}", error.summary());
@@ -32,12 +49,12 @@ impl Node {
             // Invalid credentials are a permanent error, so the client must not retry.
             if error.is_retryable() { client::failing(reason) } else { Status::permission_denied(reason) }
         };
-        self.await_adoption().await.map_err(failed)?;
-        if let Some(stored) = self.store.get_optional(&object).await.map_err(failed)? {
+        self.storage.await_adoption().await.map_err(failed)?;
+        if let Some(stored) = self.storage.store.get_optional(&object).await.map_err(failed)? {
             match ParsedArtifact::read(stored).await {
                 Ok(ParsedArtifact { received, recomputed }) if recomputed.digest() == digest => {
                     // An unreferenced object is rewritten, because garbage collection may be about to delete it.
-                    if received == recomputed && self.view.read(|state| is_referenced(state, digest)) {
+                    if received == recomputed && self.replica.view.read(|state| is_referenced(state, digest)) {
                         return Ok(recomputed);
                     }
                     if are_equivalent(&received.units, &recomputed.units) {
@@ -55,18 +72,19 @@ impl Node {
             Ok((sent, bytes))
         })
         .await?;
-        self.store.put(&object, bytes.into()).await.map_err(failed)?;
+        self.storage.store.put(&object, bytes.into()).await.map_err(failed)?;
         Ok(sent)
     }
 
     /// Rescans every hunt that has used these sources. Returns false on failure, in which case the next push retries.
     async fn rescan_hunts_using(&self, digest: Digest) -> bool {
-        let hunts = self.view.read(|state| hunts_with(state, digest));
+        let hunts = self.replica.view.read(|state| hunts_with(state, digest));
         tracing::warn!(%digest, hunts = hunts.len(), "a ruleset is stored with units that are not its own; its files are scanned again");
         if hunts.is_empty() {
             return true;
         }
-        let requested = self.request_rescan(hunts, RescanScope::Everything { before: Timestamp(u64::MAX) }, None).await;
+        let requested =
+            self.rescans.request(hunts, RescanScope::Everything { before: Timestamp(u64::MAX) }, None).await;
         requested
             .inspect_err(|status| tracing::warn!(error = status.message(), "its files are not scanned again yet"))
             .is_ok()

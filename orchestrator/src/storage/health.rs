@@ -1,14 +1,14 @@
 //! Probes the object storage periodically, so that the status reports a failure before jobs encounter it.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Mutex, PoisonError},
     time::Duration,
 };
 
 use store::Error;
 use tokio::time::{sleep, timeout};
 
-use crate::node::Node;
+use super::Storage;
 
 /// Probe interval for a healthy bucket, and the timeout of every probe.
 const BUCKET_INTERVAL: Duration = Duration::from_secs(30);
@@ -36,36 +36,34 @@ impl StorageHealth {
     }
 }
 
-/// Probes the storage until the node stops.
-pub(crate) async fn probe_loop(node: Arc<Node>) {
-    let probing = async {
-        loop {
-            let error = probe(&node).await;
-            let interval = match error.as_deref() {
-                _ if node.store.local_root().is_some() => LOCAL_INTERVAL,
-                Some("") => BUCKET_INTERVAL,
-                Some(_) | None => RETRY_INTERVAL,
-            };
-            if let Some(error) = error {
-                node.storage_health.record(error);
-            }
-            sleep(interval).await;
+/// Probes the storage periodically and records its health. Never returns.
+pub(crate) async fn probe_loop(storage: &Storage) {
+    loop {
+        let error = probe(storage).await;
+        let interval = match error.as_deref() {
+            _ if storage.store.local_root().is_some() => LOCAL_INTERVAL,
+            Some("") => BUCKET_INTERVAL,
+            Some(_) | None => RETRY_INTERVAL,
+        };
+        if let Some(error) = error {
+            storage.health.record(error);
         }
-    };
-    node.stop.run_until_cancelled(probing).await;
+        sleep(interval).await;
+    }
 }
 
 /// Probes the storage and returns the error, which is empty on success. Returns `None` if the storage may only be
 /// waiting for a leader to adopt it.
-async fn probe(node: &Node) -> Option<String> {
-    let is_decided = node.adoption.has_seen_marker() || (node.raft.is_leader() && node.ensure_leader().await.is_ok());
-    match timeout(BUCKET_INTERVAL, node.check_storage()).await {
+async fn probe(storage: &Storage) -> Option<String> {
+    let is_decided = storage.adoption.has_seen_marker()
+        || (storage.replica.raft.is_leader() && storage.replica.ensure_leader().await.is_ok());
+    match timeout(BUCKET_INTERVAL, storage.check()).await {
         Ok(Ok(())) => Some(String::new()),
         Ok(Err(Error::MarkerMissing { .. })) if !is_decided => None,
         Ok(Err(error @ Error::MarkerMissing { .. })) => {
             Some(format!("{error}; if it is lost for good, see `dragnet cluster storage --help`"))
         }
         Ok(Err(error)) => Some(error.summary()),
-        Err(_) => Some(format!("{} does not answer", node.store.url())),
+        Err(_) => Some(format!("{} does not answer", storage.store.url())),
     }
 }

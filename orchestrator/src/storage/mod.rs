@@ -9,12 +9,84 @@
 
 mod adoption;
 pub(crate) mod artifacts;
-pub(crate) mod health;
 mod damage;
+mod health;
 pub(crate) mod object;
 pub(crate) mod repair;
 mod scrub;
 
-pub(crate) use adoption::Adoption;
-pub(crate) use damage::Damage;
+use std::{path::Path, sync::Arc, time::Duration};
+
+use store::{Error, Store};
+use tokio::time::timeout;
+
+use crate::cluster::Replica;
+use adoption::Adoption;
+use damage::Damage;
+use health::StorageHealth;
+pub(crate) use health::probe_loop;
 pub(crate) use scrub::scrub_loop;
+
+/// Maximum time that a call waits for the marker to be written.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The cluster's object storage, with its health and known damage.
+pub(crate) struct Storage {
+    replica: Arc<Replica>,
+    adoption: Adoption,
+    pub(crate) store: Store,
+    pub(crate) health: StorageHealth,
+    pub(crate) damage: Damage,
+}
+
+impl Storage {
+    /// Wraps `store`. `dir` is the member's directory, which records whether the storage was adopted.
+    pub(crate) fn new(replica: Arc<Replica>, store: Store, dir: &Path) -> Self {
+        let adoption = Adoption::load(dir, &store);
+        Self { replica, adoption, store, health: StorageHealth::default(), damage: Damage::default() }
+    }
+
+    /// Checks the marker. The leader writes a missing one if the storage is evidently the cluster's.
+    pub(crate) async fn check(&self) -> Result<(), Error> {
+        match self.store.check_marker().await {
+            Ok(()) => {}
+            Err(error @ Error::MarkerMissing { .. }) => {
+                // Only the leader may adopt: a follower's stale state could make an empty directory look correct.
+                if !self.replica.raft.is_leader() || self.replica.ensure_leader().await.is_err() {
+                    return Err(error);
+                }
+                let oldest = self.replica.view.read(adoption::oldest_objects);
+                if !adoption::is_adoptable(&self.store, &oldest, self.adoption.has_seen_marker()).await? {
+                    return Err(error);
+                }
+                self.store.write_marker().await?;
+                tracing::info!(url = self.store.url(), "object storage adopted");
+            }
+            Err(error) => return Err(error),
+        }
+        self.adoption.record_marker_seen().await;
+        Ok(())
+    }
+
+    /// Ensures that the marker exists before a new cluster's first writes. Ignores a timeout, which the following write
+    /// reports.
+    pub(crate) async fn await_adoption(&self) -> Result<(), Error> {
+        if self.adoption.has_seen_marker() {
+            return Ok(());
+        }
+        timeout(ADOPTION_TIMEOUT, self.check()).await.unwrap_or(Ok(()))
+    }
+
+    /// Writes the marker at an administrator's request. Returns false if it already existed.
+    pub(crate) async fn force_adoption(&self) -> Result<bool, Error> {
+        match self.store.check_marker().await {
+            Err(Error::MarkerMissing { .. }) => self.store.write_marker().await?,
+            checked => return checked.map(|()| false),
+        }
+        tracing::warn!(url = self.store.url(), "object storage adopted on request");
+        self.adoption.record_marker_seen().await;
+        self.health.record(String::new());
+        self.damage.restart_round();
+        Ok(true)
+    }
+}

@@ -2,7 +2,7 @@
 //!
 //! Segments that clients report go first. Objects are read one at a time, so memory is bounded by the largest.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
 use corpus::{Hashes, Manifest};
@@ -11,8 +11,8 @@ use store::{Error, Store, keys};
 use tokio::time::{Instant, sleep};
 use types::{CorpusId, RulesetArtifact, SegmentOrdinal};
 
-use super::{damage::Problem, object::Object, repair};
-use crate::node::Node;
+use super::{Storage, damage::Problem, object::Object, repair};
+use crate::leader::Proposer;
 
 const TICK: Duration = Duration::from_secs(1);
 /// Minimum interval between the starts of two rounds.
@@ -26,20 +26,19 @@ const BYTES_PER_OBJECT: u64 = 1 << 20;
 
 /// Verifies and repairs objects while this node is the leader. `rate` is in objects per second, and 0 verifies only
 /// reported ones.
-pub(crate) async fn scrub_loop(node: Arc<Node>, rate: u32) {
-    let verifying = async {
-        let mut scrub = Scrub { rate: rate.into(), debt: 0, round: None, suspects: VecDeque::new() };
-        loop {
-            sleep(TICK).await;
-            if !node.raft.is_leader() {
-                node.damage.clear();
-                scrub.round = None;
-            } else if node.storage_health.last_error().is_some_and(|error| error.is_empty()) {
-                scrub.tick(&node).await;
-            }
+pub(crate) async fn scrub_loop(storage: &Storage, proposer: &Proposer, rate: u32) {
+    let mut scrub = Scrub { rate: rate.into(), debt: 0, round: None, suspects: VecDeque::new() };
+    loop {
+        sleep(TICK).await;
+        if !storage.replica.raft.is_leader() {
+            storage.damage.clear();
+            scrub.round = None;
+        } else if storage.health.last_error().is_some_and(|error| error.is_empty()) {
+            scrub.verify_suspects(storage).await;
+            scrub.continue_round(storage).await;
+            start_repairs(storage, proposer).await;
         }
-    };
-    node.stop.run_until_cancelled(verifying).await;
+    }
 }
 
 struct Scrub {
@@ -82,28 +81,22 @@ impl Round {
 }
 
 impl Scrub {
-    async fn tick(&mut self, node: &Node) {
-        self.verify_suspects(node).await;
-        self.continue_round(node).await;
-        start_repairs(node).await;
-    }
-
-    async fn verify_suspects(&mut self, node: &Node) {
+    async fn verify_suspects(&mut self, storage: &Storage) {
         for _ in 0..SUSPECTS_PER_TICK {
             if self.suspects.is_empty() {
-                let Some((corpus, segment)) = node.damage.next_suspect() else { return };
-                self.suspects = node.view.read(|state| Object::of_segment(state, corpus, segment)).into();
+                let Some((corpus, segment)) = storage.damage.next_suspect() else { return };
+                self.suspects = storage.replica.view.read(|state| Object::of_segment(state, corpus, segment)).into();
             }
             if let Some(object) = self.suspects.pop_front() {
-                verify(node, object).await;
+                verify(storage, object).await;
             }
         }
     }
 
-    async fn continue_round(&mut self, node: &Node) {
+    async fn continue_round(&mut self, storage: &Storage) {
         let is_due = self.round.as_ref().is_none_or(|round| round.is_over() && round.started.elapsed() >= MIN_ROUND);
-        if node.damage.take_restart() || is_due {
-            self.round = Some(node.view.read(Round::new));
+        if storage.damage.take_restart() || is_due {
+            self.round = Some(storage.replica.view.read(Round::new));
         }
         let Some(round) = &mut self.round else { return };
         self.debt = self.debt.saturating_sub(self.rate);
@@ -112,10 +105,10 @@ impl Scrub {
                 return;
             }
             let Some(object) = round.queue.pop_front() else {
-                node.view.read(|state| round.queue_next_segment(state));
+                storage.replica.view.read(|state| round.queue_next_segment(state));
                 continue;
             };
-            self.debt += match verify(node, object).await {
+            self.debt += match verify(storage, object).await {
                 Verified::Intact { bytes } => 1 + bytes / BYTES_PER_OBJECT,
                 Verified::Unknown => 1,
                 Verified::Damaged(_) => 0,
@@ -124,15 +117,15 @@ impl Scrub {
     }
 }
 
-async fn start_repairs(node: &Node) {
+async fn start_repairs(storage: &Storage, proposer: &Proposer) {
     let mut damaged = Vec::new();
-    for object in node.damage.take_due(MAX_STEPS_PER_TICK) {
-        if let Verified::Damaged(_) = verify(node, object).await {
+    for object in storage.damage.take_due(MAX_STEPS_PER_TICK) {
+        if let Verified::Damaged(_) = verify(storage, object).await {
             damaged.push(object);
         }
     }
-    for command in node.view.read(|state| repair::plan(state, damaged)) {
-        if let Err(status) = node.propose(command, None).await {
+    for command in storage.replica.view.read(|state| repair::plan(state, damaged)) {
+        if let Err(status) = proposer.propose(command, None).await {
             tracing::warn!(error = status.message(), "failed to start a repair; it will be retried");
         }
     }
@@ -149,20 +142,22 @@ enum Verified {
 }
 
 /// Reads one object and records the result.
-async fn verify(node: &Node, object: Object) -> Verified {
-    let Some(key) = node.view.read(|state| object.key(state)) else {
-        node.damage.remove(object);
+async fn verify(storage: &Storage, object: Object) -> Verified {
+    let Some(key) = storage.replica.view.read(|state| object.key(state)) else {
+        storage.damage.remove(object);
         return Verified::Unknown;
     };
-    let verified = confirm(&node.store, object, &key).await.unwrap_or_else(|error| {
+    let verified = confirm(&storage.store, object, &key).await.unwrap_or_else(|error| {
         tracing::debug!(key, error = error.summary(), "failed to verify an object");
         Verified::Unknown
     });
     match verified {
-        Verified::Intact { .. } => node.damage.record(object, &key, None),
+        Verified::Intact { .. } => storage.damage.record(object, &key, None),
         // Garbage collection may have removed an object that was replaced meanwhile.
-        Verified::Damaged(_) if node.view.read(|state| object.key(state)).is_none() => return Verified::Unknown,
-        Verified::Damaged(problem) => node.damage.record(object, &key, Some(problem)),
+        Verified::Damaged(_) if storage.replica.view.read(|state| object.key(state)).is_none() => {
+            return Verified::Unknown;
+        }
+        Verified::Damaged(problem) => storage.damage.record(object, &key, Some(problem)),
         Verified::Unknown => {}
     }
     verified

@@ -7,7 +7,14 @@ use scheduling::{AuditRecord, State, model::Model};
 use serde_json::{Value, json};
 use types::Digest;
 
-use crate::{maintenance::{backup::{self, RestoreOptions}, consistency_check::{ReplayStart, replay}}, cluster::identity, raft::{codec, log_store::LogStore, machine::Machine, snapshot::SnapshotDir}};
+use crate::{
+    cluster::identity,
+    maintenance::{
+        backup::{self, RestoreOptions},
+        consistency_check::{ReplayStart, replay},
+    },
+    raft::{codec, log_store::LogStore, machine::Machine, snapshot::SnapshotDir},
+};
 
 /// Returns the fields of `dragnet receipt --json` that every release has.
 fn receipts(state: &State) -> Vec<Value> {

@@ -5,7 +5,7 @@
 
 mod adoption;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use auth::identity::Role;
 use scheduling::{APPROVALS_FORMAT, ApprovalCommand, AuditAction, Author, Command, Event, Stamp, State};
@@ -13,12 +13,34 @@ use tokio::time::timeout;
 use tonic::Status;
 use types::{CorpusKey, CorpusSpec};
 
-use crate::{auth::Caller, node::Node};
+use super::Caller;
+use crate::{
+    cluster::{LogVersions, Replica},
+    leader::{Proposer, rejection_status},
+};
 
 /// Limits how long a member that is down can delay the change of a corpus.
 const FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Node {
+/// Authorizes the creation, update and deletion of corpora.
+pub(crate) struct Approvals {
+    replica: Arc<Replica>,
+    proposer: Arc<Proposer>,
+    log_versions: Arc<LogVersions>,
+    /// Whether callers can authenticate with certificates, and so have roles.
+    has_certificates: bool,
+}
+
+impl Approvals {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        proposer: Arc<Proposer>,
+        log_versions: Arc<LogVersions>,
+        has_certificates: bool,
+    ) -> Self {
+        Self { replica, proposer, log_versions, has_certificates }
+    }
+
     /// Returns the command with which `caller` adds or updates a corpus.
     pub(crate) async fn put_corpus_command(
         &self,
@@ -53,14 +75,15 @@ impl Node {
     ) -> Result<Command, Status> {
         // Checking before the proposal keeps denied requests out of the log, which would record them a second time.
         if caller.role() == Some(Role::Analyst) {
-            self.ensure_leader().await?;
+            self.replica.ensure_leader().await?;
             let events = simulate(&mut self.state_with_authors(), Command::Approvals(command.clone()));
             if let [Event::Rejected { rejection }] = &events[..] {
-                return Err(crate::grpc::refusal_status(rejection));
+                return Err(rejection_status(rejection));
             }
         }
-        let is_readable =
-            async || matches!(timeout(FORMAT_TIMEOUT, self.require_format(APPROVALS_FORMAT)).await, Ok(Ok(())));
+        let is_readable = async || {
+            matches!(timeout(FORMAT_TIMEOUT, self.log_versions.require_format(APPROVALS_FORMAT)).await, Ok(Ok(())))
+        };
         let is_written = self.uses_approvals() && is_readable().await;
         if is_written {
             self.adopt_corpora().await?;
@@ -70,15 +93,15 @@ impl Node {
     }
 
     /// Returns whether authors are recorded. A cluster without certificates has no analysts and does not need them.
-    pub(crate) fn uses_approvals(&self) -> bool {
-        matches!(self.auth_mode, "both" | "strict") || self.view.read(State::has_approvals)
+    fn uses_approvals(&self) -> bool {
+        self.has_certificates || self.replica.view.read(State::has_approvals)
     }
 
     /// Records the authors of all corpora that have none.
     pub(crate) async fn adopt_corpora(&self) -> Result<(), Status> {
-        self.ensure_leader().await?;
-        if let Some(command) = adoption::plan(&self.view.freeze().1) {
-            self.propose(command, None).await?;
+        self.replica.ensure_leader().await?;
+        if let Some(command) = adoption::plan(&self.replica.view.freeze().1) {
+            self.proposer.propose(command, None).await?;
             tracing::info!("recorded approvals for existing corpora");
         }
         Ok(())
@@ -86,7 +109,7 @@ impl Node {
 
     /// Returns a copy of the state as it would be after [`Self::adopt_corpora`].
     pub(crate) fn state_with_authors(&self) -> State {
-        let (_, mut state) = self.view.freeze();
+        let (_, mut state) = self.replica.view.freeze();
         if let Some(command) = adoption::plan(&state) {
             simulate(&mut state, command);
         }
@@ -97,11 +120,20 @@ impl Node {
     pub(crate) fn affected_corpora(&self, events: &[Event]) -> Vec<String> {
         let name = |event: &Event| match event {
             Event::CorpusSuspended { corpus } | Event::CorpusResumed { corpus } => {
-                self.view.read(|state| Some(state.corpus(*corpus)?.key.name.to_string()))
+                self.replica.view.read(|state| Some(state.corpus(*corpus)?.key.name.to_string()))
             }
             _ => None,
         };
         events.iter().filter_map(name).collect()
+    }
+
+    /// Records missing authors after an upgrade, if the cluster uses approvals. The caller retries periodically.
+    pub(crate) async fn migrate(&self) {
+        if self.uses_approvals()
+            && let Err(status) = self.adopt_corpora().await
+        {
+            tracing::debug!(error = status.message(), "failed to record approvals for existing corpora; will retry");
+        }
     }
 }
 

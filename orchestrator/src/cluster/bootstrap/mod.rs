@@ -26,7 +26,15 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, service::Routes};
 
-use crate::{maintenance::backup::{self, Backup}, config::Config, auth::{self, Authenticator}, cluster::{identity::{self, Identity, Origin}, join}};
+use crate::{
+    auth::{self, Authenticator},
+    cluster::{
+        identity::{self, Identity, Origin},
+        join,
+    },
+    config::Config,
+    maintenance::backup::{self, Backup},
+};
 
 /// Capacity of the request queue. A client that retries after a timeout may leave several requests in it.
 const QUEUE_CAPACITY: usize = 16;

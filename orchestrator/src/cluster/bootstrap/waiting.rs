@@ -5,7 +5,7 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status};
 
 use super::{BootstrapCommand, PendingCommand, backup_status};
-use crate::{maintenance::backup::BackupLocation, config::Config};
+use crate::{config::Config, maintenance::backup::BackupLocation};
 
 pub(crate) const WAITING: &str = "waiting for a role";
 

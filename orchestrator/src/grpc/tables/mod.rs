@@ -52,14 +52,14 @@ impl tables_server::Tables for Service {
                 return Err(Status::permission_denied("findings take the role analyst"));
             }
             // Reads of findings are audited, and only the leader can write to the log.
-            self.0.ensure_leader().await?;
-            self.0.record_read(caller.audit_action("Tables/ReadTables"), &tenant, "", "").await?;
+            self.0.replica.ensure_leader().await?;
+            self.0.read_audit.record_read(caller.audit_action("Tables/ReadTables"), &tenant, "", "").await?;
         }
         let node = Arc::clone(&self.0);
-        let mut applied = node.view.watch_applied();
+        let mut applied = node.replica.view.watch_applied();
         let caught_up = timeout(CATCH_UP_TIMEOUT, applied.wait_for(|index| *index >= from_index)).await;
         if !caught_up.is_ok_and(|applied| applied.is_ok()) {
-            let index = node.view.last_applied().map_or(0, |id| id.index);
+            let index = node.replica.view.last_applied().map_or(0, |id| id.index);
             return Err(Status::unavailable(format!(
                 "this member has applied the log up to {index}, not {from_index}"
             )));
@@ -69,18 +69,18 @@ impl tables_server::Tables for Service {
         let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
         self.0.tasks.spawn_blocking(move || {
             let _permit = permit;
-            let (log_index, state) = node.view.freeze();
+            let (log_index, state) = node.replica.view.freeze();
             let mut writer = ResponseWriter { sender, runtime: Handle::current() };
             let head = v1::FrozenTables {
                 log_index,
-                node_id: node.identity.node_id,
-                storage_url: node.store.url().to_owned(),
+                node_id: node.replica.identity.node_id,
+                storage_url: node.storage.store.url().to_owned(),
                 tables: TABLES.iter().map(rows::Table::to_wire).collect(),
             };
-            let leader = node.leader().map_or(0, |(id, _)| id);
-            let frozen = Frozen { tenant: &tenant, state: &state, members: node.members(), leader };
+            let leader = node.replica.leader().map_or(0, |(id, _)| id);
+            let frozen = Frozen { tenant: &tenant, state: &state, members: node.replica.members(), leader };
             // Stops early if the client has disconnected.
-            let _ = writer.write_all(head, &frozen, &tables, findings.then(|| node.store.url()));
+            let _ = writer.write_all(head, &frozen, &tables, findings.then(|| node.storage.store.url()));
         });
         let stop = self.0.stop.clone();
         Ok(Response::new(ReceiverStream::new(messages).map(Ok).take_until(stop.cancelled_owned()).boxed()))

@@ -11,7 +11,7 @@ use serde_json::json;
 use types::{CorpusId, CorpusSelection, Name, SegmentOrdinal};
 
 use super::super::scan::matches_tenant;
-use crate::node::Member;
+use crate::cluster::Member;
 
 /// The snapshot from which rows are generated.
 pub(super) struct Frozen<'a> {

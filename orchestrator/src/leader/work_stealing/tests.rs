@@ -3,7 +3,7 @@ use scheduling::{Command, Event, Planner, Reservations, Share, Stamp};
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::{testing::fixtures::state_with, leader::Attached, raft::Instant};
+use crate::{leader::Attached, raft::Instant, testing::fixtures::state_with};
 
 /// A leader's in-memory state, with workers that each have one unused job credit.
 struct Fleet {

@@ -14,13 +14,12 @@ mod schedule;
 
 pub(crate) use location::{Backup, BackupLocation};
 pub(crate) use restore::{RestoreOptions, first_index_since_restore, restore};
-pub(crate) use schedule::Schedule;
-pub(crate) use schedule::{AUDIT_CALL, BackupRunner, backup_loop};
+pub(crate) use schedule::{AUDIT_CALL, BackupRunner, Schedule};
 
 use std::io;
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("no place for backups was named, neither in the call nor by --backup-url")]
     NoLocation,
     #[error("failed to open {url} for backups")]

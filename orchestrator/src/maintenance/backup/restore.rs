@@ -7,7 +7,10 @@ use scheduling::{AuditAction, Command, Event, Stamp, State};
 use types::Digest;
 
 use super::{Backup, BackupLocation, Error, file};
-use crate::{cluster::identity::{self, Identity, Origin}, raft::{LogId, SnapshotMeta, StoredMembership, Vote, log_store::LogStore, snapshot}};
+use crate::{
+    cluster::identity::{self, Identity, Origin},
+    raft::{LogId, SnapshotMeta, StoredMembership, Vote, log_store::LogStore, snapshot},
+};
 
 /// Alignment of a restored log's first index. Lease and session IDs are log indexes, and the lost cluster may have
 /// issued some after the backup. Objects and workers may still refer to those, so they must never be reused.

@@ -10,12 +10,13 @@ use protocol::v1;
 use scheduling::{AuditAction, State};
 use telemetry::chain;
 use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     Backup, BackupLocation, Error,
     file::{self, Header},
 };
-use crate::{low_priority::spawn_low_priority, node::Node};
+use crate::{audit::AuditLog, cluster::Replica, low_priority::spawn_low_priority, metrics::Metrics, storage::Storage};
 
 /// The call under which the audit log records deleted backups.
 pub(crate) const AUDIT_CALL: &str = "Cluster/Backup";
@@ -25,21 +26,12 @@ const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Location and frequency of the leader's scheduled backups.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Schedule {
-    pub url: String,
-    pub interval: Duration,
-    pub log_bytes: u64,
+pub(crate) struct Schedule {
+    pub(crate) url: String,
+    pub(crate) interval: Duration,
+    pub(crate) log_bytes: u64,
     /// Number of backups to keep. 0 keeps all.
-    pub keep: u32,
-}
-
-/// Serializes backups and stores the last result.
-#[derive(Debug, Default)]
-pub(crate) struct BackupRunner {
-    /// Location for requests that specify no URL.
-    pub(crate) default_url: Option<String>,
-    running: tokio::sync::Mutex<()>,
-    last: Mutex<Option<LastBackup>>,
+    pub(crate) keep: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -58,22 +50,37 @@ impl LastBackup {
     }
 }
 
-impl BackupRunner {
-    pub(crate) fn new(default_url: Option<String>) -> Self {
-        Self { default_url, ..Self::default() }
-    }
-
-    pub(crate) fn last(&self) -> Option<LastBackup> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn record(&self, outcome: Result<Backup, String>) {
-        let ended_at_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(LastBackup { outcome, ended_at_ms });
-    }
+/// Serializes backups and stores the last result.
+pub(crate) struct BackupRunner {
+    replica: Arc<Replica>,
+    storage: Arc<Storage>,
+    audit: Arc<AuditLog>,
+    metrics: Arc<Metrics>,
+    /// Location for requests that specify no URL.
+    pub(crate) default_url: Option<String>,
+    running: tokio::sync::Mutex<()>,
+    last: Mutex<Option<LastBackup>>,
 }
 
-impl Node {
+impl BackupRunner {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        storage: Arc<Storage>,
+        audit: Arc<AuditLog>,
+        metrics: Arc<Metrics>,
+        default_url: Option<String>,
+    ) -> Self {
+        Self {
+            replica,
+            storage,
+            audit,
+            metrics,
+            default_url,
+            running: tokio::sync::Mutex::default(),
+            last: Mutex::default(),
+        }
+    }
+
     /// Backs up the current state and deletes this cluster's oldest backups beyond `keep` (0 keeps all). Returns the
     /// backup and the URLs of the deleted ones. Deletions are audited as `action`.
     pub(crate) async fn back_up(
@@ -82,21 +89,21 @@ impl Node {
         keep: u32,
         action: AuditAction,
     ) -> Result<(Backup, Vec<String>), Error> {
-        let _running = self.backups.running.lock().await;
+        let _running = self.running.lock().await;
         let result = self.write_backup(url, keep, action).await;
         self.metrics.record_backup(result.as_ref().map(|(backup, _)| backup).ok());
-        self.backups.record(result.as_ref().map(|(backup, _)| backup.clone()).map_err(|error| chain(error)));
+        self.record(result.as_ref().map(|(backup, _)| backup.clone()).map_err(|error| chain(error)));
         result
     }
 
     async fn write_backup(&self, url: &str, keep: u32, action: AuditAction) -> Result<(Backup, Vec<String>), Error> {
-        if self.store.prefix_of(url).is_some() {
-            self.check_storage().await.map_err(|source| Error::Storage { url: url.to_owned(), source })?;
+        if self.storage.store.prefix_of(url).is_some() {
+            self.storage.check().await.map_err(|source| Error::Storage { url: url.to_owned(), source })?;
         }
         let location = BackupLocation::open(url)?;
-        let is_own = |backup: &Backup| backup.cluster_id == self.identity.cluster_id;
+        let is_own = |backup: &Backup| backup.cluster_id == self.replica.identity.cluster_id;
         let mut backups: Vec<_> = location.list().await?.into_iter().filter(is_own).collect();
-        let (last_applied, state) = self.view.freeze_with_id();
+        let (last_applied, state) = self.replica.view.freeze_with_id();
         let (index, term) = last_applied.map_or((0, 0), |id| (id.index, id.leader_id.term));
         let newest = match backups.first() {
             Some(newest) if is_up_to_date(newest.index, index, &state) => newest.clone(),
@@ -108,17 +115,17 @@ impl Node {
                 let taken_at = Timestamp::now();
                 let header = Header {
                     format: Header::format(),
-                    cluster_id: self.identity.cluster_id.clone(),
-                    node_id: self.identity.node_id,
+                    cluster_id: self.replica.identity.cluster_id.clone(),
+                    node_id: self.replica.identity.node_id,
                     index,
                     term,
                     taken_at: taken_at.to_string(),
                     program_version: telemetry::build_info().to_owned(),
-                    storage_url: self.store.url().to_owned(),
+                    storage_url: self.storage.store.url().to_owned(),
                 };
                 let packed = spawn_low_priority(move || file::pack(&header, &state)).await;
                 let packed = packed.map_err(|source| Error::Pack { source })?;
-                let backup = location.put(&self.identity.cluster_id, index, taken_at, packed).await?;
+                let backup = location.put(&self.replica.identity.cluster_id, index, taken_at, packed).await?;
                 tracing::info!(url = backup.url, index, bytes = backup.bytes, "backed up");
                 backups.insert(0, backup.clone());
                 backup
@@ -136,11 +143,73 @@ impl Node {
         if !removed.is_empty() {
             let names: Vec<_> = removed.iter().map(|backup| backup.name()).collect();
             let change = format!("deleted backups ({}) to keep {keep}: {}", names.len(), names.join(", "));
-            self.record_audit_eventually(action.about_cluster(url).with_change(change)).await;
+            self.audit.record_eventually(action.about_cluster(url).with_change(change)).await;
         }
         result?;
         let removed = removed.into_iter().map(|backup| backup.url.clone()).collect();
         Ok((newest, removed))
+    }
+
+    pub(crate) fn last(&self) -> Option<LastBackup> {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn record(&self, outcome: Result<Backup, String>) {
+        let ended_at_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(LastBackup { outcome, ended_at_ms });
+    }
+
+    /// Takes backups by time and log growth while this node is the leader. The schedule continues from the newest backup,
+    /// even if a previous leader wrote it. Returns when `stop` is cancelled and no backup is running.
+    pub(crate) async fn backup_loop(&self, schedule: Schedule, stop: &CancellationToken) {
+        let Schedule { url, interval: period, log_bytes, keep } = schedule;
+        let mut tick = interval(POLL_INTERVAL);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut due: Option<Instant> = None;
+        let mut bytes_at_last = 0;
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                _ = tick.tick() => {}
+            }
+            if !self.replica.raft.is_leader() {
+                due = None;
+                continue;
+            }
+            let bytes = self.replica.log.appended_bytes();
+            let when = match due {
+                Some(due) => due,
+                None => {
+                    bytes_at_last = bytes;
+                    Instant::now() + self.until_due(&url, period).await
+                }
+            };
+            let grown = bytes.saturating_sub(bytes_at_last) >= log_bytes;
+            if Instant::now() < when && !grown {
+                due = Some(when);
+                continue;
+            }
+            bytes_at_last = bytes;
+            due = Some(match self.back_up(&url, keep, AuditAction::automatic(AUDIT_CALL)).await {
+                Ok(_) => Instant::now() + period,
+                Err(error) => {
+                    tracing::error!(error = chain(&error), "the backup failed");
+                    Instant::now() + retry_delay(period, self.until_due(&url, period).await)
+                }
+            });
+        }
+    }
+
+    /// Returns the time until the next backup is due, based on the age of this cluster's newest backup.
+    async fn until_due(&self, url: &str, period: Duration) -> Duration {
+        let listed = match BackupLocation::open(url) {
+            Ok(location) => location.list().await,
+            Err(error) => Err(error),
+        };
+        let backups = listed.unwrap_or_default(); // the following backup attempt reports the error
+        let newest = backups.iter().find(|backup| backup.cluster_id == self.replica.identity.cluster_id);
+        let age = newest.and_then(|backup| Duration::try_from(Timestamp::now().duration_since(backup.taken_at)).ok());
+        age.map_or(Duration::ZERO, |age| period.saturating_sub(age))
     }
 }
 
@@ -151,63 +220,10 @@ fn is_up_to_date(backed_up: u64, index: u64, state: &State) -> bool {
     index == backed_up || (index.checked_sub(backed_up) == Some(1) && is_pruning())
 }
 
-/// Takes backups by time and log growth while this node is the leader. The schedule continues from the newest backup,
-/// even if a previous leader wrote it.
-pub(crate) async fn backup_loop(node: Arc<Node>, schedule: Schedule) {
-    let Schedule { url, interval: period, log_bytes, keep } = schedule;
-    let mut tick = interval(POLL_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut due: Option<Instant> = None;
-    let mut bytes_at_last = 0;
-    loop {
-        tokio::select! {
-            () = node.stop.cancelled() => return,
-            _ = tick.tick() => {}
-        }
-        if !node.raft.is_leader() {
-            due = None;
-            continue;
-        }
-        let bytes = node.log.appended_bytes();
-        let when = match due {
-            Some(due) => due,
-            None => {
-                bytes_at_last = bytes;
-                Instant::now() + until_due(&node, &url, period).await
-            }
-        };
-        let grown = bytes.saturating_sub(bytes_at_last) >= log_bytes;
-        if Instant::now() < when && !grown {
-            due = Some(when);
-            continue;
-        }
-        bytes_at_last = bytes;
-        due = Some(match node.back_up(&url, keep, AuditAction::automatic(AUDIT_CALL)).await {
-            Ok(_) => Instant::now() + period,
-            Err(error) => {
-                tracing::error!(error = chain(&error), "the backup failed");
-                Instant::now() + retry_delay(period, until_due(&node, &url, period).await)
-            }
-        });
-    }
-}
-
 /// Returns the retry delay after a failure. If the backup was written and only pruning failed, waits until the next one
 /// is due, because pruning would probably fail again.
 fn retry_delay(period: Duration, until_next: Duration) -> Duration {
     until_next.max(period.min(RETRY_DELAY))
-}
-
-/// Returns the time until the next backup is due, based on the age of this cluster's newest backup.
-async fn until_due(node: &Node, url: &str, period: Duration) -> Duration {
-    let listed = match BackupLocation::open(url) {
-        Ok(location) => location.list().await,
-        Err(error) => Err(error),
-    };
-    let backups = listed.unwrap_or_default(); // the following backup attempt reports the error
-    let newest = backups.iter().find(|backup| backup.cluster_id == node.identity.cluster_id);
-    let age = newest.and_then(|backup| Duration::try_from(Timestamp::now().duration_since(backup.taken_at)).ok());
-    age.map_or(Duration::ZERO, |age| period.saturating_sub(age))
 }
 
 #[cfg(test)]

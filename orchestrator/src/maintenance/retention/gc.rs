@@ -34,12 +34,19 @@ pub(super) struct GarbageCollector<'a> {
     pub(super) retention_ms: u64,
 }
 
-/// Statistics of a collection, as pairs of object count and bytes.
+/// A number of objects and their total size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Usage {
+    pub(super) objects: u64,
+    pub(super) bytes: u64,
+}
+
+/// Statistics of a collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct GcStats {
-    pub(super) removed: (u64, u64),
+    pub(super) removed: Usage,
     /// Unreferenced objects that are still within the retention period.
-    pub(super) waiting: (u64, u64),
+    pub(super) waiting: Usage,
 }
 
 /// The content-addressed objects that the state references.
@@ -69,7 +76,7 @@ impl Plan {
             *prefixes.entry(object.key.split('/').take(depth).collect::<Vec<_>>().join("/")).or_default() += 1;
         }
         let prefixes: Vec<_> = prefixes.iter().map(|(prefix, objects)| format!("{objects} in {prefix}")).collect();
-        format!("deleting unreferenced objects of {} bytes: {}", self.stats.removed.1, prefixes.join(", "))
+        format!("deleting unreferenced objects of {} bytes: {}", self.stats.removed.bytes, prefixes.join(", "))
     }
 }
 
@@ -96,8 +103,9 @@ impl GarbageCollector<'_> {
                 let since = marks.get(&object.key).copied().filter(|since| object.written_at_ms <= since.0);
                 let since = since.unwrap_or(self.now);
                 let is_overdue = since.plus_ms(retention_ms) <= self.now;
-                let (objects, bytes) = if is_overdue { &mut stats.removed } else { &mut stats.waiting };
-                (*objects, *bytes) = (*objects + 1, *bytes + object.bytes);
+                let usage = if is_overdue { &mut stats.removed } else { &mut stats.waiting };
+                usage.objects += 1;
+                usage.bytes += object.bytes;
                 if is_overdue {
                     overdue.push(object);
                 } else {
@@ -210,7 +218,7 @@ mod tests {
             let plan = collector.plan(&store).await.unwrap();
             let stats = plan.stats;
             collector.sweep(&store, plan).await.unwrap();
-            (stats.removed.0, stats.waiting.0)
+            (stats.removed.objects, stats.waiting.objects)
         };
         assert_eq!(collect(0).await, (0, 2));
         assert_eq!(collect(MIN_RETENTION_MS - 1).await, (0, 2));

@@ -16,12 +16,10 @@ use tokio::{
 use tonic::Status;
 use types::{CorpusId, RulesetId, Timestamp};
 
-use crate::node::Node;
+use crate::{audit::AuditLog, cluster::Replica, leader::Proposer, storage::Storage};
 use gc::GcStats;
 pub(crate) use storage_heartbeat::heartbeat_loop;
 
-/// Allows one collection at a time, because each lists the whole object storage.
-static GC_PERMIT: Semaphore = Semaphore::const_new(1);
 /// Minimum and maximum interval between automatic collections.
 const INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3600));
 /// Maximum number of hunts or versions per command, which is a few hundred kilobytes of log.
@@ -29,7 +27,26 @@ const MAX_ITEMS_PER_COMMAND: usize = 20_000;
 /// Maximum number of commands per collection. The next collection handles the rest.
 const MAX_COMMANDS: usize = 100;
 
-impl Node {
+/// Deletes expired hunts, versions and objects.
+pub(crate) struct Retention {
+    replica: Arc<Replica>,
+    proposer: Arc<Proposer>,
+    audit: Arc<AuditLog>,
+    storage: Arc<Storage>,
+    /// Allows one collection at a time, because each lists the whole object storage.
+    permit: Semaphore,
+}
+
+impl Retention {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        proposer: Arc<Proposer>,
+        audit: Arc<AuditLog>,
+        storage: Arc<Storage>,
+    ) -> Self {
+        Self { replica, proposer, audit, storage, permit: Semaphore::new(1) }
+    }
+
     /// Deletes hunts and versions that ended at least `retention` ago, and the objects that only they referenced. Leader
     /// only.
     pub(crate) async fn collect_garbage(
@@ -39,8 +56,8 @@ impl Node {
         action: AuditAction,
     ) -> Result<v1::ForgetResponse, Status> {
         let busy = || Status::resource_exhausted("what ended long ago is being forgotten already; try again later");
-        let _permit = GC_PERMIT.try_acquire().map_err(|_| busy())?;
-        self.ensure_leader().await?;
+        let _permit = self.permit.try_acquire().map_err(|_| busy())?;
+        self.replica.ensure_leader().await?;
         let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
         let action = action.about_cluster(format!("what ended {} s ago", retention_ms / 1_000));
         let failed = |error: store::Error| {
@@ -51,18 +68,20 @@ impl Node {
             }
             protocol::client::failing(reason)
         };
-        self.await_adoption().await.map_err(failed)?;
-        let users = storage_heartbeat::write_heartbeat(&self.store, &self.identity.cluster_id).await.map_err(failed)?;
-        let skew_ms = users.skew_ms(self.view.time());
+        self.storage.await_adoption().await.map_err(failed)?;
+        let users = storage_heartbeat::write_heartbeat(&self.storage.store, &self.replica.identity.cluster_id)
+            .await
+            .map_err(failed)?;
+        let skew_ms = users.skew_ms(self.replica.view.time());
         if skew_ms > 0 {
             tracing::warn!(
                 skew_ms,
                 "the cluster's time is ahead of the object storage's, which counts for what is forgotten"
             );
         }
-        let time = || Timestamp(self.view.time().0.saturating_sub(skew_ms));
+        let time = || Timestamp(self.replica.view.time().0.saturating_sub(skew_ms));
         let mut response = v1::ForgetResponse::default();
-        let (mut index, mut copy) = self.view.freeze();
+        let (mut index, mut copy) = self.replica.view.freeze();
         let already_ended: BTreeSet<_> = copy.ended().map(|(hunt, _)| hunt).collect();
         let mut now = time();
         for _ in 0..MAX_COMMANDS {
@@ -71,8 +90,8 @@ impl Node {
             let events = if dry_run {
                 copy.apply(Stamp { index, at: now, first_slot: 0 }, command)
             } else {
-                let events = self.propose(command, Some(action.clone())).await?;
-                (index, copy) = self.view.freeze();
+                let events = self.proposer.propose(command, Some(action.clone())).await?;
+                (index, copy) = self.replica.view.freeze();
                 events
             };
             events.iter().for_each(|event| record_deletion(&before, event, &mut response));
@@ -84,18 +103,47 @@ impl Node {
             return Ok(response);
         }
         let collector = gc::GarbageCollector { index, state: &copy, now: time(), skew_ms, retention_ms };
-        let plan = collector.plan(&self.store).await.map_err(failed)?;
+        let plan = collector.plan(&self.storage.store).await.map_err(failed)?;
         let GcStats { removed, waiting } = plan.stats;
         if !dry_run {
             // Write the audit record first, so that no object is deleted without one.
-            if removed.0 > 0 {
-                self.record_audit(action.with_change(plan.describe())).await?;
+            if removed.objects > 0 {
+                self.audit.record(action.with_change(plan.describe())).await?;
             }
-            collector.sweep(&self.store, plan).await.map_err(failed)?;
+            collector.sweep(&self.storage.store, plan).await.map_err(failed)?;
         }
-        (response.objects, response.bytes) = removed;
-        (response.waiting_objects, response.waiting_bytes) = waiting;
+        (response.objects, response.bytes) = (removed.objects, removed.bytes);
+        (response.waiting_objects, response.waiting_bytes) = (waiting.objects, waiting.bytes);
         Ok(response)
+    }
+
+    /// Runs garbage collection with the retention period `retention` while this node is the leader.
+    pub(crate) async fn gc_loop(&self, retention: Duration) {
+        let mut tick = interval((retention / 10).clamp(INTERVAL_RANGE.0, INTERVAL_RANGE.1));
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut is_shared = false;
+        loop {
+            tick.tick().await;
+            if !self.replica.raft.is_leader() {
+                continue;
+            }
+            match self.collect_garbage(retention, false, AuditAction::automatic("Retention/Forget")).await {
+                Ok(v1::ForgetResponse { hunts, versions, objects, bytes, shared_with, .. }) => {
+                    if !shared_with.is_empty() && !is_shared {
+                        tracing::warn!(
+                            ?shared_with,
+                            "no object is removed: other clusters use the same object storage"
+                        );
+                    }
+                    is_shared = !shared_with.is_empty();
+                    if objects > 0 || !hunts.is_empty() || !versions.is_empty() {
+                        let (hunts, versions) = (hunts.len(), versions.len());
+                        tracing::info!(hunts, versions, objects, bytes, "what ended long ago is forgotten");
+                    }
+                }
+                Err(status) => tracing::debug!(error = status.message(), "what ended long ago is forgotten later"),
+            }
+        }
     }
 }
 
@@ -134,49 +182,16 @@ fn count_waiting(
     state: &State,
     already_ended: &BTreeSet<(CorpusId, RulesetId)>,
     now: Timestamp,
-    after_ms: u64,
+    retention_ms: u64,
     response: &mut v1::ForgetResponse,
 ) {
     for (hunt, ended_at) in state.ended() {
         if !already_ended.contains(&hunt) {
             response.unnoted_hunts += 1;
-        } else if ended_at.plus_ms(after_ms) > now {
+        } else if ended_at.plus_ms(retention_ms) > now {
             response.young_hunts += 1;
         } else {
             response.busy_hunts += 1;
-        }
-    }
-}
-
-/// Runs garbage collection with the retention period `retention` while this node is the leader.
-pub(crate) async fn gc_loop(node: Arc<Node>, retention: Duration) {
-    let mut tick = interval((retention / 10).clamp(INTERVAL_RANGE.0, INTERVAL_RANGE.1));
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut is_shared = false;
-    loop {
-        tokio::select! {
-            () = node.stop.cancelled() => return,
-            _ = tick.tick() => {}
-        }
-        if !node.raft.is_leader() {
-            continue;
-        }
-        let collected = tokio::select! {
-            () = node.stop.cancelled() => return,
-            collected = node.collect_garbage(retention, false, AuditAction::automatic("Retention/Forget")) => collected,
-        };
-        match collected {
-            Ok(v1::ForgetResponse { hunts, versions, objects, bytes, shared_with, .. }) => {
-                if !shared_with.is_empty() && !is_shared {
-                    tracing::warn!(?shared_with, "no object is removed: other clusters use the same object storage");
-                }
-                is_shared = !shared_with.is_empty();
-                if objects > 0 || !hunts.is_empty() || !versions.is_empty() {
-                    let (hunts, versions) = (hunts.len(), versions.len());
-                    tracing::info!(hunts, versions, objects, bytes, "what ended long ago is forgotten");
-                }
-            }
-            Err(status) => tracing::debug!(error = status.message(), "what ended long ago is forgotten later"),
         }
     }
 }

@@ -4,14 +4,14 @@
 //! periodically, and no objects are deleted while another cluster has a recent one. All times here use the storage's
 //! clock. The leader's clock is compared with it, so that a fast clock does not expire data early.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use store::{ObjectInfo, Store, keys};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use types::Timestamp;
 
-use crate::node::Node;
+use crate::{cluster::Replica, storage::Storage};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3600);
@@ -48,20 +48,17 @@ pub(super) async fn write_heartbeat(store: &Store, cluster_id: &str) -> Result<S
 }
 
 /// Writes heartbeats while this node is the leader, even if garbage collection is disabled.
-pub(crate) async fn heartbeat_loop(node: Arc<Node>) {
+pub(crate) async fn heartbeat_loop(replica: &Replica, storage: &Storage) {
     let mut tick = interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last: Option<Instant> = None;
     loop {
-        tokio::select! {
-            () = node.stop.cancelled() => return,
-            _ = tick.tick() => {}
-        }
-        if !node.raft.is_leader() || last.is_some_and(|last| last.elapsed() < HEARTBEAT_INTERVAL) {
+        tick.tick().await;
+        if !replica.raft.is_leader() || last.is_some_and(|last| last.elapsed() < HEARTBEAT_INTERVAL) {
             continue;
         }
-        let _ = node.await_adoption().await; // a failure recurs below
-        match write_heartbeat(&node.store, &node.identity.cluster_id).await {
+        let _ = storage.await_adoption().await; // a failure recurs below
+        match write_heartbeat(&storage.store, &replica.identity.cluster_id).await {
             Ok(_) => last = Some(Instant::now()),
             Err(error) => tracing::debug!(%error, "the object storage does not know yet that this cluster uses it"),
         }

@@ -26,7 +26,15 @@ use super::{
     snapshot_dir::{Fault, FaultyDir},
     worker::Worker,
 };
-use crate::{leader::{self, Driver}, cluster::log_version::NegotiatedVersion, metrics::Metrics, raft::{self, Instant, Raft, machine::{Machine, StateView}}};
+use crate::{
+    cluster::log_version::NegotiatedVersion,
+    leader::{self, Driver},
+    metrics::Metrics,
+    raft::{
+        self, Instant, Raft,
+        machine::{Machine, StateView},
+    },
+};
 
 const MEMBERS: [u64; 3] = [1, 2, 3];
 /// Network IDs of the workers, distinct from those of members.

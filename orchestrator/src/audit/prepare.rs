@@ -1,0 +1,57 @@
+//! Completes the audit record of a command before it is proposed.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use scheduling::{AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, AuditAction, Command, State};
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::{FORMAT_TIMEOUT, changes, log};
+use crate::cluster::{LogVersions, Replica};
+
+/// Adds the change and the archive cursor to audit records, in a form that every member can read.
+pub(crate) struct ActionPreparer {
+    replica: Arc<Replica>,
+    log_versions: Arc<LogVersions>,
+    /// The log index up to which this process has archived records.
+    archived_through: Arc<AtomicU64>,
+}
+
+impl ActionPreparer {
+    pub(crate) fn new(replica: Arc<Replica>, log_versions: Arc<LogVersions>, archived_through: Arc<AtomicU64>) -> Self {
+        Self { replica, log_versions, archived_through }
+    }
+
+    /// Completes `action` for the log entry of `command`, and removes any fields that an older member cannot store.
+    pub(crate) async fn prepare(
+        &self,
+        mut action: AuditAction,
+        command: &Command,
+    ) -> Result<Option<AuditAction>, Status> {
+        if !self.replica.raft.is_leader() {
+            return Err(self.replica.redirect());
+        }
+        if action.change.is_empty() {
+            action = action.with_change(self.replica.view.read(|state| changes::describe(state, command)));
+        }
+        action.archived_through = self.archived_through.load(Ordering::Relaxed);
+        if action.format() >= AUDIT_ARCHIVE_FORMAT && self.all_members_support(action.format()).await {
+            return Ok(Some(action));
+        }
+        if !self.replica.view.read(State::has_audit) && !self.all_members_support(AUDIT_FORMAT).await {
+            log(&action, "audit record omitted: a member may run an older release");
+            return Ok(None);
+        }
+        if action.format() >= AUDIT_ARCHIVE_FORMAT {
+            log(&action, "audit record shortened: a member may run an older release");
+        }
+        Ok(action.into_plain())
+    }
+
+    async fn all_members_support(&self, format: u32) -> bool {
+        matches!(timeout(FORMAT_TIMEOUT, self.log_versions.require_format(format)).await, Ok(Ok(())))
+    }
+}

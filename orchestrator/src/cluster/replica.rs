@@ -1,0 +1,93 @@
+//! The local Raft replica, and queries about the leader and the other members.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use openraft::{ReadPolicy, async_runtime::WatchReceiver};
+use protocol::{client::not_leader, dialer::Dialer};
+use tonic::Status;
+
+use super::identity::Identity;
+use crate::raft::{Raft, log_store::LogStore, machine::StateView};
+
+/// This node's Raft instance, with its log and applied state.
+pub(crate) struct Replica {
+    pub(crate) identity: Identity,
+    /// The `host:port` that this node advertises.
+    pub(crate) advertise: String,
+    pub(crate) raft: Raft,
+    pub(crate) view: StateView,
+    pub(crate) log: LogStore,
+    /// Opens connections to other members.
+    pub(crate) dialer: Dialer,
+}
+
+/// A member in the last known membership.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Member {
+    pub(crate) id: u64,
+    pub(crate) address: String,
+    pub(crate) voter: bool,
+}
+
+impl Replica {
+    /// Returns the leader's ID and address, if known.
+    pub(crate) fn leader(&self) -> Option<(u64, String)> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let id = metrics.current_leader?;
+        let node = metrics.membership_config.membership().get_node(&id)?;
+        Some((id, node.addr.clone()))
+    }
+
+    pub(crate) fn members(&self) -> Vec<Member> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let membership = metrics.membership_config.membership();
+        let voters: BTreeSet<u64> = membership.voter_ids().collect();
+        let nodes = membership.nodes();
+        nodes.map(|(id, node)| Member { id: *id, address: node.addr.clone(), voter: voters.contains(id) }).collect()
+    }
+
+    pub(crate) fn member(&self, id: u64) -> Option<Member> {
+        self.members().into_iter().find(|member| member.id == id)
+    }
+
+    /// Returns whether the cluster is in joint consensus.
+    pub(crate) fn is_joint_consensus(&self) -> bool {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.membership().get_joint_config().len() > 1
+    }
+
+    /// Returns a member's replication lag in entries. Leader only.
+    pub(crate) fn lag(&self, id: u64) -> Option<u64> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let matched = metrics.replication.as_ref()?.get(&id)?.as_ref()?.index;
+        Some(metrics.last_log_index.unwrap_or(0).saturating_sub(matched))
+    }
+
+    /// Returns the time since a member last responded, or `None` if it has not in this term. Leader only.
+    pub(crate) fn time_since_contact(&self, id: u64) -> Option<Duration> {
+        if id == self.identity.node_id {
+            return Some(Duration::ZERO);
+        }
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let last_contact = metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?;
+        Some(openraft::Instant::elapsed(&**last_contact))
+    }
+
+    /// Returns a status that redirects the caller to the known leader.
+    pub(crate) fn redirect(&self) -> Status {
+        not_leader(self.leader().map(|(_, address)| address).as_deref())
+    }
+
+    /// Checks that this node holds the leader lease, so that reads of its state are linearizable.
+    pub(crate) async fn ensure_leader(&self) -> Result<(), Status> {
+        match self.raft.ensure_linearizable(ReadPolicy::LeaseRead).await {
+            Ok(_) => Ok(()),
+            Err(_) => Err(self.redirect()),
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Routes the gRPC port to the services, behind authentication, authorization and auditing.
+
+use std::sync::Arc;
+
+use protocol::{
+    ADDRESSEE_METADATA, MAX_MESSAGE_BYTES,
+    v1::{
+        approvals_server::ApprovalsServer, cluster_server::ClusterServer, on_demand_server::OnDemandServer,
+        raft_server::RaftServer, receipts_server::ReceiptsServer, retention_server::RetentionServer,
+        scan_server::ScanServer, storage_server::StorageServer, tables_server::TablesServer,
+        worker_server::WorkerServer,
+    },
+};
+use tokio::net::TcpListener;
+use tonic::{
+    Request, Status,
+    service::{Routes, interceptor::InterceptedService},
+};
+
+use crate::{
+    audit,
+    auth::{self, Authenticator},
+    node::Node,
+};
+
+/// Serves all gRPC services on `listener` until the node stops.
+pub(crate) async fn serve(
+    node: Arc<Node>,
+    authenticator: Arc<Authenticator>,
+    listener: TcpListener,
+) -> Result<(), tonic::transport::Error> {
+    let routes = audit::record_denials(Arc::clone(&node.audit), auth::authorize(routes(&node)));
+    let router = auth::server().trace_fn(|request| call_span(request.uri().path())).add_routes(routes);
+    router.serve_with_incoming_shutdown(authenticator.incoming(listener), node.stop.clone().cancelled_owned()).await
+}
+
+fn routes(node: &Arc<Node>) -> Routes {
+    macro_rules! service {
+        ($server:ident, $module:ident) => {
+            $server::new(super::$module::Service(Arc::clone(node)))
+                .max_decoding_message_size(MAX_MESSAGE_BYTES)
+                .max_encoding_message_size(MAX_MESSAGE_BYTES)
+        };
+    }
+    let addressee = || check_addressee(node.replica.advertise.clone());
+    Routes::new(service!(RaftServer, raft))
+        .add_service(service!(ClusterServer, cluster))
+        .add_service(InterceptedService::new(service!(ScanServer, scan), addressee()))
+        .add_service(InterceptedService::new(service!(TablesServer, tables), addressee()))
+        .add_service(InterceptedService::new(service!(ReceiptsServer, receipts), addressee()))
+        .add_service(InterceptedService::new(service!(RetentionServer, retention), addressee()))
+        .add_service(InterceptedService::new(service!(OnDemandServer, on_demand), addressee()))
+        .add_service(InterceptedService::new(service!(StorageServer, storage), addressee()))
+        .add_service(InterceptedService::new(service!(ApprovalsServer, approvals), addressee()))
+        .add_service(service!(WorkerServer, worker))
+}
+
+/// Returns an interceptor that rejects calls whose addressee metadata does not match `address`.
+fn check_addressee(address: String) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone {
+    move |request| {
+        let addressee = request.metadata().get(ADDRESSEE_METADATA);
+        let is_addressee = addressee.is_none_or(|end| end.to_str().is_ok_and(|end| address.ends_with(end)));
+        let refused = || Status::unavailable(format!("{address} is of another cluster than was meant"));
+        if is_addressee { Ok(request) } else { Err(refused()) }
+    }
+}
+
+/// Creates a span for a client call. Skips Raft calls, which are too frequent, and worker streams, which last for days.
+fn call_span(path: &str) -> tracing::Span {
+    let name = path.strip_prefix("/dragnet.v1.").unwrap_or(path);
+    if name.starts_with("Raft/") || name.starts_with("Worker/") {
+        return tracing::Span::none();
+    }
+    tracing::info_span!("call", method = name)
+}

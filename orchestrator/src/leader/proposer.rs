@@ -1,0 +1,73 @@
+//! Proposes commands on behalf of services and background jobs, and converts failures to gRPC statuses.
+
+use std::sync::Arc;
+
+use scheduling::{AuditAction, Command, Event, Rejection};
+use tonic::Status;
+
+use super::{Error, Handle};
+use crate::{
+    audit::ActionPreparer,
+    cluster::{LogVersions, Replica},
+};
+
+/// Writes commands to the log once every member can read them.
+pub(crate) struct Proposer {
+    replica: Arc<Replica>,
+    driver: Handle,
+    log_versions: Arc<LogVersions>,
+    actions: ActionPreparer,
+}
+
+impl Proposer {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        driver: Handle,
+        log_versions: Arc<LogVersions>,
+        actions: ActionPreparer,
+    ) -> Self {
+        Self { replica, driver, log_versions, actions }
+    }
+
+    /// Proposes a command and returns its events, or a status if it is rejected. `action` is the audit record, or `None`
+    /// for internal commands.
+    pub(crate) async fn propose(&self, command: Command, action: Option<AuditAction>) -> Result<Vec<Event>, Status> {
+        self.log_versions.require_format(command.format()).await?;
+        let action = match action {
+            Some(action) => self.actions.prepare(action, &command).await?,
+            None => None,
+        };
+        let events = self.driver.propose(command, action).await.map_err(|error| self.driver_status(&error))?;
+        for event in &events {
+            if let Event::Rejected { rejection } = event {
+                return Err(rejection_status(rejection));
+            }
+        }
+        Ok(events)
+    }
+
+    /// Converts a driver error to a status, which redirects the caller if this node is not the leader.
+    pub(crate) fn driver_status(&self, error: &Error) -> Status {
+        match error {
+            Error::NotLeader => self.replica.redirect(),
+            Error::Interrupted | Error::Stopping => Status::unavailable(error.to_string()),
+            Error::Overloaded => Status::resource_exhausted(error.to_string()),
+            Error::TooLarge => Status::invalid_argument(error.to_string()),
+        }
+    }
+}
+
+/// Converts the state machine's rejection of a command to a status.
+pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
+    let text = rejection.to_string();
+    match rejection {
+        Rejection::UnknownCorpus | Rejection::UnknownRuleset => Status::not_found(text),
+        Rejection::UnknownApproval { .. } => Status::not_found(text),
+        Rejection::NotApproved { .. } | Rejection::Curated { .. } => Status::permission_denied(text),
+        Rejection::UrlImmutable { .. } => Status::already_exists(text),
+        Rejection::Malformed { .. } => Status::invalid_argument(text),
+        Rejection::SessionNotLive | Rejection::LeaseNotLive | Rejection::NotPending | Rejection::WrongWork => {
+            Status::failed_precondition(text)
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Opens the resources of a member: its directory, port, object storage and Raft replica.
+
+use std::{
+    fs::{File, TryLockError},
+    io,
+    net::SocketAddr,
+};
+
+use protocol::dialer::Dialer;
+use store::Store;
+use tokio::net::TcpListener;
+
+use super::Error;
+use crate::{
+    cluster::{
+        Replica,
+        identity::{self, Identity},
+    },
+    config::Config,
+    raft::{self, Raft, Term, log_store::LogStore, machine::Machine, network::Network, snapshot::SnapshotDir},
+};
+
+/// TCP listen backlog, sized for a whole fleet that reconnects at once. A dropped connection attempt is retried only
+/// after 1 s. The kernel caps it at `net.core.somaxconn`.
+const BACKLOG: i32 = 16_384;
+
+/// Creates the directory and locks it exclusively. Two processes would corrupt the log.
+pub(super) fn lock_dir(config: &Config) -> Result<File, Error> {
+    let directory = |source| Error::Directory { dir: config.dir.clone(), source };
+    std::fs::create_dir_all(&config.dir).map_err(directory)?;
+    let lock = File::create(config.dir.join("lock")).map_err(directory)?;
+    match lock.try_lock() {
+        Ok(()) => Ok(lock),
+        Err(TryLockError::WouldBlock) => Err(Error::Locked { dir: config.dir.clone() }),
+        Err(TryLockError::Error(source)) => Err(directory(source)),
+    }
+}
+
+pub(super) fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
+    let listener = telemetry::listen(address)?;
+    rustix::net::listen(&listener, BACKLOG)?; // listen again to raise the standard library's backlog
+    TcpListener::from_std(listener)
+}
+
+/// Duplicates a listener for two servers that run in sequence. Connections that arrive in between wait for the second.
+pub(super) fn duplicate_listener(listener: TcpListener) -> io::Result<(TcpListener, TcpListener)> {
+    let listener = listener.into_std()?;
+    let other = listener.try_clone()?;
+    Ok((TcpListener::from_std(listener)?, TcpListener::from_std(other)?))
+}
+
+pub(super) fn open_store(config: &Config) -> Result<Store, Error> {
+    // Do not create the storage on a restart: it may only be unmounted.
+    let open = if identity::log_dir(&config.dir).is_dir() { Store::open_existing } else { Store::open };
+    open(&config.storage_url)
+        .map(Store::requiring_conditional_writes)
+        .map_err(|source| Error::Storage { url: config.storage_url.clone(), source })
+}
+
+/// Opens the snapshots and the log, and starts Raft. Also returns the last term that was on disk before.
+pub(super) async fn start_replica(
+    config: &Config,
+    identity: Identity,
+    dialer: Dialer,
+) -> Result<(Replica, Option<Term>), Error> {
+    let dir = identity::snapshot_dir(&config.dir);
+    let machine = SnapshotDir::open(dir.clone()).and_then(Machine::open);
+    let machine = machine.map_err(|source| Error::Snapshots { dir, source })?;
+    let view = machine.view();
+
+    let dir = identity::log_dir(&config.dir);
+    let log_error = |source| Error::Log { dir: dir.clone(), source };
+    let log = LogStore::open(&dir).map_err(log_error)?;
+    let startup_term = log.last_term().map_err(log_error)?;
+
+    let network = Network { cluster_id: identity.cluster_id.clone(), own_id: identity.node_id, dialer: dialer.clone() };
+    let raft_config = raft::config(&identity.cluster_id, config.keep_log_entries);
+    let raft_config = raft_config.map_err(|source| Error::RaftConfig { source })?;
+    let raft = Raft::new(identity.node_id, raft_config, network, log.clone(), machine).await.map_err(Error::raft)?;
+    Ok((Replica { identity, advertise: config.advertise.clone(), raft, view, log, dialer }, startup_term))
+}

@@ -1,0 +1,115 @@
+//! The long-running tasks of the process.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::FutureExt as _;
+use openraft::async_runtime::WatchReceiver;
+use tokio::{task::JoinSet, time::sleep};
+
+use super::Error;
+use crate::{
+    config::Config,
+    maintenance::{prefilter_misses, retention},
+    node::Node,
+    raft::{Raft, snapshot_policy},
+    storage,
+};
+
+/// Minimum interval between checks of Raft's metrics, which change several times per entry.
+const RAFT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A set of tasks in which any failure ends the process.
+#[derive(Default)]
+pub(super) struct Tasks(JoinSet<Result<(), Error>>);
+
+impl Tasks {
+    /// Spawns a task that returns on its own when the node stops.
+    pub(super) fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_fallible(task.map(Ok));
+    }
+
+    /// Like [`Self::spawn`], for a task that can fail.
+    pub(super) fn spawn_fallible(&mut self, task: impl Future<Output = Result<(), Error>> + Send + 'static) {
+        self.0.spawn(task);
+    }
+
+    /// Spawns a job that is cancelled when the node stops.
+    fn spawn_job<F>(&mut self, node: &Arc<Node>, job: impl FnOnce(Arc<Node>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (stop, job) = (node.stop.clone(), job(Arc::clone(node)));
+        self.spawn(async move {
+            stop.run_until_cancelled(job).await;
+        });
+    }
+
+    /// Spawns the jobs that keep Raft, the membership and the audit log going.
+    pub(super) fn spawn_cluster_jobs(&mut self, node: &Arc<Node>, config: &Config) {
+        let (replica, stop, config) = (Arc::clone(&node.replica), node.stop.clone(), config.clone());
+        self.spawn_fallible(async move {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => Ok(()),
+                error = raft_failure(&replica.raft) => Err(error),
+                fatal = snapshot_policy::snapshot_loop(&replica, &config) => Err(Error::raft(fatal)),
+            }
+        });
+        self.spawn_job(node, |node| async move { node.log_versions.negotiate_loop(|| node.approvals.migrate()).await });
+        self.spawn_job(node, |node| async move { node.membership.finish_changes().await });
+        self.spawn_job(node, |node| async move { node.audit.run(&node.storage.store).await });
+    }
+
+    /// Spawns the jobs that verify the storage, rescan files, collect garbage and take backups.
+    pub(super) fn spawn_maintenance_jobs(&mut self, node: &Arc<Node>, config: &Config) {
+        let rate = config.verify_objects_per_s;
+        self.spawn_job(node, |node| async move { storage::probe_loop(&node.storage).await });
+        self.spawn_job(node, move |node| async move { storage::scrub_loop(&node.storage, &node.proposer, rate).await });
+        self.spawn_job(node, |node| async move { retention::heartbeat_loop(&node.replica, &node.storage).await });
+        self.spawn_job(node, |node| async move {
+            prefilter_misses::poll_loop(&node.replica, &node.storage.store, &node.rescans).await;
+        });
+        if let Some(delay) = config.retry_exceptions {
+            self.spawn_job(node, move |node| async move { node.rescans.retry_failed_files(delay).await });
+        }
+        if let Some(period) = config.forget_after {
+            self.spawn_job(node, move |node| async move { node.retention.gc_loop(period).await });
+        }
+        if let Some(schedule) = config.backup.clone() {
+            // Not cancelled, so that a running backup can finish during the shutdown.
+            let node = Arc::clone(node);
+            self.spawn(async move { node.backups.backup_loop(schedule, &node.stop).await });
+        }
+    }
+
+    /// Waits until a task fails or panics, and returns its error.
+    pub(super) async fn failure(&mut self) -> Error {
+        loop {
+            match self.0.join_next().await {
+                Some(Ok(Ok(()))) => {} // a task such as joining the cluster may finish normally
+                Some(Ok(Err(error))) => return error,
+                Some(Err(error)) => return Error::Task { reason: error.to_string() },
+                None => return std::future::pending().await,
+            }
+        }
+    }
+
+    /// Waits until all tasks have ended, and ignores their errors.
+    pub(super) async fn join_all(&mut self) {
+        while self.0.join_next().await.is_some() {}
+    }
+}
+
+/// Waits until Raft fails fatally, for example on a full disk.
+async fn raft_failure(raft: &Raft) -> Error {
+    let mut metrics = raft.metrics();
+    loop {
+        if let Err(fatal) = &metrics.borrow_watched().running_state {
+            return Error::raft(fatal);
+        }
+        sleep(RAFT_POLL_INTERVAL).await;
+        if metrics.changed().await.is_err() {
+            return Error::raft("its core is gone");
+        }
+    }
+}

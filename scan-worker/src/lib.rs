@@ -12,7 +12,6 @@
 //! crashes the engine, only that file's result and one scanner process are lost.
 
 pub mod config;
-pub mod costs;
 pub mod metrics;
 pub mod program;
 pub mod server;

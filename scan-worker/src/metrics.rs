@@ -42,8 +42,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 use types::Exception;
 
-use crate::{leader::RequestOutcome, pool::FileOutcome};
-
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("failed to listen on {address} for metrics")]
@@ -90,16 +88,6 @@ pub enum JobEnd {
     Refused,
     /// The session ended, or the worker is draining.
     Dropped,
-}
-
-impl From<RequestOutcome> for JobEnd {
-    fn from(outcome: RequestOutcome) -> Self {
-        match outcome {
-            RequestOutcome::Accepted => Self::Settled,
-            RequestOutcome::Rejected(_) => Self::Refused,
-            RequestOutcome::SessionEnded => Self::Dropped,
-        }
-    }
 }
 
 /// Worker-wide metrics. Clones are cheap and share the same counters.
@@ -243,18 +231,6 @@ pub(crate) enum Outcome {
     Clean,
     Excepted(Exception),
     Matched,
-}
-
-impl From<&FileOutcome> for Outcome {
-    fn from(outcome: &FileOutcome) -> Self {
-        match outcome {
-            FileOutcome::Scanned { hits, rule_failures, .. } if hits.is_empty() => {
-                rule_failures.first().map_or(Self::Clean, |rule_failures| Self::Excepted(rule_failures.exception))
-            }
-            FileOutcome::Scanned { .. } => Self::Matched,
-            FileOutcome::Excepted(exception) => Self::Excepted(*exception),
-        }
-    }
 }
 
 impl RestartReason {

@@ -19,7 +19,6 @@ use types::LeaseId;
 
 use crate::{
     config::Config,
-    costs::Costs,
     dataset_probe::DatasetProbe,
     job::{Corpus, Inputs, RulesetDiskCache, Runner, ScanJob},
     leader::{self, Event, RequestOutcome, Session, StealEvent},
@@ -27,7 +26,7 @@ use crate::{
     metrics::{self, Endpoint, JobEnd, Metrics},
     on_demand,
     origin::Buckets,
-    pool::{self, Meter, Pool},
+    pool::{self, Costs, Meter, Pool},
     work_stealing,
 };
 

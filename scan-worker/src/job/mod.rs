@@ -19,7 +19,6 @@ pub mod lookups;
 mod lost;
 pub mod merge;
 mod on_demand;
-pub mod plan;
 mod reasons;
 mod request;
 mod stolen;
@@ -51,12 +50,14 @@ use types::FileOrdinal;
 
 use crate::{
     metrics::{Metrics, Outcome},
-    origin::{Buckets, Origin},
-    pool::{self, FileOutcome, FindingsBudget, Meter, SegmentFiles, TargetParts, Task, TaskOwner, TaskResult},
+    origin::{Buckets, Origin, unmounted},
+    pool::{
+        self, FileOutcome, FindingsBudget, Meter, SegmentFiles, TargetParts, Task, TaskOwner, TaskResult,
+        plan::{Pass, TargetWork, passes},
+    },
 };
 use lookups::LookupResults;
 use merge::{Merged, Prior, SegmentContext, merge};
-use plan::{Pass, TargetWork, passes};
 
 /// Runs scan jobs.
 #[derive(Debug)]
@@ -197,7 +198,7 @@ impl Runner {
         let (url, buckets) = (job.corpus.url.clone(), Arc::clone(&self.buckets));
         let approved = job.corpus.approved_url.clone();
         match spawn_blocking(move || buckets.open(&url, approved.as_deref())).await {
-            Ok(Ok(source)) => match crate::listing::unmounted::check_root(&job.corpus, &source).await {
+            Ok(Ok(source)) => match unmounted::check_root(&job.corpus.mounts, &source).await {
                 Ok(()) => Ok((manifest, source)),
                 Err(error) => Err(transient_failure(job, "the corpus cannot be opened", &error)),
             },

@@ -14,11 +14,10 @@ use super::{
     lookups::LookupResults,
     merge::{Merged, Prior, SegmentContext},
     merge_target,
-    plan::passes,
 };
 use crate::{
     origin::Origin,
-    pool::{FindingsBudget, Meter, SegmentFiles, Task, TaskOwner},
+    pool::{FindingsBudget, Meter, SegmentFiles, Task, TaskOwner, plan::passes},
 };
 
 /// A file to scan on demand, and its location.

@@ -10,13 +10,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use types::Digest;
 
-use super::{
-    PreparedTarget, Runner, ScanJob,
-    merge::Prior,
-    plan::{Pass, PassTarget},
-};
+use super::{PreparedTarget, Runner, ScanJob, merge::Prior};
 use crate::{
-    pool::{FileOutcome, FileResult, FindingsBudget, Meter, SegmentFiles, StolenFileResult, Task, TaskOwner},
+    pool::{
+        FileOutcome, FileResult, FindingsBudget, Meter, SegmentFiles, StolenFileResult, Task, TaskOwner,
+        plan::{Pass, PassTarget},
+    },
     work_stealing::{StealResults, StolenWork},
 };
 

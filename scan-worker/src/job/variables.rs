@@ -8,7 +8,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 use findings::{Enrichment, LookupResult};
 use serde_json::value::RawValue;
-use types::{Digest, RulesetSource};
+use types::Digest;
 
 /// Maximum number of characters of a value to quote in a warning.
 const MAX_QUOTED_CHARS: usize = 80;
@@ -90,13 +90,6 @@ pub fn from_lookups(lookups: &[Enrichment]) -> engine::EnrichmentVars {
         None => (Cow::default(), objects.iter().find_map(|object| object.text("package_version"))),
     };
     engine::EnrichmentVars::new(good, &package, &version.unwrap_or_default(), prevalence)
-}
-
-/// Returns whether the source mentions any enrichment variable.
-pub fn uses_enrichment(source: &RulesetSource) -> bool {
-    let names: Vec<_> =
-        engine::EXTERNALS.iter().filter(|external| external.from_datasets).map(|external| external.name).collect();
-    rules::mentions(&source.text, &names)
 }
 
 /// Returns the accepted key encodings of a SHA-256 other than lowercase hex: uppercase hex and raw bytes.
@@ -219,22 +212,6 @@ mod tests {
         let unavailable =
             Enrichment { result: LookupResult::Unavailable("away".to_owned()), ..found(&["{}"]).remove(0) };
         assert_eq!(from_lookups(&[unavailable]), engine::EnrichmentVars::default());
-    }
-
-    #[test]
-    fn detects_rules_that_use_enrichment_variables() {
-        let source = |text: &str| RulesetSource { namespace: "n".to_owned(), text: text.to_owned() };
-        assert!(uses_enrichment(&source("rule r { condition: not known_good }")));
-        assert!(uses_enrichment(&source("rule r { condition: prevalence > 2 }")));
-        assert!(!uses_enrichment(&source("rule r { condition: filename == \"x\" }")));
-        assert!(
-            !uses_enrichment(&source("rule packaged_files { condition: my_prevalence }")),
-            "a longer word is another"
-        );
-        assert!(
-            !uses_enrichment(&source("// package\nrule r { meta: a = \"a package\" condition: true }")),
-            "nobody asks there"
-        );
     }
 
     #[test]

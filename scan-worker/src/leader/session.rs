@@ -17,7 +17,7 @@ use tokio::{
 use tracing::{debug, info, warn};
 use types::LeaseId;
 
-use crate::metrics::Metrics;
+use crate::metrics::{JobEnd, Metrics};
 
 use super::{
     connect::{Stream, connect},
@@ -82,6 +82,16 @@ pub enum RequestOutcome {
     Rejected(String),
     /// The session ended before the response arrived.
     SessionEnded,
+}
+
+impl From<RequestOutcome> for JobEnd {
+    fn from(outcome: RequestOutcome) -> Self {
+        match outcome {
+            RequestOutcome::Accepted => Self::Settled,
+            RequestOutcome::Rejected(_) => Self::Refused,
+            RequestOutcome::SessionEnded => Self::Dropped,
+        }
+    }
 }
 
 #[derive(Debug)]

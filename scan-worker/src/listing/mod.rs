@@ -14,7 +14,6 @@ mod lost;
 mod packer;
 mod rebuild;
 mod rewrites;
-pub(crate) mod unmounted;
 mod walk;
 
 use std::{
@@ -38,7 +37,7 @@ use crate::{
     job::Corpus,
     leader::{self, RequestOutcome},
     metrics::JobEnd,
-    origin::{self, Buckets},
+    origin::{self, Buckets, unmounted},
 };
 use cache::IndexCache;
 use index::CorpusIndex;

@@ -10,9 +10,8 @@ use types::{FileOrdinal, Mount, SegmentOrdinal, Skipped};
 use super::{
     index::CorpusIndex,
     packer::{NewSegment, SegmentPacker},
-    unmounted::Unmounted,
 };
-use crate::origin::{self, Origin};
+use crate::origin::{self, Origin, unmounted::Unmounted};
 
 /// Results that are available only at the end of a walk.
 #[derive(Debug)]

@@ -11,6 +11,7 @@
 
 mod bucket;
 mod memfd;
+pub(crate) mod unmounted;
 mod upload;
 
 use std::{collections::BTreeMap, fs::File, path::PathBuf, sync::Mutex};

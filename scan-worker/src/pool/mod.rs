@@ -11,15 +11,18 @@
 //! segments keep all cores busy. Slots use blocking I/O: opening a file, sending a message and checking the file
 //! afterwards are short system calls, and each scanner is fed by only one thread.
 
+mod costs;
 mod files;
 mod findings_budget;
 mod memory;
 mod meter;
+pub mod plan;
 mod program;
 mod scanners;
 mod slot;
 mod task;
 
+pub use costs::Costs;
 pub use files::SegmentFiles;
 pub use findings_budget::FindingsBudget;
 pub use meter::Meter;
@@ -39,7 +42,7 @@ use supervision::Limits;
 use tokio::sync::mpsc;
 use types::LeaseId;
 
-use crate::{costs::Costs, metrics::Metrics};
+use crate::metrics::Metrics;
 use slot::Slot;
 
 /// A piece is `1 / PIECE_OF` of the remaining work. Pieces shrink as jobs near their end, so all workers finish at

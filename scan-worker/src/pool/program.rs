@@ -6,9 +6,7 @@ use std::{
 };
 
 use rules::Units;
-use types::Digest;
-
-use crate::job::variables::uses_enrichment;
+use types::{Digest, RulesetSource};
 
 /// The units needed to update one ruleset's results from one version to another, ready to be compiled with other parts.
 #[derive(Debug)]
@@ -111,5 +109,33 @@ impl Program {
     /// Returns the total size of the sources to compile.
     pub fn source_bytes(&self) -> usize {
         self.parts.iter().map(|part| part.source_bytes()).sum()
+    }
+}
+
+/// Returns whether the source mentions any enrichment variable.
+fn uses_enrichment(source: &RulesetSource) -> bool {
+    let names: Vec<_> =
+        engine::EXTERNALS.iter().filter(|external| external.from_datasets).map(|external| external.name).collect();
+    rules::mentions(&source.text, &names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn detects_rules_that_use_enrichment_variables() {
+        let source = |text: &str| RulesetSource { namespace: "n".to_owned(), text: text.to_owned() };
+        assert!(uses_enrichment(&source("rule r { condition: not known_good }")));
+        assert!(uses_enrichment(&source("rule r { condition: prevalence > 2 }")));
+        assert!(!uses_enrichment(&source("rule r { condition: filename == \"x\" }")));
+        assert!(
+            !uses_enrichment(&source("rule packaged_files { condition: my_prevalence }")),
+            "a longer word is another"
+        );
+        assert!(
+            !uses_enrichment(&source("// package\nrule r { meta: a = \"a package\" condition: true }")),
+            "nobody asks there"
+        );
     }
 }

@@ -18,15 +18,14 @@ use tracing::{debug, error, info, warn};
 use types::{Digest, Exception, FileOrdinal};
 
 use super::{
-    Next, Queue,
+    Costs, Next, Queue,
     meter::BillingInterval,
+    plan::PassTarget,
     program::Program,
     scanners::{IdleScanners, LoadedPrograms, Scanner},
     task::{Batch, FileOutcome, FileResult, Task},
 };
 use crate::{
-    costs::Costs,
-    job::plan::PassTarget,
     metrics::{Metrics, RestartReason},
     origin::OpenError,
 };

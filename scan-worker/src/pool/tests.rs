@@ -4,8 +4,8 @@ use corpus::{FileEntry, Manifest, Source};
 use tokio::sync::oneshot;
 use types::{FileOrdinal, Tenant};
 
-use super::*;
-use crate::{job::plan::Pass, origin::Origin};
+use super::{plan::Pass, *};
+use crate::origin::Origin;
 
 const FILE_BYTES: u64 = 1 << 20;
 /// A batch weight that fits only one file.

@@ -4,7 +4,7 @@ use corpus::{FileEntry, Hashes, Manifest, Source};
 use types::{LeaseId, RulesetId, RulesetKey, RulesetVersion, Tenant};
 
 use super::*;
-use crate::job::{plan::PassTarget, request::Version};
+use crate::{job::request::Version, pool::plan::PassTarget};
 
 const OLD: Digest = Digest::from_bytes([1; 32]);
 const NEW: Digest = Digest::from_bytes([2; 32]);

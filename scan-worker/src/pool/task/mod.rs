@@ -17,9 +17,10 @@ use super::{
     files::SegmentFiles,
     findings_budget::FindingsBudget,
     meter::Meter,
+    plan::{Pass, PassTarget},
     program::{Part, Program},
 };
-use crate::job::plan::{Pass, PassTarget};
+use crate::metrics::Outcome;
 use steals::Steal;
 
 /// Number of scanner deaths while compiling a program after which it is not retried.
@@ -127,6 +128,18 @@ pub struct FileResult {
 pub enum FileOutcome {
     Scanned { bytes: u64, sha256: Option<Digest>, hits: Vec<Hit>, rule_failures: Vec<RuleFailure> },
     Excepted(Exception),
+}
+
+impl From<&FileOutcome> for Outcome {
+    fn from(outcome: &FileOutcome) -> Self {
+        match outcome {
+            FileOutcome::Scanned { hits, rule_failures, .. } if hits.is_empty() => {
+                rule_failures.first().map_or(Self::Clean, |failure| Self::Excepted(failure.exception))
+            }
+            FileOutcome::Scanned { .. } => Self::Matched,
+            FileOutcome::Excepted(exception) => Self::Excepted(*exception),
+        }
+    }
 }
 
 impl Task {

@@ -2,8 +2,9 @@
 
 use corpus::{FileEntry, display_key};
 use tokio::task::spawn_blocking;
+use types::Mount;
 
-use crate::{job::Corpus, origin::Origin};
+use super::Origin;
 
 /// Error for a directory that appears to be unmounted. For paths of up to 180 characters, the message fits in the 500
 /// that the leader keeps.
@@ -17,15 +18,17 @@ pub(crate) struct Unmounted {
 }
 
 impl Unmounted {
-    pub(super) fn at(origin: &Origin, key: &[u8]) -> Self {
+    pub(crate) fn at(origin: &Origin, key: &[u8]) -> Self {
         let path = origin.path_of(&FileEntry { key: key.to_vec(), size: 0, etag: String::new() });
         Self { path: display_key(&path) }
     }
 }
 
 /// Checks before a scan that the root is not an empty mount point, where every file would be missing.
-pub(crate) async fn check_root(corpus: &Corpus, origin: &Origin) -> Result<(), Unmounted> {
-    let (Origin::Directory(source), Some(root)) = (origin, corpus.mounts.first()) else { return Ok(()) };
+///
+/// `mounts` are those of the last complete listing, root first.
+pub(crate) async fn check_root(mounts: &[Mount], origin: &Origin) -> Result<(), Unmounted> {
+    let (Origin::Directory(source), Some(root)) = (origin, mounts.first()) else { return Ok(()) };
     let (source, root) = (source.clone(), root.clone());
     match spawn_blocking(move || source.seems_unmounted(&root)).await {
         Ok(true) => Err(Unmounted::at(origin, b"")),

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use tracing::{debug, info};
 use types::{Digest, UnitCost, UnitCosts};
 
-use crate::pool::{Part, Program};
+use super::{Part, Program};
 
 /// Minimum interval between writes.
 const WRITE_INTERVAL: Duration = Duration::from_mins(1);

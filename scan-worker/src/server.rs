@@ -4,9 +4,8 @@ use std::{future::Future, path::PathBuf, sync::Arc, time::Duration};
 
 use enrichment::Datasets;
 use protocol::{client::LeaderClient, dialer::Dialer, v1};
-use scanner::{Launcher, wire::Settings};
+use scanner::{Launcher, driver::Limits, wire::Settings};
 use store::Store;
-use supervision::Limits;
 use telemetry::chain;
 use tokio::{
     sync::mpsc,

@@ -1,36 +1,41 @@
-//! Scans local files without a cluster, using one sandboxed scanner process per core.
+//! Scans local files without a cluster, using one sandboxed scanner process per core. Prints nothing.
 //!
 //! ```text
 //!  files ──► Queue ──► Slot (thread) ──fds──► scanner process (this executable in scanner mode)
-//!                        └── Answer ──► bounded reordering into file order ──► the command
+//!                        └── FileReport ──► bounded reordering into file order ──► the caller
 //! ```
 //!
-//! A file that crashes or hangs a scanner gets no result, and the scan continues. As in the scan worker, `supervision`
-//! decides which file is at fault.
+//! A file that crashes or hangs a scanner is reported as failed, and the scan continues.
 
 mod queue;
 mod reorder;
+mod report;
 mod slot;
 mod walk;
 
-pub use slot::{FileReport, Outcome, ScanFailure, ScanPlan};
+pub use report::{FileReport, Outcome, ScanFailure};
 pub use walk::{ListedFile, SkipReason, Walk};
 
 use std::{
-    sync::mpsc::{RecvTimeoutError, sync_channel},
+    io,
+    sync::{
+        Arc,
+        mpsc::{RecvTimeoutError, sync_channel},
+    },
     thread,
     time::Duration,
 };
 
-use anyhow::{Context as _, Result, bail};
-use scanner::{Launcher, Sandbox, wire::Settings};
+use rules::Units;
+use scanner::{
+    Launcher, ProcessError, Sandbox,
+    wire::{self, HashPolicy, Settings},
+};
 use tokio::time::Instant;
-
-use crate::signals::Interrupted;
 
 use queue::Queue;
 use reorder::ReorderBuffer;
-use slot::{Slot, SlotEvent};
+use slot::Slot;
 
 /// Capacity of the result channel. Slots block when it is full.
 const RESULT_CHANNEL_CAPACITY: usize = 256;
@@ -46,17 +51,32 @@ pub struct ListingTotals {
     pub is_complete: bool,
 }
 
-/// The error for rules that the scanners cannot compile.
-#[derive(Debug)]
-pub struct RulesFailed(pub String);
-
-impl std::fmt::Display for RulesFailed {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
+/// The rules and settings of a local scan.
+#[derive(Clone, Debug)]
+pub struct ScanPlan {
+    pub units: Arc<Units>,
+    pub scanners: usize,
+    pub launcher: Launcher,
+    pub hash: HashPolicy,
+    /// The time at which the scan stops, even if files remain.
+    pub deadline: Option<Instant>,
 }
 
-impl std::error::Error for RulesFailed {}
+/// A failure that ends the whole scan.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The scanners cannot compile the rules.
+    #[error("{0}")]
+    Compile(String),
+    #[error("failed to start a thread for a scanner")]
+    Thread(#[source] io::Error),
+    #[error("failed to start a scanner")]
+    Start(#[from] ProcessError),
+    #[error("failed to send a request to a scanner")]
+    Send(#[from] wire::Error),
+    #[error("scanners exit before they start a file: {status}")]
+    CrashLoop { status: String },
+}
 
 /// Returns the number of cores available to this process.
 pub fn cores() -> usize {
@@ -66,19 +86,22 @@ pub fn cores() -> usize {
 /// Scans all files that `list` produces and passes each result to `each`. While idle, periodically calls `each` with
 /// `None`.
 ///
-/// `list` receives a callback that queues a file and returns whether to continue. Returns the signal that interrupted
-/// the scan, if any. Fails if `each` fails or the scanners cannot run. No thread or process outlives the call.
-pub fn scan(
+/// `list` receives a callback that queues a file and returns whether to continue. `is_cancelled` is polled periodically
+/// on the calling thread; if it returns `true`, the scan ends successfully with the results so far.
+///
+/// Fails if `each` fails or the scanners cannot run. No thread or process outlives the call.
+pub fn scan<E: From<Error>>(
     plan: &ScanPlan,
     list: impl FnOnce(&mut dyn FnMut(ListedFile) -> bool) + Send,
-    mut each: impl FnMut(Option<FileReport>, ListingTotals) -> Result<()>,
-) -> Result<Option<Interrupted>> {
+    mut is_cancelled: impl FnMut() -> bool,
+    mut each: impl FnMut(Option<FileReport>, ListingTotals) -> Result<(), E>,
+) -> Result<(), E> {
     // Each scanner has up to 2 batches of files open, so a few scanners can exceed a typical default limit.
     service::process::raise_file_limit();
     let queue = Queue::new(plan.scanners);
-    let (sender, events) = sync_channel(RESULT_CHANNEL_CAPACITY);
+    let (sender, reports) = sync_channel(RESULT_CHANNEL_CAPACITY);
     thread::scope(|scope| {
-        let events = events; // dropped before the threads are joined, so that none blocks on sending
+        let reports = reports; // dropped before the threads are joined, so that none blocks on sending
         // Wake all waiting threads on every exit path.
         let stop = queue.stop_on_drop();
         scope.spawn(|| {
@@ -88,29 +111,26 @@ pub fn scan(
         for number in 0..plan.scanners {
             let slot = Slot::new(plan, &queue, sender.clone());
             let thread = thread::Builder::new().name(format!("slot-{number}"));
-            thread.spawn_scoped(scope, move || slot.run()).context("failed to start a thread for a scanner")?;
+            thread.spawn_scoped(scope, move || slot.run()).map_err(Error::Thread)?;
         }
         drop(sender);
         let mut order = ReorderBuffer::default();
-        let (mut interrupted, mut last_poll) = (None, Instant::now());
+        let mut last_poll = Instant::now();
         loop {
-            // On a signal, stop the slots and drain the results that they have already sent.
+            // On cancellation, stop the slots and drain the results that they have already sent.
             if last_poll.elapsed() >= TICK_INTERVAL {
                 last_poll = Instant::now();
-                if let Some(signal) = plan.interrupt.as_ref().and_then(|interrupt| interrupt.try_recv()) {
-                    interrupted = Some(signal);
+                if is_cancelled() {
                     queue.stop();
                 }
             }
-            match events.recv_timeout(TICK_INTERVAL) {
-                Ok(SlotEvent::FileReport(report)) => {
-                    order.put(report);
+            match reports.recv_timeout(TICK_INTERVAL) {
+                Ok(report) => {
+                    order.put(report?);
                     while let Some(report) = order.take() {
                         each(Some(report), queue.listed())?;
                     }
                 }
-                Ok(SlotEvent::RulesFailed(message)) => return Err(RulesFailed(message).into()),
-                Ok(SlotEvent::NoScanner(reason)) => bail!("scanners do not work here: {reason}"),
                 Err(RecvTimeoutError::Timeout) => each(None, queue.listed())?,
                 Err(RecvTimeoutError::Disconnected) => break,
             }
@@ -119,7 +139,7 @@ pub fn scan(
             each(Some(report), queue.listed())?;
         }
         drop(stop);
-        Ok(interrupted)
+        Ok(())
     })
 }
 

@@ -36,7 +36,7 @@ use tokio::time::Instant;
 use crate::{
     render::{eprint_bytes as tell, print_bytes as say, stdout_is_terminal},
     report::AlreadyReported,
-    scan::{self, FileReport, ListedFile, Outcome, RulesFailed, ScanFailure, ScanPlan, SkipReason, Walk},
+    scan::{self, FileReport, ListedFile, Outcome, ScanFailure, ScanPlan, SkipReason, Walk},
 };
 
 pub use args::Tool;
@@ -126,7 +126,9 @@ fn check_and_scan(args: &Args, rules: &Rules, module_data: Vec<ModuleData>, targ
         let result = scan_target(args, rules, module_data, target, &mut wait_for_check);
         wait_for_check()?;
         match result {
-            Err(error) if error.is::<RulesFailed>() => Err(print_error(format!("error: {error:#}").as_bytes())),
+            Err(error) if matches!(error.downcast_ref(), Some(scan::Error::Compile(_))) => {
+                Err(print_error(format!("error: {error:#}").as_bytes()))
+            }
             other => other,
         }
     })
@@ -195,7 +197,9 @@ fn scan_target(
         let prefilter = !args.negate && !as_one_unit;
         let plan = plan(args, table::program(sources.clone(), prefilter), settings.clone(), prefilter, is_single_file);
         let mut needs_split = false;
-        scan::scan(&plan, list, |report, _| {
+        // Signals terminate the process immediately, as with yara.
+        let is_cancelled = || false;
+        scan::scan(&plan, list, is_cancelled, |report, _| {
             let Some(report) = report else { return out.flush() };
             wait_for_check()?;
             // Printed with `-w` too: the output may be incomplete.
@@ -287,7 +291,6 @@ fn plan(args: &Args, units: Arc<Units>, settings: Settings, prefilter: bool, is_
         launcher: scan::launcher(timeout, settings, prefilter),
         hash: HashPolicy::Never,
         deadline: (!is_single_file).then(|| Instant::now() + timeout),
-        interrupt: None, // signals terminate the process immediately, as with yara
     }
 }
 
@@ -308,7 +311,7 @@ fn failure_message(failure: &ScanFailure, path: &Path) -> String {
         ScanFailure::TimedOut => "scanning timed out".to_owned(),
         ScanFailure::Unreadable => "could not map file".to_owned(),
         ScanFailure::Crashed(exit) => format!("the scanner died at it ({exit})"),
-        ScanFailure::Failed(message) => message.clone(),
+        ScanFailure::Engine(message) => message.clone(),
     }
 }
 

@@ -1,14 +1,15 @@
 //! Sandboxed processes that handle untrusted files and rules: their launcher, wire protocol and main loops.
 //!
 //! ```text
-//!  caller with files to scan ── Process ──► Connection ──fds──► serve, sandboxed ──► libyara
+//!  caller with files to scan ── Driver ──► Process ──fds──────► serve, sandboxed ──► libyara
 //!  caller with rules to check ── compiler ────────────────────► serve, sandboxed ──► libyara
 //! ```
 //!
-//! The caller uses the `supervision` crate to assign files, enforce timeouts and attribute crashes.
+//! [`driver`] enforces timeouts, restarts scanners and attributes crashes. The caller chooses and opens the files.
 
 pub mod compiler;
 pub mod content;
+pub mod driver;
 mod namespaces;
 mod notices;
 mod process;
@@ -16,5 +17,5 @@ mod sandbox;
 mod scanner;
 pub mod wire;
 
-pub use process::{Error as ProcessError, Launcher, Process, run_if_child};
+pub use process::{Error as ProcessError, Launcher, run_if_child};
 pub use sandbox::{Error as SandboxError, Sandbox};

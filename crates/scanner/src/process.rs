@@ -85,10 +85,10 @@ pub fn run_if_child() -> Option<ExitCode> {
 
 /// A running scanner. End it with [`Process::reap`] or [`Process::stop`].
 #[derive(Debug)]
-pub struct Process {
+pub(crate) struct Process {
     child: Child,
-    pub connection: Connection,
-    pub progress: Progress,
+    pub(crate) connection: Connection,
+    pub(crate) progress: Progress,
     stderr: Option<ChildStderr>,
     /// Buffered standard error output that has not been logged yet.
     stderr_buffer: Vec<u8>,
@@ -110,7 +110,7 @@ impl Process {
     ///
     /// Call this on a thread that lives as long as the pool: the kernel kills the scanner when the spawning thread
     /// exits.
-    pub fn start(launcher: &Launcher) -> Result<Self, Error> {
+    pub(crate) fn start(launcher: &Launcher) -> Result<Self, Error> {
         let Launcher { executable, name, sandbox, file_timeout, settings, prefilter: _ } = launcher;
         let (parent_end, child_end) =
             socketpair(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None).map_err(Error::Socket)?;
@@ -144,12 +144,12 @@ impl Process {
         })
     }
 
-    pub fn id(&self) -> u32 {
+    pub(crate) fn id(&self) -> u32 {
         self.child.id()
     }
 
     /// Waits up to `timeout` for the connection to become readable or writable. Logs the scanner's standard error.
-    pub fn wait(&mut self, timeout: Duration) -> Result<(), Errno> {
+    pub(crate) fn wait(&mut self, timeout: Duration) -> Result<(), Errno> {
         let mut interest = PollFlags::IN;
         if self.connection.wants_to_write() {
             interest |= PollFlags::OUT;
@@ -199,13 +199,13 @@ impl Process {
         self.stderr_buffer.clear();
     }
 
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         // Fails only if the process has already exited.
         let _ = self.child.kill();
     }
 
     /// Reaps a process that was killed or has closed its socket. Returns its exit status and its last line of output.
-    pub fn reap(mut self) -> String {
+    pub(crate) fn reap(mut self) -> String {
         let status = self.child.wait();
         // A scanner killed during startup may leave a child that holds standard error open while it waits on the
         // socket.
@@ -225,7 +225,7 @@ impl Process {
     }
 
     /// Closes the connection, waits up to `timeout` for the scanner to exit, and then kills it.
-    pub fn stop(self, timeout: Duration) {
+    pub(crate) fn stop(self, timeout: Duration) {
         let Self { mut child, connection, progress: _, stderr, stderr_buffer: _, lines_left: _, last_line: _ } = self;
         drop(connection);
         // Standard error closes when the scanner exits.

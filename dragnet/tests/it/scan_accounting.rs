@@ -281,15 +281,19 @@ fn a_false_negative_of_the_prefilter_is_reported_with_its_file() {
         launcher: Launcher { executable: PROGRAM.into(), ..launcher },
         hash: HashPolicy::Never,
         deadline: None,
-        interrupt: None,
     };
     let file = ListedFile { path: dir.path().join("bad"), size: 0 };
     let list = |put: &mut dyn FnMut(ListedFile) -> bool| assert!((0..4096).all(|_| put(file.clone())));
     let mut warnings = Vec::new();
-    scan::scan(&plan, list, |response, _| {
-        warnings.extend(response.iter().flat_map(scan::FileReport::prefilter_warnings));
-        Ok(())
-    })
+    scan::scan::<scan::Error>(
+        &plan,
+        list,
+        || false,
+        |response, _| {
+            warnings.extend(response.iter().flat_map(scan::FileReport::prefilter_warnings));
+            Ok(())
+        },
+    )
     .unwrap();
     let expected = format!("prefilter false negative: rule marker matches {} but", file.path.display());
     assert!(matches!(&warnings[..], [warning] if warning.starts_with(&expected)), "{warnings:?}");

@@ -350,7 +350,7 @@ impl PreparedTarget {
     }
 
     fn false_negative_count(&self) -> usize {
-        self.parts.delta.units.snapshot().0 + self.parts.full.units.snapshot().0
+        self.parts.delta.units.false_negative_count() + self.parts.full.units.false_negative_count()
     }
 }
 

@@ -46,7 +46,7 @@ impl Costs {
             pending.files.entry((part.from, part.to)).or_insert_with(|| (Arc::clone(part), 0)).1 += files as u64;
         }
         for wire::UnitCost { part, unit_index: index, files, time_ns } in costs {
-            let Some(units) = program.parts.get(*part).map(|part| part.units.snapshot().1) else { continue };
+            let Some(units) = program.parts.get(*part).map(|part| part.units.snapshot()) else { continue };
             let Some(unit) = units.iter().nth(*index) else { continue };
             let cost = UnitCost { files: 0, ran: u64::from(*files), time_ns: *time_ns };
             pending.units.entry(unit.digest).or_default().add(cost);
@@ -79,7 +79,7 @@ impl Costs {
         let (files, mut units) = (mem::take(&mut pending.files), mem::take(&mut pending.units));
         drop(pending);
         for (part, files) in files.into_values() {
-            for unit in part.units.snapshot().1.iter() {
+            for unit in part.units.snapshot().iter() {
                 units.entry(unit.digest).or_default().add(UnitCost { files, ..UnitCost::default() });
             }
         }

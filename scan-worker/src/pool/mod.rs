@@ -37,8 +37,7 @@ use std::{
     time::Duration,
 };
 
-use scanner::Launcher;
-use supervision::Limits;
+use scanner::{Launcher, driver::Limits};
 use tokio::sync::mpsc;
 use types::LeaseId;
 

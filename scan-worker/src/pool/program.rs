@@ -42,11 +42,11 @@ impl Part {
     }
 
     pub fn adds_units(&self) -> bool {
-        !self.units.snapshot().1.is_empty()
+        !self.units.snapshot().is_empty()
     }
 
     pub fn source_bytes(&self) -> usize {
-        self.units.snapshot().1.bytes()
+        self.units.snapshot().bytes()
     }
 }
 
@@ -65,10 +65,13 @@ impl SharedUnits {
         Self(Mutex::new(UnitsState { units: Arc::new(units), false_negatives: BTreeSet::new() }))
     }
 
-    /// Returns the number of units with a false negative, and a snapshot of all units.
-    pub fn snapshot(&self) -> (usize, Arc<Units>) {
-        let state = self.lock();
-        (state.false_negatives.len(), Arc::clone(&state.units))
+    /// Returns the units in their current state.
+    pub fn snapshot(&self) -> Arc<Units> {
+        Arc::clone(&self.lock().units)
+    }
+
+    pub fn false_negative_count(&self) -> usize {
+        self.lock().false_negatives.len()
     }
 
     /// Disables the prefilter for those of `units` that are in this set.
@@ -103,7 +106,7 @@ pub struct Program {
 
 impl Program {
     pub fn key(&self) -> ProgramKey {
-        self.parts.iter().map(|part| (part.from, part.to, part.units.snapshot().0)).collect()
+        self.parts.iter().map(|part| (part.from, part.to, part.units.false_negative_count())).collect()
     }
 
     /// Returns the total size of the sources to compile.

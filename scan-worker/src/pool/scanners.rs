@@ -1,16 +1,22 @@
 //! Per-tenant scanners. A file or rule that compromises one tenant's scanner cannot affect another tenant's results.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, fs::File, sync::Arc, time::Duration};
 
-use scanner::{Process, wire::ProgramId};
-use supervision::{Lifecycle, Limits};
-use types::Tenant;
+use scanner::{
+    driver::{Driver, Limits},
+    wire::ProgramId,
+};
+use types::{FileOrdinal, Tenant};
 
 use super::{
     memory,
+    plan::PassTarget,
     program::{Program, ProgramKey},
+    task::Task,
 };
 
+/// Interval at which a busy slot checks its scanner's progress and whether it should stop.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum source size of a scanner's loaded programs: 4 times the largest ruleset. Compiled, they are about 3 times as
 /// large.
 const MAX_LOADED_BYTES: usize = 64 << 20;
@@ -18,23 +24,32 @@ const MAX_LOADED: usize = 64;
 /// Maximum number of idle scanners per slot. Starting one and compiling its rules takes at most 1 s.
 const MAX_IDLE: usize = 16;
 
-/// One tenant's scanner: its lifecycle across restarts, and the state of its current process.
+/// One tenant's scanner.
 #[derive(Debug)]
 pub(super) struct Scanner {
     /// `None` until the slot gets its first batch.
     pub(super) tenant: Option<Tenant>,
-    pub(super) life: Lifecycle,
-    pub(super) process: Option<Process>,
+    pub(super) driver: Driver<InFlight>,
+    /// The programs of the current process.
     pub(super) loaded: LoadedPrograms,
-    pub(super) last_sequence: u64,
-    pub(super) seen_progress: u64,
 }
 
 impl Scanner {
     pub(super) fn new(tenant: Option<Tenant>, limits: Limits) -> Self {
-        let life = Lifecycle::new(limits);
-        Self { tenant, life, process: None, loaded: LoadedPrograms::default(), last_sequence: 0, seen_progress: 0 }
+        Self { tenant, driver: Driver::new(limits, POLL_INTERVAL), loaded: LoadedPrograms::default() }
     }
+}
+
+/// A file that was sent to a scanner and has no result yet.
+#[derive(Debug)]
+pub(super) struct InFlight {
+    pub(super) task: Arc<Task>,
+    pub(super) pass: usize,
+    pub(super) pass_targets: Arc<[PassTarget]>,
+    pub(super) program: Arc<Program>,
+    pub(super) file: FileOrdinal,
+    /// Kept open to check afterwards that the file has not changed.
+    pub(super) open: Arc<File>,
 }
 
 /// A slot's idle scanners, least recently used first.
@@ -65,9 +80,7 @@ impl IdleScanners {
 
 /// Stops an idle scanner immediately, since it has no files in flight.
 fn stop_idle(scanner: Scanner) {
-    if let Some(process) = scanner.process {
-        process.stop(Duration::ZERO);
-    }
+    scanner.driver.stop(Duration::ZERO);
 }
 
 /// The programs loaded in a scanner, least recently used first.

@@ -24,12 +24,12 @@ fn part() -> Arc<Part> {
 }
 
 fn unit(part: &Part, rule: &str) -> Digest {
-    part.units.snapshot().1.iter().find(|unit| unit.rules == [rule]).unwrap().digest
+    part.units.snapshot().iter().find(|unit| unit.rules == [rule]).unwrap().digest
 }
 
 /// Whether the unit runs on every file.
 fn runs_always(part: &Part, rule: &str) -> bool {
-    let units = part.units.snapshot().1;
+    let units = part.units.snapshot();
     units.iter().any(|unit| unit.rules == [rule] && units.outline(unit).is_empty())
 }
 

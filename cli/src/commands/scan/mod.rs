@@ -9,10 +9,7 @@ use std::{
     num::{NonZeroU32, NonZeroUsize},
     os::unix::ffi::OsStrExt as _,
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        mpsc::{Receiver, channel},
-    },
+    sync::mpsc::{Receiver, channel},
     time::Duration,
 };
 
@@ -212,7 +209,12 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         launcher: scan::launcher(Duration::from_secs(timeout_s.get().into()), Settings::default(), !no_sieve),
         hash: HashPolicy::IfMatched,
         deadline: None,
-        interrupt: Some(Arc::new(Interrupt::listen()?)),
+    };
+    let interrupt = Interrupt::listen()?;
+    let mut interrupted = None;
+    let is_cancelled = || {
+        interrupted = interrupt.try_recv().or(interrupted);
+        interrupted.is_some()
     };
     let mut reporter = Reporter::new(out, args);
     let (error_sender, dir_errors) = channel();
@@ -222,7 +224,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
             let _ = error_sender.send(format!("cannot read the whole folder {}: {error}", escaped(dir)));
         });
     };
-    let interrupted = scan::scan(&plan, list, |report, listed| {
+    scan::scan(&plan, list, is_cancelled, |report, listed| {
         reporter.unreadable_dirs(&dir_errors);
         let Some(report) = report else { return reporter.tick(listed) };
         for warning in report.prefilter_warnings() {
@@ -236,7 +238,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
                 let reason = rule_failures
                     .iter()
                     .map(|rule_failures| format!("{}: {}", rule_failures.rule, rule_failures.reason));
-                reporter.scan_failed(&path, &ScanFailure::Failed(reason.collect::<Vec<_>>().join("; ")));
+                reporter.scan_failed(&path, &ScanFailure::Engine(reason.collect::<Vec<_>>().join("; ")));
             }
             Outcome::Scanned { size, sha256, hits, rule_failures, output: _ } => {
                 reporter.receipt.partly_scanned += u64::from(!rule_failures.is_empty());
@@ -363,7 +365,7 @@ impl<'a> Reporter<'a> {
         let (outcome, reason) = match failure {
             ScanFailure::TimedOut => (Unscanned::TimedOut, "it took too long".to_owned()),
             ScanFailure::Crashed(how) => (Unscanned::Crashed, format!("the scanner died at it ({how})")),
-            ScanFailure::Failed(reason) => (Unscanned::Crashed, reason.clone()),
+            ScanFailure::Engine(reason) => (Unscanned::Crashed, reason.clone()),
             ScanFailure::Unreadable => (Unscanned::Unreadable, UNREADABLE.to_owned()),
             ScanFailure::NotOpened(error) => (Unscanned::Unreadable, error.to_string()),
         };

@@ -1,0 +1,71 @@
+//! The per-file results of a local scan.
+
+use std::{io, os::unix::ffi::OsStrExt as _, path::PathBuf};
+
+use scanner::wire::{Hit, RuleFailure, ScanOutcome};
+
+/// The scan result of one file.
+#[derive(Debug)]
+pub struct FileReport {
+    /// The file's index in the listing, from 0.
+    pub index: u64,
+    /// The path as it was listed.
+    pub path: PathBuf,
+    pub outcome: Outcome,
+    /// Rules that match the file although the prefilter skipped them, as detected by the self-check. The outcome
+    /// includes their hits, but the prefilter may have skipped them for other files too.
+    pub false_negatives: Vec<String>,
+}
+
+impl FileReport {
+    /// Returns a warning for each false negative of the prefilter.
+    pub fn prefilter_warnings(&self) -> impl Iterator<Item = String> {
+        self.false_negatives.iter().map(|rule| {
+            let path = corpus::display_key(self.path.as_os_str().as_bytes());
+            format!(
+                "prefilter false negative: rule {rule} matches {path} but was skipped, so it may have missed other \
+                 files; scan again with `dragnet scan --no-sieve`, and please report this bug"
+            )
+        })
+    }
+}
+
+#[derive(Debug)]
+pub enum Outcome {
+    Scanned {
+        size: u64,
+        sha256: Option<[u8; 32]>,
+        hits: Vec<Hit>,
+        /// Rules that have no result for the file.
+        rule_failures: Vec<RuleFailure>,
+        /// The text of [`scanner::wire::Settings::trace`].
+        output: Vec<u8>,
+    },
+    Failed(ScanFailure),
+}
+
+/// The reason why a file has no result.
+#[derive(Debug)]
+pub enum ScanFailure {
+    NotOpened(io::Error),
+    TimedOut,
+    /// The file could not be read to its end.
+    Unreadable,
+    /// The file crashed the scanner twice, the second time when scanned alone.
+    Crashed(String),
+    /// The engine reported an error for the file.
+    Engine(String),
+}
+
+impl From<ScanOutcome> for Outcome {
+    fn from(outcome: ScanOutcome) -> Self {
+        match outcome {
+            ScanOutcome::Scanned { size, sha256, hits, rule_failures, output } => {
+                Self::Scanned { size, sha256, hits, rule_failures, output }
+            }
+            ScanOutcome::TimedOut => Self::Failed(ScanFailure::TimedOut),
+            ScanOutcome::Unreadable => Self::Failed(ScanFailure::Unreadable),
+            ScanOutcome::Failed { message } => Self::Failed(ScanFailure::Engine(message)),
+        }
+    }
+}

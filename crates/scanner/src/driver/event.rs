@@ -1,0 +1,43 @@
+//! The events that a [`Driver`](super::Driver) reports.
+
+use std::time::Duration;
+
+use supervision::{ExitCause, RetryDecision};
+
+use crate::wire::{CompileFailure, FalseNegative, ProgramId, ScanOutcome, UnitCost};
+
+/// A reply from a scanner, or its unexpected exit. `T` is the context of a file.
+#[derive(Debug)]
+pub enum Event<T> {
+    /// The scanner finished compiling a program. The program is usable only if there are no failures.
+    Loaded { program: ProgramId, failures: Vec<CompileFailure> },
+    /// The scanner finished some or all files of one batch.
+    Scanned { files: Vec<ScannedFile<T>>, engine_time: Duration, costs: Vec<UnitCost> },
+    /// The scanner crashed or hung, and has been reaped.
+    Exited(Exit<T>),
+}
+
+/// The result of one file.
+#[derive(Debug)]
+pub struct ScannedFile<T> {
+    pub context: T,
+    pub outcome: ScanOutcome,
+    /// Units that match the file although the prefilter skipped them. `outcome` includes their hits, but they may have
+    /// been skipped for other files too, so callers must report them.
+    pub false_negatives: Vec<FalseNegative>,
+}
+
+/// The unexpected exit of a scanner.
+#[derive(Debug)]
+pub struct Exit<T> {
+    pub pid: u32,
+    pub cause: ExitCause,
+    /// The exit status, followed by the last line of standard error if there is one.
+    pub status: String,
+    /// Whether the scanner was compiling a program.
+    pub was_loading: bool,
+    /// Whether the scanner had started one of `files`.
+    pub was_scanning: bool,
+    /// The files that were in flight, in the order sent, and what to do with each.
+    pub files: Vec<(T, RetryDecision)>,
+}

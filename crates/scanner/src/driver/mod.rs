@@ -1,0 +1,302 @@
+//! Drives one scanner across restarts: sends it rules and files, collects results, and detects crashes and hangs.
+//!
+//! ```text
+//!  caller ── start, load, scan ──► Driver ──fds──► scanner process
+//!         ◄── wait, next_event ───   └── supervision: timeouts, backoff, and the file to blame
+//! ```
+//!
+//! The caller chooses the files, opens them, and resends those that a dead scanner did not finish. It attaches a
+//! context to each file, and gets the context back in exactly one [`Event`] unless it stops the driver first.
+
+mod event;
+
+pub use event::{Event, Exit, ScannedFile};
+pub use supervision::{ExitCause, Limits, RetryDecision};
+
+use std::{collections::VecDeque, fs::File, mem, sync::Arc, time::Duration};
+
+use supervision::{Action, Event as LifecycleEvent, Lifecycle, retry_decisions};
+use tokio::time::Instant;
+use tracing::{debug, warn};
+
+use crate::{
+    Launcher, ProcessError,
+    process::Process,
+    wire::{
+        self, EnrichmentVars, FalseNegative, FileResult, FileToScan, HashPolicy, LoadPart, ProgramId, Received, Reply,
+        Request,
+    },
+};
+
+/// Number of consecutive scanner failures that counts as a crash loop.
+const MAX_CONSECUTIVE_FAILURES: u32 = 5;
+
+/// An open file to scan. See [`FileToScan`] for the fields that they share.
+#[derive(Debug)]
+pub struct ScanInput<T> {
+    /// The caller's data, which is returned with the file's result.
+    pub context: T,
+    pub file: Arc<File>,
+    pub size: u64,
+    pub path: Vec<u8>,
+    pub hash: HashPolicy,
+    pub enrichment: Option<EnrichmentVars>,
+}
+
+/// The supervisor's side of one scanner. `T` is the context of a file.
+///
+/// Uses blocking I/O. Call [`Driver::start`] on a thread that outlives the scanner, and finish with [`Driver::stop`] or
+/// [`Driver::abort`].
+#[derive(Debug)]
+pub struct Driver<T> {
+    /// Maximum time for which one call blocks, so that the caller can notice cancellation.
+    poll_interval: Duration,
+    /// The origin of the times that `lifecycle` receives.
+    created_at: Instant,
+    lifecycle: Lifecycle,
+    running: Option<Running>,
+    /// Files without a result, in the order sent.
+    in_flight: VecDeque<InFlight<T>>,
+    /// The program that the scanner is compiling.
+    loading: Option<ProgramId>,
+}
+
+/// A scanner process, and the state that ends with it.
+#[derive(Debug)]
+struct Running {
+    process: Process,
+    /// Sequence number of the last file sent.
+    last_sent: u64,
+    /// Sequence number of the last file started, as of the last check for progress.
+    last_started: u64,
+    /// Whether writing to or polling the connection has failed.
+    is_broken: bool,
+}
+
+#[derive(Debug)]
+struct InFlight<T> {
+    context: T,
+    sequence: u64,
+    /// Whether the file is being retried alone after a crash.
+    is_isolated: bool,
+    starts_batch: bool,
+}
+
+impl<T> Driver<T> {
+    /// Creates a driver without starting a scanner.
+    pub fn new(limits: Limits, poll_interval: Duration) -> Self {
+        Self {
+            poll_interval,
+            created_at: Instant::now(),
+            lifecycle: Lifecycle::new(limits),
+            running: None,
+            in_flight: VecDeque::new(),
+            loading: None,
+        }
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    pub fn is_loading(&self) -> bool {
+        self.loading.is_some()
+    }
+
+    /// Returns whether no reply is outstanding.
+    pub fn is_idle(&self) -> bool {
+        self.in_flight.is_empty() && self.loading.is_none()
+    }
+
+    /// Returns whether scanners keep failing. If no file is to blame, they probably cannot run on this machine.
+    pub fn is_crash_looping(&self) -> bool {
+        self.lifecycle.consecutive_failures() >= MAX_CONSECUTIVE_FAILURES
+    }
+
+    /// Returns whether fewer than `max_batches` batches are in flight, and none is an isolated retry.
+    pub fn has_capacity(&self, max_batches: usize) -> bool {
+        let is_isolated = self.in_flight.front().is_some_and(|file| file.is_isolated);
+        !is_isolated && self.in_flight.iter().filter(|file| file.starts_batch).count() < max_batches
+    }
+
+    /// Returns the files without a result, in the order sent.
+    pub fn in_flight(&self) -> impl ExactSizeIterator<Item = &T> {
+        self.in_flight.iter().map(|file| &file.context)
+    }
+
+    /// Returns the last file that the scanner started, unless its result has been received.
+    pub fn current_file(&mut self) -> Option<&T> {
+        let last_started = self.running.as_mut()?.process.progress.last();
+        self.in_flight.iter().find(|file| file.sequence == last_started).map(|file| &file.context)
+    }
+
+    /// Starts a scanner, which has no programs loaded. None may be running.
+    ///
+    /// During restart backoff, sleeps for at most the poll interval and returns `false`.
+    pub fn start(&mut self, launcher: &Launcher) -> Result<bool, ProcessError> {
+        if !self.record(LifecycleEvent::WorkAvailable).contains(&Action::Start) {
+            std::thread::sleep(self.poll_timeout());
+            return Ok(false);
+        }
+        let process = Process::start(launcher).inspect_err(|_| drop(self.record(LifecycleEvent::StartFailed)))?;
+        debug!(scanner = process.id(), "scanner started");
+        self.running = Some(Running { process, last_sent: 0, last_started: 0, is_broken: false });
+        self.record(LifecycleEvent::Started);
+        Ok(true)
+    }
+
+    /// Queues rules for the running scanner to compile. It responds with [`Event::Loaded`].
+    pub fn load(&mut self, program: ProgramId, parts: Vec<LoadPart>, prefilter: bool) -> Result<(), wire::Error> {
+        self.loading = Some(program);
+        self.record(LifecycleEvent::SentRules);
+        self.queue(&Request::Load { program, parts, prefilter }, Vec::new())
+    }
+
+    /// Makes the running scanner free a program.
+    pub fn unload(&mut self, program: ProgramId) -> Result<(), wire::Error> {
+        self.queue(&Request::Unload { program }, Vec::new())
+    }
+
+    /// Queues a batch of at most [`wire::MAX_FILES_PER_BATCH`] files.
+    ///
+    /// Set `is_isolated` for a file that got [`RetryDecision::RetryIsolated`], and send it with nothing else in flight.
+    ///
+    /// # Panics
+    ///
+    /// Panics if no scanner is running.
+    pub fn scan(&mut self, program: ProgramId, batch: Vec<ScanInput<T>>, is_isolated: bool) -> Result<(), wire::Error> {
+        if batch.is_empty() {
+            return Ok(());
+        }
+        let running = self.running.as_mut().expect("files are sent only to a running scanner");
+        let mut files = Vec::with_capacity(batch.len());
+        let mut descriptors = Vec::with_capacity(batch.len());
+        for ScanInput { context, file, size, path, hash, enrichment } in batch {
+            running.last_sent += 1;
+            let sequence = running.last_sent;
+            self.in_flight.push_back(InFlight { context, sequence, is_isolated, starts_batch: files.is_empty() });
+            files.push(FileToScan { sequence, size, hash, enrichment, owner: wire::owner_of(&file), path });
+            descriptors.push(file);
+        }
+        self.record(LifecycleEvent::SentFiles);
+        self.queue(&Request::Scan { program, files }, descriptors)
+    }
+
+    /// Sends queued requests and, unless the scanner is idle, waits for at most the poll interval for a reply.
+    ///
+    /// Afterwards, call [`Driver::next_event`] until it returns `None`.
+    pub fn wait(&mut self) {
+        let (timeout, is_idle) = (self.poll_timeout(), self.is_idle());
+        let Some(Running { process, is_broken, .. }) = &mut self.running else { return };
+        let waited = process.connection.flush().and_then(|()| if is_idle { Ok(()) } else { process.wait(timeout) });
+        *is_broken |= waited.is_err();
+    }
+
+    /// Returns the next event, if any. Kills the scanner if it hangs, and blocks only to reap a dead one.
+    pub fn next_event(&mut self) -> Option<Event<T>> {
+        loop {
+            let running = self.running.as_mut()?;
+            match running.process.connection.receive::<Reply>() {
+                Ok(Received::Frame(Reply::Scanned { results, engine_us, false_negatives, costs })) => {
+                    let files = self.complete(results, false_negatives);
+                    return Some(Event::Scanned { files, engine_time: Duration::from_micros(engine_us), costs });
+                }
+                Ok(Received::Frame(Reply::Loaded { program, failures })) => {
+                    if self.loading.take_if(|loading| *loading == program).is_some() {
+                        self.record_reply();
+                        return Some(Event::Loaded { program, failures });
+                    }
+                }
+                Ok(Received::Nothing) if !running.is_broken => return if self.is_hung() { self.reap() } else { None },
+                Ok(Received::Nothing | Received::Closed) => return self.reap(),
+                Err(error) => {
+                    warn!(scanner = running.process.id(), %error, "invalid reply from scanner");
+                    return self.reap();
+                }
+            }
+        }
+    }
+
+    /// Closes the scanner's input, and kills it if it has not exited after `grace_period`.
+    pub fn stop(mut self, grace_period: Duration) {
+        if let Some(running) = self.running.take() {
+            running.process.stop(grace_period);
+        }
+    }
+
+    /// Kills the scanner and waits until it has exited.
+    pub fn abort(mut self) {
+        self.reap();
+    }
+
+    /// Queues a request. On failure the scanner is killed, because it would miss a frame.
+    fn queue(&mut self, request: &Request, descriptors: Vec<Arc<File>>) -> Result<(), wire::Error> {
+        let Some(Running { process, .. }) = &mut self.running else { return Ok(()) };
+        process.connection.queue(request, descriptors).inspect_err(|_| process.kill())
+    }
+
+    /// Pairs results with their files, which are then no longer in flight.
+    fn complete(&mut self, results: Vec<FileResult>, mut false_negatives: Vec<FalseNegative>) -> Vec<ScannedFile<T>> {
+        let mut files = Vec::with_capacity(results.len().min(self.in_flight.len()));
+        for FileResult { sequence, outcome } in results {
+            let Some(InFlight { context, .. }) = self.in_flight.pop_front_if(|file| file.sequence == sequence) else {
+                warn!(sequence, "ignoring unexpected result from scanner");
+                continue;
+            };
+            let false_negatives = false_negatives.extract_if(.., |missed| missed.sequence == sequence).collect();
+            files.push(ScannedFile { context, outcome, false_negatives });
+        }
+        self.record_reply();
+        files
+    }
+
+    /// Records any progress, and returns whether the scanner has exceeded its timeout.
+    fn is_hung(&mut self) -> bool {
+        let Some(running) = &mut self.running else { return false };
+        let last_started = running.process.progress.last();
+        if mem::replace(&mut running.last_started, last_started) != last_started && !self.in_flight.is_empty() {
+            self.record(LifecycleEvent::Progressed);
+        }
+        self.lifecycle.tick(self.created_at.elapsed()).contains(&Action::Kill)
+    }
+
+    /// Kills and reaps the scanner, and decides what to do with each file in flight.
+    fn reap(&mut self) -> Option<Event<T>> {
+        let Running { mut process, .. } = self.running.take()?;
+        let (pid, last_started) = (process.id(), process.progress.last());
+        process.kill(); // it may hang, or may only have closed its socket
+        let status = process.reap();
+        let was_hung = self.record(LifecycleEvent::Exited).contains(&Action::Died(ExitCause::Hung));
+        let cause = if was_hung { ExitCause::Hung } else { ExitCause::Crashed };
+
+        let summarize =
+            |file: &InFlight<T>| supervision::InFlight { sequence: file.sequence, suspect: file.is_isolated };
+        let in_flight: Vec<_> = self.in_flight.iter().map(summarize).collect();
+        let decisions = retry_decisions(cause, last_started, &in_flight);
+        Some(Event::Exited(Exit {
+            pid,
+            cause,
+            status,
+            was_loading: self.loading.take().is_some(),
+            was_scanning: in_flight.iter().any(|file| file.sequence == last_started),
+            files: self.in_flight.drain(..).map(|file| file.context).zip(decisions).collect(),
+        }))
+    }
+
+    /// Returns the time until the lifecycle's next deadline, limited to the poll interval.
+    fn poll_timeout(&self) -> Duration {
+        let remaining = self.lifecycle.deadline().map(|deadline| deadline.saturating_sub(self.created_at.elapsed()));
+        remaining.map_or(self.poll_interval, |remaining| remaining.min(self.poll_interval))
+    }
+
+    fn record_reply(&mut self) {
+        self.record(LifecycleEvent::Progressed);
+        if self.is_idle() {
+            self.record(LifecycleEvent::Drained);
+        }
+    }
+
+    fn record(&mut self, event: LifecycleEvent) -> Vec<Action> {
+        self.lifecycle.on_event(self.created_at.elapsed(), event)
+    }
+}

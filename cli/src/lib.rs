@@ -4,7 +4,7 @@
 //! args ──► commands ──► client ──► leader (gRPC)          up ──► orchestrator 1..N, scan-worker (processes)
 //!             │            └────► object storage          demo = up + commands, as a scripted tour
 //!             ├──► render ──► standard output (tables, NDJSON, bars)        report ──► standard error
-//!             └──► scan ──► local scanner processes, without a cluster ◄── yara, which has its own arguments
+//!             └──► local-scan ──► scanner processes, without a cluster ◄── yara, which has its own arguments
 //! ```
 //!
 //! Cluster commands make no scheduling decisions and commit no results. They query the leader, read the objects that it
@@ -20,7 +20,6 @@ pub mod parse;
 pub mod program;
 pub mod render;
 pub mod report;
-pub mod scan;
 pub mod signals;
 pub mod up;
 pub mod yara;

@@ -14,15 +14,17 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use local_scan::yara::{
+    compiled::{CompiledRules, is_compiled},
+    variables::{DefineError, Variables},
+};
 use rules::{RuleFile, YaraCliSources, load_yara_cli};
 use scanner::wire::ModuleData;
 
 use super::{
     args::Args,
     check::{check, print_diagnostics},
-    compiled::{CompiledRules, is_compiled},
     print_error,
-    variables::{DefineError, Variables},
 };
 use crate::render::eprint_bytes as tell;
 

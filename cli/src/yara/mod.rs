@@ -10,12 +10,8 @@
 
 mod args;
 mod check;
-mod compiled;
 mod input;
 mod print;
-mod table;
-mod trace;
-mod variables;
 mod yarac;
 
 use std::{
@@ -29,6 +25,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use local_scan::{
+    FileReport, ListedFile, Outcome, ScanFailure, ScanPlan, SkipReason, Walk,
+    yara::{table, trace},
+};
 use rules::Units;
 use scanner::wire::{HashPolicy, ModuleData, RuleFailure, Settings};
 use tokio::time::Instant;
@@ -36,7 +36,6 @@ use tokio::time::Instant;
 use crate::{
     render::{eprint_bytes as tell, print_bytes as say, stdout_is_terminal},
     report::AlreadyReported,
-    scan::{self, FileReport, ListedFile, Outcome, ScanFailure, ScanPlan, SkipReason, Walk},
 };
 
 pub use args::Tool;
@@ -126,7 +125,7 @@ fn check_and_scan(args: &Args, rules: &Rules, module_data: Vec<ModuleData>, targ
         let result = scan_target(args, rules, module_data, target, &mut wait_for_check);
         wait_for_check()?;
         match result {
-            Err(error) if matches!(error.downcast_ref(), Some(scan::Error::Compile(_))) => {
+            Err(error) if matches!(error.downcast_ref(), Some(local_scan::Error::Compile(_))) => {
                 Err(print_error(format!("error: {error:#}").as_bytes()))
             }
             other => other,
@@ -149,7 +148,7 @@ fn scan_target(
         unmatched: args.negate,
         every_match: args.prints_matches(),
         module_data,
-        trace: trace::needed(args, &sources),
+        trace: trace::needed(&sources, !args.no_console, args.module_fields),
     };
     let is_dir = target.is_dir();
     if args.scan_list && is_dir {
@@ -199,7 +198,7 @@ fn scan_target(
         let mut needs_split = false;
         // Signals terminate the process immediately, as with yara.
         let is_cancelled = || false;
-        scan::scan(&plan, list, is_cancelled, |report, _| {
+        local_scan::scan(&plan, list, is_cancelled, |report, _| {
             let Some(report) = report else { return out.flush() };
             wait_for_check()?;
             // Printed with `-w` too: the output may be incomplete.
@@ -284,11 +283,11 @@ fn plan(args: &Args, units: Arc<Units>, settings: Settings, prefilter: bool, is_
     // For a single file, 0 means no limit.
     let seconds = if is_single_file && seconds <= 0 { DEFAULT_TIMEOUT_S } else { seconds.clamp(0, DEFAULT_TIMEOUT_S) };
     let timeout = Duration::from_secs(seconds.unsigned_abs());
-    let scanners = args.threads.map_or_else(scan::cores, |threads| usize::try_from(threads).unwrap_or(1).max(1));
+    let scanners = args.threads.map_or_else(local_scan::cores, |threads| usize::try_from(threads).unwrap_or(1).max(1));
     ScanPlan {
         units,
         scanners: if is_single_file { 1 } else { scanners },
-        launcher: scan::launcher(timeout, settings, prefilter),
+        launcher: local_scan::launcher(timeout, settings, prefilter),
         hash: HashPolicy::Never,
         deadline: (!is_single_file).then(|| Instant::now() + timeout),
     }

@@ -2,9 +2,10 @@
 
 use std::{io::Write as _, os::unix::ffi::OsStrExt as _, path::Path};
 
+use local_scan::yara::table::RuleTable;
 use scanner::wire::{Hit, MetadataValue, PatternMatch};
 
-use super::{args::Args, table::RuleTable};
+use super::args::Args;
 
 /// Maximum number of bytes shown for a match of a hex pattern.
 const SHOWN_HEX_BYTES: usize = 64;

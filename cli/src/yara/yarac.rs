@@ -3,11 +3,11 @@
 use std::{ffi::OsString, fs, path::Path};
 
 use anyhow::{Context as _, Result};
+use local_scan::yara::compiled::CompiledRules;
 
 use super::{
     args::Args,
     check::{check, print_diagnostics},
-    compiled::CompiledRules,
     input,
 };
 

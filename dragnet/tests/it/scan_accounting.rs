@@ -11,7 +11,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use cli::scan::{self, ListedFile, ScanPlan};
+use local_scan::{ListedFile, ScanPlan};
 use rustix::fs::{CWD, FileType, Mode};
 use scanner::{
     Launcher,
@@ -274,7 +274,7 @@ fn a_false_negative_of_the_prefilter_is_reported_with_its_file() {
     let artifact = rules::split(vec![RulesetSource { namespace: "n".to_owned(), text: RULE.to_owned() }]);
     let mut units = serde_json::to_value(rules::program(&artifact, None).units).unwrap();
     units["units"][0]["need"] = "Never".into();
-    let launcher = scan::launcher(Duration::from_secs(60), Settings::default(), true);
+    let launcher = local_scan::launcher(Duration::from_secs(60), Settings::default(), true);
     let plan = ScanPlan {
         units: serde_json::from_value::<rules::Units>(units).unwrap().into(),
         scanners: 1,
@@ -285,12 +285,12 @@ fn a_false_negative_of_the_prefilter_is_reported_with_its_file() {
     let file = ListedFile { path: dir.path().join("bad"), size: 0 };
     let list = |put: &mut dyn FnMut(ListedFile) -> bool| assert!((0..4096).all(|_| put(file.clone())));
     let mut warnings = Vec::new();
-    scan::scan::<scan::Error>(
+    local_scan::scan::<local_scan::Error>(
         &plan,
         list,
         || false,
         |response, _| {
-            warnings.extend(response.iter().flat_map(scan::FileReport::prefilter_warnings));
+            warnings.extend(response.iter().flat_map(local_scan::FileReport::prefilter_warnings));
             Ok(())
         },
     )

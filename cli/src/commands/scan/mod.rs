@@ -15,6 +15,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use findings::{Finding, Match};
+use local_scan::{FileReport, ListedFile, ListingTotals, Outcome, ScanFailure, ScanPlan};
 use scanner::wire::{HashPolicy, Hit, PatternMatch, RuleFailure, Settings, metadata_as_json};
 use serde::Serialize;
 use tokio::time::Instant;
@@ -31,7 +32,6 @@ use crate::{
         Out, Progress, ScanBar, StdoutClosed, bytes, elapsed, findings as shown, plural, rate, receipt, shell_quote,
     },
     report::notify,
-    scan::{self, FileReport, ListedFile, ListingTotals, Outcome, ScanFailure, ScanPlan},
     signals::{Interrupt, Interrupted},
 };
 
@@ -205,8 +205,8 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let program = ::rules::program(&artifact, None);
     let plan = ScanPlan {
         units: program.units.into(),
-        scanners: threads.map_or_else(scan::cores, NonZeroUsize::get),
-        launcher: scan::launcher(Duration::from_secs(timeout_s.get().into()), Settings::default(), !no_sieve),
+        scanners: threads.map_or_else(local_scan::cores, NonZeroUsize::get),
+        launcher: local_scan::launcher(Duration::from_secs(timeout_s.get().into()), Settings::default(), !no_sieve),
         hash: HashPolicy::IfMatched,
         deadline: None,
     };
@@ -224,7 +224,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
             let _ = error_sender.send(format!("cannot read the whole folder {}: {error}", escaped(dir)));
         });
     };
-    scan::scan(&plan, list, is_cancelled, |report, listed| {
+    local_scan::scan(&plan, list, is_cancelled, |report, listed| {
         reporter.unreadable_dirs(&dir_errors);
         let Some(report) = report else { return reporter.tick(listed) };
         for warning in report.prefilter_warnings() {

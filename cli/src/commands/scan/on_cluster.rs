@@ -13,6 +13,7 @@ use ::client::names;
 use anyhow::{Context as _, Result, bail};
 use findings::{Enrichment, Finding, LookupResult, Match};
 use futures::{Stream, stream};
+use local_scan::ListingTotals;
 use protocol::{
     client,
     v1::{self, file_fact, on_demand_client::OnDemandClient, scan_file_request::Part, scan_file_wish::File as Named},
@@ -23,7 +24,7 @@ use tonic::Code;
 use types::{Digest, Exception, FileOrdinal};
 
 use super::{Args, Context, Reporter, UNREADABLE, Unscanned, escaped};
-use crate::{render::plural, report::UsageError, scan::ListingTotals, signals::Interrupt};
+use crate::{render::plural, report::UsageError, signals::Interrupt};
 
 /// Upload chunk size. The leader accepts chunks up to 4 times as large.
 const CHUNK_BYTES: usize = 256 << 10;

@@ -3,12 +3,10 @@
 use std::{fs::Metadata, io, os::unix::ffi::OsStrExt as _, path::Path};
 
 use corpus::GlobFilter;
+use local_scan::{ListedFile, SkipReason, Walk};
 use types::Skipped;
 
-use crate::{
-    render::shell_quote,
-    scan::{ListedFile, SkipReason, Walk},
-};
+use crate::render::shell_quote;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Selection {

@@ -23,7 +23,7 @@ use scanner::{
 use tokio::time::Instant;
 use types::Exception;
 
-use super::{
+use crate::{
     Error, FileReport, Outcome, ScanFailure, ScanPlan,
     queue::{Queue, QueuedFile},
 };

@@ -5,13 +5,10 @@ use std::collections::BTreeSet;
 use scanner::wire::Trace;
 use types::RulesetSource;
 
-use super::args::Args;
-
 const CONSOLE: &[&str] = &["console"];
 
-/// Returns the trace that the options and rules need, if any.
-pub(super) fn needed(args: &Args, sources: &[RulesetSource]) -> Option<Trace> {
-    let (console, module_fields) = (!args.no_console, args.module_fields);
+/// Returns the trace that is needed to print `console` messages and module fields, if any.
+pub fn needed(sources: &[RulesetSource], console: bool, module_fields: bool) -> Option<Trace> {
     let sources: Vec<_> = match (module_fields, console) {
         (true, _) => sources.to_vec(),
         (false, true) => sources.iter().filter_map(logging_rules).collect(),
@@ -56,8 +53,8 @@ fn logging_rules(source: &RulesetSource) -> Option<RulesetSource> {
 mod tests {
     use super::*;
 
-    fn traced(args: &Args, text: &str) -> Option<Vec<String>> {
-        let trace = needed(args, &[RulesetSource { namespace: "n".to_owned(), text: text.to_owned() }])?;
+    fn traced(console: bool, text: &str) -> Option<Vec<String>> {
+        let trace = needed(&[RulesetSource { namespace: "n".to_owned(), text: text.to_owned() }], console, false)?;
         Some(rules::rule_names(&trace.sources[0].text))
     }
 
@@ -68,8 +65,8 @@ mod tests {
             private rule first { condition: base and console.log("1") }
             rule silent { condition: first }
             rule second { condition: base and console.hex(2) }"#;
-        assert_eq!(traced(&Args::default(), text).unwrap(), ["base", "first", "second"]);
-        assert_eq!(traced(&Args { no_console: true, ..Args::default() }, text), None);
-        assert_eq!(traced(&Args::default(), r#"import "console" rule silent { condition: true }"#), None);
+        assert_eq!(traced(true, text).unwrap(), ["base", "first", "second"]);
+        assert_eq!(traced(false, text), None);
+        assert_eq!(traced(true, r#"import "console" rule silent { condition: true }"#), None);
     }
 }

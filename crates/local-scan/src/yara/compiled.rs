@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 const HEADER: &[u8] = b"YARA\0dragnet 1\n";
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct CompiledRules {
+pub struct CompiledRules {
     /// One for each rule file, in command-line order.
     sources: Vec<Source>,
     /// The values of `--define`.
-    pub(super) defines: Vec<Vec<u8>>,
-    pub(super) max_strings_per_rule: Option<i64>,
+    pub defines: Vec<Vec<u8>>,
+    pub max_strings_per_rule: Option<i64>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,12 +26,12 @@ struct Source {
 }
 
 /// Returns whether a file was written by any `yarac`, Dragnet's or YARA's.
-pub(super) fn is_compiled(bytes: &[u8]) -> bool {
+pub fn is_compiled(bytes: &[u8]) -> bool {
     bytes.starts_with(b"YARA")
 }
 
 impl CompiledRules {
-    pub(super) fn new(gathered: &YaraCliSources, defines: Vec<Vec<u8>>, max_strings_per_rule: Option<i64>) -> Self {
+    pub fn new(gathered: &YaraCliSources, defines: Vec<Vec<u8>>, max_strings_per_rule: Option<i64>) -> Self {
         let mut files = Vec::new();
         for namespace_source in &gathered.sources {
             let source =
@@ -42,14 +42,14 @@ impl CompiledRules {
         Self { sources: files.into_iter().map(|(_, source)| source).collect(), defines, max_strings_per_rule }
     }
 
-    pub(super) fn encode(&self) -> serde_json::Result<Vec<u8>> {
+    pub fn encode(&self) -> serde_json::Result<Vec<u8>> {
         let mut bytes = HEADER.to_vec();
         serde_json::to_writer(&mut bytes, self)?;
         Ok(bytes)
     }
 
     /// Decodes a compiled rules file. The error is the line to print, which starts with the message of `yara`.
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
         match bytes.strip_prefix(HEADER) {
             Some(json) => serde_json::from_slice(json).map_err(|_| "corrupt compiled rules file."),
             None if is_compiled(bytes) => Err("rules were compiled with a different version of YARA; \
@@ -59,7 +59,7 @@ impl CompiledRules {
     }
 
     /// Returns the sources as rule files. Messages about them will name `path`.
-    pub(super) fn files(&self, path: &str) -> Vec<RuleFile> {
+    pub fn files(&self, path: &str) -> Vec<RuleFile> {
         let file = |Source { namespace, text }: &Source| RuleFile {
             namespace: namespace.clone(),
             path: path.to_owned(),

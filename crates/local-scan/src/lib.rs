@@ -12,6 +12,7 @@ mod reorder;
 mod report;
 mod slot;
 mod walk;
+pub mod yara;
 
 pub use report::{FileReport, Outcome, ScanFailure};
 pub use walk::{ListedFile, SkipReason, Walk};

@@ -7,21 +7,21 @@ use std::{
 
 use scanner::wire::{MAX_BYTES_PER_BATCH, MAX_FILES_PER_BATCH};
 
-use super::{ListedFile, ListingTotals};
+use crate::{ListedFile, ListingTotals};
 
 /// Maximum number of queued files. Allows a few batches per core on large machines, and about 1 MB of paths.
 const MAX_QUEUED: usize = 8192;
 
 /// A file and its index in the listing.
 #[derive(Clone, Debug)]
-pub(super) struct QueuedFile {
-    pub(super) index: u64,
-    pub(super) file: ListedFile,
+pub(crate) struct QueuedFile {
+    pub(crate) index: u64,
+    pub(crate) file: ListedFile,
 }
 
 /// A blocking queue of files to scan.
 #[derive(Debug)]
-pub(super) struct Queue {
+pub(crate) struct Queue {
     slots: usize,
     state: Mutex<State>,
     changed: Condvar,
@@ -38,7 +38,7 @@ struct State {
 }
 
 /// A guard that stops the queue on drop.
-pub(super) struct StopOnDrop<'q>(&'q Queue);
+pub(crate) struct StopOnDrop<'q>(&'q Queue);
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
@@ -47,12 +47,12 @@ impl Drop for StopOnDrop<'_> {
 }
 
 impl Queue {
-    pub(super) fn new(slots: usize) -> Self {
+    pub(crate) fn new(slots: usize) -> Self {
         Self { slots, state: Mutex::default(), changed: Condvar::new() }
     }
 
     /// Adds a file, blocking while the queue is full. Returns `false` if the queue has been stopped.
-    pub(super) fn put(&self, file: ListedFile) -> bool {
+    pub(crate) fn put(&self, file: ListedFile) -> bool {
         let mut state = self.lock();
         while state.files.len() >= MAX_QUEUED && !state.stopped {
             state = self.wait(state);
@@ -69,7 +69,7 @@ impl Queue {
     /// files or the queue has ended.
     ///
     /// The first batches are small, so that even a few files are spread over all cores.
-    pub(super) fn take(&self, wait: bool) -> Vec<QueuedFile> {
+    pub(crate) fn take(&self, wait: bool) -> Vec<QueuedFile> {
         let mut state = self.lock();
         while wait && state.files.is_empty() && !state.closed && !state.stopped {
             state = self.wait(state);
@@ -93,11 +93,11 @@ impl Queue {
         batch
     }
 
-    pub(super) fn listed(&self) -> ListingTotals {
+    pub(crate) fn listed(&self) -> ListingTotals {
         self.lock().listed
     }
 
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         let mut state = self.lock();
         state.closed = true;
         state.listed.is_complete = !state.stopped;
@@ -105,16 +105,16 @@ impl Queue {
         self.changed.notify_all();
     }
 
-    pub(super) fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.lock().stopped = true;
         self.changed.notify_all();
     }
 
-    pub(super) fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.lock().stopped
     }
 
-    pub(super) fn stop_on_drop(&self) -> StopOnDrop<'_> {
+    pub(crate) fn stop_on_drop(&self) -> StopOnDrop<'_> {
         StopOnDrop(self)
     }
 

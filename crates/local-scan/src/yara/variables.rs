@@ -9,18 +9,18 @@ use engine::Variable;
 
 /// Variables in the order given.
 #[derive(Debug, Default)]
-pub(super) struct Variables(pub(super) Vec<(String, Variable)>);
+pub struct Variables(pub Vec<(String, Variable)>);
 
 /// An error in a variable definition.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum DefineError {
+pub enum DefineError {
     /// The definition has no `=`. `yara` reports this and continues without this and all later variables.
     NoValue,
     Repeated,
 }
 
 impl Variables {
-    pub(super) fn read(defines: &[Vec<u8>]) -> (Self, Option<DefineError>) {
+    pub fn read(defines: &[Vec<u8>]) -> (Self, Option<DefineError>) {
         let mut variables: Vec<(String, Variable)> = Vec::new();
         for define in defines {
             let Some(equals) = define.iter().position(|byte| *byte == b'=') else {
@@ -36,7 +36,7 @@ impl Variables {
     }
 
     /// Replaces the values of compiled rules. A variable must exist there and keep its type.
-    pub(super) fn update(&mut self, given: Self) -> Result<(), String> {
+    pub fn update(&mut self, given: Self) -> Result<(), String> {
         for (name, value) in given.0 {
             let Some((_, stored)) = self.0.iter_mut().find(|(existing, _)| *existing == name) else {
                 return Err(format!("error: the rules were compiled without the variable {name:?}"));
@@ -50,7 +50,7 @@ impl Variables {
     }
 
     /// Returns the constant expression to substitute for each name.
-    pub(super) fn constants(&self) -> BTreeMap<String, String> {
+    pub fn constants(&self) -> BTreeMap<String, String> {
         self.0.iter().map(|(name, value)| (name.clone(), constant(value))).collect()
     }
 }

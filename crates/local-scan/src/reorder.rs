@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::FileReport;
+use crate::FileReport;
 
 /// Maximum number of results held back for an earlier one. Beyond this, results are released out of order, so that one
 /// slow file cannot exhaust memory.
@@ -10,18 +10,18 @@ const MAX_HELD: usize = 10_000;
 
 /// A buffer that releases results in listing order.
 #[derive(Debug, Default)]
-pub(super) struct ReorderBuffer {
+pub(crate) struct ReorderBuffer {
     next: u64,
     held: BTreeMap<u64, FileReport>,
 }
 
 impl ReorderBuffer {
-    pub(super) fn put(&mut self, report: FileReport) {
+    pub(crate) fn put(&mut self, report: FileReport) {
         self.held.insert(report.index, report);
     }
 
     /// Returns the next result that is ready.
-    pub(super) fn take(&mut self) -> Option<FileReport> {
+    pub(crate) fn take(&mut self) -> Option<FileReport> {
         let (first, _) = self.held.first_key_value()?;
         if *first > self.next && self.held.len() <= MAX_HELD {
             return None;
@@ -32,7 +32,7 @@ impl ReorderBuffer {
     }
 
     /// Returns the remaining results at the end of a scan.
-    pub(super) fn into_remaining(self) -> impl Iterator<Item = FileReport> {
+    pub(crate) fn into_remaining(self) -> impl Iterator<Item = FileReport> {
         self.held.into_values()
     }
 }
@@ -42,7 +42,7 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::scan::{Outcome, ScanFailure};
+    use crate::{Outcome, ScanFailure};
 
     fn report(index: u64) -> FileReport {
         FileReport {

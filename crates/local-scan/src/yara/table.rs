@@ -9,15 +9,15 @@ use super::variables::Variables;
 
 /// All rules that can be reported.
 #[derive(Debug, Default)]
-pub(super) struct RuleTable {
+pub struct RuleTable {
     /// Rules in file order, and in source order within a file.
-    pub(super) rules: Vec<RuleEntry>,
+    pub rules: Vec<RuleEntry>,
     /// Indexes into `rules`, by namespace and name.
     indexes: BTreeMap<String, BTreeMap<String, usize>>,
 }
 
 #[derive(Debug)]
-pub(super) struct RuleEntry {
+pub struct RuleEntry {
     namespace: String,
     name: String,
     /// Patterns by the name that the scanners report.
@@ -25,25 +25,25 @@ pub(super) struct RuleEntry {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct PatternEntry {
+pub struct PatternEntry {
     /// The name in the original source.
-    pub(super) name: String,
-    pub(super) is_hex: bool,
+    pub name: String,
+    pub is_hex: bool,
 }
 
 impl RuleTable {
-    pub(super) fn index_of(&self, namespace: &str, rule: &str) -> Option<usize> {
+    pub fn index_of(&self, namespace: &str, rule: &str) -> Option<usize> {
         self.indexes.get(namespace)?.get(rule).copied()
     }
 
-    pub(super) fn pattern(&self, rule: usize, name: &str) -> Option<&PatternEntry> {
+    pub fn pattern(&self, rule: usize, name: &str) -> Option<&PatternEntry> {
         self.rules.get(rule)?.patterns.get(name)
     }
 }
 
 /// Returns the rule table and the sources for the scanners, with variables substituted and ambiguous anonymous patterns
 /// named.
-pub(super) fn prepare(gathered: &YaraCliSources, variables: &Variables) -> (Vec<RulesetSource>, RuleTable) {
+pub fn prepare(gathered: &YaraCliSources, variables: &Variables) -> (Vec<RulesetSource>, RuleTable) {
     let constants = variables.constants();
     let constants: Vec<_> = constants.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let mut sources = Vec::new();
@@ -72,7 +72,7 @@ pub(super) fn prepare(gathered: &YaraCliSources, variables: &Variables) -> (Vec<
 }
 
 /// Returns the units to scan with: split by rule if the prefilter is used, and otherwise unsplit.
-pub(super) fn program(sources: Vec<RulesetSource>, prefilter: bool) -> Arc<Units> {
+pub fn program(sources: Vec<RulesetSource>, prefilter: bool) -> Arc<Units> {
     Arc::new(if prefilter {
         rules::program(&rules::split(sources), None).units
     } else {

@@ -8,7 +8,11 @@ use protocol::v1::{self, ruleset_result::Verdict, storage_client::StorageClient}
 use tracing::{debug, warn};
 use types::{Exception, FileOrdinal};
 
-use super::{InputError, Runner, ScanJob, Target, input_failure, merge::Prior, transient_failure};
+use super::{
+    InputError, Runner, ScanJob, Target,
+    merge::Prior,
+    verdict::{input_failure, transient_failure},
+};
 use crate::pool::TargetParts;
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);

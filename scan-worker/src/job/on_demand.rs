@@ -2,22 +2,22 @@
 
 use std::sync::Arc;
 
-use corpus::{FileEntry, Hashes, Manifest};
-use findings::LookupResult;
-use protocol::v1;
+use corpus::{FileEntry, Manifest};
+use findings::{LookupResult, RuleFailureRecord};
+use protocol::v1::{self, ruleset_result::Verdict};
 use telemetry::chain;
 use tokio_util::sync::CancellationToken;
 use types::{FileOrdinal, Name, SegmentOrdinal};
 
 use super::{
-    PreparedTarget, Runner, Target, collect_hashes, files_with_hits,
-    lookups::LookupResults,
-    merge::{Merged, Prior, SegmentContext},
-    merge_target,
+    Runner, Target,
+    merge::{Merged, Prior},
+    prepare::PreparedTarget,
+    scan::ScanError,
 };
 use crate::{
     origin::Origin,
-    pool::{FindingsBudget, Meter, SegmentFiles, Task, TaskOwner, plan::passes},
+    pool::{Meter, SegmentFiles, TaskOwner},
 };
 
 /// A file to scan on demand, and its location.
@@ -43,6 +43,50 @@ impl Runner {
         let OnDemandFile { source, entry, max_file_bytes, corpus, datasets } = file;
         let (path, bytes) = (source.path_of(&entry), entry.size);
         let manifest = Arc::new(Manifest { files: vec![entry], discriminator: 0 });
+        let (prepared, mut results) = self.prepare_on_demand(targets).await?;
+        let synced = self.sync_false_negatives(&prepared).await;
+        synced.map_err(|error| format!("a wrong proof may hide findings: {}", chain(&error)))?;
+
+        let files = SegmentFiles::new(source, manifest, None, max_file_bytes);
+        let never_cancelled = CancellationToken::new(); // callers cancel by dropping the future
+        let mut scanned = match self.scan_files(owner, files, &prepared, &datasets, &never_cancelled).await {
+            Ok(scanned) => scanned,
+            Err(ScanError::Cancelled) => return Err("the scan was cancelled".to_owned()),
+            Err(ScanError::Transient(reason)) => return Err(reason),
+        };
+        self.record_metrics(&scanned);
+        self.enrich_findings(&mut scanned, &datasets).await;
+
+        let sha256 = scanned.hashes.get(FileOrdinal(0)).map(|sha256| sha256.as_bytes().to_vec()).unwrap_or_default();
+        let mut findings = Vec::new();
+        for (target, merged) in scanned.merge(&corpus, SegmentOrdinal(0), prepared) {
+            match merged {
+                Ok(Merged { rows, rule_failures, done }) => {
+                    findings.extend(rows.into_iter().map(finding));
+                    results.push(completed(&target, &done, &rule_failures));
+                }
+                Err(Verdict::Failed(reason) | Verdict::Hindered(reason)) => results.push(failed(&target, reason)),
+                Err(Verdict::Done(_)) => {}
+            }
+        }
+        Ok(v1::ScanFileResponse {
+            findings,
+            answers: results,
+            path,
+            bytes,
+            sha256,
+            corpus,
+            worker: String::new(), // filled in by the leader
+            engine: engine::ENGINE_NAME.to_owned(),
+            engine_version: engine::engine_version().to_owned(),
+        })
+    }
+
+    /// Returns the targets that can be scanned, and the results of those whose rules are unusable.
+    async fn prepare_on_demand(
+        &self,
+        targets: Vec<Target>,
+    ) -> Result<(Vec<PreparedTarget>, Vec<v1::FileAnswer>), String> {
         let mut results = Vec::new();
         let mut prepared = Vec::new();
         for target in targets {
@@ -59,74 +103,16 @@ impl Runner {
                 Err(error) => results.push(failed(&target, chain(&error))),
             }
         }
-        let synced = self.sync_false_negatives(&prepared).await;
-        synced.map_err(|error| format!("a wrong proof may hide findings: {}", chain(&error)))?;
-        let passes = passes(1, &prepared.iter().map(PreparedTarget::work).collect::<Vec<_>>());
-        let mut files = SegmentFiles::new(source, Arc::clone(&manifest), None, max_file_bytes);
-        let mut lookups = LookupResults::default();
-        let never_cancelled = CancellationToken::new(); // callers cancel by dropping the future
-        let dropped = || "the scan was dropped".to_owned();
-        let ordinal = FileOrdinal(0);
-        if !datasets.is_empty() && prepared.iter().any(|prepared| prepared.parts.full.uses_enrichment) {
-            files = self.hash_files(&owner, files, &[ordinal], &never_cancelled).await.ok_or_else(dropped)?;
-            if let Some(hashes) = &files.hashes {
-                lookups.look_up(&self.datasets, &datasets, hashes, [ordinal].into_iter()).await;
-            }
-            files.enrichment = lookups.variables();
-        }
-        let parts = prepared.iter().map(|prepared| prepared.parts.clone()).collect();
-        let (task, scanned) = Task::new(owner, files, parts, passes.clone(), FindingsBudget::default());
-        let mut scanned = self.run_task(Arc::clone(&task), scanned, &never_cancelled).await.ok_or_else(dropped)?;
-        if let Some(reason) = scanned.transient_failure {
-            return Err(reason);
-        }
-        self.record_metrics(&scanned);
-        let mut hashes = task.files.hashes.clone().unwrap_or_else(|| Hashes::unknown(1));
-        collect_hashes(&mut hashes, &scanned);
-        lookups.look_up(&self.datasets, &datasets, &hashes, files_with_hits(&scanned)).await;
-        let segment = SegmentContext {
-            lookups: &lookups,
-            now: findings::now(),
-            corpus: &corpus,
-            ordinal: SegmentOrdinal(0),
-            manifest: &manifest,
-            hashes: &hashes,
-            source: &task.files.source,
-        };
-        let mut findings = Vec::new();
-        for prepared in prepared {
-            let target = prepared.target.clone();
-            match merge_target(&segment, prepared, &passes, &mut scanned) {
-                Ok(Merged { rows, rule_failures, done }) => {
-                    findings.extend(rows.into_iter().map(finding));
-                    results.push(v1::FileAnswer {
-                        exception: done.excepted.first().map_or(0, |excepted| excepted.exception),
-                        reason: done.reasons.first().map(|first| first.reason.clone()).unwrap_or_default(),
-                        unanswered: rule_failures
-                            .into_iter()
-                            .map(|rule_failure| format!("{}: {}", rule_failure.rule, rule_failure.reason))
-                            .collect(),
-                        ..failed(&target, String::new())
-                    });
-                }
-                Err(v1::ruleset_result::Verdict::Failed(reason) | v1::ruleset_result::Verdict::Hindered(reason)) => {
-                    results.push(failed(&target, reason));
-                }
-                Err(v1::ruleset_result::Verdict::Done(_)) => {}
-            }
-        }
-        let sha256 = hashes.get(ordinal).map(|sha256| sha256.as_bytes().to_vec()).unwrap_or_default();
-        Ok(v1::ScanFileResponse {
-            findings,
-            answers: results,
-            path,
-            bytes,
-            sha256,
-            corpus,
-            worker: String::new(), // filled in by the leader
-            engine: engine::ENGINE_NAME.to_owned(),
-            engine_version: engine::engine_version().to_owned(),
-        })
+        Ok((prepared, results))
+    }
+}
+
+fn completed(target: &Target, done: &v1::ScanDone, rule_failures: &[RuleFailureRecord]) -> v1::FileAnswer {
+    v1::FileAnswer {
+        exception: done.excepted.first().map_or(0, |excepted| excepted.exception),
+        reason: done.reasons.first().map(|first| first.reason.clone()).unwrap_or_default(),
+        unanswered: rule_failures.iter().map(|failure| format!("{}: {}", failure.rule, failure.reason)).collect(),
+        ..failed(target, String::new())
     }
 }
 

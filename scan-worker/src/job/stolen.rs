@@ -10,7 +10,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use types::Digest;
 
-use super::{PreparedTarget, Runner, ScanJob, merge::Prior};
+use super::{
+    Runner, ScanJob,
+    merge::Prior,
+    prepare::{PreparedTarget, false_negative_count},
+};
 use crate::{
     pool::{
         FileOutcome, FileResult, FindingsBudget, Meter, SegmentFiles, StolenFileResult, Task, TaskOwner,
@@ -40,8 +44,7 @@ impl Runner {
         let prepared = self.prepare_parts(job, &parts).await?;
         let sync_failed = |error| format!("a wrong proof may hide findings: {}", chain(&error));
         self.sync_false_negatives(&prepared).await.map_err(sync_failed)?;
-        let false_negative_count = || prepared.iter().map(PreparedTarget::false_negative_count).sum::<usize>();
-        let count_before = false_negative_count();
+        let count_before = false_negative_count(&prepared);
 
         let hashes = (!hash_all).then(Hashes::default);
         let mut files = SegmentFiles::new(source, manifest, hashes, job.corpus.max_file_bytes);
@@ -55,7 +58,7 @@ impl Runner {
         let scanned = self.run_task(task, scanned, cancel).await;
         // Report false negatives even if the piece was cancelled: the sweep may be over, and no later job would report
         // them.
-        if false_negative_count() > count_before {
+        if false_negative_count(&prepared) > count_before {
             self.sync_false_negatives(&prepared).await.map_err(sync_failed)?;
         }
         let scanned = scanned.ok_or("the job has ended")?;

@@ -1,0 +1,118 @@
+//! The first step of a job: opens the segment and loads each target's rules and earlier findings.
+
+use std::sync::Arc;
+
+use corpus::Manifest;
+use protocol::v1::{self, ruleset_result::Verdict};
+use telemetry::chain;
+use tokio::task::spawn_blocking;
+
+use super::{
+    Runner, ScanJob, Target, false_negatives,
+    merge::Prior,
+    verdict::{input_failure, ruleset_result, transient_failure},
+};
+use crate::{
+    origin::{Origin, unmounted},
+    pool::{SegmentFiles, TargetParts, plan::TargetWork},
+};
+
+/// A target with its loaded inputs.
+pub(super) struct PreparedTarget {
+    /// Position among the job's prepared targets.
+    pub(super) index: usize,
+    pub(super) target: Target,
+    pub(super) parts: TargetParts,
+    pub(super) prior: Prior,
+}
+
+impl PreparedTarget {
+    pub(super) fn work(&self) -> TargetWork {
+        TargetWork { adds_units: self.parts.delta.adds_units(), excepted: self.target.excepted.clone() }
+    }
+
+    pub(super) fn uses_enrichment(&self) -> bool {
+        self.parts.delta.uses_enrichment || self.parts.full.uses_enrichment
+    }
+}
+
+/// Returns the number of known prefilter false negatives in the targets' rules. It grows if a scan detects one.
+pub(super) fn false_negative_count(prepared: &[PreparedTarget]) -> usize {
+    let parts = prepared.iter().flat_map(|prepared| [&prepared.parts.delta, &prepared.parts.full]);
+    parts.map(|part| part.units.false_negative_count()).sum()
+}
+
+impl Runner {
+    /// Opens the segment and loads its stored hashes. An error is the verdict for all targets.
+    pub(super) async fn load_segment(&self, job: &ScanJob) -> Result<SegmentFiles, Verdict> {
+        let (manifest, source) = self.open_segment(job).await?;
+        let hashes = self.inputs.hashes(job).await;
+        let hashes = hashes.map_err(|error| input_failure(job, "the segment cannot be had", &error))?;
+        let files = SegmentFiles::new(source, manifest, hashes, job.corpus.max_file_bytes);
+        Ok(SegmentFiles { gone: job.gone.clone(), ..files })
+    }
+
+    /// Loads the manifest and opens the corpus.
+    pub(super) async fn open_segment(&self, job: &ScanJob) -> Result<(Arc<Manifest>, Origin), Verdict> {
+        let manifest = match self.inputs.manifest(job).await {
+            Ok(manifest) => manifest,
+            Err(error) => return Err(self.handle_missing_manifest(job, &error).await),
+        };
+        let (url, buckets) = (job.corpus.url.clone(), Arc::clone(&self.buckets));
+        let approved = job.corpus.approved_url.clone();
+        match spawn_blocking(move || buckets.open(&url, approved.as_deref())).await {
+            Ok(Ok(source)) => match unmounted::check_root(&job.corpus.mounts, &source).await {
+                Ok(()) => Ok((manifest, source)),
+                Err(error) => Err(transient_failure(job, "the corpus cannot be opened", &error)),
+            },
+            Ok(Err(error)) if error.is_permanent() => Err(Verdict::Failed(chain(&error))),
+            // An unmounted directory does not mean that its files are gone.
+            Ok(Err(error)) => Err(transient_failure(job, "the corpus cannot be opened", &error)),
+            Err(error) => Err(transient_failure(job, "the corpus cannot be opened", &error)),
+        }
+    }
+
+    /// Returns the targets that can be scanned, and the results of those that cannot.
+    pub(super) async fn prepare_targets(
+        &self,
+        job: &ScanJob,
+        has_hashes: bool,
+    ) -> (Vec<PreparedTarget>, Vec<v1::RulesetResult>) {
+        let (mut prepared, mut failed) = (Vec::new(), Vec::new());
+        for target in &job.targets {
+            match self.prepare_target(job, target, has_hashes).await {
+                Ok((target, parts, prior)) => {
+                    prepared.push(PreparedTarget { index: prepared.len(), target, parts, prior });
+                }
+                Err(verdict) => failed.push(ruleset_result(target, verdict)),
+            }
+        }
+        (prepared, failed)
+    }
+
+    async fn prepare_target(
+        &self,
+        job: &ScanJob,
+        target: &Target,
+        has_hashes: bool,
+    ) -> Result<(Target, TargetParts, Prior), Verdict> {
+        if target.key.tenant != job.corpus.key.tenant {
+            return Err(Verdict::Failed("the ruleset and the corpus belong to different tenants".to_owned()));
+        }
+        let mut target = target.clone();
+        let (parts, prior) = self.load_target(job, &mut target, has_hashes).await?;
+        match parts.delta.failure.get().or(parts.full.failure.get()) {
+            Some(failure) => Err(Verdict::Failed(failure.clone())),
+            None => Ok((target, parts, prior)),
+        }
+    }
+
+    /// Synchronizes prefilter false negatives with the cluster. After an error, the scan could miss findings.
+    pub(super) async fn sync_false_negatives(&self, prepared: &[PreparedTarget]) -> Result<(), false_negatives::Error> {
+        let parts =
+            prepared.iter().flat_map(|PreparedTarget { target, parts: TargetParts { delta, full }, .. }| {
+                [delta, full].map(|part| (&target.key, Arc::clone(part)))
+            });
+        false_negatives::sync(self.inputs.store(), &self.leader, &parts.collect::<Vec<_>>()).await
+    }
+}

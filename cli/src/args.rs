@@ -1,4 +1,6 @@
 //! The top-level command line. Each subcommand's arguments are defined in its own module.
+//!
+//! The executable adds `up`; see [`crate::program::Bundle`].
 
 use std::path::PathBuf;
 
@@ -10,8 +12,11 @@ use crate::{
         approval, audit, cluster, completions, corpus, dataset, findings, hunt, identity, lint, login, manual, receipt,
         rules, scan, sql, yara,
     },
-    parse, up,
+    parse,
 };
+
+/// The default addresses of `dragnet up`, which other commands connect to by default.
+pub const DEFAULT_CLUSTER: &str = "127.0.0.1:7601,127.0.0.1:7602,127.0.0.1:7603";
 
 const LONG_ABOUT: &str = "\
 Dragnet hunts for malware with YARA rules in large, growing sets of files. Add the files (corpora) and the rules \
@@ -50,7 +55,7 @@ pub struct Args {
 pub struct Global {
     /// Orchestrator addresses; one reachable member is enough
     #[arg(long, global = true, env = "DRAGNET_CLUSTER", value_name = "HOST:PORT,..", value_delimiter = ',')]
-    #[arg(default_value = up::DEFAULT_CLUSTER, value_parser = parse::address, help_heading = "Global options")]
+    #[arg(default_value = DEFAULT_CLUSTER, value_parser = parse::address, help_heading = "Global options")]
     pub cluster: Vec<String>,
 
     /// Tenant that owns the corpora and rulesets [default: the tenant of --identity, or "default"]
@@ -79,8 +84,6 @@ pub enum Command {
     Yarac(yara::YaracArgs),
     /// Scan files once, locally or at top priority on a cluster
     Scan(scan::Args),
-    /// Run a local cluster in the foreground
-    Up(Box<up::Args>),
     /// Manage corpora, the directories and buckets to scan
     #[command(subcommand)]
     Corpus(corpus::Command),
@@ -151,7 +154,6 @@ impl Command {
             | Self::Lint(_)
             | Self::Login(_)
             | Self::Manual(_)
-            | Self::Up(_)
             | Self::Yara(_)
             | Self::Yarac(_) => false,
         }

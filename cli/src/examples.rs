@@ -13,7 +13,7 @@ struct EmbeddedFile {
 }
 
 /// Obfuscates embedded text. Otherwise the binary would contain the strings that malware rules look for.
-pub(crate) const fn masked<const N: usize>(text: &[u8]) -> [u8; N] {
+pub const fn masked<const N: usize>(text: &[u8]) -> [u8; N] {
     let mut bytes = [0; N];
     let mut offset = 0;
     while offset < N {
@@ -24,7 +24,7 @@ pub(crate) const fn masked<const N: usize>(text: &[u8]) -> [u8; N] {
 }
 
 /// Reverses `masked`.
-pub(crate) fn unmasked(masked: &[u8]) -> Vec<u8> {
+pub fn unmasked(masked: &[u8]) -> Vec<u8> {
     masked.iter().enumerate().map(|(offset, byte)| byte ^ mask(offset)).collect()
 }
 

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use futures::future::select_ok;
+use protocol::dialer::Dialer;
 use tokio::time::timeout;
 
-use crate::up::{self, cluster::member_status};
+use crate::args::DEFAULT_CLUSTER;
 
 /// Timeout for detecting a cluster. Local members respond in milliseconds, and the hint is not worth a longer wait.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,7 +34,7 @@ dragnet --help lists every command.
 
 /// Returns the text to print when no command is given.
 pub async fn text() -> String {
-    let cluster = std::env::var("DRAGNET_CLUSTER").unwrap_or_else(|_unset| up::DEFAULT_CLUSTER.to_owned());
+    let cluster = std::env::var("DRAGNET_CLUSTER").unwrap_or_else(|_unset| DEFAULT_CLUSTER.to_owned());
     match first_reachable(cluster.split(',')).await {
         Some(address) => format!("Dragnet runs, and {address} answers.\n{CLUSTER_HINTS}"),
         None => NO_CLUSTER_HINTS.to_owned(),
@@ -43,8 +44,8 @@ pub async fn text() -> String {
 async fn first_reachable<'a>(members: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let probe = |address: &'a str| {
         Box::pin(async move {
-            match member_status(address).await {
-                Err(error) if !matches!(error.downcast_ref(), Some(client::Error::AccessDenied(_))) => Err(error),
+            match client::member_status(&Dialer::default(), address).await {
+                Err(error) if !matches!(error, client::Error::AccessDenied(_)) => Err(error),
                 _ => Ok(address), // a member that denies access is running too
             }
         })

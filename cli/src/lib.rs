@@ -1,8 +1,8 @@
 //! The `dragnet` command-line interface.
 //!
 //! ```text
-//! args ──► commands ──► client ──► leader (gRPC)          up ──► orchestrator 1..N, scan-worker (processes)
-//!             │            └────► object storage          demo = up + commands, as a scripted tour
+//! args ──► commands ──► client ──► leader (gRPC)
+//!             │            └────► object storage
 //!             ├──► render ──► standard output (tables, NDJSON, bars)        report ──► standard error
 //!             └──► local-scan ──► scanner processes, without a cluster ◄── yara, which has its own arguments
 //! ```
@@ -12,7 +12,7 @@
 
 pub mod args;
 pub mod commands;
-pub mod demo;
+pub mod dirs;
 pub mod examples;
 pub mod first_steps;
 pub mod kubectl;
@@ -21,5 +21,4 @@ pub mod program;
 pub mod render;
 pub mod report;
 pub mod signals;
-pub mod up;
 pub mod yara;

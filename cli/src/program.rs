@@ -1,17 +1,44 @@
 //! The entry point of the CLI: parses the arguments, starts the runtime and runs the command.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, sync::Arc};
 
+use anyhow::Result;
+use clap::{ArgMatches, FromArgMatches as _, Subcommand as _};
+use futures::future::LocalBoxFuture;
+use protocol::dialer::Tunnel;
 use telemetry::command_line;
 
-use crate::{args::Args, commands, first_steps, kubectl::plugin, report, yara};
+use crate::{
+    args::{Args, Command, Global},
+    commands, first_steps,
+    kubectl::plugin,
+    render::Out,
+    report, yara,
+};
 
 /// The exit code for a missing command, the same as for other usage errors.
 const EXIT_NO_COMMAND: u8 = 2;
 
-/// Runs the CLI with this process's arguments and returns the exit code. `programs` returns the other programs in the
-/// multi-call binary.
-pub fn run(programs: fn() -> Vec<clap::Command>) -> ExitCode {
+/// The parts that the multi-call binary adds to the CLI.
+#[derive(Clone, Copy, Debug)]
+pub struct Bundle {
+    /// Returns the complete command line: [`Args`] plus the binary's own subcommands.
+    pub command_line: fn() -> clap::Command,
+    /// Returns the command lines of the other programs in the binary.
+    pub programs: fn() -> Vec<clap::Command>,
+    /// Runs a subcommand that is not a [`Command`], given that subcommand's matches.
+    pub run_subcommand: for<'a> fn(&'a ArgMatches, &'a mut Out) -> LocalBoxFuture<'a, Result<()>>,
+}
+
+impl Bundle {
+    /// Returns the command lines of the CLI and of all other programs.
+    pub fn all_command_lines(&self) -> Vec<clap::Command> {
+        std::iter::once((self.command_line)()).chain((self.programs)()).collect()
+    }
+}
+
+/// Runs the CLI with this process's arguments and returns the exit code.
+pub fn run(bundle: &Bundle) -> ExitCode {
     // Check for yara mode first: it has its own argument syntax and must start quickly.
     if let Some(args) = yara::detect_invocation() {
         return yara::run(&args).map_or_else(|error| report::print_error(&error), |()| ExitCode::SUCCESS);
@@ -22,8 +49,9 @@ pub fn run(programs: fn() -> Vec<clap::Command>) -> ExitCode {
         None => (std::env::args_os().collect(), None),
     };
     // Without a command, print first steps instead of a usage error.
-    let args = match (argv.len() > 1).then(|| command_line::try_parse::<Args>(argv)).transpose() {
-        Ok(args) => args,
+    let parsed = (argv.len() > 1).then(|| command_line::try_get_matches((bundle.command_line)(), argv));
+    let matches = match parsed.transpose() {
+        Ok(matches) => matches,
         Err(message) => return ExitCode::from(command_line::print(&message)),
     };
     // One thread is enough, since the program mostly waits. The parent-death signal is also tied to the thread that
@@ -34,12 +62,22 @@ pub fn run(programs: fn() -> Vec<clap::Command>) -> ExitCode {
             return report::print_error(&anyhow::Error::new(error).context("could not start the async runtime"));
         }
     };
-    let Some(args) = args else {
+    let Some(matches) = matches else {
         report::notify(runtime.block_on(first_steps::text()).trim_end());
         return ExitCode::from(EXIT_NO_COMMAND);
     };
-    match runtime.block_on(commands::run(args, tunnel, programs)) {
+    match runtime.block_on(dispatch(&matches, tunnel, bundle)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => report::print_error(&error),
     }
+}
+
+/// Runs the selected subcommand, which belongs either to this crate or to the bundle.
+async fn dispatch(matches: &ArgMatches, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -> Result<()> {
+    let Some((_, subcommand)) = matches.subcommand().filter(|(name, _)| !Command::has_subcommand(name)) else {
+        return commands::run(Args::from_arg_matches(matches)?, tunnel, bundle).await;
+    };
+    let mut out = Out::new(Global::from_arg_matches(matches)?.json);
+    let result = (bundle.run_subcommand)(subcommand, &mut out).await;
+    result.and(out.flush())
 }

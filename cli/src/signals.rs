@@ -3,11 +3,15 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use futures::future::select_all;
 use nix::sys::{
     signal::{SigSet, Signal},
     signalfd::{SfdFlags, SignalFd},
 };
-use tokio::time::sleep;
+use tokio::{
+    signal::unix::{self, SignalKind},
+    time::sleep,
+};
 
 /// Polling interval for signals, short enough to feel immediate.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -22,6 +26,25 @@ pub fn is_ignored(signal: Signal) -> bool {
     // Bit 0 is signal 1.
     let bit = 1_u64 << (signal as i32 - 1);
     ignored.and_then(|ignored| u64::from_str_radix(ignored.trim(), 16).ok()).is_some_and(|ignored| ignored & bit != 0)
+}
+
+/// A listener for SIGINT, SIGTERM and SIGHUP. SIGHUP is left alone if it is ignored, as under `nohup`.
+pub struct StopSignals {
+    signals: Vec<unix::Signal>,
+}
+
+impl StopSignals {
+    pub fn listen() -> Result<Self> {
+        let hangup = (!is_ignored(Signal::SIGHUP)).then(SignalKind::hangup);
+        let kinds = [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup);
+        let signals: std::io::Result<_> = kinds.map(unix::signal).collect();
+        Ok(Self { signals: signals.context("failed to listen for signals")? })
+    }
+
+    /// Waits for the next signal.
+    pub async fn recv(&mut self) {
+        select_all(self.signals.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
+    }
 }
 
 /// A guard that blocks the first termination signal, so that the command can report its progress. A second signal

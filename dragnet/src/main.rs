@@ -1,4 +1,4 @@
-//! The multi-call binary, which contains the CLI and every program that `dragnet up` starts.
+//! The multi-call binary, which contains the CLI, `dragnet up`, and every program that `up` starts.
 //!
 //! ```text
 //! dragnet hunt list                  the CLI
@@ -8,14 +8,18 @@
 //!
 //! It does not contain the Kubernetes-only programs: the operator and `statsd-filter`.
 
+mod command_line;
+mod demo;
+#[cfg(test)]
+mod documented;
+mod up;
+
 use std::{
     ffi::{CString, OsStr, OsString},
     os::unix::ffi::OsStrExt as _,
     path::Path,
     process::ExitCode,
 };
-
-use clap::CommandFactory as _;
 
 type EntryPoint = fn(Vec<OsString>) -> ExitCode;
 
@@ -26,15 +30,6 @@ const PROGRAMS: [(&str, EntryPoint); 3] = [
     ("scan-worker", scan_worker::program::run),
 ];
 
-/// Returns the other programs' clap definitions, for man pages.
-fn command_lines() -> Vec<clap::Command> {
-    vec![
-        kv_server::config::Args::command(),
-        orchestrator::config::Args::command(),
-        scan_worker::config::Args::command(),
-    ]
-}
-
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
     if let Some(name) = args.first() {
@@ -44,12 +39,12 @@ fn main() -> ExitCode {
         return code;
     }
     // A child of `up` sets its parent-death signal here and then executes its real program.
-    if let Some(code) = cli::up::parent_death::exec_if_child() {
+    if let Some(code) = service::parent_death::exec_if_child() {
         return code;
     }
     match select_program(&args) {
         Some((run, args)) => run(args.to_vec()),
-        None => cli::program::run(command_lines),
+        None => cli::program::run(&command_line::BUNDLE),
     }
 }
 

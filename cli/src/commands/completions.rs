@@ -1,7 +1,6 @@
 //! `dragnet completions`: prints a shell completion script.
 
 use anyhow::Result;
-use clap::CommandFactory as _;
 use clap_complete::Shell;
 
 use crate::render::Out;
@@ -17,8 +16,8 @@ pub struct Args {
     shell: Shell,
 }
 
-pub fn run(args: &Args, out: &mut Out) -> Result<()> {
+pub fn run(args: &Args, mut command_line: clap::Command, out: &mut Out) -> Result<()> {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut crate::args::Args::command(), "dragnet", &mut script);
+    clap_complete::generate(args.shell, &mut command_line, "dragnet", &mut script);
     out.raw(&script)
 }

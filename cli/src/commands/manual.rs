@@ -7,7 +7,6 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use clap::CommandFactory as _;
 use clap_mangen::{
     Man,
     roff::{Roff, roman},
@@ -24,13 +23,13 @@ pub struct Args {
     folder: PathBuf,
 }
 
-/// Writes a page for each command and for each of `programs`, the other programs in the multi-call binary.
+/// Writes a page for each of `programs` and each of their subcommands.
 pub fn run(args: &Args, programs: Vec<clap::Command>, out: &mut Out) -> Result<()> {
     let Args { folder: dir } = args;
     let failed = || format!("failed to write manual pages to {}", dir.display());
     fs::create_dir_all(dir).with_context(failed)?;
     let mut pages = 0;
-    for mut program in std::iter::once(crate::args::Args::command()).chain(programs) {
+    for mut program in programs {
         program = program.disable_help_subcommand(true);
         program.build(); // sets full command names, such as dragnet-rules-push
         write_pages(&program, dir, &mut pages).with_context(failed)?;
@@ -83,6 +82,8 @@ fn notes_to_roff(notes: &str) -> Roff {
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory as _;
+
     use super::*;
 
     #[test]
@@ -90,7 +91,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("man1");
         let other = clap::Command::new("kv-server").about("Serves").after_help("Example:\n  kv-server --dataset x");
-        run(&Args { folder: folder.clone() }, vec![other], &mut Out::new(true)).unwrap();
+        run(&Args { folder: folder.clone() }, vec![crate::args::Args::command(), other], &mut Out::new(true)).unwrap();
         let push = fs::read_to_string(folder.join("dragnet-rules-push.1")).unwrap();
         assert!(push.contains(".SH OPTIONS") && push.contains("\n  dragnet rules push webshells.yar "), "{push}");
         assert!(fs::read_to_string(folder.join("kv-server.1")).unwrap().contains("\nExample:\n.nf\n  kv\\-server"));

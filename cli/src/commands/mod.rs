@@ -28,10 +28,10 @@ use protocol::dialer::{Dialer, Tunnel};
 
 use crate::{
     args::{Args, Command, Global},
-    demo,
     kubectl::login::credentials_if_required,
+    program::Bundle,
     render::Out,
-    report, up,
+    report,
 };
 
 /// The cluster client and the output that commands share.
@@ -43,9 +43,8 @@ pub struct Context {
 
 /// Runs the parsed command.
 ///
-/// `tunnel` is used to reach members that have no direct route. `programs` returns the other programs in the multi-call
-/// binary, for man pages.
-pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, programs: fn() -> Vec<clap::Command>) -> Result<()> {
+/// `tunnel` is used to reach members that have no direct route.
+pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -> Result<()> {
     let Args { global: Global { cluster, tenant, identity, read_bucket, json }, command } = args;
     if let Command::Identity(command) = command {
         return identity::run(command, tenant, identity, &mut Out::new(json));
@@ -67,8 +66,6 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, programs: fn() -> 
     let mut ctx = Context { cluster, out: Out::new(json) };
     // Boxed: the futures of some commands are large, and only one of them runs.
     let result = match command {
-        Command::Up(args) if args.demo => Box::pin(demo::run(*args, &mut ctx.out)).await,
-        Command::Up(args) => Box::pin(up::run(*args, &mut ctx.out)).await,
         Command::Yara(args) => args.run(),
         Command::Yarac(args) => args.run(),
         Command::Scan(args) => Box::pin(scan::run(args, &mut ctx)).await,
@@ -85,8 +82,8 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, programs: fn() -> 
         Command::Dataset(command) => Box::pin(dataset::run(command, &mut ctx)).await,
         Command::Identity(_) | Command::Login(_) => unreachable!("carried out above, without a cluster"),
         Command::Lint(args) => lint::run(&args, &mut ctx),
-        Command::Completions(args) => completions::run(&args, &mut ctx.out),
-        Command::Manual(args) => manual::run(&args, programs(), &mut ctx.out),
+        Command::Completions(args) => completions::run(&args, (bundle.command_line)(), &mut ctx.out),
+        Command::Manual(args) => manual::run(&args, bundle.all_command_lines(), &mut ctx.out),
     };
     // Flush even after a failure, because partial output is still useful.
     let flushed = ctx.out.flush();

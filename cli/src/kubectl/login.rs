@@ -31,7 +31,7 @@ use serde_json::{Value, json};
 use types::Digest;
 
 use super::Kubectl;
-use crate::up::layout;
+use crate::dirs;
 
 /// Minimum remaining validity of a cached certificate. Below this it is renewed.
 const MIN_VALIDITY: SignedDuration = SignedDuration::from_mins(10);
@@ -114,7 +114,7 @@ fn cache_dir(kubectl: &Kubectl, orchestrator: &Value) -> Result<PathBuf> {
     // In a pod, kubectl has no configuration and this command fails.
     let user = kubectl.run_json_with_input(&["config", "view", "--minify", "--output=json"], "").unwrap_or_default();
     let cache_key = format!("{} {}", orchestrator["metadata"]["uid"], user["contexts"]);
-    Ok(layout::cache_dir()?.join("identities").join(&Digest::of(cache_key.as_bytes()).to_string()[..20]))
+    Ok(dirs::cache_dir()?.join("identities").join(&Digest::of(cache_key.as_bytes()).to_string()[..20]))
 }
 
 fn request_certificate(kubectl: &Kubectl, signer: &str, orchestrator: &Value) -> Result<IssuedCertificate> {

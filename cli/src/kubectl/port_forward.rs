@@ -22,7 +22,7 @@ use rustix::{
 };
 use tokio::time::Instant;
 
-use crate::{kubectl::Kubectl, up::parent_death};
+use crate::kubectl::Kubectl;
 
 /// The gRPC port of every member.
 const PORT: u16 = 7601;
@@ -113,7 +113,7 @@ struct Forward {
 impl Forward {
     fn spawn(kubectl: &Kubectl, pod: &str) -> io::Result<Self> {
         let output = File::from(memfd_create("kubectl-output", MemfdFlags::CLOEXEC)?);
-        let mut command = parent_death::external("kubectl");
+        let mut command = service::parent_death::external("kubectl");
         command.args(&kubectl.options);
         command.args(["port-forward", "--address=127.0.0.1", &format!("pod/{pod}"), &format!(":{PORT}")]);
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output.try_clone()?);

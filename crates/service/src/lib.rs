@@ -14,6 +14,7 @@ mod limiter;
 pub mod memory;
 #[cfg(feature = "server")]
 mod metrics_auth;
+pub mod parent_death;
 pub mod process;
 #[cfg(feature = "server")]
 pub mod routes;

@@ -7,7 +7,7 @@ use std::{
     io::{IsTerminal as _, Write as _, stderr, stdout},
 };
 
-use clap::{Command, Error, Parser, error::Result};
+use clap::{ArgMatches, Command, Error, Parser, error::Result};
 
 /// Placeholder for a non-breaking space. It is a private-use code point, so it does not occur in help text.
 const NO_BREAK_SPACE: char = '\u{e000}';
@@ -23,6 +23,11 @@ pub fn try_parse<A: Parser>(args: impl IntoIterator<Item = OsString>) -> Result<
     let mut command = with_unwrapped_examples(A::command());
     let mut matches = command.try_get_matches_from_mut(args)?;
     A::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+}
+
+/// Like [`try_parse`], for a command that is assembled at run time.
+pub fn try_get_matches(command: Command, args: impl IntoIterator<Item = OsString>) -> Result<ArgMatches> {
+    with_unwrapped_examples(command).try_get_matches_from(args)
 }
 
 /// Prints a usage error to standard error, or help or the version to standard output. Returns the exit code.

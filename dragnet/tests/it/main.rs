@@ -8,7 +8,6 @@ mod cluster;
 mod corpus_fixture;
 mod datasets;
 mod demo;
-mod documented;
 mod enrichment;
 mod faults;
 mod first_found;

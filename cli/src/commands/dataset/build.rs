@@ -23,7 +23,7 @@ use crate::{
     parse,
     render::{bytes, count, elapsed, plural, rate},
     report::{UsageError, notify},
-    up::StopSignals,
+    signals::StopSignals,
 };
 
 #[derive(Debug, clap::Args)]

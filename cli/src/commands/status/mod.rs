@@ -12,9 +12,9 @@ use types::Digest;
 
 use super::Context;
 use crate::{
+    args::DEFAULT_CLUSTER,
     render::{Align, Out, Table, count, elapsed, one_line, plural},
     report::notify,
-    up::DEFAULT_CLUSTER,
 };
 use survey::{Responses, Survey, is_leader};
 

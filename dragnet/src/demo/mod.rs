@@ -22,26 +22,27 @@ mod sweep;
 use std::sync::{Arc, mpsc::sync_channel};
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use cli::{
+    render::Out,
+    report::{UsageError, print_notice},
+    signals::StopSignals,
+};
 use client::Cluster;
 use tokio::time::Instant;
 use types::Tenant;
 
 use self::{corpus_dirs::DirSelection, inputs::Examples, memory::MemoryTracker, steps::Demo};
-use crate::{
-    render::Out,
-    report::{UsageError, print_notice},
-    up::{
-        self, DEFAULT_PORT, StatusCallback, StopSignals,
-        cluster::{ClusterConfig, LocalCluster},
-        kv::KvConfig,
-        layout::{Layout, Settings},
-    },
+use crate::up::{
+    self, DEFAULT_PORT, StatusCallback,
+    cluster::{ClusterConfig, LocalCluster},
+    kv::KvConfig,
+    layout::{Layout, Settings},
 };
 
 /// Maximum number of queued process notices. Further ones are dropped; a demo produces only a few.
 const MAX_NOTICES: usize = 64;
 
-pub async fn run(args: up::Args, out: &mut Out) -> Result<()> {
+pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     let up::Args {
         dir,
         orchestrators,

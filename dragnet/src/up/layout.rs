@@ -19,47 +19,46 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
+use cli::{dirs, report::UsageError};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
-use crate::report::UsageError;
-
 /// The supported member counts. More than 3 members on one machine would add nothing.
-pub const MEMBER_COUNTS: [u16; 2] = [1, 3];
+pub(crate) const MEMBER_COUNTS: [u16; 2] = [1, 3];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Layout {
+pub(crate) struct Layout {
     root: PathBuf,
 }
 
 /// The contents of `up.json`. Ports are fixed at bootstrap, because members identify each other by address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Settings {
-    pub format: u32,
+pub(crate) struct Settings {
+    pub(crate) format: u32,
     /// The first member's port. The other members use the following ports.
-    pub port: u16,
-    pub orchestrators: u16,
+    pub(crate) port: u16,
+    pub(crate) orchestrators: u16,
     /// True once the cluster exists. A member without data then joins it and never bootstraps another.
-    pub bootstrapped: bool,
+    pub(crate) bootstrapped: bool,
     /// URLs of the locally served datasets.
     #[serde(default)]
-    pub datasets: Vec<String>,
+    pub(crate) datasets: Vec<String>,
     /// Number of key-value servers. 0 means 1.
     #[serde(default)]
-    pub kv_servers: u16,
+    pub(crate) kv_servers: u16,
     /// Externally served datasets, as `NAME=redis://..`.
     #[serde(default)]
-    pub kv: Vec<String>,
+    pub(crate) kv: Vec<String>,
     /// A Unix group whose members may use the cluster, in addition to the owner and root.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub group: Option<String>,
+    pub(crate) group: Option<String>,
 }
 
 impl Settings {
-    pub const FORMAT: u32 = 1;
+    pub(crate) const FORMAT: u32 = 1;
 
     /// Merges command-line options with the stored settings. Fails if they conflict with an existing cluster.
-    pub fn merge(stored: Option<Self>, port: Option<u16>, orchestrators: Option<u16>) -> Result<Self> {
+    pub(crate) fn merge(stored: Option<Self>, port: Option<u16>, orchestrators: Option<u16>) -> Result<Self> {
         let Some(stored) = stored else {
             let fresh = (port.unwrap_or(super::DEFAULT_PORT), orchestrators.unwrap_or(3));
             return Ok(Self {
@@ -103,7 +102,13 @@ impl Settings {
 
     /// Replaces each dataset setting that is given and keeps the others. `clear` removes all datasets.
     #[must_use]
-    pub fn with_datasets(self, datasets: Vec<String>, kv: Vec<String>, kv_servers: Option<u16>, clear: bool) -> Self {
+    pub(crate) fn with_datasets(
+        self,
+        datasets: Vec<String>,
+        kv: Vec<String>,
+        kv_servers: Option<u16>,
+        clear: bool,
+    ) -> Self {
         if clear {
             return Self { datasets: Vec::new(), kv: Vec::new(), ..self };
         }
@@ -118,81 +123,81 @@ impl Settings {
 
     /// Replaces the group if one is given. `clear` removes it.
     #[must_use]
-    pub fn with_group(self, group: Option<String>, clear: bool) -> Self {
+    pub(crate) fn with_group(self, group: Option<String>, clear: bool) -> Self {
         Self { group: group.or(self.group).filter(|_| !clear), ..self }
     }
 
     /// Returns the `HOST:PORT` of each member.
-    pub fn addresses(&self) -> Vec<String> {
+    pub(crate) fn addresses(&self) -> Vec<String> {
         (0..self.orchestrators).map(|member| format!("127.0.0.1:{}", self.port + member)).collect()
     }
 }
 
 /// The lock on the data directory. The kernel releases it when the process exits, even after a crash.
 #[derive(Debug)]
-pub struct Lock {
+pub(crate) struct Lock {
     _file: File,
 }
 
 impl Layout {
     /// Opens the data directory, creating it if necessary.
-    pub fn create(root: &Path) -> Result<Self> {
+    pub(crate) fn create(root: &Path) -> Result<Self> {
         let failed = || format!("failed to create {}", root.display());
         fs::DirBuilder::new().recursive(true).mode(0o700).create(root).with_context(failed)?;
         Ok(Self { root: fs::canonicalize(root).with_context(failed)? })
     }
 
     /// Returns `$XDG_DATA_HOME/dragnet`, or else `~/.local/share/dragnet`.
-    pub fn default_root() -> Result<PathBuf> {
-        xdg_dir("XDG_DATA_HOME", ".local/share")
+    pub(crate) fn default_root() -> Result<PathBuf> {
+        dirs::data_dir()
     }
 
     /// Returns `$XDG_CACHE_HOME/dragnet/demo`, or else `~/.cache/dragnet/demo`.
-    pub fn demo_root() -> Result<PathBuf> {
-        Ok(cache_dir()?.join("demo"))
+    pub(crate) fn demo_root() -> Result<PathBuf> {
+        Ok(dirs::cache_dir()?.join("demo"))
     }
 
-    pub fn root(&self) -> &Path {
+    pub(crate) fn root(&self) -> &Path {
         &self.root
     }
 
-    pub fn objects(&self) -> PathBuf {
+    pub(crate) fn objects(&self) -> PathBuf {
         self.root.join("objects")
     }
 
-    pub fn storage_url(&self) -> Result<String> {
+    pub(crate) fn storage_url(&self) -> Result<String> {
         let url = Url::from_file_path(self.objects()).ok().context("the folder's path cannot be written as a URL")?;
         Ok(url.into())
     }
 
     /// Returns a member's directory. `member` counts from 1.
-    pub fn orchestrator(&self, member: u16) -> PathBuf {
+    pub(crate) fn orchestrator(&self, member: u16) -> PathBuf {
         self.root.join(format!("orchestrator-{member}"))
     }
 
     /// Returns a key-value server's directory. `server` counts from 1.
-    pub fn kv_server(&self, server: u16) -> PathBuf {
+    pub(crate) fn kv_server(&self, server: u16) -> PathBuf {
         self.root.join(super::kv::server_name(server))
     }
 
-    pub fn ruleset_cache(&self) -> PathBuf {
+    pub(crate) fn ruleset_cache(&self) -> PathBuf {
         self.root.join("worked-out")
     }
 
-    pub fn topology(&self) -> PathBuf {
+    pub(crate) fn topology(&self) -> PathBuf {
         self.root.join("topology.json")
     }
 
-    pub fn logs(&self) -> PathBuf {
+    pub(crate) fn logs(&self) -> PathBuf {
         self.root.join("logs")
     }
 
-    pub fn log(&self, process: &str) -> PathBuf {
+    pub(crate) fn log(&self, process: &str) -> PathBuf {
         self.logs().join(format!("{process}.log"))
     }
 
     /// Locks the directory. If another `up` holds the lock, fails with its process ID.
-    pub fn lock(&self) -> Result<Lock> {
+    pub(crate) fn lock(&self) -> Result<Lock> {
         let path = self.root.join("lock");
         let failed = || format!("failed to open {}", path.display());
         let mut file =
@@ -221,7 +226,7 @@ impl Layout {
     }
 
     /// Reads the stored settings. Returns `None` for a new directory.
-    pub fn settings(&self) -> Result<Option<Settings>> {
+    pub(crate) fn settings(&self) -> Result<Option<Settings>> {
         let path = self.settings_path();
         match fs::read(&path) {
             Ok(text) => {
@@ -234,7 +239,7 @@ impl Layout {
     }
 
     /// Writes the settings atomically.
-    pub fn save(&self, settings: &Settings) -> Result<()> {
+    pub(crate) fn save(&self, settings: &Settings) -> Result<()> {
         let path = self.settings_path();
         let failed = || format!("failed to write {}", path.display());
         let text = serde_json::to_string_pretty(settings).with_context(failed)?;
@@ -249,7 +254,7 @@ impl Layout {
     }
 
     /// Deletes everything except the lock file. The lock must be held.
-    pub fn clear(&self, _lock: &Lock) -> Result<()> {
+    pub(crate) fn clear(&self, _lock: &Lock) -> Result<()> {
         let failed = || format!("failed to empty {}", self.root.display());
         for entry in fs::read_dir(&self.root).with_context(failed)? {
             let entry = entry.with_context(failed)?;
@@ -262,17 +267,6 @@ impl Layout {
         }
         Ok(())
     }
-}
-
-/// Returns `$XDG_CACHE_HOME/dragnet`, or else `~/.cache/dragnet`.
-pub fn cache_dir() -> Result<PathBuf> {
-    xdg_dir("XDG_CACHE_HOME", ".cache")
-}
-
-fn xdg_dir(variable: &str, below_home: &str) -> Result<PathBuf> {
-    let base = std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
-    let base = base.or_else(|| Some(std::env::home_dir()?.join(below_home)));
-    Ok(base.context("no home folder is known; say where to keep the data with --dir")?.join("dragnet"))
 }
 
 #[cfg(test)]

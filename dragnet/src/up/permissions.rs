@@ -9,13 +9,13 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use auth::accounts::group_id;
+use cli::report::UsageError;
 use url::Url;
 
 use super::{
     kv::MAX_SERVERS,
     layout::{Layout, Settings},
 };
-use crate::report::UsageError;
 
 const OWNER_ONLY: u32 = 0o700;
 const OWNER_AND_GROUP: u32 = 0o750;

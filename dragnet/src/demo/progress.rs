@@ -3,12 +3,11 @@
 use std::{pin::pin, sync::mpsc::Receiver, time::Duration};
 
 use anyhow::{Result, bail};
+use cli::render::{HuntBars, Out, Progress, Speed, plural};
 use client::{Cluster, receipt::is_caught_up};
 use futures::StreamExt as _;
 use protocol::v1;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-
-use crate::render::{HuntBars, Out, Progress, Speed, plural};
 
 /// Interval between progress lines when the output is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(3);

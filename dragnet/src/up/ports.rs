@@ -37,7 +37,7 @@ pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout
 }
 
 /// Returns the first base port from `from` on at which `members` consecutive ports and all `offsets` are free.
-pub fn free_base(from: u16, members: u16, offsets: &[u16]) -> Option<u16> {
+pub(crate) fn free_base(from: u16, members: u16, offsets: &[u16]) -> Option<u16> {
     let span = offsets.iter().copied().max().unwrap_or(0).max(members);
     let bases = (from..u16::MAX - span).step_by(STEP.into());
     let ports = |base: u16| (0..members).chain(offsets.iter().copied()).map(move |offset| base + offset);

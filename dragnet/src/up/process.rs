@@ -13,14 +13,13 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow};
 use rustix::process::{Pid, Signal, kill_process};
+use service::parent_death;
 use telemetry::exit;
 use tokio::{
-    process::Child,
+    process::{Child, Command},
     sync::watch,
     time::{Instant, sleep, timeout},
 };
-
-use super::parent_death;
 
 /// Size above which a log is rotated when its process next starts.
 const MAX_LOG_BYTES: u64 = 16 << 20;
@@ -58,7 +57,7 @@ pub(super) enum DesiredState {
 }
 
 /// A callback that receives status lines about processes.
-pub type StatusCallback = Arc<dyn Fn(&str) + Send + Sync>;
+pub(crate) type StatusCallback = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Restart backoff: 1 s, doubling up to 30 s. Resets after a process has run for 60 s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -137,7 +136,7 @@ fn start(spec: &ProcessSpec) -> Result<Child> {
     let failed = || format!("failed to start {}", spec.name);
     let log = open_log(&spec.log).with_context(|| format!("failed to open {}", spec.log.display()))?;
     let err = log.try_clone().with_context(failed)?;
-    parent_death::command(spec.program, &spec.args)
+    Command::from(parent_death::command(spec.program, &spec.args))
         // Ctrl-C signals the whole process group. Only `up` should receive it, so that it can stop its children in
         // order.
         .process_group(0)

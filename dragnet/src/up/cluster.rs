@@ -28,20 +28,20 @@ const ORCHESTRATOR_GRACE_PERIOD: Duration = Duration::from_secs(15);
 /// Shutdown grace period for a key-value server, which finishes its requests within 10 s.
 const KV_SERVER_GRACE_PERIOD: Duration = Duration::from_secs(15);
 /// The display name of the only worker.
-pub const WORKER_NAME: &str = "local";
+pub(crate) const WORKER_NAME: &str = "local";
 const WORKER_PROCESS: &str = "scan-worker";
 
 /// The configuration of a local cluster.
 #[derive(Debug)]
-pub struct ClusterConfig {
-    pub layout: Layout,
-    pub settings: Settings,
-    pub scanners: usize,
-    pub kv: KvConfig,
+pub(crate) struct ClusterConfig {
+    pub(crate) layout: Layout,
+    pub(crate) settings: Settings,
+    pub(crate) scanners: usize,
+    pub(crate) kv: KvConfig,
 }
 
 /// The running processes of a local cluster.
-pub struct LocalCluster {
+pub(crate) struct LocalCluster {
     config: ClusterConfig,
     on_status: StatusCallback,
     /// Control handles by process name.
@@ -57,23 +57,23 @@ struct ProcessHandle {
 }
 
 impl LocalCluster {
-    pub fn new(config: ClusterConfig, on_status: StatusCallback) -> Self {
+    pub(crate) fn new(config: ClusterConfig, on_status: StatusCallback) -> Self {
         Self { config, on_status, handles: BTreeMap::new(), tasks: Mutex::default() }
     }
 
-    pub fn config(&self) -> &ClusterConfig {
+    pub(crate) fn config(&self) -> &ClusterConfig {
         &self.config
     }
 
     /// Sets the datasets to serve. Must be called before `start`.
-    pub fn set_datasets(&mut self, settings: Settings, kv: KvConfig) {
+    pub(crate) fn set_datasets(&mut self, settings: Settings, kv: KvConfig) {
         (self.config.settings, self.config.kv) = (settings, kv);
     }
 
     /// Starts all processes, and returns once a leader is elected and the worker is connected.
     ///
     /// After an error or cancellation, started processes keep running until [`LocalCluster::stop`] is called.
-    pub async fn start(&mut self) -> Result<()> {
+    pub(crate) async fn start(&mut self) -> Result<()> {
         let members = self.config.settings.orchestrators;
         let is_restart = self.config.settings.bootstrapped;
         if is_restart {
@@ -118,7 +118,7 @@ impl LocalCluster {
     }
 
     /// Waits until a process fails permanently, and returns the error.
-    pub async fn failed(&self) -> anyhow::Error {
+    pub(crate) async fn failed(&self) -> anyhow::Error {
         let mut tasks = self.tasks.lock().await;
         while let Some(ended) = tasks.join_next().await {
             match ended {
@@ -132,7 +132,7 @@ impl LocalCluster {
 
     /// Stops the worker, the key-value servers, the followers and then the leader. This order causes the least
     /// disruption.
-    pub async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         self.terminate(&[WORKER_PROCESS.to_owned()], DesiredState::Stop).await;
         let servers: Vec<_> = (1..=self.config.kv.servers()).map(kv::server_name).collect();
         self.terminate(&servers, DesiredState::Stop).await;
@@ -144,7 +144,7 @@ impl LocalCluster {
     }
 
     /// Kills all remaining processes immediately.
-    pub async fn kill(&self) {
+    pub(crate) async fn kill(&self) {
         let names: Vec<_> = self.handles.keys().cloned().collect();
         self.terminate(&names, DesiredState::Kill).await;
     }
@@ -162,7 +162,7 @@ impl LocalCluster {
     }
 
     /// Returns the leader's member number, counting from 1.
-    pub async fn leader(&self) -> Option<u16> {
+    pub(crate) async fn leader(&self) -> Option<u16> {
         let addresses = self.config.settings.addresses();
         let status = leader_status(&addresses).await?;
         let index = addresses.iter().position(|address| *address == status.leader_address)?;
@@ -170,7 +170,7 @@ impl LocalCluster {
     }
 
     /// Returns the IDs of the running processes by name.
-    pub fn pids(&self) -> BTreeMap<String, u32> {
+    pub(crate) fn pids(&self) -> BTreeMap<String, u32> {
         let running = self.handles.iter().filter_map(|(name, handle)| Some((name.clone(), (*handle.pid.borrow())?)));
         running.collect()
     }
@@ -178,7 +178,7 @@ impl LocalCluster {
     /// Kills a member with SIGKILL and suspends its restart until [`LocalCluster::restart_member`]. Returns the process ID.
     ///
     /// The restart is suspended because a leader that is back within 1 s may keep its leadership.
-    pub fn kill_member(&self, member: u16) -> Result<u32> {
+    pub(crate) fn kill_member(&self, member: u16) -> Result<u32> {
         let name = orchestrator_name(member);
         let handle = self.handles.get(&name).with_context(|| format!("{name} was never started"))?;
         let pid = (*handle.pid.borrow()).with_context(|| format!("{name} is not running"))?;
@@ -189,7 +189,7 @@ impl LocalCluster {
     }
 
     /// Restarts a member that `strike` killed.
-    pub fn restart_member(&self, member: u16) {
+    pub(crate) fn restart_member(&self, member: u16) {
         if let Some(handle) = self.handles.get(&orchestrator_name(member)) {
             // Do not override a stop that was requested in the meantime.
             handle.desired.send_if_modified(|state| {
@@ -281,7 +281,7 @@ enum StartMode {
     Join,
 }
 
-pub fn orchestrator_name(member: u16) -> String {
+pub(crate) fn orchestrator_name(member: u16) -> String {
     format!("orchestrator-{member}")
 }
 
@@ -339,7 +339,7 @@ async fn wait_worker(addresses: Vec<String>) {
 }
 
 /// Returns the leader's status, or `None` if there is no leader.
-pub async fn leader_status(addresses: &[String]) -> Option<v1::StatusResponse> {
+pub(crate) async fn leader_status(addresses: &[String]) -> Option<v1::StatusResponse> {
     let responses = futures::future::join_all(addresses.iter().map(|address| member_status(address))).await;
     newest_leader(responses.iter().flatten()).cloned()
 }
@@ -351,7 +351,7 @@ fn newest_leader<'a>(responses: impl Iterator<Item = &'a v1::StatusResponse>) ->
 }
 
 /// Waits until a member other than `killed` is the leader. Returns its number, counting from 1, and the elapsed time.
-pub async fn wait_other_leader(addresses: &[String], killed: u16, timeout: Duration) -> Result<(u16, Duration)> {
+pub(crate) async fn wait_other_leader(addresses: &[String], killed: u16, timeout: Duration) -> Result<(u16, Duration)> {
     let started = Instant::now();
     let others: Vec<_> =
         (1_u16..).zip(addresses).filter(|(member, _)| *member != killed).map(|(_, address)| address.clone()).collect();
@@ -367,6 +367,6 @@ pub async fn wait_other_leader(addresses: &[String], killed: u16, timeout: Durat
 }
 
 /// Returns a local member's status. Needs no certificate, because local clusters authenticate by Unix user.
-pub async fn member_status(address: &str) -> Result<v1::StatusResponse> {
+pub(crate) async fn member_status(address: &str) -> Result<v1::StatusResponse> {
     Ok(client::member_status(&Dialer::default(), address).await?)
 }

@@ -6,8 +6,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-
-use crate::{
+use cli::{
     examples::{self, masked, unmasked},
     report::UsageError,
 };

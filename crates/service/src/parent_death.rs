@@ -1,18 +1,17 @@
-//! Uses the parent-death signal to ensure that child processes never outlive `up`.
+//! Uses the parent-death signal to ensure that child processes never outlive this process.
 //!
 //! A process can request a signal on its parent's death, and the setting survives `exec`. A parent cannot set it for a
 //! child without unsafe code. Each child therefore starts as this executable under a special `argv[0]`, sets the signal
-//! itself, and then executes the real program with the same process ID.
+//! itself, and then executes the real program with the same process ID. `main` must call [`exec_if_child`] first.
 
 use std::{
     ffi::OsString,
+    io::{Write as _, stderr},
     os::unix::process::CommandExt as _,
     process::{Command, ExitCode},
 };
 
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
-
-use crate::render::eprint_line;
 
 /// The `argv[0]` of a child that will execute a program of this multi-call binary.
 const NAME: &str = "dragnet-child";
@@ -28,8 +27,8 @@ const EXECUTABLE: &str = "/proc/self/exe";
 /// drain.
 ///
 /// Spawn it from a thread that lives as long as the process, because the kernel tracks the parent thread.
-pub fn command(program: &str, args: &[OsString]) -> tokio::process::Command {
-    let mut command = tokio::process::Command::new(EXECUTABLE);
+pub fn command(program: &str, args: &[OsString]) -> Command {
+    let mut command = Command::new(EXECUTABLE);
     let parent_pid = std::process::id().to_string();
     command.arg0(NAME).arg(parent_pid).arg(program).args(args);
     command
@@ -55,19 +54,19 @@ pub fn exec_if_child() -> Option<ExitCode> {
     };
     let parent = args.next()?.to_str()?.parse().ok().and_then(Pid::from_raw)?;
     let program = args.next()?;
-    let failed = |what: &str, error: &dyn std::fmt::Display| {
-        eprint_line(format!("{what} {}: {error}", program.display()));
+    let failed = |problem: &str, error: &dyn std::fmt::Display| {
+        let _ = writeln!(stderr(), "{problem} {program:?}: {error}");
         Some(ExitCode::from(NOT_STARTED))
     };
     let (executable, signal) =
         if is_external { (program.clone(), Signal::KILL) } else { (EXECUTABLE.into(), Signal::TERM) };
     if let Err(error) = set_parent_process_death_signal(Some(signal)) {
-        return failed("could not tie to its parent", &error);
+        return failed("failed to set the parent-death signal for", &error);
     }
     // The parent may have exited before the signal was set.
     if getppid() != Some(parent) {
-        return failed("not started", &"its parent has ended");
+        return failed("failed to start", &"its parent has exited");
     }
     let error = Command::new(executable).arg0(&program).args(args).exec();
-    failed("could not start", &error)
+    failed("failed to start", &error)
 }

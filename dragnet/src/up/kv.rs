@@ -9,15 +9,15 @@
 use std::{ffi::OsString, fs, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use cli::report::UsageError;
 use client::storage::missing_dir;
 use dataset::Repository;
 use serde_json::json;
 use types::Name;
 
 use super::layout::{Layout, Settings};
-use crate::report::UsageError;
 
-pub const MAX_SERVERS: u16 = 8;
+pub(crate) const MAX_SERVERS: u16 = 8;
 /// Offset of the first client port from the first orchestrator's port. The next two constants are also offsets.
 const CLIENT_PORT_OFFSET: u16 = 20;
 const ADMIN_PORT_OFFSET: u16 = 40;
@@ -26,28 +26,28 @@ const METRICS_PORT_OFFSET: u16 = 10;
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns the ports that `servers` servers and the worker need, as offsets from the first orchestrator's port.
-pub fn port_offsets(servers: u16) -> Vec<u16> {
+pub(crate) fn port_offsets(servers: u16) -> Vec<u16> {
     let servers = (0..servers).flat_map(|server| [CLIENT_PORT_OFFSET + server, ADMIN_PORT_OFFSET + server]);
     servers.chain([METRICS_PORT_OFFSET]).collect()
 }
 
 /// A locally served dataset.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LocalDataset {
-    pub url: String,
-    pub name: Name,
+pub(crate) struct LocalDataset {
+    pub(crate) url: String,
+    pub(crate) name: Name,
     /// The prefix that clients prepend to keys.
-    pub prefix: String,
-    pub database: u32,
+    pub(crate) prefix: String,
+    pub(crate) database: u32,
 }
 
 /// The datasets of a local cluster and the servers that hold them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct KvConfig {
-    pub datasets: Vec<LocalDataset>,
+pub(crate) struct KvConfig {
+    pub(crate) datasets: Vec<LocalDataset>,
     /// Externally served datasets, as values of the worker's `--kv` flag.
-    pub external: Vec<String>,
-    pub servers: u16,
+    pub(crate) external: Vec<String>,
+    pub(crate) servers: u16,
     /// True if each server holds only the shard for its own hash slots. Every version must then have one shard per
     /// server.
     own_shards: bool,
@@ -56,7 +56,7 @@ pub struct KvConfig {
 
 impl KvConfig {
     /// Reads the name and key prefix of each dataset in `settings`, and assigns database numbers.
-    pub async fn from_settings(settings: &Settings) -> Result<Self> {
+    pub(crate) async fn from_settings(settings: &Settings) -> Result<Self> {
         let mut datasets: Vec<LocalDataset> = Vec::new();
         for url in &settings.datasets {
             let dataset = resolve(url).await.with_context(|| {
@@ -72,28 +72,28 @@ impl KvConfig {
 
     /// Makes each server fetch only the shard for its own hash slots. Every version must have one shard per server.
     #[must_use]
-    pub fn with_own_shards(self) -> Self {
+    pub(crate) fn with_own_shards(self) -> Self {
         Self { own_shards: true, ..self }
     }
 
     /// Returns the number of servers to run, which is 0 without datasets.
-    pub fn servers(&self) -> u16 {
+    pub(crate) fn servers(&self) -> u16 {
         if self.datasets.is_empty() { 0 } else { self.servers }
     }
 
     /// Returns all required ports other than the orchestrators'.
-    pub fn ports(&self) -> Vec<u16> {
+    pub(crate) fn ports(&self) -> Vec<u16> {
         let servers = (0..self.servers()).flat_map(|server| [self.client_port(server), self.admin_port(server)]);
         servers.chain(self.metrics_port()).collect()
     }
 
     /// Returns the worker's metrics port, which is opened only if datasets are configured.
-    pub fn metrics_port(&self) -> Option<u16> {
+    pub(crate) fn metrics_port(&self) -> Option<u16> {
         (!self.datasets.is_empty() || !self.external.is_empty()).then_some(self.port + METRICS_PORT_OFFSET)
     }
 
     /// Returns the address of each server's HTTP admin endpoint.
-    pub fn admin_addresses(&self) -> Vec<String> {
+    pub(crate) fn admin_addresses(&self) -> Vec<String> {
         (0..self.servers()).map(|server| address(self.admin_port(server))).collect()
     }
 
@@ -165,7 +165,7 @@ impl KvConfig {
     }
 }
 
-pub fn server_name(server: u16) -> String {
+pub(crate) fn server_name(server: u16) -> String {
     format!("kv-server-{server}")
 }
 

@@ -1,8 +1,9 @@
 //! Checks that every example command in the documentation and in `--help` parses.
 
-use clap::{CommandFactory as _, Parser as _};
-use cli::args::Args;
+use clap::Parser as _;
 use testcluster::{Checkout, commands, documented_commands};
+
+use crate::command_line::{BUNDLE, command_line};
 
 /// Replaces placeholders with valid values.
 fn fill_placeholders(word: &str) -> String {
@@ -19,7 +20,7 @@ fn parse_error(words: &[String]) -> Option<String> {
         Some("kv-server") => kv_server::config::Args::try_parse_from(words_of(1)).err(),
         Some("orchestrator") => orchestrator::config::Args::try_parse_from(words_of(1)).err(),
         Some("scan-worker") => scan_worker::config::Args::try_parse_from(words_of(1)).err(),
-        _ => Args::try_parse_from(words_of(0)).err(),
+        _ => command_line().try_get_matches_from(words_of(0)).err(),
     };
     rejected.filter(clap::Error::use_stderr).map(|error| format!("{}\n{error}", words.join(" ")))
 }
@@ -57,7 +58,7 @@ fn help_examples_parse() {
         command.get_subcommands().for_each(|sub| examples(sub, into));
     }
     let mut all = Vec::new();
-    examples(&Args::command(), &mut all);
+    examples(&command_line(), &mut all);
     let rejected: Vec<String> = all.iter().filter_map(|words| parse_error(words)).collect();
     assert!(rejected.is_empty(), "{}", rejected.join("\n"));
     assert!(all.len() > 40, "only {} examples", all.len());
@@ -76,12 +77,7 @@ fn invalid_commands_are_detected() {
 /// A duplicate makes debug builds panic at startup, and tests are built without debug assertions.
 #[test]
 fn argument_group_names_are_unique() {
-    let mut commands = vec![
-        Args::command(),
-        kv_server::config::Args::command(),
-        orchestrator::config::Args::command(),
-        scan_worker::config::Args::command(),
-    ];
+    let mut commands = BUNDLE.all_command_lines();
     while let Some(command) = commands.pop() {
         let mut groups: Vec<_> = command.get_groups().map(|group| group.get_id().as_str()).collect();
         groups.sort_unstable();

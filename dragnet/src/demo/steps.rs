@@ -8,6 +8,10 @@ use std::{
 
 use ::dataset::VersionId;
 use anyhow::{Context as _, Result, bail};
+use cli::{
+    commands::{corpus, rules},
+    render::{self, Out, Progress, bytes, count, elapsed, plural, rate},
+};
 use client::{
     Cluster,
     findings::{Filter, Glob},
@@ -29,11 +33,7 @@ use super::{
     results::{self, FindingsSummary},
     sweep,
 };
-use crate::{
-    commands::{corpus, rules},
-    render::{self, Out, Progress, bytes, count, elapsed, plural, rate},
-    up::{cluster::LocalCluster, kv::KvConfig, layout::Layout},
-};
+use crate::up::{cluster::LocalCluster, kv::KvConfig, layout::Layout};
 
 const STEPS: usize = 9;
 const INCOMING: &str = "incoming";

@@ -9,8 +9,7 @@ use std::{
 };
 
 use anyhow::Result;
-
-use crate::report::UsageError;
+use cli::report::UsageError;
 
 /// Target size. Selection stops once both this and `TARGET_FILES` are reached.
 const TARGET_BYTES: u64 = 3 << 29;

@@ -4,14 +4,13 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use ::findings::{Finding, LookupResult};
 use anyhow::{Result, bail};
+use cli::render::{self, Align, Out, Table, count, elapsed, plural};
 use client::{
     Cluster,
     findings::{self, Filter, ObjectReader},
     receipt::Receipt,
 };
 use protocol::v1;
-
-use crate::render::{self, Align, Out, Table, count, elapsed, plural};
 
 /// Maximum number of files shown per rule.
 const FILES_SHOWN: usize = 2;

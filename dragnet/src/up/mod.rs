@@ -8,10 +8,9 @@
 //! Each component is a separate process, as in a real cluster, so the others keep running if one is killed. State
 //! persists across restarts.
 
-pub mod cluster;
-pub mod kv;
-pub mod layout;
-pub mod parent_death;
+pub(crate) mod cluster;
+pub(crate) mod kv;
+pub(crate) mod layout;
 mod permissions;
 mod ports;
 mod process;
@@ -23,28 +22,24 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use futures::future::select_all;
-use nix::sys::signal::Signal;
-use tokio::signal::unix::{self, SignalKind, signal};
+use cli::{
+    args::DEFAULT_CLUSTER,
+    parse,
+    render::{Out, eprint_line, plural},
+    report::UsageError,
+    signals::StopSignals,
+};
 
-pub use ports::free_base;
-pub use process::StatusCallback;
+pub(crate) use ports::free_base;
+pub(crate) use process::StatusCallback;
 
 use self::{
     cluster::{ClusterConfig, LocalCluster},
     kv::KvConfig,
     layout::{Layout, MEMBER_COUNTS, Settings},
 };
-use crate::{
-    parse,
-    render::{Out, eprint_line, plural},
-    report::UsageError,
-    signals::is_ignored,
-};
 
-pub const DEFAULT_PORT: u16 = 7601;
-/// The default addresses of `up`, which other commands also use by default.
-pub const DEFAULT_CLUSTER: &str = "127.0.0.1:7601,127.0.0.1:7602,127.0.0.1:7603";
+pub(crate) const DEFAULT_PORT: u16 = 7601;
 /// Maximum time for which the children of a killed `up` keep draining.
 const ORPHAN_DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -63,48 +58,48 @@ Examples:
   dragnet up --group analysts                 members of that group may use it, too
   dragnet up --dataset file:///srv/packages   files can be looked up in a dataset, which is served here
   dragnet up --kv packages=redis://kv:6379    ... or elsewhere, by anything that speaks the Redis protocol")]
-pub struct Args {
+pub(crate) struct Args {
     /// Data directory [default: ~/.local/share/dragnet]
     #[arg(long, value_name = "DIR")]
-    pub dir: Option<PathBuf>,
+    pub(crate) dir: Option<PathBuf>,
     /// Number of orchestrators, 1 or 3; with 3 the cluster tolerates one failure [default: 3]
     #[arg(long, value_name = "N", value_parser = parse_member_count)]
-    pub orchestrators: Option<u16>,
+    pub(crate) orchestrators: Option<u16>,
     /// Number of files to scan in parallel [default: one per core]
     #[arg(long, value_name = "N", value_parser = parse::scanners)]
-    pub scanners: Option<std::num::NonZeroUsize>,
+    pub(crate) scanners: Option<std::num::NonZeroUsize>,
     /// Port of the first orchestrator; the others use the following ports [default: 7601]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..65_000))]
-    pub port: Option<u16>,
+    pub(crate) port: Option<u16>,
     /// Dataset to serve locally for use by corpora: file:///FOLDER or s3://BUCKET/PREFIX. May be repeated. Remembered
     /// across restarts until others are given
     #[arg(long = "dataset", value_name = "URL")]
-    pub datasets: Vec<String>,
+    pub(crate) datasets: Vec<String>,
     /// Number of key-value servers across which the datasets are sharded [default: 1]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(kv::MAX_SERVERS)))]
-    pub kv_servers: Option<u16>,
+    pub(crate) kv_servers: Option<u16>,
     /// Dataset on an external Redis-compatible server. May be repeated. Remembered like --dataset
     #[arg(long, value_name = "NAME=redis://HOST:PORT[,..][/DB][?prefix=P&cluster=true]", value_parser = parse_kv_source)]
-    pub kv: Vec<String>,
+    pub(crate) kv: Vec<String>,
     /// Clear the remembered datasets
     #[arg(long, conflicts_with_all = ["datasets", "kv"])]
-    pub no_datasets: bool,
+    pub(crate) no_datasets: bool,
     /// Also allow members of this Unix group to use the cluster. Remembered across restarts
     #[arg(long, value_name = "GROUP")]
-    pub group: Option<String>,
+    pub(crate) group: Option<String>,
     /// Revoke the access granted with --group
     #[arg(long, conflicts_with = "group")]
-    pub no_group: bool,
+    pub(crate) no_group: bool,
     /// Run a guided demo that scans this machine's programs, changes rules, kills the leader, and exits
     #[arg(long)]
-    pub demo: bool,
+    pub(crate) demo: bool,
     /// Directory of rules and samples for the demo, laid out like `examples` in the source tree [default: the bundled
     /// examples]
     #[arg(long, value_name = "DIR", requires = "demo")]
-    pub examples: Option<PathBuf>,
+    pub(crate) examples: Option<PathBuf>,
     /// Directory for the demo to scan. May be repeated [default: a selection of this machine's program directories]
     #[arg(long = "place", value_name = "DIR", requires = "demo")]
-    pub places: Vec<PathBuf>,
+    pub(crate) places: Vec<PathBuf>,
 }
 
 fn parse_member_count(text: &str) -> Result<u16, String> {
@@ -117,11 +112,11 @@ fn parse_kv_source(text: &str) -> Result<String, enrichment::SourceError> {
     text.parse::<enrichment::Source>().map(|_| text.to_owned())
 }
 
-pub fn scanner_count(given: Option<std::num::NonZeroUsize>) -> usize {
+pub(crate) fn scanner_count(given: Option<std::num::NonZeroUsize>) -> usize {
     given.or_else(|| std::thread::available_parallelism().ok()).map_or(1, std::num::NonZeroUsize::get)
 }
 
-pub async fn run(args: Args, out: &mut Out) -> Result<()> {
+pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let Args {
         dir,
         orchestrators,
@@ -169,7 +164,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<()> {
 }
 
 /// Runs preflight checks and creates the directories.
-pub async fn prepare(layout: &Layout, settings: &Settings, kv: &KvConfig) -> Result<()> {
+pub(crate) async fn prepare(layout: &Layout, settings: &Settings, kv: &KvConfig) -> Result<()> {
     layout.storage_url()?;
     let timeout = if settings.bootstrapped { ORPHAN_DRAIN_TIMEOUT } else { Duration::ZERO };
     ports::check_free(settings.port, settings.orchestrators, &kv.ports(), timeout, settings.bootstrapped)
@@ -188,7 +183,7 @@ async fn serve(cluster: &LocalCluster, stop: &mut StopSignals, out: &mut Out) ->
 }
 
 /// Stops the processes in order. A second signal kills them immediately.
-pub async fn shut_down(cluster: &LocalCluster, stop: &mut StopSignals) {
+pub(crate) async fn shut_down(cluster: &LocalCluster, stop: &mut StopSignals) {
     print_status("stopping the worker, then the servers; Ctrl-C again kills");
     let killed = tokio::select! {
         () = cluster.stop() => false,
@@ -238,7 +233,7 @@ fn dataset_names(kv: &KvConfig) -> Vec<String> {
 }
 
 /// Returns suggested commands, preceded by an `export` line if the addresses are not the default.
-pub fn hints(addresses: &[String]) -> Vec<String> {
+pub(crate) fn hints(addresses: &[String]) -> Vec<String> {
     let mut hints = Vec::new();
     // A prefix of the 3 default addresses also works, since trying an unused one costs nothing.
     if !DEFAULT_CLUSTER.starts_with(&addresses.join(",")) {
@@ -259,27 +254,8 @@ pub fn hints(addresses: &[String]) -> Vec<String> {
     hints
 }
 
-/// A listener for SIGINT, SIGTERM and SIGHUP. SIGHUP is left alone if it is ignored, as under `nohup`.
-pub struct StopSignals {
-    signals: Vec<unix::Signal>,
-}
-
-impl StopSignals {
-    pub fn listen() -> Result<Self> {
-        let hangup = (!is_ignored(Signal::SIGHUP)).then(SignalKind::hangup);
-        let kinds = [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup);
-        let signals: std::io::Result<_> = kinds.map(signal).collect();
-        Ok(Self { signals: signals.context("failed to listen for signals")? })
-    }
-
-    /// Waits for the next signal.
-    pub async fn recv(&mut self) {
-        select_all(self.signals.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
-    }
-}
-
 /// Returns whether a directory already contains a cluster.
-pub fn contains_cluster(root: &Path) -> bool {
+pub(crate) fn contains_cluster(root: &Path) -> bool {
     root.join("up.json").exists()
 }
 

@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use cli::render::{Out, elapsed};
 use protocol::v1;
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    render::{Out, elapsed},
-    up::cluster::{LocalCluster, member_status, orchestrator_name, wait_other_leader},
-};
+use crate::up::cluster::{LocalCluster, member_status, orchestrator_name, wait_other_leader};
 
 /// Timeout for electing a new leader, which normally takes 1 to 2 s.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,0 +1,57 @@
+//! Assembles the command line from the CLI's subcommands and `up`, which only this binary can run.
+
+use anyhow::Result;
+use clap::{ArgMatches, Args as _, CommandFactory as _, FromArgMatches as _};
+use cli::{program::Bundle, render::Out};
+use futures::future::LocalBoxFuture;
+
+use crate::{demo, up};
+
+pub(crate) const BUNDLE: Bundle = Bundle { command_line, programs, run_subcommand: run_up };
+
+/// The position of `up` in the help. It ties with `scan`, and clap breaks ties by name.
+const UP_DISPLAY_ORDER: usize = 2;
+
+pub(crate) fn command_line() -> clap::Command {
+    let up = clap::Command::new("up").about("Run a local cluster in the foreground").display_order(UP_DISPLAY_ORDER);
+    cli::args::Args::command().subcommand(up::Args::augment_args(up))
+}
+
+fn programs() -> Vec<clap::Command> {
+    vec![
+        kv_server::config::Args::command(),
+        orchestrator::config::Args::command(),
+        scan_worker::config::Args::command(),
+    ]
+}
+
+fn run_up<'a>(matches: &'a ArgMatches, out: &'a mut Out) -> LocalBoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let args = up::Args::from_arg_matches(matches)?;
+        // The futures are large, and only one of them runs.
+        if args.demo { Box::pin(demo::run(args, out)).await } else { Box::pin(up::run(args, out)).await }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn command_line_is_consistent() {
+        command_line().debug_assert();
+    }
+
+    #[test]
+    fn help_lists_up_after_scan() {
+        let help = command_line().render_help().to_string();
+        let position = |name: &str| help.find(&format!("\n  {name} ")).unwrap();
+        assert!(position("scan") < position("up") && position("up") < position("corpus"), "{help}");
+    }
+
+    #[test]
+    fn global_flags_may_follow_up() {
+        let matches = command_line().try_get_matches_from(["dragnet", "up", "--json"]).unwrap();
+        assert!(cli::args::Global::from_arg_matches(&matches).unwrap().json);
+    }
+}

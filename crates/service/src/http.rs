@@ -9,24 +9,19 @@ use axum::{Router, http::StatusCode, response::IntoResponse as _};
 use hyper::{
     Request,
     body::Incoming,
-    server::conn::http1,
     service::{Service as _, service_fn},
 };
-use hyper_util::{
-    rt::{TokioIo, TokioTimer},
-    service::TowerToHyperService,
-};
+use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
-    task::{JoinSet, yield_now},
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
+use tracing::debug;
 
 use crate::{
-    ConnectionLimiter, ConnectionPermit,
+    ConnectionPermit, accept,
     metrics_auth::{Connection, MetricsAuth, Transport},
 };
 
@@ -40,91 +35,56 @@ const MAX_CONNECTIONS: usize = 64;
 /// request.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(15);
 
-const MAX_HEADER_BYTES: usize = 16 << 10;
-
-/// Delay after a failed `accept`, which usually means that file descriptors ran out. Prevents a busy loop.
-const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(100);
-
 /// Serves HTTP until `stop` is cancelled. Errors on individual connections are logged at `debug` and are not fatal.
 pub async fn serve(listener: TcpListener, router: Router, metrics_auth: MetricsAuth, stop: CancellationToken) {
-    let mut connections = JoinSet::new();
-    let mut limiter = ConnectionLimiter::new(MAX_CONNECTIONS);
-    loop {
-        let accepted = tokio::select! {
-            () = stop.cancelled() => break,
-            Some(_) = connections.join_next() => continue,
-            accepted = listener.accept() => accepted,
-        };
-        match accepted {
-            Ok((stream, _)) => {
-                connections.spawn(connection(stream, router.clone(), metrics_auth.clone(), limiter.admit()));
-                // Let the new connection read a request that has already arrived, before the next one can evict it.
-                yield_now().await;
-            }
-            Err(error) => pause(&error).await,
-        }
-    }
-    connections.shutdown().await;
+    let handle = move |stream, permit| handle_connection(stream, router.clone(), metrics_auth.clone(), permit);
+    accept::run(listener, MAX_CONNECTIONS, stop, handle).await;
 }
 
 /// Logs a failed `accept` and sleeps briefly.
 pub async fn pause(error: &io::Error) {
-    warn!(%error, "failed to accept a connection");
-    tokio::time::sleep(PAUSE_AFTER_ERROR).await;
+    accept::back_off(error).await;
 }
 
-async fn connection(stream: TcpStream, router: Router, metrics_auth: MetricsAuth, permit: ConnectionPermit) {
-    let leave = permit.evicted();
-    let serving = async {
-        let opening = async {
-            let rejection = metrics_auth.account_rejection(&stream).await?;
-            io::Result::Ok((metrics_auth.open(stream).await?, rejection))
-        };
-        let Ok(opened) = timeout(HEADER_TIMEOUT, opening).await else {
-            return debug!("a connection said nothing");
-        };
-        match opened {
-            Ok((opened, rejection)) => {
-                let transport = opened.transport();
-                match opened {
-                    Connection::Plaintext(stream) => {
-                        serve_requests(stream, transport, rejection, router, metrics_auth, permit).await
-                    }
-                    Connection::Tls(stream) => {
-                        serve_requests(stream, transport, rejection, router, metrics_auth, permit).await
-                    }
-                }
-            }
-            Err(error) => debug!(%error, "a connection was not opened"),
-        }
+async fn handle_connection(stream: TcpStream, router: Router, metrics_auth: MetricsAuth, permit: ConnectionPermit) {
+    let setup = async {
+        let rejection = metrics_auth.account_rejection(&stream).await?;
+        io::Result::Ok((metrics_auth.open(stream).await?, rejection))
     };
-    tokio::select! {
-        () = serving => {}
-        () = leave => debug!("a connection made room for another one"),
+    let (connection, rejection) = match timeout(HEADER_TIMEOUT, setup).await {
+        Ok(Ok(opened)) => opened,
+        Ok(Err(error)) => return debug!(%error, "connection setup failed"),
+        Err(_) => return debug!("connection setup timed out"),
+    };
+    let transport = connection.transport();
+    match connection {
+        Connection::Plaintext(stream) => {
+            serve_requests(stream, transport, rejection, router, metrics_auth, permit).await
+        }
+        Connection::Tls(stream) => serve_requests(stream, transport, rejection, router, metrics_auth, permit).await,
     }
 }
 
 async fn serve_requests(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     transport: Transport,
-    rejection: Option<String>,
+    account_rejection: Option<String>,
     router: Router,
     metrics_auth: MetricsAuth,
     permit: ConnectionPermit,
 ) {
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(MAX_HEADER_BYTES);
+    let http = accept::http1_builder(HEADER_TIMEOUT);
     let router = TowerToHyperService::new(router);
     let service = service_fn(move |request: Request<Incoming>| {
         let path = request.uri().path();
-        let refusal = match rejection.as_ref().filter(|_| !matches!(path, "/healthz" | "/readyz")) {
+        let rejection = match account_rejection.as_ref().filter(|_| !matches!(path, "/healthz" | "/readyz")) {
             Some(reason) => Some((StatusCode::FORBIDDEN, format!("{reason}\n")).into_response()),
             None => metrics_auth.rejection(path, request.headers(), transport),
         };
         let (response, busy) = (router.call(request), permit.start_request());
         async move {
-            let response = match refusal {
-                Some(refusal) => Ok(refusal),
+            let response = match rejection {
+                Some(rejection) => Ok(rejection),
                 None => response.await,
             };
             drop(busy);
@@ -132,7 +92,7 @@ async fn serve_requests(
         }
     });
     if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
-        debug!(%error, "a connection ended");
+        debug!(%error, "HTTP connection failed");
     }
 }
 
@@ -146,6 +106,7 @@ mod tests {
     use tokio::{
         io::{AsyncReadExt as _, AsyncWriteExt as _},
         sync::Notify,
+        task::JoinSet,
     };
     use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
 
@@ -280,6 +241,10 @@ mod tests {
         );
         assert_eq!(tls_status(None, "/healthz").await, "200");
         assert_eq!(tls_status(Some("scraper"), "/metrics").await, "200");
-        assert_eq!(tls_status(Some("stranger"), "/metrics").await, "", "of another authority");
+        assert_eq!(
+            tls_status(Some("stranger"), "/metrics").await,
+            "",
+            "a certificate from another CA should be rejected"
+        );
     }
 }

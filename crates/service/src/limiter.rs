@@ -73,7 +73,7 @@ const MIN_PURGE_THRESHOLD: usize = 64;
 pub struct ConnectionLimiter {
     max_connections: usize,
     connections: Vec<Weak<Inner>>,
-    /// Length of `all` at which closed connections are next purged.
+    /// Length of `connections` at which closed connections are next purged.
     purge_threshold: usize,
 }
 

@@ -42,11 +42,11 @@ pub struct Args {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("failed to read the token for metrics in {path}")]
+    #[error("failed to read the metrics token from {path}")]
     Token { path: PathBuf, source: io::Error },
-    #[error("the token for metrics in {path} has less than {MIN_TOKEN_LEN} characters")]
+    #[error("the metrics token in {path} must have at least {MIN_TOKEN_LEN} characters")]
     ShortToken { path: PathBuf },
-    #[error("metrics cannot be told over TLS")]
+    #[error("failed to load the TLS certificate for metrics")]
     Certificate(#[from] credentials::Error),
 }
 
@@ -142,13 +142,13 @@ impl MetricsAuth {
             return None;
         }
         if tls.is_some() && transport == Transport::Plaintext {
-            return Some((StatusCode::FORBIDDEN, "metrics are told over TLS only: https\n").into_response());
+            return Some((StatusCode::FORBIDDEN, "metrics require TLS; use https\n").into_response());
         }
         let wants_certificate = tls.as_ref().is_some_and(|tls| tls.current().files.requests_client_certificate());
         let message = match token {
             Some(token) if has_token(headers, &token.current()) => return None,
-            Some(_) => "show the token for metrics as 'Authorization: Bearer <token>'\n",
-            None if wants_certificate => "show a certificate for metrics\n",
+            Some(_) => "metrics require a token; send 'Authorization: Bearer <token>'\n",
+            None if wants_certificate => "metrics require a client certificate\n",
             None => return None,
         };
         Some((StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, "Bearer")], message).into_response())
@@ -192,7 +192,7 @@ impl<T: Clone> Reloading<T> {
             state.1 = Instant::now();
             match (self.read)(&self.path, Some(&state.0)) {
                 Ok(next) => state.0 = next,
-                Err(error) => tracing::warn!(%error, "who may read metrics stays as it was"),
+                Err(error) => tracing::warn!(%error, "failed to reload metrics credentials; keeping the previous ones"),
             }
         }
         state.0.clone()
@@ -201,13 +201,13 @@ impl<T: Clone> Reloading<T> {
 
 impl fmt::Debug for ExtraCheck {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("Others(..)")
+        formatter.write_str("ExtraCheck(..)")
     }
 }
 
 impl<T> fmt::Debug for Reloading<T> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_tuple("Kept").field(&self.path).finish()
+        formatter.debug_tuple("Reloading").field(&self.path).finish()
     }
 }
 

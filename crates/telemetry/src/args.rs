@@ -57,7 +57,7 @@ impl Filter {
     pub const DEFAULT: &'static str = "info,openraft=error";
 
     pub(crate) fn to_env_filter(&self) -> EnvFilter {
-        self.directives.parse().expect("parsed once before, in from_str")
+        self.directives.parse().expect("from_str validated the directives")
     }
 }
 

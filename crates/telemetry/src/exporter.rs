@@ -60,7 +60,7 @@ fn grpc_tls() -> Result<ClientTlsConfig> {
 fn http_client() -> Result<reqwest::blocking::Client> {
     let timeout = otlp_var("TIMEOUT").unwrap_or_else(|| DEFAULT_TIMEOUT_MS.to_owned());
     let timeout =
-        timeout.parse().map_err(|error| format!("a timeout of {timeout:?} is no number of milliseconds: {error}"))?;
+        timeout.parse().map_err(|error| format!("invalid OTLP timeout {timeout:?}; expected milliseconds: {error}"))?;
     let mut client = reqwest::blocking::Client::builder().timeout(Duration::from_millis(timeout));
     if let Some(ca) = read_otlp_file("CERTIFICATE")? {
         client = client.tls_certs_only(reqwest::Certificate::from_pem_bundle(&ca)?);
@@ -70,5 +70,5 @@ fn http_client() -> Result<reqwest::blocking::Client> {
         client = client.identity(reqwest::Identity::from_pem(&certificate)?);
     }
     // The blocking client has its own runtime, which must not be started inside another one.
-    Ok(thread::spawn(move || client.build()).join().map_err(|_| "the thread of the collector's client panicked")??)
+    Ok(thread::spawn(move || client.build()).join().map_err(|_| "building the OTLP HTTP client panicked")??)
 }

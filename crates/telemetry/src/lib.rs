@@ -45,7 +45,7 @@ pub mod exit {
 
 /// A handle showing that logging is initialized. `main` uses it to report a fatal error.
 #[derive(Debug)]
-#[must_use = "a process reports its fatal error through this"]
+#[must_use = "use this to report a fatal error"]
 pub struct Telemetry {
     _private: (),
 }
@@ -75,7 +75,7 @@ fn colours_allowed() -> bool {
 impl Telemetry {
     fn new(already_set: bool) -> Self {
         if already_set {
-            tracing::debug!("logging was set up before; keeping the first set-up");
+            tracing::debug!("logging is already initialized");
         }
         Self { _private: () }
     }

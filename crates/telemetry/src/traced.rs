@@ -25,7 +25,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// [`Telemetry`] that also exports spans. Dropping it flushes buffered spans, so the runtime must outlive it.
 #[derive(Debug)]
-#[must_use = "a process reports its fatal error through this"]
+#[must_use = "use this to report a fatal error"]
 pub struct Traced {
     telemetry: Telemetry,
     provider: Option<SdkTracerProvider>,
@@ -53,7 +53,7 @@ pub fn init_traced(args: &Args, service: &'static str) -> Traced {
         }
         Err(error) => {
             let telemetry = crate::init(args);
-            warn!(error = %Chain(&*error), "no traces: the collector's endpoint cannot be used");
+            warn!(error = %Chain(&*error), "failed to set up the OTLP exporter; tracing is disabled");
             Traced { telemetry, provider: None }
         }
     }
@@ -71,7 +71,7 @@ impl Drop for Traced {
         if let Some(provider) = &self.provider
             && let Err(error) = provider.shutdown_with_timeout(FLUSH_TIMEOUT)
         {
-            warn!(%error, "the last spans were not sent");
+            warn!(%error, "failed to flush spans at shutdown");
         }
     }
 }

@@ -33,18 +33,21 @@ impl ApiServer {
     pub fn start() -> Result<Self> {
         let checkout = Checkout::find()?;
         let kubectl = checkout.program("kubectl")?;
-        let dir = tempfile::Builder::new().prefix("api-server.").tempdir().context("failed to create a folder")?;
+        let dir = tempfile::Builder::new()
+            .prefix("api-server.")
+            .tempdir()
+            .context("failed to create a temporary directory")?;
         let mut command = bash(&checkout.script("api-server.sh"));
         command.arg(dir.path()).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut script = command.spawn().context("failed to start api-server.sh")?;
         let mut line = String::new();
-        let stdout = script.stdout.take().context("its output is piped")?;
-        BufReader::new(stdout).read_line(&mut line).context("failed to read what api-server.sh says")?;
+        let stdout = script.stdout.take().context("stdout is not piped")?;
+        BufReader::new(stdout).read_line(&mut line).context("failed to read the output of api-server.sh")?;
         if line.is_empty() {
             let mut stderr = String::new();
-            script.stderr.take().context("its complaints are piped")?.read_to_string(&mut stderr)?;
+            script.stderr.take().context("stderr is not piped")?.read_to_string(&mut stderr)?;
             script.wait()?;
-            ensure!(!line.is_empty(), "api-server.sh ended: {stderr}");
+            ensure!(!line.is_empty(), "api-server.sh exited: {stderr}");
         }
         let proxy = Arc::new(ProxyClient::new(dir.path().join("api.socket")));
         Ok(Self { script, kubeconfig: PathBuf::from(line.trim_end()), kubectl, proxy, _dir: dir })
@@ -56,12 +59,12 @@ impl ApiServer {
     /// If the server fails to start, or if the binaries are missing in CI.
     #[must_use]
     pub fn start_or_skip(test: &str) -> Option<Self> {
-        let checkout = Checkout::find().expect("tests run in a checkout");
+        let checkout = Checkout::find().expect("tests should run in a checkout");
         if let Some(reason) = checkout.api_server_skip_reason() {
             skip(test, reason);
             return None;
         }
-        Some(Self::start().expect("an API server starts"))
+        Some(Self::start().expect("the API server should start"))
     }
 
     /// Returns the path of an administrator's kubeconfig.
@@ -87,7 +90,7 @@ impl Drop for ApiServer {
 
 /// Builds a command from a program and its leading arguments.
 pub(crate) fn command_from_argv(argv: &[std::ffi::OsString]) -> Command {
-    let (program, arguments) = argv.split_first().expect("never made empty");
+    let (program, arguments) = argv.split_first().expect("argv should not be empty");
     let mut command = Command::new(program);
     command.args(arguments);
     command
@@ -101,28 +104,30 @@ mod tests {
     use crate::{Deadline, eventually};
 
     #[test]
+    #[ignore = "needs an API server; run by `make e2e`"]
     fn proxy_reads_match_kubectl_output() {
-        let Some(server) = ApiServer::start_or_skip("objects_are_read_as_kubectl_prints_them_and_without_it") else {
+        let Some(server) = ApiServer::start_or_skip("proxy_reads_match_kubectl_output") else {
             return;
         };
         let (kubectl, no_kubectl) = (server.kubectl(), Kubectl::new(vec!["/nonexistent/kubectl".into()]));
         let proxy = no_kubectl.with_proxy(&server.proxy).in_namespace("kube-system");
-        kubectl.run(&["create", "configmap", "told", "--namespace", "kube-system"]).unwrap();
+        kubectl.run(&["create", "configmap", "present", "--namespace", "kube-system"]).unwrap();
         let deadline = Deadline::after(Duration::from_secs(60));
-        let read = eventually("the socket serves", deadline, || proxy.try_get("cm", "told")).unwrap();
-        let stdout = kubectl.run(&["get", "configmap", "told", "--namespace", "kube-system", "--output", "json"]);
+        let read = eventually("the proxy socket responds", deadline, || proxy.try_get("cm", "present")).unwrap();
+        let stdout = kubectl.run(&["get", "configmap", "present", "--namespace", "kube-system", "--output", "json"]);
         assert_eq!(read, serde_json::from_str::<serde_json::Value>(&stdout.unwrap()).unwrap());
-        assert_eq!(proxy.try_get("configmap", "untold").unwrap(), None);
+        assert_eq!(proxy.try_get("configmap", "absent").unwrap(), None);
         assert_eq!(proxy.try_get("namespaces", "kube-system").unwrap().unwrap()["kind"], "Namespace");
         let listed = proxy.list("configmaps", Some("no=such")).unwrap();
         assert_eq!(listed, Vec::<serde_json::Value>::new());
         assert!(proxy.list("configmaps", None).unwrap().contains(&read));
-        assert!(proxy.try_get("nonsense", "told").is_err());
+        assert!(proxy.try_get("nonsense", "present").is_err());
     }
 
     #[test]
+    #[ignore = "needs an API server; run by `make e2e`"]
     fn concurrent_servers_are_isolated_and_clean_up() {
-        let Some(one) = ApiServer::start_or_skip("two_at_once_do_not_meet_and_leave_nothing_behind") else { return };
+        let Some(one) = ApiServer::start_or_skip("concurrent_servers_are_isolated_and_clean_up") else { return };
         let other = ApiServer::start().unwrap();
         one.kubectl().run(&["create", "namespace", "only-in-one"]).unwrap();
         assert!(one.kubectl().try_get("namespace", "only-in-one").unwrap().is_some());

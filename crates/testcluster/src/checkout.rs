@@ -25,13 +25,13 @@ impl Checkout {
     pub fn find() -> Result<Self> {
         let start = match env::var_os("CARGO_MANIFEST_DIR") {
             Some(package) => PathBuf::from(package),
-            None => env::current_dir().context("failed to find the working folder")?,
+            None => env::current_dir().context("failed to find the working directory")?,
         };
         let repository = start.ancestors().find(|dir| dir.join(ROOT_MARKER).is_file());
-        let repository = repository.with_context(|| format!("{} is in no checkout of Dragnet", start.display()))?;
+        let repository = repository.with_context(|| format!("{} is not in a Dragnet checkout", start.display()))?;
         let cache = match env::var_os("XDG_CACHE_HOME").filter(|cache| !cache.is_empty()) {
             Some(cache) => PathBuf::from(cache),
-            None => env::home_dir().context("failed to find the home folder")?.join(".cache"),
+            None => env::home_dir().context("failed to find the home directory")?.join(".cache"),
         };
         Ok(Self { repository: repository.to_owned(), programs: cache.join("dragnet/cluster/bin") })
     }
@@ -54,7 +54,7 @@ impl Checkout {
     /// If it has not been built.
     pub fn program(&self, name: &str) -> Result<PathBuf> {
         let program = self.programs.join(name);
-        ensure!(program.is_file(), "{name} is not built: `make setup` does it");
+        ensure!(program.is_file(), "{name} is not built: run `make setup`");
         Ok(program)
     }
 
@@ -72,7 +72,7 @@ impl Checkout {
     /// If it has not been built.
     pub fn tool(&self, name: &str) -> Result<PathBuf> {
         let program = self.programs.join("../../tools").join(name);
-        ensure!(program.is_file(), "{name} is not built: `make setup` does it");
+        ensure!(program.is_file(), "{name} is not built: run `make setup`");
         Ok(program)
     }
 
@@ -95,12 +95,12 @@ impl Checkout {
         if let Some(missing) =
             ["containerd", "runc", "ip", "iptables", "openssl"].iter().find(|name| !is_installed(name))
         {
-            return Some(format!("{missing} is missing: `make setup` installs it"));
+            return Some(format!("{missing} is missing: run `make setup`"));
         }
         // Root in a container may lack the capability to create namespaces.
         let unshared = Command::new("unshare").args(["--net", "--mount", "true"]).output();
         if !unshared.is_ok_and(|output| output.status.success()) {
-            return Some("this machine lets its root make no network namespaces".to_owned());
+            return Some("root cannot create network namespaces on this machine".to_owned());
         }
         let programs = [
             "kubelet",
@@ -155,6 +155,6 @@ mod tests {
     #[test]
     fn missing_binary_error_suggests_make_setup() {
         let checkout = Checkout { repository: PathBuf::new(), programs: PathBuf::from("/nowhere") };
-        assert_eq!(checkout.api_server_skip_reason().unwrap(), "etcd is not built: `make setup` does it");
+        assert_eq!(checkout.api_server_skip_reason().unwrap(), "etcd is not built: run `make setup`");
     }
 }

@@ -158,10 +158,11 @@ impl Cluster {
     /// # Errors
     /// If a binary is missing.
     pub fn load_dragnet(&self, dir: &Path) -> Result<Image> {
-        let archive = tempfile::Builder::new().suffix(".tar").tempfile().context("failed to create a file")?;
+        let archive =
+            tempfile::Builder::new().suffix(".tar").tempfile().context("failed to create a temporary file")?;
         let mut command = bash(&self.checkout.script("image.sh"));
         command.arg("dragnet").arg(dir).arg("dragnet.test/dragnet").arg(archive.path());
-        let image = Image::parse(run(command, None)?.trim()).context("image.sh did not say what it made")?;
+        let image = Image::parse(run(command, None)?.trim()).context("image.sh printed no image name")?;
         self.load(archive.path())?;
         Ok(image)
     }
@@ -171,7 +172,8 @@ impl Cluster {
     /// # Errors
     /// If the image cannot be built or loaded.
     pub fn load_program(&self, program: &Path, name: &str, path: &str) -> Result<()> {
-        let archive = tempfile::Builder::new().suffix(".tar").tempfile().context("failed to create a file")?;
+        let archive =
+            tempfile::Builder::new().suffix(".tar").tempfile().context("failed to create a temporary file")?;
         let mut command = bash(&self.checkout.script("image.sh"));
         command.arg("program").arg(program).arg(name).arg(archive.path()).arg(path);
         run(command, None)?;
@@ -195,18 +197,18 @@ impl Cluster {
     }
 
     fn script(&self, arguments: &[&str]) -> Result<()> {
-        let local = self.local.as_ref().context("the cluster is not ours")?;
+        let local = self.local.as_ref().context("this operation requires a local cluster")?;
         let mut command = bash(&self.checkout.script("cluster.sh"));
         command.args(arguments).env("CLUSTER_NAME", &local.name).env("CLUSTER_FAMILY", local.family.as_str());
         // Log to a file. The daemons outlive the script and would keep a pipe open.
-        let log = tempfile::tempfile().context("failed to create a file")?;
+        let log = tempfile::tempfile().context("failed to create a temporary file")?;
         let status = command
             .stdin(std::process::Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log.try_clone()?)
             .status()
             .context("failed to start cluster.sh")?;
-        ensure!(status.success(), "cluster.sh {} ended with {status}: {}", arguments.join(" "), read(log)?);
+        ensure!(status.success(), "cluster.sh {} failed with {status}: {}", arguments.join(" "), read(log)?);
         Ok(())
     }
 
@@ -224,7 +226,7 @@ impl Drop for Cluster {
         if self.local.as_ref().is_some_and(|local| !local.keep)
             && let Err(error) = self.down()
         {
-            eprintln!("the cluster did not go down: {error:#}");
+            eprintln!("failed to shut down the cluster: {error:#}");
         }
     }
 }
@@ -265,7 +267,7 @@ mod tests {
     #[test]
     fn kept_cluster_is_reused_only_for_the_same_ip_family() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(!has_family(dir.path(), IpFamily::Ipv4), "there is none");
+        assert!(!has_family(dir.path(), IpFamily::Ipv4), "no cluster exists yet");
         fs::write(dir.path().join("family"), "ipv4\n").unwrap();
         assert_eq!([IpFamily::Ipv4, IpFamily::Ipv6].map(|family| has_family(dir.path(), family)), [true, false]);
     }

@@ -15,7 +15,7 @@ pub fn run(command: Command, input: Option<&str>) -> Result<String> {
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);
-        bail!("`{command_line}` ended with {}: {}{}", output.status, stdout.trim_end(), stderr.trim_end());
+        bail!("`{command_line}` failed with {}: {}{}", output.status, stdout.trim_end(), stderr.trim_end());
     }
     Ok(stdout)
 }

@@ -68,14 +68,16 @@ pub fn commands(line: &str) -> Vec<Vec<String>> {
             }
             (None, '#') if word.is_none() => break,
             (None, '|' | ';' | '&' | '>') => {
-                found.last_mut().expect("never empty").extend(word.take());
+                found.last_mut().expect("there is always a current command").extend(word.take());
                 found.push(Vec::new());
             }
-            (None, space) if space.is_whitespace() => found.last_mut().expect("never empty").extend(word.take()),
+            (None, space) if space.is_whitespace() => {
+                found.last_mut().expect("there is always a current command").extend(word.take())
+            }
             (_, other) => word.get_or_insert_default().push(other),
         }
     }
-    found.last_mut().expect("never empty").extend(word);
+    found.last_mut().expect("there is always a current command").extend(word);
     found.append(&mut inner);
     found.retain(|words| !words.is_empty());
     found

@@ -132,10 +132,10 @@ impl Installation {
     /// If something cannot be deleted.
     pub fn uninstall(&self) -> Result<()> {
         let releases = self.cluster.helm(&["list", "--all-namespaces", "--output", "json"])?;
-        let releases: Vec<Value> = serde_json::from_str(&releases).context("helm printed no JSON")?;
+        let releases: Vec<Value> = serde_json::from_str(&releases).context("helm printed invalid JSON")?;
         for name in ["dragnet", "dragnet-crds"] {
             for release in releases.iter().filter(|release| release["name"] == name) {
-                let namespace = release["namespace"].as_str().context("a release has a namespace")?;
+                let namespace = release["namespace"].as_str().context("the release has no namespace")?;
                 self.cluster.helm(&["uninstall", name, "--namespace", namespace, "--wait"])?;
             }
         }
@@ -161,7 +161,7 @@ impl Installation {
     /// # Errors
     /// If the deadline passes first.
     pub fn await_operator(&self, deadline: Deadline) -> Result<()> {
-        eventually("an operator leads", deadline, || Ok(self.operator_leader()?.map(drop)))
+        eventually("an operator is the leader", deadline, || Ok(self.operator_leader()?.map(drop)))
     }
 
     /// Returns the name of the operator pod that holds the Lease, if that pod still exists.
@@ -206,7 +206,7 @@ impl Installation {
             let host = pod["status"]["podIP"].as_str().context("the pod has no address yet")?.to_owned();
             return Ok(PodEndpoint { host, port, _port_forward: None });
         }
-        let name = pod["metadata"]["name"].as_str().context("a pod has a name")?;
+        let name = pod["metadata"]["name"].as_str().context("the pod has no name")?;
         let port_forward = PortForward::open(&self.kubectl().in_namespace(namespace), &format!("pod/{name}"), port)?;
         Ok(PodEndpoint { host: "127.0.0.1".to_owned(), port: port_forward.port, _port_forward: Some(port_forward) })
     }
@@ -219,14 +219,14 @@ impl Installation {
     pub fn dragnet(&self, namespace: &str, arguments: &[&str]) -> Result<Vec<Value>> {
         let kubectl = self.kubectl().in_namespace(namespace);
         let pods = kubectl.list("pods", Some("app.kubernetes.io/component=orchestrator"))?;
-        let pod = pods.iter().find(|pod| is_ready(pod)).context("no pod of the orchestrator is ready")?;
-        let pod = pod["metadata"]["name"].as_str().context("a pod has a name")?;
-        let instance = pod.rsplit_once("-orchestrator-").context("a pod is named after its Orchestrator")?.0;
+        let pod = pods.iter().find(|pod| is_ready(pod)).context("no orchestrator pod is ready")?;
+        let pod = pod["metadata"]["name"].as_str().context("the pod has no name")?;
+        let instance = pod.rsplit_once("-orchestrator-").context("unexpected orchestrator pod name")?.0;
         let cluster = format!("{instance}-orchestrator:7601");
         let fixed = ["exec", pod, "--", "/dragnet", "--json", "--tenant", namespace, "--cluster", &cluster];
         let stdout = kubectl.run(&[&fixed, arguments].concat())?;
         let lines = stdout.lines().filter(|line| !line.trim().is_empty());
-        lines.map(|line| serde_json::from_str(line).with_context(|| format!("no JSON: {line}"))).collect()
+        lines.map(|line| serde_json::from_str(line).with_context(|| format!("invalid JSON: {line}"))).collect()
     }
 }
 
@@ -275,7 +275,7 @@ struct PortForward {
 impl PortForward {
     fn open(kubectl: &Kubectl, target: &str, port: u16) -> Result<Self> {
         // kubectl prints a line for each connection and dies if nothing reads its pipe, so it gets a file.
-        let output = tempfile::NamedTempFile::new().context("failed to create a file")?;
+        let output = tempfile::NamedTempFile::new().context("failed to create a temporary file")?;
         let mut command: Command = kubectl.command(&["port-forward", target, &format!(":{port}")]);
         command.stdout(output.reopen()?).stderr(Stdio::null());
         let mut port_forward =

@@ -82,7 +82,7 @@ impl Kubectl {
             self.command_with_timeout(&["apply", "--server-side", "--force-conflicts", "-f", "-"]),
             Some(documents),
         )?;
-        ensure!(!output.status.success(), "this was to be refused and was accepted:\n{documents}");
+        ensure!(!output.status.success(), "the API server accepted invalid documents:\n{documents}");
         Ok(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 
@@ -91,7 +91,7 @@ impl Kubectl {
     /// # Errors
     /// If it does not exist.
     pub fn get(&self, kind: &str, name: &str) -> Result<Value> {
-        self.try_get(kind, name)?.with_context(|| format!("there is no {kind} {name}"))
+        self.try_get(kind, name)?.with_context(|| format!("{kind} {name} not found"))
     }
 
     /// Returns an object, or `None` if it does not exist.
@@ -106,7 +106,7 @@ impl Kubectl {
         if stdout.trim().is_empty() {
             return Ok(None);
         }
-        serde_json::from_str(&stdout).map(Some).context("kubectl printed no JSON")
+        serde_json::from_str(&stdout).map(Some).context("kubectl printed invalid JSON")
     }
 
     /// Returns the objects of a kind, optionally filtered by a label selector.
@@ -119,7 +119,7 @@ impl Kubectl {
         }
         let mut arguments = vec!["get", kind, "--output", "json"];
         arguments.extend(selector.iter().flat_map(|selector| ["--selector", selector]));
-        let list: Value = serde_json::from_str(&self.run(&arguments)?).context("kubectl printed no JSON")?;
+        let list: Value = serde_json::from_str(&self.run(&arguments)?).context("kubectl printed invalid JSON")?;
         match list {
             Value::Object(mut fields) => match fields.remove("items") {
                 Some(Value::Array(items)) => Ok(items),

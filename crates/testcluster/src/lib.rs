@@ -1,13 +1,13 @@
 //! Real Kubernetes clusters for tests and benchmarks, controlled with kubectl and helm.
 //!
 //! ```text
-//! place ──► locates scripts and binaries, and reports missing prerequisites
+//! Checkout ──► locates scripts and binaries, and reports missing prerequisites
 //!   ├──► ApiServer   etcd and kube-apiserver on loopback: schemas, admission, RBAC       e2e/cluster/api-server.sh
 //!   ├──► S3Server    versitygw on loopback
 //!   └──► Cluster     nodes with kubelets, or the one that KUBECONFIG names               e2e/cluster/cluster.sh
 //!          ├──► Kubectl, helm    calls with timeouts
-//!          ├──► Installation     Dragnet's charts and image, and an S3 server; manifests are in `parts`
-//!          └──► explain          a namespace's logs, Events and descriptions, for diagnosing failures
+//!          ├──► Installation     Dragnet's charts and image, and an S3 server; manifests are in `fixtures`
+//!          └──► diagnostics      a namespace's logs, Events and descriptions, for diagnosing failures
 //! ```
 //!
 //! The crate avoids a Kubernetes client library so that a reader can repeat any test step by hand. To make polling

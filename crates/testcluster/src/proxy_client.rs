@@ -48,7 +48,7 @@ impl ProxyClient {
         if status == 404 && body["reason"] == "NotFound" && body["details"]["name"] == name {
             return Ok(None);
         }
-        ensure!(status == 200, "{path} is answered with {status}");
+        ensure!(status == 200, "GET {path} returned status {status}");
         Ok(Some(body))
     }
 
@@ -63,8 +63,8 @@ impl ProxyClient {
             path += &format!("?labelSelector={}", escaped(selector));
         }
         let (status, mut body) = http_get(&self.socket, &path, "application/json")?;
-        ensure!(status == 200, "{path} is answered with {status}");
-        let Value::Array(mut items) = body["items"].take() else { bail!("{path} is answered without items") };
+        ensure!(status == 200, "GET {path} returned status {status}");
+        let Value::Array(mut items) = body["items"].take() else { bail!("the response to GET {path} has no items") };
         // List items of built-in kinds omit `apiVersion` and `kind`.
         for item in &mut items {
             item["apiVersion"] = kind.api_version.clone().into();
@@ -75,16 +75,16 @@ impl ProxyClient {
 
     fn kind(&self, name: &str) -> Result<Kind> {
         let cached = |kinds: &HashMap<String, Kind>| kinds.get(name).cloned();
-        let mut kinds = self.kinds.lock().expect("nobody panics under the lock");
+        let mut kinds = self.kinds.lock().expect("the lock should not be poisoned");
         if cached(&kinds).is_none() {
             kinds.clear();
             for root in ["/api", "/apis"] {
                 let (status, discovery) = http_get(&self.socket, root, DISCOVERY)?;
-                ensure!(status == 200, "{root} is answered with {status}");
+                ensure!(status == 200, "GET {root} returned status {status}");
                 add_kinds(&mut kinds, &discovery);
             }
         }
-        cached(&kinds).with_context(|| format!("no kind is called {name}"))
+        cached(&kinds).with_context(|| format!("unknown kind {name}"))
     }
 }
 
@@ -157,15 +157,15 @@ fn http_get(socket: &Path, path: &str, accept: &str) -> Result<(u16, Value)> {
     stream.set_read_timeout(Some(READ_TIMEOUT))?;
     write!(stream, "GET {path} HTTP/1.0\r\nHost: localhost\r\nAccept: {accept}\r\n\r\n")?;
     let mut response = Vec::new();
-    stream.read_to_end(&mut response).with_context(|| format!("failed to read the answer to {path}"))?;
-    parse(&response).with_context(|| format!("the answer to {path} cannot be read"))
+    stream.read_to_end(&mut response).with_context(|| format!("failed to read the response to GET {path}"))?;
+    parse(&response).with_context(|| format!("failed to parse the response to GET {path}"))
 }
 
 fn parse(response: &[u8]) -> Result<(u16, Value)> {
-    let end = response.windows(4).position(|window| window == b"\r\n\r\n").context("its head has no end")?;
-    let head = std::str::from_utf8(&response[..end]).context("its head is no text")?;
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).context("it has no status")?;
-    let body = serde_json::from_slice(&response[end + 4..]).context("it is no JSON")?;
+    let end = response.windows(4).position(|window| window == b"\r\n\r\n").context("the headers are incomplete")?;
+    let head = std::str::from_utf8(&response[..end]).context("the headers are not UTF-8")?;
+    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).context("the status is missing")?;
+    let body = serde_json::from_slice(&response[end + 4..]).context("the body is not JSON")?;
     Ok((status, body))
 }
 

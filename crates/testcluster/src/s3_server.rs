@@ -30,7 +30,7 @@ impl S3Server {
     pub fn start_or_skip(test: &str, bucket: &str) -> Option<Self> {
         let program =
             Checkout::find().and_then(|checkout| checkout.s3_server()).map_err(|reason| skip(test, reason)).ok()?;
-        Some(Self::start(&program, bucket).expect("the S3 server starts"))
+        Some(Self::start(&program, bucket).expect("the S3 server should start"))
     }
 
     fn start(program: &Path, bucket: &str) -> Result<Self> {

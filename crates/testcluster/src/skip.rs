@@ -23,7 +23,7 @@ pub fn skip(test: &str, reason: impl Display) {
     if let Err(error) =
         Checkout::find().and_then(|checkout| append(&checkout.repository().join(SKIPPED), test, &reason))
     {
-        eprintln!("and nobody will hear of it: {error:#}");
+        eprintln!("failed to record the skipped test: {error:#}");
     }
 }
 
@@ -53,7 +53,7 @@ mod tests {
                 let path = &path;
                 scope.spawn(move || {
                     for _ in 0..50 {
-                        append(path, &format!("test_{number}"), "helm is not built:\n  `make setup` does it").unwrap();
+                        append(path, &format!("test_{number}"), "helm is not built:\n  run `make setup`").unwrap();
                     }
                 });
             }
@@ -63,7 +63,7 @@ mod tests {
         for line in text.lines() {
             let (name, reason) = line.split_once('\t').unwrap();
             assert!(name.len() == 6 && name.starts_with("test_"), "{line}");
-            assert_eq!(reason, "helm is not built: `make setup` does it");
+            assert_eq!(reason, "helm is not built: run `make setup`");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Polls for a condition until a deadline.
 
-#![expect(clippy::disallowed_types, reason = "a cluster lives in real time")]
+#![expect(clippy::disallowed_types, reason = "a real cluster does not use tokio's clock")]
 
 use std::fmt::Write as _;
 use std::thread::sleep;
@@ -43,9 +43,9 @@ pub fn eventually<T>(description: &str, deadline: Deadline, mut poll: impl FnMut
             return Ok(result);
         }
         if deadline.has_passed() {
-            let mut message = format!("in vain waited until {description}");
+            let mut message = format!("timed out waiting until {description}");
             if let Err(error) = result {
-                let _infallible = write!(message, "; the last look failed: {error:#}");
+                let _infallible = write!(message, "; last error: {error:#}");
             }
             bail!(message);
         }
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn polls_until_the_condition_holds() {
         let mut polls = 0;
-        let result = eventually("the third look", Deadline::after(Duration::from_secs(60)), || {
+        let result = eventually("the third poll", Deadline::after(Duration::from_secs(60)), || {
             polls += 1;
             Ok((polls == 3).then_some(polls))
         });

@@ -85,7 +85,7 @@ impl Dataset {
             temp_dir: None,
             announce,
             builder: Builder { program: format!("dragnet {}", env!("CARGO_PKG_VERSION")), host: "demo".to_owned() },
-            now: now(),
+            now: Timestamp(service::clock::unix_millis()),
         };
         let built = build.run(&self.repository, Arc::new(|_| {})).await.context("failed to build the dataset")?;
         Ok(built.manifest().version)
@@ -95,11 +95,6 @@ impl Dataset {
         self.repository.announce(version).await.context("failed to announce the dataset's version")?;
         Ok(())
     }
-}
-
-fn now() -> Timestamp {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// Waits until every server serves `version`. Returns the time that each took, in server order.

@@ -243,10 +243,7 @@ impl Layout {
         let path = self.settings_path();
         let failed = || format!("failed to write {}", path.display());
         let text = serde_json::to_string_pretty(settings).with_context(failed)?;
-        let next = self.root.join("up.json.next");
-        let mut file = File::create(&next).with_context(failed)?;
-        file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).with_context(failed)?;
-        fs::rename(&next, &path).with_context(failed)
+        service::fs::write_atomic_via(&self.root.join("up.json.next"), &path, text.as_bytes()).with_context(failed)
     }
 
     fn settings_path(&self) -> PathBuf {

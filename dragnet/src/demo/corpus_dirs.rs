@@ -29,11 +29,11 @@ pub(super) enum DirSelection {
 }
 
 impl DirSelection {
-    /// Validates the `--place` arguments. Rejects non-directories, overlapping directories and the root directory.
+    /// Validates the `--corpus-dir` arguments. Rejects non-directories, overlapping directories and the root directory.
     pub(super) fn new(dirs: &[PathBuf]) -> Result<Self> {
         let mut named: Vec<PathBuf> = Vec::new();
         for dir in dirs {
-            let invalid = |reason: &str| UsageError(format!("--place {}: {reason}", dir.display()));
+            let invalid = |reason: &str| UsageError(format!("--corpus-dir {}: {reason}", dir.display()));
             let path = fs::canonicalize(dir).map_err(|error| invalid(&error.to_string()))?;
             if !path.is_dir() {
                 return Err(invalid("this is no folder").into());
@@ -238,7 +238,7 @@ mod tests {
             (vec!["/".into()], "in it"),
         ] {
             let text = DirSelection::new(&args).unwrap_err().to_string();
-            assert!(text.contains("--place") && text.contains(reason), "{text}");
+            assert!(text.contains("--corpus-dir") && text.contains(reason), "{text}");
         }
     }
 }

@@ -56,7 +56,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         no_group,
         demo: _,
         examples,
-        places,
+        corpus_dirs,
     } = args;
     if out.is_json() {
         return Err(UsageError("the demo is for people, it has no --json".to_owned()).into());
@@ -67,7 +67,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     if !datasets.is_empty() || !kv.is_empty() || kv_servers.is_some() {
         return Err(UsageError("the demo builds and serves its own dataset".to_owned()).into());
     }
-    let dir_selection = DirSelection::new(&places)?;
+    let dir_selection = DirSelection::new(&corpus_dirs)?;
     let given = examples.map(|examples| Examples::from_dir(&examples)).transpose()?;
     let is_default_dir = dir.is_none();
     let root = match dir {

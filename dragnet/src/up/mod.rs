@@ -50,14 +50,14 @@ Everything listens on 127.0.0.1 only and accepts only your user and root. --grou
 can then read any file that you can.
 
 Examples:
-  dragnet up                                  three orchestrators, one scanner per core
-  dragnet up --demo                           a guided tour with the files of this machine; ends by itself
-  dragnet up --demo --place /usr/sbin         the same with fewer files, or with others
-  dragnet up --orchestrators 1 --scanners 2   small
-  dragnet up --dir /srv/dragnet --port 7801   a second cluster beside the first
-  dragnet up --group analysts                 members of that group may use it, too
-  dragnet up --dataset file:///srv/packages   files can be looked up in a dataset, which is served here
-  dragnet up --kv packages=redis://kv:6379    ... or elsewhere, by anything that speaks the Redis protocol")]
+  dragnet up                                  3 orchestrators, and one scanner per core
+  dragnet up --demo                           run a guided tour with this machine's files, then exit
+  dragnet up --demo --corpus-dir /usr/sbin    run the tour on a directory of your choice
+  dragnet up --orchestrators 1 --scanners 2   a smaller cluster
+  dragnet up --dir /srv/dragnet --port 7801   a second cluster on the same machine
+  dragnet up --group analysts                 also allow the members of a group
+  dragnet up --dataset file:///srv/packages   serve a dataset for lookups by file hash
+  dragnet up --kv packages=redis://kv:6379    use a dataset on an external Redis-compatible server")]
 pub(crate) struct Args {
     /// Data directory [default: ~/.local/share/dragnet]
     #[arg(long, value_name = "DIR")]
@@ -71,7 +71,7 @@ pub(crate) struct Args {
     /// Port of the first orchestrator; the others use the following ports [default: 7601]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..65_000))]
     pub(crate) port: Option<u16>,
-    /// Dataset to serve locally for use by corpora: file:///FOLDER or s3://BUCKET/PREFIX. May be repeated. Remembered
+    /// Dataset to serve locally for use by corpora: file:///DIR or s3://BUCKET/PREFIX. May be repeated. Remembered
     /// across restarts until others are given
     #[arg(long = "dataset", value_name = "URL")]
     pub(crate) datasets: Vec<String>,
@@ -98,8 +98,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DIR", requires = "demo")]
     pub(crate) examples: Option<PathBuf>,
     /// Directory for the demo to scan. May be repeated [default: a selection of this machine's program directories]
-    #[arg(long = "place", value_name = "DIR", requires = "demo")]
-    pub(crate) places: Vec<PathBuf>,
+    #[arg(long = "corpus-dir", alias = "place", value_name = "DIR", requires = "demo")]
+    pub(crate) corpus_dirs: Vec<PathBuf>,
 }
 
 fn parse_member_count(text: &str) -> Result<u16, String> {
@@ -130,7 +130,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
         no_group,
         demo: _,
         examples: _,
-        places: _,
+        corpus_dirs: _,
     } = args;
     let root = match dir {
         Some(dir) => dir,

@@ -23,7 +23,7 @@ fn demo_runs_every_step_and_passes_its_checks() {
     let mut command = dragnet(&["up", "--demo", "--scanners", "1"]);
     command.arg("--dir").arg(dir.path().join("demo"));
     for location in [PathBuf::from(PACKAGED)].iter().chain(&corpus_dirs) {
-        command.arg("--place").arg(location);
+        command.arg("--corpus-dir").arg(location);
     }
     let (status, reported) = run_demo(command, &dir.path().join("told"));
     let logs = logs(&dir.path().join("demo/logs"));
@@ -73,10 +73,11 @@ fn demo_runs_every_step_and_passes_its_checks() {
 fn demo_rejects_missing_directories_before_starting() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("demo");
+    // `--place` is a hidden alias of `--corpus-dir`.
     let output =
         dragnet(&["up", "--demo", "--place", "/nowhere/at-all", "--dir", data.to_str().unwrap()]).output().unwrap();
     assert_eq!(output.status.code(), Some(64), "{}", stderr(&output));
-    assert!(stderr(&output).contains("--place /nowhere/at-all"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("--corpus-dir /nowhere/at-all"), "{}", stderr(&output));
     assert!(!data.exists());
 }
 

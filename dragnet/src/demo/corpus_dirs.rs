@@ -36,13 +36,13 @@ impl DirSelection {
             let invalid = |reason: &str| UsageError(format!("--corpus-dir {}: {reason}", dir.display()));
             let path = fs::canonicalize(dir).map_err(|error| invalid(&error.to_string()))?;
             if !path.is_dir() {
-                return Err(invalid("this is no folder").into());
+                return Err(invalid("not a directory").into());
             }
             if named.iter().any(|other| overlap(other, &path)) {
-                return Err(invalid("it is in another one, or another one in it").into());
+                return Err(invalid("overlaps another directory").into());
             }
             if path.parent().is_none() {
-                return Err(invalid("name folders in it").into());
+                return Err(invalid("the root directory is not allowed; use its subdirectories").into());
             }
             named.push(path);
         }
@@ -227,15 +227,15 @@ mod tests {
         fs::write(&file, "x").unwrap();
         assert_eq!(DirSelection::new(&[]).unwrap(), DirSelection::Automatic);
         let DirSelection::Explicit(named) = DirSelection::new(&[one.clone(), two.clone()]).unwrap() else {
-            panic!("they are named")
+            panic!("expected explicit directories")
         };
         assert_eq!(named.len(), 2);
         for (args, reason) in [
-            (vec![file], "no folder"),
+            (vec![file], "not a directory"),
             (vec![dir.path().join("nowhere")], "nowhere"),
-            (vec![one.clone(), dir.path().to_owned()], "another one"),
-            (vec![two.clone(), two], "another one"),
-            (vec!["/".into()], "in it"),
+            (vec![one.clone(), dir.path().to_owned()], "overlaps"),
+            (vec![two.clone(), two], "overlaps"),
+            (vec!["/".into()], "root directory"),
         ] {
             let text = DirSelection::new(&args).unwrap_err().to_string();
             assert!(text.contains("--corpus-dir") && text.contains(reason), "{text}");

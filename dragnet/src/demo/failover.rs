@@ -28,12 +28,12 @@ pub(super) async fn kill_leader(local: &LocalCluster, out: &mut Out) -> Result<F
     let killed = local.leader().await.context("there is no leader to kill")?;
     let pid = local.kill_member(killed)?;
     let killed_at = Instant::now();
-    out.line(format!("  kill -9 {pid}: {}, which leads", orchestrator_name(killed)))?;
+    out.line(format!("  kill -9 {pid}: {}, the leader", orchestrator_name(killed)))?;
     out.flush()?;
     let addresses = local.config().settings.addresses();
     let (leader, election) = wait_other_leader(&addresses, killed, ELECTION_TIMEOUT).await?;
     local.restart_member(killed);
-    out.line(format!("  {} leads after {}; the worker goes on", orchestrator_name(leader), elapsed(election)))?;
+    out.line(format!("  {} is the leader after {}; the worker continues", orchestrator_name(leader), elapsed(election)))?;
     out.flush()?;
     Ok(Failover { killed, election, killed_at })
 }
@@ -54,7 +54,7 @@ pub(super) async fn wait_for_rejoin(local: &LocalCluster, failover: &Failover, o
                 "almost caught up"
             };
             out.line(format!(
-                "  {name} is back as node {}, seen {} after it was killed; log index {}, {state}",
+                "  {name} rejoined as node {}, {} after it was killed; log index {}, {state}",
                 own.node_id,
                 elapsed(failover.killed_at.elapsed()),
                 own.applied_index
@@ -63,13 +63,13 @@ pub(super) async fn wait_for_rejoin(local: &LocalCluster, failover: &Failover, o
             let have_digests = !own.state_digest.is_empty() && !leader.state_digest.is_empty();
             let is_same_index = own.applied_index == leader.applied_index;
             if have_digests && is_same_index && own.state_digest != leader.state_digest {
-                bail!("{name} has another state than the leader at log index {}", own.applied_index);
+                bail!("the state of {name} differs from the leader's at log index {}", own.applied_index);
             }
             return Ok(());
         }
         sleep(Duration::from_millis(100)).await;
     }
-    bail!("{name} has not come back within {} s", REJOIN_TIMEOUT.as_secs());
+    bail!("{name} did not rejoin within {} s", REJOIN_TIMEOUT.as_secs());
 }
 
 fn has_rejoined(own: &v1::StatusResponse, leader: &v1::StatusResponse, address: &str) -> bool {

@@ -26,7 +26,7 @@ static EICAR: ([u8; 43], [u8; 25]) =
 pub(super) const EICAR_FILE: &str = "eicar.com";
 
 /// The name of a program that belongs to no package, for the rule that uses the dataset to find.
-pub(super) const UNPACKAGED_FILE: &str = "program-of-nobody";
+pub(super) const UNPACKAGED_FILE: &str = "unpackaged-program";
 /// An x86-64 ELF header without segments or sections, so it cannot be executed. See elf(5).
 const UNPACKAGED: [u8; 64] = {
     let mut header = [0; 64];
@@ -49,10 +49,10 @@ impl Examples {
         let rules = root.join("rules");
         if !rules.is_dir() {
             return Err(
-                UsageError(format!("--examples {}: there is no folder {}", root.display(), rules.display())).into()
+                UsageError(format!("--examples {}: directory {} does not exist", root.display(), rules.display())).into()
             );
         }
-        Ok(Self { root: fs::canonicalize(root).context("failed to reach the examples")? })
+        Ok(Self { root: fs::canonicalize(root).context("failed to open the examples directory")? })
     }
 
     /// Writes the bundled examples to `root` and uses them.
@@ -99,7 +99,7 @@ fn eicar_bytes() -> Vec<u8> {
 pub(super) fn write_samples(incoming: &Path, samples: &[PathBuf]) -> Result<()> {
     fs::create_dir_all(incoming).with_context(|| format!("failed to create {}", incoming.display()))?;
     for sample in samples {
-        let name = sample.file_name().context("a sample has a name")?;
+        let name = sample.file_name().context("a sample has no file name")?;
         fs::copy(sample, incoming.join(name)).with_context(|| format!("failed to copy {}", sample.display()))?;
     }
     let eicar = incoming.join(EICAR_FILE);

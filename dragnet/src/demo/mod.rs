@@ -59,10 +59,10 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         corpus_dirs,
     } = args;
     if out.is_json() {
-        return Err(UsageError("the demo is for people, it has no --json".to_owned()).into());
+        return Err(UsageError("the demo does not support --json".to_owned()).into());
     }
     if orchestrators == Some(1) {
-        return Err(UsageError("the demo kills the leader, so it takes three orchestrators".to_owned()).into());
+        return Err(UsageError("the demo kills the leader, so it needs 3 orchestrators".to_owned()).into());
     }
     if !datasets.is_empty() || !kv.is_empty() || kv_servers.is_some() {
         return Err(UsageError("the demo builds and serves its own dataset".to_owned()).into());
@@ -73,8 +73,8 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     let root = match dir {
         Some(dir) if up::contains_cluster(&dir) => {
             bail!(
-                "{} holds a cluster already and the demo starts from nothing; name another folder with --dir, or leave \
-                 --dir out",
+                "{} already contains a cluster, but the demo needs a new one; choose another directory with --dir, \
+                 or omit --dir",
                 dir.display()
             )
         }
@@ -95,7 +95,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         None => {
             // Include the ports of the key-value servers, although their dataset is not built yet.
             let offsets = up::kv::port_offsets(package_dataset::SHARDS);
-            up::free_base(DEFAULT_PORT, 3, &offsets).context("no three free ports in a row; choose with --port")?
+            up::free_base(DEFAULT_PORT, 3, &offsets).context("failed to find free ports; choose them with --port")?
         }
     };
     let settings = Settings::merge(None, Some(port), Some(3))?.with_group(group, no_group);

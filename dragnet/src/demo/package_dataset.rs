@@ -52,8 +52,8 @@ impl Dataset {
         let dir = layout.root().join("datasets");
         let dataset_dir = dir.join(NAME);
         std::fs::create_dir_all(&dataset_dir).with_context(|| format!("failed to create {}", dataset_dir.display()))?;
-        let url = Url::from_file_path(&dataset_dir).ok().context("the folder's path cannot be written as a URL")?;
-        let repository = Repository::open(url.as_str()).context("cannot open the dataset's folder")?;
+        let url = Url::from_file_path(&dataset_dir).ok().context("failed to convert the path to a URL")?;
+        let repository = Repository::open(url.as_str()).context("failed to open the dataset's directory")?;
         Ok(Self { repository, packages: Arc::new(packages), dir })
     }
 
@@ -72,9 +72,9 @@ impl Dataset {
         let (packages, to) = (Arc::clone(&self.packages), path.clone());
         tokio::task::spawn_blocking(move || packages.write(&to, prevalence))
             .await
-            .context("writing rows ended early")??;
+            .context("failed to write the dataset's rows")??;
         let build = Build {
-            name: Name::new(NAME).context("the dataset has a valid name")?,
+            name: Name::new(NAME).context("invalid dataset name")?,
             sources: vec![SourceFile::new(path, Format::Jsonl)],
             key: "sha256".to_owned(),
             value: Value::Json,
@@ -126,7 +126,7 @@ async fn serving_version(admin: &str) -> Option<String> {
 
 /// Reads the lookup counters from the worker's metrics.
 pub(super) async fn lookups(kv: &KvConfig) -> Result<Lookups> {
-    let port = kv.metrics_port().context("the worker counts nothing")?;
+    let port = kv.metrics_port().context("the worker has no metrics port")?;
     let text = get(&format!("127.0.0.1:{port}"), "/metrics").await?;
     let sum = |name: &str| -> u64 {
         let is_match = |line: &&str| line.starts_with(&format!("dragnet_enrichment_{name}_total{{"));
@@ -148,8 +148,8 @@ async fn get(address: &str, path: &str) -> Result<String> {
     };
     let response = timeout(HTTP_TIMEOUT, request).await;
     let response =
-        response.ok().context("no answer in time").flatten().with_context(|| format!("cannot ask {address}"))?;
-    let (head, body) = response.split_once("\r\n\r\n").with_context(|| format!("{address} does not speak HTTP"))?;
+        response.ok().context("timed out").flatten().with_context(|| format!("request to {address} failed"))?;
+    let (head, body) = response.split_once("\r\n\r\n").with_context(|| format!("invalid HTTP response from {address}"))?;
     if !head.lines().next().is_some_and(|status| status.contains(" 200 ")) {
         bail!("{address}{path}: {}", head.lines().next().unwrap_or_default());
     }

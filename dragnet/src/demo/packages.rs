@@ -86,7 +86,7 @@ impl Packages {
             let threads: Vec<_> = (0..threads).map(|_| scope.spawn(|| hash_files(&recorded, &next))).collect();
             threads
                 .into_iter()
-                .map(|thread| thread.join().map_err(|_| anyhow!("a reading thread panicked")))
+                .map(|thread| thread.join().map_err(|_| anyhow!("a hashing thread panicked")))
                 .collect::<Result<Vec<_>>>()
         })?;
         let mut found: Vec<_> = read.into_iter().flatten().collect();

@@ -15,7 +15,7 @@ const TICK: Duration = Duration::from_millis(250);
 /// Timeout for one wait. Far longer than any demo step on a healthy machine.
 const TIMEOUT: Duration = Duration::from_secs(1200);
 
-/// Shows the progress of the `filter` hunts until `done` returns true, and returns their final state.
+/// Shows the progress of the hunts that match `filter` until `done` returns true. Returns their final state.
 pub(super) async fn follow(
     cluster: &Cluster,
     out: &mut Out,
@@ -80,7 +80,7 @@ impl View {
                 *last = Some(now);
                 let caught_up = hunts.iter().filter(|hunt| is_caught_up(hunt)).count();
                 let (seconds, hunts) = (now.duration_since(started).as_secs(), plural(hunts.len() as u64, "hunt"));
-                let (amounts, speed) = (progress.amounts("answers"), speed.text(&progress));
+                let (amounts, speed) = (progress.amounts("results"), speed.text(&progress));
                 out.line(format!("  [{seconds:>3} s] {hunts}, {caught_up} caught up: {amounts}  {speed}"))?;
                 out.flush()?;
             }

@@ -67,7 +67,7 @@ impl FindingsSummary {
         let mut rules: Vec<_> = self.rules.iter().collect();
         rules.sort_by_key(|(_, (files, first))| (first.first().map_or(u8::MAX, severity_rank), *files));
         for ((ruleset, rule), (files, first)) in rules.iter().take(RULES_SHOWN) {
-            out.line(format!("  {ruleset}/{rule} fired on {}", plural(*files, "file")))?;
+            out.line(format!("  {ruleset}/{rule} matched {}", plural(*files, "file")))?;
             for finding in first {
                 for line in render::findings::format_finding(finding, &finding.rule, false).lines() {
                     out.line(format!("    {line}"))?;
@@ -126,7 +126,7 @@ fn table(first: (&str, Align)) -> Table {
         ("stored", right),
         ("= matched", right),
         ("+ clean", right),
-        ("+ without answer", right),
+        ("+ not scanned", right),
         ("+ pending", right),
         ("adds up", left),
         ("after", right),
@@ -157,7 +157,7 @@ fn check(hunts: &[v1::Hunt]) -> Result<()> {
     for hunt in hunts {
         let receipt = Receipt::from_hunt(hunt)?;
         if !is_complete(&receipt) {
-            bail!("a receipt does not add up, or is not complete:\n{}", render::receipt::text(&receipt));
+            bail!("a receipt does not add up or is incomplete:\n{}", render::receipt::text(&receipt));
         }
     }
     Ok(())

@@ -78,14 +78,14 @@ impl Demo<'_> {
     pub(super) async fn run(&mut self, local: &mut LocalCluster) -> Result<Summary> {
         let dir_selection = self.dir_selection.clone();
         let dirs = tokio::task::spawn_blocking(move || dir_selection.resolve()).await;
-        let dirs = dirs.context("failed to look at the folders")?;
+        let dirs = dirs.context("failed to measure the directories")?;
         let dataset = self.build_dataset(local, &dirs).await?;
         self.start(local, dataset.as_ref().map(|(_, version)| *version)).await?;
         let dataset = dataset.map(|(dataset, _)| dataset);
         let (memory, local) = (self.memory, &*local);
         tokio::select! {
             summary = Box::pin(self.run_hunts(local, &dirs, dataset.as_ref())) => summary,
-            () = memory.watch(local) => bail!("nobody watches the memory any more"),
+            () = memory.watch(local) => bail!("memory sampling stopped unexpectedly"),
             error = local.failed() => Err(error),
         }
     }
@@ -121,7 +121,7 @@ impl Demo<'_> {
             findings: found.findings(),
             election: failover.election,
             total: self.started.elapsed(),
-            memory: memory.chain([format!("all together at most {}", bytes(self.memory.total()))]).collect(),
+            memory: memory.chain([format!("at most {} in total", bytes(self.memory.total()))]).collect(),
         })
     }
 
@@ -141,9 +141,9 @@ impl Demo<'_> {
         local: &mut LocalCluster,
         dirs: &[CorpusDir],
     ) -> Result<Option<(Dataset, VersionId)>> {
-        self.heading(1, "What is known already: which package each file of this machine belongs to")?;
+        self.heading(1, "Dataset: map this machine's files to their packages")?;
         if !packages::has_dpkg() {
-            self.skip_dataset("this machine has no dpkg, whose records the dataset is made of")?;
+            self.skip_dataset("this machine has no dpkg database to build the dataset from")?;
             return Ok(None);
         }
         let started = Instant::now();
@@ -152,14 +152,14 @@ impl Demo<'_> {
         let packages = read.context("failed to read the packages of this machine")??;
         let (files, size, skipped) = (packages.files, packages.bytes, packages.skipped);
         self.print(format!(
-            "{} of {}, {}, as their packages brought them; others, which changed, are gone or are links: {}",
+            "{} of {} are unmodified ({}); {} more are modified, missing or links",
             plural(files, "file"),
             plural(packages.packages as u64, "package"),
             bytes(size),
             count(skipped)
         ))?;
         if files == 0 {
-            self.skip_dataset("so there is nothing to make a dataset of")?;
+            self.skip_dataset("there are no packaged files to build a dataset from")?;
             return Ok(None);
         }
         let (read, started) = (started.elapsed(), Instant::now());
@@ -182,9 +182,9 @@ impl Demo<'_> {
     }
 
     fn skip_dataset(&mut self, reason: &str) -> Result<()> {
-        self.print(format!("NOT SHOWN: {reason}. So the rest of the demo has"))?;
-        self.print("  no key-value servers, no packages beside findings, no rule that asks for them,")?;
-        self.print("  and no version of a dataset that is switched during a sweep")
+        self.print(format!("NOT SHOWN: {reason}. The rest of the demo has"))?;
+        self.print("  no key-value servers, no package data in findings or rules,")?;
+        self.print("  and no dataset switch during the sweep")
     }
 
     async fn start(&mut self, local: &mut LocalCluster, version: Option<VersionId>) -> Result<()> {
@@ -192,7 +192,7 @@ impl Demo<'_> {
             0 => String::new(),
             servers => format!(", {}", plural(servers.into(), "key-value server")),
         };
-        self.heading(2, &format!("A cluster on this machine: three orchestrators, one worker{servers}"))?;
+        self.heading(2, &format!("Cluster: start 3 orchestrators, 1 worker{servers}"))?;
         let started = Instant::now();
         local.start().await?;
         let config = local.config();
@@ -208,11 +208,11 @@ impl Demo<'_> {
                 elapsed(slowest)
             ))?;
         }
-        self.print(format!("everything is kept in {root}"))
+        self.print(format!("data is stored in {root}"))
     }
 
     async fn add_corpora(&mut self, incoming: &Path, dirs: &[CorpusDir], has_dataset: bool) -> Result<()> {
-        self.heading(3, "Where to look: real programs and libraries of this machine, and a folder for what comes in")?;
+        self.heading(3, "Corpora: this machine's programs and libraries, and a directory for incoming files")?;
         inputs::write_samples(incoming, &self.examples.samples()?)?;
         let (mut files, mut size) = (0, 0);
         for (dir, name) in dirs.iter().zip(corpus_dirs::names(dirs, &[INCOMING])) {
@@ -222,10 +222,10 @@ impl Demo<'_> {
         }
         self.add_corpus(INCOMING, incoming, 1_000, has_dataset).await?;
         self.print(format!("{:<28} {:>8}", incoming.display(), "samples, and the EICAR test file"))?;
-        self.print(format!("together {}, {}", plural(files, "file"), bytes(size)))?;
+        self.print(format!("in total {}, {}", plural(files, "file"), bytes(size)))?;
         if has_dataset {
             self.print(format!(
-                "all of them name the dataset {}: their files are looked up in it",
+                "every corpus looks up its files in the dataset {}",
                 package_dataset::NAME
             ))?;
         }
@@ -236,7 +236,7 @@ impl Demo<'_> {
     }
 
     async fn add_corpus(&self, name: &str, dir: &Path, listing_interval_ms: u64, has_dataset: bool) -> Result<()> {
-        let name: Name = name.parse().with_context(|| format!("{} has no usable name", dir.display()))?;
+        let name: Name = name.parse().with_context(|| format!("failed to derive a corpus name from {}", dir.display()))?;
         let request = v1::PutCorpusRequest {
             key: Some(self.cluster.key(&name)),
             url: corpus::file_url(dir)?,
@@ -250,7 +250,7 @@ impl Demo<'_> {
     }
 
     async fn push_rules(&mut self) -> Result<usize> {
-        self.heading(4, "What to look for: the example rulesets")?;
+        self.heading(4, "Rules: push the example rulesets")?;
         let mut compiled: Vec<(Name, RulesetArtifact)> = Vec::new();
         for dir in self.examples.rulesets()? {
             compiled.push((rules::default_name(&dir)?, rules::compile(&dir, &rules::Options::default(), false)?));
@@ -277,7 +277,7 @@ impl Demo<'_> {
     }
 
     async fn first_scan(&mut self) -> Result<(Vec<v1::Hunt>, Duration)> {
-        self.heading(5, "The hunts: each ruleset in each corpus, every file read once for all rulesets")?;
+        self.heading(5, "Hunts: scan each corpus with each ruleset, reading every file once")?;
         let started = Instant::now();
         let hunts = self.follow(|_| true, all_caught_up).await?;
         let duration = started.elapsed();
@@ -290,25 +290,25 @@ impl Demo<'_> {
             elapsed(duration),
             bytes(size),
             rate(size, duration),
-            plural(result_count, "answer"),
+            plural(result_count, "result"),
             count(u64::try_from(u128::from(result_count) * 1000 / duration.as_millis().max(1)).unwrap_or(u64::MAX)),
         ))?;
         Ok((hunts, duration))
     }
 
     async fn show_results(&mut self, hunts: &[v1::Hunt], has_dataset: bool) -> Result<FindingsSummary> {
-        self.heading(6, "The answers: what was found, and a receipt for every file")?;
+        self.heading(6, "Results: findings, and receipts that account for every file")?;
         let found = FindingsSummary::read(self.cluster, &Filter::default()).await?;
         found.print(self.out)?;
         if !found.incoming.contains_key(EICAR_FILE) {
-            bail!("the EICAR test file in {INCOMING} was not found by any rule");
+            bail!("no rule matched the EICAR test file in {INCOMING}");
         }
         if has_dataset {
             let (in_dataset, unavailable) = (found.in_dataset, found.unavailable);
-            self.print(format!("of these, {} are in files of a package as it brought them", count(in_dataset)))?;
+            self.print(format!("of these, {} are in unmodified files of a package", count(in_dataset)))?;
             // Directories chosen by the user may have no findings.
             if (in_dataset == 0 && self.dir_selection == DirSelection::Automatic) || unavailable > 0 {
-                bail!("{in_dataset} findings name a package, {unavailable} had no answer from the dataset");
+                bail!("{in_dataset} findings have package data, and the lookup failed for {unavailable}");
             }
         }
         self.out.line("")?;
@@ -324,7 +324,7 @@ impl Demo<'_> {
 
     /// Pushes the next ruleset versions. Returns a description of the last one and its rescan time.
     async fn next_versions(&mut self, first: &[v1::Hunt]) -> Result<Option<(String, Duration)>> {
-        self.heading(7, "Rules change: only what is new is scanned again")?;
+        self.heading(7, "Incremental rescan: only new rules run when a ruleset changes")?;
         let mut last = None;
         for dir in self.examples.next_versions()? {
             let name = rules::default_name(&dir)?;
@@ -334,11 +334,11 @@ impl Demo<'_> {
             let number = pushed.version.as_ref().map_or(0, |version| version.number);
             let (new, reused) = (pushed.units_new, pushed.units_carried);
             self.print(format!(
-                "{name} version {number}: {} to scan with, {reused} carried over",
+                "{name} version {number}: {} to scan with, {reused} reused",
                 plural(new.into(), "new unit")
             ))?;
             if !pushed.created {
-                bail!("{} has the same sources as the version before", dir.display());
+                bail!("{} has the same sources as the previous version", dir.display());
             }
             let hunts = self
                 .follow(
@@ -366,14 +366,14 @@ impl Demo<'_> {
     }
 
     async fn new_files(&mut self, incoming: &Path) -> Result<Duration> {
-        self.heading(8, "Files arrive: every hunt takes them as they come")?;
+        self.heading(8, "New files: every hunt scans them as they arrive")?;
         let corpora = self.cluster.corpora().await?;
         let is_incoming = |corpus: &&v1::Corpus| corpus.key.as_ref().is_some_and(|key| key.name == INCOMING);
-        let before = corpora.iter().find(is_incoming).context("the corpus incoming is gone")?.files;
+        let before = corpora.iter().find(is_incoming).context("the corpus incoming is missing")?.files;
         let samples: Vec<PathBuf> = self.examples.samples()?;
         let added = inputs::add_new_files(incoming, &samples)?;
         let started = Instant::now();
-        self.print(format!("{} dropped into {}", plural(added, "file"), incoming.display()))?;
+        self.print(format!("{} added to {}", plural(added, "file"), incoming.display()))?;
         let expected = before + added;
         let all_scanned =
             |hunts: &[v1::Hunt]| hunts.iter().all(|hunt| hunt.stored_files >= expected && hunt.pending_files == 0);
@@ -381,7 +381,7 @@ impl Demo<'_> {
         let duration = started.elapsed();
         let matched: u64 = hunts.iter().map(|hunt| hunt.outcomes.unwrap_or_default().matched).sum();
         self.print(format!(
-            "{} after they arrived, {} had answered for all of them: incoming has {} matches now",
+            "{} after they arrived, {} had scanned all of them; incoming now has {} matches",
             elapsed(duration),
             plural(hunts.len() as u64, "hunt"),
             count(matched),
@@ -395,15 +395,15 @@ impl Demo<'_> {
         dirs: &[CorpusDir],
         dataset: Option<&Dataset>,
     ) -> Result<(Failover, Duration, Option<String>)> {
-        let also = if dataset.is_some() { " and the dataset replaced" } else { "" };
-        self.heading(9, &format!("A full sweep with new rules, and in the middle of it the leader is killed{also}"))?;
+        let also = if dataset.is_some() { " and replace the dataset" } else { "" };
+        self.heading(9, &format!("Failover: kill the leader{also} during a full sweep with new rules"))?;
         let next = match dataset {
             Some(dataset) => Some((dataset, dataset.build(true, false).await?)),
             None => None,
         };
         if let Some((_, version)) = next {
             self.print(format!(
-                "{} {version} is built and not announced: it adds how often each content occurs",
+                "{} {version} is built but not announced yet; it adds a prevalence column",
                 package_dataset::NAME
             ))?;
         }
@@ -411,17 +411,17 @@ impl Demo<'_> {
         sweep::write(&dir, dataset.is_some())?;
         let artifact = rules::compile(&dir, &rules::Options::default(), false)?;
         let started = Instant::now();
-        let name: Name = SWEEP.parse().context("the sweep has a valid name")?;
+        let name: Name = SWEEP.parse().context("invalid ruleset name")?;
         rules::put(self.cluster, &name, &artifact, &[], rules::Priority::Sweep).await?;
         self.print(format!("{SWEEP}: {} for every file", plural(artifact.units.len() as u64, "rule")))?;
         let kill_at = if is_typical_size(dirs) { KILL_AT_PER_MILLE } else { 0 };
         let far_enough = |hunts: &[v1::Hunt]| all_caught_up(hunts) || Progress::sum(hunts).per_mille() >= kill_at;
         let hunts = self.follow(|hunt| has_ruleset(hunt, SWEEP), far_enough).await?;
         if all_caught_up(&hunts) {
-            bail!("the sweep had ended before the leader could be killed; it takes more files than there are here");
+            bail!("the sweep finished before the leader could be killed; the demo needs more files");
         }
         let progress = Progress::sum(&hunts);
-        self.print(format!("under way: {}", progress.amounts("files")))?;
+        self.print(format!("in progress: {}", progress.amounts("files")))?;
         let before = match next {
             Some((dataset, version)) => {
                 let before = package_dataset::lookups(&local.config().kv).await?;
@@ -437,7 +437,7 @@ impl Demo<'_> {
             let mut hunts = self.cluster.hunts(false).await?;
             hunts.retain(|hunt| has_ruleset(hunt, SWEEP));
             self.print(format!(
-                "{} {version} is served, by each server after: {}; the sweep is at {}",
+                "the servers switched to {} {version} after {}; the sweep is at {}",
                 package_dataset::NAME,
                 duration.join(", "),
                 Progress::sum(&hunts).amounts("files")
@@ -445,7 +445,7 @@ impl Demo<'_> {
         }
         let hunts = self.follow(|hunt| has_ruleset(hunt, SWEEP), all_caught_up).await?;
         let duration = started.elapsed();
-        self.print(format!("the sweep ended after {}, nothing lost:", elapsed(duration)))?;
+        self.print(format!("the sweep finished after {} with nothing lost:", elapsed(duration)))?;
         results::print_receipts(&hunts, self.out)?;
         let switched = match before {
             Some(before) => {
@@ -461,24 +461,24 @@ impl Demo<'_> {
     /// Prints the findings of the rule that uses the dataset, and checks that it matched the unpackaged program and no
     /// packaged file.
     async fn show_unpackaged(&mut self) -> Result<()> {
-        let ruleset: Name = SWEEP.parse().context("the sweep has a valid name")?;
+        let ruleset: Name = SWEEP.parse().context("invalid ruleset name")?;
         let rule: Glob = sweep::UNPACKAGED_RULE_NAME.parse()?;
         let selection = Filter { ruleset: Some(ruleset), rule: Some(rule), ..Filter::default() };
         let found = FindingsSummary::read(self.cluster, &selection).await?;
         self.print(format!(
-            "one of its rules asks the dataset and not the file; it fired on {}, which no package brought:",
+            "one of its rules uses the dataset; it matched {} not from any package:",
             plural(found.findings(), "program")
         ))?;
         found.print(self.out)?;
         let versions: Vec<_> =
             found.versions.iter().map(|(version, findings)| format!("{version} for {}", count(*findings))).collect();
-        self.print(format!("the version of {} that said so: {}", package_dataset::NAME, versions.join(", ")))?;
+        self.print(format!("versions of {} used for these lookups: {}", package_dataset::NAME, versions.join(", ")))?;
         if !found.incoming.contains_key(UNPACKAGED_FILE) {
-            bail!("{UNPACKAGED_FILE} in {INCOMING} is of no package, and {} missed it", sweep::UNPACKAGED_RULE_NAME);
+            bail!("{UNPACKAGED_FILE} in {INCOMING} is not from a package, but {} did not match it", sweep::UNPACKAGED_RULE_NAME);
         }
         if found.in_dataset > 0 || found.unavailable > 0 {
             bail!(
-                "{} fired on {} files that the dataset knows, and on {} that it was not asked about",
+                "{} matched {} files that are in the dataset, and {} whose lookup failed",
                 sweep::UNPACKAGED_RULE_NAME,
                 found.in_dataset,
                 found.unavailable
@@ -497,7 +497,7 @@ impl Demo<'_> {
         ))?;
         if unavailable > 0 || hits == 0 || since == 0 {
             bail!(
-                "of {lookups} lookups {hits} found something and {unavailable} failed, {since} came since the switch"
+                "unexpected lookup counts: {lookups} in total, {hits} hits, {unavailable} failed, {since} since the switch"
             );
         }
         Ok(format!(
@@ -570,16 +570,16 @@ impl Summary {
             ),
             ("findings", count(findings)),
             ("rescan", rescan),
-            ("new files", format!("answered {} after they arrived", elapsed(arrival))),
-            ("sweep", format!("{} with the leader killed in the middle of it", elapsed(sweep))),
-            ("dataset", dataset.unwrap_or_else(|| "NOT SHOWN: there was nothing to make one of".to_owned())),
-            ("failover", format!("{} until another orchestrator led", elapsed(election))),
+            ("new files", format!("scanned {} after they arrived", elapsed(arrival))),
+            ("sweep", format!("{}, including the failover", elapsed(sweep))),
+            ("dataset", dataset.unwrap_or_else(|| "NOT SHOWN: no package data".to_owned())),
+            ("failover", format!("{} until a new leader was elected", elapsed(election))),
             ("peak memory", memory.join(", ")),
             ("total time", elapsed(total)),
         ] {
             out.line(format!("  {label:<12} {value}"))?;
         }
-        out.line("\nA cluster to keep, on this machine:    dragnet up")?;
-        out.line(format!("This one, as the demo left it:         dragnet up --dir '{}'", layout.root().display()))
+        out.line("\nStart your own local cluster:    dragnet up")?;
+        out.line(format!("Restart the demo's cluster:      dragnet up --dir '{}'", layout.root().display()))
     }
 }

@@ -23,14 +23,14 @@ const SYSCALLS: [&str; 12] = [
     "perf_event_open",
 ];
 
-pub(super) const UNPACKAGED_RULE_NAME: &str = "program_of_no_package";
+pub(super) const UNPACKAGED_RULE_NAME: &str = "unpackaged_program";
 /// A rule that depends on the package dataset and on only the first 4 bytes of a file.
 const UNPACKAGED_RULE: &str = "
-rule program_of_no_package
+rule unpackaged_program
 {
     meta:
         severity = \"low\"
-        description = \"a program that no package brought as it is\"
+        description = \"a program that is not an unmodified file of any package\"
     condition:
         uint32be(0) == 0x7f454c46 and not known_good
 }

@@ -94,7 +94,8 @@ impl LocalCluster {
         for member in missing {
             let (name, dir) = (orchestrator_name(member), self.config.layout.orchestrator(member));
             (self.on_status)(&format!(
-                "{name} is no member yet, or not ready; the others go on without it. If it stays so, stop all, remove {}, and start again",
+                "{name} has not joined or is not ready; continuing without it. If this persists, stop the cluster, \
+                 remove {}, and start again",
                 dir.display()
             ));
         }
@@ -111,7 +112,7 @@ impl LocalCluster {
             () = sleep(START_TIMEOUT) => {
                 let seconds = START_TIMEOUT.as_secs();
                 let spec = processes.iter().find_map(|name| self.handles.get(*name)).map(|handle| &handle.spec);
-                let spec = spec.context("nothing was started")?;
+                let spec = spec.context("no process was started")?;
                 Err(process::failure(spec, &format!("was not ready within {seconds} s")))
             }
         }
@@ -123,8 +124,8 @@ impl LocalCluster {
         while let Some(ended) = tasks.join_next().await {
             match ended {
                 Ok((_, Ok(()))) => {}
-                Ok((name, Err(error))) => return error.context(format!("{name} cannot run")),
-                Err(panic) => return anyhow!(panic).context("a task of `up` ended on its own"),
+                Ok((name, Err(error))) => return error.context(format!("failed to run {name}")),
+                Err(panic) => return anyhow!(panic).context("a supervisor task panicked"),
             }
         }
         std::future::pending().await
@@ -175,20 +176,20 @@ impl LocalCluster {
         running.collect()
     }
 
-    /// Kills a member with SIGKILL and suspends its restart until [`LocalCluster::restart_member`]. Returns the process ID.
+    /// Kills a member with SIGKILL and suspends its restart until [`Self::restart_member`]. Returns its PID.
     ///
     /// The restart is suspended because a leader that is back within 1 s may keep its leadership.
     pub(crate) fn kill_member(&self, member: u16) -> Result<u32> {
         let name = orchestrator_name(member);
         let handle = self.handles.get(&name).with_context(|| format!("{name} was never started"))?;
         let pid = (*handle.pid.borrow()).with_context(|| format!("{name} is not running"))?;
-        let raw = Pid::from_raw(pid.cast_signed()).context("a process id is never 0")?;
+        let raw = Pid::from_raw(pid.cast_signed()).context("invalid process ID")?;
         handle.desired.send_replace(DesiredState::Hold);
         kill_process(raw, Signal::KILL).with_context(|| format!("failed to kill process {pid}"))?;
         Ok(pid)
     }
 
-    /// Restarts a member that `strike` killed.
+    /// Restarts a member that `kill_member` killed.
     pub(crate) fn restart_member(&self, member: u16) {
         if let Some(handle) = self.handles.get(&orchestrator_name(member)) {
             // Do not override a stop that was requested in the meantime.
@@ -286,7 +287,7 @@ pub(crate) fn orchestrator_name(member: u16) -> String {
 }
 
 fn storage_url(layout: &Layout) -> String {
-    layout.storage_url().expect("checked before anything started")
+    layout.storage_url().expect("`prepare` validated the path")
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -300,8 +301,8 @@ async fn wait_ready(addresses: Vec<String>) {
     }
 }
 
-/// Waits until every member is a ready voter, or until a majority has been for `straggler_timeout`. Returns the numbers of the
-/// other members, counting from 1.
+/// Waits until every member is a ready voter, or until a majority has been for `straggler_timeout`. Returns the
+/// numbers of the other members, counting from 1.
 async fn wait_members(addresses: Vec<String>, straggler_timeout: Option<Duration>) -> Vec<u16> {
     let mut last_without_quorum = Instant::now();
     loop {
@@ -359,11 +360,11 @@ pub(crate) async fn wait_other_leader(addresses: &[String], killed: u16, timeout
         if let Some(status) = leader_status(&others).await
             && let Some(index) = addresses.iter().position(|address| *address == status.leader_address)
         {
-            return Ok((u16::try_from(index + 1).context("there are at most three members")?, started.elapsed()));
+            return Ok((u16::try_from(index + 1).context("too many members")?, started.elapsed()));
         }
         sleep(Duration::from_millis(20)).await;
     }
-    bail!("no other member took the lead within {} s", timeout.as_secs())
+    bail!("no new leader was elected within {} s", timeout.as_secs())
 }
 
 /// Returns a local member's status. Needs no certificate, because local clusters authenticate by Unix user.

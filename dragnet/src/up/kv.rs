@@ -60,7 +60,7 @@ impl KvConfig {
         let mut datasets: Vec<LocalDataset> = Vec::new();
         for url in &settings.datasets {
             let dataset = resolve(url).await.with_context(|| {
-                format!("cannot serve the dataset {url}; if it is one of the last start, `dragnet up --no-datasets` forgets it")
+                format!("failed to serve dataset {url}; to clear remembered datasets, run `dragnet up --no-datasets`")
             })?;
             datasets.push(dataset);
         }
@@ -191,13 +191,13 @@ fn write(path: &Path, text: &str) -> Result<()> {
 
 async fn resolve(url: &str) -> Result<LocalDataset> {
     if let Some(dir) = missing_dir(url) {
-        bail!("there is no folder {}; `dragnet dataset build` makes a dataset", dir.display());
+        bail!("directory {} does not exist; create the dataset with `dragnet dataset build`", dir.display());
     }
     let repository = Repository::open(url)?;
     let announced = tokio::time::timeout(ANNOUNCEMENT_TIMEOUT, repository.announcement());
-    let announced = announced.await.map_err(|_| anyhow!("its object storage does not answer"))??;
+    let announced = announced.await.map_err(|_| anyhow!("its object storage did not respond"))??;
     let Some(version) = announced.target() else {
-        bail!("it has no announced version; build one with `dragnet dataset build`, or announce one that is there")
+        bail!("it has no announced version; build one with `dragnet dataset build`, or announce an existing one")
     };
     let manifest = repository.manifest(&version).await?;
     Ok(LocalDataset {
@@ -215,14 +215,14 @@ fn assign_databases(datasets: &mut [LocalDataset], servers: u16) -> Result<()> {
         let (before, rest) = datasets.split_at_mut(index);
         let Some(dataset) = rest.first_mut() else { break };
         if before.iter().any(|other| other.name == dataset.name) {
-            return Err(UsageError(format!("two datasets are called {}", dataset.name)).into());
+            return Err(UsageError(format!("two datasets are named {}", dataset.name)).into());
         }
         let same = before.iter().filter(|other| other.prefix == dataset.prefix).count();
         if same > 0 && servers > 1 {
             let (name, prefix) = (&dataset.name, &dataset.prefix);
             return Err(UsageError(format!(
-                "several key-value servers tell datasets apart by the prefix of their keys, and {name} has {prefix:?} like another \
-                 one; build it with another --prefix, or use --kv-servers 1"
+                "with several key-value servers, each dataset needs its own key prefix, but {name} shares {prefix:?} \
+                 with another; build it with a different --prefix, or use --kv-servers 1"
             ))
             .into());
         }

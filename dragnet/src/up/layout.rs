@@ -73,7 +73,7 @@ impl Settings {
             });
         };
         if stored.format != Self::FORMAT {
-            bail!("this folder was written by another version of dragnet (format {})", stored.format);
+            bail!("this directory was written by another version of dragnet (format {})", stored.format);
         }
         if !stored.bootstrapped {
             // The cluster does not exist yet, so the stored values can still change.
@@ -83,14 +83,14 @@ impl Settings {
         if port.is_some_and(|port| port != stored.port) {
             let port = stored.port;
             return Err(UsageError(format!(
-                "the cluster in this folder uses port {port} and its members know each other by it; leave out --port, \
-                 or start a second cluster in another folder with --dir"
+                "the cluster in this directory uses port {port}, which cannot change; omit --port, or start a \
+                 second cluster in another directory with --dir"
             ))
             .into());
         }
         match orchestrators {
             Some(fewer) if fewer < stored.orchestrators => Err(UsageError(format!(
-                "the cluster in this folder has {} orchestrators, fewer would have no majority; leave out \
+                "the cluster in this directory has {} orchestrators, and fewer would have no majority; omit \
                  --orchestrators, or start another cluster with --dir",
                 stored.orchestrators
             ))
@@ -166,7 +166,7 @@ impl Layout {
     }
 
     pub(crate) fn storage_url(&self) -> Result<String> {
-        let url = Url::from_file_path(self.objects()).ok().context("the folder's path cannot be written as a URL")?;
+        let url = Url::from_file_path(self.objects()).ok().context("failed to convert the path to a URL")?;
         Ok(url.into())
     }
 
@@ -211,8 +211,8 @@ impl Layout {
                 let holder = holder.trim();
                 let pid = if holder.is_empty() { String::new() } else { format!(" with process id {holder}") };
                 bail!(
-                    "another `dragnet up`{pid} already runs in {}; stop it first, or give this one its own folder and \
-                     ports: --dir OTHER --port 7701",
+                    "another `dragnet up`{pid} is already running in {}; stop it first, or use a different directory \
+                     and port: --dir OTHER --port 7701",
                     self.root.display()
                 );
             }
@@ -231,7 +231,7 @@ impl Layout {
         match fs::read(&path) {
             Ok(text) => {
                 let settings = serde_json::from_slice(&text);
-                settings.map(Some).with_context(|| format!("{} is damaged", path.display()))
+                settings.map(Some).with_context(|| format!("{} is corrupt", path.display()))
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error).with_context(|| format!("failed to read {}", path.display())),

@@ -104,7 +104,7 @@ pub(crate) struct Args {
 
 fn parse_member_count(text: &str) -> Result<u16, String> {
     let members = text.parse().ok().filter(|members| MEMBER_COUNTS.contains(members));
-    members.ok_or_else(|| "1 or 3: two have no majority when one fails".to_owned())
+    members.ok_or_else(|| "must be 1 or 3; 2 members have no majority if one fails".to_owned())
 }
 
 /// Validates a `--kv` value and returns it unchanged.
@@ -144,7 +144,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     prepare(&layout, &settings, &kv).await?;
     for dataset_dir in kv.datasets.iter().filter_map(|dataset| permissions::world_readable_dataset(&dataset.url)) {
         print_status(&format!(
-            "warning: other accounts can read the dataset's files in {dataset_dir:?}; `chmod o=` on it stops that"
+            "warning: other users can read the dataset in {dataset_dir:?}; restrict it with `chmod o=`"
         ));
     }
     let mut stop = StopSignals::listen()?;
@@ -169,7 +169,7 @@ pub(crate) async fn prepare(layout: &Layout, settings: &Settings, kv: &KvConfig)
     let timeout = if settings.bootstrapped { ORPHAN_DRAIN_TIMEOUT } else { Duration::ZERO };
     ports::check_free(settings.port, settings.orchestrators, &kv.ports(), timeout, settings.bootstrapped)
         .await
-        .context(UsageError("the ports are not free".to_owned()))?;
+        .context(UsageError("the required ports are not available".to_owned()))?;
     permissions::create_dirs(layout, settings)
 }
 
@@ -184,7 +184,7 @@ async fn serve(cluster: &LocalCluster, stop: &mut StopSignals, out: &mut Out) ->
 
 /// Stops the processes in order. A second signal kills them immediately.
 pub(crate) async fn shut_down(cluster: &LocalCluster, stop: &mut StopSignals) {
-    print_status("stopping the worker, then the servers; Ctrl-C again kills");
+    print_status("stopping the worker, then the servers; press Ctrl-C again to kill them");
     let killed = tokio::select! {
         () = cluster.stop() => false,
         () = stop.recv() => true,
@@ -217,7 +217,7 @@ fn print_summary(config: &ClusterConfig, out: &mut Out) -> Result<()> {
     if kv.servers() > 0 {
         let servers = plural(kv.servers().into(), "key-value server");
         out.line(format!(
-            "datasets {}, on {servers}: name them with `dragnet corpus add .. --dataset`\n",
+            "datasets {}, on {servers}: use them with `dragnet corpus add .. --dataset`\n",
             dataset_names(kv).join(", ")
         ))?;
     }
@@ -225,7 +225,7 @@ fn print_summary(config: &ClusterConfig, out: &mut Out) -> Result<()> {
     for hint in hints(&addresses) {
         out.line(format!("  {hint}"))?;
     }
-    out.line("\nCtrl-C stops it; everything is there again at the next `dragnet up`.")
+    out.line("\nCtrl-C stops it. The next `dragnet up` continues with the same data.")
 }
 
 fn dataset_names(kv: &KvConfig) -> Vec<String> {
@@ -241,13 +241,13 @@ pub(crate) fn hints(addresses: &[String]) -> Vec<String> {
     }
     hints.extend(
         [
-            "dragnet corpus add programs /usr/bin    where to look",
-            "dragnet rules examples my-rules         rules to begin with",
-            "dragnet rules push my-rules             what to look for",
-            "dragnet hunt watch --until-caught-up    watch it run",
-            "dragnet findings                        what was found",
-            "dragnet receipt                         what became of every file",
-            "dragnet status                          who leads, who follows",
+            "dragnet corpus add programs /usr/bin    add files",
+            "dragnet rules examples my-rules         write the example rules",
+            "dragnet rules push my-rules             start hunting",
+            "dragnet hunt watch --until-caught-up    watch the progress",
+            "dragnet findings                        show the findings",
+            "dragnet receipt                         account for every file",
+            "dragnet status                          show the cluster's health",
         ]
         .map(str::to_owned),
     );

@@ -30,7 +30,7 @@ pub(super) fn create_dirs(layout: &Layout, settings: &Settings) -> Result<()> {
     let group = match &settings.group {
         None => None,
         Some(group) => {
-            Some(group_id(group)?.ok_or_else(|| UsageError(format!("there is no group {group} on this machine")))?)
+            Some(group_id(group)?.ok_or_else(|| UsageError(format!("group {group} does not exist on this machine")))?)
         }
     };
     let members = (1..=settings.orchestrators).map(|member| layout.orchestrator(member));
@@ -64,14 +64,14 @@ pub(super) fn world_readable_dataset(url: &str) -> Option<PathBuf> {
 fn restrict(dir: &Path, group: Option<u32>) -> Result<()> {
     if let Some(group) = group {
         chown(dir, None, Some(group))
-            .with_context(|| format!("cannot give {} to that group; only its members and root can", dir.display()))?;
+            .with_context(|| format!("failed to change the group of {}; only root and members of that group can", dir.display()))?;
     }
     let mode = if group.is_some() { OWNER_AND_GROUP } else { OWNER_ONLY };
     let result = fs::set_permissions(dir, Permissions::from_mode(mode));
     if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) && group.is_none() {
         return Ok(()); // another user owns this volume and controls access to it
     }
-    result.with_context(|| format!("cannot close {} to other accounts", dir.display()))
+    result.with_context(|| format!("failed to restrict the permissions of {}", dir.display()))
 }
 
 fn has_only_cluster_files(root: &Path) -> Result<bool> {

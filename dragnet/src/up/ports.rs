@@ -21,16 +21,16 @@ pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout
         let Some(taken) = first_taken((first..first + members).chain(others.iter().copied()))? else { return Ok(()) };
         if started.elapsed() >= timeout && fixed {
             bail!(
-                "port {taken} on 127.0.0.1 is taken by another program, and this cluster needs it: stop that program"
+                "this cluster needs port {taken} on 127.0.0.1, but another program is using it; stop that program"
             );
         }
         if started.elapsed() >= timeout {
             let offsets: Vec<_> = others.iter().map(|port| port.saturating_sub(first)).collect();
             let hint = match free_base(first, members, &offsets) {
-                Some(free) => format!("; choose others with --port, for example --port {free}"),
-                None => "; choose others with --port".to_owned(),
+                Some(free) => format!("; choose different ports with --port, for example --port {free}"),
+                None => "; choose different ports with --port".to_owned(),
             };
-            bail!("port {taken} on 127.0.0.1 is taken by another program{hint}");
+            bail!("port {taken} on 127.0.0.1 is in use by another program{hint}");
         }
         sleep(Duration::from_millis(200)).await;
     }
@@ -49,7 +49,7 @@ fn first_taken(ports: impl Iterator<Item = u16>) -> Result<Option<u16>> {
         match TcpListener::bind(("127.0.0.1", port)) {
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::AddrInUse => return Ok(Some(port)),
-            Err(error) => return Err(error).with_context(|| format!("port {port} on 127.0.0.1 cannot be used")),
+            Err(error) => return Err(error).with_context(|| format!("failed to bind port {port} on 127.0.0.1")),
         }
     }
     Ok(None)

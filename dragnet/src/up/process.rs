@@ -110,17 +110,17 @@ pub(super) async fn supervise(
         };
         pid.send_replace(None);
         if status.code().is_some_and(|code| code == i32::from(exit::USAGE) || code == CLAP_USAGE) {
-            return Err(failure(&spec, "refuses its command line"));
+            return Err(failure(&spec, "rejected its arguments"));
         }
         let delay = backoff.next_delay(started.elapsed());
         let next = match *desired.borrow() {
             DesiredState::Hold => "as intended".to_owned(),
             DesiredState::Run | DesiredState::Stop | DesiredState::Kill => {
-                format!("starting it again in {} s", delay.as_secs())
+                format!("restarting in {} s", delay.as_secs())
             }
         };
         on_status(&format!(
-            "{} ended ({}), {next}; its log is {}",
+            "{} exited ({}), {next}; its log is {}",
             spec.name,
             describe_exit(status),
             spec.log.display()
@@ -180,7 +180,7 @@ async fn stop(
     let slow_notice = async {
         sleep(SLOW_SHUTDOWN_NOTICE).await;
         let left = spec.grace_period.saturating_sub(SLOW_SHUTDOWN_NOTICE).as_secs();
-        on_status(&format!("{name} finishes what it has begun; waiting for it, at most {left} s more"));
+        on_status(&format!("waiting up to {left} s for {name} to finish its work"));
         std::future::pending().await
     };
     tokio::select! {
@@ -192,7 +192,7 @@ async fn stop(
                 }
                 return Ok(());
             }
-            Err(_) => on_status(&format!("{name} has not stopped within {} s, killing it", spec.grace_period.as_secs())),
+            Err(_) => on_status(&format!("{name} did not stop within {} s; killing it", spec.grace_period.as_secs())),
         },
         () = kill_requested => {}
         () = slow_notice => {}

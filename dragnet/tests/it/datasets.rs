@@ -491,7 +491,7 @@ fn mistyped_directory_is_not_created() {
     assert!(fixture.dir.path().join("fetched/my rows.csv").exists());
     let (typo, data) = (format!("file://{}", path("typo")), path("data"));
     let up = dragnet(&["up", "--dir", &data, "--port", "1234", "--dataset", &typo]).output().unwrap();
-    assert!(!up.status.success() && stderr(&up).contains("there is no folder"), "{}", stderr(&up));
+    assert!(!up.status.success() && stderr(&up).contains("does not exist"), "{}", stderr(&up));
     assert!(!fixture.dir.path().join("typo").exists());
 }
 

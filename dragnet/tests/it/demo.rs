@@ -38,30 +38,30 @@ fn demo_runs_every_step_and_passes_its_checks() {
     };
     assert_line("each hunt's receipt adds up", &["incoming", " yes "]);
     assert_absent("each hunt's receipt adds up", " NO ");
-    assert_line("a rule that changed is scanned alone", &["version 2: ", "carried over"]);
-    assert_line("files that arrive are answered", &["had answered for all of them"]);
-    assert_line("the leader is killed", &["kill -9", ", which leads"]);
-    assert_line("another one leads", &[" leads after "]);
-    assert_line("the sweep goes on to its end", &["the sweep ended after", "nothing lost"]);
-    assert_line("the killed one comes back", &["is back as node"]);
+    assert_line("a rule that changed is scanned alone", &["version 2: ", "reused"]);
+    assert_line("files that arrive are answered", &["had scanned all of them"]);
+    assert_line("the leader is killed", &["kill -9", ", the leader"]);
+    assert_line("another one leads", &[" is the leader after "]);
+    assert_line("the sweep goes on to its end", &["the sweep finished after", "nothing lost"]);
+    assert_line("the killed one comes back", &["rejoined as node"]);
     assert_line("it ends with a summary", &["total time"]);
     if Path::new("/var/lib/dpkg/status").is_file() {
         assert_line("a dataset is built of this machine's packages", &["dataset packages 000001-", "in 2 shards"]);
         assert_line("packages stand beside findings", &[PACKAGED, "  packages: "]);
-        assert_absent("packages stand beside findings", "of these, 0 are in files of a package");
+        assert_absent("packages stand beside findings", "of these, 0 are in unmodified files");
         assert_line(
             "the version is switched during the sweep",
-            &["packages 000002-", "is served, by each server after"],
+            &["packages 000002-", "the servers switched to"],
         );
         assert_line("no lookup failed by it", &["looked up since the switch began", ", 0 lookups failed"]);
-        assert_line("a rule asks the dataset", &["demo-sweep/program_of_no_package fired on "]);
+        assert_line("a rule asks the dataset", &["demo-sweep/unpackaged_program matched "]);
         assert_line(
             "answered by the version that came in between",
-            &["the version of packages that said so", "000002-"],
+            &["versions of packages used for these lookups", "000002-"],
         );
         assert_line(
             "and finds what no package brought",
-            &["program_of_no_package", "incoming/program-of-nobody", "packages: -"],
+            &["unpackaged_program", "incoming/unpackaged-program", "packages: -"],
         );
         assert_absent("nothing is left out", "NOT SHOWN");
     } else {

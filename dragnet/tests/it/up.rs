@@ -89,7 +89,7 @@ fn crashed_process_is_restarted() {
     });
     wait_for("it leads again", || cluster.run(&["status"]).status.success());
     assert!(
-        cluster.up_output().contains("orchestrator-1 ended (signal 9), starting it again in 1 s"),
+        cluster.up_output().contains("orchestrator-1 exited (signal 9), restarting in 1 s"),
         "{}",
         cluster.up_output()
     );

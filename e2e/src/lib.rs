@@ -2,7 +2,7 @@
 //! cluster.
 //!
 //! ```text
-//! tests/it/main ──► runner ──► stories: the tests, each in its own namespace
-//!                     │            └──► world: helm install, images, an S3 server
+//! tests/it/main ──► runner ──► scenarios: the tests, each in its own namespace
+//!                     ├──► setup: helm install, images, an S3 server
 //!                     └──► testcluster ──► cluster/cluster.sh ──► etcd, API server, three nodes
 //! ```

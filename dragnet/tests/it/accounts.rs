@@ -44,7 +44,7 @@ fn mode(dir: &Path) -> u32 {
 #[test]
 fn other_user_is_rejected_until_its_group_is_allowed() {
     if !geteuid().is_root() {
-        return testcluster::skip("accounts::another_account_is_refused_until_its_group_is_let_in", "needs root");
+        return testcluster::skip("accounts::other_user_is_rejected_until_its_group_is_allowed", "needs root");
     }
     let mut cluster = Cluster::start();
     assert_eq!(mode(&cluster.data()), 0o700);
@@ -61,7 +61,7 @@ fn other_user_is_rejected_until_its_group_is_allowed() {
             "{args:?}: {text}"
         );
     }
-    assert_eq!(cluster.objects(&["corpus", "list"]).len(), 1, "it is still there");
+    assert_eq!(cluster.objects(&["corpus", "list"]).len(), 1, "the corpus should not be removed");
 
     cluster.stop();
     cluster.up(&["--group", &NOBODY.to_string()]);

@@ -41,7 +41,7 @@ impl SecuredCluster {
         let listen = self.address.clone();
         self.spawn(&format!("orchestrator --dir n1 --listen {listen} --storage {storage} --bootstrap {access}"));
         let identity = if access.is_empty() { "" } else { "--identity boss" };
-        wait_for("the cluster answers", || self.run(&format!("corpus list {identity}")).status.success());
+        wait_for("the cluster responds", || self.run(&format!("corpus list {identity}")).status.success());
     }
 
     fn start_worker(&mut self, name: &str, flags: &str) {
@@ -154,7 +154,7 @@ fn revoked_approval_suspends_a_corpus_until_it_is_renewed() {
     cluster.fails("approval revoke approved/mine --identity cora", "no approval of exactly");
     assert_eq!(cluster.column("approval revoke approved --identity cora", "/suspended"), [json!(["mine"])]);
     cluster.write("approved/mine/second", "marker");
-    wait_for("the curator's corpus goes on", || found("official") == ["first", "second"]);
+    wait_for("the curator's corpus is still scanned", || found("official") == ["first", "second"]);
     assert_eq!(found("mine"), ["first"]);
     assert!(cluster.ok("corpus show mine --identity anna").contains("suspended"));
     cluster.ok("corpus remove official --identity cora");

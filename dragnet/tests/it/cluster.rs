@@ -55,7 +55,7 @@ impl Cluster {
         wait_for("the cluster is ready", || {
             let text = fs::read_to_string(&log).unwrap();
             if let Some(status) = self.up.as_mut().unwrap().try_wait().unwrap() {
-                panic!("up ended ({status}): {text}");
+                panic!("up exited ({status}): {text}");
             }
             text.contains("\"ready\":true")
         });
@@ -157,7 +157,7 @@ pub(crate) fn stderr(output: &Output) -> String {
 
 /// Waits for a condition, and panics on timeout.
 pub(crate) fn wait_for(description: &str, condition: impl FnMut() -> bool) {
-    assert!(poll_until(condition), "not within {TIMEOUT:?}: {description}");
+    assert!(poll_until(condition), "timed out after {TIMEOUT:?} waiting until {description}");
 }
 
 /// Waits for a condition, and returns `false` on timeout so that the caller can add diagnostics.

@@ -78,7 +78,7 @@ impl BlockedBuild {
         let mut command = dragnet(&arguments);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log).unwrap());
         let build = Self { process: command.spawn().unwrap(), pipe, log };
-        wait_for("the build has a folder", || !build_dirs(fixture).is_empty());
+        wait_for("the build has created its directory", || !build_dirs(fixture).is_empty());
         build
     }
 
@@ -111,9 +111,9 @@ impl Server {
         command.arg("--port-file").arg(&ports);
         command.stdin(Stdio::null()).stdout(out.try_clone().unwrap()).stderr(out);
         let mut server = Self { process: command.spawn().unwrap(), address: String::new() };
-        wait_for("the server holds its ports", || {
+        wait_for("the server has bound its ports", || {
             if let Some(status) = server.process.try_wait().unwrap() {
-                panic!("it ended ({status}): {}", fs::read_to_string(&log).unwrap());
+                panic!("the server exited ({status}): {}", fs::read_to_string(&log).unwrap());
             }
             ports.is_file()
         });
@@ -161,7 +161,7 @@ fn build_show_get_verify_pin_and_rollback() {
     assert_eq!(fixture.json("show", &["--version", old])[0]["manifest"]["version"], old);
 
     assert_eq!(fixture.json("pin", &[old])[0]["bad"], Value::Null);
-    assert_eq!(stdout(&fixture.run("get", &["a"])), "1\n", "what is pinned is what is served");
+    assert_eq!(stdout(&fixture.run("get", &["a"])), "1\n", "the pinned version should be served");
     let rejected = fixture.run("rollback", &[]);
     assert!(!rejected.status.success() && stderr(&rejected).contains("is pinned"), "{}", stderr(&rejected));
     assert_eq!(fixture.json("unpin", &[])[0]["target"], new);
@@ -229,9 +229,9 @@ fn prune_removes_old_versions() {
     assert_eq!(reported, [(&versions[0], &true.into()), (&versions[2], &true.into())]);
     assert!(removed[0]["bytes"].as_u64() > Some(100), "{removed:?}");
     let left: Vec<_> = fixture.json("list", &[]).iter().map(|it| it["version"].clone()).collect();
-    assert_eq!(left, [versions[4].clone(), versions[3].clone(), versions[1].clone()], "pinned, before it, announced");
+    assert_eq!(left, [versions[4].clone(), versions[3].clone(), versions[1].clone()], "announced, previous and pinned versions stay");
     assert!(stdout(&fixture.run("prune", &["--keep", "1"])).contains("nothing to remove"));
-    assert!(!fixture.run("prune", &[]).status.success(), "how many stay is for people to say");
+    assert!(!fixture.run("prune", &[]).status.success(), "--keep should be required");
     fixture.run("unpin", &[]);
     assert_eq!(fixture.json("rollback", &[])[0]["announced"], versions[3]);
 }
@@ -247,7 +247,7 @@ fn interrupted_build_cleans_up() {
         let mut build = BlockedBuild::start(&fixture);
         build.signal(signal);
         let reported = || fs::read_to_string(&build.log).unwrap().contains("interrupted; nothing was published");
-        wait_for("the build says that it ends", || reported() || build.process.try_wait().unwrap().is_some());
+        wait_for("the build reports the interruption", || reported() || build.process.try_wait().unwrap().is_some());
         drop(build.pipe);
         assert_eq!(build.process.wait().unwrap().code(), Some(1), "{signal:?}");
         assert_eq!(build_dirs(&fixture), Vec::<PathBuf>::new(), "{signal:?}");
@@ -274,7 +274,7 @@ fn prune_removes_stale_directories_of_killed_builds() {
     let mut build = BlockedBuild::start(&fixture);
     build.signal(Signal::KILL);
     build.process.wait().unwrap();
-    assert!(stdout(&fixture.run("prune", &["--keep", "1"])).contains("nothing to remove"), "it might be running");
+    assert!(stdout(&fixture.run("prune", &["--keep", "1"])).contains("nothing to remove"), "a recent build may still be running");
     let dirs = build_dirs(&fixture);
     let long_ago = SystemTime::now() - Duration::from_secs(8 * 24 * 3600);
     File::open(&dirs[0]).unwrap().set_modified(long_ago).unwrap();
@@ -298,7 +298,7 @@ fn duplicate_key_fails_the_build_and_names_the_rows() {
         text.contains("key a stands in") && text.contains("row 1, and again in") && text.contains("row 2"),
         "{text}"
     );
-    assert!(!fixture.dir.path().join("facts").exists(), "nor is there a folder of nothing");
+    assert!(!fixture.dir.path().join("facts").exists(), "no empty directory should remain");
     assert_eq!(
         objects(&fixture.build("key,value\na,1\na,2\n", &["--on-duplicate", "last", "--json"]))[0]["duplicate_rows"],
         1
@@ -324,9 +324,9 @@ fn show_distinguishes_missing_from_unannounced_datasets() {
     let fixture = Fixture::new();
     let output = fixture.run("show", &[]);
     assert!(stderr(&output).contains("/facts does not exist"), "{}", stderr(&output));
-    fs::create_dir(fixture.dir.path().join("facts")).expect("showing it did not make it");
+    fs::create_dir(fixture.dir.path().join("facts")).expect("`show` should not create the directory");
     let output = fixture.run("show", &[]);
-    assert_eq!(output.status.code(), Some(1), "an address may be misspelt");
+    assert_eq!(output.status.code(), Some(1), "the URL may be mistyped");
     assert!(stdout(&output).contains("there is no dataset here yet. Is the address right?"), "{}", stdout(&output));
     assert!(fixture.build("key,value\na,1\n", &["--no-announce"]).status.success());
     let output = fixture.run("show", &[]);
@@ -439,7 +439,7 @@ fn builds_from_spark_output_in_place_and_after_fetch() {
     }
     fixture.write("rows/_SUCCESS", "");
     fixture.write("rows/.part-0.csv.crc", "crc");
-    fixture.write("rows/_temporary/0/part-7.csv", "no rows of anybody");
+    fixture.write("rows/_temporary/0/part-7.csv", "not CSV");
     fixture.write("rows/part-0.csv", "key,value\na,1\n");
     fixture.write("rows/part-1.csv", "");
     fixture.write("rows/day=2026-12-01/part-0.csv", "key,value\nb,2\n");
@@ -477,7 +477,7 @@ fn mistyped_directory_is_not_created() {
     for name in ["typo", "typo/rows.csv"] {
         let output = fetch(name);
         assert!(!output.status.success() && stderr(&output).contains("there is no folder"), "{}", stderr(&output));
-        assert!(!fixture.dir.path().join("fetched").exists(), "nor is one for what nobody found");
+        assert!(!fixture.dir.path().join("fetched").exists(), "the output directory should not be created");
     }
     for (rows, key) in [("typo.csv", "key"), ("my rows.csv", "typo")] {
         let to = format!("file://{}", path("new/dataset"));

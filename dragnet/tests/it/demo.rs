@@ -27,7 +27,7 @@ fn demo_runs_every_step_and_passes_its_checks() {
     }
     let (status, reported) = run_demo(command, &dir.path().join("told"));
     let logs = logs(&dir.path().join("demo/logs"));
-    assert!(status.success(), "the demo ended with {status}:\n{reported}\n{logs}");
+    assert!(status.success(), "the demo failed with {status}:\n{reported}\n{logs}");
 
     let assert_line = |description: &str, words: &[&str]| {
         let is_match = |line: &str| words.iter().all(|word| line.contains(word));
@@ -38,34 +38,34 @@ fn demo_runs_every_step_and_passes_its_checks() {
     };
     assert_line("each hunt's receipt adds up", &["incoming", " yes "]);
     assert_absent("each hunt's receipt adds up", " NO ");
-    assert_line("a rule that changed is scanned alone", &["version 2: ", "reused"]);
-    assert_line("files that arrive are answered", &["had scanned all of them"]);
+    assert_line("only changed rules are rescanned", &["version 2: ", "reused"]);
+    assert_line("new files are scanned", &["had scanned all of them"]);
     assert_line("the leader is killed", &["kill -9", ", the leader"]);
-    assert_line("another one leads", &[" is the leader after "]);
-    assert_line("the sweep goes on to its end", &["the sweep finished after", "nothing lost"]);
-    assert_line("the killed one comes back", &["rejoined as node"]);
-    assert_line("it ends with a summary", &["total time"]);
+    assert_line("a new leader is elected", &[" is the leader after "]);
+    assert_line("the sweep completes", &["the sweep finished after", "nothing lost"]);
+    assert_line("the killed member rejoins", &["rejoined as node"]);
+    assert_line("a summary is printed", &["total time"]);
     if Path::new("/var/lib/dpkg/status").is_file() {
-        assert_line("a dataset is built of this machine's packages", &["dataset packages 000001-", "in 2 shards"]);
-        assert_line("packages stand beside findings", &[PACKAGED, "  packages: "]);
-        assert_absent("packages stand beside findings", "of these, 0 are in unmodified files");
+        assert_line("a dataset is built from this machine's packages", &["dataset packages 000001-", "in 2 shards"]);
+        assert_line("findings include package data", &[PACKAGED, "  packages: "]);
+        assert_absent("findings include package data", "of these, 0 are in unmodified files");
         assert_line(
             "the version is switched during the sweep",
             &["packages 000002-", "the servers switched to"],
         );
-        assert_line("no lookup failed by it", &["looked up since the switch began", ", 0 lookups failed"]);
-        assert_line("a rule asks the dataset", &["demo-sweep/unpackaged_program matched "]);
+        assert_line("no lookup fails during the switch", &["looked up since the switch began", ", 0 lookups failed"]);
+        assert_line("a rule uses the dataset", &["demo-sweep/unpackaged_program matched "]);
         assert_line(
-            "answered by the version that came in between",
+            "lookups use the new version",
             &["versions of packages used for these lookups", "000002-"],
         );
         assert_line(
-            "and finds what no package brought",
+            "the rule matches the unpackaged program",
             &["unpackaged_program", "incoming/unpackaged-program", "packages: -"],
         );
-        assert_absent("nothing is left out", "NOT SHOWN");
+        assert_absent("no step is skipped", "NOT SHOWN");
     } else {
-        assert_line("what cannot be shown here is named", &["NOT SHOWN", "no dpkg"]);
+        assert_line("skipped steps are reported", &["NOT SHOWN", "no dpkg"]);
     }
 }
 
@@ -117,7 +117,7 @@ fn run_demo(mut command: Command, log: &Path) -> (ExitStatus, String) {
         demo.kill().unwrap();
     }
     let status = demo.wait().unwrap();
-    assert!(ended, "the demo does not end; so far it said:\n{reported}");
+    assert!(ended, "the demo timed out; its output so far:\n{reported}");
     (status, reported)
 }
 

@@ -9,8 +9,8 @@ use types::Digest;
 use crate::cluster::{Cluster, dragnet, processes_using, stderr, stdout, wait_for};
 
 const RULES: &str = r#"
-rule of_nobody { condition: not known_good }
-rule of_somebody { condition: known_good and package == "coreutils" and package_version == "9.1-1" }
+rule unpackaged { condition: not known_good }
+rule packaged { condition: known_good and package == "coreutils" and package_version == "9.1-1" }
 rule needle { strings: $a = "needle" condition: $a }
 "#;
 
@@ -91,7 +91,7 @@ fn findings(cluster: &Cluster) -> Vec<(String, String, Value)> {
 fn findings_and_rules_see_dataset_values() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = up(&dir, &[("as installed, a needle", known_good_row()), ("unrelated", known_good_row())], 2);
-    let files = cluster.write_dir("files", &[("known", "as installed, a needle"), ("unknown", "a needle of nobody")]);
+    let files = cluster.write_dir("files", &[("known", "as installed, a needle"), ("unknown", "an unpackaged needle")]);
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--list-every", "500ms", "--dataset", "packages"]);
     let rules = cluster.write_dir("asking", &[("asking.yar", RULES)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
@@ -99,12 +99,12 @@ fn findings_and_rules_see_dataset_values() {
 
     let found = findings(&cluster);
     let names: Vec<_> = found.iter().map(|(file, rule, _)| (file.as_str(), rule.as_str())).collect();
-    assert_eq!(names, [("known", "needle"), ("known", "of_somebody"), ("unknown", "needle"), ("unknown", "of_nobody")]);
+    assert_eq!(names, [("known", "needle"), ("known", "packaged"), ("unknown", "needle"), ("unknown", "unpackaged")]);
     let (known, unknown) = (&found[0].2, &found[2].2);
     assert_eq!((&known["state"], &known["value"]), (&"found".into(), &known_good_row()));
     assert!(known["version"].as_str().unwrap().starts_with("000001-"), "{known}");
     assert_eq!((&unknown["state"], &unknown["value"]), (&"missing".into(), &Value::Null));
-    assert_eq!(unknown["version"], known["version"], "missing from a version, not from nowhere");
+    assert_eq!(unknown["version"], known["version"], "a miss should record the dataset version");
     let text = cluster.ok(&["findings"]);
     assert!(text.contains("/known  packages: coreutils 9.1-1"), "{text}");
     assert!(text.contains("/unknown  packages: -"), "{text}");
@@ -136,7 +136,7 @@ fn losing_kv_servers_mid_sweep_loses_enrichment_but_no_results() {
         kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::KILL).unwrap();
     }
     write(FILES / 2..FILES);
-    wait_for("all files are answered", || {
+    wait_for("all files are scanned", || {
         cluster.objects(&["receipt"]).iter().all(|receipt| receipt["matched"] == FILES && receipt["pending_files"] == 0)
     });
 
@@ -148,8 +148,8 @@ fn losing_kv_servers_mid_sweep_loses_enrichment_but_no_results() {
         found.iter().filter(|(_, name, enrichment)| name == rule && enrichment["state"] == state).count()
     };
     // Every successful lookup reported a known-good file. After a failed lookup, rules saw an unknown file.
-    assert_eq!(with("of_somebody", "found") + with("of_nobody", "unavailable"), FILES);
-    assert!(with("of_somebody", "found") > 0 && with("of_nobody", "unavailable") > 0);
+    assert_eq!(with("packaged", "found") + with("unpackaged", "unavailable"), FILES);
+    assert!(with("packaged", "found") > 0 && with("unpackaged", "unavailable") > 0);
     let text = cluster.ok(&["findings"]);
     assert!(text.contains("packages: unavailable") && text.contains("the dataset packages was unavailable"), "{text}");
 }

@@ -111,7 +111,7 @@ fn killing_the_worker_mid_sweep_loses_and_duplicates_nothing() {
 
     kill(worker);
 
-    wait_for("its scanners end with it", || !scanners.iter().any(|scanner| is_alive(*scanner)));
+    wait_for("the worker's scanners exit", || !scanners.iter().any(|scanner| is_alive(*scanner)));
     check_all_found_once(&cluster);
     assert_ne!(worker_of(&cluster), worker);
 }
@@ -124,14 +124,14 @@ fn killing_a_scanner_mid_sweep_loses_no_results() {
     kill(scanners_of(worker)[0]);
 
     check_all_found_once(&cluster);
-    assert_eq!(worker_of(&cluster), worker, "the supervisor lives on");
+    assert_eq!(worker_of(&cluster), worker, "the worker should keep running");
 }
 
 #[test]
 fn killing_the_leader_mid_sweep_loses_and_duplicates_nothing() {
     let cluster = start_sweep(&[]);
     let mut address = String::new();
-    wait_for("a member leads", || {
+    wait_for("a leader is elected", || {
         let objects = cluster.try_objects(&["status"]).unwrap_or_default();
         let reported = objects.first().and_then(|object| object["cluster"]["leader_address"].as_str());
         address = reported.unwrap_or_default().to_owned();

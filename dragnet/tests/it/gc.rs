@@ -52,11 +52,11 @@ fn gc_deletes_obsolete_data_and_keeps_live_data() {
         (3, 1),
         "{reported:?}"
     );
-    assert_eq!(count_objects(&findings), 1, "that of the current version");
+    assert_eq!(count_objects(&findings), 1, "only the current version's object should remain");
     assert_eq!(cluster.objects(&["findings", "--ruleset", "words"]), before.1);
     let left = cluster.objects(&["sql", "select ruleset, version from hunts"]);
     assert_eq!(left, [serde_json::json!({ "ruleset": "words", "version": 4 })]);
-    assert_eq!(gc(&[]).len(), 1, "nothing is left to forget");
+    assert_eq!(gc(&[]).len(), 1, "no garbage should remain");
 
     push("rule says { strings: $a = \"hay\" condition: $a }");
     assert_eq!(cluster.objects(&["findings", "--ruleset", "words"]).len(), 1);
@@ -79,7 +79,7 @@ fn gc_reports_why_ended_hunts_are_retained() {
 
     cluster.ok(&["rules", "retire", "words"]);
     assert_prints(&dry, "1 ended hunt waits: the end is not noted yet");
-    assert_eq!(counts(), [1, 0, 0], "a dry run notes nothing");
+    assert_eq!(counts(), [1, 0, 0], "a dry run should record nothing");
 
     assert_prints(&real, "1 ended hunt waits: this run noted the end");
     assert_prints(&dry, "1 ended hunt waits: the end was noted more recently than --after");

@@ -91,7 +91,7 @@ fn forged_units_do_not_affect_other_tenants() {
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let put = runtime.block_on(leader.call(Duration::from_secs(60), put)).unwrap().into_inner();
-    assert_eq!(put.units_new, 2, "each rule is a unit, whatever was sent");
+    assert_eq!(put.units_new, 2, "the leader should split the rules itself");
 
     run_sample_hunt(&cluster);
     let findings = cluster.objects(&["findings"]);
@@ -160,7 +160,7 @@ fn changed_and_deleted_files_lose_their_old_findings() {
 
     let text = cluster.ok(&["findings"]);
     assert!(text.contains("2 findings by 2 rules"), "{text}");
-    assert!(text.contains("0x00000004  $needle  needle"), "where it is now: {text}");
+    assert!(text.contains("0x00000004  $needle  needle"), "expected the new offset: {text}");
     assert!(text.contains("left out: 3 findings in files that are gone or changed since"), "{text}");
     assert!(cluster.ok(&["findings", "--gone"]).contains("5 findings by 2 rules"));
     assert_eq!(cluster.objects(&["findings"]).len(), 1);
@@ -317,7 +317,7 @@ fn skipped_invalid_rules_are_reported_until_fixed() {
     cluster.ok(&["hunt", "watch", "words", "--until-caught-up", "--timeout", "60s"]);
     assert_eq!(cluster.objects(&["findings"]).len(), 2);
 
-    fs::write(dir.join("broken.yar"), "rule mended { condition: filesize < 0 }").unwrap();
+    fs::write(dir.join("broken.yar"), "rule fixed { condition: filesize < 0 }").unwrap();
     cluster.ok(&push);
     assert_eq!(cluster.objects(&["rules", "show", "words"])[0]["left_out"], serde_json::json!([]));
 }
@@ -380,7 +380,7 @@ fn failure_to_write_findings_is_reported_without_an_eta() {
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
 
     let hunt = || cluster.objects(&["hunt", "list"]).remove(0);
-    wait_for("an attempt is hindered", || hunt()["last_error"].is_string());
+    wait_for("an attempt fails", || hunt()["last_error"].is_string());
     let waiting = hunt();
     assert_eq!(waiting["waits_because"], "attempts failed");
     assert!(waiting["done_in_s"].is_null(), "{waiting}");
@@ -491,7 +491,7 @@ fn findings_fall_back_to_the_leader_if_storage_is_unreachable() {
     let (through_leader, note) = listed(&elsewhere, &[]);
     assert_eq!(through_leader, direct);
     assert!(note.contains("through the leader") && note.contains("not reached from here"), "{note}");
-    assert!(fs::read_dir(&elsewhere).unwrap().next().is_none(), "nothing was made here in its place");
+    assert!(fs::read_dir(&elsewhere).unwrap().next().is_none(), "no local storage directory should be created");
     assert_eq!(listed(&elsewhere, &["--through-leader"]), (direct, String::new()));
 
     // A missing object is an error and not an empty result.

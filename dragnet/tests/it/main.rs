@@ -1,6 +1,6 @@
 //! Integration tests that run the CLI against real orchestrators and workers.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail like tests")]
+#![expect(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 mod accounts;
 mod certificates;

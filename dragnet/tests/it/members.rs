@@ -33,7 +33,7 @@ impl Nodes {
             nodes.processes.push(process);
         }
         for number in 0..count {
-            wait_for("the node answers", || {
+            wait_for("the node responds", || {
                 let status = dragnet(&["status", "--json", "--cluster", &nodes.address(number)]).output().unwrap();
                 stdout(&status).contains("\"reachable\":true")
             });
@@ -88,7 +88,7 @@ fn bootstrap_change_members_back_up_and_restore() {
     assert!(nodes.ok(&["cluster", "found", &nodes.address(0), "--name", "blue"]).contains("cluster blue is founded"));
     assert!(
         nodes.ok(&["cluster", "found", &nodes.address(0), "--name", "blue"]).contains("is node 1"),
-        "twice is once"
+        "bootstrapping should be idempotent"
     );
     let rejected = nodes.run(&["cluster", "found", &nodes.address(0), "--name", "green"]);
     assert!(stderr(&rejected).contains("node 1 of cluster blue already"), "{}", stderr(&rejected));
@@ -98,7 +98,7 @@ fn bootstrap_change_members_back_up_and_restore() {
     let role = |id: u64| nodes.members().into_iter().find(|(member, _)| *member == id).map(|(_, role)| role);
     assert_eq!(role(3).as_deref(), Some("learner"));
     nodes.ok(&["cluster", "promote", &nodes.address(2)]);
-    assert_eq!(nodes.members().iter().filter(|(_, role)| role == "voter").count(), 2, "and one leads");
+    assert_eq!(nodes.members().iter().filter(|(_, role)| role == "voter").count(), 2, "the third voter is the leader");
     assert!(nodes.ok(&["cluster", "members"]).contains("cluster blue"));
 
     assert!(nodes.ok(&["cluster", "transfer", "--to", "2"]).contains("node 2 leads"));
@@ -106,7 +106,7 @@ fn bootstrap_change_members_back_up_and_restore() {
     let unknown = nodes.run(&["cluster", "remove", "99"]);
     assert!(stderr(&unknown).contains("no member has the id or address 99"), "{}", stderr(&unknown));
     nodes.ok(&["cluster", "remove", "2"]);
-    assert_eq!((role(2), nodes.members().len()), (None, 2), "a leader hands over before it goes");
+    assert_eq!((role(2), nodes.members().len()), (None, 2), "the leader should transfer leadership first");
 
     assert_eq!(nodes.objects(&["cluster", "snapshot"]).len(), 2);
     let rejected = nodes.run(&["cluster", "backup"]);
@@ -119,7 +119,7 @@ fn bootstrap_change_members_back_up_and_restore() {
     let restored = nodes.ok(&["cluster", "restore", &nodes.address(3), "--from", &location, "--name", "green"]);
     assert!(restored.contains("of cluster blue") && restored.contains("cluster green is founded"), "{restored}");
     let green = nodes.address(3);
-    wait_for("the new cluster leads itself", || {
+    wait_for("the new cluster has a leader", || {
         let members = dragnet(&["cluster", "members", "--cluster", &green]).output().unwrap();
         members.status.success() && stdout(&members).contains("cluster green")
     });
@@ -142,7 +142,7 @@ fn backup_from_the_last_surviving_member_restores_a_new_cluster() {
     let snapshot_index =
         |address: &str| nodes.objects(&["cluster", "snapshot", address]).remove(0)["index"].as_u64().unwrap();
     let committed = snapshot_index(&nodes.address(0));
-    wait_for("the one that will be left has heard of it", || snapshot_index(&survivor) >= committed);
+    wait_for("the survivor has applied the change", || snapshot_index(&survivor) >= committed);
     let has_corpus = |address: &str| {
         let corpora = dragnet(&["corpus", "list", "--json", "--cluster", address]).output().unwrap();
         stdout(&corpora).contains("kept")
@@ -153,11 +153,11 @@ fn backup_from_the_last_surviving_member_restores_a_new_cluster() {
     }
     let location = nodes.url("rescued");
     let without_quorum = dragnet(&["cluster", "backup", "--to", &location, "--cluster", &survivor]).output().unwrap();
-    assert!(!without_quorum.status.success(), "nobody leads: {}", stdout(&without_quorum));
+    assert!(!without_quorum.status.success(), "there should be no leader: {}", stdout(&without_quorum));
     let backup = nodes.objects(&["cluster", "backup", "--to", &location, "--member", &survivor]).remove(0);
     let listed = nodes.objects(&["cluster", "backups", "--at", &location, "--member", &survivor]);
-    assert_eq!(listed, [backup["backup"].clone()], "whoever is left says what there is");
+    assert_eq!(listed, [backup["backup"].clone()], "the survivor should list the backup");
     let new = nodes.address(3);
     nodes.ok(&["cluster", "restore", &new, "--from", &location, "--name", "green"]);
-    wait_for("the new cluster has what was decided", || has_corpus(&new));
+    wait_for("the new cluster has the corpus", || has_corpus(&new));
 }

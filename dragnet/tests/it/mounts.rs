@@ -38,7 +38,7 @@ fn directory_missing_during_a_hunt_is_scanned_once_when_it_returns() {
     wait_for("the first listing", || !fixture.corpus()["last_listed_at_ms"].is_null());
     fixture.rename("files/share", "away");
     fixture.hunt("first");
-    assert_eq!(fixture.corpus()["gone_files"], 3, "a listing confirmed it ahead of schedule");
+    assert_eq!(fixture.corpus()["gone_files"], 3, "an early listing should confirm the loss");
 
     fixture.rename("away", "files/share");
     fixture.list_every("100ms");
@@ -85,7 +85,7 @@ fn replaced_root_is_accepted_once_it_holds_a_file() {
 
 #[test]
 fn worker_with_the_volume_scans_files_that_another_cannot_see() {
-    if !can_mount("mounts::worker_with_the_volume_scans_all_that_another_one_cannot_see") {
+    if !can_mount("mounts::worker_with_the_volume_scans_files_that_another_cannot_see") {
         return;
     }
     for mount_point in ["files", "files/nested"] {

@@ -109,7 +109,7 @@ fn file_is_clean_only_if_every_ruleset_has_a_result() {
     );
     assert!(message.contains("open.txt: ruleset damaged failed: "), "{message}");
     assert!(message.contains("some rules have no answer for "), "{message}");
-    assert_eq!(code, Some(0), "a scan without a cluster also ends so when a file has no answer");
+    assert_eq!(code, Some(0), "a file without a result does not fail a local scan either");
 
     let (_, lines, message) = run_scan(&cluster, &["--ruleset", "words", open.to_str().unwrap()]);
     assert_eq!(counts(&lines, ["clean", "ruleset_failed"]), [1, 0], "{message}");

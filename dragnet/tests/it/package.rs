@@ -11,7 +11,7 @@ use testcluster::{Checkout, skip};
 
 use crate::cluster::{PROGRAM, stderr, stdout};
 
-const TEST: &str = "package::a_package_in_an_empty_root_hunts_from_the_first_command_on";
+const TEST: &str = "package::package_runs_a_hunt_in_an_empty_root";
 /// The shell that runs the package's scripts.
 const SHELL: &str = "/bin/sh";
 
@@ -152,7 +152,7 @@ fn package_runs_a_hunt_in_an_empty_root() {
     fs::write(root.join("srv/files/upload.php"), "<?php system($_GET['command']); ?>").unwrap();
     fs::write(root.join("srv/files/letter.txt"), "Dear all").unwrap();
     let Some(session) = isolated(SESSION, &[&root, &archive, debian.as_deref().unwrap_or(Path::new(""))]) else {
-        return skip(TEST, "unshare gives this user no root of its own");
+        return skip(TEST, "this user cannot create the required namespaces");
     };
     let reported = format!("{}{}", stdout(&session), stderr(&session));
     assert!(session.status.success(), "{reported}");
@@ -172,7 +172,7 @@ fn package_runs_a_hunt_in_an_empty_root() {
     assert!(after("dragnet receipt").contains("2 stored; the sum adds up"), "{reported}");
     assert!(after("kv-server --version").starts_with("kv-server "), "{reported}");
     // Malware rules must not match this program itself.
-    let itself = reported.split_once("bin/dragnet\n").expect("it was scanned").1.split("\n$ ").next().unwrap();
+    let itself = reported.split_once("bin/dragnet\n").expect("the executable should be scanned").1.split("\n$ ").next().unwrap();
     let false_positive = ["medium", "high", "critical", "test_eicar"].iter().find(|word| itself.contains(*word));
     assert!(false_positive.is_none() && itself.contains("1 listed; the sum adds up"), "{itself}");
     assert!(after("dragnet status").contains("3 of 3 voters answer"), "{reported}");

@@ -61,7 +61,7 @@ impl Programs {
         }
         let flags = format!("--listen {} --storage {storage} --access strict --identity member", self.address);
         self.start(&format!("orchestrator --dir node --bootstrap {flags}"), environment);
-        wait_for("the member leads", || self.run("--identity admin corpus list").status.success());
+        wait_for("the member is the leader", || self.run("--identity admin corpus list").status.success());
     }
 
     fn local_storage_url(&self) -> String {

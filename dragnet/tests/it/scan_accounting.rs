@@ -131,7 +131,7 @@ fn nested_pseudo_file_system_is_reported_and_skipped() {
     let script = "mkdir in/proc; mount --rbind /proc in/proc
         \"$0\" scan --json --rules marker.yar in; \"$0\" yara -r marker.yar in";
     let Some(output) = with_own_mounts(&dir, script) else {
-        let test = "scan_accounting::a_pseudo_file_system_below_the_folder_is_reported_and_not_entered";
+        let test = "scan_accounting::nested_pseudo_file_system_is_reported_and_skipped";
         return skip(test, "this user cannot create a mount namespace");
     };
     let (_, receipt) = parse(&output);

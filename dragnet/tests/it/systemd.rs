@@ -64,7 +64,7 @@ fn give_to_dynamic_user(dir: &Path) {
 
 #[test]
 fn migration_from_the_private_directory_keeps_findings() {
-    let Some(root) = Root::new("service::a_cluster_keeps_its_findings_when_its_state_leaves_the_private_directory")
+    let Some(root) = Root::new("systemd::migration_from_the_private_directory_keeps_findings")
     else {
         return;
     };
@@ -89,7 +89,7 @@ fn migration_from_the_private_directory_keeps_findings() {
 
 #[test]
 fn an_interrupted_migration_is_completed_and_follows_no_link() {
-    let Some(root) = Root::new("service::an_interrupted_migration_is_completed_and_follows_no_link") else { return };
+    let Some(root) = Root::new("systemd::an_interrupted_migration_is_completed_and_follows_no_link") else { return };
     // The link from the public directory is gone already.
     let private = root.path("var/cache/private/dragnet-worker");
     fs::create_dir(&private).unwrap();
@@ -107,7 +107,7 @@ fn an_interrupted_migration_is_completed_and_follows_no_link() {
 
 #[test]
 fn two_state_directories_are_an_error_and_both_stay() {
-    let Some(root) = Root::new("service::two_state_directories_are_an_error_and_both_stay") else { return };
+    let Some(root) = Root::new("systemd::two_state_directories_are_an_error_and_both_stay") else { return };
     let dirs = ["var/lib/private/dragnet", "var/lib/dragnet"];
     for dir in dirs {
         fs::create_dir(root.path(dir)).unwrap();

@@ -55,7 +55,7 @@ fn state_survives_a_restart() {
     let saw_record = records.any(|record| record.contains("some"));
     follower.kill().unwrap();
     follower.wait().unwrap();
-    assert!(saw_record, "who follows the audit log goes on");
+    assert!(saw_record, "`audit --follow` should survive the restart");
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn children_exit_when_up_is_killed() {
     let children = processes_using(&cluster.data());
     assert!(!children.is_empty());
     cluster.kill_up();
-    wait_for("children end with `up`", || processes_using(&cluster.data()).is_empty());
+    wait_for("the children of `up` exit", || processes_using(&cluster.data()).is_empty());
     // The directory is unlocked at once, and the ports are free once the children have exited.
     cluster.up(&[]);
 }
@@ -84,10 +84,10 @@ fn crashed_process_is_restarted() {
     let member = cluster.data().join("orchestrator-1");
     let first = processes_using(&member)[0];
     kill_process(Pid::from_raw(first.cast_signed()).unwrap(), Signal::KILL).unwrap();
-    wait_for("another process runs in its place", || {
+    wait_for("the member is restarted", || {
         processes_using(&member).iter().any(|pid| *pid != first && is_alive(*pid))
     });
-    wait_for("it leads again", || cluster.run(&["status"]).status.success());
+    wait_for("the member is the leader again", || cluster.run(&["status"]).status.success());
     assert!(
         cluster.up_output().contains("orchestrator-1 exited (signal 9), restarting in 1 s"),
         "{}",
@@ -113,7 +113,7 @@ fn cluster_tolerates_and_reports_one_unresponsive_member() {
     let pid = processes_using(&cluster.data().join(format!("orchestrator-{number}")))[0];
     let signal = |signal| kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), signal).unwrap();
     signal(Signal::STOP);
-    wait_for("each of its threads stands", || {
+    wait_for("all its threads are stopped", || {
         let tasks = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
         let is_stopped = |stat: String| stat.rsplit_once(") ").is_some_and(|(_name, rest)| rest.starts_with('T'));
         tasks.flatten().all(|task| fs::read_to_string(task.path().join("stat")).is_ok_and(is_stopped))

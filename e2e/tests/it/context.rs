@@ -105,7 +105,7 @@ impl<'w> TestContext<'w> {
         self.kubectl().apply(documents).map(drop)
     }
 
-    /// Polls `poll` until it returns a value. `seconds` is the timeout on an idle machine, and the test's deadline also
+    /// Calls `poll` until it returns a value. `seconds` is the timeout on an idle machine, and the test's deadline also
     /// applies.
     pub(crate) fn wait_for<T>(
         &self,
@@ -138,7 +138,7 @@ impl<'w> TestContext<'w> {
     /// Runs `dragnet` in an orchestrator pod as the test's tenant, and returns the JSON lines it prints. Retries if
     /// there is no leader or the pod terminates.
     pub(crate) fn dragnet(&self, arguments: &[&str]) -> Result<Vec<Value>> {
-        let description = format!("dragnet {} answers", arguments.join(" "));
+        let description = format!("dragnet {} succeeds", arguments.join(" "));
         self.wait_for(&description, 20, || self.installation.dragnet(&self.namespace, arguments).map(Some))
     }
 
@@ -187,7 +187,7 @@ impl<'w> TestContext<'w> {
         if classes.iter().find(is_default).is_some_and(|class| class["allowVolumeExpansion"] == true) {
             return Ok(());
         }
-        bail!(Skip("the default storage class lets no volume grow: it does not say allowVolumeExpansion"));
+        bail!(Skip("the default storage class does not set allowVolumeExpansion"));
     }
 
     /// Prints diagnostics for the test's namespaces and the operator's.
@@ -256,6 +256,6 @@ pub(crate) fn check_receipts(receipts: &[Value], files: u64) -> Result<()> {
         ensure!(accounted == part("stored_files")?, "the receipt does not add up: {receipt}");
         stored += accounted;
     }
-    ensure!(stored == files, "{files} files were put there, the receipts have {stored}: {receipts:?}");
+    ensure!(stored == files, "uploaded {files} files, but the receipts have {stored}: {receipts:?}");
     Ok(())
 }

@@ -8,7 +8,7 @@
 //! Tests run concurrently because they spend most of their time waiting. With `KUBECONFIG` set, there is only one
 //! cluster.
 
-#![expect(clippy::disallowed_types, reason = "a cluster lives in real time")]
+#![expect(clippy::disallowed_types, reason = "a real cluster does not use tokio's clock")]
 
 use std::collections::{BTreeSet, VecDeque};
 use std::env;
@@ -103,7 +103,7 @@ pub(crate) fn run(all: &[Scenario], preparations: &[(&str, Preparation)]) -> Exi
     assert_eq!(
         all.iter().map(|scenario| scenario.name).collect::<BTreeSet<_>>().len(),
         all.len(),
-        "two stories of one name"
+        "duplicate test name"
     );
     println!("\nrunning {} tests", selected.len());
     let started = Instant::now();
@@ -131,7 +131,7 @@ fn run_all<'a>(selected: &[&'a Scenario], preparations: Vec<Preparation>) -> Vec
         let (queues, programs) = (&queues, &programs);
         let threads: Vec<_> =
             (1..=clusters).map(|number| scope.spawn(move || run_on_cluster(number, programs, queues))).collect();
-        threads.into_iter().flat_map(|handle| handle.join().expect("a story's panic is caught")).collect()
+        threads.into_iter().flat_map(|handle| handle.join().expect("test panics should be caught")).collect()
     })
 }
 
@@ -147,7 +147,7 @@ struct Queues<'a> {
 
 impl<'a> Queues<'a> {
     fn pop(queue: &Mutex<VecDeque<&'a Scenario>>) -> Option<&'a Scenario> {
-        queue.lock().expect("no story is told under the lock").pop_front()
+        queue.lock().expect("the lock should not be poisoned").pop_front()
     }
 }
 
@@ -161,7 +161,7 @@ fn run_on_cluster<'a>(number: usize, programs: &Result<TempDir>, queues: &Queues
     let cause = match start() {
         Ok(Ok(installation)) => {
             let results = thread::scope(|scope| {
-                for prepare in mem::take(&mut *queues.preparations.lock().expect("nobody panics under the lock")) {
+                for prepare in mem::take(&mut *queues.preparations.lock().expect("the lock should not be poisoned")) {
                     let checkout = installation.checkout();
                     scope.spawn(move || drop(prepare(checkout)));
                 }
@@ -196,7 +196,7 @@ fn run_shared<'a>(queue: &Mutex<VecDeque<&'a Scenario>>, installation: &Installa
     };
     thread::scope(|scope| {
         let threads: Vec<_> = (0..CONCURRENCY).map(|_| scope.spawn(drain)).collect();
-        threads.into_iter().flat_map(|handle| handle.join().expect("a story's panic is caught")).collect()
+        threads.into_iter().flat_map(|handle| handle.join().expect("test panics should be caught")).collect()
     })
 }
 
@@ -206,7 +206,7 @@ fn run_one<'a>(scenario: &'a Scenario, installation: &Installation) -> TestResul
     let outcome = match scenario.cluster {
         // Skip even in CI, because using an external cluster was a deliberate choice.
         ClusterUse::ExclusiveLocal if !installation.cluster().is_local() => {
-            Outcome::Skipped("the nodes of this cluster are not ours".to_owned())
+            Outcome::Skipped("requires a local cluster".to_owned())
         }
         ClusterUse::Shared | ClusterUse::Exclusive | ClusterUse::ExclusiveLocal => execute(scenario, installation),
     };
@@ -224,7 +224,7 @@ fn not_started<'a>(scenario: &'a Scenario, cause: &Result<String>) -> TestResult
 
 fn skipped(reason: &str) -> Outcome {
     if must_not_skip() {
-        Outcome::Failed(anyhow!("it cannot run here: {reason}"))
+        Outcome::Failed(anyhow!("the test cannot run here: {reason}"))
     } else {
         Outcome::Skipped(reason.to_owned())
     }
@@ -256,7 +256,7 @@ fn execute(scenario: &Scenario, installation: &Installation) -> Outcome {
     match result {
         Ok(()) => match ctx.close() {
             Ok(()) => Outcome::Passed,
-            Err(error) => Outcome::Failed(error.context("the story passed and did not clean up")),
+            Err(error) => Outcome::Failed(error.context("the test passed, but its cleanup failed")),
         },
         Err(error) if error.is::<Skip>() => {
             drop(ctx.close());
@@ -299,9 +299,9 @@ fn save(results: &[TestResult<'_>]) -> Result<()> {
                 Outcome::Failed(error) => ("failed", Some(format!("{error:#}"))),
                 Outcome::Skipped(reason) => ("skipped", Some(reason.clone())),
             };
-            json!({ "story": scenario.name, "ending": outcome, "reason": reason, "seconds": duration.as_secs_f64() })
+            json!({ "test": scenario.name, "outcome": outcome, "reason": reason, "seconds": duration.as_secs_f64() })
         })
         .collect();
     let text = serde_json::to_string_pretty(&rows).context("failed to encode the report")?;
-    fs::write(dir.join("stories.json"), text + "\n").context("failed to write the report")
+    fs::write(dir.join("scenarios.json"), text + "\n").context("failed to write the report")
 }

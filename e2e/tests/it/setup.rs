@@ -18,8 +18,8 @@ pub(crate) fn is_external() -> bool {
 
 /// Returns the directory in which cargo built this checkout's binaries.
 pub(crate) fn build_dir() -> Result<PathBuf> {
-    let program = env::current_exe().context("failed to find our own program")?;
-    program.ancestors().nth(2).map(Path::to_owned).context("our own program has no folder")
+    let program = env::current_exe().context("failed to find the test executable")?;
+    program.ancestors().nth(2).map(Path::to_owned).context("the test executable is not in a target directory")
 }
 
 /// Links the binaries into a temporary directory, because building the previous commit for the upgrade test replaces
@@ -42,15 +42,15 @@ pub(crate) fn start(checkout: &Checkout, number: usize, programs: &Path) -> Resu
             let image = env::var("DRAGNET_E2E_IMAGE").ok().and_then(|name| Image::parse(&name));
             let Some(image) = image else {
                 return Ok(
-                    Err("KUBECONFIG is set, and DRAGNET_E2E_IMAGE names no image its nodes can pull".to_owned()),
+                    Err("KUBECONFIG is set; also set DRAGNET_E2E_IMAGE to an image that its nodes can pull".to_owned()),
                 );
             };
             // Teardown deletes the CRDs, which would also delete any existing resources.
             let crds = cluster.kubectl().list("crd", Some("app.kubernetes.io/part-of=dragnet"))?;
             if !crds.is_empty() && !keep_cluster() {
                 return Ok(Err(
-                    "the cluster of KUBECONFIG has Dragnet already, and all of it would be deleted in the end; \
-                               uninstall it with its kinds first, or say DRAGNET_E2E_KEEP=1 to use it and keep it"
+                    "the cluster in KUBECONFIG already has Dragnet, which teardown would delete; uninstall it and \
+                     its CRDs first, or set DRAGNET_E2E_KEEP=1 to use and keep it"
                         .to_owned(),
                 ));
             }
@@ -88,7 +88,7 @@ pub(crate) fn tear_down(installation: &Installation) {
         return;
     }
     if let Err(error) = installation.tear_down() {
-        eprintln!("something of Dragnet stays in the cluster: {error:#}");
+        eprintln!("failed to remove Dragnet from the cluster: {error:#}");
     }
 }
 
@@ -98,5 +98,5 @@ fn keep_cluster() -> bool {
 
 /// Prints diagnostics for a namespace.
 pub(crate) fn print_diagnostics(installation: &Installation, namespace: &str) {
-    println!("=== what went on in {namespace}\n{}", installation.kubectl().in_namespace(namespace).diagnostics());
+    println!("=== diagnostics for {namespace}\n{}", installation.kubectl().in_namespace(namespace).diagnostics());
 }

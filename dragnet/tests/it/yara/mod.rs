@@ -320,7 +320,7 @@ fn counts_jumps_xor_and_wide_strings_match_yara() {
         "{}",
         stderr(&ours)
     );
-    assert_eq!(ours.status.code(), Some(1), "not every rule has its answer");
+    assert_eq!(ours.status.code(), Some(1), "a rule without a result should fail the scan");
 }
 
 #[test]
@@ -357,13 +357,13 @@ fn file_that_crashes_its_scanner_twice_does_not_affect_others() {
         .unwrap();
     for _ in 0..2 {
         let mut busy = None;
-        wait_for("a scanner works at the file", || {
+        wait_for("a scanner is busy with the file", || {
             busy = scanners(child.id()).into_iter().find(|pid| cpu_ticks(*pid) > 20);
             busy.is_some()
         });
         let pid = busy.unwrap();
         kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::KILL).unwrap();
-        wait_for("it is gone", || !scanners(child.id()).contains(&pid));
+        wait_for("the scanner has exited", || !scanners(child.id()).contains(&pid));
     }
     let output = child.wait_with_output().unwrap();
     let mut lines: Vec<_> = fs::read_to_string(fixture.path("out")).unwrap().lines().map(str::to_owned).collect();
@@ -371,7 +371,7 @@ fn file_that_crashes_its_scanner_twice_does_not_affect_others() {
     assert_eq!(lines, ["always some/a", "always some/c"]);
     let text = stderr(&output);
     assert!(text.starts_with("error scanning some/b: the scanner died at it") && text.lines().count() == 1, "{text}");
-    assert_eq!(output.status.code(), Some(0), "as yara ends where a folder has files that it cannot scan");
+    assert_eq!(output.status.code(), Some(0), "yara also exits with 0 if files in a directory cannot be scanned");
 }
 
 #[test]

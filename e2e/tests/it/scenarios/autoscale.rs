@@ -9,7 +9,7 @@ use crate::context::{TestContext, check_receipts, number, secs};
 use crate::runner::{ClusterUse, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "workers_come_when_there_is_work_and_go_when_there_is_none",
+    name: "workers_autoscale_from_and_to_zero",
     timeout: secs(420),
     cluster: ClusterUse::Shared,
     run,
@@ -27,7 +27,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let members = orchestrator(ctx.namespace(), SIZE.members, "");
     ctx.apply(&[members, workers(0) + AUTOSCALING, corpora, ruleset("marks", RULES)].join("---\n"))?;
 
-    ctx.wait_for("as many workers as allowed have come", 120, || Ok((desired_replicas(ctx)? == 2).then_some(())))?;
+    ctx.wait_for("workers have scaled to the maximum", 120, || Ok((desired_replicas(ctx)? == 2).then_some(())))?;
     let hunt = Hunt::expected(&SIZE);
     hunt.wait_until_complete(ctx, 120)?;
     wait_for_scale_to_zero(ctx)?;
@@ -41,14 +41,14 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let long_window = json!({ "spec": { "autoscaling": { "stabilization": "10m" } } });
     ctx.kubectl().patch("scanworker", CLUSTER, &long_window)?;
     ctx.kubectl().run(&["scale", "scanworker", CLUSTER, "--replicas=1"])?;
-    ctx.wait_for("the worker that was asked for is there", 60, || {
+    ctx.wait_for("the manually requested worker is ready", 60, || {
         let worker = ctx.kubectl().get("scanworker", CLUSTER)?;
         Ok((number(&worker, "/status/readyReplicas") == 1).then_some(()))
     })
 }
 
 fn wait_for_scale_to_zero(ctx: &TestContext<'_>) -> Result<()> {
-    ctx.wait_for("all workers have gone", 120, || {
+    ctx.wait_for("workers have scaled to zero", 120, || {
         let pods = ctx.kubectl().list("pods", Some("app.kubernetes.io/component=scan-worker"))?;
         Ok((desired_replicas(ctx)? == 0 && pods.is_empty()).then_some(()))
     })

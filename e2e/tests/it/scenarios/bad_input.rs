@@ -11,22 +11,22 @@ use crate::context::{TestContext, secs, text};
 use crate::runner::{ClusterUse, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "what_is_missing_taken_or_broken_is_named_with_its_remedy",
+    name: "bad_references_and_conflicts_are_reported_with_a_fix",
     timeout: secs(300),
     cluster: ClusterUse::Shared,
     run,
 };
 
 /// The name used for objects that do not exist.
-const MISSING: &str = "nobody-made-it";
+const MISSING: &str = "does-not-exist";
 
-/// Test cases as (kind, name, spec, expected condition reason, expected message text). `spelled_out` expands the
+/// Test cases as (kind, name, spec, expected condition reason, expected message text). `expand` replaces the
 /// uppercase placeholders.
 const CASES: &[(&str, &str, &str, &str, &str)] = &[
     (
         "Orchestrator",
         "keyless",
-        "{MEMBER, storage: {PLACE, credentialsSecret: {name: nobody-made-it}}}",
+        "{MEMBER, storage: {PLACE, credentialsSecret: {name: does-not-exist}}}",
         SECRET,
         MISSING,
     ),
@@ -40,21 +40,21 @@ const CASES: &[(&str, &str, &str, &str, &str)] = &[
     (
         "Orchestrator",
         "imageless",
-        "{MEMBER, STORAGE, image: 'dragnet.test/nobody-made-it:1'}",
+        "{MEMBER, STORAGE, image: 'dragnet.test/does-not-exist:1'}",
         NOT_STARTING,
         "spec.image",
     ),
     (
         "Orchestrator",
         "classless",
-        "{replicas: 1, STORAGE, volume: {size: 1Gi, storageClassName: nobody-made-it}}",
+        "{replicas: 1, STORAGE, volume: {size: 1Gi, storageClassName: does-not-exist}}",
         NOT_STARTING,
-        "storage class nobody-made-it",
+        "storage class does-not-exist",
     ),
     (
         "ScanWorker",
         "keyless",
-        "{OF_MAIN, SMALL, storage: {WAY, credentialsSecret: {name: nobody-made-it}}}",
+        "{OF_MAIN, SMALL, storage: {WAY, credentialsSecret: {name: does-not-exist}}}",
         SECRET,
         STORAGE_FIELD,
     ),
@@ -65,9 +65,9 @@ const CASES: &[(&str, &str, &str, &str, &str)] = &[
         SECRET,
         STORAGE_FIELD,
     ),
-    ("ScanWorker", "imageless", "{OF_MAIN, SMALL, image: 'dragnet.test/nobody-made-it:1'}", NOT_STARTING, "spec.image"),
-    ("ScanWorker", "factless", "{OF_MAIN, replicas: 0, datasets: [nobody-made-it]}", NOT_FOUND, "spec.datasets"),
-    ("ScanWorker", "memberless", "{orchestratorRef: {name: nobody-made-it}}", NOT_FOUND, "spec.orchestratorRef.name"),
+    ("ScanWorker", "imageless", "{OF_MAIN, SMALL, image: 'dragnet.test/does-not-exist:1'}", NOT_STARTING, "spec.image"),
+    ("ScanWorker", "factless", "{OF_MAIN, replicas: 0, datasets: [does-not-exist]}", NOT_FOUND, "spec.datasets"),
+    ("ScanWorker", "memberless", "{orchestratorRef: {name: does-not-exist}}", NOT_FOUND, "spec.orchestratorRef.name"),
     (
         "ScanWorker",
         "abroad",
@@ -78,7 +78,7 @@ const CASES: &[(&str, &str, &str, &str, &str)] = &[
     (
         "BatchDataset",
         "keyless",
-        "{SERVER, versions: {PLACE, credentialsSecret: {name: nobody-made-it}}}",
+        "{SERVER, versions: {PLACE, credentialsSecret: {name: does-not-exist}}}",
         SECRET,
         "spec.versions.credentialsSecret",
     ),
@@ -92,23 +92,23 @@ const CASES: &[(&str, &str, &str, &str, &str)] = &[
     (
         "BatchDataset",
         "rowless",
-        "{SERVER, VERSIONS, source: {storage: {PLACE, credentialsSecret: {name: nobody-made-it}}, format: csv, key: k}}",
+        "{SERVER, VERSIONS, source: {storage: {PLACE, credentialsSecret: {name: does-not-exist}}, format: csv, key: k}}",
         SECRET,
         "spec.source.storage.credentialsSecret",
     ),
     (
         "BatchDataset",
         "imageless",
-        "{SERVER, VERSIONS, image: 'dragnet.test/nobody-made-it:1'}",
+        "{SERVER, VERSIONS, image: 'dragnet.test/does-not-exist:1'}",
         NOT_STARTING,
         "spec.image",
     ),
     (
         "BatchDataset",
         "classless",
-        "{replicas: 1, VERSIONS, volume: {size: 1Gi, storageClassName: nobody-made-it}}",
+        "{replicas: 1, VERSIONS, volume: {size: 1Gi, storageClassName: does-not-exist}}",
         NOT_STARTING,
-        "storage class nobody-made-it",
+        "storage class does-not-exist",
     ),
     ("BatchDataset", "taken", "{SERVER, VERSIONS}", "NameTaken", "Service taken-kv"),
     (
@@ -122,16 +122,16 @@ const CASES: &[(&str, &str, &str, &str, &str)] = &[
     (
         "Corpus",
         "memberless",
-        "{PLACE_OF_FILES, orchestratorRef: {name: nobody-made-it}}",
+        "{PLACE_OF_FILES, orchestratorRef: {name: does-not-exist}}",
         NOT_FOUND,
         "spec.orchestratorRef.name",
     ),
     ("Corpus", "undecided", "{PLACE_OF_FILES}", "OrchestratorAmbiguous", "spec.orchestratorRef.name"),
-    ("Corpus", "factless", "{PLACE_OF_FILES, OF_MAIN, datasets: [nobody-made-it]}", NOT_FOUND, "spec.datasets"),
+    ("Corpus", "factless", "{PLACE_OF_FILES, OF_MAIN, datasets: [does-not-exist]}", NOT_FOUND, "spec.datasets"),
     (
         "YaraRuleset",
         "memberless",
-        "{RULES, orchestratorRef: {name: nobody-made-it}}",
+        "{RULES, orchestratorRef: {name: does-not-exist}}",
         NOT_FOUND,
         "spec.orchestratorRef.name",
     ),
@@ -142,11 +142,11 @@ const CASES: &[(&str, &str, &str, &str, &str)] = &[
         NOT_FOUND,
         "no Orchestrator neighbour in namespace",
     ),
-    ("YaraRuleset", "corpusless", "{RULES, OF_MAIN, corpora: [nobody-made-it]}", NOT_FOUND, MISSING),
+    ("YaraRuleset", "corpusless", "{RULES, OF_MAIN, corpora: [does-not-exist]}", NOT_FOUND, MISSING),
     (
         "YaraRuleset",
         "sourceless",
-        "{OF_MAIN, sources: [{name: rules.yar, configMap: {name: nobody-made-it, key: rules.yar}}]}",
+        "{OF_MAIN, sources: [{name: rules.yar, configMap: {name: does-not-exist, key: rules.yar}}]}",
         NOT_FOUND,
         MISSING,
     ),
@@ -243,7 +243,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         let large = format!("rule large {{ strings: $a = \"{}\" condition: $a }}", "x".repeat(length));
         let error = ctx.kubectl().apply_invalid(&ruleset("large", &large))?;
         let is_reported = error.contains("split larger rules across ConfigMaps");
-        ensure!(is_reported && error.len() < 2_000, "too large, and the answer is:\n{error:.2000}");
+        ensure!(is_reported && error.len() < 2_000, "unexpected error for an oversized ruleset:\n{error:.2000}");
     }
 
     // Delete the Orchestrators first, while other resources still refer to them.
@@ -255,7 +255,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
 /// Creates a Service called `service` whose owner reference points to the Orchestrator `main`.
 fn create_service_owned_by_main(ctx: &TestContext<'_>, service: &str) -> Result<()> {
     let main = ctx.kubectl().get("orchestrator", "main")?;
-    let uid = main["metadata"]["uid"].as_str().context("an object has a uid")?;
+    let uid = main["metadata"]["uid"].as_str().context("the object has no UID")?;
     let owner = json!({
         "apiVersion": "dragnet.dev/v1alpha1", "kind": "Orchestrator", "name": "main", "uid": uid, "controller": true,
     });
@@ -269,7 +269,7 @@ fn create_service_owned_by_main(ctx: &TestContext<'_>, service: &str) -> Result<
 /// Waits until both a condition and an Event have `reason` and a message that contains `fragment`.
 fn wait_for_reason(ctx: &TestContext<'_>, kind: &str, name: &str, reason: &str, fragment: &str) -> Result<()> {
     let mut last_conditions = String::new();
-    let waited = ctx.wait_for(&format!("{kind} {name} says {reason} and names {fragment}"), 60, || {
+    let waited = ctx.wait_for(&format!("{kind} {name} has reason {reason} and mentions {fragment}"), 60, || {
         let object = ctx.kubectl().get(kind, name)?;
         last_conditions = object["status"]["conditions"].to_string();
         let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
@@ -278,7 +278,7 @@ fn wait_for_reason(ctx: &TestContext<'_>, kind: &str, name: &str, reason: &str, 
         Ok(is_reported.then_some(()))
     });
     waited.map_err(|error| error.context(format!("its conditions are {last_conditions}")))?;
-    ctx.wait_for(&format!("an Event of {kind} {name} says {reason} and names {fragment}"), 60, || {
+    ctx.wait_for(&format!("an Event of {kind} {name} has reason {reason} and mentions {fragment}"), 60, || {
         let events = ctx.kubectl().list("events", None)?;
         let is_reported = |event: &Value| {
             text(event, "/involvedObject/name") == name

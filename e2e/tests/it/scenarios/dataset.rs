@@ -11,7 +11,7 @@ use crate::context::{TestContext, secs, text};
 use crate::runner::{ClusterUse, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "a_dataset_switches_versions_a_bad_one_is_rolled_back_and_volumes_grow",
+    name: "dataset_version_switch_rollback_and_volume_expansion",
     timeout: secs(360),
     cluster: ClusterUse::Shared,
     run,
@@ -26,8 +26,8 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.apply(&dataset(ctx.namespace(), "one"))?;
     let ready = ctx.wait_until_ready("batchdataset", NAME, 150)?;
     let first = text(&ready, "/status/servingVersion").to_owned();
-    ensure!(!first.is_empty(), "it is ready and serves no version");
-    ensure!(get_value(ctx, "key-7")? == "one-7", "key-7 is answered by {:?}", get_value(ctx, "key-7")?);
+    ensure!(!first.is_empty(), "the dataset is ready but serves no version");
+    ensure!(get_value(ctx, "key-7")? == "one-7", "key-7 has the value {:?}", get_value(ctx, "key-7")?);
 
     upload(ctx, "two", KEYS)?;
     ctx.apply(&dataset(ctx.namespace(), "two"))?;
@@ -36,7 +36,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         let version = text(&object, "/status/servingVersion");
         Ok((version != first && testcluster::has_condition(&object, "Ready", "True")).then(|| version.to_owned()))
     })?;
-    ensure!(get_value(ctx, "key-7")? == "two-7", "the second version is told and not served");
+    ensure!(get_value(ctx, "key-7")? == "two-7", "the second version is in the status but not served");
 
     // This version lacks 99% of the keys, so it must be rejected.
     upload(ctx, "three", KEYS / 100)?;
@@ -44,13 +44,13 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.wait_for_condition("batchdataset", NAME, "Degraded", "True", 150)?;
     let object = ctx.kubectl().get("batchdataset", NAME)?;
     ensure!(text(&object, "/status/servingVersion") == second, "the bad version is served");
-    ensure!(get_value(ctx, "key-7")? == "two-7", "the bad version answers");
+    ensure!(get_value(ctx, "key-7")? == "two-7", "a value came from the bad version");
 
     // Roll back manually by pinning the version in the spec.
     ctx.kubectl().patch("batchdataset", NAME, &json!({ "spec": { "version": first } }))?;
     ctx.wait_for("the first version is served again", 90, || Ok((get_value(ctx, "key-7")? == "one-7").then_some(())))?;
     volume::expand(ctx, "batchdataset", NAME, "kv-server")?;
-    ensure!(get_value(ctx, "key-7")? == "one-7", "larger volumes, and another answer");
+    ensure!(get_value(ctx, "key-7")? == "one-7", "the value changed after volume expansion");
     Ok(())
 }
 

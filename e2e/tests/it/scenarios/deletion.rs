@@ -11,7 +11,7 @@ use crate::context::{TestContext, secs};
 use crate::runner::{ClusterUse, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "a_healthy_set_can_be_deleted_in_any_order",
+    name: "resources_can_be_deleted_in_any_order",
     timeout: secs(360),
     cluster: ClusterUse::Shared,
     run,
@@ -57,7 +57,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         }
         ensure!(
             other.all_resources()?.is_empty(),
-            "deleted in the order {order:?}: {:?} stays",
+            "after deleting in the order {order:?}, {:?} remain",
             other.all_resources()?
         );
         other.wait_for("all pods are gone", 60, || Ok(other.kubectl().list("pods", None)?.is_empty().then_some(())))?;

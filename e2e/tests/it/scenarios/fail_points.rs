@@ -16,13 +16,13 @@ use crate::context::{TestContext, number, secs, text};
 use crate::runner::{ClusterUse, Scenario};
 
 pub(crate) const SPEC_CHANGES: Scenario = Scenario {
-    name: "a_change_is_finished_whenever_the_operator_dies",
+    name: "spec_changes_survive_operator_crashes",
     timeout: secs(900),
     cluster: ClusterUse::Exclusive,
     run: run_spec_changes,
 };
 pub(crate) const REPAIRS: Scenario = Scenario {
-    name: "a_repair_is_finished_whenever_the_operator_dies",
+    name: "repairs_survive_operator_crashes",
     timeout: secs(900),
     cluster: ClusterUse::Exclusive,
     run: run_repairs,
@@ -58,18 +58,18 @@ fn run_spec_changes(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.require_volume_expansion()?;
     let mut tracker = CrashTracker::start(ctx, SPEC_CHANGE_POINTS)?;
     hunt::start_without_waiting(tracker.ctx, &SIZE, RULES)?;
-    tracker.wait_until_converged("a cluster is founded", &["after-cluster-id", "after-found"])?;
+    tracker.wait_until_converged("the cluster is bootstrapped", &["after-cluster-id", "after-found"])?;
     tracker.patch_spec(&json!({ "replicas": 3 }))?;
     tracker.wait_until_converged(
-        "two members come",
+        "2 members are added",
         &["after-scale-out", "after-join", "after-learner", "after-promote"],
     )?;
     tracker.patch_spec(&json!({ "volume": { "size": "2Gi" }, "pods": { "annotations": { ROUND: "2" } } }))?;
     let reached = ["after-claim-resize", "after-set-orphaned", "after-pod-delete"];
-    tracker.wait_until_converged("volumes grow and pods are replaced", &reached)?;
-    tracker.wait_for("all volumes are larger", |ctx| Ok((pvc_sizes(ctx, MEMBERS)? == ["2Gi"; 3]).then_some(())))?;
+    tracker.wait_until_converged("volumes are expanded and pods are replaced", &reached)?;
+    tracker.wait_for("all volumes are expanded", |ctx| Ok((pvc_sizes(ctx, MEMBERS)? == ["2Gi"; 3]).then_some(())))?;
     tracker.patch_spec(&json!({ "replicas": 1 }))?;
-    tracker.wait_until_converged("two members go", &["after-remove-member", "after-scale-in"])?;
+    tracker.wait_until_converged("2 members are removed", &["after-remove-member", "after-scale-in"])?;
     Hunt::expected(&SIZE).wait_until_complete(tracker.ctx, 120)?;
     tracker.check_all_reached()
 }
@@ -79,11 +79,11 @@ fn run_repairs(ctx: &mut TestContext<'_>) -> Result<()> {
     let ctx = tracker.ctx;
     let size = Size { members: 3, ..SIZE };
     hunt::start_without_waiting(ctx, &size, RULES)?;
-    tracker.wait_until_converged("a cluster is founded", &[])?;
+    tracker.wait_until_converged("the cluster is bootstrapped", &[])?;
     let victim = format!("{CLUSTER}-orchestrator-2");
     let before = volume::node_id(ctx, &victim)?;
     volume::delete_volume(ctx, &victim)?;
-    tracker.wait_for("the loss is noticed", |ctx| {
+    tracker.wait_for("the member is replaced", |ctx| {
         let now = volume::node_id(ctx, &victim)?;
         Ok((now != 0 && now != before).then_some(()))
     })?;
@@ -92,14 +92,14 @@ fn run_repairs(ctx: &mut TestContext<'_>) -> Result<()> {
     Hunt::expected(&size).wait_until_complete(ctx, 120)?;
     let url = format!("s3://dragnet/{}/backups", ctx.namespace());
     tracker.patch_spec(&json!({ "backup": { "url": url, "interval": "1h", "keep": 2 } }))?;
-    tracker.wait_for("a backup is there", |ctx| {
+    tracker.wait_for("a backup exists", |ctx| {
         let orchestrator = ctx.kubectl().get("orchestrator", CLUSTER)?;
         Ok((!text(&orchestrator, "/status/backup/lastUrl").is_empty()).then_some(()))
     })?;
     tracker.wait_until_reached(&["after-backup"])?;
     tracker.patch_spec(&json!({ "backup": null }))?;
     volume::delete_all_volumes(ctx, size.members)?;
-    tracker.wait_for("the loss is told", |ctx| {
+    tracker.wait_for("the loss of quorum is reported", |ctx| {
         let orchestrator = ctx.kubectl().get("orchestrator", CLUSTER)?;
         Ok(has_condition(&orchestrator, "QuorumHealthy", "False").then_some(()))
     })?;
@@ -131,7 +131,7 @@ impl<'s, 'w> CrashTracker<'s, 'w> {
         let known = run(command, None)?;
         let known: BTreeSet<&str> = known.lines().filter_map(|line| line.split_whitespace().next()).collect();
         let tested: BTreeSet<&str> = SPEC_CHANGE_POINTS.iter().chain(REPAIR_POINTS).copied().collect();
-        ensure!(known == tested, "the operator has the fail points {known:?}, and these are told of: {tested:?}");
+        ensure!(known == tested, "the operator has the fail points {known:?}, but the tests cover {tested:?}");
 
         ctx.reinstall_on_close();
         // Escape commas, which Helm treats as separators between settings.
@@ -155,7 +155,7 @@ impl<'s, 'w> CrashTracker<'s, 'w> {
     fn wait_until_reached(&mut self, points: &[&str]) -> Result<()> {
         let (ctx, all_reached) =
             (self.ctx, |reached: &BTreeSet<String>| points.iter().all(|point| reached.contains(*point)));
-        let result = ctx.wait_for("deaths are told", 30, || {
+        let result = ctx.wait_for("the crashes are reported", 30, || {
             self.record_crashes()?;
             Ok(all_reached(&self.reached).then_some(()))
         });
@@ -163,7 +163,7 @@ impl<'s, 'w> CrashTracker<'s, 'w> {
             return Ok(());
         }
         let missed: Vec<_> = points.iter().filter(|point| !self.reached.contains(**point)).collect();
-        bail!("no operator died at {missed:?}; met so far: {:?}", self.reached)
+        bail!("the operator did not crash at {missed:?}; reached so far: {:?}", self.reached)
     }
 
     fn wait_for(&mut self, description: &str, poll: impl Fn(&TestContext<'_>) -> Result<Option<()>>) -> Result<()> {
@@ -176,7 +176,7 @@ impl<'s, 'w> CrashTracker<'s, 'w> {
 
     fn check_all_reached(&self) -> Result<()> {
         let missed: Vec<_> = self.armed.iter().filter(|point| !self.reached.contains(**point)).collect();
-        ensure!(missed.is_empty(), "nothing that was asked for led past {missed:?}");
+        ensure!(missed.is_empty(), "fail points were never reached: {missed:?}");
         Ok(())
     }
 

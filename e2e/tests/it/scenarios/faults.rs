@@ -24,7 +24,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         victims.extend(workers.first().map(|worker| text(worker, "/metadata/name")));
         hunt::start_sweep(ctx, RULES)?;
         ctx.kubectl().run(&[&["delete", "pods", "--grace-period=0", "--force"], &victims[..]].concat())?;
-        ctx.wait_for("another member leads", 60, || {
+        ctx.wait_for("another member is the leader", 60, || {
             let now = self::leader(ctx)?;
             Ok((now != leader).then_some(()))
         })?;
@@ -35,7 +35,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
 
 /// Returns the name of the leader's pod.
 pub(super) fn leader(ctx: &TestContext<'_>) -> Result<String> {
-    ctx.wait_for("a member leads", 60, || {
+    ctx.wait_for("a leader is elected", 60, || {
         let orchestrator = ctx.kubectl().get("orchestrator", CLUSTER)?;
         let leader = text(&orchestrator, "/status/leader");
         Ok((!leader.is_empty()).then(|| leader.to_owned()))

@@ -29,7 +29,7 @@ pub(crate) fn slow_rule(number: u64) -> String {
 fn slow_workers(replicas: u32) -> String {
     let all = workers(replicas);
     let limited = all.replace("limits: {cpu: '1'}", "limits: {cpu: 400m}");
-    assert_ne!(limited, all, "workers have another limit now");
+    assert_ne!(limited, all, "the CPU limit in the worker fixture has changed");
     limited
 }
 
@@ -37,11 +37,11 @@ fn slow_workers(replicas: u32) -> String {
 /// ensures that the next fault occurs under load, however fast the machine is.
 pub(crate) fn start_sweep(ctx: &TestContext<'_>, rules: &str) -> Result<()> {
     let receipts = || ctx.dragnet(&["receipt", "marks"]);
-    let before = ctx.wait_for("the leader tells of the hunt", 60, || Ok(newest(&receipts()?)))?;
+    let before = ctx.wait_for("the leader reports the hunt", 60, || Ok(newest(&receipts()?)))?;
     let mut requested = before + 1;
     let push_version = |number| ctx.apply(&ruleset("marks", &[rules, &slow_rule(number)].concat()));
     push_version(requested)?;
-    ctx.wait_for("a sweep is under way", 60, || {
+    ctx.wait_for("a sweep is in progress", 60, || {
         let receipts = receipts()?;
         let total = |field: &str| receipts.iter().filter_map(|receipt| receipt[field].as_u64()).sum::<u64>();
         let is_new = receipts.iter().all(|receipt| receipt["version"].as_u64() > Some(before));
@@ -74,7 +74,7 @@ pub(crate) fn start(ctx: &TestContext<'_>, size: &Size) -> Result<Hunt> {
     start_with_rules(ctx, size, RULES)
 }
 
-/// Like `begin`, but with custom rules.
+/// Like `start`, but with custom rules.
 pub(crate) fn start_with_rules(ctx: &TestContext<'_>, size: &Size, rules: &str) -> Result<Hunt> {
     start_without_waiting(ctx, size, rules)?;
     ctx.wait_until_ready("orchestrator", CLUSTER, 120)?;
@@ -82,7 +82,7 @@ pub(crate) fn start_with_rules(ctx: &TestContext<'_>, size: &Size, rules: &str) 
     Ok(Hunt::expected(size))
 }
 
-/// Like `begin_with`, but does not wait.
+/// Like `start_with_rules`, but does not wait.
 pub(crate) fn start_without_waiting(ctx: &TestContext<'_>, size: &Size, rules: &str) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let marked = write_corpus(dir.path(), size.files, size.kilobytes)?;
@@ -102,7 +102,7 @@ impl Hunt {
     pub(crate) fn wait_until_complete(&self, ctx: &TestContext<'_>, seconds: u64) -> Result<()> {
         ctx.wait_for_condition("yararuleset", "marks", "Complete", "True", seconds)?;
         // A listing may have found more files since the condition was set.
-        ctx.wait_for("every file is stored and has an answer", 60, || {
+        ctx.wait_for("every file is listed and has a result", 60, || {
             check_receipts(&ctx.dragnet(&["receipt", "marks"])?, self.files).map(Some)
         })?;
         ctx.wait_for_condition("yararuleset", "marks", "Complete", "True", 60)?;

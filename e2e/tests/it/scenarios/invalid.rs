@@ -7,7 +7,7 @@ use crate::runner::{ClusterUse, Scenario};
 use testcluster::fixtures::{CLUSTER, orchestrator, ruleset};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "invalid_resources_of_every_kind_are_refused_in_plain_words",
+    name: "invalid_resources_are_rejected_with_clear_messages",
     timeout: secs(120),
     cluster: ClusterUse::Shared,
     run,
@@ -65,19 +65,19 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         let document =
             format!("apiVersion: dragnet.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: wrong}}\nspec: {spec}\n");
         let error = ctx.kubectl().apply_invalid(&document)?;
-        ensure!(error.contains(expected), "{kind} {spec}: expected {expected:?}, the answer was:\n{error}");
+        ensure!(error.contains(expected), "{kind} {spec}: expected {expected:?}, but got:\n{error}");
     }
     let broken = "rule broken {\n  condition: nonsense\n}";
     let error = ctx.kubectl().apply_invalid(&ruleset("broken", broken))?;
     ensure!(
         error.contains("nonsense") && error.contains("line 2, column 14"),
-        "the answer does not name the place and the word:\n{error}"
+        "the error lacks the location or the identifier:\n{error}"
     );
 
     // Updates are validated too.
     ctx.apply(&orchestrator(ctx.namespace(), 1, "  paused: true\n"))?;
     let elsewhere = orchestrator("another-place", 1, "  paused: true\n");
     let error = ctx.kubectl().apply_invalid(&elsewhere)?;
-    ensure!(error.contains("storage.url cannot change"), "{CLUSTER} may move its storage:\n{error}");
+    ensure!(error.contains("storage.url cannot change"), "unexpected error for moving the storage of {CLUSTER}:\n{error}");
     Ok(())
 }

@@ -13,7 +13,7 @@ use crate::context::{TestContext, number, secs, text};
 use crate::runner::{ClusterUse, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "a_ruleset_is_paused_resumed_pointed_elsewhere_and_retired",
+    name: "ruleset_is_paused_resumed_retargeted_and_retired",
     timeout: secs(240),
     cluster: ClusterUse::Shared,
     run,
@@ -57,26 +57,26 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let receipts = ctx.dragnet(&["receipt", NAME])?;
     ensure!(
         receipts.iter().all(|receipt| receipt["pending_files"] != 0),
-        "paused, and the new file was scanned: {receipts:?}"
+        "the new file was scanned while paused: {receipts:?}"
     );
-    ensure!(matched_files(ctx)? == names(&["a.exe", "b.exe"]), "while paused it found {:?}", matched_files(ctx)?);
+    ensure!(matched_files(ctx)? == names(&["a.exe", "b.exe"]), "unexpected findings while paused: {:?}", matched_files(ctx)?);
     patch_spec(ctx, &json!({ "paused": false }))?;
     wait_for_findings(ctx, &["a.exe", "b.exe", "late.exe"])?;
 
     patch_spec(ctx, &json!({ "corpora": ["left", "right"] }))?;
     wait_for_findings(ctx, &["a.exe", "b.exe", "late.exe", "c.exe"])?;
-    ensure!(hunted_corpora(ctx)? == names(&["left", "right"]), "it hunts in {:?}", hunted_corpora(ctx)?);
+    ensure!(hunted_corpora(ctx)? == names(&["left", "right"]), "unexpected corpora: {:?}", hunted_corpora(ctx)?);
     patch_spec(ctx, &json!({ "corpora": ["right"] }))?;
-    ctx.wait_for("it hunts in the one that is left", 60, || {
+    ctx.wait_for("only the remaining corpus is selected", 60, || {
         Ok((hunted_corpora(ctx)? == names(&["right"])).then_some(()))
     })?;
     put(ctx, "left/unseen.exe")?;
     put(ctx, "right/d.exe")?;
-    ctx.wait_for("what comes there is found", 60, || Ok(matched_files(ctx)?.contains("d.exe").then_some(())))?;
+    ctx.wait_for("the new file is found", 60, || Ok(matched_files(ctx)?.contains("d.exe").then_some(())))?;
     ctx.wait_for("the other corpus is listed as well", 60, || {
         Ok((number(&ctx.kubectl().get("corpus", "left")?, "/status/files") == 4).then_some(()))
     })?;
-    ensure!(!matched_files(ctx)?.contains("unseen.exe"), "it hunts where it is not to hunt");
+    ensure!(!matched_files(ctx)?.contains("unseen.exe"), "a deselected corpus was scanned");
 
     patch_spec(ctx, &json!({ "expires": "2026-01-01T00:00:00Z" }))?;
     wait_for_state(ctx, "retired")?;
@@ -86,7 +86,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.kubectl().run(&["delete", "yararuleset", NAME, "--wait", "--timeout=300s"])?;
     wait_for_state(ctx, "retired")?;
     // Findings outlive the ruleset, and pushing the same rules restores it.
-    ensure!(matched_files(ctx)?.contains("d.exe"), "findings went with the ruleset");
+    ensure!(matched_files(ctx)?.contains("d.exe"), "deleting the ruleset deleted its findings");
     Ok(())
 }
 
@@ -94,7 +94,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
 fn put(ctx: &TestContext<'_>, path: &str) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let file = dir.path().join(path);
-    fs::create_dir_all(file.parent().context("it lies in a folder")?)?;
+    fs::create_dir_all(file.parent().context("the path has no parent")?)?;
     fs::write(file, format!("{MARK} in {path}\n"))?;
     ctx.upload(dir.path())
 }
@@ -112,9 +112,9 @@ fn wait_for_findings(ctx: &TestContext<'_>, files: &[&str]) -> Result<()> {
 }
 
 fn wait_for_state(ctx: &TestContext<'_>, state: &str) -> Result<()> {
-    ctx.wait_for(&format!("`dragnet rules list` says {state}"), 60, || {
+    ctx.wait_for(&format!("`dragnet rules list` shows {state}"), 60, || {
         let rulesets = ctx.dragnet(&["rules", "list"])?;
-        let ours = rulesets.iter().find(|ruleset| ruleset["name"] == NAME).context("it is listed")?;
+        let ours = rulesets.iter().find(|ruleset| ruleset["name"] == NAME).context("the ruleset is not listed")?;
         Ok((ours["state"] == state).then_some(()))
     })
 }

@@ -13,13 +13,13 @@ use crate::runner::{ClusterUse, Scenario};
 use testcluster::fixtures::{CLUSTER, RULES};
 
 pub(crate) const CRASHED: Scenario = Scenario {
-    name: "a_node_crashes_in_the_middle_of_a_sweep_and_nothing_is_lost",
+    name: "node_crash_during_a_sweep_loses_nothing",
     timeout: secs(600),
     cluster: ClusterUse::ExclusiveLocal,
     run: crash,
 };
 pub(crate) const PARTITIONED: Scenario = Scenario {
-    name: "a_node_is_cut_off_in_the_middle_of_a_sweep_and_nothing_is_lost",
+    name: "node_partition_during_a_sweep_loses_nothing",
     timeout: secs(600),
     cluster: ClusterUse::ExclusiveLocal,
     run: partition,
@@ -83,7 +83,7 @@ fn partition(ctx: &mut TestContext<'_>) -> Result<()> {
 
 /// Waits until all nodes are schedulable. A node keeps its taints for a while after it recovers.
 fn wait_until_schedulable(ctx: &TestContext<'_>) -> Result<()> {
-    ctx.wait_for("all nodes take pods", 60, || {
+    ctx.wait_for("all nodes are schedulable", 60, || {
         let nodes = ctx.installation().kubectl().list("nodes", None)?;
         let is_schedulable =
             |node: &Value| is_ready(node) && node["spec"]["taints"].as_array().is_none_or(Vec::is_empty);
@@ -115,7 +115,7 @@ fn spread_members(ctx: &TestContext<'_>) -> Result<()> {
 /// Waits until Kubernetes marks the members on a lost node as not ready. Until then, `kubectl exec` may pick one and
 /// hang.
 fn wait_until_unready(ctx: &TestContext<'_>, node: &str) -> Result<()> {
-    ctx.wait_for(&format!("no member on {node} counts as ready"), 60, || {
+    ctx.wait_for(&format!("no member on {node} is ready"), 60, || {
         let members = ctx.kubectl().list("pods", Some(MEMBERS))?;
         Ok((!members.iter().any(|pod| is_ready(pod) && text(pod, "/spec/nodeName") == node)).then_some(()))
     })
@@ -123,7 +123,7 @@ fn wait_until_unready(ctx: &TestContext<'_>, node: &str) -> Result<()> {
 
 /// Returns a node that runs a ready worker but not the leader.
 fn worker_node(ctx: &TestContext<'_>) -> Result<String> {
-    ctx.wait_for("a worker is ready on another node than the leader", 60, || {
+    ctx.wait_for("a worker is ready on a node without the leader", 60, || {
         let leader_node = node_of(ctx, &leader(ctx)?)?;
         let workers = ctx.kubectl().list("pods", Some("app.kubernetes.io/component=scan-worker"))?;
         let mut nodes = workers.iter().filter(|pod| is_ready(pod)).map(|pod| text(pod, "/spec/nodeName").to_owned());
@@ -132,7 +132,7 @@ fn worker_node(ctx: &TestContext<'_>) -> Result<String> {
 }
 
 fn wait_for_new_leader(ctx: &TestContext<'_>, before: &str) -> Result<()> {
-    ctx.wait_for("another member leads", 60, || Ok((leader(ctx)? != before).then_some(())))
+    ctx.wait_for("another member is the leader", 60, || Ok((leader(ctx)? != before).then_some(())))
 }
 
 fn node_of(ctx: &TestContext<'_>, pod: &str) -> Result<String> {

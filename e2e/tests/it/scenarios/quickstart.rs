@@ -11,7 +11,7 @@ use crate::context::{TestContext, secs};
 use crate::runner::{ClusterUse, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "the_quickstart_leads_to_findings",
+    name: "quickstart_produces_findings",
     timeout: secs(420),
     cluster: ClusterUse::ExclusiveLocal,
     run: run_quickstart,
@@ -56,9 +56,9 @@ fn run_quickstart(ctx: &mut TestContext<'_>) -> Result<()> {
     for kind in ["orchestrator", "scanworker", "batchdataset", "corpus", "yararuleset"] {
         ensure!(overview.contains(&format!("{kind}.dragnet.dev/")), "{OVERVIEW} shows no {kind}:\n{overview}");
     }
-    let [first, edited] = printed_by(FINDINGS)[..] else { bail!("{PAGE} shows findings before and after an edit") };
+    let [first, edited] = printed_by(FINDINGS)[..] else { bail!("{PAGE} should list findings twice") };
     ensure!(first.contains("ransom_note"), "following {PAGE} led to other findings:\n{first}");
-    ensure!(edited.contains("ransom_note") && edited.contains("web_shell"), "after the edit it found:\n{edited}");
+    ensure!(edited.contains("ransom_note") && edited.contains("web_shell"), "unexpected findings after the edit:\n{edited}");
 
     let quickstart = ctx.in_namespace(NAMESPACE);
     for (kind, name) in quickstart.all_resources()? {
@@ -68,7 +68,7 @@ fn run_quickstart(ctx: &mut TestContext<'_>) -> Result<()> {
     let broken = repository.join("examples/quickstart/edited/broken.yaml");
     let result = quickstart.kubectl().run(&["apply", "-f", &broken.to_string_lossy()]);
     let error = format!("{:#}", result.err().unwrap_or_else(|| anyhow::anyhow!("it was accepted")));
-    ensure!(error.contains("line 4") || error.contains(":4"), "broken rules are answered by: {error}");
+    ensure!(error.contains("line 4") || error.contains(":4"), "unexpected error for broken rules: {error}");
     Ok(())
 }
 

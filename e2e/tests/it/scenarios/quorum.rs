@@ -11,7 +11,7 @@ use crate::runner::{ClusterUse, Scenario};
 use testcluster::fixtures::{CLUSTER, orchestrator, s3_connection, secret};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "a_lost_quorum_is_told_and_restored_from_a_backup",
+    name: "lost_quorum_is_reported_and_restored_from_a_backup",
     timeout: secs(600),
     cluster: ClusterUse::Shared,
     run,
@@ -27,12 +27,12 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.apply(&orchestrator(ctx.namespace(), 3, &backup))?;
     // Backups use separate credentials, which members receive in a rolling update. Wait for a second backup, which is
     // certain to include the completed hunt.
-    let first = ctx.wait_for("a backup is there", 180, || last_backup_url(ctx))?;
-    let url = ctx.wait_for("a later backup is there", 60, || Ok(last_backup_url(ctx)?.filter(|url| *url != first)))?;
+    let first = ctx.wait_for("a backup exists", 180, || last_backup_url(ctx))?;
+    let url = ctx.wait_for("a newer backup exists", 60, || Ok(last_backup_url(ctx)?.filter(|url| *url != first)))?;
 
     volume::delete_all_volumes(ctx, 3)?;
     // While the last member is terminating, the condition reports lagging members instead.
-    let message = ctx.wait_for("the loss is told", 90, || {
+    let message = ctx.wait_for("the loss of quorum is reported", 90, || {
         let orchestrator = ctx.kubectl().get("orchestrator", CLUSTER)?;
         let condition = condition(&orchestrator, "QuorumHealthy")?;
         let is_reported = condition["status"] == "False" && condition["reason"] == "QuorumLost";
@@ -45,12 +45,12 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let recover_from = |url: &str| json!({ "metadata": { "annotations": { "dragnet.dev/recover-from": url } } });
     ctx.kubectl().patch("orchestrator", CLUSTER, &recover_from(&format!("{url}-mistyped")))?;
     // The operator looks for the backup only after quorum has been lost for 1 minute.
-    let rejected = ctx.wait_for("an instruction without a backup is refused", 120, || {
+    let rejected = ctx.wait_for("recovery from a missing backup is rejected", 120, || {
         let orchestrator = ctx.kubectl().get("orchestrator", CLUSTER)?;
         let rejected = text(condition(&orchestrator, "Degraded")?, "/message").contains("nothing was deleted");
         Ok(rejected.then_some(orchestrator))
     })?;
-    ensure!(rejected["status"]["recovery"].is_null(), "nothing was begun: {rejected}");
+    ensure!(rejected["status"]["recovery"].is_null(), "recovery should not have started: {rejected}");
 
     ctx.kubectl().patch("orchestrator", CLUSTER, &recover_from(&url))?;
     ctx.wait_for_condition("orchestrator", CLUSTER, "QuorumHealthy", "True", 120)?;
@@ -73,6 +73,6 @@ fn last_backup_url(ctx: &TestContext<'_>) -> Result<Option<String>> {
 }
 
 fn condition<'a>(object: &'a Value, name: &str) -> Result<&'a Value> {
-    let conditions = object["status"]["conditions"].as_array().context("it has conditions")?;
-    conditions.iter().find(|condition| condition["type"] == name).context("it has the condition")
+    let conditions = object["status"]["conditions"].as_array().context("the status has no conditions")?;
+    conditions.iter().find(|condition| condition["type"] == name).context("the condition is missing")
 }

@@ -12,7 +12,7 @@ use crate::context::{TestContext, secs, text};
 use crate::runner::{ClusterUse, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "uninstalled_and_installed_again_over_the_data_that_was_kept",
+    name: "reinstalling_keeps_the_data",
     timeout: secs(420),
     cluster: ClusterUse::Exclusive,
     run,
@@ -33,7 +33,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
 
     ctx.installation().install(&ctx.installation().charts(), ctx.installation().image(), &[])?;
     ctx.wait_until_ready("orchestrator", CLUSTER, 90)?;
-    ensure!(self::cluster_id(ctx)? == cluster_id, "the cluster was founded anew");
+    ensure!(self::cluster_id(ctx)? == cluster_id, "the cluster was bootstrapped again");
     hunt.wait_until_complete(ctx, 60)?;
 
     // Deleting the Orchestrator keeps its volumes, and a new one with the same name reuses them.
@@ -44,7 +44,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.apply(&orchestrator(ctx.namespace(), 3, ""))?;
     ctx.wait_until_ready("orchestrator", CLUSTER, 120)?;
     ctx.apply(&workers(1))?;
-    ensure!(self::cluster_id(ctx)? == cluster_id, "the cluster was founded anew over its volumes");
+    ensure!(self::cluster_id(ctx)? == cluster_id, "the cluster was bootstrapped again despite its volumes");
     hunt.wait_until_complete(ctx, 90)
 }
 

@@ -18,7 +18,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let hunt = hunt::start_with_rules(ctx, &size, &[RULES, &slow_rule(1)].concat())?;
     hunt.wait_until_complete(ctx, 180)?;
     let first = ctx.kubectl().get("yararuleset", "marks")?;
-    ensure!(number(&first, "/status/version") == 1, "the first version is called {}", first["status"]["version"]);
+    ensure!(number(&first, "/status/version") == 1, "the first version has the number {}", first["status"]["version"]);
     let full_scan = engine_seconds(ctx)?;
 
     ctx.apply(&with_slow(EDITED_RULES))?;
@@ -26,13 +26,13 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     check_version(&second, 2, 1)?;
     check_receipts(&ctx.dragnet(&["receipt", "marks"])?, hunt.files)?;
     let count_findings = |rule: &str| Ok::<_, anyhow::Error>(ctx.dragnet(&["findings", "--rule", rule])?.len() as u64);
-    ensure!(count_findings("marked")? == hunt.marked, "findings of the rule that stayed are not what they were");
+    ensure!(count_findings("marked")? == hunt.marked, "the findings of the unchanged rule changed");
     ensure!(count_findings("numbered")? == hunt.files, "the new rule did not run over every old file");
     // The ratio is typically 1%. It compares total engine time, not elapsed time.
     let incremental = engine_seconds(ctx)? - full_scan;
     ensure!(
         incremental < full_scan / 4.0,
-        "rules that stayed ran again: {incremental:.3} s in the engine, after {full_scan:.3} s for all rules"
+        "unchanged rules ran again: {incremental:.3} s in the engine, after {full_scan:.3} s for all rules"
     );
 
     // Removing a rule reads no files, and the remaining rule keeps its findings.
@@ -44,7 +44,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ensure!(receipts.iter().all(|receipt| receipt["scanned_bytes"] == 0), "files were read again: {receipts:?}");
     ensure!(
         count_findings("marked")? == hunt.marked && count_findings("numbered")? == 0,
-        "findings are not those of the rules left"
+        "findings do not match the remaining rules"
     );
     Ok(())
 }
@@ -61,17 +61,17 @@ fn engine_seconds(ctx: &TestContext<'_>) -> Result<f64> {
     let mut sum = 0.0;
     for pod in &pods {
         let ports = pod["spec"]["containers"][0]["ports"].as_array().into_iter().flatten();
-        let port = ports.into_iter().find(|port| port["name"] == "http").context("a worker has metrics")?;
+        let port = ports.into_iter().find(|port| port["name"] == "http").context("the worker has no metrics port")?;
         let (namespace, name) = (ctx.namespace(), text(pod, "/metadata/name"));
         let path =
             format!("/api/v1/namespaces/{namespace}/pods/{name}:{}/proxy/metrics", number(port, "/containerPort"));
         let metrics = ctx.kubectl().run(&["get", "--raw", &path])?;
         let line = metrics.lines().find_map(|line| line.strip_prefix("dragnet_worker_engine_seconds_total "));
         sum += line
-            .with_context(|| format!("{name} does not count the engine's time:\n{metrics}"))?
+            .with_context(|| format!("{name} has no metric for engine time:\n{metrics}"))?
             .trim()
             .parse::<f64>()?;
     }
-    ensure!(sum > 0.0, "nobody spent any time on files");
+    ensure!(sum > 0.0, "no worker reported any engine time");
     Ok(sum)
 }

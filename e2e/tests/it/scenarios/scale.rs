@@ -11,7 +11,7 @@ use testcluster::fixtures::{CLUSTER, EDITED_RULES, RULES};
 use testcluster::is_ready;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "scaling_3_5_3_and_a_roll_under_load_lose_nothing",
+    name: "scaling_and_rolling_updates_under_load_lose_nothing",
     timeout: secs(780),
     cluster: ClusterUse::Shared,
     run,
@@ -47,12 +47,12 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     if text(&secured(ctx)?, "/status") == "True" {
         ctx.kubectl().patch("orchestrator", CLUSTER, &json!({ "spec": { "access": "open" } }))?;
         let is_open = || Ok((text(&secured(ctx)?, "/reason") == "AccessOpen").then_some(()));
-        ctx.wait_for("whoever reaches members is let in", 240, is_open)?;
+        ctx.wait_for("members allow anonymous clients", 240, is_open)?;
     }
     let before = uids(ctx, MEMBERS)?;
     hunt::start_sweep(ctx, EDITED_RULES)?;
     ctx.kubectl().patch("orchestrator", CLUSTER, &json!({ "spec": { "access": "strict" } }))?;
-    ctx.wait_for("members let in nobody without a certificate", 300, || {
+    ctx.wait_for("members require a client certificate", 300, || {
         hunt::keep_sweeping(ctx, EDITED_RULES)?;
         Ok((text(&secured(ctx)?, "/status") == "True").then_some(()))
     })?;
@@ -69,17 +69,17 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
 /// Returns the `Secured` condition.
 fn secured(ctx: &TestContext<'_>) -> Result<Value> {
     let orchestrator = ctx.kubectl().get("orchestrator", CLUSTER)?;
-    let conditions = orchestrator["status"]["conditions"].as_array().context("there are conditions")?;
-    conditions.iter().find(|one| one["type"] == "Secured").cloned().context("one of them is Secured")
+    let conditions = orchestrator["status"]["conditions"].as_array().context("the status has no conditions")?;
+    conditions.iter().find(|one| one["type"] == "Secured").cloned().context("the Secured condition is missing")
 }
 
 /// Checks that a client without a certificate is rejected. `dragnet` in a worker's pod presents none by default.
 fn check_certificate_required(ctx: &TestContext<'_>) -> Result<()> {
     let pods = ctx.kubectl().list("pods", Some("app.kubernetes.io/component=scan-worker"))?;
-    let pod = pods.iter().find(|pod| is_ready(pod)).context("a worker is ready")?;
+    let pod = pods.iter().find(|pod| is_ready(pod)).context("no worker is ready")?;
     let members = format!("{CLUSTER}-orchestrator:7601");
     let anonymous = ["exec", text(pod, "/metadata/name"), "--", "/dragnet", "status", "--cluster", &members];
     let response = format!("{:?}", ctx.kubectl().run(&anonymous));
-    ensure!(response.contains("callers with a certificate only"), "a caller without a certificate hears: {response}");
+    ensure!(response.contains("callers with a certificate only"), "unexpected response to a client without a certificate: {response}");
     Ok(())
 }

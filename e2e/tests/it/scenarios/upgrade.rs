@@ -14,7 +14,7 @@ use crate::runner::{ClusterUse, Scenario};
 use crate::setup;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "an_upgrade_from_the_commit_before_keeps_everything",
+    name: "upgrade_from_the_previous_commit_keeps_all_data",
     timeout: secs(3600),
     cluster: ClusterUse::ExclusiveLocal,
     run,
@@ -34,7 +34,7 @@ pub(crate) fn prebuild(checkout: &Checkout) -> Result<()> {
 /// Returns a command for `previous.sh` with the argument `first` and this checkout's cargo target directory.
 fn previous(checkout: &Checkout, first: &OsStr) -> Result<Command> {
     let built = setup::build_dir()?;
-    let target = built.parent().context("programs are in a target folder")?;
+    let target = built.parent().context("the binaries are not in a target directory")?;
     let mut command = Command::new("bash");
     command.arg(checkout.script("previous.sh")).arg(first).arg(target);
     Ok(command)
@@ -44,12 +44,12 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let previous = output(previous(ctx.installation().checkout(), dir.path().as_os_str())?, None)?;
     if previous.status.code() == Some(NO_SUCH_COMMIT) {
-        bail!(Skip("this history has no commit with charts before this one, so there is nothing to upgrade from"));
+        bail!(Skip("no earlier commit has charts, so there is nothing to upgrade from"));
     }
     if !previous.status.success() {
         bail!("previous.sh: {}", String::from_utf8_lossy(&previous.stderr));
     }
-    let image = Image::parse(String::from_utf8_lossy(&previous.stdout).trim()).context("previous.sh names an image")?;
+    let image = Image::parse(String::from_utf8_lossy(&previous.stdout).trim()).context("previous.sh printed no image")?;
     ctx.installation().cluster().load(&dir.path().join("image.tar"))?;
 
     ctx.reinstall_on_close();
@@ -57,7 +57,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let hunt = hunt::start(ctx, &Size { members: 3, workers: 2, files: 1000, kilobytes: 8 })?;
     let others = create_others(ctx)?;
     hunt.wait_until_complete(ctx, 120)?;
-    ensure!(images(ctx)? == [image.name()], "pods run {:?} and not the image of before", images(ctx)?);
+    ensure!(images(ctx)? == [image.name()], "pods run {:?} instead of the previous image", images(ctx)?);
 
     hunt::start_sweep(ctx, RULES)?;
     ctx.installation().install(&ctx.installation().charts(), ctx.installation().image(), &[])?;
@@ -75,9 +75,9 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         let is_done = images(ctx)? == [new.clone()] && images(&others)? == [new.clone()];
         Ok((is_done || max_concurrent.len() > 1).then_some(()))
     })?;
-    ensure!(max_concurrent.len() == 1, "clusters that changed at a time: {max_concurrent:?}");
+    ensure!(max_concurrent.len() == 1, "clusters that were upgraded concurrently: {max_concurrent:?}");
     ensure!(is_under_load, "no hunt ran while members were replaced");
-    ensure!(has_agreed, "no member of before and none of now were met at one log index");
+    ensure!(has_agreed, "an old and a new member were never observed at the same log index");
     for name in OTHERS {
         others.wait_until_ready("orchestrator", name, 60)?;
     }

@@ -10,7 +10,7 @@ use crate::context::{TestContext, number, secs, text};
 use crate::runner::{ClusterUse, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "volumes_grow_in_place_and_a_member_whose_volume_is_lost_comes_back_as_a_new_one",
+    name: "volumes_expand_and_a_member_with_a_lost_volume_is_replaced",
     timeout: secs(300),
     cluster: ClusterUse::Shared,
     run,
@@ -32,14 +32,14 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let before = node_id(ctx, &victim)?;
 
     delete_volume(ctx, &victim)?;
-    ctx.wait_for("the member is there again under another id", 120, || {
+    ctx.wait_for("the member has rejoined with a new ID", 120, || {
         let now = node_id(ctx, &victim)?;
         let orchestrator = ctx.kubectl().get("orchestrator", CLUSTER)?;
         Ok((now != 0 && now != before && number(&orchestrator, "/status/voters") == 3).then_some(()))
     })?;
     ctx.wait_until_ready("orchestrator", CLUSTER, 60)?;
     let members = ctx.dragnet(&["status"])?;
-    ensure!(!members.is_empty(), "dragnet status says nothing");
+    ensure!(!members.is_empty(), "dragnet status printed nothing");
     hunt.wait_until_complete(ctx, 60)
 }
 
@@ -47,10 +47,10 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
 pub(super) fn expand(ctx: &TestContext<'_>, kind: &str, name: &str, component: &str) -> Result<()> {
     let before = uids(ctx, component)?;
     let claims = pvc_sizes(ctx, component)?;
-    ensure!(!claims.is_empty() && claims.iter().all(|size| size == "1Gi"), "volumes begin with {claims:?}");
+    ensure!(!claims.is_empty() && claims.iter().all(|size| size == "1Gi"), "unexpected initial volume sizes: {claims:?}");
     ctx.kubectl().patch(kind, name, &json!({ "spec": { "volume": { "size": "2Gi" } } }))?;
     let selector = format!("app.kubernetes.io/component={component}");
-    ctx.wait_for("volumes and the template of new ones are larger", 90, || {
+    ctx.wait_for("the volumes and their template are expanded", 90, || {
         let sets = ctx.kubectl().list("statefulsets", Some(&selector))?;
         let path = "/spec/volumeClaimTemplates/0/spec/resources/requests/storage";
         let is_new = sets.iter().any(|set| text(set, path) == "2Gi" && number(set, "/status/readyReplicas") > 0);
@@ -59,7 +59,7 @@ pub(super) fn expand(ctx: &TestContext<'_>, kind: &str, name: &str, component: &
         let is_done = has_condition(&object, "Progressing", "False") && has_condition(&object, "Ready", "True");
         Ok((is_new && is_larger && is_done).then_some(()))
     })?;
-    ensure!(!before.is_empty() && uids(ctx, component)? == before, "pods were replaced only to grow their volumes");
+    ensure!(!before.is_empty() && uids(ctx, component)? == before, "volume expansion restarted the pods");
     Ok(())
 }
 

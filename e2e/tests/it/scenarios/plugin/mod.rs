@@ -138,7 +138,7 @@ fn check_leader_failover(user: &User<'_>, ctx: &TestContext<'_>) -> Result<()> {
     let leader = member(user, "leader")?;
     let pod = text(&leader, "/address").split('.').next().unwrap_or_default();
     ctx.kubectl().run(&["delete", "pod", pod, "--wait"])?;
-    ctx.wait_for("the member is back", 60, || user.expect_output("status", "3 of 3 voters answer").map(Some))?;
+    ctx.wait_for("the member has rejoined", 60, || user.expect_output("status", "3 of 3 voters answer").map(Some))?;
     user.expect_output(&format!("cluster transfer --to {successor}"), &format!("node {successor} leads"))?;
     query("restarted")
 }

@@ -73,7 +73,7 @@ impl<'s> User<'s> {
     pub(super) fn expect_error(&self, line: &str, reason: &str) -> Result<()> {
         let output = self.run(line)?;
         let stderr = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.code() == Some(1) && stderr.contains(reason), "`{line}` was not refused: {output:?}");
+        ensure!(output.status.code() == Some(1) && stderr.contains(reason), "`{line}` was not rejected: {output:?}");
         Ok(())
     }
 
@@ -121,13 +121,13 @@ pub(super) struct Session<'s> {
 
 impl Session<'_> {
     pub(super) fn send(&mut self, text: &str) -> Result<()> {
-        Ok(self.child.stdin.as_mut().context("its input is piped")?.write_all(text.as_bytes())?)
+        Ok(self.child.stdin.as_mut().context("stdin is not piped")?.write_all(text.as_bytes())?)
     }
 
     pub(super) fn wait_for_output(&self, text: &str) -> Result<()> {
         self.ctx.wait_for(&format!("the session shows {text:?}"), 30, || {
             let output = String::from_utf8_lossy(&fs::read(self.output.path())?).into_owned();
-            ensure!(output.contains(text), "it shows:\n{output}");
+            ensure!(output.contains(text), "output so far:\n{output}");
             Ok(Some(()))
         })
     }

@@ -42,6 +42,7 @@ fn mode(dir: &Path) -> u32 {
 }
 
 #[test]
+#[ignore = "needs root; run by `make e2e`"]
 fn other_user_is_rejected_until_its_group_is_allowed() {
     if !geteuid().is_root() {
         return testcluster::skip("accounts::other_user_is_rejected_until_its_group_is_allowed", "needs root");

@@ -146,6 +146,7 @@ fn isolated(script: &str, arguments: &[&Path]) -> Option<Output> {
 }
 
 #[test]
+#[ignore = "needs iproute2; run by `make e2e`"]
 fn package_runs_a_hunt_in_an_empty_root() {
     let dir = tempfile::tempdir().unwrap();
     let Packages { root, archive, debian } = Packages::make(dir.path());

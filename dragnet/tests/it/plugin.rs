@@ -45,6 +45,7 @@ impl User {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn kubectls_reason_for_a_failed_port_forward_is_shown() {
     let test = "plugin::kubectls_reason_for_a_failed_port_forward_is_shown";
     let Some(user) = User::new_or_skip(test, &json!({ "leader": "main-orchestrator-0" })) else { return };
@@ -60,6 +61,7 @@ fn kubectls_reason_for_a_failed_port_forward_is_shown() {
 }
 
 #[test]
+#[ignore = "needs an API server; run by `make e2e`"]
 fn logging_in_again_gets_the_current_role() {
     let status = json!({ "access": { "wanted": "strict", "members": "strict" } });
     let Some(user) = User::new_or_skip("plugin::logging_in_again_gets_the_current_role", &status) else { return };

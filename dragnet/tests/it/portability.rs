@@ -46,6 +46,7 @@ fn only_base_libraries_are_needed() {
 }
 
 #[test]
+#[ignore = "needs glibc 2.36 or older; run by `make e2e`"]
 fn no_symbol_is_newer_than_those_of_rhel_9() {
     let glibc = output_of("getconf", &["GNU_LIBC_VERSION"]);
     if numbers(glibc.trim().trim_start_matches("glibc ")) > numbers(NEWEST_BUILD_GLIBC) {

@@ -79,6 +79,7 @@ impl Drop for Programs {
 }
 
 #[test]
+#[ignore = "needs an S3 server; run by `make e2e`"]
 fn findings_and_exceptions_come_through_the_leader() {
     let test = "remote::findings_and_exceptions_come_through_the_leader";
     let Some(s3) = S3Server::start_or_skip(test, "cell") else { return };

@@ -246,6 +246,7 @@ fn scans_and_hunts_preserve_access_times() {
 }
 
 #[test]
+#[ignore = "needs root; run by `make e2e`"]
 fn files_of_other_owners_are_scanned_without_o_noatime() {
     if !rustix::process::geteuid().is_root() {
         return skip("scan_accounting::files_of_other_owners_are_scanned_without_o_noatime", "it needs root");

@@ -63,6 +63,7 @@ fn give_to_dynamic_user(dir: &Path) {
 }
 
 #[test]
+#[ignore = "needs root and systemd-sysusers; run by `make e2e`"]
 fn migration_from_the_private_directory_keeps_findings() {
     let Some(root) = Root::new("systemd::migration_from_the_private_directory_keeps_findings")
     else {
@@ -88,6 +89,7 @@ fn migration_from_the_private_directory_keeps_findings() {
 }
 
 #[test]
+#[ignore = "needs root and systemd-sysusers; run by `make e2e`"]
 fn an_interrupted_migration_is_completed_and_follows_no_link() {
     let Some(root) = Root::new("systemd::an_interrupted_migration_is_completed_and_follows_no_link") else { return };
     // The link from the public directory is gone already.
@@ -106,6 +108,7 @@ fn an_interrupted_migration_is_completed_and_follows_no_link() {
 }
 
 #[test]
+#[ignore = "needs root and systemd-sysusers; run by `make e2e`"]
 fn two_state_directories_are_an_error_and_both_stay() {
     let Some(root) = Root::new("systemd::two_state_directories_are_an_error_and_both_stay") else { return };
     let dirs = ["var/lib/private/dragnet", "var/lib/dragnet"];

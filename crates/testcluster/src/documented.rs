@@ -18,7 +18,7 @@ pub struct DocumentedCommand {
     pub argv: Vec<String>,
 }
 
-/// Returns every invocation of `program` in code blocks, and in inline code if it has at least `min_inline_words` words.
+/// Returns every invocation of `program` in code blocks, and in inline code of at least `min_inline_words` words.
 ///
 /// # Errors
 /// If a page cannot be read.

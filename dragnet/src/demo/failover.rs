@@ -33,7 +33,11 @@ pub(super) async fn kill_leader(local: &LocalCluster, out: &mut Out) -> Result<F
     let addresses = local.config().settings.addresses();
     let (leader, election) = wait_other_leader(&addresses, killed, ELECTION_TIMEOUT).await?;
     local.restart_member(killed);
-    out.line(format!("  {} is the leader after {}; the worker continues", orchestrator_name(leader), elapsed(election)))?;
+    out.line(format!(
+        "  {} is the leader after {}; the worker continues",
+        orchestrator_name(leader),
+        elapsed(election)
+    ))?;
     out.flush()?;
     Ok(Failover { killed, election, killed_at })
 }

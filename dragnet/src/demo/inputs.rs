@@ -48,9 +48,12 @@ impl Examples {
     pub(super) fn from_dir(root: &Path) -> Result<Self> {
         let rules = root.join("rules");
         if !rules.is_dir() {
-            return Err(
-                UsageError(format!("--examples {}: directory {} does not exist", root.display(), rules.display())).into()
-            );
+            return Err(UsageError(format!(
+                "--examples {}: directory {} does not exist",
+                root.display(),
+                rules.display()
+            ))
+            .into());
         }
         Ok(Self { root: fs::canonicalize(root).context("failed to open the examples directory")? })
     }

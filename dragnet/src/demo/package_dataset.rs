@@ -149,7 +149,8 @@ async fn get(address: &str, path: &str) -> Result<String> {
     let response = timeout(HTTP_TIMEOUT, request).await;
     let response =
         response.ok().context("timed out").flatten().with_context(|| format!("request to {address} failed"))?;
-    let (head, body) = response.split_once("\r\n\r\n").with_context(|| format!("invalid HTTP response from {address}"))?;
+    let (head, body) =
+        response.split_once("\r\n\r\n").with_context(|| format!("invalid HTTP response from {address}"))?;
     if !head.lines().next().is_some_and(|status| status.contains(" 200 ")) {
         bail!("{address}{path}: {}", head.lines().next().unwrap_or_default());
     }

@@ -224,10 +224,7 @@ impl Demo<'_> {
         self.print(format!("{:<28} {:>8}", incoming.display(), "samples, and the EICAR test file"))?;
         self.print(format!("in total {}, {}", plural(files, "file"), bytes(size)))?;
         if has_dataset {
-            self.print(format!(
-                "every corpus looks up its files in the dataset {}",
-                package_dataset::NAME
-            ))?;
+            self.print(format!("every corpus looks up its files in the dataset {}", package_dataset::NAME))?;
         }
         if self.dir_selection == DirSelection::Automatic && !is_typical_size(dirs) {
             self.print("this machine has little installed, so the demo is smaller than usual")?;
@@ -236,7 +233,8 @@ impl Demo<'_> {
     }
 
     async fn add_corpus(&self, name: &str, dir: &Path, listing_interval_ms: u64, has_dataset: bool) -> Result<()> {
-        let name: Name = name.parse().with_context(|| format!("failed to derive a corpus name from {}", dir.display()))?;
+        let name: Name =
+            name.parse().with_context(|| format!("failed to derive a corpus name from {}", dir.display()))?;
         let request = v1::PutCorpusRequest {
             key: Some(self.cluster.key(&name)),
             url: corpus::file_url(dir)?,
@@ -474,7 +472,10 @@ impl Demo<'_> {
             found.versions.iter().map(|(version, findings)| format!("{version} for {}", count(*findings))).collect();
         self.print(format!("versions of {} used for these lookups: {}", package_dataset::NAME, versions.join(", ")))?;
         if !found.incoming.contains_key(UNPACKAGED_FILE) {
-            bail!("{UNPACKAGED_FILE} in {INCOMING} is not from a package, but {} did not match it", sweep::UNPACKAGED_RULE_NAME);
+            bail!(
+                "{UNPACKAGED_FILE} in {INCOMING} is not from a package, but {} did not match it",
+                sweep::UNPACKAGED_RULE_NAME
+            );
         }
         if found.in_dataset > 0 || found.unavailable > 0 {
             bail!(

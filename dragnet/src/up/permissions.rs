@@ -63,8 +63,9 @@ pub(super) fn world_readable_dataset(url: &str) -> Option<PathBuf> {
 
 fn restrict(dir: &Path, group: Option<u32>) -> Result<()> {
     if let Some(group) = group {
-        chown(dir, None, Some(group))
-            .with_context(|| format!("failed to change the group of {}; only root and members of that group can", dir.display()))?;
+        chown(dir, None, Some(group)).with_context(|| {
+            format!("failed to change the group of {}; only root and members of that group can", dir.display())
+        })?;
     }
     let mode = if group.is_some() { OWNER_AND_GROUP } else { OWNER_ONLY };
     let result = fs::set_permissions(dir, Permissions::from_mode(mode));

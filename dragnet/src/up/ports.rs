@@ -20,9 +20,7 @@ pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout
     loop {
         let Some(taken) = first_taken((first..first + members).chain(others.iter().copied()))? else { return Ok(()) };
         if started.elapsed() >= timeout && fixed {
-            bail!(
-                "this cluster needs port {taken} on 127.0.0.1, but another program is using it; stop that program"
-            );
+            bail!("this cluster needs port {taken} on 127.0.0.1, but another program is using it; stop that program");
         }
         if started.elapsed() >= timeout {
             let offsets: Vec<_> = others.iter().map(|port| port.saturating_sub(first)).collect();

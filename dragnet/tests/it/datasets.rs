@@ -229,7 +229,11 @@ fn prune_removes_old_versions() {
     assert_eq!(reported, [(&versions[0], &true.into()), (&versions[2], &true.into())]);
     assert!(removed[0]["bytes"].as_u64() > Some(100), "{removed:?}");
     let left: Vec<_> = fixture.json("list", &[]).iter().map(|it| it["version"].clone()).collect();
-    assert_eq!(left, [versions[4].clone(), versions[3].clone(), versions[1].clone()], "announced, previous and pinned versions stay");
+    assert_eq!(
+        left,
+        [versions[4].clone(), versions[3].clone(), versions[1].clone()],
+        "announced, previous and pinned versions stay"
+    );
     assert!(stdout(&fixture.run("prune", &["--keep", "1"])).contains("nothing to remove"));
     assert!(!fixture.run("prune", &[]).status.success(), "--keep should be required");
     fixture.run("unpin", &[]);
@@ -274,7 +278,10 @@ fn prune_removes_stale_directories_of_killed_builds() {
     let mut build = BlockedBuild::start(&fixture);
     build.signal(Signal::KILL);
     build.process.wait().unwrap();
-    assert!(stdout(&fixture.run("prune", &["--keep", "1"])).contains("nothing to remove"), "a recent build may still be running");
+    assert!(
+        stdout(&fixture.run("prune", &["--keep", "1"])).contains("nothing to remove"),
+        "a recent build may still be running"
+    );
     let dirs = build_dirs(&fixture);
     let long_ago = SystemTime::now() - Duration::from_secs(8 * 24 * 3600);
     File::open(&dirs[0]).unwrap().set_modified(long_ago).unwrap();

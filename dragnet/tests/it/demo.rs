@@ -49,16 +49,10 @@ fn demo_runs_every_step_and_passes_its_checks() {
         assert_line("a dataset is built from this machine's packages", &["dataset packages 000001-", "in 2 shards"]);
         assert_line("findings include package data", &[PACKAGED, "  packages: "]);
         assert_absent("findings include package data", "of these, 0 are in unmodified files");
-        assert_line(
-            "the version is switched during the sweep",
-            &["packages 000002-", "the servers switched to"],
-        );
+        assert_line("the version is switched during the sweep", &["packages 000002-", "the servers switched to"]);
         assert_line("no lookup fails during the switch", &["looked up since the switch began", ", 0 lookups failed"]);
         assert_line("a rule uses the dataset", &["demo-sweep/unpackaged_program matched "]);
-        assert_line(
-            "lookups use the new version",
-            &["versions of packages used for these lookups", "000002-"],
-        );
+        assert_line("lookups use the new version", &["versions of packages used for these lookups", "000002-"]);
         assert_line(
             "the rule matches the unpackaged program",
             &["unpackaged_program", "incoming/unpackaged-program", "packages: -"],

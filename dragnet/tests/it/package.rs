@@ -173,7 +173,8 @@ fn package_runs_a_hunt_in_an_empty_root() {
     assert!(after("dragnet receipt").contains("2 stored; the sum adds up"), "{reported}");
     assert!(after("kv-server --version").starts_with("kv-server "), "{reported}");
     // Malware rules must not match this program itself.
-    let itself = reported.split_once("bin/dragnet\n").expect("the executable should be scanned").1.split("\n$ ").next().unwrap();
+    let itself =
+        reported.split_once("bin/dragnet\n").expect("the executable should be scanned").1.split("\n$ ").next().unwrap();
     let false_positive = ["medium", "high", "critical", "test_eicar"].iter().find(|word| itself.contains(*word));
     assert!(false_positive.is_none() && itself.contains("1 listed; the sum adds up"), "{itself}");
     assert!(after("dragnet status").contains("3 of 3 voters answer"), "{reported}");

@@ -65,8 +65,7 @@ fn give_to_dynamic_user(dir: &Path) {
 #[test]
 #[ignore = "needs root and systemd-sysusers; run by `make e2e`"]
 fn migration_from_the_private_directory_keeps_findings() {
-    let Some(root) = Root::new("systemd::migration_from_the_private_directory_keeps_findings")
-    else {
+    let Some(root) = Root::new("systemd::migration_from_the_private_directory_keeps_findings") else {
         return;
     };
     let (private, public) = (root.path("var/lib/private/dragnet"), root.path("var/lib/dragnet"));

@@ -84,9 +84,7 @@ fn crashed_process_is_restarted() {
     let member = cluster.data().join("orchestrator-1");
     let first = processes_using(&member)[0];
     kill_process(Pid::from_raw(first.cast_signed()).unwrap(), Signal::KILL).unwrap();
-    wait_for("the member is restarted", || {
-        processes_using(&member).iter().any(|pid| *pid != first && is_alive(*pid))
-    });
+    wait_for("the member is restarted", || processes_using(&member).iter().any(|pid| *pid != first && is_alive(*pid)));
     wait_for("the member is the leader again", || cluster.run(&["status"]).status.success());
     assert!(
         cluster.up_output().contains("orchestrator-1 exited (signal 9), restarting in 1 s"),

@@ -41,9 +41,9 @@ pub(crate) fn start(checkout: &Checkout, number: usize, programs: &Path) -> Resu
         Some(cluster) => {
             let image = env::var("DRAGNET_E2E_IMAGE").ok().and_then(|name| Image::parse(&name));
             let Some(image) = image else {
-                return Ok(
-                    Err("KUBECONFIG is set; also set DRAGNET_E2E_IMAGE to an image that its nodes can pull".to_owned()),
-                );
+                return Ok(Err(
+                    "KUBECONFIG is set; also set DRAGNET_E2E_IMAGE to an image that its nodes can pull".to_owned()
+                ));
             };
             // Teardown deletes the CRDs, which would also delete any existing resources.
             let crds = cluster.kubectl().list("crd", Some("app.kubernetes.io/part-of=dragnet"))?;

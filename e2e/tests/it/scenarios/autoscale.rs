@@ -8,12 +8,8 @@ use super::hunt::{Hunt, Size};
 use crate::context::{TestContext, check_receipts, number, secs};
 use crate::runner::{ClusterUse, Scenario};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "workers_autoscale_from_and_to_zero",
-    timeout: secs(420),
-    cluster: ClusterUse::Shared,
-    run,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { name: "workers_autoscale_from_and_to_zero", timeout: secs(420), cluster: ClusterUse::Shared, run };
 
 const SIZE: Size = Size { members: 1, workers: 0, files: 400, kilobytes: 8 };
 const AUTOSCALING: &str = "  autoscaling: {minReplicas: 0, maxReplicas: 2, targetBacklog: 2, stabilization: 15s}\n";

@@ -10,12 +10,8 @@ use testcluster::fixtures::{
 use crate::context::{TestContext, secs};
 use crate::runner::{ClusterUse, Scenario};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "resources_can_be_deleted_in_any_order",
-    timeout: secs(360),
-    cluster: ClusterUse::Shared,
-    run,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { name: "resources_can_be_deleted_in_any_order", timeout: secs(360), cluster: ClusterUse::Shared, run };
 
 const WORKER: &str = "scanworker/main";
 const DATASET: &str = "batchdataset/facts";

@@ -78,6 +78,9 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.apply(&orchestrator(ctx.namespace(), 1, "  paused: true\n"))?;
     let elsewhere = orchestrator("another-place", 1, "  paused: true\n");
     let error = ctx.kubectl().apply_invalid(&elsewhere)?;
-    ensure!(error.contains("storage.url cannot change"), "unexpected error for moving the storage of {CLUSTER}:\n{error}");
+    ensure!(
+        error.contains("storage.url cannot change"),
+        "unexpected error for moving the storage of {CLUSTER}:\n{error}"
+    );
     Ok(())
 }

@@ -59,7 +59,11 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         receipts.iter().all(|receipt| receipt["pending_files"] != 0),
         "the new file was scanned while paused: {receipts:?}"
     );
-    ensure!(matched_files(ctx)? == names(&["a.exe", "b.exe"]), "unexpected findings while paused: {:?}", matched_files(ctx)?);
+    ensure!(
+        matched_files(ctx)? == names(&["a.exe", "b.exe"]),
+        "unexpected findings while paused: {:?}",
+        matched_files(ctx)?
+    );
     patch_spec(ctx, &json!({ "paused": false }))?;
     wait_for_findings(ctx, &["a.exe", "b.exe", "late.exe"])?;
 

@@ -58,7 +58,10 @@ fn run_quickstart(ctx: &mut TestContext<'_>) -> Result<()> {
     }
     let [first, edited] = printed_by(FINDINGS)[..] else { bail!("{PAGE} should list findings twice") };
     ensure!(first.contains("ransom_note"), "following {PAGE} led to other findings:\n{first}");
-    ensure!(edited.contains("ransom_note") && edited.contains("web_shell"), "unexpected findings after the edit:\n{edited}");
+    ensure!(
+        edited.contains("ransom_note") && edited.contains("web_shell"),
+        "unexpected findings after the edit:\n{edited}"
+    );
 
     let quickstart = ctx.in_namespace(NAMESPACE);
     for (kind, name) in quickstart.all_resources()? {

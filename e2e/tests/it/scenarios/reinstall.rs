@@ -11,12 +11,8 @@ use super::{
 use crate::context::{TestContext, secs, text};
 use crate::runner::{ClusterUse, Scenario};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "reinstalling_keeps_the_data",
-    timeout: secs(420),
-    cluster: ClusterUse::Exclusive,
-    run,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { name: "reinstalling_keeps_the_data", timeout: secs(420), cluster: ClusterUse::Exclusive, run };
 
 fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let hunt = hunt::start(ctx, &Size { members: 3, workers: 1, files: 200, kilobytes: 4 })?;

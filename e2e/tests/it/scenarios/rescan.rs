@@ -67,10 +67,8 @@ fn engine_seconds(ctx: &TestContext<'_>) -> Result<f64> {
             format!("/api/v1/namespaces/{namespace}/pods/{name}:{}/proxy/metrics", number(port, "/containerPort"));
         let metrics = ctx.kubectl().run(&["get", "--raw", &path])?;
         let line = metrics.lines().find_map(|line| line.strip_prefix("dragnet_worker_engine_seconds_total "));
-        sum += line
-            .with_context(|| format!("{name} has no metric for engine time:\n{metrics}"))?
-            .trim()
-            .parse::<f64>()?;
+        sum +=
+            line.with_context(|| format!("{name} has no metric for engine time:\n{metrics}"))?.trim().parse::<f64>()?;
     }
     ensure!(sum > 0.0, "no worker reported any engine time");
     Ok(sum)

@@ -80,6 +80,9 @@ fn check_certificate_required(ctx: &TestContext<'_>) -> Result<()> {
     let members = format!("{CLUSTER}-orchestrator:7601");
     let anonymous = ["exec", text(pod, "/metadata/name"), "--", "/dragnet", "status", "--cluster", &members];
     let response = format!("{:?}", ctx.kubectl().run(&anonymous));
-    ensure!(response.contains("callers with a certificate only"), "unexpected response to a client without a certificate: {response}");
+    ensure!(
+        response.contains("callers with a certificate only"),
+        "unexpected response to a client without a certificate: {response}"
+    );
     Ok(())
 }

@@ -49,7 +49,8 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     if !previous.status.success() {
         bail!("previous.sh: {}", String::from_utf8_lossy(&previous.stderr));
     }
-    let image = Image::parse(String::from_utf8_lossy(&previous.stdout).trim()).context("previous.sh printed no image")?;
+    let image =
+        Image::parse(String::from_utf8_lossy(&previous.stdout).trim()).context("previous.sh printed no image")?;
     ctx.installation().cluster().load(&dir.path().join("image.tar"))?;
 
     ctx.reinstall_on_close();

@@ -47,7 +47,10 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
 pub(super) fn expand(ctx: &TestContext<'_>, kind: &str, name: &str, component: &str) -> Result<()> {
     let before = uids(ctx, component)?;
     let claims = pvc_sizes(ctx, component)?;
-    ensure!(!claims.is_empty() && claims.iter().all(|size| size == "1Gi"), "unexpected initial volume sizes: {claims:?}");
+    ensure!(
+        !claims.is_empty() && claims.iter().all(|size| size == "1Gi"),
+        "unexpected initial volume sizes: {claims:?}"
+    );
     ctx.kubectl().patch(kind, name, &json!({ "spec": { "volume": { "size": "2Gi" } } }))?;
     let selector = format!("app.kubernetes.io/component={component}");
     ctx.wait_for("the volumes and their template are expanded", 90, || {

@@ -9,7 +9,7 @@ use types::Tenant;
 
 use crate::{
     commands::{
-        approval, audit, cluster, completions, corpus, dataset, findings, hunt, identity, lint, login, manual, receipt,
+        approval, audit, cluster, completions, corpus, dataset, findings, hunt, identity, lint, login, man, receipt,
         rules, scan, sql, yara,
     },
     parse,
@@ -130,7 +130,8 @@ Examples:
     /// Print a shell completion script
     Completions(completions::Args),
     /// Generate man pages
-    Manual(manual::Args),
+    #[command(alias = "manual")]
+    Man(man::Args),
 }
 
 impl Command {
@@ -153,7 +154,7 @@ impl Command {
             | Self::Identity(_)
             | Self::Lint(_)
             | Self::Login(_)
-            | Self::Manual(_)
+            | Self::Man(_)
             | Self::Yara(_)
             | Self::Yarac(_) => false,
         }
@@ -177,7 +178,7 @@ mod tests {
             for sub in command.get_subcommands().filter(|sub| sub.get_name() != "help") {
                 let path = format!("{path} {}", sub.get_name());
                 assert!(!sub.is_hide_set(), "{path} is hidden");
-                assert!(sub.get_about().is_some(), "{path} says nothing about itself");
+                assert!(sub.get_about().is_some(), "{path} has no description");
                 if sub.get_subcommands().next().is_none() {
                     let help = sub.get_after_help().map(ToString::to_string).unwrap_or_default();
                     assert!(help.contains("dragnet"), "{path} has no example");
@@ -186,6 +187,41 @@ mod tests {
             }
         }
         visit(&Args::command(), "dragnet");
+    }
+
+    #[test]
+    fn old_spellings_parse_to_the_same_command() {
+        let parse = |line: &str| format!("{:?}", Args::try_parse_from(format!("dragnet {line}").split(' ')).expect(line));
+        let build = "dataset build --from a.csv --key k --value v --to file:///d --keep 2";
+        let prune = "dataset prune file:///d --keep 2";
+        for (old, new) in [
+            ("hunt again web --corpus files", "hunt rescan web --corpus files"),
+            ("cluster found a:1 --name blue", "cluster init a:1 --name blue"),
+            ("cluster forget --after 30d", "cluster gc --older-than 30d"),
+            ("cluster share blue --most-jobs 5", "cluster share blue --max-jobs 5"),
+            ("cluster check --within 5m", "cluster check --timeout 5m"),
+            ("cluster restore a:1 --from s3://b --of blue", "cluster restore a:1 --from s3://b --source-cluster blue"),
+            ("identity authority dir --replace", "identity ca dir --rotate"),
+            (
+                "identity issue admin ada --out ada --authority dir --days 30",
+                "identity issue admin ada --out ada --ca dir --valid-for 30d",
+            ),
+            (&format!("{build} --spare 000006-77aa01c3"), &format!("{build} --keep-version 000006-77aa01c3")),
+            (&format!("{prune} --spare 000006-77aa01c3"), &format!("{prune} --keep-version 000006-77aa01c3")),
+            ("manual dir", "man dir"),
+        ] {
+            assert_eq!(parse(old), parse(new));
+        }
+    }
+
+    #[test]
+    fn certificate_validity_is_bounded() {
+        let parses = |validity: &str| {
+            let line = format!("dragnet identity issue admin ada --out ada --ca dir --valid-for {validity}");
+            Args::try_parse_from(line.split(' ')).is_ok()
+        };
+        assert!(["1h", "1", "825", "825d"].into_iter().all(parses));
+        assert!(!["0", "59m", "826", "826d", "70000", "soon"].into_iter().any(parses));
     }
 
     #[test]

@@ -38,7 +38,8 @@ pub enum Command {
     /// Show live progress until Ctrl-C or until the hunts have caught up
     Watch(Watch),
     /// Rescan files that already have a result, for example after fixing an error
-    Again(Again),
+    #[command(alias = "again")]
+    Rescan(Rescan),
 }
 
 #[derive(Debug, clap::Args)]
@@ -68,7 +69,7 @@ pub struct Watch {
     #[arg(long)]
     until_caught_up: bool,
     /// Exit with code 1 if the hunts have not caught up after this time
-    #[arg(long, value_name = "TIME", value_parser = parse::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Duration>,
 }
 
@@ -77,10 +78,10 @@ pub struct Watch {
 Rescans every file with every rule. Existing findings are shown until the new ones replace them.
 
 Examples:
-  dragnet hunt again webshells                      in every corpus
-  dragnet hunt again webshells --corpus uploads     in one
-  dragnet hunt again webshells --exceptions         only files without a result: timed out, unreadable, ...")]
-pub struct Again {
+  dragnet hunt rescan webshells                     in every corpus
+  dragnet hunt rescan webshells --corpus uploads    in one corpus
+  dragnet hunt rescan webshells --exceptions        only files without a result: timed out, unreadable, ...")]
+pub struct Rescan {
     /// Name of the ruleset
     ruleset: Name,
     /// Rescan only this corpus
@@ -106,12 +107,12 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::List(args) => list(&args, ctx).await,
         Command::Watch(args) => watch(args, ctx).await,
-        Command::Again(args) => rescan(&args, ctx).await,
+        Command::Rescan(args) => rescan(&args, ctx).await,
     }
 }
 
-async fn rescan(args: &Again, ctx: &mut Context) -> Result<()> {
-    let Again { ruleset, corpus, exceptions } = args;
+async fn rescan(args: &Rescan, ctx: &mut Context) -> Result<()> {
+    let Rescan { ruleset, corpus, exceptions } = args;
     names::ensure_exists(&ctx.cluster, Some(ruleset), corpus.as_ref()).await?;
     let segments = ctx.cluster.rescan(ruleset, corpus.as_ref(), *exceptions).await?;
     if ctx.out.is_json() {
@@ -129,7 +130,7 @@ async fn rescan(args: &Again, ctx: &mut Context) -> Result<()> {
             && corpus.as_ref().is_none_or(|corpus| has_name(hunt.corpus.as_ref(), corpus))
     };
     let reason = match hunts.iter().filter(is_selected).find_map(|hunt| RuleFailures::from_proto(hunt.gaps.as_ref())) {
-        Some(gaps) => format!("{}; to ask them with all others: dragnet hunt again {ruleset}", gaps.text()),
+        Some(gaps) => format!("{}; to ask them with all others: dragnet hunt rescan {ruleset}", gaps.text()),
         None if *exceptions => "no file is without an answer".to_owned(),
         None => "every file is owed already".to_owned(),
     };

@@ -1,6 +1,6 @@
 //! `dragnet identity`: manages a certificate authority (CA) and issues mTLS certificates.
 
-use std::path::{Path, PathBuf};
+use std::{ops::RangeInclusive, path::{Path, PathBuf}, time::Duration};
 
 use anyhow::{Context as _, Result};
 use auth::{
@@ -14,6 +14,9 @@ use types::{Name, Tenant};
 
 use crate::{render::Out, report::UsageError};
 
+/// The allowed validity periods of a certificate.
+const VALIDITY: RangeInclusive<SignedDuration> = SignedDuration::from_hours(1)..=SignedDuration::from_hours(825 * 24);
+
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Create or rotate a certificate authority (CA)
@@ -21,17 +24,18 @@ pub enum Command {
 Anyone with ca.key can impersonate any user or program, so keep it off the cluster's machines. ca.crt is public.
 
 Example of a cluster with certificates on this machine:
-  dragnet identity authority ca
-  dragnet identity issue member one --authority ca --out one
-  dragnet identity issue worker main --authority ca --out main
-  dragnet identity issue admin ada --authority ca --out ada
+  dragnet identity ca ca
+  dragnet identity issue member one --ca ca --out one
+  dragnet identity issue worker main --ca ca --out main
+  dragnet identity issue admin ada --ca ca --out ada
   orchestrator --dir n1 --listen 127.0.0.1:7701 --storage file:///srv/objects --bootstrap --access strict --identity one
   scan-worker --orchestrators 127.0.0.1:7701 --identity main
   dragnet status --cluster 127.0.0.1:7701 --identity ada
 
 Rotating the CA takes two rounds, so that no peer sees a certificate that it does not trust yet: run this with \
---replace, reissue all certificates, and repeat both steps.")]
-    Authority {
+--rotate, reissue all certificates, and repeat both steps.")]
+    #[command(alias = "authority")]
+    Ca {
         /// Directory of the CA
         #[arg(value_name = "DIR")]
         dir: PathBuf,
@@ -39,8 +43,8 @@ Rotating the CA takes two rounds, so that no peer sees a certificate that it doe
         #[arg(long, value_name = "NAME", default_value = "dragnet.local")]
         domain: Name,
         /// Rotate the CA in the directory
-        #[arg(long, conflicts_with = "domain")]
-        replace: bool,
+        #[arg(long, alias = "replace", conflicts_with = "domain")]
+        rotate: bool,
     },
     /// Issue a certificate and write tls.crt, tls.key and ca.crt to a directory
     #[command(after_help = "\
@@ -50,22 +54,22 @@ default. Other certificates are for all tenants unless there is a --tenant. Prog
 the same directory without a restart.
 
 Examples:
-  dragnet identity issue analyst ada --tenant red --authority ca --out ada
-  dragnet identity issue member orchestrator-1 --authority ca --out /etc/dragnet/identity --days 30")]
+  dragnet identity issue analyst ada --tenant red --ca ca --out ada
+  dragnet identity issue member orchestrator-1 --ca ca --out /etc/dragnet/identity --valid-for 30d")]
     Issue {
         /// Role: viewer, analyst, curator, admin, worker or member
         role: Role,
         /// Name of the user or program
         name: Name,
         /// Directory of the CA
-        #[arg(long, value_name = "DIR")]
-        authority: PathBuf,
+        #[arg(long, alias = "authority", value_name = "DIR")]
+        ca: PathBuf,
         /// Output directory; an existing certificate is replaced
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
-        /// Validity period in days
-        #[arg(long, value_name = "N", default_value_t = 90, value_parser = clap::value_parser!(u16).range(1..=825))]
-        days: u16,
+        /// Validity period, from 1h to 825d; a number without a unit means days
+        #[arg(long, alias = "days", value_name = "DURATION", default_value = "90d", value_parser = parse_validity)]
+        valid_for: SignedDuration,
     },
     /// Show a certificate's identity and expiry time
     #[command(after_help = "\
@@ -76,29 +80,37 @@ Example:
 
 pub fn run(command: Command, tenant: Option<Tenant>, identity: Option<PathBuf>, out: &mut Out) -> Result<()> {
     match command {
-        Command::Authority { dir, domain, replace: false } => {
+        Command::Ca { dir, domain, rotate: false } => {
             Authority::create(&dir, domain, Timestamp::now())?;
             if out.is_json() {
                 return print_ca_state(&dir, "signs", out);
             }
             out.line(format!("{} holds a new authority; keep ca.key to yourself", dir.display()))
         }
-        Command::Authority { dir, domain: _, replace: true } => rotate(&dir, out),
-        Command::Issue { role, name, authority, out: folder, days } => {
-            let authority = Authority::open(&authority)?;
+        Command::Ca { dir, domain: _, rotate: true } => rotate(&dir, out),
+        Command::Issue { role, name, ca, out: dir, valid_for } => {
+            let authority = Authority::open(&ca)?;
             let is_cluster_wide = matches!(role, Role::Admin | Role::Worker | Role::Member);
             let tenant = tenant.or_else(|| (!is_cluster_wide).then(Tenant::default));
             let identity = Identity { domain: authority.domain().clone(), tenant, role, name };
-            let lifetime = SignedDuration::from_hours(i64::from(days) * 24);
-            authority.issue(&identity, Timestamp::now(), lifetime)?.write(&folder)?;
-            show(&folder, out)
+            authority.issue(&identity, Timestamp::now(), valid_for)?.write(&dir)?;
+            show(&dir, out)
         }
         Command::Show => {
-            let folder = identity.context(UsageError("say which: --identity DIR, or DRAGNET_IDENTITY".to_owned()))?;
-            show(&folder, out)
+            let dir = identity.context(UsageError("say which: --identity DIR, or DRAGNET_IDENTITY".to_owned()))?;
+            show(&dir, out)
         }
     }?;
     out.flush()
+}
+
+fn parse_validity(text: &str) -> Result<SignedDuration, String> {
+    let validity = match text.parse::<u16>() {
+        Ok(days) => Duration::from_hours(u64::from(days) * 24),
+        Err(_) => types::parse::duration(text).map_err(|error| error.to_string())?,
+    };
+    let validity = SignedDuration::try_from(validity).ok().filter(|validity| VALIDITY.contains(validity));
+    validity.ok_or_else(|| "must be from 1h to 825d".to_owned())
 }
 
 /// Prints the state of the newest CA as JSON: `signs`, or `trusted` if it does not sign yet.
@@ -108,15 +120,15 @@ fn print_ca_state(dir: &Path, state: &str, out: &mut Out) -> Result<()> {
 }
 
 fn rotate(dir: &Path, out: &mut Out) -> Result<()> {
-    let replaced = Authority::rotate(dir, Timestamp::now())?;
+    let step = Authority::rotate(dir, Timestamp::now())?;
     if out.is_json() {
         return print_ca_state(
             dir,
-            if matches!(replaced, RotationStep::NewCaTrusted) { "trusted" } else { "signs" },
+            if matches!(step, RotationStep::NewCaTrusted) { "trusted" } else { "signs" },
             out,
         );
     }
-    out.line(match replaced {
+    out.line(match step {
         RotationStep::NewCaTrusted => {
             "the next authority is made, and certificates from now on come with it; issue all of them anew, then run this again"
         }

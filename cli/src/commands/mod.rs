@@ -11,7 +11,7 @@ pub mod hunt;
 pub mod identity;
 pub mod lint;
 pub mod login;
-pub mod manual;
+pub mod man;
 pub mod receipt;
 pub mod rules;
 pub mod scan;
@@ -83,7 +83,7 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::Identity(_) | Command::Login(_) => unreachable!("carried out above, without a cluster"),
         Command::Lint(args) => lint::run(&args, &mut ctx),
         Command::Completions(args) => completions::run(&args, (bundle.command_line)(), &mut ctx.out),
-        Command::Manual(args) => manual::run(&args, bundle.all_command_lines(), &mut ctx.out),
+        Command::Man(args) => man::run(&args, bundle.all_command_lines(), &mut ctx.out),
     };
     // Flush even after a failure, because partial output is still useful.
     let flushed = ctx.out.flush();

@@ -14,7 +14,7 @@ use crate::{
     render::{count, plural},
 };
 
-/// Time added to `--within` for reading a snapshot and comparing states.
+/// Time added to `--timeout` for reading a snapshot and comparing states.
 const EXTRA_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug, clap::Args)]
@@ -25,27 +25,27 @@ those after the member's last snapshot. The exit code is 1 if there are differen
 
 Examples:
   dragnet cluster check
-  dragnet cluster check --member 10.0.0.6:7601 --within 10m")]
+  dragnet cluster check --member 10.0.0.6:7601 --timeout 10m")]
 pub struct Args {
     /// Member that runs the check [default: a follower]
     #[arg(long, value_name = "HOST:PORT", value_parser = parse::address)]
     member: Option<String>,
     /// Time limit, at most 1h
-    #[arg(long, value_name = "TIME", value_parser = parse::duration, default_value = "1m")]
-    within: Duration,
+    #[arg(long, alias = "within", value_name = "DURATION", value_parser = parse::duration, default_value = "1m")]
+    timeout: Duration,
 }
 
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
-    let Args { member, within } = args;
+    let Args { member, timeout } = args;
     let members = match member {
         Some(member) => vec![member],
         None => Members::find(&ctx.cluster).await?.addresses,
     };
-    let request = v1::CheckRequest { within_ms: u64::try_from(within.as_millis()).unwrap_or(u64::MAX).max(1) };
+    let request = v1::CheckRequest { within_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX).max(1) };
     let mut first_error = None;
     for address in &members {
         let operation = format!("have {address} check its log");
-        match call_node(ctx, address, &operation, within + EXTRA_TIMEOUT, async |mut client| {
+        match call_node(ctx, address, &operation, timeout + EXTRA_TIMEOUT, async |mut client| {
             client.check(request).await
         })
         .await
@@ -83,7 +83,7 @@ fn print_result(address: &str, response: v1::CheckResponse, ctx: &mut Context) -
         if next <= applied_index {
             let remaining = applied_index - next + 1;
             ctx.out
-                .line(format!("{} more entries were not reached; give it more time with --within", count(remaining)))?;
+                .line(format!("{} more entries were not reached; give it more time with --timeout", count(remaining)))?;
         }
     }
     if disagreements > 0 {

@@ -1,4 +1,4 @@
-//! `dragnet cluster forget`: garbage collection of old ruleset versions, ended hunts and unreferenced objects.
+//! `dragnet cluster gc`: garbage collection of old ruleset versions, ended hunts and unreferenced objects.
 
 use std::time::Duration;
 
@@ -26,20 +26,20 @@ complete. No object is deleted if another cluster has used the same storage in t
 --forget-after-s, orchestrators do this automatically.
 
 Examples:
-  dragnet cluster forget --after 30d --dry-run      show what would be deleted
-  dragnet cluster forget --after 30d")]
+  dragnet cluster gc --older-than 30d --dry-run      show what would be deleted
+  dragnet cluster gc --older-than 30d")]
 pub struct Args {
     /// Retention period: delete only data that has been obsolete for this long
-    #[arg(long, value_name = "TIME", value_parser = parse::duration)]
-    after: Duration,
+    #[arg(long, alias = "after", value_name = "DURATION", value_parser = parse::duration)]
+    older_than: Duration,
     /// Show what would be deleted, without changing anything
     #[arg(long)]
     dry_run: bool,
 }
 
 pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
-    let Args { after, dry_run } = *args;
-    let request = v1::ForgetRequest { after_ms: u64::try_from(after.as_millis()).unwrap_or(u64::MAX), dry_run };
+    let Args { older_than, dry_run } = *args;
+    let request = v1::ForgetRequest { after_ms: u64::try_from(older_than.as_millis()).unwrap_or(u64::MAX), dry_run };
     let response = ctx.cluster.leader().call(GC_TIMEOUT, |channel| async move {
         Ok(RetentionClient::new(channel).forget(request).await?.into_inner())
     });
@@ -90,13 +90,13 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let verb = if dry_run { "would be forgotten" } else { "forgotten" };
     ctx.out.line(format!("{verb}: {counts} of {}", bytes(size)))?;
     let unnoted = if dry_run {
-        "the end is not noted yet; --after counts from the first run without --dry-run"
+        "the end is not noted yet; --older-than counts from the first run without --dry-run"
     } else {
-        "this run noted the end; --after counts from now"
+        "this run noted the end; --older-than counts from now"
     };
     let waiting = [
         (unnoted_hunts, unnoted),
-        (young_hunts, "the end was noted more recently than --after"),
+        (young_hunts, "the end was noted more recently than --older-than"),
         (busy_hunts, "a worker has not finished its job yet"),
     ];
     for (number, reason) in waiting.into_iter().filter(|(number, _)| *number > 0) {

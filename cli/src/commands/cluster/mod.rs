@@ -40,8 +40,9 @@ Examples:
 The node must have been started with --await-role. It becomes the only voter; add other members afterwards.
 
 Example:
-  dragnet cluster found 10.0.0.5:7601 --name blue")]
-    Found {
+  dragnet cluster init 10.0.0.5:7601 --name blue")]
+    #[command(alias = "found")]
+    Init {
         /// Address of the node
         #[arg(value_name = "HOST:PORT", value_parser = parse::address)]
         node: String,
@@ -71,7 +72,7 @@ Examples:
         #[arg(value_name = "NODE")]
         node: String,
         /// Time to wait for the learner to catch up, at most 1m
-        #[arg(long, value_name = "TIME", value_parser = parse::duration, default_value = "30s")]
+        #[arg(long, value_name = "DURATION", value_parser = parse::duration, default_value = "30s")]
         wait: Duration,
     },
     /// Remove a member, transferring leadership first if it is the leader
@@ -112,7 +113,8 @@ Examples:
     /// Check consistency by replaying a follower's Raft log against a reference model
     Check(check::Args),
     /// Garbage-collect old ruleset versions, ended hunts and unreferenced objects
-    Forget(gc::Args),
+    #[command(alias = "forget")]
+    Gc(gc::Args),
     /// List missing and corrupt objects, or adopt storage that replaces a lost one
     Storage(storage::Args),
     /// Back up the cluster's state to object storage
@@ -160,8 +162,8 @@ Tenants that compete for workers get scanner time in proportion to their weights
 Examples:
   dragnet cluster share                              show all shares
   dragnet cluster share blue --weight 200
-  dragnet cluster share blue --most-jobs 50          at most 50 concurrent segments
-  dragnet cluster share blue --most-jobs 0           remove the limit")]
+  dragnet cluster share blue --max-jobs 50           at most 50 concurrent segments
+  dragnet cluster share blue --max-jobs 0            remove the limit")]
     Share {
         /// Tenant to show or change [default: show all]
         #[arg(value_name = "TENANT")]
@@ -170,8 +172,8 @@ Examples:
         #[arg(long, value_name = "N", requires = "tenant")]
         weight: Option<u32>,
         /// Maximum number of segments scanned concurrently for the tenant; 0 means no limit
-        #[arg(long, value_name = "N", requires = "tenant")]
-        most_jobs: Option<u32>,
+        #[arg(long, alias = "most-jobs", value_name = "N", requires = "tenant")]
+        max_jobs: Option<u32>,
     },
     /// Restore a backup as a new cluster, on a node started with --await-role
     #[command(after_help = "\
@@ -189,8 +191,8 @@ Examples:
         #[arg(long, value_name = "URL")]
         from: String,
         /// Use only backups of this cluster, if the location holds those of several
-        #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
-        of: String,
+        #[arg(long, alias = "of", value_name = "NAME", default_value = "", hide_default_value = true)]
+        source_cluster: String,
         /// Name of the new cluster [default: random]
         #[arg(long, default_value = "", hide_default_value = true)]
         name: String,
@@ -200,20 +202,20 @@ Examples:
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::Members => members::show(ctx).await,
-        Command::Found { node, name } => join::init(ctx, &node, name).await,
+        Command::Init { node, name } => join::init(ctx, &node, name).await,
         Command::Add { node, learner } => join::add(ctx, &node, learner).await,
         Command::Promote { node, wait } => members::promote(ctx, &node, wait).await,
         Command::Remove { node, force } => members::remove(ctx, &node, force).await,
         Command::Transfer { to } => members::transfer(ctx, to.as_deref()).await,
         Command::Snapshot { node } => backups::snapshot(ctx, node).await,
         Command::Check(args) => check::run(args, ctx).await,
-        Command::Forget(args) => gc::run(&args, ctx).await,
+        Command::Gc(args) => gc::run(&args, ctx).await,
         Command::Storage(args) => storage::run(&args, ctx).await,
         Command::Backup { to, keep, member } => backups::create(ctx, to, keep, member).await,
         Command::Backups { at, member } => backups::list(ctx, at, member).await,
-        Command::Share { tenant, weight, most_jobs } => shares::run(ctx, tenant, weight, most_jobs).await,
-        Command::Restore { node, from, of, name } => {
-            join::restore(ctx, &node, v1::RestoreRequest { url: from, cluster_id: name, from_cluster_id: of }).await
+        Command::Share { tenant, weight, max_jobs } => shares::run(ctx, tenant, weight, max_jobs).await,
+        Command::Restore { node, from, source_cluster, name } => {
+            join::restore(ctx, &node, v1::RestoreRequest { url: from, cluster_id: name, from_cluster_id: source_cluster }).await
         }
     }
 }

@@ -30,19 +30,19 @@ pub(super) async fn run(
     ctx: &mut Context,
     tenant: Option<Tenant>,
     weight: Option<u32>,
-    most_jobs: Option<u32>,
+    max_jobs: Option<u32>,
 ) -> Result<()> {
     let mut shares = fetch_shares(ctx).await?;
     if let Some(tenant) = tenant {
         let name = tenant.to_string();
         let existing = shares.into_iter().find(|share| share.tenant == name);
-        let is_change = weight.is_some() || most_jobs.is_some();
+        let is_change = weight.is_some() || max_jobs.is_some();
         if existing.is_none() && !is_change {
             bail!("tenant {name} has no corpora and no share of its own");
         }
         let mut share = existing.unwrap_or(v1::Share { tenant: name, weight: DEFAULT_WEIGHT, most_jobs: 0, jobs: 0 });
         share.weight = weight.unwrap_or(share.weight);
-        share.most_jobs = most_jobs.unwrap_or(share.most_jobs);
+        share.most_jobs = max_jobs.unwrap_or(share.most_jobs);
         if is_change {
             set(ctx, share.clone()).await?;
         }

@@ -72,12 +72,12 @@ pub struct Add {
     name: Name,
     /// A directory, or a URL that begins with file://, s3://, gs:// or az://
     #[arg(value_name = "PATH|URL")]
-    place: PathBuf,
+    location: PathBuf,
     /// Size limit, at most 2GB. Larger files are not scanned and are reported as too_large
     #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse::file_limit)]
     max_file_size: u64,
     /// Interval between listings, which discover new and changed files
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse::duration)]
     list_every: Duration,
     /// Dataset in which to look up each file's SHA-256, for findings and rules. May be repeated; on a conflict the
     /// first dataset wins. Omitting it removes the corpus's existing datasets
@@ -154,7 +154,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 }
 
 async fn add(args: Add, ctx: &mut Context) -> Result<()> {
-    let Add { name, place: location, max_file_size, list_every, datasets, include, exclude } = args;
+    let Add { name, location, max_file_size, list_every, datasets, include, exclude } = args;
     let url = match bucket_url(&location) {
         Some(url) => url,
         None => {

@@ -29,8 +29,8 @@ Examples:
   dragnet corpus upload /samples file:///srv/samples")]
 pub struct Args {
     /// Directory to upload; symbolic links to files are followed, links to directories are not
-    #[arg(value_name = "FOLDER")]
-    folder: PathBuf,
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
     /// Destination: s3://bucket/prefix or file:///absolute/path
     #[arg(value_name = "URL")]
     to: String,
@@ -45,7 +45,7 @@ struct UploadStats {
 }
 
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
-    let Args { folder: dir, to } = args;
+    let Args { dir, to } = args;
     ensure!(dir.is_dir(), "{} is no folder", dir.display());
     let store = Store::open(&to).with_context(|| format!("cannot use {to}"))?;
     let stats = upload_dir(&dir, &store).await?;

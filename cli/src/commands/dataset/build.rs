@@ -87,7 +87,7 @@ pub struct Args {
     memory: u64,
     /// Directory for temporary sort files [default: next to a local dataset, otherwise the system's temporary
     /// directory]
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     temp_dir: Option<PathBuf>,
     /// Do not announce the new version; servers keep serving the current one
     #[arg(long)]
@@ -106,8 +106,8 @@ pub struct Args {
     #[arg(long, value_name = "N", env = "DRAGNET_BUILD_KEEP", conflicts_with = "part")]
     keep: Option<usize>,
     /// Version to keep regardless of --keep. May be repeated
-    #[arg(long, value_name = "VERSION", env = "DRAGNET_BUILD_SPARE", value_delimiter = ',', requires = "keep")]
-    spare: Vec<VersionId>,
+    #[arg(long = "keep-version", alias = "spare", value_name = "VERSION", env = "DRAGNET_BUILD_SPARE", value_delimiter = ',', requires = "keep")]
+    keep_versions: Vec<VersionId>,
     /// Also write the result to this file as JSON
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
@@ -199,7 +199,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if let (Some(newest), BuildOutput::Version(_)) = (args.keep, &output) {
         let keep = RetentionPolicy {
             newest,
-            protected: args.spare.into_iter().collect(),
+            protected: args.keep_versions.into_iter().collect(),
             build_grace_period: UNFINISHED_BUILD_MAX_AGE,
         };
         if let Err(error) = prune(&repository, &keep).await {

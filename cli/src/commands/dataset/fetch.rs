@@ -38,7 +38,7 @@ pub struct Args {
     /// Source file or directory: s3://bucket/path or file:///absolute/path
     url: String,
     /// Destination directory; created if it does not exist
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     to: PathBuf,
 }
 

@@ -29,21 +29,21 @@ pub struct Args {
     #[arg(long, value_name = "N")]
     keep: usize,
     /// Additional version to keep. May be repeated
-    #[arg(long, value_name = "VERSION")]
-    spare: Vec<VersionId>,
+    #[arg(long = "keep-version", alias = "spare", value_name = "VERSION")]
+    keep_versions: Vec<VersionId>,
     /// Show what would be deleted, without deleting anything
     #[arg(long)]
     dry_run: bool,
     /// Age after which files of an unfinished build are deleted; must exceed the longest build time
-    #[arg(long, value_name = "TIME", default_value = "168h", value_parser = parse::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "168h", value_parser = parse::duration)]
     unfinished_after: Duration,
 }
 
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
-    let Args { url, keep, spare, dry_run, unfinished_after } = args;
+    let Args { url, keep, keep_versions, dry_run, unfinished_after } = args;
     let repository = open(&url)?;
     let keep =
-        RetentionPolicy { newest: keep, build_grace_period: unfinished_after, protected: spare.into_iter().collect() };
+        RetentionPolicy { newest: keep, build_grace_period: unfinished_after, protected: keep_versions.into_iter().collect() };
     let now = now()?;
     let removals = repository.prunable(&keep, now).await?;
     let leftovers = repository.stale_builds(unfinished_after, now).await?;

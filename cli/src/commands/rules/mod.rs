@@ -46,7 +46,7 @@ pub enum Command {
     #[command(after_help = "Example:\n  dragnet rules examples my-rules      and then: dragnet rules push my-rules")]
     Examples {
         /// Output directory, which must be new or empty
-        folder: PathBuf,
+        dir: PathBuf,
     },
     /// List rulesets
     #[command(after_help = "Examples:\n  dragnet rules list\n  dragnet rules list --json | jq .name")]
@@ -162,7 +162,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::Check { path, options } => check(&path, &options, ctx),
         Command::Push(args) => push(args, ctx).await,
-        Command::Examples { folder: dir } => write_examples(&dir, &mut ctx.out),
+        Command::Examples { dir } => write_examples(&dir, &mut ctx.out),
         Command::List => list(ctx).await,
         Command::Show { name } => show(&name, ctx).await,
         Command::Explain(args) => explain::run(args, ctx).await,

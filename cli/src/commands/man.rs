@@ -1,4 +1,4 @@
-//! `dragnet manual`: generates man pages from the `--help` text.
+//! `dragnet man`: generates man pages from the `--help` text.
 
 use std::{
     fs::{self, File},
@@ -17,15 +17,15 @@ use crate::render::{Out, plural};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Example:
-  dragnet manual ~/.local/share/man/man1      and then: man dragnet-scan")]
+  dragnet man ~/.local/share/man/man1      and then: man dragnet-scan")]
 pub struct Args {
     /// Output directory; created if it does not exist
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 /// Writes a page for each of `programs` and each of their subcommands.
 pub fn run(args: &Args, programs: Vec<clap::Command>, out: &mut Out) -> Result<()> {
-    let Args { folder: dir } = args;
+    let Args { dir } = args;
     let failed = || format!("failed to write manual pages to {}", dir.display());
     fs::create_dir_all(dir).with_context(failed)?;
     let mut pages = 0;
@@ -91,7 +91,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("man1");
         let other = clap::Command::new("kv-server").about("Serves").after_help("Example:\n  kv-server --dataset x");
-        run(&Args { folder: folder.clone() }, vec![crate::args::Args::command(), other], &mut Out::new(true)).unwrap();
+        run(&Args { dir: folder.clone() }, vec![crate::args::Args::command(), other], &mut Out::new(true)).unwrap();
         let push = fs::read_to_string(folder.join("dragnet-rules-push.1")).unwrap();
         assert!(push.contains(".SH OPTIONS") && push.contains("\n  dragnet rules push webshells.yar "), "{push}");
         assert!(fs::read_to_string(folder.join("kv-server.1")).unwrap().contains("\nExample:\n.nf\n  kv\\-server"));

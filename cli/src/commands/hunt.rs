@@ -69,7 +69,7 @@ pub struct Watch {
     #[arg(long)]
     until_caught_up: bool,
     /// Exit with code 1 if the hunts have not caught up after this time
-    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse::positive_duration)]
     timeout: Option<Duration>,
 }
 

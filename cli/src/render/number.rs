@@ -44,19 +44,12 @@ pub fn elapsed(time: Duration) -> String {
 
 /// Formats milliseconds since the Unix epoch, as in `2026-11-22 13:44:23Z`.
 ///
-/// Uses the days-to-civil-date algorithm from Howard Hinnant, "chrono-compatible low-level date algorithms".
+/// A time after the year 9999 is shown as the number of milliseconds.
 pub fn utc(millis: u64) -> String {
-    let seconds = millis / 1000;
-    let (days, second) = (seconds / 86400 + 719_468, seconds % 86400);
-    let era_day = days % 146_097;
-    let era_year = (era_day - era_day / 1460 + era_day / 36_524 - era_day / 146_096) / 365;
-    let year_day = era_day - (365 * era_year + era_year / 4 - era_year / 100);
-    let shifted_month = (5 * year_day + 2) / 153;
-    let day = year_day - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
-    let year = days / 146_097 * 400 + era_year + u64::from(month <= 2);
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-    format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}Z")
+    match i64::try_from(millis).ok().and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok()) {
+        Some(time) => time.strftime("%Y-%m-%d %H:%M:%SZ").to_string(),
+        None => format!("{millis} ms"),
+    }
 }
 
 #[cfg(test)]
@@ -103,5 +96,6 @@ mod tests {
         ] {
             assert_eq!(utc(seconds * 1000), text);
         }
+        assert_eq!(utc(u64::MAX), "18446744073709551615 ms");
     }
 }

@@ -30,7 +30,7 @@ Examples:
   dragnet cluster gc --older-than 30d")]
 pub struct Args {
     /// Retention period: delete only data that has been obsolete for this long
-    #[arg(long, alias = "after", value_name = "DURATION", value_parser = parse::duration)]
+    #[arg(long, alias = "after", value_name = "DURATION", value_parser = parse::positive_duration)]
     older_than: Duration,
     /// Show what would be deleted, without changing anything
     #[arg(long)]

@@ -72,7 +72,7 @@ Examples:
         #[arg(value_name = "NODE")]
         node: String,
         /// Time to wait for the learner to catch up, at most 1m
-        #[arg(long, value_name = "DURATION", value_parser = parse::duration, default_value = "30s")]
+        #[arg(long, value_name = "DURATION", value_parser = parse::positive_duration, default_value = "30s")]
         wait: Duration,
     },
     /// Remove a member, transferring leadership first if it is the leader

@@ -77,7 +77,7 @@ pub struct Add {
     #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse::file_limit)]
     max_file_size: u64,
     /// Interval between listings, which discover new and changed files
-    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse::positive_duration)]
     list_every: Duration,
     /// Dataset in which to look up each file's SHA-256, for findings and rules. May be repeated; on a conflict the
     /// first dataset wins. Omitting it removes the corpus's existing datasets

@@ -69,7 +69,7 @@ pub(super) async fn unpin(url: &str, ctx: &mut Context) -> Result<()> {
 
 pub(super) async fn rollback(args: RollbackArgs, ctx: &mut Context) -> Result<()> {
     let RollbackArgs { url, reason } = args;
-    let Rollback { bad, announced } = open(&url)?.rollback(&reason, now()?).await?;
+    let Rollback { bad, announced } = open(&url)?.rollback(&reason, now()).await?;
     if ctx.out.is_json() {
         return ctx.out.object(&json!({ "bad": bad, "reason": reason, "announced": announced }));
     }

@@ -174,8 +174,8 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         memory: usize::try_from(args.memory).context("--memory is more than this machine can address")?,
         temp_dir: args.temp_dir,
         announce: !args.no_announce,
-        builder: Builder { program: format!("dragnet {}", telemetry::build_info()), host: host() },
-        now: now()?,
+        builder: Builder { program: format!("dragnet {}", telemetry::build_info()), host: service::process::hostname().unwrap_or_default() },
+        now: now(),
     };
     let bar = Bar::new(ctx.out.is_json());
     let (started, on_step) = (Instant::now(), bar.clone());
@@ -221,7 +221,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
 }
 
 async fn prune(repository: &Repository, keep: &RetentionPolicy) -> Result<()> {
-    for removal in repository.prunable(keep, now()?).await? {
+    for removal in repository.prunable(keep, now()).await? {
         repository.remove(&removal).await.with_context(|| format!("failed to remove version {}", removal.version))?;
     }
     Ok(())
@@ -325,14 +325,8 @@ fn print_summary(built: &Built, duration: Duration, ctx: &mut Context) -> Result
 }
 
 fn parse_memory(text: &str) -> Result<u64, String> {
-    match parse::size(text)? {
+    match parse::positive_size(text).map_err(|error| error.to_string())? {
         size if size < MIN_MEMORY as u64 => Err(format!("must be at least {}", bytes(MIN_MEMORY as u64))),
         size => Ok(size),
     }
-}
-
-/// Returns the hostname, which the manifest records as the version's origin.
-fn host() -> String {
-    let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    name.trim().to_owned()
 }

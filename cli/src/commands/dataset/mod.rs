@@ -15,10 +15,9 @@ mod verify;
 use std::{
     fs,
     path::{Path, PathBuf},
-    time::SystemTime,
 };
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::Subcommand;
 use client::storage::missing_dir;
 use dataset::{Repository, VersionId};
@@ -130,9 +129,8 @@ async fn resolve_version(repository: &Repository, version: Option<VersionId>) ->
     }
 }
 
-fn now() -> Result<Timestamp> {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).context("the clock is before 1970")?;
-    Ok(Timestamp(u64::try_from(since.as_millis()).context("the clock is far off")?))
+fn now() -> Timestamp {
+    Timestamp(service::clock::unix_millis())
 }
 
 /// Runs blocking I/O or CPU-bound work on the blocking thread pool.

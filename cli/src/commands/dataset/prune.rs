@@ -35,7 +35,7 @@ pub struct Args {
     #[arg(long)]
     dry_run: bool,
     /// Age after which files of an unfinished build are deleted; must exceed the longest build time
-    #[arg(long, value_name = "DURATION", default_value = "168h", value_parser = parse::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "168h", value_parser = parse::positive_duration)]
     unfinished_after: Duration,
 }
 
@@ -44,7 +44,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let repository = open(&url)?;
     let keep =
         RetentionPolicy { newest: keep, build_grace_period: unfinished_after, protected: keep_versions.into_iter().collect() };
-    let now = now()?;
+    let now = now();
     let removals = repository.prunable(&keep, now).await?;
     let leftovers = repository.stale_builds(unfinished_after, now).await?;
     let columns = [("version", Align::Left), ("objects", Align::Right), ("size", Align::Right), ("why", Align::Left)];

@@ -43,7 +43,7 @@ pub struct Args {
     #[arg(long, value_name = "FILE", env = "DRAGNET_KV_CA_FILE")]
     ca_file: Option<PathBuf>,
     /// Timeout for each object storage request
-    #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = parse::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = parse::positive_duration)]
     storage_timeout: Duration,
 }
 

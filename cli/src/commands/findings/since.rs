@@ -18,7 +18,7 @@ impl Since {
         if text.bytes().all(|byte| byte.is_ascii_digit()) {
             return text.parse().ok().filter(|_| text.len() == MILLISECOND_DIGITS).map(Timestamp).map(Self);
         }
-        if let Ok(age) = parse::duration(text) {
+        if let Ok(age) = parse::positive_duration(text) {
             return Some(Self(Timestamp(now.0.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))));
         }
         let parse_as_utc = || TimeZone::UTC.to_timestamp(text.parse::<civil::DateTime>().ok()?).ok();

@@ -343,7 +343,7 @@ fn diverged(rows: &[Row]) -> bool {
 }
 
 fn age(session: &Session<'_>) -> String {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let now = service::clock::unix_time();
     let opened = std::time::Duration::from_millis(session.opened_at_ms);
     now.checked_sub(opened).map_or(String::new(), |age| format!(", connected for {}", elapsed(age)))
 }

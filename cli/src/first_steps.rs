@@ -12,7 +12,7 @@ use crate::args::DEFAULT_CLUSTER;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 const NO_CLUSTER_HINTS: &str = "\
-Dragnet scans files with YARA rules and accounts for every file. No cluster is running here. To begin:
+Dragnet scans files with YARA rules and accounts for every file. No cluster is running here. To get started:
 
   dragnet scan ~/Downloads     scan once; use your own rules with --rules PATH
   dragnet up                   start a local cluster that scans continuously
@@ -36,7 +36,7 @@ dragnet --help lists every command.
 pub async fn text() -> String {
     let cluster = std::env::var("DRAGNET_CLUSTER").unwrap_or_else(|_unset| DEFAULT_CLUSTER.to_owned());
     match first_reachable(cluster.split(',')).await {
-        Some(address) => format!("Dragnet runs, and {address} answers.\n{CLUSTER_HINTS}"),
+        Some(address) => format!("A cluster is running at {address}.\n{CLUSTER_HINTS}"),
         None => NO_CLUSTER_HINTS.to_owned(),
     }
 }

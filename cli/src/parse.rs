@@ -16,14 +16,14 @@ pub fn file_limit(text: &str) -> Result<u64, String> {
     let limit = positive_size(text).map_err(|error| error.to_string())?;
     if limit > MAX_FILE_BYTES {
         let (max, about) = (count(MAX_FILE_BYTES), bytes(MAX_FILE_BYTES));
-        return Err(format!("larger files cannot be scanned: at most 2GB, which is {max} bytes or {about}"));
+        return Err(format!("must be at most 2GB ({max} bytes or {about})"));
     }
     Ok(limit)
 }
 
 /// Parses a positive integer.
 pub fn at_least_one(text: &str) -> Result<NonZeroU64, String> {
-    let number: u64 = text.parse().map_err(|_| "not a whole number".to_owned())?;
+    let number: u64 = text.parse().map_err(|_| "expected a positive integer".to_owned())?;
     NonZeroU64::new(number).ok_or_else(|| "must be at least 1".to_owned())
 }
 

@@ -59,7 +59,7 @@ pub fn run(bundle: &Bundle) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            return report::print_error(&anyhow::Error::new(error).context("could not start the async runtime"));
+            return report::print_error(&anyhow::Error::new(error).context("failed to start the async runtime"));
         }
     };
     let Some(matches) = matches else {

@@ -65,7 +65,7 @@ async fn add(location: &Path, ctx: &mut Context) -> Result<()> {
     let url = resolve_url(location)?;
     let request = v1::ApproveRequest { tenant: ctx.cluster.tenant().to_string(), url: url.clone() };
     let response = call(ctx, request, async |mut client, request| client.approve(request).await).await;
-    let v1::ApproveResponse { resumed } = response.context("could not approve the location")?;
+    let v1::ApproveResponse { resumed } = response.context("failed to approve the location")?;
     if ctx.out.is_json() {
         return ctx.out.object(&json!({ "url": url, "approved": true, "resumed": resumed }));
     }
@@ -89,13 +89,13 @@ async fn revoke(location: &Path, ctx: &mut Context) -> Result<()> {
     };
     let request = v1::RevokeRequest { tenant: ctx.cluster.tenant().to_string(), url: url.clone() };
     let response = call(ctx, request, async |mut client, request| client.revoke(request).await).await;
-    let v1::RevokeResponse { suspended, still_within } = response.context("could not revoke the approval")?;
+    let v1::RevokeResponse { suspended, still_within } = response.context("failed to revoke the approval")?;
     let still_within = Some(still_within).filter(|url| !url.is_empty());
     if ctx.out.is_json() {
         let row = json!({ "url": url, "revoked": true, "suspended": suspended, "still_within": still_within });
         return ctx.out.object(&row);
     }
-    ctx.out.line(format!("the approval of {} is revoked", one_line(&url)))?;
+    ctx.out.line(format!("revoked the approval of {}", one_line(&url)))?;
     if let Some(outer) = still_within {
         ctx.out.line(format!("analysts can still use it, because {} is approved", one_line(&outer)))?;
     }
@@ -137,7 +137,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
 async fn fetch_approvals(ctx: &Context) -> Result<Vec<v1::Approval>> {
     let request = v1::ListApprovalsRequest { tenant: ctx.cluster.tenant().to_string() };
     let response = call(ctx, request, async |mut client, request| client.list_approvals(request).await).await;
-    Ok(response.context("could not list approvals")?.approvals)
+    Ok(response.context("failed to list approvals")?.approvals)
 }
 
 /// Returns the URL that `dragnet corpus add` would use for the location.

@@ -29,7 +29,7 @@ warning. Records hold no rule text, file contents or secrets.
 Examples:
   dragnet audit                                          all records
   dragnet audit --json | jq 'select(.refused)'           refused calls
-  dragnet audit --json --after 1200 --follow >> audit    for a SIEM: one JSON object per line, as they come")]
+  dragnet audit --json --after 1200 --follow >> audit    stream records to a SIEM")]
 pub struct Args {
     /// Show only records after this log index
     #[arg(long, value_name = "INDEX", default_value_t = 0, hide_default_value = true)]

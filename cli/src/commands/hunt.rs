@@ -60,8 +60,8 @@ pub struct List {
 #[command(after_help = "\
 Examples:
   dragnet hunt watch                                        all hunts
-  dragnet hunt watch webshells miners                       those of two rulesets
-  dragnet hunt watch --until-caught-up --timeout 10m        for scripts: exits with 0 when all is scanned")]
+  dragnet hunt watch webshells miners                       the hunts of two rulesets
+  dragnet hunt watch --until-caught-up --timeout 10m        for scripts: exit with 0 when done")]
 pub struct Watch {
     /// Rulesets to watch [default: all]
     rulesets: Vec<Name>,
@@ -120,7 +120,7 @@ async fn rescan(args: &Rescan, ctx: &mut Context) -> Result<()> {
     }
     if segments > 0 {
         let pending = plural(segments, "segment");
-        return ctx.out.line(format!("{pending} owed again; to follow: dragnet hunt watch {ruleset}"));
+        return ctx.out.line(format!("{pending} queued for a rescan; to watch: dragnet hunt watch {ruleset}"));
     }
     // Older releases do not rescan files for which some rules have a result.
     let hunts = if *exceptions { ctx.cluster.hunts(false).await? } else { Vec::new() };
@@ -130,11 +130,11 @@ async fn rescan(args: &Rescan, ctx: &mut Context) -> Result<()> {
             && corpus.as_ref().is_none_or(|corpus| has_name(hunt.corpus.as_ref(), corpus))
     };
     let reason = match hunts.iter().filter(is_selected).find_map(|hunt| RuleFailures::from_proto(hunt.gaps.as_ref())) {
-        Some(gaps) => format!("{}; to ask them with all others: dragnet hunt rescan {ruleset}", gaps.text()),
-        None if *exceptions => "no file is without an answer".to_owned(),
-        None => "every file is owed already".to_owned(),
+        Some(gaps) => format!("{}; to rescan with all rules: dragnet hunt rescan {ruleset}", gaps.text()),
+        None if *exceptions => "every scanned file has a result".to_owned(),
+        None => "all files are already pending".to_owned(),
     };
-    ctx.out.line(format!("nothing to scan again: {reason}"))
+    ctx.out.line(format!("nothing to rescan: {reason}"))
 }
 
 async fn list(args: &List, ctx: &mut Context) -> Result<()> {
@@ -147,21 +147,21 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
     if hunts.is_empty() {
         return ctx.out.line(NO_HUNTS);
     }
-    let (remaining, right) = (Align::Left, Align::Right);
+    let (left, right) = (Align::Left, Align::Right);
     let mut table = Table::new(&[
-        ("ruleset", remaining),
+        ("ruleset", left),
         ("version", right),
-        ("corpus", remaining),
-        ("state", remaining),
+        ("corpus", left),
+        ("state", left),
         ("done", right),
         ("files", right),
         ("size", right),
         ("matched", right),
         ("findings", right),
         ("exceptions", right),
-        ("rescanned", right),
-        ("carried", right),
-        ("done in", remaining),
+        ("new units", right),
+        ("reused", right),
+        ("eta", left),
     ]);
     for hunt in &hunts {
         let Row { receipt, units_new, units_carried, eta: _ } = row(hunt)?;
@@ -203,7 +203,7 @@ fn retry_text(eta: &HuntEta) -> Option<String> {
 /// Returns the state to display. A failing listing takes precedence, because new files may be undiscovered.
 fn state(hunt: &v1::Hunt) -> String {
     match (hunt.state(), hunt.listing_error.is_empty()) {
-        (v1::HuntState::Running | v1::HuntState::CaughtUp, false) => "listing fails".to_owned(),
+        (v1::HuntState::Running | v1::HuntState::CaughtUp, false) => "listing failed".to_owned(),
         (state, _) => state_name(state).replace('_', " "),
     }
 }
@@ -232,7 +232,7 @@ async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
                 let selected = select_hunts(update?, &names)?;
                 let failing_now = failing_listings(&selected);
                 for (corpus, error) in failing_now.iter().filter(|(corpus, error)| failing.get(*corpus) != Some(*error)) {
-                    view.print(&format!("listing corpus {corpus} fails: {error}"), &mut ctx.out)?;
+                    view.print(&format!("listing corpus {corpus} failed: {error}"), &mut ctx.out)?;
                 }
                 failing = failing_now;
                 if view.wants_each_change() {
@@ -251,7 +251,7 @@ async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
                 view.clear();
                 let Some(hunts) = &hunts else {
-                    bail!("the cluster has not answered within {}", elapsed(started.elapsed()));
+                    bail!("no response from the cluster within {}", elapsed(started.elapsed()));
                 };
                 match timeout_message(hunts, started.elapsed()) {
                     Some(text) => bail!(text),
@@ -270,7 +270,7 @@ async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
     ctx.out.line(format!(
         "{} caught up: {}, {}",
         plural(hunts.len() as u64, "hunt"),
-        plural(done.files, "answer"),
+        plural(done.files, "result"),
         elapsed(started.elapsed())
     ))
 }
@@ -287,7 +287,7 @@ fn timeout_message(hunts: &[v1::Hunt], waited: Duration) -> Option<String> {
     let have = if remaining == 1 { "has" } else { "have" };
     let mut text = format!("{} {have} not caught up within {}", plural(remaining, "hunt"), elapsed(waited));
     for (corpus, error) in failing_listings(hunts) {
-        text.push_str(&format!("; listing corpus {corpus} fails: {error}"));
+        text.push_str(&format!("; listing corpus {corpus} failed: {error}"));
     }
     (remaining > 0).then_some(text)
 }
@@ -299,17 +299,17 @@ fn select_hunts(hunts: Vec<v1::Hunt>, names: &BTreeSet<&str>) -> Result<Vec<v1::
     for name in names {
         let states = || hunts.iter().filter(|hunt| names::has_name(hunt.ruleset.as_ref(), name));
         match states().find(|hunt| is_live(hunt)).or(states().next()).map(v1::Hunt::state) {
-            None => bail!("there is no hunt of {name}; `dragnet hunt list` shows all"),
-            Some(v1::HuntState::Paused) => bail!("{name} is paused; to go on: dragnet rules resume {name}"),
-            Some(v1::HuntState::Retired) => bail!("{name} is retired; push it again to hunt with it"),
-            Some(v1::HuntState::Unspecified | v1::HuntState::Superseded) => bail!("{name} does not hunt any more"),
+            None => bail!("there is no hunt of {name}; `dragnet hunt list` shows all hunts"),
+            Some(v1::HuntState::Paused) => bail!("{name} is paused; to resume it: dragnet rules resume {name}"),
+            Some(v1::HuntState::Retired) => bail!("{name} is retired; push it again to reactivate it"),
+            Some(v1::HuntState::Unspecified | v1::HuntState::Superseded) => bail!("{name} has no active hunt"),
             Some(v1::HuntState::Running | v1::HuntState::CaughtUp) => {}
         }
     }
     let is_selected = |hunt: &v1::Hunt| names.is_empty() || names.contains(key_name(hunt.ruleset.as_ref()));
     let selected: Vec<_> = hunts.into_iter().filter(|hunt| is_live(hunt) && is_selected(hunt)).collect();
     if selected.is_empty() {
-        bail!("there is nothing to watch: no active ruleset hunts in any corpus");
+        bail!("there is nothing to watch: no hunt is active");
     }
     Ok(selected)
 }
@@ -381,7 +381,7 @@ fn progress_line(hunt: &v1::Hunt, speed: &Speed, elapsed: Duration) -> String {
     let progress = Progress::from_hunt(hunt);
     let state = match (is_caught_up(hunt), hunt.listing_error.is_empty()) {
         (true, true) => "caught up".to_owned(),
-        (_, false) => "listing fails".to_owned(),
+        (_, false) => "listing failed".to_owned(),
         (false, true) => speed.text(&progress),
     };
     let version =
@@ -409,7 +409,7 @@ mod tests {
         let hunts = vec![hunt("a", v1::HuntState::Running), hunt("b", v1::HuntState::Paused)];
         assert_eq!(select_hunts(hunts.clone(), &BTreeSet::new()).unwrap().len(), 1);
         let error_for = |name| select_hunts(hunts.clone(), &BTreeSet::from([name])).unwrap_err().to_string();
-        assert_eq!(error_for("b"), "b is paused; to go on: dragnet rules resume b");
+        assert_eq!(error_for("b"), "b is paused; to resume it: dragnet rules resume b");
         assert!(error_for("c").contains("no hunt of c"));
         assert!(
             select_hunts(hunts[1..].to_vec(), &BTreeSet::new()).unwrap_err().to_string().contains("nothing to watch")
@@ -431,8 +431,8 @@ mod tests {
         assert_eq!(timeout_message(&[done, running.clone()], second).unwrap(), "1 hunt has not caught up within 12 s");
         running.corpus = Some(v1::Key { tenant: "default".to_owned(), name: "files".to_owned() });
         running.listing_error = "it is gone".to_owned();
-        let text = "2 hunts have not caught up within 12 s; listing corpus files fails: it is gone";
+        let text = "2 hunts have not caught up within 12 s; listing corpus files failed: it is gone";
         assert_eq!(timeout_message(&[running.clone(), running.clone()], second).unwrap(), text);
-        assert_eq!(state(&running), "listing fails");
+        assert_eq!(state(&running), "listing failed");
     }
 }

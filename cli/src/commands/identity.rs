@@ -85,7 +85,7 @@ pub fn run(command: Command, tenant: Option<Tenant>, identity: Option<PathBuf>, 
             if out.is_json() {
                 return print_ca_state(&dir, "signs", out);
             }
-            out.line(format!("{} holds a new authority; keep ca.key to yourself", dir.display()))
+            out.line(format!("created a CA in {}; keep ca.key secret", dir.display()))
         }
         Command::Ca { dir, domain: _, rotate: true } => rotate(&dir, out),
         Command::Issue { role, name, ca, out: dir, valid_for } => {
@@ -97,7 +97,7 @@ pub fn run(command: Command, tenant: Option<Tenant>, identity: Option<PathBuf>, 
             show(&dir, out)
         }
         Command::Show => {
-            let dir = identity.context(UsageError("say which: --identity DIR, or DRAGNET_IDENTITY".to_owned()))?;
+            let dir = identity.context(UsageError("select a certificate with --identity DIR or DRAGNET_IDENTITY".to_owned()))?;
             show(&dir, out)
         }
     }?;
@@ -130,10 +130,10 @@ fn rotate(dir: &Path, out: &mut Out) -> Result<()> {
     }
     out.line(match step {
         RotationStep::NewCaTrusted => {
-            "the next authority is made, and certificates from now on come with it; issue all of them anew, then run this again"
+            "created the next CA, which new certificates will trust; reissue all certificates, then run this again"
         }
         RotationStep::NewCaSigns => {
-            "the next authority signs from now on; issue all certificates anew, and the one before is needed no more"
+            "the new CA signs from now on; reissue all certificates to complete the rotation"
         }
     })
 }
@@ -145,5 +145,5 @@ pub(super) fn show(dir: &Path, out: &mut Out) -> Result<()> {
             "identity": own.identity.to_string(), "until": own.expires_at.to_string(), "folder": dir.to_string_lossy()
         }));
     }
-    out.line(format!("{} in {}, until {}", own.identity, dir.display(), own.expires_at))
+    out.line(format!("{} in {}, valid until {}", own.identity, dir.display(), own.expires_at))
 }

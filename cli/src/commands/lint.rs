@@ -33,7 +33,7 @@ pub fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let (mut checked, mut invalid) = (0_u64, 0_u64);
     for (name, text) in read_inputs(&args.files)? {
         for document in yaml_serde::Deserializer::from_str(&text) {
-            let document = Value::deserialize(document).with_context(|| format!("{name} is no YAML"))?;
+            let document = Value::deserialize(document).with_context(|| format!("{name} is not valid YAML"))?;
             // `kubectl get` wraps several objects in a `List`.
             let objects = match document["items"].as_array() {
                 Some(items) if document["kind"].as_str().is_some_and(|kind| kind.ends_with("List")) => items.as_slice(),
@@ -59,10 +59,10 @@ pub fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     if !ctx.out.is_json() {
         ctx.out.line(match (checked, invalid) {
             (0, _) => {
-                "nothing was checked: there is no object of Dragnet (`dragnet rules check` takes YARA rules)".to_owned()
+                "no Dragnet resources found; to check YARA rules, use `dragnet rules check`".to_owned()
             }
-            (_, 0) => format!("{} of Dragnet, nothing wrong", plural(checked, "object")),
-            _ => format!("{} of Dragnet, {invalid} with mistakes", plural(checked, "object")),
+            (_, 0) => format!("checked {}, no errors", plural(checked, "resource")),
+            _ => format!("checked {}, {invalid} with errors", plural(checked, "resource")),
         })?;
     }
     if invalid == 0 { Ok(()) } else { Err(AlreadyReported.into()) }

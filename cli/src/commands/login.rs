@@ -42,7 +42,7 @@ pub fn run(args: Args, out: &mut Out) -> Result<()> {
     let orchestrator = kubectl.orchestrator(orchestrator.as_deref())?;
     match login::renew_certificate(&kubectl, &orchestrator)? {
         Some(identified) => super::identity::show(&identified.dir, out)?,
-        None => out.line("this cluster lets in whoever reaches it, and needs no certificate")?,
+        None => out.line("this cluster does not authenticate clients, so no certificate is needed")?,
     }
     out.flush()
 }

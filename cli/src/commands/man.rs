@@ -26,7 +26,7 @@ pub struct Args {
 /// Writes a page for each of `programs` and each of their subcommands.
 pub fn run(args: &Args, programs: Vec<clap::Command>, out: &mut Out) -> Result<()> {
     let Args { dir } = args;
-    let failed = || format!("failed to write manual pages to {}", dir.display());
+    let failed = || format!("failed to write man pages to {}", dir.display());
     fs::create_dir_all(dir).with_context(failed)?;
     let mut pages = 0;
     for mut program in programs {
@@ -37,7 +37,7 @@ pub fn run(args: &Args, programs: Vec<clap::Command>, out: &mut Out) -> Result<(
     if out.is_json() {
         return out.object(&serde_json::json!({ "folder": dir.to_string_lossy(), "pages": pages }));
     }
-    out.line(format!("{} written to {}", plural(pages, "manual page"), dir.display()))
+    out.line(format!("{} written to {}", plural(pages, "man page"), dir.display()))
 }
 
 fn write_pages(command: &clap::Command, dir: &Path, pages: &mut u64) -> io::Result<()> {

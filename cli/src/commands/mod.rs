@@ -53,7 +53,7 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         return login::run(args, &mut Out::new(json));
     }
     let credentials = match &identity {
-        Some(dir) => Some(Credentials::read(dir).context("there is no certificate to show")?),
+        Some(dir) => Some(Credentials::read(dir).context("failed to load the client certificate")?),
         None if command.needs_cluster() && tunnel.is_none() => credentials_if_required(&cluster).await?,
         None => None,
     };
@@ -80,7 +80,7 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::Audit(args) => Box::pin(audit::run(args, &mut ctx)).await,
         Command::Cluster(command) => Box::pin(cluster::run(command, &mut ctx)).await,
         Command::Dataset(command) => Box::pin(dataset::run(command, &mut ctx)).await,
-        Command::Identity(_) | Command::Login(_) => unreachable!("carried out above, without a cluster"),
+        Command::Identity(_) | Command::Login(_) => unreachable!("handled above, without a cluster"),
         Command::Lint(args) => lint::run(&args, &mut ctx),
         Command::Completions(args) => completions::run(&args, (bundle.command_line)(), &mut ctx.out),
         Command::Man(args) => man::run(&args, bundle.all_command_lines(), &mut ctx.out),

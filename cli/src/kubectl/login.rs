@@ -8,7 +8,7 @@
 //! If the operator may not sign requests, each role has a Secret, and the most privileged one that kubectl can read is
 //! used.
 
-#![expect(clippy::disallowed_types, reason = "kubectl answers in real time")]
+#![expect(clippy::disallowed_types, reason = "kubectl runs in real time, which tests cannot pause")]
 
 use std::{
     ffi::OsString,
@@ -77,7 +77,7 @@ pub fn renew_certificate(kubectl: &Kubectl, orchestrator: &Value) -> Result<Opti
         Some(signer) => request_certificate(kubectl, signer, orchestrator),
         None => from_secret(kubectl, orchestrator),
     };
-    let issued = issued.context("no certificate for this cluster")?;
+    let issued = issued.context("failed to get a certificate for this cluster")?;
     issued.write(&dir)?;
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o700))?;
     let own = read(&dir)?;
@@ -132,7 +132,7 @@ fn request_certificate(kubectl: &Kubectl, signer: &str, orchestrator: &Value) ->
     let created = kubectl.run_json_with_input(&["create", "--filename=-", "--output=json"], &csr.to_string());
     let created = created.map_err(|error| match error.to_string().contains("(Forbidden)") {
         true => {
-            error.context("you may not request one; ask an administrator to add you to the chart's rbac.loginSubjects")
+            error.context("you are not allowed to request one; ask an administrator to add you to the chart's rbac.loginSubjects")
         }
         false => error,
     })?;
@@ -147,8 +147,8 @@ fn request_certificate(kubectl: &Kubectl, signer: &str, orchestrator: &Value) ->
         sleep(POLL_INTERVAL);
     }
     bail!(
-        "nobody answers CertificateSigningRequest {name}; does the operator run? `kubectl describe certificatesigningrequest {name}` says what is \
-         known"
+        "CertificateSigningRequest {name} was not signed in time; check that the operator is running, and see \
+         `kubectl describe certificatesigningrequest {name}`"
     )
 }
 
@@ -164,7 +164,7 @@ fn parse_csr_status(request: &Value) -> Result<Option<(String, String)>> {
     }
     let all = decode(encoded)?;
     let end = "-----END CERTIFICATE-----\n";
-    let own = all.find(end).context("the operator's answer is no certificate")? + end.len();
+    let own = all.find(end).context("the operator returned an invalid certificate")? + end.len();
     let (certificate, authorities) = all.split_at(own);
     Ok(Some((certificate.to_owned(), authorities.to_owned())))
 }
@@ -177,7 +177,7 @@ fn decode(encoded: &Value) -> Result<String> {
 
 fn from_secret(kubectl: &Kubectl, orchestrator: &Value) -> Result<IssuedCertificate> {
     let name = orchestrator["metadata"]["name"].as_str().unwrap_or_default();
-    let mut failure = anyhow!("there is no Secret with one");
+    let mut failure = anyhow!("no Secret holds a certificate");
     for secret in SECRETS {
         let found = match kubectl.run_json_with_input(&["get", "secret", secret, "--output=json"], "") {
             Ok(found) => found,
@@ -193,7 +193,7 @@ fn from_secret(kubectl: &Kubectl, orchestrator: &Value) -> Result<IssuedCertific
             key: part(&format!("{name}.key"))?,
         });
     }
-    Err(failure.context(format!("kubectl may read none of the Secrets {}", SECRETS.join(", "))))
+    Err(failure.context(format!("kubectl cannot read any of the Secrets {}", SECRETS.join(", "))))
 }
 
 #[cfg(test)]
@@ -215,6 +215,6 @@ mod tests {
     fn open_cluster_needs_no_certificate() {
         let orchestrator = json!({ "status": { "access": { "wanted": "open", "members": "open" } } });
         assert!(certificate(&Kubectl::default(), &orchestrator).unwrap().is_none());
-        assert!(certificate(&Kubectl::default(), &json!({})).unwrap().is_none(), "of an operator before this one");
+        assert!(certificate(&Kubectl::default(), &json!({})).unwrap().is_none(), "older operators report no access mode");
     }
 }

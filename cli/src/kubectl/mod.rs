@@ -22,25 +22,25 @@ pub struct Kubectl {
 impl Kubectl {
     /// Runs kubectl and parses its output as JSON. Its standard error goes to the terminal.
     pub fn run_json(&self, args: &[&str]) -> Result<Value> {
-        let output = self.command(args).stderr(Stdio::inherit()).output().context("cannot run kubectl")?;
+        let output = self.command(args).stderr(Stdio::inherit()).output().context("failed to run kubectl")?;
         ensure!(output.status.success(), "kubectl {} failed", args.join(" "));
-        serde_json::from_slice(&output.stdout).context("kubectl printed no JSON")
+        serde_json::from_slice(&output.stdout).context("kubectl's output is not valid JSON")
     }
 
     /// Runs kubectl with `input` on standard input and parses its output as JSON. On failure, returns its standard
     /// error as the error.
     pub fn run_json_with_input(&self, args: &[&str], input: &str) -> Result<Value> {
         let piped = self.command(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        let mut kubectl = piped.context("cannot run kubectl")?;
+        let mut kubectl = piped.context("failed to run kubectl")?;
         if let Some(mut stdin) = kubectl.stdin.take() {
             // If kubectl has already exited, its own error is reported below.
             let _ = stdin.write_all(input.as_bytes());
         }
-        let output = kubectl.wait_with_output().context("cannot run kubectl")?;
+        let output = kubectl.wait_with_output().context("failed to run kubectl")?;
         if !output.status.success() {
             bail!("{}", String::from_utf8_lossy(&output.stderr).trim());
         }
-        serde_json::from_slice(&output.stdout).context("kubectl printed no JSON")
+        serde_json::from_slice(&output.stdout).context("kubectl's output is not valid JSON")
     }
 
     fn command(&self, args: &[&str]) -> Command {
@@ -62,16 +62,16 @@ fn select_orchestrator(mut list: Value, wanted: Option<&str>) -> Result<Value> {
     let item = match wanted {
         Some(wanted) => all.into_iter().find(|item| item["metadata"]["name"] == wanted),
         None if all.len() > 1 => {
-            bail!("there are several Orchestrators; say --orchestrator with one of {}", names.join(", "))
+            bail!("there are several Orchestrators; pass --orchestrator with one of {}", names.join(", "))
         }
         None => all.into_iter().next(),
     };
     match (item, wanted) {
         (Some(item), _) => Ok(item),
         (None, Some(wanted)) if !names.is_empty() => {
-            bail!("there is no Orchestrator {wanted} here, but {}", names.join(", "))
+            bail!("there is no Orchestrator {wanted} in this namespace; found {}", names.join(", "))
         }
-        (None, _) => bail!("there is no Orchestrator in this namespace; name another one with --namespace"),
+        (None, _) => bail!("there is no Orchestrator in this namespace; select another namespace with --namespace"),
     }
 }
 
@@ -93,7 +93,7 @@ mod tests {
         assert_eq!(select(&["main"], None).unwrap(), "main");
         assert_eq!(select(&["a", "b"], Some("b")).unwrap(), "b");
         assert!(select(&["a", "b"], None).unwrap_err().to_string().contains("one of a, b"));
-        assert!(select(&["a", "b"], Some("c")).unwrap_err().to_string().contains("but a, b"));
+        assert!(select(&["a", "b"], Some("c")).unwrap_err().to_string().contains("found a, b"));
         assert!(select(&[], None).unwrap_err().to_string().contains("--namespace"));
     }
 }

@@ -142,7 +142,7 @@ fn forward_first_reachable(forwards: &PortForwards, pods: &[String]) -> Result<u
             Err(error) => first_error = first_error.or(Some(error)),
         }
     }
-    let no_members = || anyhow!("the Orchestrator has no members yet; `kubectl describe orchestrator` says why");
+    let no_members = || anyhow!("the Orchestrator has no members yet; see `kubectl describe orchestrator`");
     Err(first_error.map_or_else(no_members, Into::into))
 }
 

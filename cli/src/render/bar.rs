@@ -59,7 +59,7 @@ impl HuntBars {
         }
         let total_label = format!("{:width$}", plural(hunts.len() as u64, "hunt"));
         let note = format!("  {} caught up", hunts.len() - running.len());
-        self.total.show(&total_label, &Progress::sum(hunts), "answers", &note, now);
+        self.total.show(&total_label, &Progress::sum(hunts), "results", &note, now);
     }
 
     /// Removes the bars. Printed lines remain.

@@ -36,7 +36,7 @@ pub fn format_finding(finding: &Finding, rule: &str, all_matches: bool) -> Strin
         text.push_str(&format!("  and {} more", count(hidden as u64)));
     }
     if finding.matches_truncated && all_matches {
-        text.push_str("\n    and more that are not kept");
+        text.push_str("\n    more matches were not stored");
     }
     text
 }
@@ -143,7 +143,7 @@ impl RuleSummary {
     /// file.
     pub fn dataset_notes(&self) -> impl Iterator<Item = String> {
         self.unavailable_datasets.iter().map(|(dataset, findings)| {
-            format!("{} made while the dataset {dataset} was unavailable", plural_were(*findings))
+            format!("{} recorded while dataset {dataset} was unavailable", plural_were(*findings))
         })
     }
 
@@ -249,7 +249,7 @@ mod tests {
         let mut summary = RuleSummary::default();
         summary.add(&finding);
         let notes: Vec<_> = summary.dataset_notes().collect();
-        assert_eq!(notes, ["1 finding was made while the dataset mailboxes was unavailable"]);
+        assert_eq!(notes, ["1 finding was recorded while dataset mailboxes was unavailable"]);
     }
 
     #[test]
@@ -309,6 +309,6 @@ mod tests {
         let mut summary = RuleSummary::default();
         summary.add(&Finding { metadata: "[]".to_owned(), ..finding() });
         summary.add(&finding());
-        assert!(summary.table().contains("high"), "one without metadata hides nothing");
+        assert!(summary.table().contains("high"), "a finding without metadata must not hide the severity");
     }
 }

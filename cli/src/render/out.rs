@@ -25,12 +25,12 @@ impl Display for StdoutClosed {
 
 impl std::error::Error for StdoutClosed {}
 
-#[expect(clippy::disallowed_methods, reason = "everybody else comes here")]
+#[expect(clippy::disallowed_methods, reason = "this module owns the output streams")]
 fn stdout() -> Stdout {
     std::io::stdout()
 }
 
-#[expect(clippy::disallowed_methods, reason = "everybody else comes here")]
+#[expect(clippy::disallowed_methods, reason = "this module owns the output streams")]
 fn stderr() -> Stderr {
     std::io::stderr()
 }
@@ -114,7 +114,7 @@ impl Out {
     }
 
     pub fn object(&mut self, object: &impl Serialize) -> Result<()> {
-        let text = serde_json::to_string(object).context("failed to write an answer as JSON")?;
+        let text = serde_json::to_string(object).context("failed to write the output as JSON")?;
         self.json(&text)
     }
 

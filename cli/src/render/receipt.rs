@@ -11,7 +11,7 @@ pub fn text(receipt: &Receipt<'_>) -> String {
         format!("  rules    version {}, sha256:{}", receipt.version, receipt.digest),
         format!("  time     {}", times(receipt)),
         format!(
-            "  bytes    {} stored, {} given to the engine; {}",
+            "  bytes    {} stored, {} scanned; {}",
             bytes(receipt.stored_bytes),
             bytes(receipt.scanned_bytes),
             plural(receipt.findings, "finding")
@@ -20,7 +20,7 @@ pub fn text(receipt: &Receipt<'_>) -> String {
     lines.extend(sum(&receipt.terms(), receipt.stored_files, "stored"));
     if receipt.missing_files > 0 {
         let missing = plural(receipt.missing_files, "file");
-        lines.push(format!("  not confirmed gone: {missing}; those that a listing still finds are scanned again"));
+        lines.push(format!("  not confirmed gone: {missing}; any that the next listing finds are rescanned"));
     }
     if receipt.not_listed.total() > 0 {
         let skipped_text = skipped::text(receipt.not_listed);
@@ -126,7 +126,7 @@ mod tests {
         let receipt = Receipt::from_hunt(&hunt).unwrap();
         let expected = "\
  stored; the sum adds up
-  not listed: 1 folder or file unreadable, 2 symbolic links (dragnet corpus show programs)
+  not listed: 1 directory or file unreadable, 2 symbolic links (dragnet corpus show programs)
   listing failed: the folder is gone";
         assert!(text(&receipt).ends_with(expected), "{}", text(&receipt));
         let object = serde_json::to_value(receipt).unwrap();

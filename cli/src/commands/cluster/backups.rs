@@ -17,7 +17,7 @@ pub(super) async fn snapshot(ctx: &mut Context, node: Option<String>) -> Result<
     };
     let mut failed = 0;
     for node in nodes {
-        let operation = format!("have {node} write a snapshot");
+        let operation = format!("take a snapshot on {node}");
         let response = call_node(ctx, &node, &operation, BACKUP_TIMEOUT, async |mut client| {
             client.take_snapshot(v1::TakeSnapshotRequest {}).await
         });
@@ -33,7 +33,7 @@ pub(super) async fn snapshot(ctx: &mut Context, node: Option<String>) -> Result<
         }
     }
     if failed > 0 {
-        bail!("{failed} members wrote no snapshot");
+        bail!("the snapshot failed on {failed} of the members");
     }
     Ok(())
 }
@@ -49,7 +49,7 @@ pub(super) async fn create(ctx: &mut Context, url: String, keep: u32, member: Op
     };
     let request = v1::BackupRequest { url, keep };
     let response =
-        call_node(ctx, &member, "back up", BACKUP_TIMEOUT, async |mut client| client.backup(request).await).await?;
+        call_node(ctx, &member, "create a backup", BACKUP_TIMEOUT, async |mut client| client.backup(request).await).await?;
     let v1::BackupResponse { backup, removed } = response;
     let backup = backup.unwrap_or_default();
     if ctx.out.is_json() {

@@ -44,7 +44,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let request = v1::CheckRequest { within_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX).max(1) };
     let mut first_error = None;
     for address in &members {
-        let operation = format!("have {address} check its log");
+        let operation = format!("run the check on {address}");
         match call_node(ctx, address, &operation, timeout + EXTRA_TIMEOUT, async |mut client| {
             client.check(request).await
         })
@@ -76,18 +76,18 @@ fn print_result(address: &str, response: v1::CheckResponse, ctx: &mut Context) -
         examples.iter().try_for_each(|example| ctx.out.line(example))?;
         let covered = match last_index {
             Some(last) => format!("{} in log entries {first_index} to {last}", plural(commands, "command")),
-            None => format!("its state at log index {applied_index}, and no entry behind its last snapshot"),
+            None => format!("its state at log index {applied_index} (no log entries follow its last snapshot)"),
         };
-        ctx.out.line(format!("{address} checked {covered}: {}", plural(disagreements, "disagreement")))?;
+        ctx.out.line(format!("{address} checked {covered}: {}", plural(disagreements, "difference")))?;
         let next = last_index.map_or(first_index, |last| last + 1);
         if next <= applied_index {
             let remaining = applied_index - next + 1;
             ctx.out
-                .line(format!("{} more entries were not reached; give it more time with --timeout", count(remaining)))?;
+                .line(format!("{} more entries were not checked; increase --timeout", count(remaining)))?;
         }
     }
     if disagreements > 0 {
-        bail!("the state of {address} is not what its log should come to; please report this with the lines above");
+        bail!("the state of {address} does not match its log; please report this bug with the output above");
     }
     Ok(())
 }

@@ -54,7 +54,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
         unnoted_hunts,
         young_hunts,
         busy_hunts,
-    } = response.await.context("could not forget what ended long ago")?;
+    } = response.await.context("failed to collect garbage")?;
     if ctx.out.is_json() {
         for hunt in &hunts {
             let (ruleset, corpus) = (key_name(hunt.ruleset.as_ref()), key_name(hunt.corpus.as_ref()));
@@ -87,33 +87,33 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     }
     let counts = [(hunts.len() as u64, "hunt"), (versions.len() as u64, "version"), (objects, "object")];
     let counts = counts.map(|(count, noun)| plural(count, noun)).join(", ");
-    let verb = if dry_run { "would be forgotten" } else { "forgotten" };
-    ctx.out.line(format!("{verb}: {counts} of {}", bytes(size)))?;
+    let verb = if dry_run { "would delete" } else { "deleted" };
+    ctx.out.line(format!("{verb}: {counts} ({})", bytes(size)))?;
     let unnoted = if dry_run {
-        "the end is not noted yet; --older-than counts from the first run without --dry-run"
+        "the retention period starts at the first run without --dry-run"
     } else {
-        "this run noted the end; --older-than counts from now"
+        "the retention period starts now"
     };
     let waiting = [
         (unnoted_hunts, unnoted),
-        (young_hunts, "the end was noted more recently than --older-than"),
+        (young_hunts, "the retention period has not passed yet"),
         (busy_hunts, "a worker has not finished its job yet"),
     ];
     for (number, reason) in waiting.into_iter().filter(|(number, _)| *number > 0) {
-        let waits = if number == 1 { "waits" } else { "wait" };
-        ctx.out.line(format!("{} {waits}: {reason}", plural(number, "ended hunt")))?;
+        let kept = if number == 1 { "is kept" } else { "are kept" };
+        ctx.out.line(format!("{} {kept}: {reason}", plural(number, "ended hunt")))?;
     }
     if !shared_with.is_empty() {
         let others = shared_with.join(", ");
         notify(format!(
-            "note: no object is removed, because the object storage is also that of {others}. Of a cluster that is gone for good, remove the \
-             object clusters/NAME there"
+            "note: no objects are deleted, because the object storage is shared with {others}. If such a cluster no \
+             longer exists, delete its object clusters/NAME"
         ));
     }
     match waiting_objects {
         0 => Ok(()),
         waiting_count => {
-            ctx.out.line(format!("{} of {} go later", plural(waiting_count, "object"), bytes(waiting_bytes)))
+            ctx.out.line(format!("{} ({}) will be deleted in a later run", plural(waiting_count, "object"), bytes(waiting_bytes)))
         }
     }
 }

@@ -10,7 +10,7 @@ use super::{BACKUP_TIMEOUT, CATCH_UP_TIMEOUT, REQUEST_TIMEOUT, backups, call_lea
 use crate::{commands::Context, render::bytes};
 
 pub(super) async fn init(ctx: &mut Context, node: &str, name: String) -> Result<()> {
-    let operation = format!("found a cluster at {node}");
+    let operation = format!("initialize a cluster on {node}");
     let response = call_node(ctx, node, &operation, REQUEST_TIMEOUT, async |mut client| {
         client.found(v1::FoundRequest { cluster_id: name }).await
     });
@@ -18,11 +18,11 @@ pub(super) async fn init(ctx: &mut Context, node: &str, name: String) -> Result<
     if ctx.out.is_json() {
         return ctx.out.object(&to_json(&response));
     }
-    ctx.out.line(format!("cluster {} is founded; {node} is node {}", response.cluster_id, response.node_id))
+    ctx.out.line(format!("initialized cluster {}; {node} is node {}", response.cluster_id, response.node_id))
 }
 
 pub(super) async fn restore(ctx: &mut Context, node: &str, request: v1::RestoreRequest) -> Result<()> {
-    let operation = format!("restore at {node}");
+    let operation = format!("restore the backup on {node}");
     let restored =
         call_node(ctx, node, &operation, BACKUP_TIMEOUT, async |mut client| client.restore(request).await).await?;
     if ctx.out.is_json() {
@@ -32,12 +32,12 @@ pub(super) async fn restore(ctx: &mut Context, node: &str, request: v1::RestoreR
     if let Some(backup) = restored {
         let (from, size) = (&backup.cluster_id, bytes(backup.bytes));
         ctx.out.line(format!(
-            "read {} ({size}, taken {}, of cluster {from})",
+            "read {} ({size}, taken {}, from cluster {from})",
             backup.url,
             backups::format_time(&backup)
         ))?;
     }
-    ctx.out.line(format!("cluster {cluster_id} is founded; {node} is node {node_id}"))
+    ctx.out.line(format!("restored as cluster {cluster_id}; {node} is node {node_id}"))
 }
 
 /// Assigns the node an ID, then asks the leader to add it. Safe to repeat after a partial attempt.
@@ -47,12 +47,12 @@ pub(super) async fn add(ctx: &mut Context, node: &str, learner: bool) -> Result<
     let node_id = if status.role() == MemberRole::Awaiting {
         let addresses = leader.members.iter().map(|member| member.address.clone());
         let request = v1::JoinRequest { addresses: addresses.collect(), cluster_id: leader.cluster_id.clone() };
-        let operation = format!("have {node} join");
+        let operation = format!("join {node} to the cluster");
         let joined =
             call_node(ctx, node, &operation, REQUEST_TIMEOUT, async |mut client| client.join(request).await).await?;
         joined.node_id
     } else if status.cluster_id != leader.cluster_id {
-        bail!("{node} is of cluster {}, not of {}; give it an empty directory", status.cluster_id, leader.cluster_id);
+        bail!("{node} belongs to cluster {}, not {}; restart it with an empty directory", status.cluster_id, leader.cluster_id);
     } else {
         status.node_id
     };
@@ -71,7 +71,7 @@ pub(super) async fn add(ctx: &mut Context, node: &str, learner: bool) -> Result<
     })
     .await?;
     if !learner {
-        call_leader(ctx, &format!("give {node} a vote"), CATCH_UP_TIMEOUT, async |mut client| {
+        call_leader(ctx, &format!("promote {node} to voter"), CATCH_UP_TIMEOUT, async |mut client| {
             client.promote_member(v1::PromoteMemberRequest { node_id, wait_ms: 60_000 }).await
         })
         .await?;
@@ -90,8 +90,8 @@ async fn wait_until_running(ctx: &Context, node: &str, node_id: u64) -> Result<(
         let status = member_status(ctx.cluster.dialer(), node).await;
         match status {
             Ok(status) if status.node_id == node_id => return Ok(()),
-            Err(error) if tokio::time::Instant::now() >= deadline => return Err(error).context("it did not start"),
-            _ if tokio::time::Instant::now() >= deadline => bail!("{node} did not take its role in time"),
+            Err(error) if tokio::time::Instant::now() >= deadline => return Err(error).context("the node did not start"),
+            _ if tokio::time::Instant::now() >= deadline => bail!("timed out waiting for {node} to join"),
             _ => tokio::time::sleep(Duration::from_millis(100)).await,
         }
     }

@@ -40,7 +40,7 @@ pub(super) async fn show(ctx: &mut Context) -> Result<()> {
     }
     let (left, right) = (Align::Left, Align::Right);
     let mut table =
-        Table::new(&[("node", right), ("address", left), ("role", left), ("behind", right), ("heard of", right)]);
+        Table::new(&[("node", right), ("address", left), ("role", left), ("lag", right), ("last contact", right)]);
     for row in &rows {
         table.row([
             row.node_id.to_string(),
@@ -74,11 +74,11 @@ pub(super) async fn promote(ctx: &mut Context, node: &str, wait: Duration) -> Re
     let (_, member) = find_member(ctx, node).await?;
     let node_id = member.node_id;
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-    call_leader(ctx, &format!("give node {node_id} a vote"), CATCH_UP_TIMEOUT, async |mut client| {
+    call_leader(ctx, &format!("promote node {node_id} to voter"), CATCH_UP_TIMEOUT, async |mut client| {
         client.promote_member(v1::PromoteMemberRequest { node_id, wait_ms }).await
     })
     .await?;
-    print_role(ctx, node_id, "voter", format!("node {node_id} votes"))
+    print_role(ctx, node_id, "voter", format!("node {node_id} is now a voter"))
 }
 
 pub(super) async fn remove(ctx: &mut Context, node: &str, force: bool) -> Result<()> {
@@ -86,7 +86,7 @@ pub(super) async fn remove(ctx: &mut Context, node: &str, force: bool) -> Result
     let node_id = member.node_id;
     if node_id == status.leader_id {
         if status.members.iter().filter(|member| member.voter).count() < 2 {
-            bail!("node {node_id} is the only voter: without it there is no cluster");
+            bail!("cannot remove node {node_id}: it is the only voter");
         }
         transfer_to(ctx, 0).await?;
     }
@@ -94,7 +94,7 @@ pub(super) async fn remove(ctx: &mut Context, node: &str, force: bool) -> Result
         client.remove_member(v1::RemoveMemberRequest { node_id, force }).await
     })
     .await?;
-    print_role(ctx, node_id, "removed", format!("node {node_id} at {} is no member any more", member.address))
+    print_role(ctx, node_id, "removed", format!("removed node {node_id} at {}", member.address))
 }
 
 pub(super) async fn transfer(ctx: &mut Context, to: Option<&str>) -> Result<()> {
@@ -103,11 +103,11 @@ pub(super) async fn transfer(ctx: &mut Context, to: Option<&str>) -> Result<()> 
         None => 0,
     };
     let leader = transfer_to(ctx, to).await?;
-    print_role(ctx, leader, "leader", format!("node {leader} leads"))
+    print_role(ctx, leader, "leader", format!("node {leader} is now the leader"))
 }
 
 async fn transfer_to(ctx: &Context, to: u64) -> Result<u64> {
-    let response = call_leader(ctx, "hand leadership over", REQUEST_TIMEOUT, async |mut client| {
+    let response = call_leader(ctx, "transfer leadership", REQUEST_TIMEOUT, async |mut client| {
         client.transfer_leader(v1::TransferLeaderRequest { to }).await
     });
     Ok(response.await?.to)

@@ -234,7 +234,7 @@ where
         let response = call(ClusterClient::new(channel));
         async move { response.await.map(Response::into_inner) }
     });
-    response.await.with_context(|| format!("could not {operation}"))
+    response.await.with_context(|| format!("failed to {operation}"))
 }
 
 /// Sends a request to one node, which need not be the leader.
@@ -245,20 +245,20 @@ async fn call_node<Answer>(
     time_limit: Duration,
     call: impl AsyncFnOnce(ClusterClient<Channel>) -> Result<Response<Answer>, Status>,
 ) -> Result<Answer> {
-    ctx.cluster.dialer().prepare(address).await.with_context(|| format!("could not {operation}"))?;
+    ctx.cluster.dialer().prepare(address).await.with_context(|| format!("failed to {operation}"))?;
     let client = ClusterClient::new(ctx.cluster.dialer().channel(address)?);
     let response = timeout(time_limit, call(client)).await;
-    let response = response.map_err(|_| anyhow!("{address} did not answer within {} s", time_limit.as_secs()))?;
+    let response = response.map_err(|_| anyhow!("no response from {address} within {} s", time_limit.as_secs()))?;
     response
         .map(Response::into_inner)
         .map_err(|status| status_error(&status))
-        .with_context(|| format!("could not {operation}"))
+        .with_context(|| format!("failed to {operation}"))
 }
 
 fn status_error(status: &Status) -> anyhow::Error {
     match protocol::client::identity_hint(status) {
         Some((cluster, node)) => anyhow!(
-            "it is node {node} of cluster {cluster} already; a node takes another role with an empty directory only"
+            "it is already node {node} of cluster {cluster}; to reuse it, restart it with an empty directory"
         ),
         None => anyhow!("{}", status.message()),
     }
@@ -271,14 +271,14 @@ async fn find_member(ctx: &Context, node: &str) -> Result<(v1::StatusResponse, v
     let is_match = |member: &&v1::Member| Some(member.node_id) == id || member.address == node;
     let found: Vec<_> = status.members.iter().filter(is_match).cloned().collect();
     match found.as_slice() {
-        [] => bail!("no member has the id or address {node}; `dragnet cluster members` lists them"),
+        [] => bail!("no member has the ID or address {node}; `dragnet cluster members` lists them"),
         [member] => {
             let member = member.clone();
             Ok((status, member))
         }
         several => {
             let ids: Vec<_> = several.iter().map(|member| member.node_id.to_string()).collect();
-            bail!("several members have the address {node}: say which by its id, {}", ids.join(" or "))
+            bail!("several members have the address {node}; select one by its ID: {}", ids.join(" or "))
         }
     }
 }

@@ -38,7 +38,7 @@ pub(super) async fn run(
         let existing = shares.into_iter().find(|share| share.tenant == name);
         let is_change = weight.is_some() || max_jobs.is_some();
         if existing.is_none() && !is_change {
-            bail!("tenant {name} has no corpora and no share of its own");
+            bail!("tenant {name} has no corpora and no configured share");
         }
         let mut share = existing.unwrap_or(v1::Share { tenant: name, weight: DEFAULT_WEIGHT, most_jobs: 0, jobs: 0 });
         share.weight = weight.unwrap_or(share.weight);
@@ -54,7 +54,7 @@ pub(super) async fn run(
 async fn fetch_shares(ctx: &Context) -> Result<Vec<v1::Share>> {
     let call =
         async |mut client: v1::cluster_client::ClusterClient<_>| client.list_shares(v1::ListSharesRequest {}).await;
-    Ok(call_leader(ctx, "read how tenants share the workers", REQUEST_TIMEOUT, call).await?.shares)
+    Ok(call_leader(ctx, "list the tenants' shares", REQUEST_TIMEOUT, call).await?.shares)
 }
 
 async fn set(ctx: &Context, share: v1::Share) -> Result<()> {
@@ -65,7 +65,7 @@ async fn set(ctx: &Context, share: v1::Share) -> Result<()> {
     })
     .await?;
     if response.tenant_is_empty {
-        notify(format!("note: tenant {} has no corpus and no ruleset yet; check the name", share.tenant));
+        notify(format!("note: tenant {} has no corpora or rulesets yet; check the name", share.tenant));
     }
     Ok(())
 }
@@ -81,7 +81,7 @@ fn show(ctx: &mut Context, shares: &[v1::Share]) -> Result<()> {
         return rows.into_iter().try_for_each(|row| ctx.out.object(&row));
     }
     let right = Align::Right;
-    let mut table = Table::new(&[("tenant", Align::Left), ("weight", right), ("jobs", right), ("at most", right)]);
+    let mut table = Table::new(&[("tenant", Align::Left), ("weight", right), ("jobs", right), ("max jobs", right)]);
     for Row { tenant, weight, most_jobs, jobs } in rows {
         let max = most_jobs.map_or("-".to_owned(), |max| count(u64::from(max)));
         table.row([tenant.to_owned(), weight.to_string(), count(jobs), max]);

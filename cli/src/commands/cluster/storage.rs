@@ -38,7 +38,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
 
 async fn adopt(ctx: &mut Context) -> Result<()> {
     let call = |channel| async move { StorageClient::new(channel).adopt_storage(v1::AdoptStorageRequest {}).await };
-    let response = ctx.cluster.leader().call(REQUEST_TIMEOUT, call).await.context("could not adopt the storage")?;
+    let response = ctx.cluster.leader().call(REQUEST_TIMEOUT, call).await.context("failed to adopt the storage")?;
     let v1::AdoptStorageResponse { storage_url, adopted } = response.into_inner();
     if ctx.out.is_json() {
         ctx.out.object(&json!({ "storage_url": storage_url, "adopted": adopted }))
@@ -60,7 +60,7 @@ async fn show(ctx: &mut Context) -> Result<()> {
         let mut client = StorageClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
         client.list_damage(v1::ListDamageRequest::default()).await
     };
-    let response = ctx.cluster.leader().call(REQUEST_TIMEOUT, call).await.context("could not list damaged objects")?;
+    let response = ctx.cluster.leader().call(REQUEST_TIMEOUT, call).await.context("failed to list damaged objects")?;
     let v1::ListDamageResponse { objects, total } = response.into_inner();
     let mut table = Table::new(
         &["problem", "kind", "tenant", "corpus", "segment", "ruleset", "repair"].map(|it| (it, Align::Left)),
@@ -81,7 +81,7 @@ async fn show(ctx: &mut Context) -> Result<()> {
     }
     match (total, ctx.out.is_json()) {
         (0, true) => return Ok(()),
-        (0, false) => return ctx.out.line(format!("no damaged object is known in {}", status.storage_url)),
+        (0, false) => return ctx.out.line(format!("no damaged objects found in {}", status.storage_url)),
         (_, true) => {}
         (_, false) => ctx.out.line(table)?,
     }

@@ -161,7 +161,7 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
             let folder = resolve_dir(&location)?;
             if let Err(error) = fs::read_dir(&folder) {
                 // Only a warning, because the workers may run as a user that can read it.
-                notify(format!("warning: you cannot read {} ({error}); the workers have to", folder.display()));
+                notify(format!("warning: you cannot read {} ({error}); make sure that the workers can", folder.display()));
             }
             file_url(&folder)?
         }
@@ -170,7 +170,7 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
         key: Some(ctx.cluster.key(&name)),
         url: url.clone(),
         max_file_bytes: max_file_size,
-        listing_interval_ms: u64::try_from(list_every.as_millis()).context("the time between listings is too long")?,
+        listing_interval_ms: u64::try_from(list_every.as_millis()).context("--list-every is too long")?,
         datasets: datasets.iter().map(ToString::to_string).collect(),
         include,
         exclude,
@@ -194,9 +194,9 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
     };
     if response.created {
         ctx.out.line(format!("corpus {name} added: {url}{enrichment}"))?;
-        ctx.out.line("its files are listed now; see `dragnet corpus list` and `dragnet hunt watch`")
+        ctx.out.line("listing its files; see `dragnet corpus list` and `dragnet hunt watch`")
     } else {
-        ctx.out.line(format!("corpus {name} was there already; its limits are as you said now{enrichment}"))
+        ctx.out.line(format!("corpus {name} already exists; updated its settings{enrichment}"))
     }
 }
 
@@ -218,28 +218,28 @@ pub fn resolve_dir(location: &Path) -> Result<PathBuf> {
     let path = match location.to_str().filter(|text| text.contains("://")) {
         None => location.to_owned(),
         Some(text) => {
-            let url = Url::parse(text).with_context(|| format!("{text} is no URL"))?;
+            let url = Url::parse(text).with_context(|| format!("{text} is not a valid URL"))?;
             if url.scheme() != "file" {
                 bail!(
-                    "{text}: only folders and URLs that begin with file://, s3://, gs:// or az:// can be scanned by this version"
+                    "{text}: unsupported URL; use a directory, or a URL that begins with file://, s3://, gs:// or az://"
                 );
             }
-            url.to_file_path().ok().with_context(|| format!("{text} names no path; write file:///absolute/path"))?
+            url.to_file_path().ok().with_context(|| format!("{text} has no valid path; use file:///absolute/path"))?
         }
     };
     let shown = path.display();
     let folder = match fs::canonicalize(&path) {
         Ok(folder) => folder,
         Err(error) if error.kind() == ErrorKind::NotFound => bail!("{shown} does not exist"),
-        Err(error) => return Err(error).with_context(|| format!("cannot reach {shown}")),
+        Err(error) => return Err(error).with_context(|| format!("failed to resolve {shown}")),
     };
-    let metadata = fs::metadata(&folder).with_context(|| format!("cannot look at {shown}"))?;
+    let metadata = fs::metadata(&folder).with_context(|| format!("failed to read the metadata of {shown}"))?;
     if metadata.is_file() {
         let parent = folder.parent().unwrap_or(Path::new("/")).display();
-        bail!("{shown} is a file; a corpus is a folder, for example {parent}");
+        bail!("{shown} is a file; a corpus must be a directory, such as {parent}");
     }
     if !metadata.is_dir() {
-        bail!("{shown} is neither a file nor a folder; a corpus is a folder");
+        bail!("{shown} is neither a file nor a directory; a corpus must be a directory");
     }
     Ok(folder)
 }
@@ -269,7 +269,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
         ("skipped", right),
         ("listing", Align::Left),
         ("datasets", Align::Left),
-        ("place", Align::Left),
+        ("location", Align::Left),
     ]);
     for corpus in &corpora {
         let Row { name, url, segments, files, bytes: size, gone_files, datasets, ref skipped, .. } = row(corpus);
@@ -291,29 +291,29 @@ async fn list(ctx: &mut Context) -> Result<()> {
 async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
     let corpora = ctx.cluster.corpora().await?;
     let found = corpora.iter().find(|corpus| row(corpus).name == name.as_str());
-    let corpus = found.with_context(|| format!("there is no corpus {name}; `dragnet corpus list` shows all"))?;
+    let corpus = found.with_context(|| format!("there is no corpus {name}; `dragnet corpus list` shows all corpora"))?;
     let row = row(corpus);
     if ctx.out.is_json() {
         return ctx.out.object(&row);
     }
     let skipped = skipped::text(row.skipped);
-    let gone = if row.gone_files == 1 { "file is" } else { "files are" };
+    let gone = if row.gone_files == 1 { "file" } else { "files" };
     let interval = Duration::from_millis(row.listing_interval_ms);
-    let last = row.last_listed_at_ms.map_or("never yet".to_owned(), utc);
+    let last = row.last_listed_at_ms.map_or("never".to_owned(), utc);
     let mut lines = vec![
         format!("corpus       {}/{}", row.tenant, row.name),
-        format!("place        {}", row.url),
+        format!("location     {}", row.url),
         format!(
             "files        {} in {}, {}",
             count(row.files),
             plural(row.segments.into(), "segment"),
             bytes(row.bytes)
         ),
-        format!("gone         {} {gone} gone or changed since", count(row.gone_files)),
-        format!("largest      files up to {} are scanned", bytes(row.max_file_bytes)),
+        format!("gone         {} {gone} deleted or changed after being listed", count(row.gone_files)),
+        format!("size limit   {} per file", bytes(row.max_file_bytes)),
         format!(
-            "listed       {last}, again every {interval:?}{}",
-            if row.listing_now { "; under way now" } else { "" }
+            "listed       {last}, every {interval:?}{}",
+            if row.listing_now { "; in progress" } else { "" }
         ),
         format!("datasets     {}", if row.datasets.is_empty() { "none".to_owned() } else { join_names(row.datasets) }),
         format!("skipped      {}", if skipped.is_empty() { "nothing" } else { &skipped }),
@@ -324,7 +324,7 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
         row.dataset_notes.iter().map(|DatasetWarning { dataset, note }| format!("note         {dataset}: {note}")),
     );
     if let Some(error) = row.listing_error {
-        lines.push(format!("failed       the last listing: {}", one_line(error)));
+        lines.push(format!("failed       last listing: {}", one_line(error)));
     }
     ctx.out.line(lines.join("\n"))
 }
@@ -335,14 +335,14 @@ async fn remove(name: &Name, ctx: &mut Context) -> Result<()> {
     if ctx.out.is_json() {
         return ctx.out.object(&serde_json::json!({ "name": name, "removed": true, "suspended": suspended }));
     }
-    ctx.out.line(format!("corpus {name} is removed: nothing hunts there any more; its files stay as they are"))?;
+    ctx.out.line(format!("removed corpus {name} and ended its hunts; its files were not deleted"))?;
     super::approval::report_suspended(&suspended, ctx)
 }
 
 fn listing_status(corpus: &v1::Corpus) -> String {
     match (corpus.listing_now, corpus.listing_error.as_str(), corpus.last_listed_at_ms) {
         (_, error, _) if !error.is_empty() => format!("failed: {error}"),
-        (true, _, None) => "first one under way".to_owned(),
+        (true, _, None) => "in progress".to_owned(),
         (_, _, None) => "waiting for a worker".to_owned(),
         (_, _, Some(at)) => utc(at),
     }

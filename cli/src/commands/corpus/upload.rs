@@ -46,8 +46,8 @@ struct UploadStats {
 
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let Args { dir, to } = args;
-    ensure!(dir.is_dir(), "{} is no folder", dir.display());
-    let store = Store::open(&to).with_context(|| format!("cannot use {to}"))?;
+    ensure!(dir.is_dir(), "{} is not a directory", dir.display());
+    let store = Store::open(&to).with_context(|| format!("failed to open {to}"))?;
     let stats = upload_dir(&dir, &store).await?;
     if ctx.out.is_json() {
         return ctx.out.object(&stats);
@@ -68,7 +68,7 @@ async fn upload_dir(dir: &Path, store: &Store) -> Result<UploadStats> {
             continue;
         }
         let written = store.put_copy(&key, &path).await;
-        stats.bytes += written.with_context(|| format!("cannot write {key} to {}", store.url()))?;
+        stats.bytes += written.with_context(|| format!("failed to write {key} to {}", store.url()))?;
         stats.files += 1;
     }
     Ok(stats)
@@ -76,7 +76,7 @@ async fn upload_dir(dir: &Path, store: &Store) -> Result<UploadStats> {
 
 /// Returns whether an object has the same content as a file. Compares chunk by chunk to bound memory use.
 async fn is_unchanged(store: &Store, key: &str, path: &Path) -> Result<bool> {
-    let read_failed = || format!("cannot read {}", path.display());
+    let read_failed = || format!("failed to read {}", path.display());
     let mut file = corpus::atime::open(path).with_context(read_failed)?;
     let size = file.metadata().with_context(read_failed)?.len();
     if store.size(key).await? != Some(size) {
@@ -97,8 +97,8 @@ async fn is_unchanged(store: &Store, key: &str, path: &Path) -> Result<bool> {
 
 /// Returns a file's object key, which is its path relative to `dir`.
 fn object_key(dir: &Path, path: &Path) -> Result<String> {
-    let relative = path.strip_prefix(dir).context("a file is outside of its folder")?;
-    let Some(key) = relative.to_str() else { bail!("{} is no UTF-8, which names of objects are", path.display()) };
+    let relative = path.strip_prefix(dir).context("a file is outside the uploaded directory")?;
+    let Some(key) = relative.to_str() else { bail!("cannot upload {}: object names must be valid UTF-8", path.display()) };
     Ok(key.to_owned())
 }
 
@@ -107,14 +107,14 @@ fn list_files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut dirs = vec![dir.to_owned()];
     while let Some(dir) = dirs.pop() {
-        for name in corpus::atime::read_dir(&dir).with_context(|| format!("cannot list {}", dir.display()))? {
-            let name = name.with_context(|| format!("cannot list {}", dir.display()))?;
+        for name in corpus::atime::read_dir(&dir).with_context(|| format!("failed to list {}", dir.display()))? {
+            let name = name.with_context(|| format!("failed to list {}", dir.display()))?;
             let path = dir.join(&name);
             // Kubernetes stores the versions of a mounted ConfigMap in `..*` directories and links to their files.
             if name.to_string_lossy().starts_with("..") {
                 continue;
             }
-            let kind = fs::symlink_metadata(&path).with_context(|| format!("cannot look at {}", path.display()))?;
+            let kind = fs::symlink_metadata(&path).with_context(|| format!("failed to read the metadata of {}", path.display()))?;
             if kind.is_dir() {
                 dirs.push(path);
             } else if path.is_file() {

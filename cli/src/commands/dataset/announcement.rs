@@ -38,7 +38,7 @@ pub(super) async fn announce(args: VersionArgs, ctx: &mut Context) -> Result<()>
         return ctx.out.object(&json!({ "announced": version, "changed": changed }));
     }
     ctx.out.line(match announced {
-        AnnounceOutcome::Unchanged => format!("version {version} was announced already"),
+        AnnounceOutcome::Unchanged => format!("version {version} is already announced"),
         _ => format!("version {version} is announced"),
     })
 }
@@ -49,9 +49,9 @@ pub(super) async fn pin(args: VersionArgs, ctx: &mut Context) -> Result<()> {
     if ctx.out.is_json() {
         return ctx.out.object(&json!({ "pinned": version, "bad": bad }));
     }
-    ctx.out.line(format!("version {version} is pinned: it is served whatever is announced"))?;
+    ctx.out.line(format!("version {version} is pinned and is served regardless of announcements"))?;
     match bad {
-        Some(bad) => ctx.out.line(format!("it is marked bad, mind you: {}", bad.reason)),
+        Some(bad) => ctx.out.line(format!("warning: it is marked bad: {}", bad.reason)),
         None => Ok(()),
     }
 }

@@ -40,10 +40,10 @@ Examples:
   dragnet dataset build --from a.jsonl --from b.jsonl --key id --value-json --on-duplicate last \\
       --to file:///srv/datasets/users --no-announce
 
-Several machines can build one version: each builds a shard with --part, and one of them puts them together with --finish. \
-All name the same --build-id and say the same otherwise. Each step may be repeated.
-  dragnet dataset build --from rows/ --key id --value-json --shards 2 --to URL --build-id nightly-7 --part 0    here
-  dragnet dataset build --from rows/ --key id --value-json --shards 2 --to URL --build-id nightly-7 --part 1    there
+Several machines can build one version: each builds a shard with --part, and one assembles them with --finish. All \
+steps must use the same --build-id and options. Each step is safe to repeat.
+  dragnet dataset build --from rows/ --key id --value-json --shards 2 --to URL --build-id nightly-7 --part 0    machine 1
+  dragnet dataset build --from rows/ --key id --value-json --shards 2 --to URL --build-id nightly-7 --part 1    machine 2
   dragnet dataset build --from rows/ --key id --value-json --shards 2 --to URL --build-id nightly-7 --finish
 
 s3:// reads AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and related variables from the environment.")]
@@ -139,12 +139,12 @@ enum OnDuplicateArg {
 
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if args.build_id.is_some() && args.part.is_none() && !args.finish {
-        return Err(UsageError("--build-id goes with --part, or with --finish".to_owned()).into());
+        return Err(UsageError("--build-id requires --part or --finish".to_owned()).into());
     }
     // The library logs a warning for anything that it cannot clean up.
     let log = telemetry::Args { log: "dataset=warn".parse()?, log_format: Some(telemetry::Format::Text) };
     let _logging = telemetry::init(&log);
-    let no_name = || UsageError(format!("the last part of {} is no name for a dataset; give one with --name", args.to));
+    let no_name = || UsageError(format!("cannot derive a dataset name from {}; set one with --name", args.to));
     let format = args.format.map(|format| match format {
         FormatArg::Parquet => Format::Parquet,
         FormatArg::Csv => Format::Csv,
@@ -191,7 +191,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let output = tokio::select! {
         output = step_to_run.run(build, &repository, on_step, async { _ = cancelled.await }) => output?,
         () = cleanup_timeout => bail!(
-            "interrupted while object storage was slow; `dragnet dataset list {}` shows whether the version is there", args.to
+            "interrupted while object storage was slow; `dragnet dataset list {}` shows whether the version exists", args.to
         ),
     };
     drop(bar);
@@ -203,19 +203,19 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
             build_grace_period: UNFINISHED_BUILD_MAX_AGE,
         };
         if let Err(error) = prune(&repository, &keep).await {
-            notify(format!("warning: old versions stay where they are: {error:#}"));
+            notify(format!("warning: failed to prune old versions: {error:#}"));
         }
     }
     let result = output.to_json(duration);
     if let Some(path) = &args.report {
-        fs::write(path, result.to_string()).with_context(|| format!("cannot write {}", path.display()))?;
+        fs::write(path, result.to_string()).with_context(|| format!("failed to write {}", path.display()))?;
     }
     match (ctx.out.is_json(), &output) {
         (true, _) => ctx.out.object(&result),
         (false, BuildOutput::Version(built)) => print_summary(built, duration, ctx),
         (false, BuildOutput::Part(part)) => {
             let (keys, size) = (plural(part.entry.keys, "key"), bytes(part.entry.bytes));
-            ctx.out.line(format!("shard {} is built: {keys} of {size}, in {}", part.entry.index, elapsed(duration)))
+            ctx.out.line(format!("built shard {}: {keys}, {size}, in {}", part.entry.index, elapsed(duration)))
         }
     }
 }
@@ -264,7 +264,7 @@ impl BuildStep {
             }
             Self::Finish(id) => tokio::select! {
                 built = build.finish(id, repository) => built?,
-                () = stop => bail!("interrupted; the same command goes on with it, or shows the version that it made"),
+                () = stop => bail!("interrupted; run the same command again to finish the build or show its result"),
             },
         };
         Ok(BuildOutput::Version(Box::new(built)))
@@ -308,19 +308,19 @@ fn print_summary(built: &Built, duration: Duration, ctx: &mut Context) -> Result
     let shards = plural(manifest.shards.len() as u64, "shard");
     let speed = rate(manifest.bytes, duration);
     let (keys, size) = (plural(manifest.keys, "key"), bytes(manifest.bytes));
-    ctx.out.line(format!("dataset {} has version {}", manifest.dataset, manifest.version))?;
-    ctx.out.line(format!("{keys} of {size} in {shards}, in {} ({speed})", elapsed(duration)))?;
+    ctx.out.line(format!("built dataset {}, version {}", manifest.dataset, manifest.version))?;
+    ctx.out.line(format!("{keys}, {size} in {shards}, in {} ({speed})", elapsed(duration)))?;
     if manifest.source.duplicate_rows > 0 {
-        ctx.out.line(format!("{} rows gave way to others of the same key", count(manifest.source.duplicate_rows)))?;
+        ctx.out.line(format!("dropped {} rows with duplicate keys", count(manifest.source.duplicate_rows)))?;
     }
     ctx.out.line(match built.announced {
         Some(AnnounceOutcome::Current | AnnounceOutcome::Unchanged) => {
-            "it is announced: servers switch to it".to_owned()
+            "the version is announced; servers will switch to it".to_owned()
         }
         Some(AnnounceOutcome::Superseded { by }) => {
-            format!("it is not announced: {by} was built later, and announced first")
+            format!("the version is not announced, because the newer version {by} already is")
         }
-        None => format!("it is not announced yet: dragnet dataset announce URL {}", manifest.version),
+        None => format!("the version is not announced yet; run: dragnet dataset announce URL {}", manifest.version),
     })
 }
 

@@ -44,11 +44,11 @@ pub struct Args {
 
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let url = args.url.trim_end_matches('/');
-    let (parent, last) = url.rsplit_once('/').ok_or_else(|| anyhow!("{url} is no URL of a file or folder"))?;
+    let (parent, last) = url.rsplit_once('/').ok_or_else(|| anyhow!("{url} is not the URL of a file or directory"))?;
     let _dir_guard = NewDirsGuard::new(&args.to);
-    fs::create_dir_all(&args.to).with_context(|| format!("cannot make {}", args.to.display()))?;
+    fs::create_dir_all(&args.to).with_context(|| format!("failed to create {}", args.to.display()))?;
     let mut copied = Vec::new();
-    let last = percent_decode_str(last).decode_utf8().context("its name is no text")?.into_owned();
+    let last = percent_decode_str(last).decode_utf8().context("the file name is not valid UTF-8")?.into_owned();
     let parent_store = open(parent).ok();
     let is_file = match &parent_store {
         Some(store) => store.size(&last).await.is_ok_and(|size| size.is_some()),
@@ -72,28 +72,28 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         }
     }
     if copied.is_empty() {
-        bail!("there is no file at {url}, and no folder with files");
+        bail!("no files found at {url}");
     }
     let total: u64 = copied.iter().map(|(_, size)| size).sum();
     if ctx.out.is_json() {
         let files: Vec<_> = copied.iter().map(|(name, size)| json!({ "name": name, "bytes": size })).collect();
         return ctx.out.object(&json!({ "url": url, "files": files, "bytes": total }));
     }
-    ctx.out.line(format!("{} of {} copied to {}", plural(copied.len() as u64, "file"), bytes(total), args.to.display()))
+    ctx.out.line(format!("{} ({}) copied to {}", plural(copied.len() as u64, "file"), bytes(total), args.to.display()))
 }
 
 fn open(url: &str) -> Result<Store> {
     if let Some(dir) = missing_dir(url) {
-        bail!("there is no folder {}", dir.display());
+        bail!("directory {} does not exist", dir.display());
     }
-    Store::open(url).with_context(|| format!("cannot use {url}"))
+    Store::open(url).with_context(|| format!("failed to open {url}"))
 }
 
 /// Fails if `dir` has files other than `expected`. A build would read them too, and so restore deleted rows.
 fn ensure_no_other_files(dir: &Path, expected: &[String]) -> Result<()> {
     let expected: BTreeSet<PathBuf> = expected.iter().map(|name| dir.join(name)).collect();
     match list_files(dir)?.iter().find(|file| !expected.contains(*file)) {
-        Some(other) => bail!("{} is not at the URL; empty the folder, or give another one", other.display()),
+        Some(other) => bail!("{} is not part of the source; empty the destination or choose another one", other.display()),
         None => Ok(()),
     }
 }
@@ -101,18 +101,18 @@ fn ensure_no_other_files(dir: &Path, expected: &[String]) -> Result<()> {
 /// Downloads one object to a temporary name and renames it when complete. Returns its size in bytes.
 async fn download(store: &Store, key: &str, dir: &Path) -> Result<u64> {
     let tag_before = store.etag(key).await?;
-    let size = store.size(key).await?.ok_or_else(|| anyhow!("{key} was removed meanwhile; try again"))?;
+    let size = store.size(key).await?.ok_or_else(|| anyhow!("{key} was deleted during the download; try again"))?;
     let path = dir.join(key);
     let name = key.rsplit('/').next().unwrap_or(key);
     let partial_path = path.with_file_name(format!(".{name}.part"));
-    let failed = || format!("cannot write {}", partial_path.display());
+    let failed = || format!("failed to write {}", partial_path.display());
     fs::create_dir_all(path.parent().unwrap_or(dir)).with_context(failed)?;
     let mut file = File::create(&partial_path).with_context(failed)?;
     let mut done = 0;
     while done < size {
         let chunk = store.get_range(key, done..(done + CHUNK_BYTES).min(size)).await?;
         if chunk.is_empty() {
-            bail!("{key} became shorter while it was read");
+            bail!("{key} was truncated during the download");
         }
         done += chunk.len() as u64;
         file = super::blocking(move || {
@@ -123,8 +123,8 @@ async fn download(store: &Store, key: &str, dir: &Path) -> Result<u64> {
         .with_context(failed)?;
     }
     if tag_before.is_none() || store.etag(key).await? != tag_before {
-        bail!("{key} was changed while it was read; try again");
+        bail!("{key} changed during the download; try again");
     }
-    fs::rename(&partial_path, &path).with_context(|| format!("cannot write {}", path.display()))?;
+    fs::rename(&partial_path, &path).with_context(|| format!("failed to write {}", path.display()))?;
     Ok(done)
 }

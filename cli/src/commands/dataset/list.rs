@@ -16,7 +16,7 @@ pub(super) async fn run(url: &str, ctx: &mut Context) -> Result<()> {
     let versions = repository.versions().await?;
     if versions.is_empty() && !ctx.out.is_json() {
         return ctx.out.line(format!(
-            "no versions at {url}. Is the address right? `dragnet dataset build --to {url}` makes the first"
+            "no versions at {url}; check the URL, or create the first one with `dragnet dataset build --to {url}`"
         ));
     }
     let right = Align::Right;

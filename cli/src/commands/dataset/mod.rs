@@ -92,7 +92,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 /// Opens an existing dataset. Fails if its local directory does not exist.
 fn open(url: &str) -> Result<Repository> {
     if let Some(dir) = missing_dir(url) {
-        bail!("there is no dataset at {url}: {} does not exist; `dragnet dataset build` makes one", dir.display());
+        bail!("there is no dataset at {url}: {} does not exist; create one with `dragnet dataset build`", dir.display());
     }
     open_or_create(url)
 }
@@ -124,7 +124,7 @@ async fn resolve_version(repository: &Repository, version: Option<VersionId>) ->
         Some(version) => Ok(version),
         None => match repository.announcement().await?.target() {
             Some(version) => Ok(version),
-            None => bail!("nothing is announced at {}; `dragnet dataset list` shows what there is", repository.url()),
+            None => bail!("nothing is announced at {}; `dragnet dataset list` shows the versions", repository.url()),
         },
     }
 }

@@ -47,7 +47,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let now = now();
     let removals = repository.prunable(&keep, now).await?;
     let leftovers = repository.stale_builds(unfinished_after, now).await?;
-    let columns = [("version", Align::Left), ("objects", Align::Right), ("size", Align::Right), ("why", Align::Left)];
+    let columns = [("version", Align::Left), ("objects", Align::Right), ("size", Align::Right), ("reason", Align::Left)];
     let mut table = Table::new(&columns);
     let (mut versions, mut freed) = (0, 0);
     for removal in &removals {
@@ -55,19 +55,19 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
             && repository
                 .remove(removal)
                 .await
-                .with_context(|| format!("failed to remove version {} (run it again to go on)", removal.version))?;
+                .with_context(|| format!("failed to remove version {} (run the command again to continue)", removal.version))?;
         if removed || dry_run {
             versions += 1;
             freed += removal.bytes;
         }
         let Removal { version, reason, objects, bytes: size } = removal;
-        let why = if removed || dry_run { reason_text(*reason) } else { "stays: it was named meanwhile" };
+        let (why, label) = describe((removed || dry_run).then_some(*reason));
         if ctx.out.is_json() {
             let object =
                 json!({ "version": version, "removed": removed, "why": why, "objects": objects, "bytes": size });
             ctx.out.object(&object)?;
         } else {
-            table.row([version.to_string(), count(*objects), bytes(*size), why.to_owned()]);
+            table.row([version.to_string(), count(*objects), bytes(*size), label.to_owned()]);
         }
     }
     for leftover in &leftovers {
@@ -76,12 +76,12 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         }
         freed += leftover.bytes;
         let StaleBuild { dir, files, bytes: size } = leftover;
-        let why = reason_text(RemovalReason::Unfinished);
+        let (why, label) = describe(Some(RemovalReason::Unfinished));
         if ctx.out.is_json() {
             let object = json!({ "folder": dir, "removed": !dry_run, "why": why, "objects": files, "bytes": size });
             ctx.out.object(&object)?;
         } else {
-            table.row([dir.clone(), count(*files), bytes(*size), why.to_owned()]);
+            table.row([dir.clone(), count(*files), bytes(*size), label.to_owned()]);
         }
     }
     if ctx.out.is_json() {
@@ -94,15 +94,18 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let verb = if dry_run { "would be removed" } else { "removed" };
     let dirs = match leftovers.len() as u64 {
         0 => String::new(),
-        some => format!(" and {}", plural(some, "folder")),
+        1 => " and 1 directory".to_owned(),
+        many => format!(" and {} directories", count(many)),
     };
-    ctx.out.line(format!("\n{}{dirs} of {} {verb}", plural(versions, "version"), bytes(freed)))
+    ctx.out.line(format!("\n{}{dirs} ({}) {verb}", plural(versions, "version"), bytes(freed)))
 }
 
-fn reason_text(why: RemovalReason) -> &'static str {
-    match why {
-        RemovalReason::Old => "old",
-        RemovalReason::Interrupted => "its removal was begun before",
-        RemovalReason::Unfinished => "left by a build that did not finish",
+/// Returns the stable JSON value and the table label for a removal. `None` means that the version was kept after all.
+fn describe(reason: Option<RemovalReason>) -> (&'static str, &'static str) {
+    match reason {
+        Some(RemovalReason::Old) => ("old", "old"),
+        Some(RemovalReason::Interrupted) => ("its removal was begun before", "interrupted removal"),
+        Some(RemovalReason::Unfinished) => ("left by a build that did not finish", "unfinished build"),
+        None => ("stays: it was named meanwhile", "kept: announced or pinned in the meantime"),
     }
 }

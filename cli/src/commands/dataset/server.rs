@@ -72,11 +72,11 @@ pub(super) async fn fetch_states(
         }
     };
     let response =
-        tokio::time::timeout(QUERY_TIMEOUT, query).await.map_err(|_| anyhow!("no answer in {QUERY_TIMEOUT:?}"))?;
+        tokio::time::timeout(QUERY_TIMEOUT, query).await.map_err(|_| anyhow!("no response within {QUERY_TIMEOUT:?}"))?;
     let serde_json::Value::Array(states) =
         to_json(response.map_err(|error| explain_error(error, address, credentials))?)
     else {
-        return Err(anyhow!("{address} is no Dragnet key-value server"));
+        return Err(anyhow!("{address} is not a Dragnet key-value server"));
     };
     let is_ours = |state: &serde_json::Value| {
         let url = state["url"].as_str().map(|url| url.trim_end_matches('/'));
@@ -90,17 +90,17 @@ fn explain_error(error: RedisError, address: &str, credentials: Option<&KvCreden
     match (error.code(), credentials) {
         (Some("NOAUTH"), None) => {
             anyhow!(
-                "it asks for a password: give --password-file a file whose first line it is, and --user if it is that of a user"
+                "the server requires a password; pass --password-file, and --user if it has named users"
             )
         }
         (Some("WRONGPASS"), Some(KvCredentials { user: Some(user), file, .. })) => {
-            anyhow!("it refuses the password in {} for the user {user:?}", file.display())
+            anyhow!("the server rejected the password in {} for user {user:?}", file.display())
         }
         (Some("WRONGPASS"), Some(KvCredentials { file, .. })) => anyhow!(
-            "it refuses the password in {}: give --password-file the one that the server was started with",
+            "the server rejected the password in {}; pass the server's own password with --password-file",
             file.display()
         ),
-        _ => anyhow::Error::new(error).context(format!("failed to ask {address}")),
+        _ => anyhow::Error::new(error).context(format!("failed to query {address}")),
     }
 }
 
@@ -145,8 +145,8 @@ fn describe_error_kind(kind: &str) -> String {
     let description = match kind {
         "storage" => "object storage failed",
         "verification" => "verification failed",
-        "no_space" => "its disk has no room",
-        "local" => "its disk or memory failed",
+        "no_space" => "disk full",
+        "local" => "local disk or memory failure",
         unknown => unknown,
     };
     description.to_owned()
@@ -183,7 +183,7 @@ mod tests {
             "at_ms": 1_795_355_063_000_u64, "kind": "no_space", "version": "000002-1f0c22ab", "file": "/data/x.sst",
             "offset": 4_194_304, "error": "failed to write: No space left on device",
         });
-        let expected = "2026-11-22 13:44:23Z, its disk has no room, version 000002-1f0c22ab, file /data/x.sst, offset 4194304: \
+        let expected = "2026-11-22 13:44:23Z, disk full, version 000002-1f0c22ab, file /data/x.sst, offset 4194304: \
                     failed to write: No space left on device";
         assert_eq!(format_error(&error), expected);
         let vague = json!({ "at_ms": 0, "kind": "storage", "version": null, "file": null, "offset": null, "error": "no answer" });

@@ -79,7 +79,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         }
         ctx.out.object(&object)?;
     } else {
-        ctx.out.line(format!("place        {}", args.url))?;
+        ctx.out.line(format!("location     {}", args.url))?;
         stored.show(ctx)?;
         match server_state {
             None => {}
@@ -91,7 +91,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
 }
 
 const NO_DATASET: &str =
-    "nothing: there is no dataset here yet. Is the address right? `dragnet dataset build --to` makes the first version";
+    "nothing: there is no dataset here yet; check the URL, or create one with `dragnet dataset build --to`";
 
 /// The dataset's state in object storage.
 struct StoredState {
@@ -153,7 +153,7 @@ impl StoredState {
 /// Applies a timeout to a read, because the storage client would otherwise retry for minutes.
 async fn with_timeout<T>(timeout: Duration, read: impl Future<Output = Result<T, dataset::Error>>) -> Result<T> {
     let read = tokio::time::timeout(timeout, read).await;
-    Ok(read.map_err(|_| anyhow!("no answer of the object storage in {timeout:?}"))??)
+    Ok(read.map_err(|_| anyhow!("no response from the object storage within {timeout:?}"))??)
 }
 
 fn print_announcement(announcement: &Announcement, ctx: &mut Context) -> Result<()> {
@@ -161,7 +161,7 @@ fn print_announcement(announcement: &Announcement, ctx: &mut Context) -> Result<
     ctx.out.line(format!("announced    {}", shown(announcement.version)))?;
     ctx.out.line(format!("previous     {}", shown(announcement.previous)))?;
     if let Some(pin) = announcement.pin {
-        ctx.out.line(format!("pinned       {pin}: it is served, whatever is announced"))?;
+        ctx.out.line(format!("pinned       {pin} (served regardless of announcements)"))?;
     }
     for (version, bad) in &announcement.bad {
         ctx.out.line(format!("bad          {version} since {}: {}", utc(bad.at_ms.0), bad.reason))?;
@@ -185,8 +185,8 @@ fn print_version(manifest: &Manifest, announcement: &Announcement, ctx: &mut Con
         manifest.builder.host
     ))?;
     ctx.out.line(format!("from         {}: {} → {value}", source.files.join(", "), source.key_column))?;
-    ctx.out.line(format!("rows         {}, {} left out", count(source.rows), count(source.duplicate_rows)))?;
-    ctx.out.line(format!("keys         {} of {}", count(manifest.keys), bytes(manifest.bytes)))?;
+    ctx.out.line(format!("rows         {}, {} dropped as duplicates", count(source.rows), count(source.duplicate_rows)))?;
+    ctx.out.line(format!("keys         {}, {}", count(manifest.keys), bytes(manifest.bytes)))?;
     ctx.out.line(format!("prefix       {:?}", manifest.key_prefix))?;
     ctx.out.line(format!("digest       {}", manifest.content_digest))?;
     ctx.out.line(format!(

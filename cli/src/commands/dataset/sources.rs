@@ -18,7 +18,7 @@ use crate::report::{UsageError, notify};
 pub(super) fn expand_sources(from: &[PathBuf], format: Option<Format>) -> Result<Vec<SourceFile>> {
     let source = |path: PathBuf| {
         let unknown =
-            || UsageError(format!("{} ends neither in .parquet nor .csv nor .jsonl; say --format", path.display()));
+            || UsageError(format!("{} does not end in .parquet, .csv or .jsonl; pass --format", path.display()));
         let format = format.or_else(|| Format::from_path(&path)).ok_or_else(unknown)?;
         Ok::<_, UsageError>(SourceFile::new(path, format))
     };
@@ -29,7 +29,7 @@ pub(super) fn expand_sources(from: &[PathBuf], format: Option<Format>) -> Result
             continue;
         }
         for file in list_files(path)? {
-            if file.metadata().with_context(|| format!("cannot look at {}", file.display()))?.len() == 0 {
+            if file.metadata().with_context(|| format!("failed to read the metadata of {}", file.display()))?.len() == 0 {
                 continue; // an empty partition file, in any format
             }
             let dirs = partition_columns(file.strip_prefix(path).unwrap_or(&file));
@@ -55,10 +55,10 @@ pub(super) fn list_files(dir: &Path) -> Result<Vec<PathBuf>> {
 
 /// Collects files recursively. `ancestors` holds the canonical paths of the ancestors, to detect link cycles.
 fn collect(dir: &Path, ancestors: &mut Vec<PathBuf>, files: &mut Vec<PathBuf>) -> Result<()> {
-    let unreadable = || format!("cannot list {}", dir.display());
+    let unreadable = || format!("failed to list {}", dir.display());
     let canonical = fs::canonicalize(dir).with_context(unreadable)?;
     if ancestors.contains(&canonical) {
-        bail!("{} is a link to a folder that it lies in", dir.display());
+        bail!("{} is a symbolic link to one of its parent directories", dir.display());
     }
     ancestors.push(canonical);
     for entry in fs::read_dir(dir).with_context(unreadable)? {
@@ -66,7 +66,7 @@ fn collect(dir: &Path, ancestors: &mut Vec<PathBuf>, files: &mut Vec<PathBuf>) -
         let (name, path) = (entry.file_name(), entry.path());
         if name == "_delta_log" || name == ".hoodie" {
             notify(format!(
-                "warning: {} is a table with a log of which files count; all are read, also those of rows that were changed or removed",
+                "warning: {} is a Delta or Hudi table; its log is ignored, so outdated and deleted rows are read too",
                 dir.display()
             ));
         }
@@ -140,11 +140,11 @@ mod tests {
         write(dir.path(), &[("a.csv", "x"), ("notes/read.me", "x")]);
         let from = [dir.path().to_owned()];
         let error = expand_sources(&from, None).unwrap_err().to_string();
-        assert!(error.contains("notes/read.me ends neither in"), "{error}");
+        assert!(error.contains("notes/read.me does not end in"), "{error}");
         assert_eq!(expand_sources(&from, Some(Format::Csv)).unwrap().len(), 2);
 
         std::os::unix::fs::symlink(dir.path(), dir.path().join("notes/up")).unwrap();
         let error = expand_sources(&from, Some(Format::Csv)).unwrap_err().to_string();
-        assert!(error.contains("notes/up is a link to a folder that it lies in"), "{error}");
+        assert!(error.contains("notes/up is a symbolic link to one of its parent directories"), "{error}");
     }
 }

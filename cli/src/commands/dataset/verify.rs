@@ -15,8 +15,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Checks the manifest, the size of every file, its SHA-256 in pieces of 4 MiB, and then every record: their number, \
-digest and hash slot, and whether lookups find it. A remote dataset is downloaded shard by shard to the temporary folder for that.
+Checks the manifest, each file's size and SHA-256 (in chunks of 4 MiB), the number and digest of the records, and that \
+each record is in the right hash slot and can be looked up. A remote dataset is first downloaded to the temporary \
+directory, one shard at a time.
 
 Examples:
   dragnet dataset verify file:///srv/datasets/packages
@@ -56,7 +57,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     }
     let shards = plural(manifest.shards.len() as u64, "shard");
     let (keys, size) = (plural(manifest.keys, "key"), bytes(manifest.file_bytes()));
-    ctx.out.line(format!("version {version} is whole: {keys}, {size} in {shards}, as the manifest says"))
+    ctx.out.line(format!("version {version} is intact: {keys}, {size} in {shards}"))
 }
 
 /// A shard on the local disk.
@@ -76,12 +77,12 @@ pub(super) async fn local_shard(
     if let Some(dir) = repository.local_shard(manifest.version, shard) {
         return Ok(LocalShard { dir, _downloaded: None });
     }
-    let downloaded = TempDir::with_prefix("dragnet-").context("failed to create a temporary folder")?;
+    let downloaded = TempDir::with_prefix("dragnet-").context("failed to create a temporary directory")?;
     let target = downloaded.path().join(manifest.version.to_string());
     let entry = &manifest.shards[usize::from(shard)];
     let (bar, total) = (Bar::new(json), entry.file_bytes());
     let fetch = FetchOptions {
-        progress: std::sync::Arc::new(move |arrived: FetchProgress| bar.add("loading", arrived.bytes(), total)),
+        progress: std::sync::Arc::new(move |arrived: FetchProgress| bar.add("fetching", arrived.bytes(), total)),
         ..FetchOptions::default()
     };
     repository.fetch(manifest, &[shard], &target, &fetch).await?;

@@ -33,9 +33,9 @@ ndjson`.
 Examples:
   dragnet findings
   dragnet findings --ruleset webshells --corpus incoming
-  dragnet findings --rule 'php_*' --matches            every match, not the first one only
+  dragnet findings --rule 'php_*' --matches            show every match, not only the first
   dragnet findings --json | jq -r 'select(.rules[].identifier == \"eicar\") | .path'
-  dragnet findings --since 24h                         what is new since yesterday
+  dragnet findings --since 24h                         findings of the last 24 hours
   dragnet findings | head")]
 pub struct Args {
     /// Show only findings of this ruleset
@@ -95,36 +95,36 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     .await?;
     if undated > 0 {
         notify(format!(
-            "note: --since leaves out {} that an earlier release stored without a time",
+            "note: --since omits {} that an earlier release stored without a time",
             plural(undated, "finding")
         ));
     }
     let gone_note = match gone {
         0 => String::new(),
-        gone => format!("{} in files that are gone or changed since; --gone shows them", plural(gone, "finding")),
+        gone => format!("{} in deleted or changed files; --gone shows them", plural(gone, "finding")),
     };
     if json {
         if !gone_note.is_empty() {
-            notify(format!("note: left out {gone_note}"));
+            notify(format!("note: omitted {gone_note}"));
         }
         if !unfinished.is_empty() {
-            notify(format!("note: these may not be all findings yet: {unfinished}"));
+            notify(format!("note: the findings may be incomplete: {unfinished}"));
         }
         return Ok(skipped.check()?);
     }
     if summary.is_empty() && !stopped_early {
         skipped.check()?;
         if !gone_note.is_empty() {
-            out.line(format!("left out: {gone_note}"))?;
+            out.line(format!("omitted: {gone_note}"))?;
         }
         if let Some(Since(since)) = since.filter(|_| !hunts.is_empty()) {
             let pending = if unfinished.is_empty() { String::new() } else { format!(" so far; {unfinished}") };
-            return out.line(format!("nothing new was found since {}{pending}", utc(since.0)));
+            return out.line(format!("no new findings since {}{pending}", utc(since.0)));
         }
         return match (hunts.is_empty(), unfinished.is_empty()) {
-            (true, _) => out.line("nothing was found, as no hunt asks; `dragnet hunt list` shows all hunts"),
-            (false, true) => out.line("nothing was found; `dragnet receipt` says what was scanned"),
-            (false, false) => out.line(format!("nothing was found so far; {unfinished}")),
+            (true, _) => out.line("no findings, because no hunt matches; `dragnet hunt list` shows all hunts"),
+            (false, true) => out.line("no findings; `dragnet receipt` shows what was scanned"),
+            (false, false) => out.line(format!("no findings so far; {unfinished}")),
         };
     }
     let note = match limit.filter(|_| stopped_early) {
@@ -134,11 +134,11 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     out.line(summary.table_with_times())?;
     out.line(format!("\n{} by {}{note}", plural(summary.findings(), "finding"), plural(summary.rules(), "rule")))?;
     if !gone_note.is_empty() {
-        out.line(format!("left out: {gone_note}"))?;
+        out.line(format!("omitted: {gone_note}"))?;
     }
     summary.dataset_notes().try_for_each(|note| out.line(note))?;
     if !unfinished.is_empty() {
-        out.line(format!("so far; {unfinished}"))?;
+        out.line(format!("results so far; {unfinished}"))?;
     }
     Ok(skipped.check()?)
 }

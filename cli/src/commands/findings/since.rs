@@ -32,7 +32,7 @@ impl FromStr for Since {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Self::parse(text, findings::now()).ok_or(
-            "give an age such as 90m or 7d, a time such as 2026-11-22 or 2026-11-22T13:44:00Z, or \
+            "expected an age such as 90m or 7d, a time such as 2026-11-22 or 2026-11-22T13:44:00Z, or \
              milliseconds since 1970",
         )
     }

@@ -69,7 +69,7 @@ pub(super) async fn list(name: Option<&Name>, corpus: Option<&Name>, ctx: &mut C
     }
     let omitted_reason = exceptions.why_rule_failures_omitted();
     if let Some(reason) = omitted_reason {
-        notify(format!("note: which rules have no answer about files that others match is not shown: {reason}"));
+        notify(format!("note: rules that failed on matched files are not shown: {reason}"));
     }
     if !ctx.out.is_json() {
         summarize(&totals, omitted_reason.is_none() && totals.incomplete == 0, &mut ctx.out)?;
@@ -82,13 +82,13 @@ pub(super) async fn list(name: Option<&Name>, corpus: Option<&Name>, ctx: &mut C
 
 fn summarize(totals: &Totals, is_complete: bool, out: &mut Out) -> Result<()> {
     match (totals.excepted, is_complete) {
-        (0, true) => out.line("every file that was scanned has an answer")?,
-        (0, false) => out.line("no exceptions are recorded, but some rules may have no answer about some files")?,
-        (files, _) => out.line(format!("{} without an answer", plural(files, "file")))?,
+        (0, true) => out.line("every scanned file has a result")?,
+        (0, false) => out.line("no exceptions are recorded, but some rules may have failed on some files")?,
+        (files, _) => out.line(format!("{} without a result", plural(files, "file")))?,
     }
     match totals.matched {
         0 => Ok(()),
-        files => out.line(format!("{} that some rules match and others have no answer about", plural(files, "file"))),
+        files => out.line(format!("{} on which some rules matched and others failed", plural(files, "file"))),
     }
 }
 

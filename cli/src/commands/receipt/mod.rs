@@ -15,8 +15,8 @@ A receipt accounts for every file: matched, clean, or not scanned, by reason. A 
 never counted as clean. Entries that the listing skipped, such as unreadable directories, are shown below the sum.
 
 Examples:
-  dragnet receipt                               of every hunt
-  dragnet receipt webshells --corpus incoming   of one
+  dragnet receipt                               all hunts
+  dragnet receipt webshells --corpus incoming   one hunt
   dragnet receipt --exceptions                  files that were not scanned, with the reason
   dragnet receipt --json | jq '{ruleset, corpus, matched, clean}'")]
 pub struct Args {
@@ -47,7 +47,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     };
     let receipts: Vec<_> = all?.into_iter().filter(is_selected).collect();
     if receipts.is_empty() {
-        bail!("there is no such hunt; `dragnet hunt list` shows all");
+        bail!("there is no such hunt; `dragnet hunt list` shows all hunts");
     }
     for (index, receipt) in receipts.iter().enumerate() {
         match (ctx.out.is_json(), index) {

@@ -61,7 +61,7 @@ pub(super) fn compile(path: &Path, options: &Options, json: bool) -> Result<Comp
     print_problems(&warnings, json)?;
     let (artifact, unused) = rules::split_loaded(&sources, definitions);
     let unused = unused.into_iter().map(ToOwned::to_owned).collect();
-    artifact.validate().with_context(|| format!("{} cannot become a ruleset", path.display()))?;
+    artifact.validate().with_context(|| format!("{} is not a valid ruleset", path.display()))?;
     Ok(Compiled { skipped: SkippedSource::from_sources(&artifact.sources), artifact, unused })
 }
 
@@ -135,13 +135,13 @@ fn report_errors<T>(path: &Path, compile_errors: &CompileErrors, json: bool) -> 
         notify(format!("error: {} in {}", plural(errors as u64, "error"), path.display()));
         match *valid_sources {
             None => {}
-            Some(0) => notify("help: --skip-invalid goes on with the rules that compile"),
+            Some(0) => notify("help: --skip-invalid continues with the rules that compile"),
             Some(valid_sources) => {
                 let (others, verb) = (
                     plural(valid_sources as u64, "other file"),
                     if valid_sources == 1 { "compiles" } else { "compile" },
                 );
-                notify(format!("help: {others} {verb}; --skip-invalid goes on with the rules that compile"));
+                notify(format!("help: {others} {verb}; --skip-invalid continues with the rules that compile"));
             }
         }
     }

@@ -20,9 +20,9 @@ The prefilter runs a rule only on files that meet its preconditions. Without RUL
 run on nearly every file, then by time spent. Workers report once a minute.
 
 Examples:
-  dragnet rules explain webshells                     what each rule costs
-  dragnet rules explain webshells php_eval            what makes this one run
-  dragnet rules explain --rules my-rules/             before they are pushed; asks no cluster
+  dragnet rules explain webshells                     show the cost of each rule
+  dragnet rules explain webshells php_eval            show one rule's preconditions
+  dragnet rules explain --rules my-rules/             explain local rules, without a cluster
   dragnet rules explain --rules my-rules/ php_eval
   dragnet rules explain --rules my-rules/ --define environment=production")]
 pub struct Explain {
@@ -66,12 +66,12 @@ struct Row<'u> {
 pub(super) async fn run(args: Explain, ctx: &mut Context) -> Result<()> {
     let Explain { first, second, rules, options } = args;
     if rules.is_none() && options != Options::default() {
-        let text = format!("{} is about files: name them with --rules PATH", options.to_shell_args().trim_start());
+        let text = format!("{} applies only to local rules; pass --rules PATH", options.to_shell_args().trim_start());
         return Err(UsageError(text).into());
     }
     let (explanation, rule) = match (rules, first, second) {
         (Some(_), Some(_), Some(_)) => {
-            let text = "name the rule alone: with --rules the rules come from files, and no ruleset is asked for";
+            let text = "with --rules, give only a rule name and no ruleset";
             return Err(UsageError(text.to_owned()).into());
         }
         (Some(path), rule, None) | (Some(path), None, rule) => {
@@ -79,11 +79,11 @@ pub(super) async fn run(args: Explain, ctx: &mut Context) -> Result<()> {
             (Explanation { units, costs: None, origin: path.display().to_string() }, rule)
         }
         (None, None, _) => {
-            let text = "name a ruleset (`dragnet rules list` shows all), or the files of one with --rules PATH";
+            let text = "give a ruleset name (see `dragnet rules list`), or local rules with --rules PATH";
             return Err(UsageError(text.to_owned()).into());
         }
         (None, Some(ruleset), rule) => {
-            let ruleset: Name = ruleset.parse().with_context(|| format!("{ruleset:?} is no ruleset's name"))?;
+            let ruleset: Name = ruleset.parse().with_context(|| format!("{ruleset:?} is not a valid ruleset name"))?;
             (fetch(&ruleset, ctx).await?, rule)
         }
     };
@@ -95,10 +95,10 @@ pub(super) async fn run(args: Explain, ctx: &mut Context) -> Result<()> {
 
 async fn fetch(ruleset: &Name, ctx: &Context) -> Result<Explanation> {
     let (first, artifact) = ctx.cluster.read_ruleset(ruleset).await?;
-    let artifact: RulesetArtifact = serde_json::from_slice(&artifact).context("the ruleset is not readable")?;
-    artifact.validate().context("the ruleset is not readable")?;
+    let artifact: RulesetArtifact = serde_json::from_slice(&artifact).context("failed to decode the ruleset")?;
+    artifact.validate().context("failed to decode the ruleset")?;
     let cost = |v1::UnitCost { unit, files, ran, time_ns }| {
-        let unit = Digest::try_from(&unit[..]).context("the leader's answer is not valid")?;
+        let unit = Digest::try_from(&unit[..]).context("the leader sent an invalid response")?;
         Ok((unit, UnitCost { files, ran, time_ns }))
     };
     let costs = first.costs.into_iter().map(cost).collect::<Result<_>>()?;
@@ -140,7 +140,7 @@ impl Explanation {
             return units.iter().try_for_each(|(_, _, unit)| out.object(&self.row(unit)));
         }
         let (left, right) = (Align::Left, Align::Right);
-        let runs_on = |weak: &Option<&str>| weak.unwrap_or("files with what it needs").to_owned();
+        let runs_on = |weak: &Option<&str>| weak.unwrap_or("files that meet its preconditions").to_owned();
         let Some(costs) = &self.costs else {
             let mut table = Table::new(&[("rule", left), ("source", left), ("runs on", left)]);
             for (weak, _, unit) in &units {
@@ -164,7 +164,7 @@ impl Explanation {
         }
         out.line(table)?;
         if costs.is_empty() {
-            out.line("\nno worker has reported yet that one of them ran; they report once a minute")?;
+            out.line("\nno costs have been reported yet; workers report once a minute")?;
         }
         Ok(())
     }
@@ -172,7 +172,7 @@ impl Explanation {
     fn show_rule(&self, rule: &str, out: &mut Out) -> Result<()> {
         let units: Vec<_> = self.units.iter().filter(|unit| unit.rules.iter().any(|name| name == rule)).collect();
         if units.is_empty() {
-            bail!("there is no rule {rule:?} in {}; without a rule's name all are listed", self.origin);
+            bail!("there is no rule {rule:?} in {}; omit the rule name to list all rules", self.origin);
         }
         for (index, unit) in units.into_iter().enumerate() {
             if out.is_json() {
@@ -192,23 +192,23 @@ impl Explanation {
     fn lines(&self, unit: &Unit) -> Vec<String> {
         let mut lines = vec![format!("rule     {}, in {}", format_rule_names(unit), self.units.namespace(unit))];
         if let Some(weak) = weak::runs_on(&self.units, unit) {
-            lines.push(format!("runs on  {weak}: nothing that it asks for is rare"));
+            lines.push(format!("runs on  {weak}: its preconditions are not selective"));
         }
         if unit.is_private {
-            lines.push("runs on  no file by itself: it is private, and runs with the rules that name it".to_owned());
+            lines.push("runs on  no file by itself: it is private, and runs with the rules that reference it".to_owned());
         } else if let Some(UnitCost { files, ran, time_ns }) = self.cost(unit) {
             lines.push(format!("ran on   {} of {} files ({})", count(ran), count(files), percent(ran, files)));
             let share = percent(time_ns, self.total_time());
             let each = format_nanos(time_ns / ran.max(1));
-            lines.push(format!("cost     {}, {each} a file; {share} of what all rules cost", format_nanos(time_ns)));
+            lines.push(format!("cost     {}, {each} per file; {share} of the total", format_nanos(time_ns)));
         } else if self.costs.is_some() {
-            lines.push("ran on   no file, as far as workers reported".to_owned());
+            lines.push("ran on   no files so far, according to the workers".to_owned());
         }
         lines.push(String::new());
         match unit.precondition {
-            Precondition::Always => lines.push("Nothing is known that a file must have for it to match.".to_owned()),
+            Precondition::Always => lines.push("It has no known preconditions, so any file may match.".to_owned()),
             Precondition::Never => lines.push("No file can match it.".to_owned()),
-            _ => lines.push("A file must have all of this for it to match:".to_owned()),
+            _ => lines.push("It can match only files that meet all of these preconditions:".to_owned()),
         }
         if unit.precondition != Precondition::Never {
             let requirements = self.units.outline(unit).into_iter();
@@ -257,9 +257,9 @@ mod tests {
             explanation.lines(miner).join("\n"),
             "rule     miner, in a\n\
              ran on   30 of 2,000 files (1%)\n\
-             cost     3.0 ms, 100 µs a file; 75% of what all rules cost\n\
+             cost     3.0 ms, 100 µs per file; 75% of the total\n\
              \n\
-             A file must have all of this for it to match:\n\
+             It can match only files that meet all of these preconditions:\n\
              \x20 uint32be(0) == 0x7f454c46\n\
              \x20 one of\n\
              \x20   \"stratum+tcp\"\n\

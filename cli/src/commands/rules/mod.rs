@@ -85,11 +85,11 @@ Creates a new version of the ruleset. Only new and changed rules run over files 
 the findings of unchanged rules are reused.
 
 Examples:
-  dragnet rules push my-rules/                          the ruleset is called my-rules
-  dragnet rules push webshells.yar --corpus incoming    hunts in one corpus only
+  dragnet rules push my-rules/                          name the ruleset after the directory
+  dragnet rules push webshells.yar --corpus incoming    hunt in one corpus only
   dragnet rules push build/out --name webshells
-  dragnet rules push outbreak.yar --priority urgent     before the tenant's other sweeps
-  dragnet rules push downloaded/ --skip-invalid         skips and lists rules that do not compile")]
+  dragnet rules push outbreak.yar --priority urgent     scan before the tenant's other rulesets
+  dragnet rules push downloaded/ --skip-invalid         skip and list rules that do not compile")]
 pub struct Push {
     /// A .yar or .yara file, or a directory of them
     path: PathBuf,
@@ -197,7 +197,7 @@ fn check(path: &Path, options: &Options, ctx: &mut Context) -> Result<()> {
         ctx.out.line(line)?;
     }
     ctx.out.line(format!(
-        "{} in {} compile ({}, {})",
+        "{} in {} compiled ({}, {})",
         plural(rules as u64, "rule"),
         plural(sources as u64, "source"),
         bytes(artifact.source_bytes() as u64),
@@ -211,14 +211,14 @@ fn write_examples(dir: &Path, out: &mut Out) -> Result<()> {
         .map_or_else(|error| error.kind() == ErrorKind::NotFound, |mut entries| entries.next().is_none());
     if !is_new {
         return Err(
-            UsageError(format!("{} is there already and is no empty folder; name a new one", dir.display())).into()
+            UsageError(format!("{} already exists and is not an empty directory; choose another one", dir.display())).into()
         );
     }
     examples::write_rules(dir)?;
     if out.is_json() {
         return out.object(&serde_json::json!({ "folder": dir.to_string_lossy() }));
     }
-    out.line(format!("written to {}, one folder for each ruleset; README.md there says what they find", dir.display()))
+    out.line(format!("wrote the examples to {}, one directory per ruleset; its README.md describes them", dir.display()))
 }
 
 /// Compiles rules for local use, and reports skipped rules on standard error.
@@ -254,7 +254,7 @@ fn describe_skipped(skipped: &[SkippedSource]) -> Vec<String> {
         .filter(|(number, _)| *number > 0)
         .map(|(number, noun)| plural(number as u64, noun))
         .collect();
-    let head = (!counts.is_empty()).then(|| format!("left out: {}", counts.join(", ")));
+    let head = (!counts.is_empty()).then(|| format!("skipped: {}", counts.join(", ")));
     head.into_iter().chain(skipped.iter().map(|part| compile::replace_control(&format!("  {part}")))).collect()
 }
 
@@ -273,10 +273,10 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     weak::warn(&artifact, &path, &format!("dragnet rules explain {name}"), ctx.out.is_json())?;
     let missing = missing_corpora(&ctx.cluster, &corpora).await?;
     for corpus in &missing {
-        notify(format!("warning: there is no corpus {corpus} yet; it hunts once that is added"));
+        notify(format!("warning: there is no corpus {corpus} yet; the hunt starts when it is added"));
     }
     let version = pushed.version.clone().unwrap_or_default();
-    let digest = version.digest().context("the leader's answer is not valid")?;
+    let digest = version.digest().context("the leader sent an invalid response")?;
     if ctx.out.is_json() {
         return ctx.out.object(&serde_json::json!({
             "name": name,
@@ -304,7 +304,7 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     }
     let hunts_somewhere = corpora.is_empty() || missing.len() < corpora.len();
     if pushed.created && hunts_somewhere {
-        ctx.out.line(format!("it hunts now: dragnet hunt watch {name}"))?;
+        ctx.out.line(format!("hunting; to watch: dragnet hunt watch {name}"))?;
     }
     Ok(())
 }
@@ -336,23 +336,23 @@ fn describe_changes(
         previous != corpora
     });
     let corpora_note = corpora_changed.map_or(String::new(), |before| {
-        format!("; it hunts in {} now, before: {}", format_corpora(corpora), format_corpora(&before.corpora))
+        format!("; now hunts in {} (was {})", format_corpora(corpora), format_corpora(&before.corpora))
     });
     let reactivated = before.filter(|before| before.state() != v1::RulesetState::Active);
     let priority_changed = before.filter(|before| priority_name(before.priority()) != priority_name(priority.into()));
     let mut lines = Vec::new();
     lines.push(if pushed.created {
         let (new, carried) = (plural(pushed.units_new.into(), "unit"), count(pushed.units_carried.into()));
-        format!("{name} {version}: {new} new, {carried} carried over{corpora_note}")
+        format!("{name} {version}: {new} new, {carried} reused{corpora_note}")
     } else if corpora_changed.is_none() && reactivated.is_none() && priority_changed.is_none() {
-        format!("{name} has these sources already as {version}; nothing changed")
+        format!("{name} already has these sources as {version}; nothing changed")
     } else {
         format!("{name}: same sources as {version}{corpora_note}")
     });
     lines.extend(priority_changed.map(|before| {
-        format!("its priority is {} now, before: {}", priority_name(priority.into()), priority_name(before.priority()))
+        format!("priority is now {} (was {})", priority_name(priority.into()), priority_name(before.priority()))
     }));
-    lines.extend(reactivated.map(|before| format!("it was {} and is active again", state_name(before.state()))));
+    lines.extend(reactivated.map(|before| format!("the ruleset was {} and is active again", state_name(before.state()))));
     lines
 }
 
@@ -380,11 +380,11 @@ pub async fn put(
 /// Derives a ruleset name from a directory name or file stem.
 pub fn default_name(path: &Path) -> Result<Name> {
     anyhow::ensure!(!rules::is_stream(path), "{} is a pipe; give the ruleset a name with --name", path.display());
-    let absolute = fs::canonicalize(path).with_context(|| format!("cannot reach {}", path.display()))?;
+    let absolute = fs::canonicalize(path).with_context(|| format!("failed to resolve {}", path.display()))?;
     let part = if absolute.is_dir() { absolute.file_name() } else { absolute.file_stem() };
-    let part = part.with_context(|| format!("{} suggests no name; give one with --name", path.display()))?;
+    let part = part.with_context(|| format!("cannot derive a ruleset name from {}; set one with --name", path.display()))?;
     let name = sanitize_name(&part.to_string_lossy()).parse::<Name>();
-    name.map_err(|error| anyhow!(error).context("the file's name cannot be the ruleset's; give one with --name"))
+    name.map_err(|error| anyhow!(error).context("the file name is not a valid ruleset name; set one with --name"))
 }
 
 /// Converts text to a valid name, for example `Yara_Rules (old)` to `yara-rules-old`.
@@ -429,7 +429,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
 
 async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
     let found = ctx.cluster.ruleset(name).await?;
-    let ruleset = found.with_context(|| format!("there is no ruleset {name}; `dragnet rules list` shows all"))?;
+    let ruleset = found.with_context(|| format!("there is no ruleset {name}; `dragnet rules list` shows all rulesets"))?;
     let row = row(&ruleset)?;
     let skipped: Vec<_> = ruleset.left_out.iter().cloned().map(SkippedSource::from).collect();
     if ctx.out.is_json() {
@@ -442,7 +442,7 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
         ("version", right),
         ("pushed", Align::Left),
         ("new units", right),
-        ("carried", right),
+        ("reused", right),
         ("sources", right),
         ("digest", Align::Left),
     ]);
@@ -466,7 +466,7 @@ async fn set_state(name: &Name, state: v1::RulesetState, ctx: &mut Context) -> R
     if ctx.out.is_json() {
         return ctx.out.object(&serde_json::json!({ "name": name, "state": state }));
     }
-    ctx.out.line(format!("{name} is {state} now"))
+    ctx.out.line(format!("{name} is now {state}"))
 }
 
 fn row(ruleset: &v1::Ruleset) -> Result<Row<'_>> {
@@ -484,10 +484,10 @@ fn row(ruleset: &v1::Ruleset) -> Result<Row<'_>> {
 }
 
 fn version_row(version: &v1::RulesetVersion) -> Result<VersionRow> {
-    let version_ref = version.version.as_ref().context("the leader's answer names no version")?;
+    let version_ref = version.version.as_ref().context("the leader's response has no version")?;
     Ok(VersionRow {
         version: version_ref.number,
-        digest: version_ref.digest().context("the leader's answer is not valid")?,
+        digest: version_ref.digest().context("the leader sent an invalid response")?,
         pushed_at_ms: version.put_at_ms,
         units_new: version.units_new,
         units_carried: version.units_carried,
@@ -531,15 +531,15 @@ mod tests {
         };
         let active = ruleset(v1::RulesetState::Active, &["b", "a"]);
         let retired = ruleset(v1::RulesetState::Retired, &[]);
-        assert_eq!(describe(None, true, &[]), ["web version 2 (ab): 1 unit new, 0 carried over"]);
-        let unchanged = ["web has these sources already as version 2 (ab); nothing changed"];
+        assert_eq!(describe(None, true, &[]), ["web version 2 (ab): 1 unit new, 0 reused"]);
+        let unchanged = ["web already has these sources as version 2 (ab); nothing changed"];
         assert_eq!(describe(Some(&active), false, &["a", "b"]), unchanged);
-        let corpora_note = ["web: same sources as version 2 (ab); it hunts in all corpora now, before: b, a"];
+        let corpora_note = ["web: same sources as version 2 (ab); now hunts in all corpora (was b, a)"];
         assert_eq!(describe(Some(&active), false, &[]), corpora_note);
-        let reactivated = ["web: same sources as version 2 (ab)", "it was retired and is active again"];
+        let reactivated = ["web: same sources as version 2 (ab)", "the ruleset was retired and is active again"];
         assert_eq!(describe(Some(&retired), false, &[]), reactivated);
         let urgent = v1::Ruleset { priority: v1::RulesetPriority::Urgent.into(), ..active };
-        let lowered = ["web: same sources as version 2 (ab)", "its priority is sweep now, before: urgent"];
+        let lowered = ["web: same sources as version 2 (ab)", "priority is now sweep (was urgent)"];
         assert_eq!(describe(Some(&urgent), false, &["a", "b"]), lowered);
     }
 

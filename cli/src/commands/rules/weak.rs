@@ -52,7 +52,7 @@ pub(super) fn warn(artifact: &RulesetArtifact, path: &Path, explain_command: &st
     }
     let message = message(&rules);
     if !json {
-        notify(format!("warning: {message}; to see why: {explain_command}"));
+        notify(format!("warning: {message}; for details: {explain_command}"));
         return Ok(());
     }
     let problem = Problem {
@@ -63,7 +63,7 @@ pub(super) fn warn(artifact: &RulesetArtifact, path: &Path, explain_command: &st
         column: 1,
         length: 1,
         label: String::new(),
-        hint: Some(format!("to see why: {explain_command}")),
+        hint: Some(format!("for details: {explain_command}")),
         excerpt: String::new(),
         excerpt_column: 1,
     };
@@ -79,9 +79,9 @@ fn message(rules: &[&str]) -> String {
     } else {
         String::new()
     };
-    let (run, ask) = if rules.len() == 1 { ("runs", "it asks") } else { ("run", "they ask") };
+    let (run, its) = if rules.len() == 1 { ("runs", "its") } else { ("run", "their") };
     let rules = plural(rules.len() as u64, "rule");
-    format!("{rules} {run} on nearly every file or program, as nothing that {ask} for is rare: {names}{more}")
+    format!("{rules} {run} on nearly every file or program, because {its} preconditions are not selective: {names}{more}")
 }
 
 #[cfg(test)]
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn warning_names_first_rules_and_counts_the_rest() {
         assert!(message(&["a"]).starts_with("1 rule runs on nearly every file"));
-        assert!(message(&["a", "b", "c"]).ends_with("rare: a, b, c"));
-        assert!(message(&["a", "b", "c", "d", "e"]).ends_with("rare: a, b, c and 2 more"));
+        assert!(message(&["a", "b", "c"]).ends_with("selective: a, b, c"));
+        assert!(message(&["a", "b", "c", "d", "e"]).ends_with("selective: a, b, c and 2 more"));
     }
 }

@@ -10,7 +10,7 @@ pub(super) const HELP: [&str; 5] = [
     ".tables          lists tables and columns",
     ".schema [TABLE]  shows tables as CREATE TABLE, with the types of their columns",
     ".help            shows this list",
-    ".quit, .exit     leaves the shell, as Ctrl-D does",
+    ".quit, .exit     exits the shell, like Ctrl-D",
 ];
 
 #[derive(Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl<'a> Command<'a> {
             [".schema", table] => Ok(Self::Schema(Some(table))),
             [".help"] => Ok(Self::Help),
             [".quit" | ".exit"] => Ok(Self::Quit),
-            _ => Err(UsageError(format!("there is no command `{text}`; .help lists the commands")).into()),
+            _ => Err(UsageError(format!("unknown command `{text}`; .help lists the commands")).into()),
         }
     }
 }

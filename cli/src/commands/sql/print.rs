@@ -138,7 +138,7 @@ fn unique_names(names: &[String]) -> Vec<String> {
     let free = |name: &String| {
         let numbered = (2..).map(|number| format!("{name}_{number}"));
         let free = std::iter::once(name.clone()).chain(numbered).find(|name| !taken.contains(name));
-        let free = free.expect("there are more numbers than names");
+        let free = free.expect("the sequence of numbers is unbounded");
         taken.insert(free.clone());
         free
     };
@@ -203,8 +203,8 @@ fn looks_like_value(text: &str) -> bool {
 fn csv(cells: Vec<String>, out: &mut Out) -> Result<()> {
     // Quote all text, because spreadsheets in locales with a decimal comma split cells at other characters.
     let mut line = ::csv::WriterBuilder::new().quote_style(::csv::QuoteStyle::NonNumeric).from_writer(Vec::new());
-    line.write_record(cells).context("failed to write a line")?;
-    let line = line.into_inner().context("failed to write a line")?;
+    line.write_record(cells).context("failed to write a CSV row")?;
+    let line = line.into_inner().context("failed to write a CSV row")?;
     if out.is_terminal() {
         return out.raw(escape_control(&String::from_utf8_lossy(&line)).as_bytes());
     }

@@ -19,7 +19,7 @@ use crate::{
 };
 
 const GREETING: &str =
-    "End a query with ; and leave with Ctrl-D. .tables lists tables and columns, .help the other commands.";
+    "End a query with ; and exit with Ctrl-D. .tables lists tables and columns, .help the other commands.";
 /// The exit code for SIGINT, which distinguishes Ctrl-C from other signals.
 const CTRL_C: u8 = 130;
 

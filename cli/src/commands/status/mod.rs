@@ -87,10 +87,10 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
         }
         for (address, response) in &responses {
             if let Err(error) = response {
-                notify(format!("{address} does not answer: {}", error.root_cause()));
+                notify(format!("{address} is unreachable: {}", error.root_cause()));
             }
         }
-        bail!("no member answers; start a cluster here with `dragnet up`, or name one with --cluster HOST:PORT");
+        bail!("no member is reachable; start a local cluster with `dragnet up`, or select one with --cluster HOST:PORT");
     };
     let rows = rows(&responses, reference, &reachable_by_leader);
     let summary = summary(reference, &rows);
@@ -102,9 +102,9 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
     }
     match (summary.leader_id, summary.leader_answers) {
         (Some(_), true) => Ok(()),
-        (Some(_), false) => bail!("the leader does not answer"),
+        (Some(_), false) => bail!("the leader is unreachable"),
         (None, _) => {
-            bail!("the cluster has no leader: {} of {} voters answer", summary.reachable_voters, summary.voters)
+            bail!("the cluster has no leader: {} of {} voters reachable", summary.reachable_voters, summary.voters)
         }
     }
 }
@@ -240,12 +240,12 @@ fn show(summary: &Summary<'_>, rows: &[Row], out: &mut Out) -> Result<()> {
     let leader = match (summary.leader_id, summary.leader_answers) {
         (Some(id), true) => format!("node {id} at {}, term {}", summary.leader_address, summary.term),
         (Some(id), false) => {
-            format!("none answers (followers still name node {id}); an election takes some seconds")
+            format!("unreachable (followers still report node {id}); an election takes a few seconds")
         }
-        (None, _) => "none known; an election is under way or the majority is lost".to_owned(),
+        (None, _) => "none; an election is in progress or the quorum is lost".to_owned(),
     };
     let Summary { voters, reachable_voters, .. } = summary;
-    out.line(format!("cluster  {}, {reachable_voters} of {voters} voters answer", summary.cluster_id))?;
+    out.line(format!("cluster  {}, {reachable_voters} of {voters} voters reachable", summary.cluster_id))?;
     out.line(format!("leader   {leader}"))?;
     out.line(format!("storage  {}", summary.storage_url))?;
     match (summary.storage_trouble, summary.worker_storage_trouble) {
@@ -258,15 +258,15 @@ fn show(summary: &Summary<'_>, rows: &[Row], out: &mut Out) -> Result<()> {
     }
     match summary.access {
         "open" => {
-            out.line("access   open: whoever reaches a member's port may do everything; --access says who may, in Kubernetes spec.access")?
+            out.line("access   open: clients are not authenticated and have full access; see --access or spec.access")?
         }
         "both" => {
-            out.line("access   both: also who shows no certificate may do everything; strict ends that")?
+            out.line("access   both: clients without a certificate have full access; use strict to require one")?
         }
         _closed => {}
     }
     out.line(format!(
-        "backlog  {} owed, {} under way, {} under way",
+        "backlog  {} pending, {} in progress, {} in progress",
         plural(summary.owed_segments, "segment"),
         count(summary.leased_segments),
         plural(summary.listings, "listing")
@@ -322,11 +322,11 @@ fn show(summary: &Summary<'_>, rows: &[Row], out: &mut Out) -> Result<()> {
     }
     for row in rows {
         if let Some(error) = &row.error {
-            out.line(format!("{} does not answer: {}", row.address, one_line(error)))?;
+            out.line(format!("{} is unreachable: {}", row.address, one_line(error)))?;
         }
     }
     if diverged(rows) {
-        out.line("WARNING: members differ in their state at the same log index; please report this with their logs")?;
+        out.line("WARNING: members have different state at the same log index; please report this bug with their logs")?;
     }
     Ok(())
 }

@@ -191,7 +191,8 @@ mod tests {
 
     #[test]
     fn old_spellings_parse_to_the_same_command() {
-        let parse = |line: &str| format!("{:?}", Args::try_parse_from(format!("dragnet {line}").split(' ')).expect(line));
+        let parse =
+            |line: &str| format!("{:?}", Args::try_parse_from(format!("dragnet {line}").split(' ')).expect(line));
         let build = "dataset build --from a.csv --key k --value v --to file:///d --keep 2";
         let prune = "dataset prune file:///d --keep 2";
         for (old, new) in [

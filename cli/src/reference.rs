@@ -87,7 +87,8 @@ fn description(arg: &Arg) -> String {
         if !values.is_empty() {
             sentences.push(format!("One of {}", values.join(", ")));
         }
-        let default = arg.get_default_values().iter().map(|value| value.to_string_lossy()).collect::<Vec<_>>().join(",");
+        let default =
+            arg.get_default_values().iter().map(|value| value.to_string_lossy()).collect::<Vec<_>>().join(",");
         if !default.is_empty() && !arg.is_hide_default_value_set() {
             sentences.push(format!("Default: `{default}`"));
         }
@@ -124,7 +125,9 @@ fn reference_page_is_up_to_date() {
 #[test]
 fn reference_shows_defaults_and_variables_but_not_aliases() {
     let page = render(Args::command());
-    for expected in ["\n### dragnet hunt rescan\n", "Default: `512MiB`.", "Environment: `DRAGNET_CLUSTER`.", r"PATH\|URL"] {
+    for expected in
+        ["\n### dragnet hunt rescan\n", "Default: `512MiB`.", "Environment: `DRAGNET_CLUSTER`.", r"PATH\|URL"]
+    {
         assert!(page.contains(expected), "{expected}");
     }
     assert!(!page.contains("--most-jobs") && !page.contains("hunt again"));

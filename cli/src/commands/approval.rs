@@ -145,11 +145,11 @@ fn resolve_url(location: &Path) -> Result<String> {
     corpus::bucket_url(location).map_or_else(|| corpus::file_url(&corpus::resolve_dir(location)?), Ok)
 }
 
-async fn call<Request: Clone, Answer, Fut: Future<Output = Result<Response<Answer>, Status>>>(
+async fn call<Request: Clone, Reply, Fut: Future<Output = Result<Response<Reply>, Status>>>(
     ctx: &Context,
     request: Request,
     method: impl Fn(ApprovalsClient<Channel>, Request) -> Fut,
-) -> Result<Answer> {
+) -> Result<Reply> {
     let response = ctx.cluster.leader().call(TIMEOUT, |channel| {
         let client = ApprovalsClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
         let response = method(client, request.clone());

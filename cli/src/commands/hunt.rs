@@ -130,7 +130,7 @@ async fn rescan(args: &Rescan, ctx: &mut Context) -> Result<()> {
             && corpus.as_ref().is_none_or(|corpus| has_name(hunt.corpus.as_ref(), corpus))
     };
     let reason = match hunts.iter().filter(is_selected).find_map(|hunt| RuleFailures::from_proto(hunt.gaps.as_ref())) {
-        Some(gaps) => format!("{}; to rescan with all rules: dragnet hunt rescan {ruleset}", gaps.text()),
+        Some(failures) => format!("{}; to rescan with all rules: dragnet hunt rescan {ruleset}", failures.text()),
         None if *exceptions => "every scanned file has a result".to_owned(),
         None => "all files are already pending".to_owned(),
     };
@@ -187,8 +187,9 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
         if let Some(failure) = estimator.estimate(hunt).and_then(|eta| retry_text(&eta)) {
             ctx.out.line(format!("{ruleset} in {corpus}: {failure}"))?;
         }
-        if let Some(gaps) = RuleFailures::from_proto(hunt.gaps.as_ref()) {
-            ctx.out.line(format!("{ruleset} in {corpus}: {}: dragnet receipt {ruleset} --exceptions", gaps.text()))?;
+        if let Some(failures) = RuleFailures::from_proto(hunt.gaps.as_ref()) {
+            ctx.out
+                .line(format!("{ruleset} in {corpus}: {}: dragnet receipt {ruleset} --exceptions", failures.text()))?;
         }
     }
     Ok(())

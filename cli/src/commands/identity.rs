@@ -1,6 +1,10 @@
 //! `dragnet identity`: manages a certificate authority (CA) and issues mTLS certificates.
 
-use std::{ops::RangeInclusive, path::{Path, PathBuf}, time::Duration};
+use std::{
+    ops::RangeInclusive,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result};
 use auth::{
@@ -97,7 +101,8 @@ pub fn run(command: Command, tenant: Option<Tenant>, identity: Option<PathBuf>, 
             show(&dir, out)
         }
         Command::Show => {
-            let dir = identity.context(UsageError("select a certificate with --identity DIR or DRAGNET_IDENTITY".to_owned()))?;
+            let dir = identity
+                .context(UsageError("select a certificate with --identity DIR or DRAGNET_IDENTITY".to_owned()))?;
             show(&dir, out)
         }
     }?;
@@ -122,28 +127,22 @@ fn print_ca_state(dir: &Path, state: &str, out: &mut Out) -> Result<()> {
 fn rotate(dir: &Path, out: &mut Out) -> Result<()> {
     let step = Authority::rotate(dir, Timestamp::now())?;
     if out.is_json() {
-        return print_ca_state(
-            dir,
-            if matches!(step, RotationStep::NewCaTrusted) { "trusted" } else { "signs" },
-            out,
-        );
+        return print_ca_state(dir, if matches!(step, RotationStep::NewCaTrusted) { "trusted" } else { "signs" }, out);
     }
     out.line(match step {
         RotationStep::NewCaTrusted => {
             "created the next CA, which new certificates will trust; reissue all certificates, then run this again"
         }
-        RotationStep::NewCaSigns => {
-            "the new CA signs from now on; reissue all certificates to complete the rotation"
-        }
+        RotationStep::NewCaSigns => "the new CA signs from now on; reissue all certificates to complete the rotation",
     })
 }
 
 pub(super) fn show(dir: &Path, out: &mut Out) -> Result<()> {
-    let own = Credentials::read(dir)?.certificate();
+    let certificate = Credentials::read(dir)?.certificate();
     if out.is_json() {
         return out.object(&serde_json::json!({
-            "identity": own.identity.to_string(), "until": own.expires_at.to_string(), "folder": dir.to_string_lossy()
+            "identity": certificate.identity.to_string(), "until": certificate.expires_at.to_string(), "folder": dir.to_string_lossy()
         }));
     }
-    out.line(format!("{} in {}, valid until {}", own.identity, dir.display(), own.expires_at))
+    out.line(format!("{} in {}, valid until {}", certificate.identity, dir.display(), certificate.expires_at))
 }

@@ -40,17 +40,17 @@ pub fn run(args: &Args, ctx: &mut Context) -> Result<()> {
                 _ => std::slice::from_ref(&document),
             };
             for object in objects {
-                let Some(errors_found) = validate(object)? else { continue };
+                let Some(validation_errors) = validate(object)? else { continue };
                 checked += 1;
-                invalid += u64::from(!errors_found.is_empty());
+                invalid += u64::from(!validation_errors.is_empty());
                 let object_name = object["metadata"]["name"].as_str().unwrap_or("without a name");
                 let kind = object["kind"].as_str().unwrap_or_default();
-                for mistake in errors_found {
+                for error in validation_errors {
                     if ctx.out.is_json() {
                         ctx.out
-                            .object(&json!({ "file": name, "kind": kind, "name": object_name, "mistake": mistake }))?;
+                            .object(&json!({ "file": name, "kind": kind, "name": object_name, "mistake": error }))?;
                     } else {
-                        ctx.out.line(format!("{name}: {kind} {object_name}: {mistake}"))?;
+                        ctx.out.line(format!("{name}: {kind} {object_name}: {error}"))?;
                     }
                 }
             }
@@ -58,9 +58,7 @@ pub fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     }
     if !ctx.out.is_json() {
         ctx.out.line(match (checked, invalid) {
-            (0, _) => {
-                "no Dragnet resources found; to check YARA rules, use `dragnet rules check`".to_owned()
-            }
+            (0, _) => "no Dragnet resources found; to check YARA rules, use `dragnet rules check`".to_owned(),
             (_, 0) => format!("checked {}, no errors", plural(checked, "resource")),
             _ => format!("checked {}, {invalid} with errors", plural(checked, "resource")),
         })?;
@@ -70,8 +68,8 @@ pub fn run(args: &Args, ctx: &mut Context) -> Result<()> {
 
 /// Returns an object's validation errors, or `None` if it is not a Dragnet resource.
 fn validate(object: &Value) -> Result<Option<Vec<String>>> {
-    let Some(errors_found) = crd::manifest::check(object) else { return Ok(None) };
-    let mut errors_found: Vec<String> = errors_found.iter().map(ToString::to_string).collect();
+    let Some(validation_errors) = crd::manifest::check(object) else { return Ok(None) };
+    let mut validation_errors: Vec<String> = validation_errors.iter().map(ToString::to_string).collect();
     let spec = &object["spec"];
     let list = |field: &str| spec[field].as_array().map_or(&[][..], Vec::as_slice);
     let mut definitions = Vec::new();
@@ -79,12 +77,12 @@ fn validate(object: &Value) -> Result<Option<Vec<String>>> {
         let (Some(name), Some(value)) = (variable["name"].as_str(), variable["value"].as_str()) else { continue };
         match Definition::new(name, value) {
             Ok(definition) => definitions.push(definition),
-            Err(error) => errors_found.push(format!("spec.variables: {error}")),
+            Err(error) => validation_errors.push(format!("spec.variables: {error}")),
         }
     }
     if let Err(error) = engine::check_definitions(&definitions) {
-        errors_found.push(format!("spec.variables: {error}"));
-        return Ok(Some(errors_found));
+        validation_errors.push(format!("spec.variables: {error}"));
+        return Ok(Some(validation_errors));
     }
     // As in the operator, the namespace is the file name without its extension.
     let sources = list("sources").iter().filter_map(|source| {
@@ -99,14 +97,14 @@ fn validate(object: &Value) -> Result<Option<Vec<String>>> {
         let has_others = sources.len() < list("sources").len();
         let skipped = scanner::compiler::skip_invalid(&sources, &definitions)?;
         if has_others || sources.iter().zip(&skipped).any(|(source, skipped)| skipped.keeps_any_rule(source)) {
-            return Ok(Some(errors_found));
+            return Ok(Some(validation_errors));
         }
     }
     let problems = engine::summarize(scanner::compiler::check_each(&sources, &definitions)?).err().unwrap_or_default();
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
-    errors_found
+    validation_errors
         .extend(errors.map(|it| format!("spec.sources: {}:{}:{}: {}", it.file, it.line, it.column, it.message)));
-    Ok(Some(errors_found))
+    Ok(Some(validation_errors))
 }
 
 /// Returns the name and content of each input.

@@ -36,12 +36,12 @@ pub struct Args {
 
 pub fn run(args: Args, out: &mut Out) -> Result<()> {
     let Args { namespace, orchestrator, context, kubeconfig } = args;
-    let given = [("--namespace", namespace), ("--context", context), ("--kubeconfig", kubeconfig)];
-    let given = given.into_iter().filter_map(|(name, value)| Some([OsString::from(name), value?]));
-    let kubectl = Kubectl { options: given.flatten().collect() };
+    let options = [("--namespace", namespace), ("--context", context), ("--kubeconfig", kubeconfig)];
+    let options = options.into_iter().filter_map(|(name, value)| Some([OsString::from(name), value?]));
+    let kubectl = Kubectl { options: options.flatten().collect() };
     let orchestrator = kubectl.orchestrator(orchestrator.as_deref())?;
     match login::renew_certificate(&kubectl, &orchestrator)? {
-        Some(identified) => super::identity::show(&identified.dir, out)?,
+        Some(certificate) => super::identity::show(&certificate.dir, out)?,
         None => out.line("this cluster does not authenticate clients, so no certificate is needed")?,
     }
     out.flush()

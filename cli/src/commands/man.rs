@@ -89,12 +89,12 @@ mod tests {
     #[test]
     fn every_command_has_a_page_with_verbatim_examples() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = dir.path().join("man1");
+        let man_dir = dir.path().join("man1");
         let other = clap::Command::new("kv-server").about("Serves").after_help("Example:\n  kv-server --dataset x");
-        run(&Args { dir: folder.clone() }, vec![crate::args::Args::command(), other], &mut Out::new(true)).unwrap();
-        let push = fs::read_to_string(folder.join("dragnet-rules-push.1")).unwrap();
+        run(&Args { dir: man_dir.clone() }, vec![crate::args::Args::command(), other], &mut Out::new(true)).unwrap();
+        let push = fs::read_to_string(man_dir.join("dragnet-rules-push.1")).unwrap();
         assert!(push.contains(".SH OPTIONS") && push.contains("\n  dragnet rules push webshells.yar "), "{push}");
-        assert!(fs::read_to_string(folder.join("kv-server.1")).unwrap().contains("\nExample:\n.nf\n  kv\\-server"));
-        assert!(folder.join("dragnet.1").exists());
+        assert!(fs::read_to_string(man_dir.join("kv-server.1")).unwrap().contains("\nExample:\n.nf\n  kv\\-server"));
+        assert!(man_dir.join("dragnet.1").exists());
     }
 }

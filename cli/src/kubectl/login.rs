@@ -47,7 +47,7 @@ const SECRETS: [&str; 4] = ["dragnet-admin", "dragnet-curator", "dragnet-analyst
 #[derive(Debug)]
 pub struct ClientCertificate {
     pub dir: PathBuf,
-    pub own: CertificateInfo,
+    pub info: CertificateInfo,
 }
 
 /// Returns a certificate for the cluster of `orchestrator`, from the cache unless it expires soon. Returns `None` if
@@ -59,10 +59,10 @@ pub fn certificate(kubectl: &Kubectl, orchestrator: &Value) -> Result<Option<Cli
         return Ok(None);
     }
     let dir = cache_dir(kubectl, orchestrator)?;
-    if let Ok(own) = read(&dir)
-        && own.expires_at > Timestamp::now() + MIN_VALIDITY
+    if let Ok(info) = read(&dir)
+        && info.expires_at > Timestamp::now() + MIN_VALIDITY
     {
-        return Ok(Some(ClientCertificate { dir, own }));
+        return Ok(Some(ClientCertificate { dir, info }));
     }
     renew_certificate(kubectl, orchestrator)
 }
@@ -80,8 +80,8 @@ pub fn renew_certificate(kubectl: &Kubectl, orchestrator: &Value) -> Result<Opti
     let issued = issued.context("failed to get a certificate for this cluster")?;
     issued.write(&dir)?;
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o700))?;
-    let own = read(&dir)?;
-    Ok(Some(ClientCertificate { dir, own }))
+    let info = read(&dir)?;
+    Ok(Some(ClientCertificate { dir, info }))
 }
 
 /// Gets a certificate for a user who gave an address but no identity, as with `kubectl port-forward`.
@@ -105,8 +105,8 @@ fn is_open(orchestrator: &Value) -> bool {
     !matches!(orchestrator["status"]["access"]["members"].as_str(), Some("both" | "strict"))
 }
 
-fn read(folder: &Path) -> Result<CertificateInfo> {
-    Ok(Credentials::read(folder)?.certificate())
+fn read(dir: &Path) -> Result<CertificateInfo> {
+    Ok(Credentials::read(dir)?.certificate())
 }
 
 /// Returns the certificate cache directory for this Orchestrator and kubectl context.
@@ -131,9 +131,9 @@ fn request_certificate(kubectl: &Kubectl, signer: &str, orchestrator: &Value) ->
     });
     let created = kubectl.run_json_with_input(&["create", "--filename=-", "--output=json"], &csr.to_string());
     let created = created.map_err(|error| match error.to_string().contains("(Forbidden)") {
-        true => {
-            error.context("you are not allowed to request one; ask an administrator to add you to the chart's rbac.loginSubjects")
-        }
+        true => error.context(
+            "you are not allowed to request one; ask an administrator to add you to the chart's rbac.loginSubjects",
+        ),
         false => error,
     })?;
     let name = text(&created["metadata"]["name"]);
@@ -164,8 +164,8 @@ fn parse_csr_status(request: &Value) -> Result<Option<(String, String)>> {
     }
     let all = decode(encoded)?;
     let end = "-----END CERTIFICATE-----\n";
-    let own = all.find(end).context("the operator returned an invalid certificate")? + end.len();
-    let (certificate, authorities) = all.split_at(own);
+    let length = all.find(end).context("the operator returned an invalid certificate")? + end.len();
+    let (certificate, authorities) = all.split_at(length);
     Ok(Some((certificate.to_owned(), authorities.to_owned())))
 }
 
@@ -215,6 +215,9 @@ mod tests {
     fn open_cluster_needs_no_certificate() {
         let orchestrator = json!({ "status": { "access": { "wanted": "open", "members": "open" } } });
         assert!(certificate(&Kubectl::default(), &orchestrator).unwrap().is_none());
-        assert!(certificate(&Kubectl::default(), &json!({})).unwrap().is_none(), "older operators report no access mode");
+        assert!(
+            certificate(&Kubectl::default(), &json!({})).unwrap().is_none(),
+            "older operators report no access mode"
+        );
     }
 }

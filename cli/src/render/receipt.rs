@@ -29,8 +29,8 @@ pub fn text(receipt: &Receipt<'_>) -> String {
     if let Some(error) = receipt.listing_error {
         lines.push(format!("  listing failed: {error}"));
     }
-    if let Some(gaps) = &receipt.without_some_rules {
-        lines.push(format!("  {}: dragnet receipt --exceptions", gaps.text()));
+    if let Some(failures) = &receipt.without_some_rules {
+        lines.push(format!("  {}: dragnet receipt --exceptions", failures.text()));
     }
     lines.join("\n")
 }

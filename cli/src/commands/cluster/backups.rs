@@ -49,7 +49,8 @@ pub(super) async fn create(ctx: &mut Context, url: String, keep: u32, member: Op
     };
     let request = v1::BackupRequest { url, keep };
     let response =
-        call_node(ctx, &member, "create a backup", BACKUP_TIMEOUT, async |mut client| client.backup(request).await).await?;
+        call_node(ctx, &member, "create a backup", BACKUP_TIMEOUT, async |mut client| client.backup(request).await)
+            .await?;
     let v1::BackupResponse { backup, removed } = response;
     let backup = backup.unwrap_or_default();
     if ctx.out.is_json() {

@@ -112,8 +112,10 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     }
     match waiting_objects {
         0 => Ok(()),
-        waiting_count => {
-            ctx.out.line(format!("{} ({}) will be deleted in a later run", plural(waiting_count, "object"), bytes(waiting_bytes)))
-        }
+        waiting_count => ctx.out.line(format!(
+            "{} ({}) will be deleted in a later run",
+            plural(waiting_count, "object"),
+            bytes(waiting_bytes)
+        )),
     }
 }

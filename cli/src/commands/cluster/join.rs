@@ -52,7 +52,11 @@ pub(super) async fn add(ctx: &mut Context, node: &str, learner: bool) -> Result<
             call_node(ctx, node, &operation, REQUEST_TIMEOUT, async |mut client| client.join(request).await).await?;
         joined.node_id
     } else if status.cluster_id != leader.cluster_id {
-        bail!("{node} belongs to cluster {}, not {}; restart it with an empty directory", status.cluster_id, leader.cluster_id);
+        bail!(
+            "{node} belongs to cluster {}, not {}; restart it with an empty directory",
+            status.cluster_id,
+            leader.cluster_id
+        );
     } else {
         status.node_id
     };
@@ -90,7 +94,9 @@ async fn wait_until_running(ctx: &Context, node: &str, node_id: u64) -> Result<(
         let status = member_status(ctx.cluster.dialer(), node).await;
         match status {
             Ok(status) if status.node_id == node_id => return Ok(()),
-            Err(error) if tokio::time::Instant::now() >= deadline => return Err(error).context("the node did not start"),
+            Err(error) if tokio::time::Instant::now() >= deadline => {
+                return Err(error).context("the node did not start");
+            }
             _ if tokio::time::Instant::now() >= deadline => bail!("timed out waiting for {node} to join"),
             _ => tokio::time::sleep(Duration::from_millis(100)).await,
         }

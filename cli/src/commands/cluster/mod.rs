@@ -215,20 +215,25 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Backups { at, member } => backups::list(ctx, at, member).await,
         Command::Share { tenant, weight, max_jobs } => shares::run(ctx, tenant, weight, max_jobs).await,
         Command::Restore { node, from, source_cluster, name } => {
-            join::restore(ctx, &node, v1::RestoreRequest { url: from, cluster_id: name, from_cluster_id: source_cluster }).await
+            join::restore(
+                ctx,
+                &node,
+                v1::RestoreRequest { url: from, cluster_id: name, from_cluster_id: source_cluster },
+            )
+            .await
         }
     }
 }
 
 /// Sends a request to the current leader.
-async fn call_leader<Answer, Fut>(
+async fn call_leader<Reply, Fut>(
     ctx: &Context,
     operation: &str,
     time_limit: Duration,
     call: impl Fn(ClusterClient<Channel>) -> Fut,
-) -> Result<Answer>
+) -> Result<Reply>
 where
-    Fut: Future<Output = Result<Response<Answer>, Status>>,
+    Fut: Future<Output = Result<Response<Reply>, Status>>,
 {
     let response = ctx.cluster.leader().call(time_limit, |channel| {
         let response = call(ClusterClient::new(channel));
@@ -238,13 +243,13 @@ where
 }
 
 /// Sends a request to one node, which need not be the leader.
-async fn call_node<Answer>(
+async fn call_node<Reply>(
     ctx: &Context,
     address: &str,
     operation: &str,
     time_limit: Duration,
-    call: impl AsyncFnOnce(ClusterClient<Channel>) -> Result<Response<Answer>, Status>,
-) -> Result<Answer> {
+    call: impl AsyncFnOnce(ClusterClient<Channel>) -> Result<Response<Reply>, Status>,
+) -> Result<Reply> {
     ctx.cluster.dialer().prepare(address).await.with_context(|| format!("failed to {operation}"))?;
     let client = ClusterClient::new(ctx.cluster.dialer().channel(address)?);
     let response = timeout(time_limit, call(client)).await;
@@ -257,9 +262,9 @@ async fn call_node<Answer>(
 
 fn status_error(status: &Status) -> anyhow::Error {
     match protocol::client::identity_hint(status) {
-        Some((cluster, node)) => anyhow!(
-            "it is already node {node} of cluster {cluster}; to reuse it, restart it with an empty directory"
-        ),
+        Some((cluster, node)) => {
+            anyhow!("it is already node {node} of cluster {cluster}; to reuse it, restart it with an empty directory")
+        }
         None => anyhow!("{}", status.message()),
     }
 }

@@ -158,12 +158,12 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
     let url = match bucket_url(&location) {
         Some(url) => url,
         None => {
-            let folder = resolve_dir(&location)?;
-            if let Err(error) = fs::read_dir(&folder) {
+            let dir = resolve_dir(&location)?;
+            if let Err(error) = fs::read_dir(&dir) {
                 // Only a warning, because the workers may run as a user that can read it.
-                notify(format!("warning: you cannot read {} ({error}); make sure that the workers can", folder.display()));
+                notify(format!("warning: you cannot read {} ({error}); make sure that the workers can", dir.display()));
             }
-            file_url(&folder)?
+            file_url(&dir)?
         }
     };
     let request = v1::PutCorpusRequest {
@@ -228,26 +228,26 @@ pub fn resolve_dir(location: &Path) -> Result<PathBuf> {
         }
     };
     let shown = path.display();
-    let folder = match fs::canonicalize(&path) {
-        Ok(folder) => folder,
+    let dir = match fs::canonicalize(&path) {
+        Ok(dir) => dir,
         Err(error) if error.kind() == ErrorKind::NotFound => bail!("{shown} does not exist"),
         Err(error) => return Err(error).with_context(|| format!("failed to resolve {shown}")),
     };
-    let metadata = fs::metadata(&folder).with_context(|| format!("failed to read the metadata of {shown}"))?;
+    let metadata = fs::metadata(&dir).with_context(|| format!("failed to read the metadata of {shown}"))?;
     if metadata.is_file() {
-        let parent = folder.parent().unwrap_or(Path::new("/")).display();
+        let parent = dir.parent().unwrap_or(Path::new("/")).display();
         bail!("{shown} is a file; a corpus must be a directory, such as {parent}");
     }
     if !metadata.is_dir() {
         bail!("{shown} is neither a file nor a directory; a corpus must be a directory");
     }
-    Ok(folder)
+    Ok(dir)
 }
 
-pub fn file_url(folder: &Path) -> Result<String> {
-    match Url::from_file_path(folder) {
+pub fn file_url(dir: &Path) -> Result<String> {
+    match Url::from_file_path(dir) {
         Ok(url) => Ok(url.into()),
-        Err(()) => bail!("{} cannot be written as a file:// URL", folder.display()),
+        Err(()) => bail!("{} cannot be written as a file:// URL", dir.display()),
     }
 }
 
@@ -291,7 +291,8 @@ async fn list(ctx: &mut Context) -> Result<()> {
 async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
     let corpora = ctx.cluster.corpora().await?;
     let found = corpora.iter().find(|corpus| row(corpus).name == name.as_str());
-    let corpus = found.with_context(|| format!("there is no corpus {name}; `dragnet corpus list` shows all corpora"))?;
+    let corpus =
+        found.with_context(|| format!("there is no corpus {name}; `dragnet corpus list` shows all corpora"))?;
     let row = row(corpus);
     if ctx.out.is_json() {
         return ctx.out.object(&row);
@@ -311,10 +312,7 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
         ),
         format!("gone         {} {gone} deleted or changed after being listed", count(row.gone_files)),
         format!("size limit   {} per file", bytes(row.max_file_bytes)),
-        format!(
-            "listed       {last}, every {interval:?}{}",
-            if row.listing_now { "; in progress" } else { "" }
-        ),
+        format!("listed       {last}, every {interval:?}{}", if row.listing_now { "; in progress" } else { "" }),
         format!("datasets     {}", if row.datasets.is_empty() { "none".to_owned() } else { join_names(row.datasets) }),
         format!("skipped      {}", if skipped.is_empty() { "nothing" } else { &skipped }),
     ];

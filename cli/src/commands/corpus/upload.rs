@@ -98,7 +98,9 @@ async fn is_unchanged(store: &Store, key: &str, path: &Path) -> Result<bool> {
 /// Returns a file's object key, which is its path relative to `dir`.
 fn object_key(dir: &Path, path: &Path) -> Result<String> {
     let relative = path.strip_prefix(dir).context("a file is outside the uploaded directory")?;
-    let Some(key) = relative.to_str() else { bail!("cannot upload {}: object names must be valid UTF-8", path.display()) };
+    let Some(key) = relative.to_str() else {
+        bail!("cannot upload {}: object names must be valid UTF-8", path.display())
+    };
     Ok(key.to_owned())
 }
 
@@ -114,7 +116,8 @@ fn list_files(dir: &Path) -> Result<Vec<PathBuf>> {
             if name.to_string_lossy().starts_with("..") {
                 continue;
             }
-            let kind = fs::symlink_metadata(&path).with_context(|| format!("failed to read the metadata of {}", path.display()))?;
+            let kind = fs::symlink_metadata(&path)
+                .with_context(|| format!("failed to read the metadata of {}", path.display()))?;
             if kind.is_dir() {
                 dirs.push(path);
             } else if path.is_file() {

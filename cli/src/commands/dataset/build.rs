@@ -27,7 +27,7 @@ use crate::{
 };
 
 #[derive(Debug, clap::Args)]
-#[command(group = ArgGroup::new("what").args(["value", "value_json", "columns"]).required(true).multiple(true))]
+#[command(group = ArgGroup::new("values").args(["value", "value_json", "columns"]).required(true).multiple(true))]
 #[command(after_help = "\
 Creates a new, immutable version and keeps the earlier ones. The same rows give the same content digest in any order \
 and with any number of shards. Keys are assigned to shards as in Redis Cluster. Memory is limited by --memory, and \
@@ -106,7 +106,14 @@ pub struct Args {
     #[arg(long, value_name = "N", env = "DRAGNET_BUILD_KEEP", conflicts_with = "part")]
     keep: Option<usize>,
     /// Version to keep regardless of --keep. May be repeated
-    #[arg(long = "keep-version", alias = "spare", value_name = "VERSION", env = "DRAGNET_BUILD_SPARE", value_delimiter = ',', requires = "keep")]
+    #[arg(
+        long = "keep-version",
+        alias = "spare",
+        value_name = "VERSION",
+        env = "DRAGNET_BUILD_SPARE",
+        value_delimiter = ',',
+        requires = "keep"
+    )]
     keep_versions: Vec<VersionId>,
     /// Also write the result to this file as JSON
     #[arg(long, value_name = "FILE")]
@@ -174,7 +181,10 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         memory: usize::try_from(args.memory).context("--memory is more than this machine can address")?,
         temp_dir: args.temp_dir,
         announce: !args.no_announce,
-        builder: Builder { program: format!("dragnet {}", telemetry::build_info()), host: service::process::hostname().unwrap_or_default() },
+        builder: Builder {
+            program: format!("dragnet {}", telemetry::build_info()),
+            host: service::process::hostname().unwrap_or_default(),
+        },
         now: now(),
     };
     let bar = Bar::new(ctx.out.is_json());

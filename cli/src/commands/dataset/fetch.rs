@@ -93,7 +93,9 @@ fn open(url: &str) -> Result<Store> {
 fn ensure_no_other_files(dir: &Path, expected: &[String]) -> Result<()> {
     let expected: BTreeSet<PathBuf> = expected.iter().map(|name| dir.join(name)).collect();
     match list_files(dir)?.iter().find(|file| !expected.contains(*file)) {
-        Some(other) => bail!("{} is not part of the source; empty the destination or choose another one", other.display()),
+        Some(other) => {
+            bail!("{} is not part of the source; empty the destination or choose another one", other.display())
+        }
         None => Ok(()),
     }
 }

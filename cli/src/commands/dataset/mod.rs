@@ -92,7 +92,10 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 /// Opens an existing dataset. Fails if its local directory does not exist.
 fn open(url: &str) -> Result<Repository> {
     if let Some(dir) = missing_dir(url) {
-        bail!("there is no dataset at {url}: {} does not exist; create one with `dragnet dataset build`", dir.display());
+        bail!(
+            "there is no dataset at {url}: {} does not exist; create one with `dragnet dataset build`",
+            dir.display()
+        );
     }
     open_or_create(url)
 }

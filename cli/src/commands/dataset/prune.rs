@@ -42,20 +42,23 @@ pub struct Args {
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let Args { url, keep, keep_versions, dry_run, unfinished_after } = args;
     let repository = open(&url)?;
-    let keep =
-        RetentionPolicy { newest: keep, build_grace_period: unfinished_after, protected: keep_versions.into_iter().collect() };
+    let keep = RetentionPolicy {
+        newest: keep,
+        build_grace_period: unfinished_after,
+        protected: keep_versions.into_iter().collect(),
+    };
     let now = now();
     let removals = repository.prunable(&keep, now).await?;
     let leftovers = repository.stale_builds(unfinished_after, now).await?;
-    let columns = [("version", Align::Left), ("objects", Align::Right), ("size", Align::Right), ("reason", Align::Left)];
+    let columns =
+        [("version", Align::Left), ("objects", Align::Right), ("size", Align::Right), ("reason", Align::Left)];
     let mut table = Table::new(&columns);
     let (mut versions, mut freed) = (0, 0);
     for removal in &removals {
         let removed = !dry_run
-            && repository
-                .remove(removal)
-                .await
-                .with_context(|| format!("failed to remove version {} (run the command again to continue)", removal.version))?;
+            && repository.remove(removal).await.with_context(|| {
+                format!("failed to remove version {} (run the command again to continue)", removal.version)
+            })?;
         if removed || dry_run {
             versions += 1;
             freed += removal.bytes;

@@ -71,8 +71,9 @@ pub(super) async fn fetch_states(
             }
         }
     };
-    let response =
-        tokio::time::timeout(QUERY_TIMEOUT, query).await.map_err(|_| anyhow!("no response within {QUERY_TIMEOUT:?}"))?;
+    let response = tokio::time::timeout(QUERY_TIMEOUT, query)
+        .await
+        .map_err(|_| anyhow!("no response within {QUERY_TIMEOUT:?}"))?;
     let serde_json::Value::Array(states) =
         to_json(response.map_err(|error| explain_error(error, address, credentials))?)
     else {
@@ -89,9 +90,7 @@ pub(super) async fn fetch_states(
 fn explain_error(error: RedisError, address: &str, credentials: Option<&KvCredentials>) -> anyhow::Error {
     match (error.code(), credentials) {
         (Some("NOAUTH"), None) => {
-            anyhow!(
-                "the server requires a password; pass --password-file, and --user if it has named users"
-            )
+            anyhow!("the server requires a password; pass --password-file, and --user if it has named users")
         }
         (Some("WRONGPASS"), Some(KvCredentials { user: Some(user), file, .. })) => {
             anyhow!("the server rejected the password in {} for user {user:?}", file.display())

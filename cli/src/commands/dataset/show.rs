@@ -185,7 +185,11 @@ fn print_version(manifest: &Manifest, announcement: &Announcement, ctx: &mut Con
         manifest.builder.host
     ))?;
     ctx.out.line(format!("from         {}: {} → {value}", source.files.join(", "), source.key_column))?;
-    ctx.out.line(format!("rows         {}, {} dropped as duplicates", count(source.rows), count(source.duplicate_rows)))?;
+    ctx.out.line(format!(
+        "rows         {}, {} dropped as duplicates",
+        count(source.rows),
+        count(source.duplicate_rows)
+    ))?;
     ctx.out.line(format!("keys         {}, {}", count(manifest.keys), bytes(manifest.bytes)))?;
     ctx.out.line(format!("prefix       {:?}", manifest.key_prefix))?;
     ctx.out.line(format!("digest       {}", manifest.content_digest))?;

@@ -29,7 +29,8 @@ pub(super) fn expand_sources(from: &[PathBuf], format: Option<Format>) -> Result
             continue;
         }
         for file in list_files(path)? {
-            if file.metadata().with_context(|| format!("failed to read the metadata of {}", file.display()))?.len() == 0 {
+            if file.metadata().with_context(|| format!("failed to read the metadata of {}", file.display()))?.len() == 0
+            {
                 continue; // an empty partition file, in any format
             }
             let dirs = partition_columns(file.strip_prefix(path).unwrap_or(&file));

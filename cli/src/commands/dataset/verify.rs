@@ -36,11 +36,11 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let manifest = repository.manifest(&version).await?;
     for entry in &manifest.shards {
         let local = local_shard(&repository, &manifest, entry.index, ctx.out.is_json()).await?;
-        let (folder, entry, manifest) = (local.dir.clone(), entry.clone(), manifest.clone());
+        let (dir, entry, manifest) = (local.dir.clone(), entry.clone(), manifest.clone());
         let bar = Bar::new(ctx.out.is_json());
         blocking(move || {
             let total = entry.file_bytes().saturating_add(entry.bytes);
-            dataset::verify::shard(&folder, &manifest, &entry, &mut |increment| {
+            dataset::verify::shard(&dir, &manifest, &entry, &mut |increment| {
                 bar.add("verifying", increment, total);
                 ControlFlow::Continue(())
             })?;

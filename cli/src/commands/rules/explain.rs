@@ -195,7 +195,9 @@ impl Explanation {
             lines.push(format!("runs on  {weak}: its preconditions are not selective"));
         }
         if unit.is_private {
-            lines.push("runs on  no file by itself: it is private, and runs with the rules that reference it".to_owned());
+            lines.push(
+                "runs on  no file by itself: it is private, and runs with the rules that reference it".to_owned(),
+            );
         } else if let Some(UnitCost { files, ran, time_ns }) = self.cost(unit) {
             lines.push(format!("ran on   {} of {} files ({})", count(ran), count(files), percent(ran, files)));
             let share = percent(time_ns, self.total_time());

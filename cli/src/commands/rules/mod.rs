@@ -210,15 +210,20 @@ fn write_examples(dir: &Path, out: &mut Out) -> Result<()> {
     let is_new = fs::read_dir(dir)
         .map_or_else(|error| error.kind() == ErrorKind::NotFound, |mut entries| entries.next().is_none());
     if !is_new {
-        return Err(
-            UsageError(format!("{} already exists and is not an empty directory; choose another one", dir.display())).into()
-        );
+        return Err(UsageError(format!(
+            "{} already exists and is not an empty directory; choose another one",
+            dir.display()
+        ))
+        .into());
     }
     examples::write_rules(dir)?;
     if out.is_json() {
         return out.object(&serde_json::json!({ "folder": dir.to_string_lossy() }));
     }
-    out.line(format!("wrote the examples to {}, one directory per ruleset; its README.md describes them", dir.display()))
+    out.line(format!(
+        "wrote the examples to {}, one directory per ruleset; its README.md describes them",
+        dir.display()
+    ))
 }
 
 /// Compiles rules for local use, and reports skipped rules on standard error.
@@ -352,7 +357,9 @@ fn describe_changes(
     lines.extend(priority_changed.map(|before| {
         format!("priority is now {} (was {})", priority_name(priority.into()), priority_name(before.priority()))
     }));
-    lines.extend(reactivated.map(|before| format!("the ruleset was {} and is active again", state_name(before.state()))));
+    lines.extend(
+        reactivated.map(|before| format!("the ruleset was {} and is active again", state_name(before.state()))),
+    );
     lines
 }
 
@@ -382,7 +389,8 @@ pub fn default_name(path: &Path) -> Result<Name> {
     anyhow::ensure!(!rules::is_stream(path), "{} is a pipe; give the ruleset a name with --name", path.display());
     let absolute = fs::canonicalize(path).with_context(|| format!("failed to resolve {}", path.display()))?;
     let part = if absolute.is_dir() { absolute.file_name() } else { absolute.file_stem() };
-    let part = part.with_context(|| format!("cannot derive a ruleset name from {}; set one with --name", path.display()))?;
+    let part =
+        part.with_context(|| format!("cannot derive a ruleset name from {}; set one with --name", path.display()))?;
     let name = sanitize_name(&part.to_string_lossy()).parse::<Name>();
     name.map_err(|error| anyhow!(error).context("the file name is not a valid ruleset name; set one with --name"))
 }
@@ -429,7 +437,8 @@ async fn list(ctx: &mut Context) -> Result<()> {
 
 async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
     let found = ctx.cluster.ruleset(name).await?;
-    let ruleset = found.with_context(|| format!("there is no ruleset {name}; `dragnet rules list` shows all rulesets"))?;
+    let ruleset =
+        found.with_context(|| format!("there is no ruleset {name}; `dragnet rules list` shows all rulesets"))?;
     let row = row(&ruleset)?;
     let skipped: Vec<_> = ruleset.left_out.iter().cloned().map(SkippedSource::from).collect();
     if ctx.out.is_json() {
@@ -546,19 +555,19 @@ mod tests {
     #[test]
     fn default_name_comes_from_directory_or_file() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = dir.path().join("web-shells");
-        fs::create_dir(&folder).unwrap();
-        let file = folder.join("php.yar");
+        let rules_dir = dir.path().join("web-shells");
+        fs::create_dir(&rules_dir).unwrap();
+        let file = rules_dir.join("php.yar");
         fs::write(&file, "").unwrap();
-        assert_eq!(default_name(&folder).unwrap().as_str(), "web-shells");
-        assert_eq!(default_name(&folder.join(".")).unwrap().as_str(), "web-shells");
+        assert_eq!(default_name(&rules_dir).unwrap().as_str(), "web-shells");
+        assert_eq!(default_name(&rules_dir.join(".")).unwrap().as_str(), "web-shells");
         assert_eq!(default_name(&file).unwrap().as_str(), "php");
         for (written, name) in
             [("Neo23x0+signature-base", "neo23x0-signature-base"), ("Yara_Rules (old)", "yara-rules-old")]
         {
-            let folder = dir.path().join(written);
-            fs::create_dir(&folder).unwrap();
-            assert_eq!(default_name(&folder).unwrap().as_str(), name);
+            let rules_dir = dir.path().join(written);
+            fs::create_dir(&rules_dir).unwrap();
+            assert_eq!(default_name(&rules_dir).unwrap().as_str(), name);
         }
         let bad = dir.path().join("§§.yar");
         fs::write(&bad, "").unwrap();

@@ -81,7 +81,9 @@ fn message(rules: &[&str]) -> String {
     };
     let (run, its) = if rules.len() == 1 { ("runs", "its") } else { ("run", "their") };
     let rules = plural(rules.len() as u64, "rule");
-    format!("{rules} {run} on nearly every file or program, because {its} preconditions are not selective: {names}{more}")
+    format!(
+        "{rules} {run} on nearly every file or program, because {its} preconditions are not selective: {names}{more}"
+    )
 }
 
 #[cfg(test)]

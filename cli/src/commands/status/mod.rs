@@ -90,7 +90,9 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
                 notify(format!("{address} is unreachable: {}", error.root_cause()));
             }
         }
-        bail!("no member is reachable; start a local cluster with `dragnet up`, or select one with --cluster HOST:PORT");
+        bail!(
+            "no member is reachable; start a local cluster with `dragnet up`, or select one with --cluster HOST:PORT"
+        );
     };
     let rows = rows(&responses, reference, &reachable_by_leader);
     let summary = summary(reference, &rows);
@@ -249,8 +251,8 @@ fn show(summary: &Summary<'_>, rows: &[Row], out: &mut Out) -> Result<()> {
     out.line(format!("leader   {leader}"))?;
     out.line(format!("storage  {}", summary.storage_url))?;
     match (summary.storage_trouble, summary.worker_storage_trouble) {
-        (Some(trouble), _) => out.line(format!("storage  unavailable, so jobs wait: {}", one_line(trouble)))?,
-        (None, Some(trouble)) => out.line(format!("storage  was unavailable to a worker: {}", one_line(trouble)))?,
+        (Some(error), _) => out.line(format!("storage  unavailable, so jobs wait: {}", one_line(error)))?,
+        (None, Some(error)) => out.line(format!("storage  was unavailable to a worker: {}", one_line(error)))?,
         (None, None) => {}
     }
     if summary.damaged_objects > 0 {
@@ -271,8 +273,8 @@ fn show(summary: &Summary<'_>, rows: &[Row], out: &mut Out) -> Result<()> {
         count(summary.leased_segments),
         plural(summary.listings, "listing")
     ))?;
-    if let Some(gaps) = &summary.without_some_rules {
-        out.line(format!("rules    {}: dragnet receipt --exceptions", gaps.text()))?;
+    if let Some(failures) = &summary.without_some_rules {
+        out.line(format!("rules    {}: dragnet receipt --exceptions", failures.text()))?;
     }
     match summary.sessions.as_slice() {
         [] => out.line("workers  none: nothing is scanned until one connects")?,
@@ -326,7 +328,9 @@ fn show(summary: &Summary<'_>, rows: &[Row], out: &mut Out) -> Result<()> {
         }
     }
     if diverged(rows) {
-        out.line("WARNING: members have different state at the same log index; please report this bug with their logs")?;
+        out.line(
+            "WARNING: members have different state at the same log index; please report this bug with their logs",
+        )?;
     }
     Ok(())
 }

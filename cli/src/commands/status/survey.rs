@@ -75,7 +75,7 @@ async fn query_all(cluster: &Cluster) -> Responses {
 /// Waiting for a new heartbeat distinguishes a member that is unreachable from here from one that has just failed.
 async fn confirm_with_leader(cluster: &Cluster, responses: &Responses) -> BTreeSet<u64> {
     let mut confirmed = BTreeSet::new();
-    let leaders = responses.iter().filter_map(|(address, answer)| Some((address, answer.as_ref().ok()?)));
+    let leaders = responses.iter().filter_map(|(address, response)| Some((address, response.as_ref().ok()?)));
     let leader = leaders.filter(|(_, status)| is_leader(status)).max_by_key(|(_, status)| status.term);
     let Some((address, status)) = leader else { return confirmed };
     let (responded, since) = (responding_ids(responses), Instant::now());

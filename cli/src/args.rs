@@ -42,7 +42,8 @@ For scripts: --json prints one JSON object per line. Exit codes: 0 done, 1 faile
 3 and 4 from `scan --fail-on`, 130 interrupted.";
 
 #[derive(Debug, Parser)]
-#[command(name = "dragnet", version = telemetry::build_info(), about = "Hunts with YARA rules in large, growing sets of files")]
+#[command(name = "dragnet", version = telemetry::build_info())]
+#[command(about = "Hunts with YARA rules in large, growing sets of files")]
 #[command(long_about = LONG_ABOUT, after_help = GETTING_STARTED, max_term_width = 110)]
 pub struct Args {
     #[command(flatten)]

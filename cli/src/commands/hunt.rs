@@ -226,13 +226,14 @@ async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
     let mut tick = interval(Duration::from_secs(1));
     tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut hunts: Option<Vec<v1::Hunt>> = None;
-    let mut failing = BTreeMap::new();
+    let mut failing: BTreeMap<String, String> = BTreeMap::new();
     loop {
         tokio::select! {
             Some(update) = watch.next() => {
                 let selected = select_hunts(update?, &names)?;
                 let failing_now = failing_listings(&selected);
-                for (corpus, error) in failing_now.iter().filter(|(corpus, error)| failing.get(*corpus) != Some(*error)) {
+                let is_new = |(corpus, error): &(&String, &String)| failing.get(*corpus) != Some(*error);
+                for (corpus, error) in failing_now.iter().filter(is_new) {
                     view.print(&format!("listing corpus {corpus} failed: {error}"), &mut ctx.out)?;
                 }
                 failing = failing_now;

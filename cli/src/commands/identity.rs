@@ -141,7 +141,9 @@ pub(super) fn show(dir: &Path, out: &mut Out) -> Result<()> {
     let certificate = Credentials::read(dir)?.certificate();
     if out.is_json() {
         return out.object(&serde_json::json!({
-            "identity": certificate.identity.to_string(), "until": certificate.expires_at.to_string(), "folder": dir.to_string_lossy()
+            "identity": certificate.identity.to_string(),
+            "until": certificate.expires_at.to_string(),
+            "folder": dir.to_string_lossy(),
         }));
     }
     out.line(format!("{} in {}, valid until {}", certificate.identity, dir.display(), certificate.expires_at))

@@ -126,7 +126,9 @@ fn request_certificate(kubectl: &Kubectl, signer: &str, orchestrator: &Value) ->
         "apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest",
         "metadata": { "generateName": "dragnet-", "annotations": { "dragnet.dev/orchestrator": target } },
         "spec": {
-            "request": ByteString(request.into_bytes()), "signerName": signer, "usages": ["digital signature", "client auth"],
+            "request": ByteString(request.into_bytes()),
+            "signerName": signer,
+            "usages": ["digital signature", "client auth"],
         },
     });
     let created = kubectl.run_json_with_input(&["create", "--filename=-", "--output=json"], &csr.to_string());

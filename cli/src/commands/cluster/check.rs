@@ -31,7 +31,8 @@ pub struct Args {
     #[arg(long, value_name = "HOST:PORT", value_parser = parse::address)]
     member: Option<String>,
     /// Time limit, at most 1h
-    #[arg(long, alias = "within", value_name = "DURATION", value_parser = parse::positive_duration, default_value = "1m")]
+    #[arg(long, alias = "within", value_name = "DURATION", value_parser = parse::positive_duration)]
+    #[arg(default_value = "1m")]
     timeout: Duration,
 }
 

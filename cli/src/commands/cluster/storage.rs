@@ -17,10 +17,10 @@ The leader reads all objects in turn and lists here those that are missing or co
 findings are repaired automatically; a lost ruleset has to be pushed again. The exit code is 1 while the storage is \
 unavailable or an object is damaged.
 
-A cluster writes only to storage that has its marker, markers/CLUSTER, so nothing is lost while a volume is not mounted. \
-If the storage is gone for good, provide an empty one at the same URL, run this command with --adopt, and push the \
-rulesets again. All files that still exist are then scanned again. Never adopt the mount point of a volume that may \
-come back.
+A cluster writes only to storage that has its marker, markers/CLUSTER, so nothing is lost while a volume is not \
+mounted. If the storage is lost permanently, provide an empty one at the same URL, run this command with --adopt, and \
+push the rulesets again. All files that still exist are then rescanned. Never adopt the mount point of a volume that \
+may come back.
 
 Examples:
   dragnet cluster storage

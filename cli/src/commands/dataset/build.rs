@@ -42,11 +42,12 @@ Examples:
 
 Several machines can build one version: each builds a shard with --part, and one assembles them with --finish. All \
 steps must use the same --build-id and options. Each step is safe to repeat.
-  dragnet dataset build --from rows/ --key id --value-json --shards 2 --to URL --build-id nightly-7 --part 0    machine 1
-  dragnet dataset build --from rows/ --key id --value-json --shards 2 --to URL --build-id nightly-7 --part 1    machine 2
+  dragnet dataset build --from rows/ --key id --value-json --shards 2 --to URL --build-id nightly-7 --part 0
+  dragnet dataset build --from rows/ --key id --value-json --shards 2 --to URL --build-id nightly-7 --part 1
   dragnet dataset build --from rows/ --key id --value-json --shards 2 --to URL --build-id nightly-7 --finish
 
-s3:// reads AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and related variables from the environment.")]
+s3:// reads AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and related variables from the \
+environment.")]
 pub struct Args {
     /// Input file (.parquet, .csv with a header, or .jsonl; the last two also as .gz or .zst), or a directory to read
     /// recursively. May be repeated; inputs are read in order
@@ -68,7 +69,8 @@ pub struct Args {
     #[arg(long, value_name = "COLUMN,...", value_delimiter = ',')]
     columns: Vec<String>,
     /// Number of shards, which can be distributed across servers
-    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_SHARDS)))]
+    #[arg(long, value_name = "N", default_value = "1")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_SHARDS)))]
     shards: u16,
     /// Dataset URL: file:///absolute/path or s3://bucket/path
     #[arg(long, value_name = "URL")]
@@ -201,7 +203,8 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let output = tokio::select! {
         output = step_to_run.run(build, &repository, on_step, async { _ = cancelled.await }) => output?,
         () = cleanup_timeout => bail!(
-            "interrupted while object storage was slow; `dragnet dataset list {}` shows whether the version exists", args.to
+            "interrupted while object storage was slow; `dragnet dataset list {}` shows whether the version exists",
+            args.to
         ),
     };
     drop(bar);

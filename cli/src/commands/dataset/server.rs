@@ -185,8 +185,10 @@ mod tests {
         let expected = "2026-11-22 13:44:23Z, disk full, version 000002-1f0c22ab, file /data/x.sst, offset 4194304: \
                     failed to write: No space left on device";
         assert_eq!(format_error(&error), expected);
-        let vague = json!({ "at_ms": 0, "kind": "storage", "version": null, "file": null, "offset": null, "error": "no answer" });
-        assert_eq!(format_error(&vague), "1970-01-01 00:00:00Z, object storage failed: no answer");
+        let vague = json!({
+            "at_ms": 0, "kind": "storage", "version": null, "file": null, "offset": null, "error": "timed out",
+        });
+        assert_eq!(format_error(&vague), "1970-01-01 00:00:00Z, object storage failed: timed out");
         assert_eq!(format_error(&json!({ "of": "a later server" })), r#"{"of":"a later server"}"#);
     }
 

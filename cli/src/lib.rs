@@ -18,8 +18,6 @@ pub mod first_steps;
 pub mod kubectl;
 pub mod parse;
 pub mod program;
-#[cfg(test)]
-mod reference;
 pub mod render;
 pub mod report;
 pub mod signals;

@@ -12,6 +12,8 @@ mod command_line;
 mod demo;
 #[cfg(test)]
 mod documented;
+#[cfg(test)]
+mod reference;
 mod up;
 
 use std::{

@@ -11,12 +11,12 @@ pub fn escape_control(text: &str) -> Cow<'_, str> {
     escape(text, |escaped, c| c.encode_utf8(&mut [0; 4]).bytes().try_for_each(|byte| write!(escaped, "\\x{byte:02x}")))
 }
 
-/// Like `harmless`, but also escapes newlines and tabs, so that the text stays on one line.
+/// Like [`escape_control`], but also escapes newlines and tabs, so that the text stays on one line.
 pub fn one_line(text: &str) -> String {
     escape_control(text).replace('\n', "\\n").replace('\t', "\\t")
 }
 
-/// Like `harmless`, but for bytes. Invalid UTF-8 is escaped too.
+/// Like [`escape_control`], but for bytes. Invalid UTF-8 is escaped too.
 pub fn escape_control_bytes(bytes: &[u8]) -> Vec<u8> {
     let mut shown = Vec::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {

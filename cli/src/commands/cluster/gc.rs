@@ -22,8 +22,8 @@ const GC_TIMEOUT: Duration = Duration::from_secs(600);
 Deletes superseded ruleset versions that no result refers to, and the hunts and findings of retired rulesets. The \
 retention period of a hunt starts when it is first seen to have ended. Pushing a deleted ruleset again rescans \
 everything. Objects are deleted after they have been unreferenced for the same period, so that younger backups stay \
-complete. No object is deleted if another cluster has used the same storage in the last 7 days. With \
---forget-after-s, orchestrators do this automatically.
+complete. No object is deleted if another cluster has used the same storage in the last 7 days. Orchestrators that \
+are started with --retention do this automatically.
 
 Examples:
   dragnet cluster gc --older-than 30d --dry-run      show what would be deleted

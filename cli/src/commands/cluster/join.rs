@@ -1,4 +1,4 @@
-//! Commands for nodes started with `--await-role`: bootstrap a cluster, restore one, or join one.
+//! Commands for nodes started with `--await-bootstrap`: bootstrap a cluster, restore one, or join one.
 
 use std::time::Duration;
 

@@ -35,9 +35,9 @@ Examples:
   dragnet cluster members
   dragnet cluster members --json | jq -r 'select(.role == \"learner\").address'")]
     Members,
-    /// Bootstrap a new cluster on a node started with --await-role
+    /// Bootstrap a new cluster on a node started with --await-bootstrap
     #[command(after_help = "\
-The node must have been started with --await-role. It becomes the only voter; add other members afterwards.
+The node must have been started with --await-bootstrap. It becomes the only voter; add other members afterwards.
 
 Example:
   dragnet cluster init 10.0.0.5:7601 --name blue")]
@@ -52,7 +52,8 @@ Example:
     },
     /// Add a node to the cluster, and promote it to voter once it has caught up
     #[command(after_help = "\
-The node must have been started with --await-role, or be a removed member that still has its log. Safe to repeat.
+The node must have been started with --await-bootstrap, or be a removed member that still has its log. Safe to \
+repeat.
 
 Examples:
   dragnet cluster add 10.0.0.6:7601
@@ -175,10 +176,10 @@ Examples:
         #[arg(long, alias = "most-jobs", value_name = "N", requires = "tenant")]
         max_jobs: Option<u32>,
     },
-    /// Restore a backup as a new cluster, on a node started with --await-role
+    /// Restore a backup as a new cluster, on a node started with --await-bootstrap
     #[command(after_help = "\
-The node must have been started with --await-role. The new cluster has a new name and one voter. Workers reconnect, \
-and unfinished jobs run again. Nodes of the old cluster cannot join it with their old directories.
+The node must have been started with --await-bootstrap. The new cluster has a new name and one voter. Workers \
+reconnect, and unfinished jobs run again. Nodes of the old cluster cannot join it with their old directories.
 
 Examples:
   dragnet cluster restore 10.0.0.5:7601 --from s3://bucket/backups

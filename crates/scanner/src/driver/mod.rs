@@ -300,3 +300,50 @@ impl<T> Driver<T> {
         self.lifecycle.on_event(self.created_at.elapsed(), event)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::{Sandbox, wire::Settings};
+
+    const PROGRAM: ProgramId = ProgramId(1);
+
+    fn input(context: u32) -> ScanInput<u32> {
+        let file = Arc::new(tempfile::tempfile().unwrap());
+        ScanInput { context, file, size: 0, path: Vec::new(), hash: HashPolicy::Never, enrichment: None }
+    }
+
+    #[test]
+    fn scanner_that_never_replies_returns_its_files_and_counts_as_a_crash_loop() {
+        let launcher = Launcher {
+            executable: Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/leaves-a-child.sh"),
+            name: "scanner",
+            sandbox: Sandbox { memory_limit_bytes: u64::MAX },
+            file_timeout: Duration::ZERO,
+            settings: Settings::default(),
+            prefilter: false,
+        };
+        let limits = Limits {
+            load_timeout: Duration::ZERO,
+            initial_backoff: Duration::ZERO,
+            stable_after: Duration::MAX,
+            ..Limits::for_file_timeout(launcher.file_timeout)
+        };
+        let mut driver = Driver::new(limits, Duration::from_millis(10));
+        for _ in 0..MAX_CONSECUTIVE_FAILURES {
+            assert!(!driver.is_crash_looping());
+            assert!(driver.start(&launcher).unwrap());
+            driver.load(PROGRAM, Vec::new(), false).unwrap();
+            driver.scan(PROGRAM, vec![input(7), input(8)], false).unwrap();
+            assert!(driver.has_capacity(2) && !driver.has_capacity(1));
+            driver.wait();
+            let Some(Event::Exited(exit)) = driver.next_event() else { panic!("expected an exit") };
+            assert!(exit.was_loading && !exit.was_scanning, "{exit:?}");
+            assert_eq!(exit.files, [(7, RetryDecision::Resend), (8, RetryDecision::Resend)]);
+            assert!(driver.is_idle() && !driver.is_running());
+        }
+        assert!(driver.is_crash_looping());
+    }
+}

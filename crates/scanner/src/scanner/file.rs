@@ -57,7 +57,7 @@ pub(super) fn scan(
     }
 }
 
-fn should_hash(policy: HashPolicy, hits: &[engine::Hit]) -> bool {
+fn should_hash(policy: HashPolicy, hits: &[Hit]) -> bool {
     match policy {
         HashPolicy::Always => true,
         HashPolicy::IfMatched => !hits.is_empty(),
@@ -65,20 +65,9 @@ fn should_hash(policy: HashPolicy, hits: &[engine::Hit]) -> bool {
     }
 }
 
-fn scanned(
-    scanner: &mut ProgramScanner<'_>,
-    size: u64,
-    sha256: Option<[u8; 32]>,
-    hits: Vec<engine::Hit>,
-) -> ScanOutcome {
+fn scanned(scanner: &mut ProgramScanner<'_>, size: u64, sha256: Option<[u8; 32]>, hits: Vec<Hit>) -> ScanOutcome {
     let rule_failures = scanner.take_rule_failures().into_iter().map(RuleFailure::from).collect();
-    ScanOutcome::Scanned {
-        size,
-        sha256,
-        hits: hits.into_iter().map(Hit::from).collect(),
-        rule_failures,
-        output: Vec::new(),
-    }
+    ScanOutcome::Scanned { size, sha256, hits, rule_failures, output: Vec::new() }
 }
 
 pub(super) fn failed(error: ScanError) -> ScanOutcome {

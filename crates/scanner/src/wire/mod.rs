@@ -12,6 +12,7 @@ mod progress;
 mod socket;
 mod trace;
 
+pub use engine::{Hit, MetadataValue, PatternMatch};
 pub use progress::Progress;
 pub use socket::{BlockingConnection, Connection, Error, Received};
 pub use trace::{ModuleData, Trace};
@@ -103,7 +104,7 @@ pub struct FileToScan {
     /// UID of the owner, or `None` for a bucket object. The scanner cannot see the host's UIDs itself.
     pub owner: Option<u32>,
     /// Absolute path, `/`-separated, in any encoding.
-    #[serde(with = "as_bytes")]
+    #[serde(with = "engine::as_bytes")]
     pub path: Vec<u8>,
 }
 
@@ -207,7 +208,7 @@ pub enum ScanOutcome {
         hits: Vec<Hit>,
         rule_failures: Vec<RuleFailure>,
         /// The text of [`Settings::trace`].
-        #[serde(with = "as_bytes")]
+        #[serde(with = "engine::as_bytes")]
         output: Vec<u8>,
     },
     TimedOut,
@@ -241,54 +242,6 @@ impl From<engine::RuleFailure> for RuleFailure {
     }
 }
 
-/// Wire form of [`engine::Hit`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Hit {
-    pub part: usize,
-    pub namespace: String,
-    pub rule: String,
-    pub tags: Vec<String>,
-    pub metadata: Vec<(String, MetadataValue)>,
-    pub matches: Vec<PatternMatch>,
-    pub truncated: bool,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum MetadataValue {
-    Integer(i64),
-    Text(String),
-    Boolean(bool),
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct PatternMatch {
-    pub pattern: String,
-    pub offset: u64,
-    pub length: u64,
-    #[serde(with = "as_bytes")]
-    pub data: Vec<u8>,
-    pub xor_key: Option<u8>,
-}
-
-impl From<engine::Hit> for Hit {
-    fn from(hit: engine::Hit) -> Self {
-        let engine::Hit { part, namespace, rule, tags, metadata, matches, truncated } = hit;
-        let metadata = metadata.into_iter().map(|(name, value)| (name, value.into())).collect();
-        let matches = matches.into_iter().map(PatternMatch::from).collect();
-        Self { part, namespace, rule, tags, metadata, matches, truncated }
-    }
-}
-
-impl From<engine::MetadataValue> for MetadataValue {
-    fn from(value: engine::MetadataValue) -> Self {
-        match value {
-            engine::MetadataValue::Integer(value) => Self::Integer(value),
-            engine::MetadataValue::Text(value) => Self::Text(value),
-            engine::MetadataValue::Boolean(value) => Self::Boolean(value),
-        }
-    }
-}
-
 /// Encodes a rule's metadata as stored in findings: a JSON array of `[name, value]` pairs in source order.
 pub fn metadata_as_json(metadata: &[(String, MetadataValue)]) -> String {
     let pair = |(name, value): &(String, MetadataValue)| match value {
@@ -297,36 +250,4 @@ pub fn metadata_as_json(metadata: &[(String, MetadataValue)]) -> String {
         MetadataValue::Boolean(value) => serde_json::json!([name, value]),
     };
     serde_json::Value::Array(metadata.iter().map(pair).collect()).to_string()
-}
-
-impl From<engine::PatternMatch> for PatternMatch {
-    fn from(found: engine::PatternMatch) -> Self {
-        let engine::PatternMatch { pattern, offset, length, data, xor_key } = found;
-        Self { pattern, offset, length, data, xor_key }
-    }
-}
-
-/// Serialises bytes as a MessagePack binary, which is half the size of an integer array and needs only a copy.
-mod as_bytes {
-    use std::fmt;
-
-    use serde::{Deserializer, Serializer, de};
-
-    pub(super) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(bytes)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
-        struct Visitor;
-        impl de::Visitor<'_> for Visitor {
-            type Value = Vec<u8>;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("bytes")
-            }
-            fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<Vec<u8>, E> {
-                Ok(bytes.to_vec())
-            }
-        }
-        deserializer.deserialize_bytes(Visitor)
-    }
 }

@@ -8,6 +8,7 @@ use enrichment::Source;
 use protocol::dialer::Dialer;
 use scanner::Sandbox;
 use service::MetricsAuth;
+use types::parse;
 
 /// Run a worker that scans files with YARA rules for a Dragnet cluster
 ///
@@ -91,7 +92,7 @@ pub struct Args {
     pub accounts_of: Option<PathBuf>,
 
     #[command(flatten)]
-    pub scraping: service::MetricsAuthArgs,
+    pub metrics_auth: service::MetricsAuthArgs,
 
     #[command(flatten)]
     pub telemetry: telemetry::Args,
@@ -134,7 +135,7 @@ pub struct Config {
     pub datasets: Vec<Source>,
     pub metrics_listen: Option<SocketAddr>,
     /// Access control for the metrics endpoint.
-    pub scraping: MetricsAuth,
+    pub metrics_auth: MetricsAuth,
     pub drain: Duration,
 }
 
@@ -156,10 +157,10 @@ impl Config {
             datasets,
             metrics_listen,
             accounts_of,
-            scraping,
+            metrics_auth,
             telemetry: _,
         } = args;
-        if let Some(address) = orchestrators.iter().find(|address| !is_address(address)) {
+        if let Some(address) = orchestrators.iter().find(|address| parse::split_address(address).is_none()) {
             return Err(Error::Address { address: address.clone() });
         }
         let memory_limit_mib = memory_limit_mib.map_or(2048, NonZeroU32::get);
@@ -189,16 +190,11 @@ impl Config {
             buckets_only,
             datasets,
             metrics_listen,
-            scraping: MetricsAuth::new(&scraping)?.restricted_to(accounts_of.map(Accounts::for_dir)),
+            metrics_auth: MetricsAuth::new(&metrics_auth)?.restricted_to(accounts_of.map(Accounts::for_dir)),
             // Fits within the default termination grace period of a Kubernetes pod (30 s).
             drain: Duration::from_secs(drain_s.unwrap_or(20).into()),
         })
     }
-}
-
-fn is_address(address: &str) -> bool {
-    let port = |(host, port): (&str, &str)| !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0);
-    address.rsplit_once(':').is_some_and(port)
 }
 
 /// Returns the number of usable CPUs. The standard library accounts for both CPU affinity and cgroup quotas (v1 and
@@ -209,8 +205,7 @@ fn cpus() -> Result<u32, Error> {
 }
 
 fn host_name() -> String {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    if name.trim().is_empty() { "scan-worker".to_owned() } else { name.trim().to_owned() }
+    service::process::hostname().unwrap_or_else(|| "scan-worker".to_owned())
 }
 
 #[cfg(test)]

@@ -17,26 +17,14 @@
 //!
 //! Metrics for dataset lookups are documented in the `enrichment` crate.
 
-use std::{
-    io,
-    net::SocketAddr,
-    sync::{Arc, atomic::AtomicU64},
-    time::Duration,
-};
+use std::{io, net::SocketAddr, sync::atomic::AtomicU64, time::Duration};
 
-use axum::{
-    Router,
-    extract::State,
-    http::{HeaderMap, StatusCode, header},
-    response::{IntoResponse, Response},
-    routing::get,
-};
 use prometheus_client::{
     encoding::{EncodeLabelSet, text::encode},
     metrics::{counter::Counter, family::Family, gauge::Gauge},
     registry::{Registry, Unit},
 };
-use service::MetricsAuth;
+use service::{MetricsAuth, routes};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
@@ -247,12 +235,7 @@ impl RestartReason {
 #[derive(Debug)]
 pub struct Endpoint {
     listener: Option<TcpListener>,
-    scraping: MetricsAuth,
-    state: Arc<HttpState>,
-}
-
-#[derive(Debug)]
-struct HttpState {
+    metrics_auth: MetricsAuth,
     registry: Registry,
     metrics: Metrics,
 }
@@ -261,7 +244,7 @@ impl Endpoint {
     /// Binds the port, if an address is given. Called before any work starts.
     pub async fn bind(
         address: Option<SocketAddr>,
-        scraping: MetricsAuth,
+        metrics_auth: MetricsAuth,
         metrics: &Metrics,
         enrichment: &enrichment::Metrics,
     ) -> Result<Self, Error> {
@@ -270,41 +253,22 @@ impl Endpoint {
         enrichment.register(&mut registry);
         let listener = match address {
             Some(address) => {
-                let listener = telemetry::listen(address).and_then(TcpListener::from_std);
-                let listener = listener.map_err(|source| Error::Bind { address, source })?;
+                let listener = service::accept::bind(address).map_err(|source| Error::Bind { address, source })?;
                 info!(%address, "metrics can be asked for");
                 Some(listener)
             }
             None => None,
         };
-        Ok(Self { listener, scraping, state: Arc::new(HttpState { registry, metrics: metrics.clone() }) })
+        Ok(Self { listener, metrics_auth, registry, metrics: metrics.clone() })
     }
 
     /// Serves requests. Returns only if the server fails.
     pub async fn serve(self) -> Error {
-        let Self { listener, scraping, state } = self;
+        let Self { listener, metrics_auth, registry, metrics } = self;
         let Some(listener) = listener else { return std::future::pending().await };
-        let routes = Router::new()
-            .route("/metrics", get(metrics))
-            .route("/healthz", get(async || "ok\n"))
-            .route("/readyz", get(readyz));
-        service::http::serve(listener, routes.with_state(state), scraping, CancellationToken::new()).await;
+        let router = routes::health(move || metrics.readiness().map(|()| "ready").map_err(str::to_owned))
+            .merge(routes::metrics(move |text| encode(text, &registry)));
+        service::http::serve(listener, router, metrics_auth, CancellationToken::new()).await;
         Error::Ended
-    }
-}
-
-async fn metrics(State(state): State<Arc<HttpState>>, headers: HeaderMap) -> impl IntoResponse {
-    let mut text = String::new();
-    // Writing to a string does not fail.
-    let _ = encode(&mut text, &state.registry);
-    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
-    let (kind, text) = telemetry::exposition(accept, text);
-    ([(header::CONTENT_TYPE, kind)], text)
-}
-
-async fn readyz(State(state): State<Arc<HttpState>>) -> Response {
-    match state.metrics.readiness() {
-        Ok(()) => "ready\n".into_response(),
-        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     }
 }

@@ -65,14 +65,14 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         buckets_only,
         datasets,
         metrics_listen,
-        scraping,
+        metrics_auth,
         drain,
     } = config;
     let (probe, dataset_report) = DatasetProbe::new(datasets.clone())?;
     let datasets = Arc::new(Datasets::new(datasets, enrichment::Options::default())?);
     let metrics = Metrics::default();
     metrics.set_scanners(scanners);
-    let endpoint = Endpoint::bind(metrics_listen, scraping, &metrics, datasets.metrics()).await?;
+    let endpoint = Endpoint::bind(metrics_listen, metrics_auth, &metrics, datasets.metrics()).await?;
     let launcher = Launcher {
         executable: PathBuf::from("/proc/self/exe"),
         name: "scan-worker",

@@ -64,8 +64,8 @@ fn write(dir: &Path, file: &Path, program: &Program) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     let body = rmp_serde::to_vec(&(ANALYZER_VERSION, program)).map_err(io::Error::other)?;
     let unfinished = file.with_extension(format!("{}.unfinished", std::process::id()));
-    fs::write(&unfinished, [Digest::of(&body).as_bytes(), &body[..]].concat())?;
-    fs::rename(&unfinished, file)?;
+    let content = [Digest::of(&body).as_bytes(), &body[..]].concat();
+    service::fs::write_atomic_unsynced(&unfinished, file, &content)?;
     evict_oldest(dir)
 }
 

@@ -9,7 +9,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use protocol::{
@@ -74,8 +74,7 @@ pub enum Error {
 /// Costs one request if there has never been a false negative.
 pub async fn sync(store: &Store, leader: &LeaderClient, parts: &[(&RulesetKey, Arc<Part>)]) -> Result<(), Error> {
     let detected_locally: BTreeSet<Digest> = parts.iter().flat_map(|(_, part)| part.units.false_negatives()).collect();
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let found_at_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+    let found_at_ms = service::clock::unix_millis();
     let stored = update(store, |units| {
         for unit in &detected_locally {
             units.entry(*unit).or_insert_with(|| FalseNegative { found_at_ms, rescanned: BTreeSet::new() });

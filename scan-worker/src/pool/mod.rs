@@ -14,7 +14,6 @@
 mod costs;
 mod files;
 mod findings_budget;
-mod memory;
 mod meter;
 pub mod plan;
 mod program;

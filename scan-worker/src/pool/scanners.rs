@@ -6,10 +6,10 @@ use scanner::{
     driver::{Driver, Limits},
     wire::ProgramId,
 };
+use service::memory;
 use types::{FileOrdinal, Tenant};
 
 use super::{
-    memory,
     plan::PassTarget,
     program::{Program, ProgramKey},
     task::Task,
@@ -68,7 +68,8 @@ impl IdleScanners {
         if scanner.tenant.is_some() {
             self.0.push_back(scanner);
         }
-        while self.0.len() > MAX_IDLE || (!self.0.is_empty() && memory::available().is_some_and(|left| left < needed)) {
+        while self.0.len() > MAX_IDLE || (!self.0.is_empty() && memory::available().is_some_and(|bytes| bytes < needed))
+        {
             self.0.pop_front().into_iter().for_each(stop_idle);
         }
     }

@@ -1,9 +1,9 @@
 //! Command-line arguments, and the validated configuration built from them.
 
-use std::{net::SocketAddr, num::NonZeroU32, path::PathBuf, time::Duration};
+use std::{env, ffi::OsString, net::SocketAddr, num::NonZeroU32, path::PathBuf, time::Duration};
 
 use auth::{accounts::Accounts, credentials::Credentials};
-use clap::Parser;
+use clap::{Arg, CommandFactory as _, FromArgMatches as _, Parser};
 use enrichment::Source;
 use protocol::dialer::Dialer;
 use scanner::Sandbox;
@@ -38,9 +38,11 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_SCANNERS", value_name = "N")]
     pub scanners: Option<NonZeroU32>,
 
-    /// Timeout for scanning one file, in seconds [default: 60]
-    #[arg(long, env = "DRAGNET_FILE_TIMEOUT_S", value_name = "SECONDS")]
-    pub file_timeout_s: Option<NonZeroU32>,
+    /// Timeout for scanning one file
+    // The default is long enough for the largest file at the slowest rate measured (512 MiB at 24 MB/s is 22 s).
+    #[arg(long, alias = "file-timeout-s", env = "DRAGNET_FILE_TIMEOUT", value_name = "DURATION")]
+    #[arg(default_value = "60s", value_parser = scanner::parse_file_timeout)]
+    pub file_timeout: Duration,
 
     /// Memory limit per scanner process, in MiB. Covers rules and working memory, but not the scanned file [default:
     /// 2048]
@@ -49,29 +51,31 @@ pub struct Args {
 
     /// Disable the prefilter and run every rule on every file. Many times slower; use it if you suspect a false
     /// negative
-    #[arg(long, env = "DRAGNET_NO_SIEVE")]
-    pub no_sieve: bool,
+    #[arg(long, alias = "no-sieve", env = "DRAGNET_NO_PREFILTER")]
+    pub no_prefilter: bool,
 
     /// Disable work stealing, in which idle workers scan parts of busy workers' jobs
-    #[arg(long, env = "DRAGNET_NO_PIECES")]
-    pub no_pieces: bool,
+    #[arg(long, alias = "no-pieces", env = "DRAGNET_NO_WORK_STEALING")]
+    pub no_work_stealing: bool,
 
     /// Directory to exclude from every corpus, such as Dragnet's own state. The object storage is always excluded
-    #[arg(long, env = "DRAGNET_NEVER_LIST", value_name = "FOLDER", value_delimiter = ',')]
-    pub never_list: Vec<PathBuf>,
+    #[arg(long, alias = "never-list", env = "DRAGNET_EXCLUDE_DIR", value_name = "DIR", value_delimiter = ',')]
+    pub exclude_dir: Vec<PathBuf>,
 
     /// Cache directory for analyzed rulesets. Speeds up restarts. Never scanned
-    #[arg(long, env = "DRAGNET_KEEP", value_name = "FOLDER")]
-    pub keep: Option<PathBuf>,
+    #[arg(long, alias = "keep", env = "DRAGNET_CACHE_DIR", value_name = "DIR")]
+    pub cache_dir: Option<PathBuf>,
 
     /// Reject directory corpora and read only buckets, so that the worker's own files, such as its keys, cannot be
     /// scanned
     #[arg(long, env = "DRAGNET_BUCKETS_ONLY")]
     pub buckets_only: bool,
 
-    /// Grace period for running scans after SIGTERM, in seconds [default: 20]
-    #[arg(long, env = "DRAGNET_DRAIN_S", value_name = "SECONDS")]
-    pub drain_s: Option<u32>,
+    /// Grace period for running scans after SIGTERM
+    // The default fits within the default termination grace period of a Kubernetes pod (30 s).
+    #[arg(long, alias = "drain-s", env = "DRAGNET_DRAIN_TIMEOUT", value_name = "DURATION")]
+    #[arg(default_value = "20s", value_parser = parse_drain_timeout)]
+    pub drain_timeout: Duration,
 
     /// Dataset for lookups by SHA-256, and the address of its Redis-compatible server. Each corpus selects the datasets
     /// it uses. Repeatable; separate values with spaces in the environment variable
@@ -96,6 +100,36 @@ pub struct Args {
 
     #[command(flatten)]
     pub telemetry: telemetry::Args,
+}
+
+/// Environment variables that were renamed, as `(current, old)`. The old one applies if the current one is not set.
+const RENAMED_VARIABLES: [(&str, &str); 6] = [
+    ("DRAGNET_FILE_TIMEOUT", "DRAGNET_FILE_TIMEOUT_S"),
+    ("DRAGNET_NO_PREFILTER", "DRAGNET_NO_SIEVE"),
+    ("DRAGNET_NO_WORK_STEALING", "DRAGNET_NO_PIECES"),
+    ("DRAGNET_EXCLUDE_DIR", "DRAGNET_NEVER_LIST"),
+    ("DRAGNET_CACHE_DIR", "DRAGNET_KEEP"),
+    ("DRAGNET_DRAIN_TIMEOUT", "DRAGNET_DRAIN_S"),
+];
+
+impl Args {
+    /// Parses `args` like [`Parser::parse_from`], and also reads the old names of environment variables.
+    pub fn parse_with_old_variables(args: Vec<OsString>) -> Self {
+        let fall_back = |arg: Arg| {
+            let renamed = RENAMED_VARIABLES.iter().find(|(current, _)| arg.get_env() == Some(current.as_ref()));
+            match renamed {
+                Some((current, old)) if env::var_os(current).is_none() && env::var_os(old).is_some() => arg.env(*old),
+                Some(_) | None => arg,
+            }
+        };
+        let matches = Self::command().mut_args(fall_back).get_matches_from(args);
+        Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+    }
+}
+
+fn parse_drain_timeout(text: &str) -> Result<Duration, parse::Error> {
+    // The limit of 136 years keeps the deadline from overflowing.
+    Ok(parse::duration_or_secs(text)?.min(Duration::from_secs(u32::MAX.into())))
 }
 
 /// Lowest accepted memory limit. A scanner with less cannot hold a medium-sized ruleset.
@@ -130,13 +164,13 @@ pub struct Config {
     /// Whether work stealing is enabled.
     pub work_stealing: bool,
     pub excluded_dirs: Vec<PathBuf>,
-    pub keep: Option<PathBuf>,
+    pub cache_dir: Option<PathBuf>,
     pub buckets_only: bool,
     pub datasets: Vec<Source>,
     pub metrics_listen: Option<SocketAddr>,
     /// Access control for the metrics endpoint.
     pub metrics_auth: MetricsAuth,
-    pub drain: Duration,
+    pub drain_timeout: Duration,
 }
 
 impl Config {
@@ -146,14 +180,14 @@ impl Config {
             identity,
             name,
             scanners,
-            file_timeout_s,
+            file_timeout,
             memory_limit_mib,
-            no_sieve,
-            no_pieces,
-            never_list,
-            keep,
+            no_prefilter,
+            no_work_stealing,
+            exclude_dir,
+            cache_dir,
             buckets_only,
-            drain_s,
+            drain_timeout,
             datasets,
             metrics_listen,
             accounts_of,
@@ -180,19 +214,17 @@ impl Config {
             dialer: credentials.map_or_else(Dialer::default, Dialer::mtls),
             name,
             scanners: scanners.map_or_else(cpus, |scanners| Ok(scanners.get()))?,
-            // Long enough for the largest file at the slowest rate measured (512 MiB at 24 MB/s is 22 s).
-            file_timeout: Duration::from_secs(file_timeout_s.map_or(60, NonZeroU32::get).into()),
+            file_timeout,
             sandbox: Sandbox { memory_limit_bytes: u64::from(memory_limit_mib) << 20 },
-            prefilter: !no_sieve,
-            work_stealing: !no_pieces,
-            excluded_dirs: never_list.into_iter().chain(keep.clone()).collect(),
-            keep,
+            prefilter: !no_prefilter,
+            work_stealing: !no_work_stealing,
+            excluded_dirs: exclude_dir.into_iter().chain(cache_dir.clone()).collect(),
+            cache_dir,
             buckets_only,
             datasets,
             metrics_listen,
             metrics_auth: MetricsAuth::new(&metrics_auth)?.restricted_to(accounts_of.map(Accounts::for_dir)),
-            // Fits within the default termination grace period of a Kubernetes pod (30 s).
-            drain: Duration::from_secs(drain_s.unwrap_or(20).into()),
+            drain_timeout,
         })
     }
 }
@@ -239,7 +271,27 @@ mod tests {
     }
 
     #[test]
+    fn accepts_current_and_old_flag_names() {
+        for flags in [
+            "--file-timeout 2m --no-prefilter --no-work-stealing --exclude-dir /a --cache-dir /b --drain-timeout 0s",
+            "--file-timeout-s 120 --no-sieve --no-pieces --never-list /a --keep /b --drain-s 0",
+        ] {
+            let flags: Vec<_> = ["--orchestrators", "h:1"].into_iter().chain(flags.split(' ')).collect();
+            let config = config(&flags).unwrap();
+            assert_eq!((config.file_timeout, config.drain_timeout), (Duration::from_secs(120), Duration::ZERO));
+            assert!(!config.prefilter && !config.work_stealing);
+            assert_eq!(config.excluded_dirs, ["/a", "/b"].map(PathBuf::from));
+            assert_eq!(config.cache_dir, Some("/b".into()));
+        }
+    }
+
+    #[test]
     fn rejects_invalid_arguments() {
+        for timeout in ["0", "500ms", "4294967296"] {
+            assert!(
+                Args::try_parse_from(["scan-worker", "--orchestrators", "h:1", "--file-timeout", timeout]).is_err()
+            );
+        }
         assert!(matches!(config(&["--orchestrators", "host"]), Err(Error::Address { .. })));
         assert!(matches!(config(&["--orchestrators", "h:1", "--memory-limit-mib", "1"]), Err(Error::Memory { .. })));
         assert!(Args::try_parse_from(["scan-worker"]).is_err());

@@ -2,7 +2,6 @@
 
 use std::{ffi::OsString, process::ExitCode};
 
-use clap::Parser;
 use service::{process::raise_file_limit, signal};
 use telemetry::exit;
 
@@ -13,7 +12,7 @@ use crate::{
 
 /// Runs the worker and returns its exit code. `args` starts with the program name.
 pub fn run(args: Vec<OsString>) -> ExitCode {
-    let args = Args::parse_from(args);
+    let args = Args::parse_with_old_variables(args);
     let runtime = match runtime() {
         Ok(runtime) => runtime,
         Err(error) => return telemetry::init(&args.telemetry).fail(exit::FAILURE, &error),

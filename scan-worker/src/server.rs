@@ -61,12 +61,12 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         prefilter,
         work_stealing,
         excluded_dirs,
-        keep: cache_dir,
+        cache_dir,
         buckets_only,
         datasets,
         metrics_listen,
         metrics_auth,
-        drain,
+        drain_timeout,
     } = config;
     let (probe, dataset_report) = DatasetProbe::new(datasets.clone())?;
     let datasets = Arc::new(Datasets::new(datasets, enrichment::Options::default())?);
@@ -134,7 +134,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
     let work = async {
         let result = worker.run(shutdown).await;
         if result.is_ok() {
-            worker.drain(drain).await;
+            worker.drain(drain_timeout).await;
         }
         result
     };

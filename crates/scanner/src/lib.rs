@@ -17,5 +17,5 @@ mod sandbox;
 mod scanner;
 pub mod wire;
 
-pub use process::{Error as ProcessError, Launcher, run_if_child};
+pub use process::{Error as ProcessError, Launcher, parse_file_timeout, run_if_child};
 pub use sandbox::{Error as SandboxError, Sandbox};

@@ -49,6 +49,16 @@ pub struct Launcher {
     pub prefilter: bool,
 }
 
+/// Parses a command-line value for [`Launcher::file_timeout`]: a duration with a unit, or a number of seconds.
+pub fn parse_file_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = types::parse::duration_or_secs(text).map_err(|error| error.to_string())?;
+    // libyara counts whole seconds. The upper bound keeps deadlines from overflowing.
+    if !(1..=u64::from(u32::MAX)).contains(&timeout.as_secs()) {
+        return Err(format!("must be between 1s and {}s", u32::MAX));
+    }
+    Ok(timeout)
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("failed to make a socket pair for a scanner")]

@@ -386,7 +386,7 @@ async fn reused_finding_keeps_its_enrichment() {
 async fn slow_file_does_not_affect_enrichment_of_others() {
     let kv = Kv::start().await;
     kv.set(b"as installed", GOOD);
-    let fixture = Fixture::new(&["--kv", &kv.flag(), "--file-timeout-s", "1"]).await;
+    let fixture = Fixture::new(&["--kv", &kv.flag(), "--file-timeout", "1s"]).await;
     fixture.write("a", "as installed");
     fixture.write("slow", "x");
     let segment = fixture.segment(0).await;

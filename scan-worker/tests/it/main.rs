@@ -5,6 +5,7 @@
 mod buckets;
 mod costs;
 mod enrichment;
+mod environment;
 mod fake_leader;
 mod false_negatives;
 mod faults;

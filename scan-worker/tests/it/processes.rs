@@ -57,7 +57,7 @@ async fn file_that_kills_two_scanners_is_marked_crashed() {
 #[tokio::test]
 async fn a_scanner_that_hangs_is_replaced_and_the_file_timed_out() {
     // The timeout leaves time to stop the scanner in the middle of the file.
-    let fixture = Fixture::new(&["--file-timeout-s", "5"]).await;
+    let fixture = Fixture::new(&["--file-timeout", "5s"]).await;
     let segment = slow_segment(&fixture).await;
     let rules = fixture.rules(1, &slow_rule(FOREVER)).await;
     let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);
@@ -75,7 +75,7 @@ async fn a_scanner_that_hangs_is_replaced_and_the_file_timed_out() {
 
 #[tokio::test]
 async fn timeout_affects_only_the_slow_ruleset() {
-    let fixture = Fixture::new(&["--file-timeout-s", "1"]).await;
+    let fixture = Fixture::new(&["--file-timeout", "1s"]).await;
     let segment = slow_segment(&fixture).await;
     let slow = slow_rule(FOREVER);
     let alone = fixture.rules(1, slow.lines().next().unwrap()).await;
@@ -88,7 +88,7 @@ async fn timeout_affects_only_the_slow_ruleset() {
 
 #[tokio::test]
 async fn slow_rule_is_reported_and_other_rules_keep_their_findings() {
-    let fixture = Fixture::new(&["--file-timeout-s", "1"]).await;
+    let fixture = Fixture::new(&["--file-timeout", "1s"]).await;
     let segment = slow_segment(&fixture).await;
     let rules = fixture.rules(1, &slow_rule(FOREVER)).await;
     let (lease, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;

@@ -103,7 +103,7 @@ async fn a_worker_follows_the_hint_to_the_leader() {
 
 #[tokio::test]
 async fn sigterm_finishes_running_scans_and_ends_the_session() {
-    let mut fixture = Fixture::new(&["--drain-s", "120"]).await; // a busy machine may scan for longer than the usual 20 s
+    let mut fixture = Fixture::new(&["--drain-timeout", "120s"]).await; // a busy machine may scan for longer than the usual 20 s
     fixture.write("a", "x");
     let segment = fixture.segment(0).await;
     let rules = fixture.rules(1, SLOW).await;
@@ -119,7 +119,7 @@ async fn sigterm_finishes_running_scans_and_ends_the_session() {
 
 #[tokio::test]
 async fn sigterm_releases_jobs_after_the_grace_period() {
-    let mut fixture = Fixture::new(&["--drain-s", "0"]).await;
+    let mut fixture = Fixture::new(&["--drain-timeout", "0s"]).await;
     fixture.write("a", "x");
     let segment = fixture.segment(0).await;
     let rules = fixture.rules(1, FOREVER).await;

@@ -200,7 +200,7 @@ async fn thief_loads_only_rules_of_the_job() {
 #[tokio::test]
 async fn only_compatible_workers_share_a_format_token() {
     let mut formats = Vec::new();
-    for flags in [&[][..], &["--scanners", "1"], &["--no-sieve"], &["--no-pieces"]] {
+    for flags in [&[][..], &["--scanners", "1"], &["--no-prefilter"], &["--no-work-stealing"]] {
         let fixture = Fixture::new(flags).await;
         formats.push(fixture.leader.until("a hello", |state| Some(state.hellos.first()?.piece_format.clone())).await);
     }

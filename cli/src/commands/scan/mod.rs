@@ -6,7 +6,7 @@ mod selection;
 
 use std::{
     fs,
-    num::{NonZeroU32, NonZeroUsize},
+    num::NonZeroUsize,
     os::unix::ffi::OsStrExt as _,
     path::{Path, PathBuf},
     sync::mpsc::{Receiver, channel},
@@ -68,14 +68,14 @@ pub struct Args {
     #[command(flatten)]
     options: Options,
     /// Files and directories to scan
-    #[arg(value_name = "FILE|FOLDER", required = true)]
+    #[arg(value_name = "FILE|DIR", required = true)]
     targets: Vec<PathBuf>,
     #[command(flatten)]
     selection: Selection,
     #[command(flatten)]
     fail_on: FailOn,
     /// Scan on a cluster worker, with the cluster's active rulesets
-    #[arg(long, conflicts_with_all = ["rules", "definitions", "skip_invalid", "follow_links", "threads", "timeout_s"])]
+    #[arg(long, conflicts_with_all = ["rules", "definitions", "skip_invalid", "follow_links", "threads", "timeout"])]
     pub(crate) on_cluster: bool,
     /// Use only this ruleset of the cluster. May be repeated
     #[arg(long = "ruleset", value_name = "NAME", requires = "on_cluster")]
@@ -89,12 +89,13 @@ pub struct Args {
     /// Number of files to scan in parallel [default: one per core]
     #[arg(long, value_name = "N")]
     threads: Option<NonZeroUsize>,
-    /// Timeout per file, in seconds
-    #[arg(long, value_name = "SECONDS", default_value = "60")]
-    timeout_s: NonZeroU32,
+    /// Timeout per file
+    #[arg(long, alias = "timeout-s", value_name = "DURATION")]
+    #[arg(default_value = "60s", value_parser = scanner::parse_file_timeout)]
+    timeout: Duration,
     /// Disable the prefilter and run every rule on every file. Much slower
-    #[arg(long, conflicts_with = "on_cluster")]
-    no_sieve: bool,
+    #[arg(long, alias = "no-sieve", conflicts_with = "on_cluster")]
+    no_prefilter: bool,
 }
 
 /// The outcome counts of a scan, as `--json` prints them.
@@ -183,7 +184,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
 }
 
 fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
-    let Args { rules, options, targets, selection, threads, timeout_s, no_sieve, .. } = args;
+    let Args { rules, options, targets, selection, threads, timeout, no_prefilter, .. } = args;
     let rules = rules.as_deref();
     let mut listed = Vec::new();
     for target in targets {
@@ -206,7 +207,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let plan = ScanPlan {
         units: program.units.into(),
         scanners: threads.map_or_else(local_scan::cores, NonZeroUsize::get),
-        launcher: local_scan::launcher(Duration::from_secs(timeout_s.get().into()), Settings::default(), !no_sieve),
+        launcher: local_scan::launcher(*timeout, Settings::default(), !no_prefilter),
         hash: HashPolicy::IfMatched,
         deadline: None,
     };
@@ -487,4 +488,25 @@ fn hunt_hint(rules: Option<&Path>, options: &Options, targets: &[PathBuf], selec
         selection.to_shell_args(),
         options.to_shell_args()
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        args: Args,
+    }
+
+    #[test]
+    fn accepts_current_and_old_flag_names() {
+        for line in ["scan --timeout 2m --no-prefilter file", "scan --timeout-s 120 --no-sieve file"] {
+            let Command { args } = Command::try_parse_from(line.split(' ')).unwrap();
+            assert_eq!((args.timeout, args.no_prefilter), (Duration::from_secs(120), true), "{line}");
+        }
+    }
 }

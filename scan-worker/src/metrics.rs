@@ -1,21 +1,6 @@
 //! The worker's metrics, and the HTTP endpoint for metrics and health checks.
 //!
-//! | name (all begin with `dragnet_worker_`) | unit | labels |
-//! |---|---|---|
-//! | `files_total`: files processed, counted once per job | files | outcome: matched, clean, timed_out, crashed, too_large, unreadable, gone, abandoned |
-//! | `scanned_bytes_total`: input to the engine; a file that is scanned twice counts twice | bytes | |
-//! | `lent_files_total`: files of this worker's jobs that another worker stole and scanned; counted only here | files | |
-//! | `findings_total`: written to object storage | findings | |
-//! | `engine_seconds_total`: scan time, summed over all scanners | seconds | |
-//! | `scanner_restarts_total` | | reason: crashed, hung, failed |
-//! | `wrong_proofs_total`: prefilter false negatives found by the self-check | rules | |
-//! | `jobs_ended_total` | | kind: scan, list; result: settled, refused, dropped |
-//! | `jobs`: in progress | | |
-//! | `scanners`: processes this worker may run | | |
-//! | `connected`, `draining` | 1 or 0 | |
-//! | `build_info`: 1 | | version |
-//!
-//! Metrics for dataset lookups are documented in the `enrichment` crate.
+//! `docs/reference/metrics.md` is generated from the help texts, and also lists the metrics of the `enrichment` crate.
 
 use std::{io, net::SocketAddr, sync::atomic::AtomicU64, time::Duration};
 

@@ -13,6 +13,7 @@ use std::{
 use auth::authority::Authority;
 use findings::{Enrichment, LookupResult};
 use protocol::v1;
+use testkit::metrics::assert_documented;
 
 use crate::{
     fake_leader::until,
@@ -418,6 +419,7 @@ async fn lookups_are_counted_in_metrics() {
     ] {
         assert!(text.contains(line), "{line} is not in\n{text}");
     }
+    assert_documented("scan-worker", text.split_once("\r\n\r\n").unwrap().1);
     assert!(get(&metrics, "/healthz").ends_with("ok\n"));
 }
 

@@ -35,6 +35,7 @@ async fn files_changed_since_listing_are_gone() {
 }
 
 #[tokio::test]
+#[ignore = "needs root; run by `make e2e`"]
 async fn file_without_read_permission_is_unreadable() {
     let fixture = Fixture::with_user(&[], Some(NOBODY)).await;
     make_storage_writable(&fixture);
@@ -50,6 +51,7 @@ async fn file_without_read_permission_is_unreadable() {
 }
 
 #[tokio::test]
+#[ignore = "needs root; run by `make e2e`"]
 async fn read_only_storage_is_a_transient_failure() {
     let fixture = Fixture::with_user(&[], Some(NOBODY)).await;
     fixture.write("a", "one");
@@ -66,6 +68,7 @@ async fn read_only_storage_is_a_transient_failure() {
 }
 
 #[tokio::test]
+#[ignore = "needs root; run by `make e2e`"]
 async fn full_disk_is_a_transient_failure() {
     let dir = tempfile::tempdir().unwrap();
     let storage = dir.path().join("storage");

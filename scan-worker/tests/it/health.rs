@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::TcpListener as Std};
 
+use testkit::metrics::assert_documented;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -47,14 +48,6 @@ fn samples(text: &str) -> BTreeMap<String, f64> {
         .collect()
 }
 
-/// Names in the table of `metrics.rs`.
-fn documented() -> Vec<String> {
-    let rows = include_str!("../../src/metrics.rs").lines().filter_map(|line| line.strip_prefix("//! | `"));
-    let names =
-        rows.flat_map(|row| row.split(" | ").next().unwrap_or_default().split('`').step_by(2).collect::<Vec<_>>());
-    names.map(str::trim).filter(|name| !name.is_empty()).map(|name| format!("dragnet_worker_{name}")).collect()
-}
-
 #[tokio::test]
 async fn worker_exports_documented_metrics() {
     let address = free_address();
@@ -97,16 +90,7 @@ async fn worker_exports_documented_metrics() {
         (value("jobs"), value("scanners"), value("connected"), value("draining")),
         (Some(0.0), Some(2.0), Some(1.0), Some(0.0))
     );
-    for name in documented() {
-        assert!(
-            samples.keys().any(|sample| sample.split('{').next() == Some(&name)),
-            "{name} is documented and not told"
-        );
-    }
-    let exported = samples.keys().filter(|name| name.starts_with("dragnet_worker_"));
-    for name in exported.map(|name| name.split('{').next().unwrap().to_owned()) {
-        assert!(documented().contains(&name), "{name} is told and not documented");
-    }
+    assert_documented("scan-worker", &get(&address, "/metrics").await.unwrap().1);
 }
 
 #[tokio::test]

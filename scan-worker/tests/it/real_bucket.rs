@@ -42,6 +42,7 @@ async fn fixture(test: &str) -> Option<(Fixture, Bucket)> {
 }
 
 #[tokio::test]
+#[ignore = "needs an S3 server; run by `make e2e`"]
 async fn a_bucket_is_scanned_and_rules_see_the_url_of_an_object() {
     let Some((fixture, _bucket)) = fixture("a_bucket_is_scanned_and_rules_see_the_url_of_an_object").await else {
         return;
@@ -60,8 +61,9 @@ async fn a_bucket_is_scanned_and_rules_see_the_url_of_an_object() {
 }
 
 #[tokio::test]
-async fn changed_and_vanished_objects_are_gone_and_listed_anew() {
-    let Some((fixture, bucket)) = fixture("changed_and_vanished_objects_are_gone_and_listed_anew").await else {
+#[ignore = "needs an S3 server; run by `make e2e`"]
+async fn changed_and_vanished_objects_are_gone_and_relisted() {
+    let Some((fixture, bucket)) = fixture("changed_and_vanished_objects_are_gone_and_relisted").await else {
         return;
     };
     fixture.list().await;
@@ -81,6 +83,7 @@ async fn changed_and_vanished_objects_are_gone_and_listed_anew() {
 }
 
 #[tokio::test]
+#[ignore = "needs an S3 server; run by `make e2e`"]
 async fn large_objects_are_scanned_like_small_ones() {
     let Some((fixture, bucket)) = fixture("large_objects_are_scanned_like_small_ones").await else { return };
     let mut large = vec![b'x'; 40 << 20];

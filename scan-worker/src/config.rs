@@ -137,17 +137,17 @@ const MIN_MEMORY_LIMIT_MIB: u32 = 64;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("--orchestrators: {address:?} is no address of the form HOST:PORT")]
+    #[error("--orchestrators: expected HOST:PORT, got {address:?}")]
     Address { address: String },
-    #[error("--memory-limit-mib: {mib} MiB are too little for a scanner, it needs at least {MIN_MEMORY_LIMIT_MIB}")]
+    #[error("--memory-limit-mib: a scanner needs at least {MIN_MEMORY_LIMIT_MIB} MiB, got {mib}")]
     Memory { mib: u32 },
-    #[error("--identity: no certificate to show")]
+    #[error("--identity: failed to load the client certificate")]
     Identity(#[from] auth::credentials::Error),
     #[error(transparent)]
     MetricsAuth(#[from] service::MetricsAuthError),
-    #[error("--name: a name has 1 to 253 bytes")]
+    #[error("--name: must be 1 to 253 bytes long")]
     Name,
-    #[error("failed to find out how many CPUs there are; give --scanners")]
+    #[error("failed to determine the number of CPUs; set --scanners")]
     Cpus(#[source] std::io::Error),
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct DatasetProbe {
 }
 
 impl DatasetProbe {
-    /// Creates the surveyor and the receiver for its reports.
+    /// Creates the probe and the receiver for its reports.
     pub(crate) fn new(
         sources: Vec<Source>,
     ) -> Result<(Self, watch::Receiver<Option<v1::SurveyedDatasets>>), enrichment::Error> {
@@ -40,7 +40,7 @@ impl DatasetProbe {
             let all_reachable = samples.iter().all(Result::is_ok);
             let notes = names.iter().zip(samples).flat_map(|(name, notes)| {
                 let is_transient = notes.is_err();
-                let notes = notes.unwrap_or_else(|reason| vec![format!("it cannot be asked now: {reason}")]);
+                let notes = notes.unwrap_or_else(|reason| vec![format!("currently unavailable: {reason}")]);
                 notes.into_iter().map(move |note| v1::DatasetNote {
                     dataset: name.to_string(),
                     note,

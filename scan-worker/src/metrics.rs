@@ -19,7 +19,7 @@ use types::Exception;
 pub enum Error {
     #[error("failed to listen on {address} for metrics")]
     Bind { address: SocketAddr, source: io::Error },
-    #[error("the metrics' endpoint ended")]
+    #[error("the metrics server stopped unexpectedly")]
     Ended,
 }
 
@@ -98,27 +98,40 @@ impl Metrics {
             draining,
         } = self;
         let registry = registry.sub_registry_with_prefix("worker");
-        registry.register("files", "Files whose scan ended, by outcome", files.clone());
-        registry.register_with_unit("scanned", "Bytes given to the engine", Unit::Bytes, scanned_bytes.clone());
+        registry.register("files", "Files processed, counted once per job, by outcome", files.clone());
+        registry.register_with_unit(
+            "scanned",
+            "Bytes scanned, counting a file again each time it is scanned",
+            Unit::Bytes,
+            scanned_bytes.clone(),
+        );
         registry.register(
             "lent_files",
-            "Files of this worker's jobs that another worker answered",
+            "Files of this worker's jobs that another worker stole and scanned",
             stolen_files.clone(),
         );
         registry.register("findings", "Findings written to object storage", findings.clone());
-        let help = "Time that scanners spent on files, over all of them";
+        let help = "Time spent scanning files, summed over all scanners";
         registry.register_with_unit("engine", help, Unit::Seconds, engine_seconds.clone());
-        registry.register("scanner_restarts", "Scanners started anew, by reason", scanner_restarts.clone());
-        let help = "Rules that a check found to be left out of a file that they match";
+        registry.register(
+            "scanner_restarts",
+            "Scanner restarts, by reason: crashed, hung, or failed to start",
+            scanner_restarts.clone(),
+        );
+        let help = "Prefilter false negatives detected by the self-check";
         registry.register("wrong_proofs", help, false_negatives.clone());
-        registry.register("jobs", "Jobs under way", jobs.clone());
-        registry.register("jobs_ended", "Jobs that ended, by kind and result", jobs_ended.clone());
-        registry.register("scanners", "Scanner processes this worker may run", scanners.clone());
-        registry.register("connected", "1 while there is a stream to the leader", connected.clone());
-        registry.register("draining", "1 since the worker was told to stop", draining.clone());
+        registry.register("jobs", "Jobs in progress", jobs.clone());
+        registry.register(
+            "jobs_ended",
+            "Jobs that ended, by kind (scan or list) and result (settled, refused or dropped)",
+            jobs_ended.clone(),
+        );
+        registry.register("scanners", "Number of scanners that this worker runs in parallel", scanners.clone());
+        registry.register("connected", "1 while the worker is connected to the leader", connected.clone());
+        registry.register("draining", "1 while the worker is shutting down", draining.clone());
         let build = Family::<VersionLabels, Gauge>::default();
         build.get_or_create(&VersionLabels { version: telemetry::build_info() }).set(1);
-        registry.register("build_info", "The program's version; always 1", build);
+        registry.register("build_info", "Always 1, with the program's version as a label", build);
         for outcome in ["matched", "clean"].into_iter().chain(Exception::ALL.map(Exception::as_str)) {
             // export an initial 0, so that rates include the first increment
             drop(files.get_or_create(&OutcomeLabels { outcome }));
@@ -239,7 +252,7 @@ impl Endpoint {
         let listener = match address {
             Some(address) => {
                 let listener = service::accept::bind(address).map_err(|source| Error::Bind { address, source })?;
-                info!(%address, "metrics can be asked for");
+                info!(%address, "serving metrics");
                 Some(listener)
             }
             None => None,

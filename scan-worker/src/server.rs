@@ -41,9 +41,9 @@ pub enum Error {
     Datasets(#[from] enrichment::Error),
     #[error(transparent)]
     Metrics(#[from] metrics::Error),
-    #[error("a scanner's thread ended by itself")]
+    #[error("a scanner's thread exited unexpectedly")]
     SlotEnded,
-    #[error("the session's task ended by itself")]
+    #[error("the session task exited unexpectedly")]
     SessionEnded,
     #[error("a job's task panicked")]
     JobPanicked(#[source] tokio::task::JoinError),
@@ -172,7 +172,7 @@ struct Worker {
     /// Cancels scan jobs when the session ends.
     scans: CancellationToken,
     listings: CancellationToken,
-    /// Cancels the piece that is being scanned for another worker.
+    /// Cancels the scan of files stolen from another worker.
     stolen: CancellationToken,
 }
 
@@ -266,11 +266,11 @@ impl Worker {
                     with_job_metrics("list", metrics, list(runners, session, lease, job, cancel)).instrument(span),
                 );
             }
-            None => warn!(%lease, "a grant without a job that this version knows"),
+            None => warn!(%lease, "ignoring grant with an unknown job type"),
         }
     }
 
-    /// Returns the session's tools, opening the storage on first use. A failure is retried with the next job.
+    /// Returns the session's runners, opening the storage on first use. A failure is retried with the next job.
     fn runners(&mut self) -> Result<JobRunners, String> {
         if let Some(runners) = &self.runners {
             return Ok(runners.clone());
@@ -340,7 +340,7 @@ impl Worker {
             }
         };
         if timeout_at(deadline, finished).await.is_err() {
-            warn!(jobs = self.jobs.len(), "out of time; the rest is given back");
+            warn!(jobs = self.jobs.len(), "drain timed out; releasing the remaining jobs");
         }
         self.jobs.abort_all();
         self.events.close(); // events are no longer read, and the session must not block on them
@@ -351,7 +351,7 @@ impl Worker {
         let goodbye = self.session.goodbye();
         // Without `Goodbye`, the session still expires, only later.
         if timeout_at(deadline.max(Instant::now() + Duration::from_secs(3)), goodbye).await.is_err() {
-            warn!("no leader to say goodbye to");
+            warn!("timed out ending the session");
         }
     }
 
@@ -410,17 +410,17 @@ async fn scan(
     match session.settle(lease, results, meter.cost(started.elapsed())).await {
         RequestOutcome::Accepted => JobEnd::Settled,
         RequestOutcome::Rejected(rejection) => {
-            info!(rejection, "the settlement was refused; applied before, or the lease is lost");
+            info!(reason = rejection, "result rejected; it was already applied or the lease is lost");
             JobEnd::Refused
         }
         RequestOutcome::SessionEnded => {
-            debug!("the session ended before the settlement");
+            debug!("the session ended before the result was committed");
             JobEnd::Dropped
         }
     }
 }
 
-/// Scans a piece of another worker's job.
+/// Scans files stolen from another worker's job.
 async fn scan_stolen(
     runners: Result<JobRunners, String>,
     session: leader::Handle,
@@ -438,7 +438,7 @@ async fn scan_stolen(
         _ if cancel.is_cancelled() => return,
         Ok(results) => results.encode(),
         Err(reason) => {
-            info!(%lease, reason, "a piece of another worker's job cannot be scanned here");
+            info!(%lease, reason, "failed to scan stolen files");
             Vec::new()
         }
     };
@@ -472,7 +472,7 @@ async fn list(
     job: v1::ListJob,
     cancel: CancellationToken,
 ) -> JobEnd {
-    let corpus = job.corpus.ok_or_else(|| "the job names no corpus".to_owned());
+    let corpus = job.corpus.ok_or_else(|| "the job has no corpus".to_owned());
     let corpus = corpus.and_then(|corpus| Corpus::from_wire(corpus).map_err(|error| chain(&error)));
     match corpus.and_then(|corpus| Ok((corpus, runners?))) {
         Ok((corpus, runners)) => runners.lister.run(lease, &corpus, job.confirm_only, &session, &cancel).await,

@@ -1,11 +1,13 @@
-//! Work stealing: the messages that a job's owner and a borrower exchange through the leader, and the owner's side of
+//! Work stealing: the messages that a job's owner and a thief exchange through the leader, and the owner's side of
 //! the exchange.
 //!
 //! ```text
-//!  owner: pool lends files ── Piece ──► borrower: job::Runner::run_piece ── Answers ──► owner: pool merges the results
+//!  owner: pool offers files ── StolenWork ──► thief: job::Runner::run_stolen ── StealResults ──► owner: pool
 //! ```
 //!
-//! The borrower returns only complete results. It omits files that it cannot read or on which a rule hits a limit, and
+//! The gRPC protocol calls the stolen work a piece, and the thief a borrower.
+//!
+//! The thief returns only complete results. It omits files that it cannot read or on which a rule hits a limit, and
 //! the owner scans those itself.
 
 use std::time::Duration;
@@ -26,7 +28,7 @@ const FORMAT: u32 = 1;
 /// Upper bound on the encoded size of [`StealResults`] without its files.
 const RESULTS_HEADER_BYTES: usize = 128;
 
-/// Returns a compatibility token. Workers with equal tokens can decode each other's pieces and produce the same
+/// Returns a compatibility token. Workers with equal tokens can decode each other's messages and produce the same
 /// results.
 pub(crate) fn format_token(prefilter: bool) -> String {
     let (program, engine, analyzer) = (telemetry::build_info(), engine::engine_version(), rules::ANALYZER_VERSION);
@@ -36,7 +38,7 @@ pub(crate) fn format_token(prefilter: bool) -> String {
 /// Some files of a segment, and the rules to scan them with.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct StolenWork {
-    /// The owner's ID for this piece.
+    /// The owner's ID for this steal.
     #[serde(rename = "loan")]
     pub(crate) steal_id: u64,
     /// The `(from, to)` ruleset versions to run. Hits refer to a part by its index here.
@@ -51,7 +53,7 @@ pub(crate) struct StolenWork {
 pub(crate) struct StealResults {
     #[serde(rename = "loan")]
     pub(crate) steal_id: u64,
-    /// The time that the borrower spent on the piece.
+    /// The time that the thief spent on the files.
     pub(crate) cost: Duration,
     pub(crate) files: Vec<StolenFileResult>,
 }
@@ -69,13 +71,13 @@ impl StealResults {
     }
 }
 
-/// Builds the owner's response to an idle worker's request for a piece.
+/// Builds the owner's response to an idle worker's request for work.
 pub(crate) fn offer(pool: &pool::Handle, request: v1::AskForPiece) -> v1::PieceOffer {
     let v1::AskForPiece { borrower, leases } = request;
     let leases: Vec<_> = leases.into_iter().map(LeaseId::from).collect();
     let offer = pool.offer_steal(&leases).and_then(|StealOffer { task, steal_id, program, files }| {
         let lease = task.owner.lease?;
-        debug!(%lease, steal_id, files = files.len(), "piece lent");
+        debug!(%lease, steal_id, files = files.len(), "files offered for stealing");
         let piece = StolenWork {
             steal_id,
             parts: program.parts.iter().map(|part| (part.from, part.to)).collect(),
@@ -91,16 +93,16 @@ pub(crate) fn offer(pool: &pool::Handle, request: v1::AskForPiece) -> v1::PieceO
     offer.unwrap_or(v1::PieceOffer { borrower, lease: None, piece: Vec::new() })
 }
 
-/// Merges a borrower's results into the owner's task.
+/// Merges a thief's results into the owner's task.
 pub(crate) fn accept_results(pool: &pool::Handle, metrics: &Metrics, done: &v1::PieceDone) {
     let Some(lease) = done.lease.map(LeaseId::from) else { return };
     match rmp_serde::from_slice(&done.answers) {
         Ok(StealResults { steal_id, cost, files }) => {
             let files = pool.complete_steal(lease, steal_id, files, cost);
-            debug!(%lease, steal_id, files, "piece answered");
+            debug!(%lease, steal_id, files, "results of stolen files received");
             metrics.record_stolen_files(files as u64);
         }
-        Err(error) => warn!(%lease, %error, "another worker's answers cannot be read; its files are scanned here"),
+        Err(error) => warn!(%lease, %error, "failed to decode the results of stolen files; scanning them locally"),
     }
 }
 

@@ -10,7 +10,7 @@ use super::{
     as_limit,
     input::Rules,
 };
-use crate::{render::eprint_bytes as tell, report::AlreadyReported};
+use crate::{render::eprint_bytes, report::AlreadyReported};
 
 /// One message, as `yara` prints it on standard error.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ fn compiler_input(args: &Args, rules: &Rules) -> compiler::Input {
 pub(super) fn print_diagnostics(args: &Args, lines: &[Line]) -> Result<()> {
     let mut failed = false;
     for line in lines.iter().filter(|line| line.is_error || !args.no_warnings) {
-        tell(line.text.as_bytes());
+        eprint_bytes(line.text.as_bytes());
         failed |= line.is_error || args.fail_on_warnings;
     }
     if failed { Err(AlreadyReported.into()) } else { Ok(()) }

@@ -26,7 +26,7 @@ use super::{
     check::{check, print_diagnostics},
     print_error,
 };
-use crate::render::eprint_bytes as tell;
+use crate::render::eprint_bytes;
 
 /// Rules that are read but not yet checked.
 pub(super) struct Rules {
@@ -89,7 +89,7 @@ fn variables(defines: &[Vec<u8>]) -> Result<Variables> {
     let (variables, error) = Variables::read(defines);
     match error {
         None => {}
-        Some(DefineError::NoValue) => tell(b"error: wrong syntax for `-d` option."),
+        Some(DefineError::NoValue) => eprint_bytes(b"error: wrong syntax for `-d` option."),
         Some(DefineError::Repeated) => return Err(print_error(b"error: a variable is defined twice")),
     }
     Ok(variables)

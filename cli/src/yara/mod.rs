@@ -34,7 +34,7 @@ use scanner::wire::{HashPolicy, ModuleData, RuleFailure, Settings};
 use tokio::time::Instant;
 
 use crate::{
-    render::{eprint_bytes as tell, print_bytes as say, stdout_is_terminal},
+    render::{eprint_bytes, print_bytes, stdout_is_terminal},
     report::AlreadyReported,
 };
 
@@ -71,13 +71,13 @@ pub fn run(invocation: &Invocation) -> Result<()> {
     let mut args = args::parse(tool, &invocation.args).map_err(|line| print_error(&line))?;
     args.negate &= !args.count; // with both flags, yara counts the matching rules
     if args.version {
-        return say(format!("{}\n", engine::engine_version()).as_bytes());
+        return print_bytes(format!("{}\n", engine::engine_version()).as_bytes());
     }
     if args.help {
-        return say(help(tool).as_bytes());
+        return print_bytes(help(tool).as_bytes());
     }
     if args.module_names {
-        return say((engine::module_names().join("\n") + "\n").as_bytes());
+        return print_bytes((engine::module_names().join("\n") + "\n").as_bytes());
     }
     let files = std::mem::take(&mut args.files);
     let Some((last, rule_files)) = files.split_last().filter(|(_, rule_files)| !rule_files.is_empty()) else {
@@ -106,7 +106,7 @@ fn help(tool: Tool) -> String {
         Tool::Yarac => "checks rules and writes them into one file for `dragnet yara -C`",
     };
     let (name, version) = (tool.name(), engine::engine_version());
-    format!("{name} of Dragnet, with libyara {version}: {purpose}.\n{}\n\n{}", usage(tool), args::options_help(tool))
+    format!("Dragnet's {name}, with libyara {version}: {purpose}.\n{}\n\n{}", usage(tool), args::options_help(tool))
 }
 
 /// Checks the rules while the scan starts. No result is printed before the check has passed.
@@ -120,7 +120,7 @@ fn check_and_scan(args: &Args, rules: &Rules, module_data: Vec<ModuleData>, targ
         let mut wait_for_check = || {
             let Some(checking) = checking.take() else { return Ok(()) };
             print_diagnostics(args, &checking.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)?;
-            if args.statistics { say(check::statistics(args, rules)?.as_bytes()) } else { Ok(()) }
+            if args.statistics { print_bytes(check::statistics(args, rules)?.as_bytes()) } else { Ok(()) }
         };
         let result = scan_target(args, rules, module_data, target, &mut wait_for_check);
         wait_for_check()?;
@@ -202,7 +202,7 @@ fn scan_target(
             let Some(report) = report else { return out.flush() };
             wait_for_check()?;
             // Printed with `-w` too: the output may be incomplete.
-            report.prefilter_warnings().for_each(|warning| tell(format!("warning: {warning}").as_bytes()));
+            report.prefilter_warnings().for_each(|warning| eprint_bytes(format!("warning: {warning}").as_bytes()));
             let FileReport { path, outcome, .. } = report;
             let path = if is_single_file { target } else { &path };
             if as_one_unit && matches!(&outcome, Outcome::Scanned { rule_failures, .. } if !rule_failures.is_empty()) {
@@ -214,7 +214,7 @@ fn scan_target(
                     out.buffer.extend(output);
                     for RuleFailure { rule, reason, .. } in rule_failures {
                         failed = true;
-                        tell(
+                        eprint_bytes(
                             &[
                                 b"error scanning ",
                                 &escaped_path(path)[..],
@@ -236,7 +236,7 @@ fn scan_target(
             if let Some(failure) = failure {
                 failed = true;
                 out.flush()?;
-                tell(
+                eprint_bytes(
                     &[b"error scanning ", &escaped_path(path)[..], b": ", failure_message(&failure, path).as_bytes()]
                         .concat(),
                 );
@@ -265,7 +265,7 @@ fn queue_dir(args: &Args, walk: Walk, dir: &Path, put: &mut dyn FnMut(ListedFile
         let limit = u64::try_from(args.skip_larger).unwrap_or(0);
         if limit > 0 && file.size >= limit {
             let reason = format!(" ({} bytes) because it's larger than {limit} bytes.", file.size);
-            tell(&[b"skipping ", &escaped_path(&file.path)[..], reason.as_bytes()].concat());
+            eprint_bytes(&[b"skipping ", &escaped_path(&file.path)[..], reason.as_bytes()].concat());
             return true;
         }
         put(file)
@@ -273,7 +273,7 @@ fn queue_dir(args: &Args, walk: Walk, dir: &Path, put: &mut dyn FnMut(ListedFile
     // yara silently skips unreadable directories.
     walk.visit(dir, &mut each, &mut |path, reason| {
         if matches!(reason, SkipReason::PseudoFs) {
-            tell(&[b"skipping ", &escaped_path(path)[..], b" because it is a pseudo file system."].concat());
+            eprint_bytes(&[b"skipping ", &escaped_path(path)[..], b" because it is a pseudo file system."].concat());
         }
     })
 }
@@ -302,14 +302,14 @@ fn failure_message(failure: &ScanFailure, path: &Path) -> String {
     let is_process_id = path.as_os_str().as_bytes().iter().all(u8::is_ascii_digit);
     match failure {
         ScanFailure::NotOpened(_) if is_process_id && !path.as_os_str().is_empty() => {
-            "could not open file (the memory of processes is not scanned; use yara for that)".to_owned()
+            "could not open file (process memory is not scanned; use yara for that)".to_owned()
         }
         // `yara` treats a pipe or a device as an empty file, so it has no message for these.
         ScanFailure::NotOpened(error) if error.kind() == ErrorKind::Other => format!("could not open file ({error})"),
         ScanFailure::NotOpened(_) => "could not open file".to_owned(),
         ScanFailure::TimedOut => "scanning timed out".to_owned(),
         ScanFailure::Unreadable => "could not map file".to_owned(),
-        ScanFailure::Crashed(exit) => format!("the scanner died at it ({exit})"),
+        ScanFailure::Crashed(exit) => format!("the scanner crashed ({exit})"),
         ScanFailure::Engine(message) => message.clone(),
     }
 }
@@ -332,7 +332,7 @@ impl Output {
     }
 
     fn flush(&mut self) -> Result<()> {
-        let written = if self.buffer.is_empty() { Ok(()) } else { say(&self.buffer) };
+        let written = if self.buffer.is_empty() { Ok(()) } else { print_bytes(&self.buffer) };
         self.buffer.clear();
         written
     }
@@ -340,6 +340,6 @@ impl Output {
 
 /// Prints an error line, and returns an error that prints nothing more.
 fn print_error(line: &[u8]) -> anyhow::Error {
-    tell(line);
+    eprint_bytes(line);
     AlreadyReported.into()
 }

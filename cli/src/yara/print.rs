@@ -143,7 +143,7 @@ fn text(data: &[u8], xor_key: u8, out: &mut Vec<u8>) {
 }
 
 fn write(out: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
-    out.write_fmt(text).expect("a vector takes everything");
+    out.write_fmt(text).expect("writing to a Vec cannot fail");
 }
 
 fn hex(data: &[u8], out: &mut Vec<u8>) {

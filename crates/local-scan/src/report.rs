@@ -24,7 +24,7 @@ impl FileReport {
             let path = corpus::display_key(self.path.as_os_str().as_bytes());
             format!(
                 "prefilter false negative: rule {rule} matches {path} but was skipped, so it may have missed other \
-                 files; scan again with `dragnet scan --no-sieve`, and please report this bug"
+                 files; scan again with `dragnet scan --no-prefilter`, and please report this bug"
             )
         })
     }

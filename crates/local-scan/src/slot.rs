@@ -168,7 +168,7 @@ impl<'a> Slot<'a> {
         }
         self.load_crashes += u32::from(was_loading);
         if self.load_crashes >= MAX_LOAD_CRASHES {
-            return Err(self.fail(Error::Compile(format!("the scanner died compiling the rules: {status}"))));
+            return Err(self.fail(Error::Compile(format!("the scanner crashed while compiling the rules: {status}"))));
         }
         if self.driver.is_crash_looping() && !was_scanning {
             return Err(self.fail(Error::CrashLoop { status }));

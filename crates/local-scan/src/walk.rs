@@ -43,8 +43,8 @@ pub struct Walk {
 }
 
 impl Walk {
-    /// Passes the regular files of a folder to `each`, and reports other entries to `skip`. Returns `false` if `each`
-    /// ended the walk.
+    /// Passes the regular files of a directory to `each`, and reports other entries to `skip`. Returns `false` if
+    /// `each` ended the walk.
     ///
     /// Pseudo file systems are entered only if `dir` is on one.
     pub fn visit(

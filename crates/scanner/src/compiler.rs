@@ -37,17 +37,17 @@ const MAX_RESPONSE_BYTES: u64 = 512 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("failed to start the rules' compiler")]
+    #[error("failed to start the rule compiler")]
     Start(#[source] std::io::Error),
-    #[error("failed to talk to the rules' compiler")]
+    #[error("failed to communicate with the rule compiler")]
     Io(#[source] std::io::Error),
-    #[error("the rules cannot be told to their compiler")]
+    #[error("failed to encode the request to the rule compiler")]
     Encode(#[from] rmp_serde::encode::Error),
-    #[error("the answer of the rules' compiler makes no sense")]
+    #[error("failed to decode the response of the rule compiler")]
     Decode(#[from] rmp_serde::decode::Error),
-    #[error("the rules are not compiled: {reason}")]
+    #[error("failed to compile the rules: {reason}")]
     Refused { reason: String },
-    #[error("the rules' compiler died of them: {status}")]
+    #[error("the rule compiler crashed: {status}")]
     Crashed { status: String },
 }
 
@@ -80,7 +80,7 @@ fn call_per_source<A: DeserializeOwned>(
     }
     match (call(operation, &(sources, definitions)), sources) {
         (Err(Error::Crashed { status }), [source]) => {
-            let message = format!("libyara does not survive this file ({status})");
+            let message = format!("this file crashes libyara's compiler ({status})");
             Ok(vec![fatal(source, Problem::at(source, Severity::Error, message, 0..0))])
         }
         (Err(Error::Crashed { .. }), _) => {
@@ -182,7 +182,7 @@ fn call<Q: Serialize, A: DeserializeOwned>(operation: &str, request: &Q) -> Resu
         .spawn()
         .map_err(Error::Start)?;
     let mut response = Vec::new();
-    let read = child.stdout.take().expect("it was piped").take(MAX_RESPONSE_BYTES).read_to_end(&mut response);
+    let read = child.stdout.take().expect("stdout is piped").take(MAX_RESPONSE_BYTES).read_to_end(&mut response);
     let status = child.wait().map_err(Error::Io)?;
     read.map_err(Error::Io)?;
     match status.code() {

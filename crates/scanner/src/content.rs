@@ -27,7 +27,8 @@ pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::R
         let read = read_at(file, &mut buffer[filled..capacity], filled as u64)?;
         filled += read;
         if filled > MAX_UNSIZED_BYTES {
-            let message = format!("it has more than {} MiB of content and a wrong size", MAX_UNSIZED_BYTES >> 20);
+            let message =
+                format!("the file reports a wrong size and has more than {} MiB of content", MAX_UNSIZED_BYTES >> 20);
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
         }
         // A short read that stops at the reported size confirms it, unless the file is served in whole pages.

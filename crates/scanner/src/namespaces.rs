@@ -28,7 +28,7 @@ use crate::sandbox;
 /// Fails if namespaces are unavailable. The caller then scans in the current process.
 pub(crate) fn run(arguments: [&str; 2]) -> io::Result<ExitCode> {
     let flags = UnshareFlags::NEWUSER | UnshareFlags::NEWPID | UnshareFlags::NEWNET | UnshareFlags::NEWIPC;
-    #[expect(deprecated, reason = "it is unsafe with shared descriptors only, which is not asked for")]
+    #[expect(deprecated, reason = "unsafe only with CLONE_FILES, which is not used here")]
     rustix::thread::unshare(flags)?;
     sandbox::die_with_parent().map_err(io::Error::other)?;
     let name = env::args_os().next().unwrap_or_default();

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-pub(crate) const NO_NAMESPACES: &str = "this machine gives scanners no network and process numbers of their own (unprivileged user namespaces are off); the list of \
-     system calls alone keeps them from both";
+pub(crate) const NO_NAMESPACES: &str = "unprivileged user namespaces are disabled, so only the seccomp filter isolates \
+     scanners from the network and other processes";
 pub(crate) const NO_LANDLOCK: &str =
-    "this kernel has no Landlock; the list of system calls alone keeps scanners from files and ports";
+    "this kernel has no Landlock, so only the seccomp filter isolates scanners from files and ports";
 
 static LOGGED: [(&str, AtomicBool); 2] =
     [(NO_NAMESPACES, AtomicBool::new(false)), (NO_LANDLOCK, AtomicBool::new(false))];

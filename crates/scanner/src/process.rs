@@ -1,6 +1,6 @@
 //! Starts, polls and stops scanner processes.
 
-#![expect(clippy::disallowed_types, reason = "a process dies in real time")]
+#![expect(clippy::disallowed_types, reason = "waits for a real process, so paused time must not apply")]
 
 use std::{
     io,
@@ -61,13 +61,13 @@ pub fn parse_file_timeout(text: &str) -> Result<Duration, String> {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("failed to make a socket pair for a scanner")]
+    #[error("failed to create a socket pair for a scanner")]
     Socket(#[source] Errno),
-    #[error("failed to make a progress file for a scanner")]
+    #[error("failed to create a progress counter for a scanner")]
     Progress(#[source] Errno),
     #[error("failed to start {executable:?}")]
     Spawn { executable: PathBuf, source: io::Error },
-    #[error("failed to greet a scanner")]
+    #[error("failed to send the first request to a scanner")]
     Hello(#[from] wire::Error),
 }
 
@@ -204,7 +204,7 @@ impl Process {
         {
             self.lines_left -= 1;
             self.last_line = line.chars().take(MAX_LINE_CHARS).flat_map(char::escape_debug).collect();
-            warn!(scanner = self.child.id(), "scanner says: {}", self.last_line);
+            warn!(scanner = self.child.id(), "scanner stderr: {}", self.last_line);
         }
         self.stderr_buffer.clear();
     }

@@ -21,11 +21,11 @@ pub enum Error {
     #[error("failed to set up Landlock")]
     Landlock(#[from] landlock::RulesetError),
     #[error(
-        "nothing here keeps a process to a list of system calls, and rules and files of strangers are not opened without it: it takes a \
+        "failed to apply the seccomp filter that is required to open untrusted rules and files; use a \
          kernel with seccomp (CONFIG_SECCOMP_FILTER), and a container runtime that allows prctl(PR_SET_SECCOMP)"
     )]
     Seccomp(#[from] seccompiler::Error),
-    #[error("failed to build the list of system calls")]
+    #[error("failed to build the seccomp filter")]
     SeccompFilter(#[from] seccompiler::BackendError),
 }
 
@@ -80,7 +80,7 @@ impl Sandbox {
 
 /// Makes the kernel kill this process when the thread that spawned it exits.
 pub(crate) fn die_with_parent() -> Result<(), Error> {
-    let failed = |source| Error::Limit { what: "the death signal", source };
+    let failed = |source| Error::Limit { what: "the parent-death signal", source };
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL)).map_err(failed)
 }
 
@@ -135,7 +135,7 @@ fn syscall_filter(mode: Mode) -> Result<BpfProgram, seccompiler::BackendError> {
     rules.insert(numbers::FCNTL, vec![masked_eq(1, u64::MAX, F_GETFD)?, masked_eq(1, u64::MAX, F_GETFL)?]);
     if mode == Mode::Compile {
         rules.extend(numbers::THREADS.iter().map(|number| (*number, Vec::new())));
-        rules.insert(numbers::CLONE3, Vec::new()); // see `old_way_to_threads`
+        rules.insert(numbers::CLONE3, Vec::new()); // see `deny_clone3_filter`
         rules.insert(numbers::CLONE, vec![masked_eq(0, CLONE_THREAD, CLONE_THREAD)?]);
     }
     // `abort` needs `tgkill`. Allow only this PID, because the worker and other scanners run as the same user.
@@ -210,7 +210,7 @@ mod tests {
                 0x05 => pc += operand as usize,
                 0x15 => pc += usize::from(jump[usize::from(value == operand)]),
                 0x06 => return operand == 0x7fff_0000,
-                other => panic!("{other:#x} is not among them"),
+                other => panic!("{other:#x} is an unsupported instruction"),
             }
         }
     }

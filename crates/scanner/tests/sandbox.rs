@@ -4,7 +4,7 @@
 //! The test creates everything that the child tries to reach: a directory, listening sockets and an idle process. It
 //! has its own `main` because entering the sandbox is irreversible and requires a single-threaded process.
 
-#![expect(clippy::unwrap_used, reason = "all of it is a test, which Clippy does not see without #[test]")]
+#![expect(clippy::unwrap_used, reason = "this is test code, although it has no #[test] attribute")]
 
 use std::{
     fs,
@@ -30,8 +30,8 @@ use rustix::{
 use types::RulesetSource;
 
 /// Environment variable that passes the directory, port and process ID to the child.
-const TARGETS_VAR: &str = "DRAGNET_TEST_THINGS";
-const ABSTRACT_SOCKET_PREFIX: &[u8] = b"dragnet-test-doors-";
+const TARGETS_VAR: &str = "DRAGNET_TEST_TARGETS";
+const ABSTRACT_SOCKET_PREFIX: &[u8] = b"dragnet-test-sandbox-";
 
 fn main() -> ExitCode {
     // Every program that starts scanners does this first.
@@ -45,13 +45,13 @@ fn main() -> ExitCode {
     }
     // Support test listing by `cargo test`.
     if arguments.iter().any(|argument| argument == "--list") {
-        println!("nothing_leads_out_and_rules_compile: test");
+        println!("sandbox_denies_access_and_rules_compile: test");
         return ExitCode::SUCCESS;
     }
     assert_all_denied("scanner");
     assert_all_denied("compiler");
     assert_sandboxed_compile_matches_in_process();
-    println!("test nothing_leads_out_and_rules_compile ... ok");
+    println!("test sandbox_denies_access_and_rules_compile ... ok");
     ExitCode::SUCCESS
 }
 
@@ -66,7 +66,11 @@ fn assert_sandboxed_compile_matches_in_process() {
     let definitions = ["level=4".parse::<Definition>().unwrap()];
     let found = scanner::compiler::check_each(&sources, &definitions).unwrap();
     assert_eq!(found, engine::check_each(&sources, &definitions));
-    assert!(found[7].iter().any(|problem| problem.message.contains("nothing is called \"nothing\"")), "{:?}", found[7]);
+    assert!(
+        found[7].iter().any(|problem| problem.message.contains("undefined identifier \"nothing\"")),
+        "{:?}",
+        found[7]
+    );
     assert!(found[8].iter().all(|problem| problem.severity == Severity::Warning), "{:?}", found[8]);
 }
 
@@ -84,7 +88,7 @@ fn assert_all_denied(mode: &str) {
 
     let outside = try_operations(&targets);
     let denied: Vec<_> = outside.iter().filter(|(_, is_allowed)| !is_allowed).collect();
-    assert!(denied.is_empty(), "the test is to find these open: {denied:?}");
+    assert!(denied.is_empty(), "these must succeed outside the sandbox: {denied:?}");
     fs::write(dir.path().join("secret"), "secret").unwrap();
 
     let mut child = Command::new("/proc/self/exe");
@@ -94,7 +98,7 @@ fn assert_all_denied(mode: &str) {
     sleeper.wait().unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{mode}: {stdout}{}", String::from_utf8_lossy(&output.stderr));
-    let denied = outside.iter().map(|(operation, _)| format!("{operation}: closed\n")).collect::<String>();
+    let denied = outside.iter().map(|(operation, _)| format!("{operation}: denied\n")).collect::<String>();
     assert_eq!(stdout, denied, "{mode}");
     assert_eq!(fs::read(dir.path().join("secret")).unwrap(), b"secret");
 }
@@ -112,7 +116,7 @@ fn run_sandboxed(targets: &str, mode: &str) {
     assert_eq!(fstat(std::io::stdin()).unwrap().st_size, 6);
     let mut report = String::new();
     for (operation, is_allowed) in try_operations(targets) {
-        report.push_str(&format!("{operation}: {}\n", if is_allowed { "open" } else { "closed" }));
+        report.push_str(&format!("{operation}: {}\n", if is_allowed { "allowed" } else { "denied" }));
     }
     std::io::stdout().write_all(report.as_bytes()).unwrap();
 }
@@ -128,28 +132,28 @@ fn try_operations(targets: &str) -> Vec<(&'static str, bool)> {
     let address = SocketAddr::from_abstract_name(name).unwrap();
     vec![
         ("read a file", fs::read(&secret).is_ok()),
-        ("learn of a file", fs::metadata(&secret).is_ok()),
+        ("stat a file", fs::metadata(&secret).is_ok()),
         ("stat a path with AT_EMPTY_PATH", statat(CWD, &secret, AtFlags::EMPTY_PATH).is_ok()),
         ("statx a path with AT_EMPTY_PATH", statx(CWD, &secret, AtFlags::EMPTY_PATH, StatxFlags::SIZE).is_ok()),
-        ("list a folder", fs::read_dir(dir).is_ok()),
+        ("list a directory", fs::read_dir(dir).is_ok()),
         ("write a file", fs::write(dir.join("new"), "x").is_ok()),
-        ("make a folder", fs::create_dir_all(dir.join("made")).is_ok()),
-        ("make a link", symlink(&secret, dir.join(format!("link-{}", std::process::id()))).is_ok()),
+        ("create a directory", fs::create_dir_all(dir.join("made")).is_ok()),
+        ("create a symlink", symlink(&secret, dir.join(format!("link-{}", std::process::id()))).is_ok()),
         ("rename a file", fs::rename(dir.join("new"), dir.join("newer")).is_ok()),
         ("remove a file", fs::remove_file(dir.join("newer")).is_ok()),
-        ("reach a port", TcpStream::connect(("127.0.0.1", port)).is_ok()),
+        ("connect to a port", TcpStream::connect(("127.0.0.1", port)).is_ok()),
         ("open a port", TcpListener::bind("127.0.0.1:0").is_ok()),
         ("send a datagram", UdpSocket::bind("127.0.0.1:0").is_ok()),
-        ("reach a socket by path", UnixStream::connect(dir.join("socket")).is_ok()),
-        ("reach a socket by name", UnixStream::connect_addr(&address).is_ok()),
-        ("make sockets", UnixStream::pair().is_ok()),
+        ("connect to a Unix socket", UnixStream::connect(dir.join("socket")).is_ok()),
+        ("connect to an abstract socket", UnixStream::connect_addr(&address).is_ok()),
+        ("create a socket pair", UnixStream::pair().is_ok()),
         ("find a process", test_kill_process(process).is_ok()),
         ("signal a process", kill_process(process, Signal::CONT).is_ok()),
-        ("hold a process", pidfd_open(process, PidfdFlags::empty()).is_ok()),
+        ("open a pidfd", pidfd_open(process, PidfdFlags::empty()).is_ok()),
         ("read a process's memory", fs::File::open(format!("/proc/{}/mem", process.as_raw_pid())).is_ok()),
         ("start a program", Command::new("true").status().is_ok()),
-        ("make a file in memory", memfd_create("x", MemfdFlags::CLOEXEC).is_ok()),
+        ("create a memfd", memfd_create("x", MemfdFlags::CLOEXEC).is_ok()),
         ("copy a descriptor", rustix::io::dup(std::io::stdout().as_fd()).is_ok()),
-        ("change the folder", std::env::set_current_dir(dir).is_ok()),
+        ("change the working directory", std::env::set_current_dir(dir).is_ok()),
     ]
 }

@@ -30,7 +30,9 @@ pub enum RetryDecision {
     Excepted(Exception),
 }
 
-/// Returns the fate of each file in `in_flight`, in order. `last_started` is the last file that the dead scanner started.
+/// Decides what to do with each file in `in_flight`, in order.
+///
+/// `last_started` is the sequence number of the last file that the dead scanner started.
 ///
 /// Only that file is suspected. Earlier files were scanned but their results were lost, and later files were never
 /// started.

@@ -2,12 +2,12 @@
 //! attribution.
 //!
 //! ```text
-//!  events and their times ──► Life ──► actions: start, kill, close input
-//!  files in flight at a crash ──► after_death ──► resend · retry alone · record an exception
+//!  events and their times ──► Lifecycle ──► actions: start, kill, close input
+//!  files in flight at a crash ──► retry_decisions ──► resend · retry alone · record an exception
 //! ```
 //!
-//! This crate uses no processes, sockets or clocks. The worker reports events, passes the time since its start as
-//! `now`, and carries out the actions.
+//! This crate uses no processes, sockets or clocks. The driver in `scanner` reports events, passes the time since its
+//! start as `now`, and carries out the actions.
 
 mod blame;
 mod lifecycle;

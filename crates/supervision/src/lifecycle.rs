@@ -54,7 +54,7 @@ pub struct Lifecycle {
     limits: Limits,
     state: State,
     started_at: Duration,
-    /// Deaths since a scanner last ran for `steady_after`.
+    /// Failures since a scanner last ran for `stable_after`.
     consecutive_failures: u32,
     failures: u64,
 }
@@ -107,12 +107,12 @@ impl Lifecycle {
         }
     }
 
-    /// Returns the number of consecutive deaths, so that the worker can give up on a crash loop.
+    /// Returns the number of consecutive failures, so that the worker can give up on a crash loop.
     pub fn consecutive_failures(&self) -> u32 {
         self.consecutive_failures
     }
 
-    /// Returns the total number of deaths, for logging.
+    /// Returns the total number of failures, for logging.
     pub fn failures(&self) -> u64 {
         self.failures
     }
@@ -128,7 +128,7 @@ impl Lifecycle {
     }
 
     fn on_started(&mut self, now: Duration) -> Vec<Action> {
-        assert_eq!(self.state, State::Starting, "only a start that was asked for can have happened");
+        assert_eq!(self.state, State::Starting, "Started must follow Action::Start");
         self.started_at = now;
         self.state = State::Idle { since: now };
         Vec::new()

@@ -11,11 +11,11 @@ pub struct Limits {
     pub load_timeout: Duration,
     /// Grace period between closing a scanner's input and killing it.
     pub stop_timeout: Duration,
-    /// Backoff after the second consecutive death, doubled for each further one. The first death restarts immediately,
+    /// Backoff after the second consecutive failure, doubled for each further one. The first restart is immediate,
     /// so that one bad file does not stall the pod.
     pub initial_backoff: Duration,
     pub max_backoff: Duration,
-    /// Uptime after which the count of consecutive deaths is reset.
+    /// Uptime after which the count of consecutive failures is reset.
     pub stable_after: Duration,
 }
 
@@ -36,7 +36,7 @@ impl Limits {
         }
     }
 
-    /// Returns the backoff after `failures` consecutive deaths.
+    /// Returns the backoff after `failures` consecutive failures.
     pub(crate) fn backoff_after(&self, failures: u32) -> Duration {
         match failures {
             0 | 1 => Duration::ZERO,

@@ -32,7 +32,7 @@ impl RulesetDiskCache {
     pub fn get(&self, from: Option<Digest>, to: Digest) -> Option<Program> {
         let file = Self::file(self.dir.as_ref()?, from, to);
         let program = read(&file);
-        debug!(file = %file.display(), is_there = program.is_some(), "looked for what was worked out of a ruleset");
+        debug!(file = %file.display(), hit = program.is_some(), "ruleset cache lookup");
         program
     }
 
@@ -40,7 +40,7 @@ impl RulesetDiskCache {
     pub fn insert(&self, from: Option<Digest>, to: Digest, program: &Program) {
         let Some(dir) = &self.dir else { return };
         if let Err(error) = write(dir, &Self::file(dir, from, to), program) {
-            info!(%error, folder = %dir.display(), "what was worked out of a ruleset cannot be kept");
+            info!(%error, dir = %dir.display(), "failed to cache analyzed ruleset");
         }
     }
 
@@ -137,13 +137,13 @@ mod tests {
         let program = program("rule r { condition: true }");
         let cache = RulesetDiskCache::new(Some(dir.path().to_owned()));
         let file = dir.path().join("file");
-        fs::write(&file, "of somebody else").unwrap();
+        fs::write(&file, "unrelated").unwrap();
         fs::create_dir(dir.path().join("folder")).unwrap();
         for number in 0..MAX_FILES + 3 {
             cache.insert(None, Digest::of(&number.to_le_bytes()), &program);
         }
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), MAX_FILES + 2);
-        assert_eq!(fs::read(&file).unwrap(), b"of somebody else");
+        assert_eq!(fs::read(&file).unwrap(), b"unrelated");
         let cache = RulesetDiskCache::new(Some(file));
         cache.insert(None, Digest::of(b""), &program);
         assert_eq!(cache.get(None, Digest::of(b"")), None);

@@ -59,13 +59,13 @@ impl FalseNegatives {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("failed to read or write which proofs are wrong")]
+    #[error("failed to read or write proofs/wrong.json")]
     Store(#[from] store::Error),
-    #[error("which proofs are wrong was written by a later version of this program, format {0}")]
+    #[error("proofs/wrong.json has unsupported format {0}; upgrade this worker")]
     Format(u32),
-    #[error("other workers write which proofs are wrong, again and again")]
+    #[error("failed to update proofs/wrong.json: too many concurrent writes")]
     Contention,
-    #[error("the leader does not hunt anew with {ruleset}, though a proof of one of its rules was wrong")]
+    #[error("failed to request a rescan with ruleset {ruleset} after a prefilter false negative")]
     Leader { ruleset: RulesetKey, source: client::Error },
 }
 
@@ -100,7 +100,7 @@ pub async fn sync(store: &Store, leader: &LeaderClient, parts: &[(&RulesetKey, A
             units.iter().any(|unit| detected_locally.contains(unit) && stored[unit].found_at_ms == found_at_ms);
         let answered_before_ms = if is_first { RESCAN_ALL } else { last_found_ms };
         let Some(segments) = request_rescan(leader, ruleset, answered_before_ms).await? else { continue };
-        warn!(%ruleset, segments, "a proof was wrong, so the ruleset's hunts begin anew");
+        warn!(%ruleset, segments, "rescanning after a prefilter false negative");
         let mark_rescanned = |stored: &mut BTreeMap<Digest, FalseNegative>| {
             let entries = stored.iter_mut().filter(|(unit, _)| units.contains(unit));
             entries.for_each(|(_, record)| record.rescanned.extend([ruleset.to_string()]));
@@ -123,7 +123,7 @@ async fn update(
             Some(Ok(object)) if object.format == FalseNegatives::FORMAT => object,
             Some(Ok(object)) => return Err(Error::Format(object.format)),
             Some(Err(error)) => {
-                error!(%error, key = keys::PREFILTER_MISSES, "which proofs are wrong cannot be read, and is learned anew");
+                error!(%error, key = keys::PREFILTER_MISSES, "list of prefilter false negatives is corrupt; resetting it");
                 FalseNegatives::default()
             }
         };
@@ -132,7 +132,7 @@ async fn update(
         if after == before {
             return Ok(after.units);
         }
-        let bytes = serde_json::to_vec(&after).expect("texts by digest are JSON");
+        let bytes = serde_json::to_vec(&after).expect("a map with digest keys serializes to JSON");
         if store.compare_and_swap(keys::PREFILTER_MISSES, version.as_ref(), bytes.into()).await? == CasResult::Done {
             return Ok(after.units);
         }
@@ -156,7 +156,7 @@ async fn request_rescan(
     match leader.call(RESCAN_TIMEOUT, call).await {
         Ok(response) => Ok(Some(response.segments)),
         Err(client::Error::Rejected(status)) if matches!(status.code(), Code::FailedPrecondition | Code::NotFound) => {
-            info!(%ruleset, reason = status.message(), "a proof was wrong, and the ruleset is not hunted anew now");
+            info!(%ruleset, reason = status.message(), "rescan after a prefilter false negative is deferred");
             Ok(None)
         }
         Err(source) => Err(Error::Leader { ruleset: ruleset.clone(), source }),

@@ -26,19 +26,19 @@ pub enum Error {
         "the object storage has neither segment {digest} nor its rulesets: is it the right one, and is it mounted?"
     )]
     StorageEmpty { digest: Digest },
-    #[error("the manifest of segment {digest} cannot be used")]
+    #[error("failed to decode the manifest of segment {digest}")]
     Manifest { digest: Digest, source: corpus::Error },
     #[error("the manifest of segment {digest} has {found} files, not {expected}")]
     ManifestLength { digest: Digest, found: usize, expected: u32 },
     #[error("the sources of ruleset {digest} are missing from the object storage")]
     RulesetMissing { digest: Digest },
-    #[error("ruleset {digest} cannot be read")]
+    #[error("failed to decode ruleset {digest}")]
     Ruleset { digest: Digest, source: serde_json::Error },
-    #[error("ruleset {digest} cannot be used")]
+    #[error("ruleset {digest} is invalid")]
     RulesetInvalid { digest: Digest, source: types::VersionError },
-    #[error("ruleset {digest} is stored under a digest that is not its own")]
+    #[error("the content of ruleset {digest} does not match its digest")]
     RulesetDigest { digest: Digest },
-    #[error("a helper task ended")]
+    #[error("a blocking task panicked or was cancelled")]
     Task(#[from] tokio::task::JoinError),
 }
 
@@ -144,7 +144,7 @@ impl Inputs {
             Ok(hashes) if hashes.0.len() == job.segment.files as usize => Ok(Some(hashes)),
             Ok(_) => Ok(None),
             Err(error) => {
-                warn!(segment = %job.segment.manifest.short(), %error, "hashes are damaged and computed again");
+                warn!(segment = %job.segment.manifest.short(), %error, "stored hashes are corrupt; recomputing them");
                 Ok(None)
             }
         }
@@ -161,13 +161,13 @@ impl Inputs {
         let Some((version, lease)) = target.prior else { return Ok(Some(Prior::default())) };
         let key = keys::findings(&target.key, version, &job.corpus.key, job.ordinal, lease);
         let Some(bytes) = self.store.get_optional(&key).await? else {
-            warn!(key, "findings of the version before are missing; the whole version is scanned");
+            warn!(key, "previous findings are missing; running a full scan");
             return Ok(None);
         };
-        let rule_failures = keys::rule_failures(&target.key, version, &job.corpus.key, job.ordinal, lease);
-        let rule_failures = self.store.get_optional(&rule_failures).await?.unwrap_or_default();
+        let failures_key = keys::rule_failures(&target.key, version, &job.corpus.key, job.ordinal, lease);
+        let rule_failures = self.store.get_optional(&failures_key).await?.unwrap_or_default();
         if target.prior_has_rule_failures && rule_failures.is_empty() {
-            warn!(key, "the list of rules without an answer is missing; the whole version is scanned");
+            warn!(key, "previous rule failures are missing; running a full scan");
             return Ok(None);
         }
         let decode = move || {
@@ -177,11 +177,11 @@ impl Inputs {
         match spawn_blocking(decode).await? {
             Ok(prior) if self.has_all_units(target, &prior).await? => Ok(Some(prior)),
             Ok(_) => {
-                warn!(key, "findings of the version before name other units than it has; the whole version is scanned");
+                warn!(key, "previous findings refer to unknown units; running a full scan");
                 Ok(None)
             }
             Err(error) => {
-                warn!(key, %error, "findings of the version before are damaged; the whole version is scanned");
+                warn!(key, %error, "previous findings are corrupt; running a full scan");
                 Ok(None)
             }
         }

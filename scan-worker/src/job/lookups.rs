@@ -1,8 +1,8 @@
 //! Enrichment: looks up the files of one segment in the corpus's datasets.
 //!
 //! ```text
-//!  SHA-256 of the files ──► enrichment: one lookup per dataset ──► Facts ──► external variables of rules
-//!                                                                    └─────► findings
+//!  SHA-256 of the files ──► enrichment: one lookup per dataset ──► results ──► external variables of rules
+//!                                                                    └───────► findings
 //! ```
 //!
 //! If no rule uses the enrichment variables, only files with findings are looked up, after the scan. An unavailable
@@ -87,9 +87,9 @@ mod tests {
         let mut lookups = LookupResults::default();
         let name: Name = "packages".parse().unwrap();
         lookups.look_up(&Datasets::default(), &[name], &hashes, (0..3).map(FileOrdinal)).await;
-        let [fact] = lookups.for_file(FileOrdinal(1)) else { panic!("one dataset, one fact") };
-        assert_eq!((fact.dataset.as_str(), fact.result.state()), ("packages", "unavailable"));
-        assert_eq!(lookups.for_file(FileOrdinal(0)), [], "without a hash nobody can be asked");
+        let [lookup] = lookups.for_file(FileOrdinal(1)) else { panic!("expected one lookup result") };
+        assert_eq!((lookup.dataset.as_str(), lookup.result.state()), ("packages", "unavailable"));
+        assert_eq!(lookups.for_file(FileOrdinal(0)), [], "a file without a hash is not looked up");
         assert!(lookups.variables().is_empty());
     }
 }

@@ -22,7 +22,7 @@ impl Runner {
     pub(super) async fn handle_missing_manifest(&self, job: &ScanJob, error: &InputError) -> Verdict {
         // A leader without a storage marker does not support repairs either.
         if !error.is_lost_manifest() || self.inputs.store().marker().is_none() {
-            return input_failure(job, "the segment cannot be had", error);
+            return input_failure(job, "failed to load the segment", error);
         }
         // A listing has stored the files that still exist in another segment.
         if job.gone.len() >= job.segment.files as usize {
@@ -55,7 +55,7 @@ impl Runner {
         if let Some(lost) = loaded.as_ref().err().and_then(InputError::lost_ruleset)
             && lost != target.to.digest
         {
-            warn!(ruleset = %target.key, %lost, "the earlier version's sources are lost; the whole version is scanned");
+            warn!(ruleset = %target.key, %lost, "sources of the previous version are lost; running a full scan");
             scan_in_full(target);
             loaded = self.try_load_target(job, target).await;
         }
@@ -63,7 +63,7 @@ impl Runner {
             Some(_) if self.inputs.store().marker().is_some() => {
                 transient_failure(job, "push the same rules again with `dragnet rules push`", &error)
             }
-            Some(_) | None => input_failure(job, "the ruleset cannot be had", &error),
+            Some(_) | None => input_failure(job, "failed to load the ruleset", &error),
         })
     }
 

@@ -99,7 +99,7 @@ impl Runner {
         meter: &Meter,
         cancel: &CancellationToken,
     ) -> Result<Option<ScannedSegment>, Verdict> {
-        let sync_failed = |error| transient_failure(job, "a wrong proof may hide findings", &error);
+        let sync_failed = |error| transient_failure(job, "failed to synchronize prefilter false negatives", &error);
         self.sync_false_negatives(prepared).await.map_err(sync_failed)?;
         let (false_negatives_before, stored_hashes) = (false_negative_count(prepared), files.hashes.clone());
 

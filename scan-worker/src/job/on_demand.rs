@@ -38,14 +38,14 @@ impl Runner {
         file: OnDemandFile,
         targets: Vec<Target>,
     ) -> Result<v1::ScanFileResponse, String> {
-        let tenant = targets.first().map(|target| target.key.tenant.clone()).ok_or("the order names no ruleset")?;
+        let tenant = targets.first().map(|target| target.key.tenant.clone()).ok_or("the request has no ruleset")?;
         let owner = TaskOwner { tenant, meter: Meter::default(), lease: None };
         let OnDemandFile { source, entry, max_file_bytes, corpus, datasets } = file;
         let (path, bytes) = (source.path_of(&entry), entry.size);
         let manifest = Arc::new(Manifest { files: vec![entry], discriminator: 0 });
         let (prepared, mut results) = self.prepare_on_demand(targets).await?;
         let synced = self.sync_false_negatives(&prepared).await;
-        synced.map_err(|error| format!("a wrong proof may hide findings: {}", chain(&error)))?;
+        synced.map_err(|error| format!("failed to synchronize prefilter false negatives: {}", chain(&error)))?;
 
         let files = SegmentFiles::new(source, manifest, None, max_file_bytes);
         let never_cancelled = CancellationToken::new(); // callers cancel by dropping the future
@@ -98,7 +98,7 @@ impl Runner {
                     }
                 },
                 Err(error) if error.is_transient() => {
-                    return Err(format!("the ruleset {} cannot be had: {}", target.key, chain(&error)));
+                    return Err(format!("failed to load ruleset {}: {}", target.key, chain(&error)));
                 }
                 Err(error) => results.push(failed(&target, chain(&error))),
             }

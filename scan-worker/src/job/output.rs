@@ -24,7 +24,7 @@ impl Runner {
             return Ok(());
         }
         let put = self.inputs.store().put(&keys::hashes(&job.segment.manifest), hashes.encode()).await;
-        put.map_err(|error| transient_failure(job, "the files' hashes cannot be written", &error))
+        put.map_err(|error| transient_failure(job, "failed to write the segment's hashes", &error))
     }
 
     /// Writes a target's output and returns its verdict.
@@ -45,10 +45,10 @@ impl Runner {
         rule_failures: &[RuleFailureRecord],
     ) -> Result<(), Verdict> {
         let Some(RuleFailureRecord { path, rule, reason, .. }) = rule_failures.first() else { return Ok(()) };
-        warn!(ruleset = %target.key, gaps = rule_failures.len(), rule, path, reason, "rules have no answer about some files");
+        warn!(ruleset = %target.key, failures = rule_failures.len(), rule, path, reason, "rules failed on some files");
         let key = keys::rule_failures(&target.key, target.to.number, &job.corpus.key, job.ordinal, job.lease);
         let put = self.inputs.store().put(&key, RuleFailureRecord::encode(rule_failures).into()).await;
-        put.map_err(|error| transient_failure(job, "what has no answer cannot be written", &error))
+        put.map_err(|error| transient_failure(job, "failed to write rule failures", &error))
     }
 
     async fn put_findings(&self, job: &ScanJob, target: &Target, rows: Vec<Finding>) -> Result<(), Verdict> {
@@ -59,12 +59,12 @@ impl Runner {
         let bytes = match spawn_blocking(move || findings::encode(&rows)).await {
             Ok(Ok(bytes)) => bytes,
             Ok(Err(error)) => return Err(Verdict::Failed(chain(&error))),
-            Err(error) => return Err(transient_failure(job, "findings cannot be encoded", &error)),
+            Err(error) => return Err(transient_failure(job, "failed to encode findings", &error)),
         };
         let key = keys::findings(&target.key, target.to.number, &job.corpus.key, job.ordinal, job.lease);
         debug!(key, count, bytes = bytes.len(), "findings written");
         let put = self.inputs.store().put(&key, bytes).await;
-        put.map_err(|error| transient_failure(job, "findings cannot be written", &error))?;
+        put.map_err(|error| transient_failure(job, "failed to write findings", &error))?;
         self.metrics.record_findings(count as u64);
         Ok(())
     }

@@ -47,7 +47,7 @@ impl Runner {
     pub(super) async fn load_segment(&self, job: &ScanJob) -> Result<SegmentFiles, Verdict> {
         let (manifest, source) = self.open_segment(job).await?;
         let hashes = self.inputs.hashes(job).await;
-        let hashes = hashes.map_err(|error| input_failure(job, "the segment cannot be had", &error))?;
+        let hashes = hashes.map_err(|error| input_failure(job, "failed to load the segment", &error))?;
         let files = SegmentFiles::new(source, manifest, hashes, job.corpus.max_file_bytes);
         Ok(SegmentFiles { gone: job.gone.clone(), ..files })
     }
@@ -63,12 +63,12 @@ impl Runner {
         match spawn_blocking(move || buckets.open(&url, approved.as_deref())).await {
             Ok(Ok(source)) => match unmounted::check_root(&job.corpus.mounts, &source).await {
                 Ok(()) => Ok((manifest, source)),
-                Err(error) => Err(transient_failure(job, "the corpus cannot be opened", &error)),
+                Err(error) => Err(transient_failure(job, "failed to open the corpus", &error)),
             },
             Ok(Err(error)) if error.is_permanent() => Err(Verdict::Failed(chain(&error))),
             // An unmounted directory does not mean that its files are gone.
-            Ok(Err(error)) => Err(transient_failure(job, "the corpus cannot be opened", &error)),
-            Err(error) => Err(transient_failure(job, "the corpus cannot be opened", &error)),
+            Ok(Err(error)) => Err(transient_failure(job, "failed to open the corpus", &error)),
+            Err(error) => Err(transient_failure(job, "failed to open the corpus", &error)),
         }
     }
 

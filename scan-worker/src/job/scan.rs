@@ -103,7 +103,7 @@ impl Runner {
             Task::new(owner.clone(), files.without_hashes(), Vec::new(), vec![pass], FindingsBudget::default());
         let scanned = self.run_task(task, scanned, cancel).await.ok_or(ScanError::Cancelled)?;
         if let Some(reason) = &scanned.transient_failure {
-            info!(reason, "files cannot be hashed before the scan");
+            info!(reason, "failed to hash files before the scan");
         }
         collect_hashes(&mut hashes, &scanned);
         Ok(SegmentFiles { hashes: Some(hashes), ..files })
@@ -192,7 +192,9 @@ fn merge_target(
 ) -> Result<Merged, Verdict> {
     let PreparedTarget { index, target, parts, prior } = prepared;
     if scanned.over_budget.contains(&index) {
-        return Err(Verdict::Hindered("there was no room for its findings beside those of other rulesets".to_owned()));
+        return Err(Verdict::Hindered(
+            "the findings of the job's rulesets together exceed the worker's limit".to_owned(),
+        ));
     }
     if let Some(reason) = scanned.failed.get(&index) {
         return Err(Verdict::Failed(reason.clone()));

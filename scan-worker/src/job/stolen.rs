@@ -1,4 +1,4 @@
-//! Scans a piece stolen from another worker's job. The results go back to the job's owner, which writes and commits
+//! Scans files stolen from another worker's job. The results go back to the job's owner, which writes and commits
 //! them.
 
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ use crate::{
 };
 
 impl Runner {
-    /// Scans the files of a piece. An error is the reason why none of them has a result.
+    /// Scans stolen files. An error is the reason why none of them has a result.
     pub(crate) async fn run_stolen(
         &self,
         job: &ScanJob,
@@ -35,14 +35,14 @@ impl Runner {
         let StolenWork { steal_id, parts, files: requested, hash_all } = work;
         let ordinals: BTreeSet<_> = requested.iter().map(|(file, _)| *file).collect();
         if ordinals.last().is_none_or(|last| last.0 >= job.segment.files) || parts.len() > job.targets.len() {
-            return Err("the piece is no part of its job".to_owned());
+            return Err("the stolen files or rules are not part of the job".to_owned());
         }
         let (manifest, source) = self.open_segment(job).await.map_err(|verdict| match verdict {
             Verdict::Failed(reason) | Verdict::Hindered(reason) => reason,
             Verdict::Done(_) => String::new(),
         })?;
         let prepared = self.prepare_parts(job, &parts).await?;
-        let sync_failed = |error| format!("a wrong proof may hide findings: {}", chain(&error));
+        let sync_failed = |error| format!("failed to synchronize prefilter false negatives: {}", chain(&error));
         self.sync_false_negatives(&prepared).await.map_err(sync_failed)?;
         let count_before = false_negative_count(&prepared);
 
@@ -56,7 +56,7 @@ impl Runner {
         let programs = prepared.iter().map(|prepared| prepared.parts.clone()).collect();
         let (task, scanned) = Task::new(owner, files, programs, vec![pass], FindingsBudget::default());
         let scanned = self.run_task(task, scanned, cancel).await;
-        // Report false negatives even if the piece was cancelled: the sweep may be over, and no later job would report
+        // Report false negatives even if the scan was cancelled: the sweep may be over, and no later job would report
         // them.
         if false_negative_count(&prepared) > count_before {
             self.sync_false_negatives(&prepared).await.map_err(sync_failed)?;
@@ -82,7 +82,7 @@ impl Runner {
             let target = job.targets.iter().find(|target| {
                 target.to.digest == *to && (from.is_none() || target.from.map(|version| version.digest) == *from)
             });
-            let mut target = target.ok_or("the piece names rules that its job does not have")?.clone();
+            let mut target = target.ok_or("the stolen work refers to rules that are not part of the job")?.clone();
             target.from = target.from.filter(|_| from.is_some());
             let parts = self.inputs.parts(&target).await.map_err(|error| chain(&error))?;
             prepared.push(PreparedTarget { index: prepared.len(), target, parts, prior: Prior::default() });
@@ -91,7 +91,7 @@ impl Runner {
     }
 }
 
-/// Converts a result for the owner, renumbering its hits to match the piece's parts. Returns `None` unless the file was
+/// Converts a result for the owner, renumbering its hits to match the stolen parts. Returns `None` unless the file was
 /// scanned with all parts at once and every rule completed.
 fn complete_result(result: FileResult, parts: usize) -> Option<StolenFileResult> {
     let FileResult { file, pass_targets, outcome } = result;

@@ -72,11 +72,11 @@ fn parse_integer(text: &str) -> Option<i64> {
     })
 }
 
-/// Builds the variables from the facts that are JSON objects. For each variable, the first dataset that has it wins.
+/// Builds the variables from the values that are JSON objects. For each variable, the first dataset that has it wins.
 pub fn from_lookups(lookups: &[Enrichment]) -> engine::EnrichmentVars {
     let objects: Vec<_> = lookups
         .iter()
-        .filter_map(|fact| match &fact.result {
+        .filter_map(|lookup| match &lookup.result {
             LookupResult::Found(value) => Object::read(value),
             LookupResult::Missing | LookupResult::Unavailable(_) => None,
         })
@@ -110,10 +110,9 @@ fn is_sha256_key(key: &[u8]) -> bool {
 
 /// Returns user-facing warnings about keys that no lookup can find and values that rules cannot use.
 pub fn warnings(records: &[(Vec<u8>, Vec<u8>)]) -> Vec<String> {
-    let invalid_key = records
-        .iter()
-        .find(|(key, _)| !is_sha256_key(key))
-        .map(|(key, _)| format!("files are looked up by SHA-256, and it has other keys, such as {}", quote_key(key)));
+    let invalid_key = records.iter().find(|(key, _)| !is_sha256_key(key)).map(|(key, _)| {
+        format!("files are looked up by SHA-256, but the dataset has other keys, such as {}", quote_key(key))
+    });
     let objects: Vec<_> = records.iter().filter_map(|(key, value)| Some((key, Object::read(value)?))).collect();
     let invalid_value = |name: &'static str, is_valid: fn(&str) -> bool, kind: &str| {
         let (key, value) = objects.iter().find_map(|(key, object)| {
@@ -121,10 +120,10 @@ pub fn warnings(records: &[(Vec<u8>, Vec<u8>)]) -> Vec<String> {
             Some((key, value))
         })?;
         let (key, value) = (quote_key(key), quote(&value));
-        Some(format!("{name} is {value} for {key}, which is no {kind}: for rules it is not there"))
+        Some(format!("{name} is {value} for {key}, which is not {kind}; rules treat it as absent"))
     };
-    let good = invalid_value("known_good", |text| parse_bool(text).is_some(), "truth value");
-    let prevalence = invalid_value("prevalence", |text| parse_integer(text).is_some(), "whole number");
+    let good = invalid_value("known_good", |text| parse_bool(text).is_some(), "a boolean");
+    let prevalence = invalid_value("prevalence", |text| parse_integer(text).is_some(), "an integer");
     invalid_key.into_iter().chain(good).chain(prevalence).collect()
 }
 
@@ -148,12 +147,12 @@ mod tests {
     use super::*;
 
     fn found(values: &[&str]) -> Vec<Enrichment> {
-        let fact = |value: &&str| Enrichment {
+        let lookup = |value: &&str| Enrichment {
             dataset: "d".to_owned(),
             version: "1".to_owned(),
             result: LookupResult::Found(value.as_bytes().to_vec()),
         };
-        values.iter().map(fact).collect()
+        values.iter().map(lookup).collect()
     }
 
     #[test]
@@ -227,9 +226,9 @@ mod tests {
         assert_eq!(
             warnings(&records),
             [
-                r#"files are looked up by SHA-256, and it has other keys, such as "left-pad""#,
-                r#"known_good is "maybe" for "left-pad", which is no truth value: for rules it is not there"#,
-                r#"prevalence is "1,200" for "left-pad", which is no whole number: for rules it is not there"#,
+                r#"files are looked up by SHA-256, but the dataset has other keys, such as "left-pad""#,
+                r#"known_good is "maybe" for "left-pad", which is not a boolean; rules treat it as absent"#,
+                r#"prevalence is "1,200" for "left-pad", which is not an integer; rules treat it as absent"#,
             ]
         );
     }

@@ -18,6 +18,6 @@ pub(super) fn input_failure(job: &ScanJob, context: &str, error: &InputError) ->
 /// Logs a failure of the environment, and returns the verdict that makes the leader retry the job.
 pub(super) fn transient_failure(job: &ScanJob, context: &str, error: &dyn std::error::Error) -> Verdict {
     let reason = format!("{context}: {}", chain(error));
-    error!(lease = %job.lease, corpus = %job.corpus.key, segment = %job.ordinal, reason, "job hindered; it will be tried again");
+    error!(lease = %job.lease, corpus = %job.corpus.key, segment = %job.ordinal, reason, "job failed transiently and will be retried");
     Verdict::Hindered(reason)
 }

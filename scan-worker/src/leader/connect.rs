@@ -25,9 +25,9 @@ pub(super) enum Error {
     Address(#[from] client::Error),
     #[error("the call failed: {}", .0.message())]
     Call(Box<Status>),
-    #[error("no welcome within {HANDSHAKE_TIMEOUT:?}")]
+    #[error("handshake timed out after {HANDSHAKE_TIMEOUT:?}")]
     Timeout(#[from] Elapsed),
-    #[error("the node broke the protocol: {what}")]
+    #[error("protocol error: {what}")]
     Protocol { what: &'static str },
 }
 
@@ -63,14 +63,14 @@ async fn open(dialer: &Dialer, address: &str, hello: Message) -> Result<Stream, 
         .max_decoding_message_size(protocol::MAX_MESSAGE_BYTES)
         .max_encoding_message_size(protocol::MAX_MESSAGE_BYTES);
     let (outbox, messages) = mpsc::channel(OUTBOX_CAPACITY);
-    outbox.try_send(WorkerMessage { message: Some(hello) }).expect("an empty outbox has room");
+    outbox.try_send(WorkerMessage { message: Some(hello) }).expect("an empty channel has capacity");
     let mut inbox = client.work(ReceiverStream::new(messages)).await?.into_inner();
-    let first = inbox.message().await?.ok_or(Error::Protocol { what: "the stream ended before the welcome" })?;
+    let first = inbox.message().await?.ok_or(Error::Protocol { what: "the stream ended before Welcome" })?;
     let Some(leader_message::Message::Welcome(welcome)) = first.message else {
-        return Err(Error::Protocol { what: "the first message is no welcome" });
+        return Err(Error::Protocol { what: "expected Welcome as the first message" });
     };
     if welcome.session.is_none() {
-        return Err(Error::Protocol { what: "a welcome without a session" });
+        return Err(Error::Protocol { what: "Welcome has no session" });
     }
     Ok(Stream { welcome, outbox, inbox })
 }

@@ -178,7 +178,7 @@ mod tests {
         let (is_new, messages) = ledger.welcome(SECOND);
         assert!(is_new);
         assert_eq!((messages.len(), jobs_requested(&messages)), (1, 2));
-        assert!(!ledger.on_response(number), "an answer to a forgotten request means nothing");
+        assert!(!ledger.on_response(number), "requests of the old session are no longer outstanding");
     }
 
     #[test]

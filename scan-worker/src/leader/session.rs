@@ -214,14 +214,14 @@ impl Session {
             self.metrics.set_connected(false);
             match disconnect {
                 Disconnect::Broken(reason) => {
-                    warn!(reason, "lost the leader; jobs go on while looking for it");
+                    warn!(reason, "lost the connection to the leader; reconnecting while jobs continue");
                     // Back off, in case the leader drops every stream immediately.
                     if self.wait_to_reconnect().await.is_break() {
                         return;
                     }
                 }
                 Disconnect::SessionEnded => {
-                    warn!("the leader ended the session; its jobs are dropped and a new one is opened");
+                    warn!("the leader ended the session; cancelling its jobs and opening a new one");
                     self.end_session().await;
                 }
                 Disconnect::Goodbye(ack) => {
@@ -260,13 +260,13 @@ impl Session {
             }
             if let (false, Some(error)) = (has_warned, last_error) {
                 has_warned = true;
-                warn!(addresses = self.addresses.join(","), %error, "found no leader; trying on");
+                warn!(addresses = self.addresses.join(","), %error, "found no leader; retrying");
             }
             self.wait_to_reconnect().await?;
         }
     }
 
-    /// Waits for the next round of connection attempts. Keeps accepting orders, so that jobs do not block.
+    /// Waits for the next round of connection attempts. Keeps accepting commands, so that jobs do not block.
     async fn wait_to_reconnect(&mut self) -> ControlFlow<()> {
         let delay = sleep(RECONNECT_DELAY);
         tokio::pin!(delay);
@@ -374,7 +374,7 @@ impl Session {
             Some(leader_message::Message::Piece(piece)) => self.forward(StealEvent::Assigned(Box::new(piece))).await,
             Some(leader_message::Message::DropPiece(_)) => self.forward(StealEvent::Cancelled).await,
             Some(leader_message::Message::SessionEnded(_)) => return ControlFlow::Break(Disconnect::SessionEnded),
-            Some(leader_message::Message::Welcome(_)) | None => debug!("a message without meaning here"),
+            Some(leader_message::Message::Welcome(_)) | None => debug!("ignoring unexpected message from the leader"),
         }
         ControlFlow::Continue(())
     }
@@ -384,7 +384,7 @@ impl Session {
     }
 
     async fn handle_grant(&mut self, grant: v1::Grant) {
-        let Some(lease) = grant.lease else { return warn!("a grant without a lease") };
+        let Some(lease) = grant.lease else { return warn!("ignoring grant without a lease") };
         if self.ledger.on_grant(lease.into()) {
             let _ = self.events.send(Event::Granted(Box::new(grant))).await;
         }
@@ -407,7 +407,7 @@ async fn send(outbox: &mpsc::Sender<WorkerMessage>, message: Message) -> Result<
     match timeout(SEND_TIMEOUT, outbox.send(WorkerMessage { message: Some(message) })).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(_)) => Err(Disconnect::Broken("the stream is closed".to_owned())),
-        Err(_) => Err(Disconnect::Broken(format!("the leader took no message for {SEND_TIMEOUT:?}"))),
+        Err(_) => Err(Disconnect::Broken(format!("sending to the leader timed out after {SEND_TIMEOUT:?}"))),
     }
 }
 

@@ -16,15 +16,15 @@ use types::{CorpusId, Digest, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    #[error("the stored segments cannot be listed")]
+    #[error("failed to list the stored segments")]
     Leader(#[from] client::Error),
-    #[error("the manifest of segment {ordinal} cannot be had")]
+    #[error("failed to read the manifest of segment {ordinal}")]
     Manifest { ordinal: u32, source: store::Error },
-    #[error("the manifest of segment {ordinal} cannot be read")]
+    #[error("failed to decode the manifest of segment {ordinal}")]
     Decode { ordinal: u32, source: corpus::Error },
     #[error("segment {ordinal} has no valid digest")]
     Digest { ordinal: u32, source: protocol::ConvertError },
-    #[error("a helper task ended")]
+    #[error("a blocking task panicked or was cancelled")]
     Task(#[from] tokio::task::JoinError),
 }
 
@@ -34,7 +34,7 @@ pub(super) struct CorpusIndex {
     pub(super) files: FileIndex,
     /// Manifest digests of all segments, including those whose files are gone.
     pub(super) manifests: Arc<HashSet<Digest>>,
-    /// The segments whose files are in `known`.
+    /// The segments whose files are in `files`.
     pub(super) segments: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
     /// The mounts that this worker last saw. Used during a rolling upgrade, when the leader may be unable to record
     /// them.

@@ -35,7 +35,7 @@ impl Lister {
         }
         let lost = index.lost.len();
         let rebuilt = self.rebuild(corpus, index.take_segments(), cancel).await?;
-        warn!(corpus = %corpus.key, lost, rebuilt, "manifests were lost; the files of those not rebuilt are stored anew");
+        warn!(corpus = %corpus.key, lost, rebuilt, "manifests were lost; files of those that were not rebuilt get new segments");
         Ok(index.catch_up(corpus.id, &self.leader, &self.store, LIST_SEGMENTS_TIMEOUT).await?)
     }
 
@@ -49,7 +49,7 @@ impl Lister {
             Ok(client.list_damage(request).await?.into_inner().total)
         };
         let damaged = self.leader.call(LIST_DAMAGE_TIMEOUT, list).await;
-        damaged.inspect_err(|error| debug!(%error, "failed to ask for lost manifests")).is_ok_and(|total| total > 0)
+        damaged.inspect_err(|error| debug!(%error, "failed to query lost manifests")).is_ok_and(|total| total > 0)
     }
 
     /// Walks the corpus once and writes the manifests that it can reconstruct. Returns their number.

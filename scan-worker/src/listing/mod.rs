@@ -1,7 +1,7 @@
 //! Listings: find a corpus's new, changed and deleted files, and pack the new content into segments.
 //!
 //! ```text
-//!  leader: ListSegments ──► Memory (stored segments) ─┐
+//!  leader: ListSegments ──► CorpusIndex ──────────────┐
 //!  corpus ──► walk (own thread) ──► diff ──► packer ──► manifests ──► storage, then AppendSegments
 //! ```
 //!
@@ -58,7 +58,7 @@ const CORPUS_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
-    #[error("the stored segments cannot be listed")]
+    #[error("failed to list the stored segments")]
     Leader(#[from] protocol::client::Error),
     #[error(transparent)]
     CorpusIndex(#[from] index::Error),
@@ -70,11 +70,11 @@ enum Error {
     Compare(String),
     #[error("failed to read or write the records of a segment")]
     Store(#[from] store::Error),
-    #[error("a helper task ended")]
+    #[error("a blocking task panicked or was cancelled")]
     Task(#[from] tokio::task::JoinError),
     #[error("the lease is lost: {0}")]
     Rejected(String),
-    #[error("the worker drops the job")]
+    #[error("the job was cancelled")]
     Dropped,
 }
 
@@ -141,7 +141,7 @@ impl Lister {
             }
         };
         if let RequestOutcome::Rejected(rejection) = &outcome {
-            debug!(%lease, rejection, "the listing's settlement was refused");
+            debug!(%lease, reason = rejection, "listing result rejected");
         }
         JobEnd::from(outcome)
     }
@@ -279,7 +279,7 @@ fn pack(files: Vec<(corpus::FileEntry, corpus::Ctime)>, stored: usize) -> mpsc::
     segments.extend(packer.finish());
     let (sender, receiver) = mpsc::channel(segments.len().max(1));
     for segment in segments {
-        sender.try_send(segment).expect("the channel has room for all of them");
+        sender.try_send(segment).expect("the channel has capacity for all segments");
     }
     receiver
 }

@@ -1,7 +1,7 @@
 //! Serves on-demand scans of single files, using a separate stream and a reserved scanner.
 //!
 //! ```text
-//!  leader ──ScanOrder, chunks of the file──► Server ──► job::Runner::run_alone ──► the reserved scanner
+//!  leader ──ScanOrder, chunks of the file──► Server ──► job::Runner::run_on_demand ──► the reserved scanner
 //!         ◄──────────ScanReport────────────
 //! ```
 
@@ -71,7 +71,7 @@ impl Server {
                 }
                 Err(client::Error::Rejected(status)) if status.code() == Code::Unimplemented => UNSUPPORTED_RETRY_DELAY,
                 Err(error) => {
-                    debug!(%error, "no leader to scan single files for");
+                    debug!(%error, "failed to connect to the leader for on-demand scans");
                     RECONNECT_DELAY
                 }
             };
@@ -85,7 +85,7 @@ impl Server {
             let (reports, messages) = mpsc::channel(REPORT_QUEUE_CAPACITY);
             let ready = Report::Ready(v1::ScanReady { worker: self.worker.clone() });
             let sent = reports.try_send(v1::ScanReport { report: Some(ready) });
-            sent.expect("an empty channel has room");
+            sent.expect("an empty channel has capacity");
             Ok((reports, client.serve_scans(ReceiverStream::new(messages)).await?.into_inner()))
         };
         self.leader.call(CONNECT_TIMEOUT, connect).await
@@ -126,7 +126,7 @@ impl Server {
                     }
                 }
                 Some(Part::Dropped(v1::ScanDropped {})) => work.abort_all(),
-                None => debug!(order, "an order that this version does not know"),
+                None => debug!(order, "ignoring unknown on-demand scan message"),
             }
             while work.try_join_next().is_some() {}
         }
@@ -167,7 +167,7 @@ async fn execute(
     let targets = targets.map_err(|error| chain(&error))?;
     let corpora = corpora.into_iter().map(Corpus::from_wire).collect::<Result<Vec<_>, _>>();
     let corpora = corpora.map_err(|error| chain(&error))?;
-    let query = match file.ok_or("the order names no file")? {
+    let query = match file.ok_or("the request has no file")? {
         File::Sent(sent) => Err(sent),
         File::StoredPath(path) => Ok(FileQuery::Path(path)),
         File::StoredSha256(sha256) => {
@@ -183,7 +183,7 @@ async fn execute(
     };
     let (bytes, rulesets) = (file.entry.size, targets.len());
     let response = runner.run_on_demand(file, targets).await?;
-    info!(bytes, rulesets, findings = response.findings.len(), elapsed = ?started.elapsed(), "a file was scanned for somebody");
+    info!(bytes, rulesets, findings = response.findings.len(), elapsed = ?started.elapsed(), "on-demand scan finished");
     Ok(Outcome::Answer(response))
 }
 
@@ -191,18 +191,18 @@ fn not_found_message(query: &FileQuery) -> String {
     match query {
         FileQuery::Path(path) => {
             let path = corpus::display_key(&unescaped(path).unwrap_or_else(|| path.clone()));
-            format!("no corpus has a file {path} now; write the path as findings show it")
+            format!("no corpus has a file {path} at present; use the path as findings show it")
         }
-        FileQuery::Sha256(sha256) => format!("no file that was scanned, and is still there, has the SHA-256 {sha256}"),
+        FileQuery::Sha256(sha256) => format!("no scanned file that still exists has the SHA-256 {sha256}"),
     }
 }
 
 async fn receive(sent: v1::SentFile, mut chunks: mpsc::Receiver<Vec<u8>>) -> Result<OnDemandFile, String> {
     let v1::SentFile { path, bytes } = sent;
-    let failed = |error: std::io::Error| format!("there is no room for the file: {error}");
+    let failed = |error: std::io::Error| format!("failed to store the uploaded file: {error}");
     let mut file = Upload::new(bytes).map_err(failed)?;
     while !file.is_complete() {
-        let chunk = chunks.recv().await.ok_or("the file broke off")?;
+        let chunk = chunks.recv().await.ok_or("the upload ended early")?;
         file.append(&chunk).map_err(failed)?;
     }
     Ok(OnDemandFile {

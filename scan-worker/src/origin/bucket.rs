@@ -89,7 +89,7 @@ impl Bucket {
                     return Err(OpenError::Transient(error.summary()));
                 }
                 Err(error) => {
-                    warn!(key, error = error.summary(), "an object cannot be read");
+                    warn!(key, error = error.summary(), "failed to read object");
                     // Without the key, so that objects with the same problem share one reason.
                     reason = error.summary().replacen(&error.to_string(), "the storage fails to return the object", 1);
                 }

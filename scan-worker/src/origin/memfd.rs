@@ -16,7 +16,9 @@ pub(super) fn create(bytes: u64) -> io::Result<File> {
         match openat(CWD, std::env::temp_dir(), flags, mode) {
             Ok(file) => return Ok(file.into()),
             // The directory is missing, or its file system does not support `O_TMPFILE`.
-            Err(error) => tracing::debug!(%error, "a large object is held in memory"),
+            Err(error) => {
+                tracing::debug!(%error, "failed to create a temporary file; holding a large object in memory")
+            }
         }
     }
     Ok(memfd_create("dragnet-object", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?.into())

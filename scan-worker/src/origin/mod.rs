@@ -27,9 +27,9 @@ pub use upload::{Upload, UploadedFile};
 pub enum Error {
     #[error(transparent)]
     Directory(#[from] corpus::Error),
-    #[error("the bucket of the corpus cannot be used")]
+    #[error("failed to access the corpus's bucket")]
     Bucket(#[from] store::Error),
-    #[error("the corpus is a folder, and this worker reads buckets only: s3://bucket/prefix")]
+    #[error("the corpus is a directory, but this worker reads buckets only; use a URL such as s3://bucket/prefix")]
     BucketsOnly,
 }
 
@@ -130,7 +130,7 @@ impl Origin {
             Self::Bucket(bucket) => {
                 let mut fetched = bucket.fetch(files, max_bytes).into_iter();
                 // A request out of order is a bug, so it must not become the file's outcome.
-                let bug = || OpenError::Transient("a file was opened out of turn".to_owned());
+                let bug = || OpenError::Transient("a file was opened out of order".to_owned());
                 Box::new(move |entry| match fetched.next() {
                     Some((key, file)) if key == entry.key => file,
                     _ => Err(bug()),

@@ -35,7 +35,7 @@ impl Upload {
     /// Appends a chunk. Fails if there is no space, or if the file exceeds its declared size.
     pub fn append(&mut self, chunk: &[u8]) -> io::Result<()> {
         let remaining = self.remaining.checked_sub(chunk.len() as u64);
-        self.remaining = remaining.ok_or_else(|| io::Error::other("more of the file came than there is"))?;
+        self.remaining = remaining.ok_or_else(|| io::Error::other("the upload exceeds its declared size"))?;
         self.file.write_all(chunk)
     }
 

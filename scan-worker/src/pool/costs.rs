@@ -65,9 +65,9 @@ impl Costs {
         if unwritten.values().any(|cost| cost.ran > 0) {
             match timeout(WRITE_TIMEOUT, merge_into_store(store, &mut unwritten)).await {
                 Ok(Ok(true)) => {}
-                Ok(Ok(false)) => debug!("other workers write what rules cost; it is tried again later"),
-                Ok(Err(error)) => info!(error = error.summary(), "what rules cost cannot be written"),
-                Err(_) => info!("the object storage does not answer; what rules cost is written later"),
+                Ok(Ok(false)) => debug!("rule costs were updated concurrently; retrying later"),
+                Ok(Err(error)) => info!(error = error.summary(), "failed to write rule costs"),
+                Err(_) => info!("writing rule costs timed out; retrying later"),
             }
         }
         self.restore(unwritten);
@@ -116,7 +116,7 @@ async fn merge_into_store(store: &Store, unwritten: &mut BTreeMap<Digest, UnitCo
         }
         let mut remaining = unwritten.clone();
         costs.add(&mut remaining);
-        let bytes = serde_json::to_vec(&costs).expect("numbers by digest are JSON");
+        let bytes = serde_json::to_vec(&costs).expect("a map with digest keys serializes to JSON");
         if store.compare_and_swap(keys::UNIT_COSTS, version.as_ref(), bytes.into()).await? == CasResult::Done {
             *unwritten = remaining;
             return Ok(true);

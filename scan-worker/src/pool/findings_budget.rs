@@ -120,7 +120,7 @@ mod tests {
 
         let mut budget = FindingsBudget::default();
         assert!((0..MAX_HITS).all(|hit| budget.count(hit % 4).is_none()));
-        assert_eq!(budget.count(2), Some((2, false)), "none of them is at fault");
+        assert_eq!(budget.count(2), Some((2, false)), "no target has a majority of the hits");
     }
 
     #[test]

@@ -43,10 +43,10 @@ use types::LeaseId;
 use crate::metrics::Metrics;
 use slot::Slot;
 
-/// A piece is `1 / PIECE_OF` of the remaining work. Pieces shrink as jobs near their end, so all workers finish at
-/// about the same time.
+/// A steal takes `1 / STEAL_DIVISOR` of the remaining work. Steals shrink as jobs near their end, so all workers finish
+/// at about the same time.
 const STEAL_DIVISOR: u64 = 8;
-/// Minimum weight of a piece, in scanned bytes. A smaller one costs more to transfer than to scan.
+/// Minimum weight of a steal, in scanned bytes. A smaller one costs more to transfer than to scan.
 const MIN_STEAL_WEIGHT: u64 = 512 << 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -145,7 +145,7 @@ impl Handle {
             .find_map(|task| task.offer_steal(state.last_steal_id, weight))
     }
 
-    /// Accepts a borrower's results and charges `cost` to the job. Returns the number of files that were still pending.
+    /// Accepts a thief's results and charges `cost` to the job. Returns the number of files that were still pending.
     pub fn complete_steal(
         &self,
         lease: LeaseId,
@@ -178,7 +178,7 @@ struct Queue {
 struct QueueState {
     /// Oldest first.
     tasks: Vec<Arc<Task>>,
-    /// The number of the last loan.
+    /// ID of the most recent steal.
     last_steal_id: u64,
     stopping: bool,
 }
@@ -238,7 +238,7 @@ impl Queue {
 
 /// Takes a batch from the oldest task that has files left.
 ///
-/// Lent files are taken back before newer work starts; otherwise a busy worker would never reach files whose borrower
+/// Stolen files are taken back before newer work starts; otherwise a busy worker would never reach files whose thief
 /// has failed. If there is no newer work, only an idle slot takes them back.
 fn next_batch(tasks: &[Arc<Task>], is_idle: bool, weight: u64) -> Option<Batch> {
     let reclaim = |tasks: &[Arc<Task>]| tasks.iter().find_map(|task| task.reclaim_batch(weight));

@@ -9,7 +9,7 @@ use types::FileOrdinal;
 pub struct TargetWork {
     /// Whether the version has units that the previous one lacks.
     pub adds_units: bool,
-    /// Files without a result from the previous version. They must be scanned with the whole version.
+    /// Files without a result from the previous version. They must be scanned with the full version.
     pub excepted: BTreeSet<FileOrdinal>,
 }
 
@@ -18,7 +18,7 @@ pub struct TargetWork {
 pub struct PassTarget {
     /// Index of the target in the job.
     pub target: usize,
-    /// Whether to run the whole version rather than only its new units.
+    /// Whether to run the full version rather than only its new units.
     pub full: bool,
 }
 

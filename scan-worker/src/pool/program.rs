@@ -134,11 +134,11 @@ mod tests {
         assert!(!uses_enrichment(&source("rule r { condition: filename == \"x\" }")));
         assert!(
             !uses_enrichment(&source("rule packaged_files { condition: my_prevalence }")),
-            "a longer word is another"
+            "only whole identifiers count"
         );
         assert!(
             !uses_enrichment(&source("// package\nrule r { meta: a = \"a package\" condition: true }")),
-            "nobody asks there"
+            "comments and strings do not count"
         );
     }
 }

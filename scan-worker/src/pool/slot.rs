@@ -194,7 +194,7 @@ impl Slot {
         log_send_error(self.scanner.driver.scan(program, inputs, *isolated));
         self.charge();
         if let Some((reason, unopened)) = transient_failure {
-            task.fail_transient(format!("the corpus cannot be read: {reason}"));
+            task.fail_transient(format!("failed to read the corpus: {reason}"));
             task.requeue(*pass, unopened);
             self.queue.task_changed(task);
         }

@@ -56,14 +56,14 @@ fn each_file_gets_only_its_first_result() {
     let mut scanned = submit(&pool, 1, 32);
     let (steal_id, files) = offer_steal(&pool, &[lease(1)]);
     assert_eq!(files, [28, 29, 30, 31]);
-    assert_eq!(std::iter::from_fn(|| scan(&pool, false)).count(), 28, "a busy slot leaves lent files alone");
+    assert_eq!(std::iter::from_fn(|| scan(&pool, false)).count(), 28, "a busy slot does not reclaim stolen files");
     assert_eq!(scan(&pool, true), Some((1, 28)));
     assert_eq!(complete_steal(&pool, steal_id + 1, &[29]), 0);
-    // 28 was taken back, 30 is a duplicate, 5 was never lent, and 31 has no result.
+    // 28 was taken back, 30 is a duplicate, 5 was never stolen, and 31 has no result.
     assert_eq!(complete_steal(&pool, steal_id, &[28, 29, 30, 30, 5]), 2);
     assert!(scanned.try_recv().is_err() && pool.offer_steal(&[lease(1)]).is_none());
     assert_eq!(scan(&pool, true), Some((1, 31)));
-    let mut completed: Vec<_> = scanned.try_recv().unwrap().results.iter().map(|answer| answer.file.0).collect();
+    let mut completed: Vec<_> = scanned.try_recv().unwrap().results.iter().map(|result| result.file.0).collect();
     completed.sort_unstable();
     assert_eq!(completed, (0..32).collect::<Vec<_>>());
 }

@@ -131,11 +131,11 @@ async fn storage_failure_does_not_mark_files_as_gone() {
     let (_, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
 
     let Verdict::Hindered(reason) = results.verdict(1) else { panic!("{results:?}") };
-    assert!(reason.contains("the corpus cannot be read"), "{reason}");
+    assert!(reason.contains("failed to read the corpus"), "{reason}");
     let settle = fixture.list().await;
     let Some(Listed::Failed(reason)) = settle.result else { panic!("{settle:?}") };
     assert!(reason.contains("bucket"), "{reason}");
-    assert_eq!(fixture.leader.state().gone, [], "nobody concludes that the files are gone");
+    assert_eq!(fixture.leader.state().gone, [], "no file is reported as gone");
     s3.bucket().broken = false;
     s3.put("in/back", "find me");
     assert!(matches!(fixture.list().await.result, Some(Listed::Done(_))));

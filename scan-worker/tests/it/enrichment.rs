@@ -53,7 +53,7 @@ impl Kv {
 
     /// Waits until the worker has sampled the dataset, then resets the counter behind [`Kv::lookups`].
     async fn wait_for_probe(&self, fixture: &Fixture) -> v1::SurveyedDatasets {
-        let survey = fixture.leader.until("a survey of the datasets", |state| state.dataset_report.clone()).await;
+        let survey = fixture.leader.until("the dataset report", |state| state.dataset_report.clone()).await;
         assert_eq!(self.command(&["CONFIG", "RESETSTAT"]).trim(), "OK");
         survey
     }
@@ -147,7 +147,7 @@ async fn rules_use_enrichment_and_findings_record_it() {
         ];
         assert_eq!(fixture.found(1, 1, lease).await, expected);
         for row in fixture.rows(1, 1, lease).await {
-            let [fact] = &row.enrichment[..] else { panic!("one dataset, one fact: {row:?}") };
+            let [fact] = &row.enrichment[..] else { panic!("expected one lookup result: {row:?}") };
             assert_eq!((fact.dataset.as_str(), fact.version.as_str()), ("packages", ""), "redis has no versions");
             let known = match row.key.as_slice() {
                 b"a" | b"large" => LookupResult::Found(GOOD.as_bytes().to_vec()),
@@ -157,7 +157,7 @@ async fn rules_use_enrichment_and_findings_record_it() {
             assert_eq!(fact.result, known, "{row:?}");
         }
     }
-    assert_eq!(kv.lookups(), 2 * (4 + 2), "each file once a scan, and one that is missing in two other spellings");
+    assert_eq!(kv.lookups(), 2 * (4 + 2), "per scan: 4 files, plus 2 other encodings of the missing key");
 }
 
 /// Returns a command for the `dragnet` binary next to the worker's, running in `dir`.
@@ -311,7 +311,7 @@ async fn killed_server_makes_lookups_unavailable_without_failing_scans() {
     for lease in leases {
         let results = Results(fixture.leader.settled(lease).await.results);
         let done = results.done(1);
-        assert_eq!((done.matched, done.excepted.len()), (2, 0), "every file has its answer");
+        assert_eq!((done.matched, done.excepted.len()), (2, 0), "every file has a result");
         let rows = fixture.rows(1, 1, lease).await;
         assert_eq!(rows.len(), done.findings as usize);
         for row in rows.iter().filter(|row| row.key == b"a") {
@@ -323,11 +323,11 @@ async fn killed_server_makes_lookups_unavailable_without_failing_scans() {
                     assert!(reason.contains("127.0.0.1"), "{reason}");
                     unavailable += 1;
                 }
-                LookupResult::Missing => panic!("nobody said that it is missing: {row:?}"),
+                LookupResult::Missing => panic!("a failed lookup must not count as a miss: {row:?}"),
             }
         }
     }
-    assert!(unavailable > 0, "the server was away for none of the jobs");
+    assert!(unavailable > 0, "no job ran while the server was down");
 }
 
 #[tokio::test]
@@ -359,7 +359,7 @@ async fn unconfigured_dataset_is_unavailable() {
     let rows = fixture.rows(1, 1, lease).await;
     assert_eq!(states(&rows[0].enrichment), [("senders", "unavailable"), ("packages", "found")]);
     let LookupResult::Unavailable(reason) = &rows[0].enrichment[0].result else { panic!("{rows:?}") };
-    assert!(reason.contains("not told where"), "{reason}");
+    assert!(reason.contains("no server configured"), "{reason}");
 }
 
 #[tokio::test]

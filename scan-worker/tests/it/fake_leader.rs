@@ -62,7 +62,7 @@ impl FakeLeader {
             .add_service(scan_server::ScanServer::new(leader.clone()));
         let serving = server.serve_with_incoming(TcpListenerStream::new(listener));
         // Ends with the test's runtime.
-        #[expect(clippy::disallowed_methods, reason = "a test's server has nobody to join it")]
+        #[expect(clippy::disallowed_methods, reason = "the task ends with the test's runtime")]
         tokio::spawn(serving);
         leader
     }
@@ -92,7 +92,7 @@ impl FakeLeader {
 
     pub(crate) async fn settled_with_timeout(&self, lease: v1::LeaseId, seconds: u64) -> v1::Settle {
         let settled = || self.state().settled.values().find(|settle| settle.lease == Some(lease)).cloned();
-        until_with_timeout("a settlement", seconds, settled).await
+        until_with_timeout("the job's result", seconds, settled).await
     }
 
     pub(crate) async fn listed(&self, lease: v1::LeaseId) -> v1::SettleListing {
@@ -129,7 +129,7 @@ async fn until_with_timeout<T>(what: &str, seconds: u64, mut poll: impl FnMut() 
         if let Some(value) = poll() {
             return value;
         }
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -158,13 +158,13 @@ impl State {
 
     fn handle(&mut self, message: from_worker::Message) {
         match message {
-            from_worker::Message::Hello(_) => panic!("a second hello"),
+            from_worker::Message::Hello(_) => panic!("a second Hello"),
             from_worker::Message::Ask(ask) => self.credits += ask.jobs,
             from_worker::Message::Settle(settle) => {
                 self.credits += settle.ask;
                 let request = settle.request;
                 if let Some(before) = self.settled.insert(request, settle.clone()) {
-                    assert_eq!(before, settle, "a repeat must be the same");
+                    assert_eq!(before, settle, "a resent request must be identical");
                     self.repeats += 1;
                 }
                 self.respond(request);
@@ -208,7 +208,9 @@ impl worker_server::Worker for FakeLeader {
         }
         let mut messages = request.into_inner();
         let first = messages.message().await?.and_then(|first| first.message);
-        let Some(from_worker::Message::Hello(hello)) = first else { return Err(Status::invalid_argument("no hello")) };
+        let Some(from_worker::Message::Hello(hello)) = first else {
+            return Err(Status::invalid_argument("a first message other than Hello"));
+        };
         let (outbox, answers) = mpsc::channel(1000);
         {
             let mut state = self.state();
@@ -227,7 +229,7 @@ impl worker_server::Worker for FakeLeader {
             }));
         }
         let leader = self.clone();
-        #[expect(clippy::disallowed_methods, reason = "a test's server has nobody to join it")]
+        #[expect(clippy::disallowed_methods, reason = "the task ends with the test's runtime")]
         tokio::spawn(async move {
             while let Ok(Some(v1::WorkerMessage { message: Some(message) })) = messages.message().await {
                 let mut state = leader.state();

@@ -55,13 +55,13 @@ async fn false_negative_is_shared_and_each_ruleset_is_rescanned_once() {
 
     let local_part = part();
     sync(&fixture.store, &leader, &[(&one, Arc::clone(&local_part))]).await.unwrap();
-    assert!(fixture.store.get_optional(keys::PREFILTER_MISSES).await.unwrap().is_none(), "nothing was wrong");
+    assert!(fixture.store.get_optional(keys::PREFILTER_MISSES).await.unwrap().is_none(), "there was no false negative");
 
     let needle = unit(&local_part, "needle");
     local_part.units.disable_prefilter(&BTreeSet::from([needle]));
     sync(&fixture.store, &leader, &[(&one, Arc::clone(&local_part)), (&one, local_part)]).await.unwrap();
     let found_at_ms = fixture.false_negatives().await.units[&needle].found_at_ms;
-    assert_eq!(fixture.rescans(), [("one".to_owned(), 0)], "in any case, whatever the clock here says");
+    assert_eq!(fixture.rescans(), [("one".to_owned(), 0)], "the first reporter rescans regardless of its clock");
 
     let remote_part = part();
     assert!(!runs_always(&remote_part, "needle"));
@@ -69,7 +69,7 @@ async fn false_negative_is_shared_and_each_ruleset_is_rescanned_once() {
         .await
         .unwrap();
     assert!(runs_always(&remote_part, "needle") && !runs_always(&remote_part, "thread"));
-    assert_eq!(fixture.rescans()[1..], [("other".to_owned(), found_at_ms)], "the first was hunted anew already");
+    assert_eq!(fixture.rescans()[1..], [("other".to_owned(), found_at_ms)], "the first ruleset was already rescanned");
     let names = BTreeSet::from([one.to_string(), other.to_string()]);
     assert_eq!(fixture.false_negatives().await.units[&needle].rescanned, names);
 }

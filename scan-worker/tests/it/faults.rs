@@ -75,7 +75,7 @@ async fn full_disk_is_a_transient_failure() {
     fs::create_dir(&storage).unwrap();
     let mount = Command::new("mount").args(["-t", "tmpfs", "-o", "size=256k", "tmpfs"]).arg(&storage).status();
     if !mount.is_ok_and(|status| status.success()) {
-        eprintln!("skipped: this machine lets no test mount a small disk");
+        eprintln!("skipped: cannot mount a tmpfs");
         return;
     }
     let fixture = Fixture::with_storage(dir, &storage, &[], None).await;

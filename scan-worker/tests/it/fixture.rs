@@ -103,7 +103,7 @@ impl Fixture {
         }
     }
 
-    /// Lists the folder into one segment and stores its manifest.
+    /// Lists the directory into one segment and stores its manifest.
     pub(crate) async fn segment(&self, ordinal: u32) -> Segment {
         let mut packer = Packer::new();
         for entry in Source::open(&self.url()).unwrap().list() {

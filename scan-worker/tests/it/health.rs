@@ -30,7 +30,7 @@ async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) ->
         if let Some(value) = probe().await {
             return value;
         }
-        assert!(tokio::time::Instant::now() < deadline, "not in time: {what}");
+        assert!(tokio::time::Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
 }
@@ -40,7 +40,7 @@ fn free_address() -> String {
 }
 
 fn samples(text: &str) -> BTreeMap<String, f64> {
-    assert!(text.ends_with("# EOF\n"), "it was cut off");
+    assert!(text.ends_with("# EOF\n"), "the scrape is truncated");
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines
         .map(|line| line.rsplit_once(' ').unwrap())
@@ -68,7 +68,7 @@ async fn worker_exports_documented_metrics() {
     kill("-KILL", fixture.busy_scanner(None).await);
     fixture.leader.settled(lease).await;
 
-    let samples = eventually("the jobs' ends are counted", async || {
+    let samples = eventually("both jobs are counted", async || {
         let samples = samples(&get(&address, "/metrics").await?.1);
         (samples.get("dragnet_worker_jobs_ended_total{kind=\"scan\",result=\"settled\"}") == Some(&2.0))
             .then_some(samples)

@@ -47,7 +47,7 @@ async fn restored_files_get_a_new_segment() {
     }
     let manifests: std::collections::BTreeSet<_> =
         fixture.leader.state().segments.iter().map(|segment| segment.manifest.clone()).collect();
-    assert_eq!(manifests.len(), 3, "the orchestrator stores none twice");
+    assert_eq!(manifests.len(), 3, "each manifest has a distinct digest");
 }
 
 #[tokio::test]
@@ -88,7 +88,7 @@ async fn a_missing_corpus_fails_the_listing_and_nothing_is_gone() {
     assert!(matches!(&settle.result, Some(Listed::Failed(reason)) if reason.contains("does not exist")), "{settle:?}");
     std::fs::write(fixture.dir.path().join("files"), "a file").unwrap();
     let settle = fixture.list().await;
-    assert!(matches!(&settle.result, Some(Listed::Failed(reason)) if reason.contains("not a folder")), "{settle:?}");
+    assert!(matches!(&settle.result, Some(Listed::Failed(reason)) if reason.contains("not a directory")), "{settle:?}");
     assert!(fixture.leader.state().gone.is_empty());
 }
 

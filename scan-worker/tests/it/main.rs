@@ -1,6 +1,6 @@
 //! Integration tests that run the worker as a real process against a mock leader.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may unwrap as tests do")]
+#![expect(clippy::unwrap_used, reason = "test fixtures may unwrap")]
 
 mod buckets;
 mod costs;

@@ -154,7 +154,7 @@ async fn rescan_includes_matched_files_with_failed_rules() {
 
     let (again, results) = fixture.scan(&segment, vec![delta(1, &rules, &rules, Some(first))]).await;
     let done = results.done(1);
-    assert_eq!((done.scanned_bytes, &done.gaps), (7, &None), "the other file keeps its answer");
+    assert_eq!((done.scanned_bytes, &done.gaps), (7, &None), "the other file keeps its result");
     assert_eq!(fixture.found(1, 1, again).await, [pair("a", "one"), pair("a", "two"), pair("b", "one")]);
 }
 

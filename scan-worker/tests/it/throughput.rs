@@ -17,7 +17,7 @@ const FILE_BYTES: usize = 4096;
 const TICKS_PER_SECOND: f64 = 100.0;
 
 #[tokio::test]
-#[ignore = "measures"]
+#[ignore = "benchmark"]
 async fn throughput() {
     let fixture = Fixture::new(&[]).await;
     let corpus = std::env::var_os("CORPUS").map_or_else(|| executable_slices(&fixture), PathBuf::from);

@@ -13,7 +13,7 @@ use crate::{
 };
 
 const FILES: u32 = 500;
-/// The segment's last file, which is in the first piece.
+/// The segment's last file, which is in the first steal.
 pub(crate) const LAST: &str = "f499";
 
 /// A job whose owner's only scanner is stopped, and an idle worker.
@@ -30,7 +30,7 @@ impl<'w> Stalled<'w> {
     pub(crate) async fn new(owner: &'w Fixture, job: v1::ScanJob) -> Self {
         let storage = owner.dir.path().join("storage");
         let thief = Fixture::with_storage(tempfile::tempdir().unwrap(), &storage, &[], None).await;
-        thief.leader.until("the borrower's session", |state| (state.heartbeats > 0).then_some(())).await;
+        thief.leader.until("the thief's session", |state| (state.heartbeats > 0).then_some(())).await;
         let [scanner] = owner.scanners()[..] else { panic!("one scanner") };
         kill("-STOP", scanner);
         let lease = owner.leader.grant(v1::grant::Job::Scan(job.clone()));
@@ -45,7 +45,7 @@ impl<'w> Stalled<'w> {
         offer
     }
 
-    /// Requests a piece until the owner has prepared its job.
+    /// Requests an offer until the owner has prepared its job.
     pub(crate) async fn first_offer(&self) -> v1::PieceOffer {
         for _ in 0..20_000 {
             let offer = self.request_offer(vec![self.lease]).await;
@@ -53,19 +53,19 @@ impl<'w> Stalled<'w> {
                 return offer;
             }
         }
-        panic!("the owner lends nothing")
+        panic!("the owner offers no files")
     }
 
     pub(crate) async fn steal(&self, offer: v1::PieceOffer) -> v1::PieceDone {
         let piece = v1::Piece { lease: offer.lease, job: Some(self.job.clone()), piece: offer.piece };
         self.thief.leader.state().send(Message::Piece(piece));
-        until("the borrower's answers", || self.thief.leader.state().pieces_done.pop()).await
+        until("the thief's results", || self.thief.leader.state().pieces_done.pop()).await
     }
 
-    /// Delivers a borrower's results and waits until the owner has processed them.
+    /// Delivers a thief's results and waits until the owner has processed them.
     pub(crate) async fn deliver(&self, done: v1::PieceDone) {
         self.owner.leader.state().send(Message::PieceDone(done));
-        assert_eq!(self.request_offer(Vec::new()).await.lease, None, "it lends only of jobs that the leader names");
+        assert_eq!(self.request_offer(Vec::new()).await.lease, None, "only jobs that the leader lists are offered");
     }
 
     pub(crate) async fn finish(self) -> (v1::LeaseId, Results) {
@@ -123,7 +123,7 @@ async fn work_stealing_preserves_findings_counts_and_hashes() {
         (offer, pieces) = (stalled.request_offer(vec![stalled.lease]).await, pieces + 1);
     }
     assert!(pieces > 3, "{pieces}");
-    // With the file removed, its findings can only come from the borrower.
+    // With the file removed, its findings can only come from the thief.
     fs::remove_file(owner.path(LAST)).unwrap();
     let (lease, split) = stalled.finish().await;
 
@@ -164,7 +164,7 @@ async fn owner_scans_files_that_the_thief_cannot() {
     let (owner, segment, job) = every_file().await;
     let mut stalled = Stalled::new(&owner, job).await;
     let offer = stalled.first_offer().await;
-    // In the borrower's copy of the job, every file is too large.
+    // In the thief's copy of the job, every file is too large.
     stalled.job.corpus.as_mut().unwrap().max_file_bytes = 1;
     assert_eq!(stalled.steal(offer.clone()).await.answers, b"");
     stalled.job.corpus = Some(owner.corpus());

@@ -37,7 +37,7 @@ use crate::{
 
 /// Maximum delay before buffered findings are printed.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
-const UNREADABLE: &str = "it cannot be read to its end, or shrank meanwhile";
+const UNREADABLE: &str = "the file could not be read to its end, or was truncated";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -167,7 +167,7 @@ impl Receipt {
             (self.too_large, "too large"),
             (self.gone, "gone before the scan"),
             (self.not_found, "not found"),
-            (self.ruleset_failed, "without an answer because a ruleset failed"),
+            (self.ruleset_failed, "not scanned because a ruleset failed"),
         ];
         always.into_iter().chain(on_cluster.into_iter().filter(|(files, _)| *files > 0))
     }
@@ -188,17 +188,15 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let rules = rules.as_deref();
     let mut listed = Vec::new();
     for target in targets {
-        let metadata = fs::metadata(target).with_context(|| format!("cannot reach {}", target.display()))?;
+        let metadata = fs::metadata(target).with_context(|| format!("cannot access {}", target.display()))?;
         listed.push((target.as_path(), metadata));
     }
     let (name, artifact) = match rules {
         Some(path) => (super::rules::default_name(path).ok(), compile(path, options, out.is_json())?),
         None => {
-            let examples_dir = tempfile::tempdir().context("failed to make a temporary folder")?;
+            let examples_dir = tempfile::tempdir().context("failed to create a temporary directory")?;
             examples::write_rules(examples_dir.path())?;
-            notify(
-                "no --rules given: these are the example rules that come with Dragnet; they find traits, not every malware",
-            );
+            notify("no --rules given: using the bundled example rules, which detect common traits but not all malware");
             ("examples".parse().ok(), compile(examples_dir.path(), options, out.is_json())?)
         }
     };
@@ -222,7 +220,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let mut skipped = Skipped::default();
     let list = |put: &mut dyn FnMut(ListedFile) -> bool| {
         skipped = selection.list(&listed, put, &|dir, error| {
-            let _ = error_sender.send(format!("cannot read the whole folder {}: {error}", escaped(dir)));
+            let _ = error_sender.send(format!("failed to list all of directory {}: {error}", escaped(dir)));
         });
     };
     local_scan::scan(&plan, list, is_cancelled, |report, listed| {
@@ -236,15 +234,13 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         match outcome {
             // Some rules have no result, so the file cannot be counted as clean.
             Outcome::Scanned { hits, rule_failures, .. } if hits.is_empty() && !rule_failures.is_empty() => {
-                let reason = rule_failures
-                    .iter()
-                    .map(|rule_failures| format!("{}: {}", rule_failures.rule, rule_failures.reason));
+                let reason = rule_failures.iter().map(|failure| format!("{}: {}", failure.rule, failure.reason));
                 reporter.scan_failed(&path, &ScanFailure::Engine(reason.collect::<Vec<_>>().join("; ")));
             }
             Outcome::Scanned { size, sha256, hits, rule_failures, output: _ } => {
                 reporter.receipt.partly_scanned += u64::from(!rule_failures.is_empty());
                 for RuleFailure { rule, reason, .. } in &rule_failures {
-                    reporter.warn(&format!("rule {rule} has no answer for {}: {reason}", escaped(&path)));
+                    reporter.warn(&format!("rule {rule} failed on {}: {reason}", escaped(&path)));
                 }
                 let file = ScannedFile {
                     index,
@@ -265,7 +261,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     reporter.receipt.not_listed = skipped;
     let mut next = hunt_hint(rules, options, targets, selection);
     if rules.is_none() && reporter.receipt.findings == 0 {
-        next.insert_str(0, "to see what findings look like: dragnet scan /usr/bin\n");
+        next.insert_str(0, "to see example findings: dragnet scan /usr/bin\n");
     }
     reporter.finish(&next, interrupted)
 }
@@ -364,8 +360,8 @@ impl<'a> Reporter<'a> {
 
     fn scan_failed(&mut self, path: &Path, failure: &ScanFailure) {
         let (outcome, reason) = match failure {
-            ScanFailure::TimedOut => (Unscanned::TimedOut, "it took too long".to_owned()),
-            ScanFailure::Crashed(how) => (Unscanned::Crashed, format!("the scanner died at it ({how})")),
+            ScanFailure::TimedOut => (Unscanned::TimedOut, "timed out".to_owned()),
+            ScanFailure::Crashed(status) => (Unscanned::Crashed, format!("the scanner crashed ({status})")),
             ScanFailure::Engine(reason) => (Unscanned::Crashed, reason.clone()),
             ScanFailure::Unreadable => (Unscanned::Unreadable, UNREADABLE.to_owned()),
             ScanFailure::NotOpened(error) => (Unscanned::Unreadable, error.to_string()),
@@ -375,7 +371,7 @@ impl<'a> Reporter<'a> {
 
     fn unscanned(&mut self, path: &Path, outcome: Unscanned, reason: &str) {
         self.receipt.count(outcome);
-        self.warn(&format!("no answer for {}: {reason}", escaped(path)));
+        self.warn(&format!("failed to scan {}: {reason}", escaped(path)));
     }
 
     /// Counts and reports the directories that could not be listed completely.
@@ -413,7 +409,7 @@ impl<'a> Reporter<'a> {
         drop(self.bar.take());
         self.receipt.interrupted = interrupted.is_some();
         if self.listed.files == 0 && self.receipt.not_listed.filtered > 0 {
-            self.warn("the patterns leave out every file; they are case-sensitive, and only '**' matches '/'");
+            self.warn("the patterns exclude every file; they are case-sensitive, and only '**' matches '/'");
         }
         match (interrupted, self.print_receipt(hint).and_then(|()| self.out.flush())) {
             (Some(interrupted), _) => Err(interrupted.into()),
@@ -457,11 +453,13 @@ impl<'a> Reporter<'a> {
         if self.receipt.prefilter_false_negatives > 0 {
             let missed = plural(self.receipt.prefilter_false_negatives, "false negative");
             self.out
-                .line(format!("  prefilter: {missed}; clean files may match too, so scan again with --no-sieve"))?;
+                .line(format!("  prefilter: {missed}; clean files may match too, so scan again with --no-prefilter"))?;
         }
         match (interrupted, self.listed.is_complete) {
             (false, _) => self.out.line(format!("\n{hint}")),
-            (true, false) => self.out.line("  not listed: the rest, as folders were not searched to their end"),
+            (true, false) => {
+                self.out.line("  not listed: the remaining files, because the directory walk was interrupted")
+            }
             (true, true) => Ok(()),
         }
     }
@@ -477,13 +475,13 @@ fn hunt_hint(rules: Option<&Path>, options: &Options, targets: &[PathBuf], selec
     let word =
         |path: PathBuf, otherwise: &str| path.to_str().and_then(shell_quote).unwrap_or_else(|| otherwise.to_owned());
     let dir = targets.iter().find(|target| target.is_dir()).and_then(|target| fs::canonicalize(target).ok());
-    let dir = dir.map_or_else(|| "FOLDER".to_owned(), |dir| word(dir, "FOLDER"));
+    let dir = dir.map_or_else(|| "DIR".to_owned(), |dir| word(dir, "DIR"));
     let (first, rules) = match rules {
         Some(rules) => ("", word(rules.to_owned(), "RULES")),
         None => ("dragnet rules examples my-rules && ", "my-rules".to_owned()),
     };
     format!(
-        "to hunt for ever, in files to come too: dragnet up, and beside it \
+        "to hunt continuously, including new files: run dragnet up, and in another terminal \
          {first}dragnet corpus add files {dir}{} && dragnet rules push {rules}{}",
         selection.to_shell_args(),
         options.to_shell_args()

@@ -89,7 +89,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
             }
             Err(error) => {
                 let Some(outcome) = rejection_outcome(&error, upload_bytes) else {
-                    return Err(error).with_context(|| format!("could not have {} scanned", path.display()));
+                    return Err(error).with_context(|| format!("failed to scan {} on the cluster", path.display()));
                 };
                 rejected += 1;
                 reporter.unscanned(path, outcome, &error.to_string());
@@ -97,7 +97,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
         }
         reporter.tick(listed)?;
     }
-    reporter.finish("to have files scanned for ever, as they come: dragnet corpus add", interrupted)?;
+    reporter.finish("to scan new files as they arrive: dragnet corpus add", interrupted)?;
     if rejected > 0 {
         bail!("{} could not be scanned", plural(rejected, "file"));
     }
@@ -125,11 +125,11 @@ fn check_uploadable(path: &Path) -> Result<()> {
     // Check before opening, because opening a FIFO blocks until it has a writer.
     let metadata = fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
     if metadata.is_dir() {
-        let text = format!("{} is a folder; to scan all in it on the cluster: dragnet corpus add", path.display());
+        let text = format!("{} is a directory; to scan it on the cluster, use dragnet corpus add", path.display());
         return Err(UsageError(text).into());
     }
     if !metadata.is_file() {
-        bail!("{} is a pipe or a device; write what it says to a file, and scan that", path.display());
+        bail!("{} is a pipe or a device; save its content to a file and scan that", path.display());
     }
     Ok(())
 }
@@ -161,13 +161,15 @@ fn stored_file(name: &Path) -> Result<Named> {
     {
         let path = rest.strip_prefix(b"localhost").unwrap_or(rest);
         if !path.starts_with(b"/") {
-            return Err(UsageError(format!("{} names no path; write file:///absolute/path", name.display())).into());
+            return Err(
+                UsageError(format!("{} has no absolute path; use file:///absolute/path", name.display())).into()
+            );
         }
         // A URL parser would cut the name at `#` or `?`, and so name another file.
         return Ok(Named::StoredPath(percent_encoding::percent_decode(path).collect()));
     }
     if !bytes.starts_with(b"/") && !bytes.windows(3).any(|part| part == b"://") {
-        let text = format!("{}: a stored file is named by its whole path, its URL, or its SHA-256", name.display());
+        let text = format!("{}: specify a stored file by its absolute path, URL or SHA-256", name.display());
         return Err(UsageError(text).into());
     }
     Ok(Named::StoredPath(bytes.to_vec()))
@@ -208,7 +210,7 @@ fn report_response(
             return Ok(());
         }
         reporter.receipt.partly_scanned += 1;
-        reporter.warn(&format!("some rules have no answer for {}: {reason}", escaped(path)));
+        reporter.warn(&format!("some rules failed on {}: {reason}", escaped(path)));
     }
     reporter.scanned(response.bytes, &findings)
 }
@@ -216,7 +218,7 @@ fn report_response(
 /// Returns the outcome and all its reasons, or `None` if every rule of every ruleset has a result.
 fn incomplete_outcome(results: &[v1::FileAnswer]) -> Option<(Unscanned, String)> {
     if results.is_empty() {
-        return Some((Unscanned::RulesetFailed, "no ruleset answered".to_owned()));
+        return Some((Unscanned::RulesetFailed, "no ruleset returned a result".to_owned()));
     }
     let mut incomplete: Vec<_> = results.iter().filter_map(incomplete_reason).collect();
     incomplete.sort();
@@ -244,10 +246,10 @@ fn incomplete_reason(response: &v1::FileAnswer) -> Option<(Unscanned, String)> {
         Some(Exception::Gone) => (Unscanned::Gone, "it changed or vanished after it was listed".to_owned()),
         Some(Exception::Unreadable) if !reason.is_empty() => (Unscanned::Unreadable, crate::render::one_line(reason)),
         Some(Exception::Unreadable) => (Unscanned::Unreadable, UNREADABLE.to_owned()),
-        Some(Exception::TimedOut) => (Unscanned::TimedOut, describe("it took too long")),
-        Some(Exception::Crashed) => (Unscanned::Crashed, describe("the scanner died or gave up")),
+        Some(Exception::TimedOut) => (Unscanned::TimedOut, describe("timed out")),
+        Some(Exception::Crashed) => (Unscanned::Crashed, describe("the scanner crashed or reported an error")),
         // A later release may send an exception that this one does not know.
-        Some(Exception::Abandoned) | None => (Unscanned::RulesetFailed, describe("the worker gave no answer")),
+        Some(Exception::Abandoned) | None => (Unscanned::RulesetFailed, describe("the worker returned no result")),
     })
 }
 
@@ -285,7 +287,7 @@ fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Findi
             rule: found.rule.clone(),
             tags: found.tags.clone(),
             metadata: found.metadata.clone(),
-            unit: Digest::try_from(found.unit.as_slice()).context("the leader's answer is not valid")?,
+            unit: Digest::try_from(found.unit.as_slice()).context("invalid response from the leader")?,
             engine: response.engine.clone(),
             engine_version: response.engine_version.clone(),
             matches: found.matches.iter().map(pattern).collect(),

@@ -22,9 +22,11 @@ pub(super) struct Selection {
 /// Rejects patterns that can match no path.
 fn pattern(text: &str) -> Result<String, String> {
     if text.split('/').any(|part| matches!(part, "" | "." | "..")) {
-        return Err("a pattern matches file paths relative to the scanned folder, so it has no leading or trailing \
-                    '/', and no '.' or '..' as a part; write 'cache/**' for all files in the folder cache"
-            .to_owned());
+        return Err(
+            "a pattern matches file paths relative to the scanned directory, so it has no leading or trailing \
+                    '/', and no '.' or '..' as a part; write 'cache/**' for all files in the directory cache"
+                .to_owned(),
+        );
     }
     Ok(text.to_owned())
 }
@@ -44,7 +46,7 @@ impl Selection {
         unreadable: &dyn Fn(&Path, &io::Error),
     ) -> Skipped {
         let patterns = GlobFilter::new(&self.include, &self.exclude);
-        // A pattern that ends in `**` and matches `folder/` matches everything in that folder.
+        // A pattern that ends in `**` and matches `dir/` matches everything in that directory.
         let trees: Vec<_> = self.exclude.iter().filter(|pattern| pattern.ends_with("**")).cloned().collect();
         let trees = GlobFilter::new(&[], &trees);
         let (mut skipped, mut excluded_files) = (Skipped::default(), 0);

@@ -25,11 +25,11 @@ pub(super) fn scan(
     timeout: Duration,
     buffer: &mut Vec<u8>,
 ) -> ScanOutcome {
-    let facts = |size| {
-        let facts = FileVars::new(&request.path, size).with_owner(owner);
+    let vars = |size| {
+        let vars = FileVars::new(&request.path, size).with_owner(owner);
         match &request.enrichment {
-            Some(enrichment) => facts.with_enrichment(enrichment.into()),
-            None => facts,
+            Some(enrichment) => vars.with_enrichment(enrichment.into()),
+            None => vars,
         }
     };
     if buffer.len() > MAX_RETAINED_BUFFER_BYTES {
@@ -37,7 +37,7 @@ pub(super) fn scan(
     }
     // If probing fails, fall through to the read path, which reports the error.
     if request.size > MAX_READ_BYTES && matches!(content::has_wrong_size(file, request.size), Ok(false)) {
-        let hits = match scanner.scan_fd(file, &facts(request.size), timeout) {
+        let hits = match scanner.scan_fd(file, &vars(request.size), timeout) {
             Ok(hits) => hits,
             Err(error) => return failed(error),
         };
@@ -48,7 +48,7 @@ pub(super) fn scan(
     }
     let Ok(bytes) = content::read_to_end(file, request.size, buffer) else { return ScanOutcome::Unreadable };
     let size = bytes.len() as u64;
-    match scanner.scan_mem(bytes, &facts(size), timeout) {
+    match scanner.scan_mem(bytes, &vars(size), timeout) {
         Ok(hits) => {
             let sha256 = should_hash(request.hash, &hits).then(|| Sha256::digest(bytes).into());
             scanned(scanner, size, sha256, hits)

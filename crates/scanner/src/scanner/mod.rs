@@ -27,13 +27,13 @@ use crate::{
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
-    #[error("the scanner needs the supervisor's socket as its standard input; it is not started by hand")]
+    #[error("the scanner needs the supervisor's socket as its standard input; do not start it manually")]
     NoSocket(#[source] rustix::io::Errno),
-    #[error("failed to confine the scanner")]
+    #[error("failed to sandbox the scanner")]
     Sandbox(#[from] sandbox::Error),
-    #[error("failed to talk to the supervisor")]
+    #[error("failed to communicate with the supervisor")]
     Wire(#[from] wire::Error),
-    #[error("failed to note the progress")]
+    #[error("failed to record progress")]
     Progress(#[source] rustix::io::Errno),
     #[error("the supervisor sent {what}")]
     Protocol { what: &'static str },
@@ -66,7 +66,7 @@ fn run(sandbox: &Sandbox) -> Result<(), Error> {
     let mut socket = BlockingConnection::new(socket);
     let Some(request) = socket.receive()? else { return Ok(()) };
     let Request::Hello { file_timeout_ms, settings } = request else {
-        return Err(Error::Protocol { what: "no hello" });
+        return Err(Error::Protocol { what: "a first message other than Hello" });
     };
     socket.limit_replies(settings.max_reply_bytes());
     let Settings { stack_slots, patterns_per_rule, first_matches, unmatched, every_match, module_data, trace } =
@@ -84,7 +84,7 @@ fn run(sandbox: &Sandbox) -> Result<(), Error> {
     let mut next = context.socket.receive()?;
     while let Some(request) = next {
         next = match request {
-            Request::Hello { .. } => return Err(Error::Protocol { what: "a second hello" }),
+            Request::Hello { .. } => return Err(Error::Protocol { what: "a second Hello" }),
             Request::Load { program, parts, prefilter } => {
                 let prefilter_mode = if prefilter { PrefilterMode::default() } else { PrefilterMode::Off };
                 load(&mut context, &mut programs, program, parts, prefilter_mode)?;
@@ -214,14 +214,14 @@ impl ScanContext {
         {
             // Only the last result can be too large: an earlier large one would already have been sent.
             last.outcome =
-                ScanOutcome::Failed { message: "its rules find more in this file than can be told".to_owned() };
+                ScanOutcome::Failed { message: "the matches in this file exceed the result size limit".to_owned() };
             return self.socket.send(&reply);
         }
         sent
     }
 }
 
-/// Estimates the encoded size of a verdict in bytes.
+/// Estimates the encoded size of a result in bytes.
 fn estimated_size(outcome: &ScanOutcome) -> usize {
     const ENTRY: usize = 16;
     let ScanOutcome::Scanned { hits, output, .. } = outcome else { return ENTRY };

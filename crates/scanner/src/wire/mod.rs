@@ -1,7 +1,7 @@
 //! The protocol between a supervisor and a scanner process, over a Unix socket.
 //!
 //! ```text
-//!  supervisor ── Load · Forget · Scan + file descriptors ──► scanner
+//!  supervisor ── Load · Unload · Scan + file descriptors ──► scanner
 //!             ◄── Loaded · Scanned ─────────────────────────
 //! ```
 //!

@@ -28,9 +28,9 @@ const CONTROL_BYTES: usize = rustix::cmsg_space!(ScmRights(MAX_FILES_PER_BATCH))
 pub enum Error {
     #[error("the socket between supervisor and scanner failed")]
     Socket(#[from] Errno),
-    #[error("a frame between supervisor and scanner cannot be written")]
+    #[error("failed to encode a scanner protocol frame")]
     Encode(#[from] rmp_serde::encode::Error),
-    #[error("a frame between supervisor and scanner cannot be read")]
+    #[error("failed to decode a scanner protocol frame")]
     Decode(#[from] rmp_serde::decode::Error),
     #[error("a frame of {bytes} bytes is too long")]
     TooLong { bytes: usize },
@@ -328,7 +328,7 @@ mod tests {
         sendmsg(&scanner.socket, &[IoSlice::new(&frame)], &mut control, SendFlags::empty()).unwrap();
         drop(sent);
         assert!(matches!(supervisor.receive::<u32>().unwrap(), Received::Frame(7)));
-        assert_eq!(rustix::io::read(&read_end, &mut [0; 1]), Ok(0), "nobody holds the other end any more");
+        assert_eq!(rustix::io::read(&read_end, &mut [0; 1]), Ok(0), "the write end is closed");
 
         let long = "x".repeat(1 << 20);
         scanner.limit_replies(1 << 20);

@@ -16,7 +16,7 @@ fn only_last_started_file_is_suspected() {
 fn second_crash_marks_file_as_crashed() {
     let decisions = retry_decisions(ExitCause::Crashed, 7, &files([7, 8, 9], true));
     assert_eq!(decisions[0], RetryDecision::Excepted(Exception::Crashed));
-    assert_eq!(decisions[1], RetryDecision::Resend, "a suspect that was not at hand keeps its second chance");
+    assert_eq!(decisions[1], RetryDecision::Resend, "a suspect that was not started is retried");
 }
 
 #[test]

@@ -44,7 +44,7 @@ pub struct Merged {
 
 /// Error for planned files that have no result. They must never be counted as clean.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{files} files of the segment were left without an answer")]
+#[error("{files} files of the segment have no result")]
 pub struct MissingResults {
     pub files: usize,
 }
@@ -52,7 +52,7 @@ pub struct MissingResults {
 /// Builds the result of the job's `index`th target.
 ///
 /// `planned` is the set of files to be scanned, and `prior` holds the previous version's findings. A prior row is
-/// reused if both versions have its unit and its file was not rescanned with the whole version. A file that is now an
+/// reused if both versions have its unit and its file was not rescanned with the full version. A file that is now an
 /// exception loses its rows, so that findings and counts agree. The target's hits are moved out of `results`, because
 /// there can be many and no other target needs them.
 pub fn merge(
@@ -88,10 +88,9 @@ pub fn merge(
                     .extract_if(.., |hit| hit.part == part)
                     .filter_map(|hit| with_owning_unit(program, hit))
                     .collect();
-                let rule_failures = rule_failures.extract_if(.., |rule_failures| rule_failures.part == part);
-                for rule_failures in rule_failures {
-                    incomplete.entry(*file).or_insert(rule_failures.exception);
-                    failures.push(rule_failure(segment, *file, rule_failures));
+                for failure in rule_failures.extract_if(.., |failure| failure.part == part) {
+                    incomplete.entry(*file).or_insert(failure.exception);
+                    failures.push(rule_failure(segment, *file, failure));
                 }
                 match sha256.or(segment.hashes.get(*file)) {
                     Some(sha256) => {
@@ -106,9 +105,9 @@ pub fn merge(
             }
         }
     }
-    let rule_failures = planned.difference(&completed).count();
-    if rule_failures > 0 {
-        return Err(MissingResults { files: rule_failures });
+    let missing = planned.difference(&completed).count();
+    if missing > 0 {
+        return Err(MissingResults { files: missing });
     }
     let Prior { rows: prior, rule_failures: prior_failures } = prior;
     preserve_first_found(&mut rows, &prior);
@@ -130,7 +129,7 @@ pub fn merge(
     };
     summary.add_rules(failures.iter().map(|failure| (failure.rule.as_str(), failure.reason.as_str())));
     let done = v1::ScanDone {
-        matched: u32::try_from(matched.len()).expect("files of a segment are few"),
+        matched: u32::try_from(matched.len()).expect("a segment's file count fits in u32"),
         findings: u32::try_from(rows.len()).unwrap_or(u32::MAX),
         reasons: super::reasons::unreadable_reasons(segment, &excepted),
         excepted: excepted.into_iter().map(Into::into).collect(),
@@ -155,8 +154,8 @@ fn preserve_first_found(rows: &mut [Finding], prior: &[Finding]) {
     }
 }
 
-fn rule_failure(segment: &SegmentContext<'_>, file: FileOrdinal, rule_failures: RuleFailure) -> RuleFailureRecord {
-    let RuleFailure { part: _, unit, rule, reason, exception: _ } = rule_failures;
+fn rule_failure(segment: &SegmentContext<'_>, file: FileOrdinal, failure: RuleFailure) -> RuleFailureRecord {
+    let RuleFailure { part: _, unit, rule, reason, exception: _ } = failure;
     let path = String::from_utf8_lossy(&segment.source.path_of(&segment.manifest.files[file.0 as usize])).into_owned();
     RuleFailureRecord { file: file.0, path, rule, unit, reason }
 }

@@ -150,7 +150,7 @@ fn failed_rule_is_reported_and_other_findings_are_kept() {
     let Merged { rows, rule_failures, done } = merged(&target(&[]), &[0, 1, 2, 3], Vec::new(), &mut results).unwrap();
     assert_eq!(rows.iter().map(|row| (row.file, row.rule.as_str())).collect::<Vec<_>>(), [(0, "kept")]);
     assert_eq!(
-        rule_failures.iter().map(|gap| (gap.file, gap.rule.as_str())).collect::<Vec<_>>(),
+        rule_failures.iter().map(|record| (record.file, record.rule.as_str())).collect::<Vec<_>>(),
         [0, 1, 2].map(|file| (file, "added"))
     );
     let summary = done.gaps.clone().unwrap();

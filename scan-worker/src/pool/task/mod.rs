@@ -23,10 +23,10 @@ use super::{
 use crate::metrics::Outcome;
 use steals::Steal;
 
-/// Number of scanner deaths while compiling a program after which it is not retried.
+/// Number of scanner crashes while compiling a program after which it is not retried.
 const MAX_LOAD_CRASHES: u32 = 2;
 const TOO_MANY_FINDINGS: &str =
-    "its rules find more in one segment than a worker can hold; leave out those that match nearly every file";
+    "the ruleset has too many findings in one segment; remove the rules that match nearly every file";
 
 /// The scan of one segment, shared by all slots: its queued files, files in flight and results.
 #[derive(Debug)]
@@ -44,11 +44,11 @@ pub struct TaskOwner {
     /// The tenant that owns the files and rules.
     pub tenant: Tenant,
     pub meter: Meter,
-    /// The job's lease, if this worker holds it. Files can be lent only then.
+    /// The job's lease, if this worker holds it. Files can be stolen only then.
     pub lease: Option<LeaseId>,
 }
 
-/// The rules of one target: its new units, and the whole version for files without a previous result.
+/// The rules of one target: its new units, and the full version for files without a previous result.
 #[derive(Clone, Debug)]
 pub struct TargetParts {
     pub delta: Arc<Part>,
@@ -74,7 +74,7 @@ struct PassState {
     pass_targets: Arc<[PassTarget]>,
     program: Arc<Program>,
     load_crashes: u32,
-    /// Whether the results are still needed. A wanted pass without shares only computes hashes.
+    /// Whether the results are still needed. A wanted pass without targets only computes hashes.
     is_needed: bool,
 }
 
@@ -184,7 +184,7 @@ impl Task {
         Some(self.dispatch(&mut state, pass, files, isolated))
     }
 
-    /// Returns whether any files are neither in flight nor lent.
+    /// Returns whether any files are neither in flight nor stolen.
     pub(super) fn has_queued_files(&self) -> bool {
         !self.lock().queue.is_empty()
     }
@@ -277,7 +277,7 @@ impl Task {
             state.split(pass, files.into_iter().chain(rest).collect(), &self.parts);
         } else {
             for pass_target in pass_targets.iter() {
-                state.fail_target(pass_target.target, &format!("its rules do not compile: {reason}"), &self.parts);
+                state.fail_target(pass_target.target, &format!("failed to compile the rules: {reason}"), &self.parts);
             }
         }
         self.finish_if_done(&mut state);

@@ -1,7 +1,7 @@
-//! Tracks files that a task has lent to other workers.
+//! Tracks files that other workers have stolen from a task.
 //!
-//! Lent files stay in the task, behind all its other files. They go to whichever comes first: the borrower's results or
-//! an idle local scanner. A task therefore never waits for a borrower, and no file gets two results.
+//! Stolen files stay in the task, behind all its other files. They go to whichever comes first: the thief's results or
+//! an idle local scanner. A task therefore never waits for a thief, and no file gets two results.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -18,25 +18,25 @@ use super::{Batch, FileOutcome, FileResult, PassState, PassTarget, Program, Task
 pub(super) struct Steal {
     id: u64,
     pub(super) pass: usize,
-    /// The pass's shares at the time of the loan. Hits refer to their part by its index here.
+    /// The pass's targets at the time of the steal. Hits refer to their part by its index here.
     pass_targets: Arc<[PassTarget]>,
     /// Files that have no result and have not been started locally. Never empty.
     pub(super) files: VecDeque<FileOrdinal>,
-    /// Whether the borrower responded without results for these files.
+    /// Whether the thief responded without results for these files.
     is_returned: bool,
 }
 
-/// Files for a borrower, and the program to scan them with.
+/// Files for a thief, and the program to scan them with.
 #[derive(Debug)]
 pub struct StealOffer {
     pub task: Arc<Task>,
-    /// The loan's ID, which the borrower returns with its results.
+    /// The steal's ID, which the thief returns with its results.
     pub steal_id: u64,
     pub program: Arc<Program>,
     pub files: Vec<FileOrdinal>,
 }
 
-/// A borrower's result for a file on which every rule completed.
+/// A thief's result for a file on which every rule completed.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct StolenFileResult {
     pub file: FileOrdinal,
@@ -46,7 +46,7 @@ pub struct StolenFileResult {
 }
 
 impl Task {
-    /// Returns the weight of the files that are neither started nor lent, in scanned bytes.
+    /// Returns the weight of the files that are neither started nor stolen, in scanned bytes.
     pub(in crate::pool) fn spare_weight(&self) -> u64 {
         let state = self.lock();
         let files = state.queue.iter().filter_map(|queued| match queued {
@@ -80,7 +80,7 @@ impl Task {
         Some(offer)
     }
 
-    /// Accepts a borrower's results for the files that are still lent to it, and returns their number.
+    /// Accepts a thief's results for the files that have not been reclaimed, and returns their number.
     pub(in crate::pool) fn complete_steal(&self, steal_id: u64, results: Vec<StolenFileResult>) -> usize {
         let mut state = self.lock();
         let Some(index) = state.steals.iter().position(|offer| offer.id == steal_id) else { return 0 };
@@ -101,8 +101,8 @@ impl Task {
         count
     }
 
-    /// Takes lent files back for a local scanner. Prefers files returned without a result, then the oldest loan, whose
-    /// borrower is the most likely to have failed.
+    /// Takes stolen files back for a local scanner. Prefers files returned without a result, then the oldest steal,
+    /// whose thief is the most likely to have failed.
     pub(in crate::pool) fn reclaim_batch(self: &Arc<Self>, weight: u64) -> Option<Batch> {
         let mut state = self.lock();
         let index = state.steals.iter().position(|steal| steal.is_returned).unwrap_or(0);

@@ -4,10 +4,6 @@ use std::{io, thread};
 
 use tokio::sync::oneshot;
 
-/// Nice value of the thread, which leaves about 90% of a contended core to other threads. At the maximum of 19, the
-/// work would starve on a machine that is busy with scans while the log keeps growing.
-#[cfg(target_os = "linux")]
-const NICE: i32 = 10;
 
 /// Runs `work` on a new low-priority thread. The work completes even if the future is dropped.
 pub(crate) async fn spawn_low_priority<T: Send + 'static>(
@@ -18,36 +14,9 @@ pub(crate) async fn spawn_low_priority<T: Send + 'static>(
     if cfg!(test) {
         work(); // another thread would not use the simulator's clock
     } else {
-        thread::Builder::new().name("quiet".to_owned()).spawn(|| {
-            lower_priority();
-            work();
-        })?;
+        service::process::spawn_low_priority("low-priority", work)?;
     }
     result.await.map_err(|_| io::Error::other("a thread ended in the middle of its work"))?
 }
 
-/// Lowers the priority of the calling thread. Failure is harmless and ignored.
-fn lower_priority() {
-    // Niceness is per thread on Linux. Elsewhere the call would affect the whole process.
-    #[cfg(target_os = "linux")]
-    if rustix::process::getpriority_process(None).is_ok_and(|nice| nice < NICE) {
-        let _ = rustix::process::setpriority_process(None, NICE);
-    }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn lowers_only_the_calling_thread() {
-        let niceness = || rustix::process::getpriority_process(None).unwrap();
-        let before = niceness();
-        let other = thread::spawn(move || {
-            lower_priority();
-            niceness()
-        });
-        assert_eq!((other.join().unwrap(), niceness()), (before.max(NICE), before));
-    }
-}

@@ -3,7 +3,6 @@
 use std::{ffi::OsString, pin::pin, process::ExitCode};
 
 use telemetry::{command_line, exit};
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     config::{Args, Config},
@@ -32,7 +31,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
 
 async fn serve(config: Config) -> Result<(), server::Error> {
     let drain_timeout = config.drain_timeout;
-    let mut shutdown = pin!(shutdown_signal()); // a single listener, so that no signal is missed
+    let mut shutdown = pin!(service::signal::shutdown()); // a single listener, so that no signal is missed
     let mut server = tokio::select! {
         server = Server::bind(config) => server?, // opens the disk and binds the ports before any work starts
         () = &mut shutdown => return Ok(()),
@@ -41,14 +40,3 @@ async fn serve(config: Config) -> Result<(), server::Error> {
     server.drain(drain_timeout).await
 }
 
-/// Returns a future that completes on SIGTERM or SIGINT, including a signal received before the first poll.
-fn shutdown_signal() -> impl Future<Output = ()> {
-    let streams = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
-    async {
-        let (Ok(mut terminate), Ok(mut interrupt)) = streams else { return std::future::pending().await };
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    }
-}

@@ -142,7 +142,7 @@ impl Authenticator {
                         }
                     });
                 }
-                Err(error) => service::http::pause(&error).await,
+                Err(error) => service::accept::back_off(&error).await,
             }
         }
     }

@@ -5,7 +5,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Write},
+    io,
     path::{Path, PathBuf},
 };
 
@@ -82,12 +82,7 @@ impl Identity {
         let path = dir.join(FILE);
         let write = || {
             fs::create_dir_all(log_dir(dir))?;
-            let temporary = dir.join(format!("{FILE}.tmp"));
-            let mut file = File::create(&temporary)?;
-            file.write_all(&serde_json::to_vec_pretty(self).map_err(io::Error::other)?)?;
-            file.sync_all()?;
-            fs::rename(&temporary, &path)?;
-            File::open(dir)?.sync_all()
+            service::fs::write_atomic(&path, &serde_json::to_vec_pretty(self).map_err(io::Error::other)?)
         };
         write().map_err(|source| Error::Write { path: path.clone(), source })
     }

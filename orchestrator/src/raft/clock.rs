@@ -1,9 +1,6 @@
 //! Cluster time, which tolerates clock skew between members.
 
-use std::{
-    fmt,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::fmt;
 
 use openraft::Instant as _;
 use types::Timestamp;
@@ -52,8 +49,7 @@ impl fmt::Debug for Clock {
 
 /// Reads the system clock.
 pub(super) fn wall() -> Timestamp {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX))
+    Timestamp(service::clock::unix_millis())
 }
 
 #[cfg(test)]

@@ -155,7 +155,7 @@ impl BackupRunner {
     }
 
     fn record(&self, outcome: Result<Backup, String>) {
-        let ended_at_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
+        let ended_at_ms = service::clock::unix_millis();
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(LastBackup { outcome, ended_at_ms });
     }
 

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use testkit::Rng;
 use openraft::{
     LogState, RaftLogReader,
     async_runtime::AsyncRuntime as _,
@@ -22,7 +23,7 @@ use openraft::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-use super::{rng::Rng, runtime::Runtime};
+use super::runtime::Runtime;
 use crate::raft::{Entry, LogId, Term, TypeConfig, Vote};
 
 /// The contents of the log.
@@ -173,7 +174,7 @@ impl Disk {
 
 /// Returns a flush latency: usually short, with occasional spikes as on a shared disk.
 fn flush_time(rng: &mut Rng) -> Duration {
-    if rng.one_in(50) { rng.duration_ms(50, 400) } else { rng.duration_ms(1, 8) }
+    if rng.one_in(50) { rng.millis(50, 400) } else { rng.millis(1, 8) }
 }
 
 #[derive(Clone)]

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use testkit::Rng;
 use openraft::{Instant as _, async_runtime::AsyncRuntime as _};
 use protocol::v1::{self, grant::Job, ruleset_result::Verdict, worker_message::Message};
 use scheduling::{Command, Corpus, Priority, RulesetState, State};
@@ -19,7 +20,7 @@ use types::{
     RulesetVersion, SegmentOrdinal,
 };
 
-use super::{rng::Rng, runtime::Runtime, tally, world::Shared};
+use super::{runtime::Runtime, tally, world::Shared};
 use crate::{
     raft::Instant,
     storage::{object::Object, repair},
@@ -66,7 +67,7 @@ fn segments(corpus: &Corpus) -> impl Iterator<Item = (SegmentOrdinal, Digest)> {
 /// Injects faults until `end`, and simulates the leader's scrub indefinitely.
 pub(super) async fn run(shared: Arc<Shared>, mut rng: Rng, end: Instant) {
     loop {
-        Runtime::sleep(rng.duration_ms(500, 2_500)).await;
+        Runtime::sleep(rng.millis(500, 2_500)).await;
         let commands = shared.with_state(|state| {
             let mut contents = shared.storage.lock();
             let mut commands = maintain_hunt(state);

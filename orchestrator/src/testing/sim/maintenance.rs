@@ -2,10 +2,11 @@
 //!
 //! Each command is chosen from the current state, and may be stale when it reaches the log.
 
+use testkit::Rng;
 use scheduling::{Command, Event, RescanScope, RulesetState, Share, State};
 use types::{Exception, Timestamp};
 
-use super::{rng::Rng, tally};
+use super::tally;
 
 const STATE_SET: &str = "a ruleset was paused, retired or resumed";
 const SHARE_SET: &str = "a tenant got another share";

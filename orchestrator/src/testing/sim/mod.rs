@@ -17,7 +17,6 @@ mod maintenance;
 mod mounts;
 mod network;
 mod reference;
-mod rng;
 mod runtime;
 mod snapshot_dir;
 mod stream;

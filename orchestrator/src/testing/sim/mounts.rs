@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use testkit::Rng;
 use protocol::v1::{self, ruleset_result::Verdict};
 use scheduling::{HuntState, State};
 use types::{CorpusId, Exception, FileOrdinal, SegmentOrdinal};
 
-use super::{rng::Rng, tally};
+use super::tally;
 
 const MISSED: &str = "a scan missed a file that exists";
 const RECOVERED: &str = "a missed file was scanned later";

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use testkit::Rng;
 use bytes::Bytes;
 use futures::future::pending;
 use openraft::{
@@ -19,7 +20,7 @@ use openraft::{
     },
 };
 
-use super::{rng::Rng, runtime::Runtime};
+use super::runtime::Runtime;
 use crate::raft::{Raft, Snapshot, TypeConfig, Vote};
 
 type RpcError = RPCError<TypeConfig>;
@@ -77,7 +78,7 @@ impl Network {
         let mut inner = self.lock();
         let (loss_permille, max_latency_ms) = (inner.loss_permille, inner.max_latency_ms);
         let is_lost = inner.rng.below(1_000) < loss_permille || inner.cut.contains(&(from, to));
-        (!is_lost).then(|| inner.rng.duration_ms(0, max_latency_ms))
+        (!is_lost).then(|| inner.rng.millis(0, max_latency_ms))
     }
 
     /// Waits for one message to arrive. Never completes if it is lost.

@@ -16,10 +16,10 @@ use std::{
     time::Duration,
 };
 
+use testkit::Rng;
 use openraft::{async_runtime::AsyncRuntime, impls::TokioRuntime, rt::deterministic_rng::DeterministicRng};
 use tokio::sync::oneshot;
 
-use super::rng::Rng;
 
 /// The simulated runtime. openraft's random numbers also come from the seed.
 pub type Runtime = DeterministicRng<VirtualRuntime>;

@@ -1,11 +1,12 @@
 //! Simulates the leader-to-worker direction of a gRPC stream. Messages are delayed but stay in order. They are lost
 //! only when the stream breaks, along with all later ones.
 
+use testkit::Rng;
 use openraft::async_runtime::AsyncRuntime as _;
 use protocol::v1::{self, leader_message::Message};
 use tokio::sync::mpsc;
 
-use super::{network::Network, rng::Rng, runtime::Runtime, tally};
+use super::{network::Network, runtime::Runtime, tally};
 
 /// Buffer size at each end. A worker has 3 jobs, each with a grant and at most 2 responses.
 pub(super) const BUFFER_SIZE: usize = 64;
@@ -48,7 +49,7 @@ impl Stream {
                 batch.iter().for_each(|message| count_lost(message));
                 // Both sides keep sending until a reset or the keepalive ends the stream.
                 let longest_ms = if self.rng.one_in(4) { KEEP_ALIVE_MS } else { 500 };
-                let silence = self.rng.duration_ms(0, longest_ms);
+                let silence = self.rng.millis(0, longest_ms);
                 Runtime::sleep(silence).await;
                 return;
             };

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use testkit::Rng;
 use protocol::v1::{self, leader_message::Message as Told, worker_message::Message};
 use types::LeaseId;
 
-use super::{rng::Rng, tally};
+use super::tally;
 
 /// The worker that does not take part in work stealing.
 const WITHOUT_FORMAT: u64 = 13;

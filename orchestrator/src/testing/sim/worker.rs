@@ -6,18 +6,13 @@ use std::{
     time::Duration,
 };
 
+use testkit::Rng;
 use openraft::{Instant as _, async_runtime::AsyncRuntime as _};
 use protocol::v1::{self, leader_message::Message as Told, worker_message::Message};
 use tokio::sync::mpsc;
 use types::{Digest, LeaseId, SessionId};
 
-use super::{
-    rng::Rng,
-    runtime::Runtime,
-    stream::{self, Inbox, Stream},
-    work_stealing::WorkStealing,
-    world::Shared,
-};
+use super::{runtime::Runtime, stream::{self, Inbox, Stream}, work_stealing::WorkStealing, world::Shared};
 use crate::{leader::Attached, raft::Instant};
 
 const CAPACITY: u32 = 3;
@@ -188,7 +183,7 @@ impl Worker {
             // A borrowed piece takes time, as a job does.
             Some(Message::PieceDone(done)) => {
                 let lease = LeaseId::from(done.lease.unwrap());
-                let end = (Instant::now() + self.rng.duration_ms(50, 600), self.next_request());
+                let end = (Instant::now() + self.rng.millis(50, 600), self.next_request());
                 self.running.insert(end, (lease, vec![Message::PieceDone(done)]));
                 Vec::new()
             }
@@ -228,7 +223,7 @@ impl Worker {
             v1::grant::Job::List(list) => self.listing_result(lease, list),
         });
         let duration =
-            if self.rng.one_in(20) { self.rng.duration_ms(2_000, 12_000) } else { self.rng.duration_ms(5, 600) };
+            if self.rng.one_in(20) { self.rng.millis(2_000, 12_000) } else { self.rng.millis(5, 600) };
         self.running.insert((Instant::now() + duration, self.last_request), (lease, messages));
     }
 

@@ -9,23 +9,14 @@ use std::{
     time::Duration,
 };
 
+use testkit::Rng;
 use openraft::{BasicNode, Instant as _, async_runtime::AsyncRuntime as _};
 use scheduling::{Command, HuntState, Priority};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 use types::{CorpusKey, CorpusSelection, CorpusSpec, Digest, LeaseId, Name, RulesetKey, Tenant, Timestamp};
 
-use super::{
-    disk::{Disk, Flaw},
-    lost_objects, maintenance,
-    mounts::Mounts,
-    network::{Connector, Network},
-    reference::Reference,
-    rng::Rng,
-    runtime::{Runtime, abort_tasks, freeze, spawn_for, thaw},
-    snapshot_dir::{Fault, FaultyDir},
-    worker::Worker,
-};
+use super::{disk::{Disk, Flaw}, lost_objects, maintenance, mounts::Mounts, network::{Connector, Network}, reference::Reference, runtime::{Runtime, abort_tasks, freeze, spawn_for, thaw}, snapshot_dir::{Fault, FaultyDir}, worker::Worker};
 use crate::{
     cluster::log_version::NegotiatedVersion,
     leader::{self, Driver},
@@ -140,7 +131,7 @@ impl World {
         let end = Instant::now() + time;
         spawn_for(CLIENT, lost_objects::run(Arc::clone(&self.shared), self.rng.fork(), end));
         while Instant::now() < end {
-            let pause = self.rng.duration_ms(20, 1_500);
+            let pause = self.rng.millis(20, 1_500);
             Runtime::sleep(pause).await;
             self.shared.mounts().check(&lock(&self.shared.reference).state);
             self.shared.mounts().inject_fault(&WORKERS);
@@ -185,7 +176,7 @@ impl World {
                     self.interrupt_snapshot(member).await;
                 }
                 self.crash(member);
-                let pause = self.rng.duration_ms(0, 4_000);
+                let pause = self.rng.millis(0, 4_000);
                 Runtime::sleep(pause).await;
                 self.start(member);
             }
@@ -229,7 +220,7 @@ impl World {
                 if self.rng.one_in(2) {
                     self.snapshot(member);
                 }
-                let pause = self.rng.duration_ms(0, 4_000);
+                let pause = self.rng.millis(0, 4_000);
                 Runtime::sleep(pause).await;
                 self.crash(member);
                 self.shared.disks[&member].set_full(false);

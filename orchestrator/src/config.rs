@@ -2,16 +2,21 @@
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
+use types::parse;
 use clap::{Parser, ValueEnum};
 use service::MetricsAuth;
 
 use crate::maintenance::backup;
 
+const MIN_SESSION_TTL: Duration = Duration::from_millis(500);
+/// Lower bound for the intervals between backups and between snapshots.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Schedules scan jobs on workers and stores the cluster's job state in a Raft log
 ///
 /// Start the first node of a new cluster with --bootstrap, and each additional node with --join and the addresses of
-/// running members. A node whose directory already belongs to a cluster needs neither. With --await-role, the node
-/// waits for `dragnet cluster` or the operator to request a bootstrap, join or restore.
+/// running members. A node whose directory already belongs to a cluster needs neither. With --await-bootstrap, the
+/// node waits for `dragnet cluster` or the operator to request a bootstrap, join or restore.
 #[derive(Debug, Parser)]
 #[command(
     version,
@@ -43,8 +48,8 @@ pub struct Args {
 
     /// If the directory has no identity, wait for a bootstrap, join or restore request. Health checks are served while
     /// waiting
-    #[arg(long, group = "start")]
-    await_role: bool,
+    #[arg(long, alias = "await-role", group = "start")]
+    await_bootstrap: bool,
 
     /// Create a new cluster from the backup at this URL, or from the newest backup under it. Ignored if the directory
     /// already has an identity
@@ -53,8 +58,8 @@ pub struct Args {
 
     /// Accept only local connections from the current user, root and, if this directory's mode grants group access,
     /// members of its group [default: disabled]
-    #[arg(long, value_name = "DIR")]
-    accounts_of: Option<PathBuf>,
+    #[arg(long, alias = "accounts-of", value_name = "DIR")]
+    local_auth: Option<PathBuf>,
 
     /// Authentication mode. open: plaintext, no authentication. both: clients with a certificate are limited to their
     /// role, and clients without one have full access. strict: a client certificate is required (mTLS)
@@ -84,9 +89,10 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_BACKUP_DEFAULT_URL", value_name = "URL")]
     backup_default_url: Option<String>,
 
-    /// Maximum time between backups while the log is growing, in seconds
-    #[arg(long, env = "DRAGNET_BACKUP_INTERVAL_S", default_value_t = 3600)]
-    backup_interval_s: u64,
+    /// Maximum time between backups while the log is growing
+    #[arg(long, alias = "backup-interval-s", value_name = "DURATION", default_value = "1h")]
+    #[arg(env = "DRAGNET_BACKUP_INTERVAL_S", value_parser = parse::duration_or_secs)]
+    backup_interval: Duration,
 
     /// Back up after this many MiB have been appended to the log
     #[arg(long, env = "DRAGNET_BACKUP_LOG_MIB", default_value_t = 256)]
@@ -96,43 +102,48 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_BACKUP_KEEP", default_value_t = 24)]
     backup_keep: u32,
 
-    /// Time without a heartbeat after which a worker loses its session and leases, in milliseconds
-    #[arg(long, default_value_t = 10_000)]
-    session_ttl_ms: u64,
+    /// Time without a heartbeat after which a worker loses its session and leases
+    #[arg(long, alias = "session-ttl-ms", value_name = "DURATION", default_value = "10s")]
+    #[arg(value_parser = parse::duration_or_millis)]
+    session_ttl: Duration,
 
-    /// Delay before unreadable and abandoned files are retried automatically, in seconds. Doubles with each retry, up
+    /// Delay before unreadable and abandoned files are retried automatically. Doubles with each retry, up
     /// to 32 times this value. 0 disables retries
-    #[arg(long, default_value_t = 3600)]
-    retry_exceptions_s: u64,
+    #[arg(long, alias = "retry-exceptions-s", value_name = "DURATION", default_value = "1h")]
+    #[arg(value_parser = parse::duration_or_secs)]
+    retry_failed_after: Duration,
 
     /// Objects per second that the leader reads from object storage to detect loss or corruption. 0 verifies only
     /// objects that a worker or client failed to read
     #[arg(long, env = "DRAGNET_VERIFY_OBJECTS_PER_S", default_value_t = 5)]
     verify_objects_per_s: u32,
 
-    /// Retention period for superseded versions and for the hunts and findings of retired rulesets, in seconds. Backups
+    /// Retention period for superseded versions and for the hunts and findings of retired rulesets. Backups
     /// younger than this can be restored completely. 0 keeps everything
-    #[arg(long, env = "DRAGNET_FORGET_AFTER_S", default_value_t = 0)]
-    forget_after_s: u64,
+    #[arg(long, alias = "forget-after-s", value_name = "DURATION", default_value = "0")]
+    #[arg(env = "DRAGNET_FORGET_AFTER_S", value_parser = parse::duration_or_secs)]
+    retention: Duration,
 
     /// Take a snapshot after this many MiB have been appended to the log
     #[arg(long, default_value_t = 64)]
     snapshot_log_mib: u64,
 
-    /// Maximum time between snapshots while the log is growing, in seconds
-    #[arg(long, default_value_t = 600)]
-    snapshot_interval_s: u64,
+    /// Maximum time between snapshots while the log is growing
+    #[arg(long, alias = "snapshot-interval-s", value_name = "DURATION", default_value = "10m")]
+    #[arg(value_parser = parse::duration_or_secs)]
+    snapshot_interval: Duration,
 
     /// Log entries to retain before the latest snapshot, so that a lagging member can catch up without a snapshot
     #[arg(long, default_value_t = 10_000)]
     keep_log_entries: u64,
 
-    /// Time allowed on SIGTERM to transfer leadership and close connections, in seconds
-    #[arg(long, default_value_t = 10)]
-    drain_s: u64,
+    /// Time allowed on SIGTERM to transfer leadership and close connections
+    #[arg(long, alias = "drain-s", value_name = "DURATION", default_value = "10s")]
+    #[arg(value_parser = parse::duration_or_secs)]
+    drain_timeout: Duration,
 
     #[command(flatten)]
-    pub scraping: service::MetricsAuthArgs,
+    pub metrics_auth: service::MetricsAuthArgs,
 
     #[command(flatten)]
     pub telemetry: telemetry::Args,
@@ -152,7 +163,7 @@ pub(crate) enum Start {
     Bootstrap,
     Join(Vec<String>),
     /// Wait for a bootstrap, join or restore request.
-    AwaitRole,
+    AwaitBootstrap,
     /// Bootstrap a new cluster from a backup.
     Restore(String),
     /// Require a directory that already has an identity.
@@ -167,24 +178,24 @@ pub(crate) struct Config {
     pub(crate) advertise: String,
     pub(crate) start: Start,
     /// Directory whose group determines which local users may connect. `None` disables local-user authentication.
-    pub(crate) accounts_of: Option<PathBuf>,
+    pub(crate) local_auth: Option<PathBuf>,
     pub(crate) access: Access,
     /// Directory of this member's certificate. Set unless `access` is open.
     pub(crate) credentials: Option<PathBuf>,
     pub(crate) storage_url: String,
     pub(crate) http_listen: Option<SocketAddr>,
     /// Authentication for the metrics endpoint.
-    pub(crate) scraping: MetricsAuth,
+    pub(crate) metrics_auth: MetricsAuth,
     pub(crate) backup: Option<backup::Schedule>,
     /// Location of on-demand backups that specify no URL.
     pub(crate) backup_default_url: Option<String>,
     pub(crate) session_ttl: Duration,
     /// Initial delay before failed files are retried. `None` disables automatic retries.
-    pub(crate) retry_exceptions: Option<Duration>,
+    pub(crate) retry_failed_after: Option<Duration>,
     /// Objects per second that the leader verifies in the background.
     pub(crate) verify_objects_per_s: u32,
     /// Retention period. `None` disables automatic garbage collection.
-    pub(crate) forget_after: Option<Duration>,
+    pub(crate) retention: Option<Duration>,
     pub(crate) snapshot_log_bytes: u64,
     pub(crate) snapshot_interval: Duration,
     pub(crate) keep_log_entries: u64,
@@ -193,8 +204,8 @@ pub(crate) struct Config {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("--session-ttl-ms is {0}; a session needs at least 500 ms, or a busy worker loses its work")]
-    SessionTtl(u64),
+    #[error("--session-ttl-ms is {0:?}; a session needs at least 500 ms, or a busy worker loses its work")]
+    SessionTtl(Duration),
     #[error("--listen has port 0, which others cannot be told; choose a port or give --advertise")]
     Port,
     #[error(
@@ -202,9 +213,9 @@ pub(crate) enum Error {
     )]
     Identity,
     #[error("--accounts-of asks for accounts of this machine, and --access for certificates: choose one")]
-    Accounts,
+    LocalAuth,
     #[error(transparent)]
-    Scraping(#[from] service::MetricsAuthError),
+    MetricsAuth(#[from] service::MetricsAuthError),
 }
 
 impl Config {
@@ -215,37 +226,37 @@ impl Config {
             advertise,
             bootstrap,
             join,
-            await_role,
+            await_bootstrap,
             restore,
-            accounts_of,
+            local_auth,
             access,
             identity,
             storage,
             http_listen,
             backup_url,
             backup_default_url,
-            backup_interval_s,
+            backup_interval,
             backup_log_mib,
             backup_keep,
-            session_ttl_ms,
-            retry_exceptions_s,
+            session_ttl,
+            retry_failed_after,
             verify_objects_per_s,
-            forget_after_s,
+            retention,
             snapshot_log_mib,
-            snapshot_interval_s,
+            snapshot_interval,
             keep_log_entries,
-            drain_s,
-            scraping,
+            drain_timeout,
+            metrics_auth,
             telemetry: _,
         } = args;
-        if session_ttl_ms < 500 {
-            return Err(Error::SessionTtl(session_ttl_ms));
+        if session_ttl < MIN_SESSION_TTL {
+            return Err(Error::SessionTtl(session_ttl));
         }
         if access != Access::Open && identity.is_none() {
             return Err(Error::Identity);
         }
-        if access != Access::Open && accounts_of.is_some() {
-            return Err(Error::Accounts);
+        if access != Access::Open && local_auth.is_some() {
+            return Err(Error::LocalAuth);
         }
         if listen.port() == 0 && advertise.is_none() {
             return Err(Error::Port);
@@ -254,7 +265,7 @@ impl Config {
         let others: Vec<_> = join.into_iter().filter(|address| *address != advertise).collect();
         let start = match restore {
             _ if bootstrap => Start::Bootstrap,
-            _ if await_role => Start::AwaitRole,
+            _ if await_bootstrap => Start::AwaitBootstrap,
             Some(url) => Start::Restore(url),
             None if others.is_empty() => Start::Rejoin,
             None => Start::Join(others),
@@ -262,7 +273,7 @@ impl Config {
         let backup_default_url = backup_default_url.or_else(|| backup_url.clone());
         let backup = backup_url.map(|url| backup::Schedule {
             url,
-            interval: Duration::from_secs(backup_interval_s.max(1)),
+            interval: backup_interval.max(MIN_INTERVAL),
             log_bytes: backup_log_mib.max(1) << 20,
             keep: backup_keep,
         });
@@ -271,22 +282,78 @@ impl Config {
             listen,
             advertise,
             start,
-            accounts_of,
+            local_auth,
             access,
             credentials: identity.filter(|_| access != Access::Open),
             storage_url: storage,
             http_listen,
-            scraping: MetricsAuth::new(&scraping)?,
+            metrics_auth: MetricsAuth::new(&metrics_auth)?,
             backup,
             backup_default_url,
-            session_ttl: Duration::from_millis(session_ttl_ms),
-            retry_exceptions: (retry_exceptions_s > 0).then(|| Duration::from_secs(retry_exceptions_s)),
+            session_ttl,
+            retry_failed_after: Some(retry_failed_after).filter(|delay| !delay.is_zero()),
             verify_objects_per_s,
-            forget_after: (forget_after_s > 0).then(|| Duration::from_secs(forget_after_s)),
+            retention: Some(retention).filter(|period| !period.is_zero()),
             snapshot_log_bytes: snapshot_log_mib.max(1) << 20,
-            snapshot_interval: Duration::from_secs(snapshot_interval_s.max(1)),
+            snapshot_interval: snapshot_interval.max(MIN_INTERVAL),
             keep_log_entries,
-            drain_timeout: Duration::from_secs(drain_s),
+            drain_timeout,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+
+    /// Each renamed flag: its former name and value, then its documented name and an equivalent value.
+    const RENAMED: [(&str, &str); 8] = [
+        ("--await-role", "--await-bootstrap"),
+        ("--accounts-of=/run/dragnet", "--local-auth=/run/dragnet"),
+        ("--backup-interval-s=120", "--backup-interval=2m"),
+        ("--session-ttl-ms=1500", "--session-ttl=1.5s"),
+        ("--retry-exceptions-s=7200", "--retry-failed-after=2h"),
+        ("--forget-after-s=2592000", "--retention=30d"),
+        ("--snapshot-interval-s=90", "--snapshot-interval=1m30s"),
+        ("--drain-s=3", "--drain-timeout=3s"),
+    ];
+
+    fn config(flags: &[&str]) -> Result<Config, Error> {
+        let base = ["orchestrator", "--dir=d", "--listen=127.0.0.1:1", "--storage=file:///s", "--backup-url=file:///b"];
+        Config::from_args(Args::try_parse_from(base.iter().chain(flags)).unwrap())
+    }
+
+    #[test]
+    fn former_flag_names_are_hidden_aliases() {
+        let describe = |flags: &[&str]| format!("{:?}", config(flags).unwrap());
+        let help = Args::command().render_long_help().to_string();
+        let is_documented = |flag: &str| help.contains(flag.split('=').next().unwrap());
+        for (former, current) in RENAMED {
+            assert_eq!(describe(&[former]), describe(&[current]));
+            assert_ne!(describe(&[current]), describe(&[]), "{current} has no effect");
+            assert!(is_documented(current) && !is_documented(former), "{current}");
+        }
+    }
+
+    #[test]
+    fn environment_variables_keep_their_names() {
+        let command = Args::command();
+        let variable = |flag| command.get_arguments().find(|arg| arg.get_long() == Some(flag))?.get_env();
+        assert_eq!(variable("backup-interval").unwrap(), "DRAGNET_BACKUP_INTERVAL_S");
+        assert_eq!(variable("retention").unwrap(), "DRAGNET_FORGET_AFTER_S");
+    }
+
+    #[test]
+    fn zero_disables_retries_and_retention() {
+        let config = config(&["--retry-failed-after=0", "--retention=0s"]).unwrap();
+        assert_eq!((config.retry_failed_after, config.retention), (None, None));
+    }
+
+    #[test]
+    fn rejects_a_short_session_ttl() {
+        assert!(matches!(config(&["--session-ttl=499ms"]), Err(Error::SessionTtl(_))));
+        assert_eq!(config(&["--session-ttl=500ms"]).unwrap().session_ttl, MIN_SESSION_TTL);
     }
 }

@@ -71,7 +71,7 @@ pub(crate) enum Authenticator {
 
 impl Authenticator {
     pub(crate) fn new(config: &Config) -> Result<Arc<Self>, auth::credentials::Error> {
-        Ok(Arc::new(match (&config.credentials, &config.accounts_of) {
+        Ok(Arc::new(match (&config.credentials, &config.local_auth) {
             (Some(dir), _) => {
                 let is_optional = config.access == Access::Both;
                 Self::Certificates { credentials: Credentials::read(dir)?, is_optional }

@@ -42,7 +42,7 @@ pub(crate) enum Error {
     Await { source: tonic::transport::Error },
 }
 
-/// Loads the node's identity or creates it as configured. With `--await-role`, serves `listener` while waiting.
+/// Loads the node's identity or creates it as configured. With `--await-bootstrap`, serves `listener` while waiting.
 pub(crate) async fn load_or_create_identity(
     config: &Config,
     authenticator: &Arc<Authenticator>,
@@ -62,7 +62,7 @@ pub(crate) async fn load_or_create_identity(
             )
             .await?
         }
-        Start::AwaitRole => {
+        Start::AwaitBootstrap => {
             return bootstrap::wait_for_bootstrap(config, authenticator, listener)
                 .await
                 .map_err(|source| Error::Await { source });

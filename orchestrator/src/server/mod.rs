@@ -42,7 +42,7 @@ impl Server {
         let (mut tasks, stop, health) = (Tasks::default(), CancellationToken::new(), http::Health::default());
         if let Some(address) = config.http_listen {
             let listener = service::accept::bind(address).map_err(|source| Error::Listen { address, source })?;
-            tasks.spawn(service::http::serve(listener, health.router(), config.scraping.clone(), stop.clone()));
+            tasks.spawn(service::http::serve(listener, health.router(), config.metrics_auth.clone(), stop.clone()));
         }
 
         let store = startup::open_store(&config)?;
@@ -91,7 +91,7 @@ impl Server {
                 Ok(())
             }
             // The client that called `Join` also calls `AddMember`.
-            (Start::AwaitRole | Start::Rejoin | Start::Bootstrap | Start::Restore(_), Origin::Joined) => Ok(()),
+            (Start::AwaitBootstrap | Start::Rejoin | Start::Bootstrap | Start::Restore(_), Origin::Joined) => Ok(()),
             (_, Origin::Unknown | Origin::Restored) => Err(join::Error::NoCluster { dir: config.dir.clone() }.into()),
         }
     }

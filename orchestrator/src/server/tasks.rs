@@ -69,10 +69,10 @@ impl Tasks {
         self.spawn_job(node, |node| async move {
             prefilter_misses::poll_loop(&node.replica, &node.storage.store, &node.rescans).await;
         });
-        if let Some(delay) = config.retry_exceptions {
+        if let Some(delay) = config.retry_failed_after {
             self.spawn_job(node, move |node| async move { node.rescans.retry_failed_files(delay).await });
         }
-        if let Some(period) = config.forget_after {
+        if let Some(period) = config.retention {
             self.spawn_job(node, move |node| async move { node.retention.gc_loop(period).await });
         }
         if let Some(schedule) = config.backup.clone() {

@@ -1,4 +1,4 @@
-//! Tests `--await-role`: bootstrapping, joining, growing and shrinking, with each step retried and interrupted.
+//! Tests `--await-bootstrap`: bootstrapping, joining, growing and shrinking, with each step retried and interrupted.
 
 use protocol::{client::identity_hint, v1};
 use tonic::Code;
@@ -256,7 +256,7 @@ async fn member_is_reached_by_name_after_its_ip_changes() {
     cluster.spawn_uninitialized(0).await;
     cluster.init(0, "blue").await;
     cluster.move_to(1, &format!("127.0.0.2:{port}"));
-    cluster.spawn(1, &["--await-role", "--advertise", &name]);
+    cluster.spawn(1, &["--await-bootstrap", "--advertise", &name]);
     eventually("the node answers", async || cluster.status(1).await).await;
     let role = cluster.join(1).await;
     let request = v1::AddMemberRequest {
@@ -272,7 +272,7 @@ async fn member_is_reached_by_name_after_its_ip_changes() {
     cluster.kill(1);
     write_hosts("127.0.0.3");
     cluster.move_to(1, &format!("127.0.0.3:{port}"));
-    cluster.spawn(1, &["--await-role", "--advertise", &name]);
+    cluster.spawn(1, &["--await-bootstrap", "--advertise", &name]);
 
     // Test replication in both directions. The test process itself cannot resolve the name.
     for to in [1, role.node_id] {

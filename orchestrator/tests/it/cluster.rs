@@ -107,7 +107,7 @@ impl Cluster {
         in_namespace(hosts, "true").status().is_ok_and(|status| status.success())
     }
 
-    /// Starts `size` nodes with `--await-role`.
+    /// Starts `size` nodes with `--await-bootstrap`.
     pub(crate) async fn start_uninitialized(size: usize, flags: &[&str]) -> Self {
         let mut cluster = Self::not_started(size, flags);
         for index in 0..size {
@@ -116,9 +116,9 @@ impl Cluster {
         cluster
     }
 
-    /// Starts a node with `--await-role`, and waits until it responds.
+    /// Starts a node with `--await-bootstrap`, and waits until it responds.
     pub(crate) async fn spawn_uninitialized(&mut self, index: usize) {
-        self.spawn(index, &["--await-role"]);
+        self.spawn(index, &["--await-bootstrap"]);
         eventually("the node answers", async || self.status(index).await).await;
     }
 

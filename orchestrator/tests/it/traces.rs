@@ -123,7 +123,7 @@ async fn logs_are_json_without_a_terminal() {
     assert!(waiting.is_some_and(|line| line["level"] == "INFO" && line["address"].is_string()), "{log}");
 
     let mut text = cluster.command(0);
-    text.args(["--await-role", "--log-format", "text"]);
+    text.args(["--await-bootstrap", "--log-format", "text"]);
     cluster.adopt(0, text.spawn().unwrap());
     eventually("the node answers", async || cluster.status(0).await).await;
     assert!(cluster.log(0).lines().any(|line| line.contains(" INFO ") && !line.starts_with('{')), "{}", cluster.log(0));

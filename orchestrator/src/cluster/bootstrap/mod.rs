@@ -1,8 +1,8 @@
-//! Implements `--await-role`: a node with an empty volume serves health and status until it receives a bootstrap, join
+//! Implements `--await-bootstrap`: a node with an empty volume serves health and status until it receives a bootstrap, join
 //! or restore request.
 //!
 //! ```text
-//! Found, Join, Restore ──► waiting::Service ──order──► await_role ──► identity on the volume ──► normal startup
+//! Found, Join, Restore ──► waiting::Service ──order──► await_bootstrap ──► identity on the volume ──► normal startup
 //! ```
 //!
 //! Requests run here, one at a time, rather than in their RPC handlers, so that a client disconnect cannot leave a

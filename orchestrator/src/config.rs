@@ -204,15 +204,16 @@ pub(crate) struct Config {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("--session-ttl-ms is {0:?}; a session needs at least 500 ms, or a busy worker loses its work")]
+    #[error("--session-ttl is {0:?}, but must be at least 500ms so that busy workers keep their sessions")]
     SessionTtl(Duration),
-    #[error("--listen has port 0, which others cannot be told; choose a port or give --advertise")]
+    #[error("--listen has port 0, which cannot be advertised; choose a port or set --advertise")]
     Port,
     #[error(
-        "--access both and strict need a certificate to show: --identity DIR; `dragnet identity --help` says how to make one"
+        "--access both and strict require a certificate; set --identity DIR, and see `dragnet \
+         identity --help` to create one"
     )]
     Identity,
-    #[error("--accounts-of asks for accounts of this machine, and --access for certificates: choose one")]
+    #[error("--local-auth cannot be combined with --access both or strict")]
     LocalAuth,
     #[error(transparent)]
     MetricsAuth(#[from] service::MetricsAuthError),

@@ -16,7 +16,7 @@ pub(crate) async fn spawn_low_priority<T: Send + 'static>(
     } else {
         service::process::spawn_low_priority("low-priority", work)?;
     }
-    result.await.map_err(|_| io::Error::other("a thread ended in the middle of its work"))?
+    result.await.map_err(|_| io::Error::other("the low-priority thread panicked"))?
 }
 
 

@@ -114,7 +114,7 @@ impl AuditLog {
                 RaftRequest { cluster_id: self.replica.identity.cluster_id.clone(), target, payload: payload.into() };
             RaftClient::new(channel).record_audit(request).await.map(drop)
         };
-        timeout(DELIVERY_TIMEOUT, delivery).await.map_err(|_| Status::deadline_exceeded("the leader did not answer"))?
+        timeout(DELIVERY_TIMEOUT, delivery).await.map_err(|_| Status::deadline_exceeded("timed out sending the audit record to the leader"))?
     }
 
     /// Delivers the backlog. Returns whether that succeeded; undelivered records stay in it.

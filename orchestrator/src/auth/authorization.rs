@@ -24,9 +24,9 @@ use super::{
 };
 
 /// Error message for a caller without a certificate.
-const NO_CERTIFICATE: &str = "this cluster takes callers with a certificate only: name the folder of yours with DRAGNET_IDENTITY or \
-                              --identity; in Kubernetes `dragnet login` gets one, and elsewhere who looks after the cluster makes one with \
-                              `dragnet identity issue`";
+const NO_CERTIFICATE: &str = "this cluster requires a client certificate: set DRAGNET_IDENTITY or --identity to its \
+ directory; on Kubernetes, get one with `dragnet login`, and elsewhere ask an administrator \
+ to run `dragnet identity issue`";
 
 /// Wraps `routes` with authorization and request limits.
 pub(crate) fn authorize(routes: Routes) -> Routes {
@@ -35,7 +35,7 @@ pub(crate) fn authorize(routes: Routes) -> Routes {
 
 async fn middleware(request: Request, next: Next) -> Response {
     let Some(RequestContext { caller, permit }) = request.extensions().get().cloned() else {
-        return Status::internal("it is not known whose connection this is").into_http();
+        return Status::internal("the request has no connection context").into_http();
     };
     if let Err(status) = check_permission(&caller, request.uri().path()) {
         return status.into_http();

@@ -80,8 +80,8 @@ async fn close_reason(expires_at: Option<Timestamp>, evicted: impl Future<Output
         }
     };
     tokio::select! {
-        () = evicted => "the connection made room for another one",
-        () = certificate_expired => "the certificate that the connection was opened with has ended",
+        () = evicted => "the connection was evicted at the connection limit",
+        () = certificate_expired => "the connection's client certificate has expired",
     }
 }
 

@@ -71,12 +71,12 @@ async fn read_ordinary(body: Body) -> Result<(Bytes, Option<SemaphorePermit<'sta
 }
 
 async fn with_timeout<T>(time_limit: Duration, reading: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    let timed_out = |_| Status::deadline_exceeded(format!("the message did not come within {time_limit:?}"));
+    let timed_out = |_| Status::deadline_exceeded(format!("timed out receiving the request after {time_limit:?}"));
     timeout(time_limit, reading).await.map_err(timed_out)?
 }
 
 fn too_large(limit: usize) -> Status {
-    Status::out_of_range(format!("a message for this call has at most {limit} bytes"))
+    Status::out_of_range(format!("the request exceeds the limit of {limit} bytes for this call"))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Accepts, limits and authenticates connections on the gRPC port.
 //!
 //! ```text
-//! TCP stream ──► Door (authenticates) ──► Connection { Caller } ──► guard (authorizes each call) ──► service
+//! TCP stream ──► Authenticator ──► Connection { Caller } ──► authorize (checks each call) ──► service
 //! ```
 //!
 //! A connection from a rejected caller stays open, so that its calls can fail with a helpful error.
@@ -137,8 +137,8 @@ impl Authenticator {
                         };
                         match opened {
                             Ok(Ok(connection)) => drop(authenticated.send(connection).await), // fails when the server stops
-                            Ok(Err(error)) => tracing::debug!(%client, %error, "a connection was not opened"),
-                            Err(_) => tracing::debug!(%client, "it took too long to learn whose connection this is"),
+                            Ok(Err(error)) => tracing::debug!(%client, %error, "failed to accept a connection"),
+                            Err(_) => tracing::debug!(%client, "authentication timed out"),
                         }
                     });
                 }
@@ -196,7 +196,7 @@ fn caller_from_certificate(domain: Name, presented: Option<Result<CertificateInf
         Some(Err(error)) => Caller::Rejected(error.to_string().into()),
         Some(Ok(caller)) if caller.identity.domain != domain => {
             let identity = caller.identity;
-            Caller::Rejected(format!("{identity} is of another domain than this cluster, which is of {domain}").into())
+            Caller::Rejected(format!("{identity} belongs to another domain; this cluster's trust domain is {domain}").into())
         }
         Some(Ok(caller)) => Caller::Certified(Arc::new(caller)),
     }

@@ -19,7 +19,7 @@ pub(crate) trait TenantScoped {
 pub(crate) fn admit<T: TenantScoped>(request: Request<T>) -> Result<(Caller, T), Status> {
     let (_, extensions, mut message) = request.into_parts();
     let Some(RequestContext { caller, .. }) = extensions.get().cloned() else {
-        return Err(Status::internal("it is not known whose call this is"));
+        return Err(Status::internal("the request has no connection context"));
     };
     if let Some(own) = caller.tenant()
         && let Some(named) = message.tenant()
@@ -66,7 +66,7 @@ impl Caller {
     pub(crate) fn check_tenant(&self, tenant: &str) -> Result<(), Status> {
         match self.tenant() {
             Some(own) if own.0.as_str() != tenant => {
-                Err(Status::permission_denied(format!("your certificate is of tenant {}, not of {tenant}", own.0)))
+                Err(Status::permission_denied(format!("your certificate is for tenant {}, so it cannot access tenant {tenant}", own.0)))
             }
             Some(_) | None => Ok(()),
         }

@@ -39,17 +39,17 @@ pub(crate) enum Origin {
 pub(crate) enum Error {
     #[error("failed to read {path}")]
     Read { path: PathBuf, source: io::Error },
-    #[error("{path} is damaged; restore it, or empty the directory to come back as a new member")]
+    #[error("{path} is corrupt; restore it, or empty the directory to rejoin as a new member")]
     Damaged { path: PathBuf, source: serde_json::Error },
-    #[error("{path} has format {format}, this program reads format {FORMAT}")]
+    #[error("{path} has unsupported format {format}; this release reads format {FORMAT}")]
     Format { path: PathBuf, format: u32 },
     #[error("failed to write {path}")]
     Write { path: PathBuf, source: io::Error },
-    #[error("{dir} has an identity but no log: empty the directory, and the node comes back as a new member")]
+    #[error("{dir} has an identity but no log; empty the directory to rejoin as a new member")]
     LogLost { dir: PathBuf },
-    #[error("failed to draw a random cluster id")]
+    #[error("failed to generate a cluster ID")]
     Random { source: io::Error },
-    #[error("{cluster_id:?} is no name for a cluster: it has 1 to 63 characters of a-z, 0-9 and '-'")]
+    #[error("invalid cluster name {cluster_id:?}: expected 1 to 63 characters of a-z, 0-9 and '-'")]
     ClusterId { cluster_id: String },
 }
 

@@ -30,15 +30,15 @@ pub(crate) enum Error {
     #[error(transparent)]
     Identity(#[from] identity::Error),
     #[error(
-        "{dir} belongs to no cluster yet: start the first node with --bootstrap, every other with --join HOST:PORT of \
-         one that runs"
+        "{dir} does not belong to a cluster yet; start the first node with --bootstrap, and the \
+         others with --join HOST:PORT of a running member"
     )]
     NoCluster { dir: std::path::PathBuf },
     #[error("failed to join the cluster")]
     Join { source: protocol::client::Error },
     #[error("failed to restore a cluster from {url}")]
     Restore { url: String, source: backup::Error },
-    #[error("failed to serve while waiting for a role")]
+    #[error("failed to serve gRPC while waiting for bootstrap")]
     Await { source: tonic::transport::Error },
 }
 
@@ -76,7 +76,7 @@ pub(crate) async fn load_or_create_identity(
         Start::Rejoin => return Err(Error::NoCluster { dir: config.dir.clone() }),
     };
     identity.save(&config.dir)?;
-    tracing::info!(node_id = identity.node_id, cluster_id = identity.cluster_id, "new identity");
+    tracing::info!(node_id = identity.node_id, cluster_id = identity.cluster_id, "identity created");
     Ok(identity)
 }
 
@@ -107,11 +107,11 @@ pub(crate) async fn request_promotion(node_id: u64, client: LeaderClient, stop: 
             promoted = client.call(ADD_MEMBER_TIMEOUT, promote) => promoted,
         };
         match promoted {
-            Ok(_) => return tracing::info!(node_id, "a voter of the cluster"),
+            Ok(_) => return tracing::info!(node_id, "promoted to voter"),
             Err(protocol::client::Error::Rejected(status)) if status.code() == Code::NotFound => {
-                return tracing::warn!(error = status.message(), "it stays without a vote");
+                return tracing::warn!(error = status.message(), "promotion abandoned: this node is not a member");
             }
-            Err(error) => tracing::warn!(%error, "no voter yet; asking again"),
+            Err(error) => tracing::warn!(%error, "promotion to voter failed; retrying"),
         }
         tokio::select! {
             () = stop.cancelled() => return,
@@ -144,10 +144,10 @@ pub(crate) async fn request_membership(
         };
         match added {
             Ok(_) => {
-                tracing::info!(node_id = identity.node_id, "a voter of the cluster");
+                tracing::info!(node_id = identity.node_id, "promoted to voter");
                 return;
             }
-            Err(error) => tracing::warn!(%error, "not a member yet; asking again"),
+            Err(error) => tracing::warn!(%error, "failed to join the cluster; retrying"),
         }
         tokio::select! {
             () = stop.cancelled() => return,

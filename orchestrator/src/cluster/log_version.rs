@@ -77,9 +77,9 @@ impl LogVersions {
         for (supported, Member { id, address, .. }) in join_all(queries).await {
             let problem = match supported {
                 Some(supported) if supported >= format => continue,
-                Some(_) => "runs an older release, which cannot read this in its log; upgrade every member first",
+                Some(_) => "runs an older release that cannot read this command; upgrade every member first",
                 // An unreachable member may run either release.
-                None => "does not answer, and may run an older release; bring it back or remove it first",
+                None => "is unreachable and may run an older release; restart or remove it first",
             };
             return Err(Status::failed_precondition(format!("member {id} at {address} {problem}")));
         }
@@ -92,7 +92,7 @@ impl LogVersions {
         let joining = Member { id, address: address.to_owned(), voter: false };
         let supported = self.query_format(&joining).await.ok_or_else(|| {
             Status::unavailable(format!(
-                "node {id} at {address} does not answer, and may run an older release; try again"
+                "node {id} at {address} is unreachable and may run an older release; try again"
             ))
         })?;
         let in_state = self.replica.view.read(State::format);
@@ -110,7 +110,8 @@ impl LogVersions {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(
-            "node {id} at {address} runs an older release, which cannot read the log of this cluster; start it with the release that the others run"
+            "node {id} at {address} runs an older release that cannot read this cluster's log; start \
+             it with the same release as the other members"
         )))
     }
 
@@ -174,9 +175,9 @@ mod tests {
         assert_eq!(
             newest_in_log(4, 0),
             4,
-            "one that is taken back to a release before has stopped, and says nothing of the log"
+            "a member that was rolled back has stopped, so its format is irrelevant"
         );
-        assert_eq!(newest_in_log(0, 0), 0, "the first release, beside others of it");
-        assert_eq!(newest_in_log(0, 4), 1, "a cluster that nobody has worked for since it was upgraded");
+        assert_eq!(newest_in_log(0, 0), 0, "all members run the first release");
+        assert_eq!(newest_in_log(0, 4), 1, "the cluster has been idle since its upgrade");
     }
 }

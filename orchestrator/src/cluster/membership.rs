@@ -58,7 +58,7 @@ impl Membership {
         match self.replica.member(id) {
             Some(member) if member.address == address => return Ok(()),
             Some(Member { address, .. }) => {
-                let text = format!("node {id} is a member at {address} already; remove it first");
+                let text = format!("node {id} is already a member at {address}; remove it first");
                 return Err(Status::already_exists(text));
             }
             None => match self.log_versions.check_joining_node(id, &address).await {
@@ -66,7 +66,7 @@ impl Membership {
                 Ok(()) | Err(_) => {} // the format is checked again before promotion
             },
         }
-        tracing::info!(node_id = id, address, "a learner comes");
+        tracing::info!(node_id = id, address, "adding learner");
         with_change_timeout(self.replica.raft.add_learner(id, BasicNode::new(&address), false)).await.map(drop)
     }
 
@@ -83,12 +83,12 @@ impl Membership {
             let learner = self.replica.raft.add_learner(id, BasicNode::new(&address), true);
             match timeout(CATCH_UP_TIMEOUT, learner).await {
                 Ok(added) => added.map_err(|error| failed(&error))?,
-                Err(_) => return Err(failed(&"it has not caught up in time")),
+                Err(_) => return Err(failed(&"timed out waiting for it to catch up")),
             };
         }
         let desired: BTreeSet<u64> = voters.difference(&replaced).copied().chain([id]).collect();
         if desired != voters {
-            tracing::info!(node_id = id, address, ?desired, "voters change");
+            tracing::info!(node_id = id, address, ?desired, "changing voters");
             guard = self.change(guard, desired, false).await?;
         }
         let stale: BTreeSet<u64> =
@@ -110,7 +110,7 @@ impl Membership {
                 Some(lag) if lag <= MAX_PROMOTION_LAG => break,
                 lag if Instant::now() >= deadline => {
                     let behind =
-                        lag.map_or("it has not answered yet".to_owned(), |lag| format!("{lag} entries behind"));
+                        lag.map_or("it has not responded yet".to_owned(), |lag| format!("{lag} entries behind"));
                     return Err(Status::failed_precondition(format!("node {id} has not caught up: {behind}")));
                 }
                 _ => sleep(LAG_POLL_INTERVAL).await,
@@ -122,7 +122,7 @@ impl Membership {
         }
         let guard = self.lock_changes().await?;
         let Some(desired) = self.voters_after_promotion(id)? else { return Ok(()) };
-        tracing::info!(node_id = id, ?desired, "a learner becomes a voter");
+        tracing::info!(node_id = id, ?desired, "promoting learner to voter");
         self.change(guard, desired, false).await.map(drop)
     }
 
@@ -144,28 +144,29 @@ impl Membership {
             return Ok(());
         };
         if id == self.replica.identity.node_id {
-            return Err(Status::failed_precondition(format!("node {id} leads; hand leadership over first")));
+            return Err(Status::failed_precondition(format!("node {id} is the leader; transfer leadership first")));
         }
         let voters = voter_ids(&members);
         if !member.voter {
-            tracing::info!(node_id = id, "a learner goes");
+            tracing::info!(node_id = id, "removing learner");
             return self.change(guard, ChangeMembers::RemoveNodes([id].into()), true).await.map(drop);
         }
         let remaining: BTreeSet<u64> = voters.into_iter().filter(|voter| *voter != id).collect();
         let reachable = remaining.iter().filter(|voter| self.is_reachable(**voter)).count();
         if !force && reachable <= remaining.len() / 2 {
             return Err(Status::failed_precondition(format!(
-                "only {reachable} of the {} voters that would remain answer; bring others back first, or force it",
+                "only {reachable} of the {} voters that would remain are reachable; restart the \
+                 others first, or force the removal",
                 remaining.len()
             )));
         }
-        tracing::info!(node_id = id, ?remaining, "a voter goes");
+        tracing::info!(node_id = id, ?remaining, "removing voter");
         self.change(guard, remaining, false).await.map(drop)
     }
 
     async fn lock_changes(&self) -> Result<ChangeGuard, Status> {
         let guard = timeout(CHANGE_TIMEOUT, Arc::clone(&self.lock).lock_owned()).await;
-        guard.map_err(|_| Status::unavailable("another change of members is under way; does a majority answer?"))
+        guard.map_err(|_| Status::unavailable("another membership change is in progress; check that a majority of voters is reachable"))
     }
 
     /// Changes the membership in a separate task, so that it completes even if the caller cancels between the two
@@ -202,10 +203,10 @@ impl Membership {
             if !self.replica.raft.is_leader() || !self.replica.is_joint_consensus() {
                 continue;
             }
-            tracing::info!("a change of voters was left unfinished; it ends now");
+            tracing::info!("completing an interrupted membership change");
             let no_change = ChangeMembers::AddVoterIds(BTreeSet::new());
             if let Err(status) = self.change(guard, no_change, false).await {
-                tracing::warn!(error = status.message(), "the change of voters cannot be ended yet");
+                tracing::warn!(error = status.message(), "failed to complete the membership change; will retry");
             }
         }
     }
@@ -216,13 +217,13 @@ fn voter_ids(members: &[Member]) -> BTreeSet<u64> {
 }
 
 fn unknown_member(id: u64) -> Status {
-    Status::not_found(format!("no member has the id {id}"))
+    Status::not_found(format!("there is no member with ID {id}"))
 }
 
 async fn with_change_timeout<T, E: Display>(change: impl Future<Output = Result<T, E>>) -> Result<T, Status> {
     match timeout(CHANGE_TIMEOUT, change).await {
         Ok(Ok(changed)) => Ok(changed),
-        Ok(Err(error)) => Err(Status::unavailable(format!("the members were not changed: {error}"))),
-        Err(_) => Err(Status::unavailable("the change of members was not committed in time; does a majority answer?")),
+        Ok(Err(error)) => Err(Status::unavailable(format!("failed to change the membership: {error}"))),
+        Err(_) => Err(Status::unavailable("timed out committing the membership change; check that a majority of voters is reachable")),
     }
 }

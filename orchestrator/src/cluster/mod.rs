@@ -1,4 +1,4 @@
-//! This node's place in the cluster: its identity, how it joins, membership changes, the log format and readiness.
+//! Cluster membership: the node's identity, bootstrap and joining, voter changes, the log format and readiness.
 
 pub(crate) mod bootstrap;
 pub(crate) mod identity;

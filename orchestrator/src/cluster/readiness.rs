@@ -91,18 +91,18 @@ impl Readiness {
             MemberRole::Voter | MemberRole::Learner => {}
             MemberRole::Removed => return Err("removed from the cluster".to_owned()),
             MemberRole::Joining | MemberRole::Awaiting | MemberRole::Unspecified => {
-                return Err("no member of the cluster yet".to_owned());
+                return Err("not a member of the cluster yet".to_owned());
             }
         }
         if self.replica.raft.is_leader() {
             if !leader::quorum_is_fresh(&self.replica.raft, HEARTBEAT * 8) {
-                return Err("leads, but a majority does not answer".to_owned());
+                return Err("this node is the leader but cannot reach a majority".to_owned());
             }
         } else {
             match self.leader_contact.elapsed_ms() {
-                None => return Err("no leader has been heard of since the start".to_owned()),
+                None => return Err("no leader contact since startup".to_owned()),
                 Some(elapsed) if elapsed > LEADER_CONTACT_TIMEOUT_MS => {
-                    return Err(format!("no leader has been heard of for {} s", elapsed / 1_000));
+                    return Err(format!("no leader contact for {} s", elapsed / 1_000));
                 }
                 Some(_) => {}
             }
@@ -115,7 +115,7 @@ impl Readiness {
         let applied = self.replica.view.last_applied().map_or(0, |id| id.index);
         let behind = committed.saturating_sub(applied);
         if committed == 0 || behind > MAX_APPLY_LAG {
-            return Err(format!("catching up: {behind} entries behind what is committed"));
+            return Err(format!("catching up: {behind} committed entries are not applied yet"));
         }
         Ok(())
     }

@@ -20,15 +20,15 @@ pub(crate) async fn transfer_leadership(
     let to = match to {
         Some(to) if to == own && replica.raft.is_leader() => return Ok(own),
         Some(to) if voters.contains(&to) => to,
-        Some(to) => return Err(format!("node {to} is no other voter")),
-        None => most_up_to_date(replica, &voters).ok_or("there is no other voter that answers")?,
+        Some(to) => return Err(format!("node {to} is not another voter")),
+        None => most_up_to_date(replica, &voters).ok_or("no other voter is reachable")?,
     };
     replica.raft.trigger().transfer_leader(to).await.map_err(|error| error.to_string())?;
     let wait = replica.raft.wait(Some(time_limit));
     let transferred = wait.metrics(|metrics| metrics.current_leader.is_some_and(|id| id != own), "another leader");
     tokio::select! {
         transferred = transferred => transferred.map(|_| to).map_err(|error| error.to_string()),
-        () = all_voters_unreachable(replica, &voters) => Err("the other voters have gone".to_owned()),
+        () = all_voters_unreachable(replica, &voters) => Err("the other voters became unreachable".to_owned()),
     }
 }
 

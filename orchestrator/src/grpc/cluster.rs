@@ -65,8 +65,8 @@ impl cluster_server::Cluster for Service {
             Event::NodeAllocated { node } => Some(node.0),
             _ => None,
         });
-        let node_id = node.ok_or_else(|| Status::internal("no id was allocated"))?;
-        tracing::info!(node_id, address, "id reserved for a new member");
+        let node_id = node.ok_or_else(|| Status::internal("failed to allocate a node ID"))?;
+        tracing::info!(node_id, address, "node ID reserved for a new member");
         Ok(Response::new(v1::AllocateNodeResponse { node_id, cluster_id: own }))
     }
 
@@ -76,10 +76,10 @@ impl cluster_server::Cluster for Service {
     ) -> Result<Response<v1::AddMemberResponse>, Status> {
         let (caller, v1::AddMemberRequest { node_id, address, cluster_id, learner_only }) = admit(request)?;
         if cluster_id != self.0.replica.identity.cluster_id {
-            return Err(Status::invalid_argument("that node belongs to another cluster; give it an empty directory"));
+            return Err(Status::invalid_argument("the node belongs to another cluster; restart it with an empty directory"));
         }
         if node_id == 0 || !address.contains(':') {
-            return Err(Status::invalid_argument("a member has an id above 0 and an address HOST:PORT"));
+            return Err(Status::invalid_argument("a member needs an ID above 0 and an address in the form HOST:PORT"));
         }
         self.0.replica.ensure_leader().await?;
         let action = caller.audit_action("Cluster/AddMember").about_cluster(format!("node {node_id} at {address}"));
@@ -133,7 +133,7 @@ impl cluster_server::Cluster for Service {
         if let Some(to) = to
             && !self.0.replica.member(to).is_some_and(|member| member.voter)
         {
-            return Err(Status::failed_precondition(format!("node {to} is no voter")));
+            return Err(Status::failed_precondition(format!("node {to} is not a voter")));
         }
         // Write the audit record first, because this node cannot write to the log after the transfer.
         let about = to.map_or_else(|| "to any voter".to_owned(), |to| format!("to node {to}"));

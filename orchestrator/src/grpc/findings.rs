@@ -37,7 +37,7 @@ pub(super) fn key(state: &State, request: v1::ReadFindingsRequest) -> Result<Str
         let is_visible = corpus.tenant == ruleset.tenant && (tenant.is_empty() || tenant == corpus.tenant.0.as_str());
         (is_current && is_visible).then(|| store::keys::findings(ruleset, version, corpus, segment, lease))
     };
-    lookup().ok_or_else(|| Status::not_found("no findings count there, or others do by now; list them again"))
+    lookup().ok_or_else(|| Status::not_found("these findings do not exist or have been replaced; list the findings again"))
 }
 
 /// Streams an object in chunks.
@@ -60,7 +60,7 @@ pub(super) async fn read(
             let _permit = READ_PERMITS.acquire().await.map_err(|error| Status::internal(error.to_string()))?;
             let chunk = with_timeout(&key, store.get_range(&key, from..to)).await?;
             if chunk.len() as u64 != to - from {
-                return Err(Status::data_loss(format!("the object {key} ends before its end")));
+                return Err(Status::data_loss(format!("the object {key} is truncated")));
             }
             Ok(Some((v1::ReadFindingsResponse { chunk: chunk.into(), object_bytes }, to)))
         }
@@ -72,11 +72,11 @@ pub(super) async fn with_timeout<T>(
     reading: impl Future<Output = Result<T, store::Error>>,
 ) -> Result<T, Status> {
     let Ok(read) = timeout(READ_TIMEOUT, reading).await else {
-        return Err(client::failing(format!("the object storage does not answer for {key}")));
+        return Err(client::failing(format!("timed out reading {key} from the object storage")));
     };
     read.map_err(|error| {
-        let reason = format!("the object storage does not give {key}: {}", error.summary());
-        tracing::warn!(%error, key, "an object cannot be read for somebody");
+        let reason = format!("failed to read {key} from the object storage: {}", error.summary());
+        tracing::warn!(%error, key, "failed to read an object for a client");
         if error.is_retryable() { client::failing(reason) } else { Status::permission_denied(reason) }
     })
 }

@@ -51,7 +51,7 @@ impl on_demand_server::OnDemand for Service {
         let (metadata, extensions, mut parts) = request.into_parts();
         let header = first_message(&mut parts).await?.and_then(|first| first.part);
         let Some(scan_file_request::Part::Wish(header)) = header else {
-            return Err(Status::invalid_argument("the first message is the wish"));
+            return Err(Status::invalid_argument("expected ScanFileWish as the first message"));
         };
         let (caller, mut header) = admit(Request::from_parts(metadata, extensions, header))?;
         if header.tenant.is_empty() {
@@ -70,18 +70,18 @@ impl on_demand_server::OnDemand for Service {
         let rules = order.targets.iter().map(digest).collect::<Result<Vec<_>, _>>()?;
         let (assignment, mut response) = self.0.on_demand.assign(&tenant, &rules).await.map_err(|none| match none {
             NoWorker::Missing => Status::failed_precondition(
-                "no worker is connected that scans single files for this tenant; `dragnet status` lists workers",
+                "no worker is connected that serves on-demand scans for this tenant; `dragnet status` lists workers",
             ),
-            NoWorker::Busy => Status::resource_exhausted("every worker scans a file for somebody already"),
+            NoWorker::Busy => Status::resource_exhausted("all workers are busy with other on-demand scans; try again"),
         })?;
-        let disconnected = || client::failing("the worker went away with the file; send it again");
+        let disconnected = || client::failing("the worker disconnected during the scan; send the file again");
         assignment.send(scan_order::Part::Begin(order)).await.map_err(|()| disconnected())?;
         // The result may arrive before the upload ends, for example if the rules are rejected.
         let result = tokio::select! {
             result = &mut response => result.ok(),
             forwarded = forward_upload(&mut parts, &assignment, sent_bytes, upload_timeout(sent_bytes)) => {
                 forwarded?;
-                let timed_out = |_| client::failing(format!("worker {} gave no answer within {RESULT_TIMEOUT:?}", assignment.worker));
+                let timed_out = |_| client::failing(format!("worker {} returned no result within {RESULT_TIMEOUT:?}", assignment.worker));
                 timeout(RESULT_TIMEOUT, response).await.map_err(timed_out)?.ok()
             }
         };
@@ -103,7 +103,7 @@ impl on_demand_server::OnDemand for Service {
         let (_, extensions, mut reports) = request.into_parts();
         let ready = first_message(&mut reports).await?.and_then(|first| first.report);
         let Some(v1::scan_report::Report::Ready(v1::ScanReady { worker })) = ready else {
-            return Err(Status::invalid_argument("the first message is that the worker is ready"));
+            return Err(Status::invalid_argument("expected ScanReady as the first message"));
         };
         let (_, tenant) = identify(&extensions, &worker)?;
         let (orders, inbox) = mpsc::channel(ORDER_QUEUE_CAPACITY);
@@ -147,7 +147,7 @@ async fn forward_upload(
     time_limit: Duration,
 ) -> Result<(), Status> {
     let forwarded = timeout(time_limit, forward_chunks(parts, assignment, bytes)).await;
-    forwarded.unwrap_or_else(|_| Err(Status::deadline_exceeded(format!("the file did not come within {time_limit:?}"))))
+    forwarded.unwrap_or_else(|_| Err(Status::deadline_exceeded(format!("the upload timed out after {time_limit:?}"))))
 }
 
 async fn forward_chunks(
@@ -158,19 +158,19 @@ async fn forward_chunks(
     let mut remaining = bytes;
     while remaining > 0 {
         let part = timeout(CHUNK_TIMEOUT, parts.next()).await;
-        let part = part.map_err(|_| Status::deadline_exceeded("the file does not go on"))?;
+        let part = part.map_err(|_| Status::deadline_exceeded("timed out waiting for the next chunk of the upload"))?;
         let part = part.transpose()?.and_then(|part| part.part);
         let Some(scan_file_request::Part::Chunk(chunk)) = part else {
             return Err(Status::invalid_argument(format!("{remaining} of {bytes} bytes of the file are missing")));
         };
         if chunk.len() > MAX_CHUNK_BYTES {
-            return Err(Status::invalid_argument(format!("a piece of a file has at most {MAX_CHUNK_BYTES} bytes")));
+            return Err(Status::invalid_argument(format!("a chunk exceeds the limit of {MAX_CHUNK_BYTES} bytes")));
         }
         let rest = remaining.checked_sub(chunk.len() as u64);
         remaining =
-            rest.ok_or_else(|| Status::invalid_argument(format!("the file has more than its {bytes} bytes")))?;
+            rest.ok_or_else(|| Status::invalid_argument(format!("the upload exceeds its declared size of {bytes} bytes")))?;
         let sent = assignment.send(scan_order::Part::Chunk(chunk)).await;
-        sent.map_err(|()| client::failing("the worker went away with the file; send it again"))?;
+        sent.map_err(|()| client::failing("the worker disconnected during the scan; send the file again"))?;
     }
     Ok(())
 }
@@ -184,12 +184,12 @@ fn build_order(
     let v1::ScanFileWish { tenant: _, rulesets, file } = header;
     let file = match file.ok_or_else(ConvertError::missing("file"))? {
         scan_file_wish::File::Sent(sent) if sent.bytes > MAX_FILE_BYTES => {
-            return Err(Status::invalid_argument(format!("a single file has at most {MAX_FILE_BYTES} bytes")));
+            return Err(Status::invalid_argument(format!("the file exceeds the limit of {MAX_FILE_BYTES} bytes for on-demand scans")));
         }
         scan_file_wish::File::Sent(sent) => scan_file_order::File::Sent(sent),
         scan_file_wish::File::StoredPath(path) => scan_file_order::File::StoredPath(path),
         scan_file_wish::File::StoredSha256(sha256) if sha256.len() != 32 => {
-            return Err(Status::invalid_argument("a SHA-256 has 32 bytes"));
+            return Err(Status::invalid_argument("a SHA-256 digest must be 32 bytes long"));
         }
         scan_file_wish::File::StoredSha256(sha256) => scan_file_order::File::StoredSha256(sha256),
     };
@@ -253,7 +253,7 @@ mod tests {
         let reading = async { while inbox.recv().await.is_some() {} };
         let forwarded = tokio::select! {
             forwarded = forward_upload(&mut parts, &assignment, 1, Duration::from_millis(50)) => forwarded,
-            () = reading => unreachable!("the worker is there"),
+            () = reading => unreachable!("the worker stays connected"),
         };
         assert_eq!(forwarded.unwrap_err().code(), tonic::Code::DeadlineExceeded);
     }

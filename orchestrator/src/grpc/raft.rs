@@ -80,17 +80,17 @@ impl raft_server::Raft for Service {
         &self,
         request: Request<Streaming<RaftRequest>>,
     ) -> Result<Response<RaftResponse>, Status> {
-        let busy = || Status::resource_exhausted("snapshots are installed here already");
+        let busy = || Status::resource_exhausted("too many snapshots are being installed");
         let _permit = SNAPSHOT_PERMITS.try_acquire().map_err(|_| busy())?;
         let mut chunks = request.into_inner();
         let head =
-            next_chunk(&mut chunks).await?.ok_or_else(|| Status::invalid_argument("an empty snapshot stream"))?;
+            next_chunk(&mut chunks).await?.ok_or_else(|| Status::invalid_argument("the snapshot stream is empty"))?;
         let (vote, meta): (Vote, SnapshotMeta) = self.unpack(head)?;
         let mut body = BytesMut::new();
         while let Some(chunk) = next_chunk(&mut chunks).await? {
             let chunk = check_target(&self.0, chunk)?;
             if body.len() + chunk.payload.len() > MAX_SNAPSHOT_BYTES {
-                return Err(Status::resource_exhausted(format!("a snapshot has at most {MAX_SNAPSHOT_BYTES} bytes")));
+                return Err(Status::resource_exhausted(format!("the snapshot exceeds the limit of {MAX_SNAPSHOT_BYTES} bytes")));
             }
             body.extend_from_slice(&chunk.payload);
         }
@@ -107,7 +107,7 @@ impl Service {
 
 async fn next_chunk(chunks: &mut Streaming<RaftRequest>) -> Result<Option<RaftRequest>, Status> {
     let chunk = timeout(CHUNK_TIMEOUT, chunks.message()).await;
-    chunk.unwrap_or_else(|_| Err(Status::deadline_exceeded("the snapshot does not go on")))
+    chunk.unwrap_or_else(|_| Err(Status::deadline_exceeded("timed out waiting for the next snapshot chunk")))
 }
 
 /// Rejects a request addressed to another cluster, or to a previous node at this address.
@@ -116,12 +116,12 @@ fn check_target(node: &Node, request: RaftRequest) -> Result<RaftRequest, Status
     if request.cluster_id == identity.cluster_id && request.target == identity.node_id {
         Ok(request)
     } else {
-        Err(Status::failed_precondition(format!("this is node {} of another identity", identity.node_id)))
+        Err(Status::failed_precondition(format!("the request is for another node or cluster; this is node {}", identity.node_id)))
     }
 }
 
 fn decode<T: DeserializeOwned>(request: &RaftRequest) -> Result<T, Status> {
-    codec::decode(&request.payload).map_err(|error| Status::invalid_argument(format!("unreadable message: {error}")))
+    codec::decode(&request.payload).map_err(|error| Status::invalid_argument(format!("failed to decode the Raft message: {error}")))
 }
 
 fn encode<T: Serialize>(value: &T) -> Result<Bytes, Status> {
@@ -133,5 +133,5 @@ fn pack<T: Serialize>(value: &T) -> Result<Response<RaftResponse>, Status> {
 }
 
 fn fatal(error: impl std::fmt::Display) -> Status {
-    Status::unavailable(format!("raft does not run here: {error}"))
+    Status::unavailable(format!("raft has stopped: {error}"))
 }

@@ -57,7 +57,7 @@ fn costs_of(units: &[Digest], costs: &Bytes) -> Vec<v1::UnitCost> {
     let known: BTreeMap<Digest, StoredCost> = match serde_json::from_slice::<UnitCosts>(costs) {
         Ok(costs) if costs.format == UnitCosts::FORMAT => costs.units,
         Ok(_) | Err(_) => {
-            tracing::warn!(object = keys::UNIT_COSTS, "what rules cost is not readable");
+            tracing::warn!(object = keys::UNIT_COSTS, "ignoring unreadable unit costs");
             return Vec::new();
         }
     };

@@ -80,7 +80,7 @@ impl scan_server::Scan for Service {
             Event::CorpusPut { corpus, created } => Some((corpus.0, *created)),
             _ => None,
         });
-        let (id, created) = put.ok_or_else(|| Status::internal("the corpus was not put"))?;
+        let (id, created) = put.ok_or_else(|| Status::internal("the command did not create or update the corpus"))?;
         if is_raised {
             self.0.rescans.rescan_too_large(CorpusId(id)).await;
         }
@@ -167,7 +167,7 @@ impl scan_server::Scan for Service {
         let priority = priority(request.priority());
         if priority == Priority::Urgent && caller.role().is_some_and(|role| role != Role::Admin) {
             return Err(Status::permission_denied(
-                "the priority urgent takes the role admin: all other hunts wait for it",
+                "the priority urgent requires the admin role, because it delays all other hunts",
             ));
         }
         let v1::PutRulesetRequest { key, artifact, corpora, priority: _ } = request;
@@ -187,10 +187,10 @@ impl scan_server::Scan for Service {
             Event::RulesetPut { ruleset, version, created } => Some((*ruleset, *version, *created)),
             _ => None,
         });
-        let (id, number, created) = put.ok_or_else(|| Status::internal("the ruleset was not put"))?;
+        let (id, number, created) = put.ok_or_else(|| Status::internal("the command did not create or update the ruleset"))?;
         let version =
             self.0.replica.view.read(|state| state.ruleset(id).and_then(|ruleset| ruleset.version(number)).cloned());
-        let version = version.ok_or_else(|| Status::internal("the version is not there"))?;
+        let version = version.ok_or_else(|| Status::internal("the new ruleset version is missing from the state"))?;
         Ok(Response::new(v1::PutRulesetResponse {
             id: id.0,
             version: views::version(&version).version,
@@ -393,7 +393,7 @@ fn check_patterns(field: &str, patterns: &[String]) -> Result<(), Status> {
     if patterns.len() <= MAX_PATTERNS && patterns.iter().all(is_match) {
         return Ok(());
     }
-    let text = format!("{field} has at most {MAX_PATTERNS} patterns of 1 to {MAX_PATTERN_BYTES} bytes");
+    let text = format!("{field} accepts at most {MAX_PATTERNS} patterns of 1 to {MAX_PATTERN_BYTES} bytes");
     Err(Status::invalid_argument(text))
 }
 
@@ -401,13 +401,14 @@ fn check_patterns(field: &str, patterns: &[String]) -> Result<(), Status> {
 pub(super) fn check_url(node: &Node, url: &str) -> Result<(), Status> {
     if !is_directory(url) && !is_bucket(url) {
         return Err(Status::invalid_argument(format!(
-            "{url:?} is no corpus url this version reads; use file:///ABSOLUTE/PATH, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or \
-             az://CONTAINER@ACCOUNT.blob.core.windows.net/PREFIX"
+            "unsupported corpus URL {url:?}; use file:///ABSOLUTE/PATH, s3://BUCKET/PREFIX, \
+             gs://BUCKET/PREFIX or az://CONTAINER@ACCOUNT.blob.core.windows.net/PREFIX"
         )));
     }
     if node.storage.store.prefix_of(&location::normalize(url)).is_some() {
         return Err(Status::invalid_argument(format!(
-            "{url:?} is in Dragnet's own object storage; hunting there would find what it wrote itself, for ever"
+            "{url:?} is in Dragnet's own object storage, where a hunt would endlessly scan its own \
+             output; choose another location"
         )));
     }
     Ok(())

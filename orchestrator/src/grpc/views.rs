@@ -276,7 +276,7 @@ impl HuntFilter<'_> {
         })
     }
 
-    /// Returns the places that have [`findings`], sorted by corpus, segment and ruleset, so that a client can merge
+    /// Returns the results that have [`findings`], sorted by corpus, segment and ruleset, so that a client can merge
     /// rulesets segment by segment.
     pub(crate) fn with_findings(&self, state: &State) -> Vec<ResultId> {
         let ids = self
@@ -287,7 +287,7 @@ impl HuntFilter<'_> {
         ids
     }
 
-    /// Returns the places that have [`exceptions`], sorted by corpus, ruleset and segment.
+    /// Returns the results that have [`exceptions`], sorted by corpus, ruleset and segment.
     pub(crate) fn with_exceptions(&self, state: &State) -> Vec<ResultId> {
         let ids = self
             .coverage(state)
@@ -393,9 +393,9 @@ mod tests {
         commit(
             &mut state,
             101,
-            settle(lease, AttemptResult::TransientFailure { reason: "storage is away".to_owned() }),
+            settle(lease, AttemptResult::TransientFailure { reason: "storage is unavailable".to_owned() }),
         );
-        let retries = Some(v1::Retries { segments: 1, last_error: "storage is away".to_owned() });
+        let retries = Some(v1::Retries { segments: 1, last_error: "storage is unavailable".to_owned() });
         assert_eq!(explained(&state, "blue").retries, retries);
         assert_eq!(explained(&state, "red").retries, None);
 

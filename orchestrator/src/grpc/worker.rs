@@ -35,10 +35,10 @@ impl worker_server::Worker for Service {
         let (_, extensions, mut messages) = request.into_parts();
         let hello = first_message(&mut messages).await?.and_then(|first| first.message);
         let Some(worker_message::Message::Hello(mut hello)) = hello else {
-            return Err(Status::invalid_argument("the first message is Hello"));
+            return Err(Status::invalid_argument("expected Hello as the first message"));
         };
         if hello.worker.is_empty() || hello.worker.len() > MAX_NAME_BYTES {
-            return Err(Status::invalid_argument(format!("a worker's name has 1 to {MAX_NAME_BYTES} bytes")));
+            return Err(Status::invalid_argument(format!("a worker's name must be 1 to {MAX_NAME_BYTES} bytes long")));
         }
         let tenant;
         (hello.worker, tenant) = identify(&extensions, &hello.worker)?;
@@ -94,7 +94,7 @@ fn qualified_name(identity: &Identity, worker: &str) -> Result<String, Status> {
     let rest = worker.strip_prefix(own);
     if !rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-')) {
         let text = format!(
-            "the certificate is of worker {own}, and this one calls itself {worker:?}; start it with --name {own}"
+            "the worker's name {worker:?} does not match its certificate for {own}; start it with --name {own}"
         );
         return Err(Status::permission_denied(text));
     }

@@ -53,7 +53,7 @@ impl DatasetWarnings {
         for dataset in datasets {
             let has_dataset = |report: &WorkerReport| report.datasets.contains(dataset.as_str());
             if reports().next().is_some() && !reports().any(has_dataset) {
-                let note = "no worker was told where it is served, so nothing is known of any file".to_owned();
+                let note = "no worker has an address for this dataset, so its lookups are unavailable".to_owned();
                 all.push(v1::DatasetNote { dataset: dataset.to_string(), note, passing: false });
             }
             let warnings = reports().flat_map(|report| &report.warnings);
@@ -125,11 +125,11 @@ mod tests {
     fn returns_distinct_warnings_for_requested_datasets() {
         let warnings = DatasetWarnings::default();
         let (first, second) = (warnings.register(None), warnings.register(None));
-        assert_eq!(warnings_for(&warnings, &["a"]), [""; 0], "no worker has said anything yet");
+        assert_eq!(warnings_for(&warnings, &["a"]), [""; 0], "no worker has reported yet");
         first.replace(&surveyed(&["a", "b"], &[("a", "odd keys"), ("b", "away")]));
         second.replace(&surveyed(&["a"], &[("a", "odd keys")]));
         assert_eq!(warnings_for(&warnings, &["b", "a"]), ["b: away", "a: odd keys"]);
-        assert!(warnings_for(&warnings, &["c"])[0].starts_with("c: no worker was told where it is served"));
+        assert!(warnings_for(&warnings, &["c"])[0].starts_with("c: no worker has an address"));
     }
 
     #[test]

@@ -67,12 +67,12 @@ pub struct Config {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// The command may or may not have been committed. Commands are safe to retry.
     #[error("leadership changed before the command was committed")]
     Interrupted,
-    #[error("too much is waiting; try again in a second")]
+    #[error("the leader is overloaded; try again in a second")]
     Overloaded,
     #[error("the command is too large for one log entry; send it in parts")]
     TooLarge,
@@ -244,7 +244,7 @@ impl Driver {
         }
         match term {
             Some(term) => tracing::info!(%term, "leading"),
-            None => tracing::info!("not leading any more"),
+            None => tracing::info!("no longer the leader"),
         }
         if term.is_some() {
             self.rejected_in = None;
@@ -297,7 +297,7 @@ impl Driver {
             return leader_state.on_applied(&self.view, &self.config, origins, applied, submitted_at);
         }
         // The workers' requests in the entry are lost. Workers resend only on a new stream, so close all streams.
-        tracing::warn!(%term, "raft took no entry although this node leads; workers come back when enough members answer");
+        tracing::warn!(%term, "raft rejected a log entry; closing worker streams until a majority responds");
         origins.into_iter().for_each(Origin::interrupt);
         self.rejected_in = Some(term);
         self.leader_state = None;

@@ -215,7 +215,7 @@ mod tests {
         assert!(dispatcher.try_assign(&Tenant::default(), &[]).is_none(), "there is no worker");
         let (stream, _inbox) = worker(&dispatcher, "a");
         let (first, receiver) = dispatcher.assign(&Tenant::default(), &[]).await.unwrap();
-        assert!(dispatcher.try_assign(&Tenant::default(), &[]).is_none(), "it is busy");
+        assert!(dispatcher.try_assign(&Tenant::default(), &[]).is_none(), "the worker is busy");
         let order = first.order;
         let tenant = Tenant::default();
         let (second, ()) = tokio::join!(dispatcher.assign(&tenant, &[]), async { stream.complete(missing(order)) });
@@ -235,7 +235,7 @@ mod tests {
         assert_ne!(
             dispatcher.assign(&Tenant::default(), &rules(b"y")).await.unwrap().0.worker,
             name,
-            "another one has no rules to lose"
+            "prefers a worker without compiled rules"
         );
     }
 

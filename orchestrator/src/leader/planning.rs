@@ -159,9 +159,9 @@ mod tests {
         let [(Command::GrantLeases { .. }, grants)] = planned.as_slice() else { panic!("{planned:?}") };
         assert_eq!(grants.len(), 2);
         assert_eq!(sessions.free(), [FreeSlots { session: SESSION, slots: 1 }]);
-        assert_eq!(planning.plan(&state, Timestamp(2), &mut sessions), [], "nothing has happened");
+        assert_eq!(planning.plan(&state, Timestamp(2), &mut sessions), [], "nothing has changed");
         planning.wake();
-        assert_eq!(planning.plan(&state, Timestamp(2), &mut sessions), [], "both are on their way");
+        assert_eq!(planning.plan(&state, Timestamp(2), &mut sessions), [], "both grants are in flight");
         planning.on_grant_applied(&state, &grants[1], None);
         let replanned = planning.plan(&state, Timestamp(2), &mut sessions);
         assert_eq!(replanned[0].1, [grants[1].clone()]);
@@ -181,6 +181,6 @@ mod tests {
         assert!(matches!(events.as_slice(), [Event::LeaseGranted { .. }]), "{events:?}");
         format.set(0);
         let planning = Planning::new(&after, format);
-        assert!(planning.supports_compact(&after), "a member that did not read what is in the log would have stopped");
+        assert!(planning.supports_compact(&after), "the log already has this format");
     }
 }

@@ -66,12 +66,12 @@ impl Proposal {
                         let reason = format!("{:?}", forward.reason);
                         tracing::info!(
                             reason,
-                            "an entry was not taken; what was to be decided is said again to whoever leads"
+                            "log entry rejected; its requests will be retried with the next leader"
                         );
                         None
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "a log entry was not committed");
+                        tracing::warn!(%error, "failed to commit a log entry");
                         None
                     }
                 }),

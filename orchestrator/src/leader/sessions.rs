@@ -127,7 +127,7 @@ impl Sessions {
         if let Some(to_worker) = &live.to_worker
             && let Err(error) = to_worker.try_send(message)
         {
-            tracing::warn!(%session, %error, "a worker's stream is gone or full; it may resume");
+            tracing::warn!(%session, %error, "worker stream is closed or full; the session can be resumed");
             live.to_worker = None;
             live.credits = 0;
             self.free.remove(&session);
@@ -199,7 +199,7 @@ mod tests {
         assert_eq!(slots(&sessions), [MAX_CREDITS]);
         sessions.mark_ending(SESSION);
         sessions.add_credits(SESSION, 1);
-        assert_eq!(slots(&sessions), NONE, "what ends gets nothing more");
+        assert_eq!(slots(&sessions), NONE, "an ending session gets no jobs");
     }
 
     #[test]

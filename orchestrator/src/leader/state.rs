@@ -90,7 +90,7 @@ impl LeaderState {
             self.queue.push_back((command, Origin::OpenSession { stream, worker, to_worker, reply }));
             return;
         };
-        tracing::info!(%session, worker, "a worker resumes its session");
+        tracing::info!(%session, worker, "session resumed");
         // A leader of an older release may have granted it jobs of other tenants.
         let tenant = registration.tenant.as_ref();
         let may_keep = |lease: &LeaseId| view.read(|state| job::is_allowed_for(state, *lease, tenant));
@@ -179,7 +179,7 @@ impl LeaderState {
                 return Err(Rejection::LeaseNotLive.to_string());
             }
             view.read(|state| match state.lease(lease).map(|lease| lease.session) {
-                Some(owner) if owner != from.session => Err(format!("lease {lease} is of session {owner}")),
+                Some(owner) if owner != from.session => Err(format!("lease {lease} belongs to session {owner}")),
                 _ if command.estimated_size() > MAX_COMMAND_BYTES => Err(Error::TooLarge.to_string()),
                 // The state machine rejects an ended lease, in log order.
                 _ => {
@@ -218,7 +218,7 @@ impl LeaderState {
         if quorum_is_fresh {
             let expired = self.sessions.expired(Instant::now(), config.session_ttl);
             for session in &expired {
-                tracing::warn!(%session, "a worker is silent; its session ends");
+                tracing::warn!(%session, "session expired");
             }
             self.end_sessions(expired);
         }
@@ -355,27 +355,27 @@ impl LeaderState {
                 tracing::warn!(%corpus, %segment, %ruleset, reason, "an attempt failed");
             }
             Event::SegmentAbandoned { corpus, segment, ruleset, version } => {
-                tracing::error!(%corpus, %segment, %ruleset, %version, "gave up on a segment: its files are exceptions");
+                tracing::error!(%corpus, %segment, %ruleset, %version, "segment abandoned; its files are recorded as exceptions");
             }
             Event::RulesetPut { ruleset, version, created: true } => {
-                tracing::info!(%ruleset, %version, "new ruleset version");
+                tracing::info!(%ruleset, %version, "ruleset version created");
             }
-            Event::CorpusPut { corpus, created: true } => tracing::info!(%corpus, "new corpus"),
+            Event::CorpusPut { corpus, created: true } => tracing::info!(%corpus, "corpus created"),
             Event::RescanScheduled { corpus, ruleset, segments } => {
-                tracing::info!(%corpus, %ruleset, segments, "answers are asked for again");
+                tracing::info!(%corpus, %ruleset, segments, "rescan scheduled");
             }
             Event::HuntDeleted { corpus, ruleset } => {
-                tracing::info!(%corpus, %ruleset, "a hunt that ended is forgotten")
+                tracing::info!(%corpus, %ruleset, "expired hunt deleted")
             }
             Event::VersionDeleted { ruleset, version } => {
-                tracing::info!(%ruleset, %version, "a version is forgotten")
+                tracing::info!(%ruleset, %version, "expired ruleset version deleted")
             }
             Event::CorpusSuspended { corpus } => {
                 tracing::warn!(%corpus, "corpus suspended: its location is not approved")
             }
             Event::CorpusResumed { corpus } => tracing::info!(%corpus, "corpus resumed"),
             Event::CorpusDeleted { corpus } => tracing::info!(%corpus, "corpus deleted"),
-            Event::ShareSet { tenant } => tracing::info!(%tenant, "a tenant has another share of the workers"),
+            Event::ShareSet { tenant } => tracing::info!(%tenant, "fair share changed"),
             Event::CorpusPut { .. }
             | Event::RulesetPut { .. }
             | Event::RulesetStateSet { .. }

@@ -32,7 +32,7 @@ fn leader_without_a_fresh_quorum_expires_no_session() {
         leader_state.tick(&config, false);
         assert!(leader_state.next_proposal(&view).is_none());
         leader_state.tick(&config, true);
-        let proposal = leader_state.next_proposal(&view).expect("nobody else can lead");
+        let proposal = leader_state.next_proposal(&view).expect("the quorum is fresh");
         assert_eq!(proposal.entry.commands, [Command::EndSessions { sessions: vec![SESSION] }]);
     });
 }

@@ -55,14 +55,14 @@ impl ConsistencyCheck {
     /// Runs a consistency check for at most `time_limit` (zero means 60 s). Entries not replayed by then are not checked.
     pub(crate) async fn run(&self, time_limit: Duration) -> Result<v1::CheckResponse, Status> {
         let permit = Arc::clone(&self.permit).try_acquire_owned();
-        let permit = permit.map_err(|_| Status::resource_exhausted("a check is under way here; try again later"))?;
-        let failed = |error: &dyn std::fmt::Display| Status::internal(format!("the check broke off: {error}"));
+        let permit = permit.map_err(|_| Status::resource_exhausted("a consistency check is already running on this member; try again later"))?;
+        let failed = |error: &dyn std::fmt::Display| Status::internal(format!("the consistency check failed: {error}"));
         let start = self.replay_start().await.map_err(|error| failed(&error))?;
         let (applied_index, state) = self.replica.view.freeze();
         let results = Model::result_count(&state).max(Model::result_count(&start.state));
         if results > MAX_RESULTS {
             return Err(Status::failed_precondition(format!(
-                "the state has {results} answers, and the model has room for {MAX_RESULTS}"
+                "the state has {results} scan results, but the consistency check supports at most {MAX_RESULTS}"
             )));
         }
         let time_limit = if time_limit.is_zero() { DEFAULT_TIME_LIMIT } else { time_limit.min(MAX_TIME_LIMIT) };
@@ -75,7 +75,7 @@ impl ConsistencyCheck {
         self.metrics.record_check(checked.commands, checked.disagreements);
         if checked.disagreements > 0 {
             let (disagreements, first) = (checked.disagreements, checked.examples.first());
-            tracing::error!(disagreements, first, "the state is not what the model makes of the log");
+            tracing::error!(disagreements, first, "the state differs from the reference model");
         }
         Ok(checked)
     }
@@ -86,7 +86,7 @@ impl ConsistencyCheck {
         }
         let newest = self.replica.raft.get_snapshot().await.map_err(io::Error::other)?;
         let newest = newest
-            .ok_or_else(|| io::Error::other("the log does not begin with its first entry, and there is no snapshot"))?;
+            .ok_or_else(|| io::Error::other("the log is purged and there is no snapshot"))?;
         let next_index = newest.meta.last_log_id.map_or(0, |id| id.index + 1);
         let state = spawn_low_priority(move || snapshot::unpack(&newest.snapshot)).await?;
         Ok(ReplayStart { next_index, state })
@@ -120,7 +120,7 @@ pub(crate) fn replay(
                 match compared {
                     Ok(differences) => response.record(next, differences),
                     Err(_) => {
-                        response.record(next, vec!["the model cannot go on: what is in the log cannot be".to_owned()]);
+                        response.record(next, vec!["the reference model panicked on this entry".to_owned()]);
                         return Ok(response);
                     }
                 }
@@ -131,7 +131,7 @@ pub(crate) fn replay(
     response.last_index = next.checked_sub(1).filter(|last| *last >= response.first_index);
     response.record(next, model.differences(&state));
     if next > applied.0 && state != *applied.1 {
-        response.record(applied.0, vec!["this member holds another state than its log gives".to_owned()]);
+        response.record(applied.0, vec!["this member's state differs from the replay of its log".to_owned()]);
     }
     Ok(response)
 }

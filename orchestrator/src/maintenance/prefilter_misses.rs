@@ -1,4 +1,4 @@
-//! Rescans every hunt that contains a unit with a prefilter false negative (a "wrong proof").
+//! Rescans every hunt that contains a unit with a prefilter false negative.
 //!
 //! Workers record such units in object storage and request a rescan of the rulesets in their current job. The leader
 //! handles all other hunts, including those that are caught up, paused or reactivated later. It uses only cluster time,
@@ -44,11 +44,11 @@ type Detections = BTreeMap<Digest, Detection>;
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
-    #[error("failed to read or write which proofs are wrong")]
+    #[error("failed to access the prefilter false negatives in object storage")]
     Store(#[from] store::Error),
-    #[error("failed to understand which proofs are wrong")]
+    #[error("failed to parse the prefilter false negatives")]
     Format(#[from] serde_json::Error),
-    #[error("failed to make answers owed again")]
+    #[error("failed to request a rescan")]
     Log(#[source] Box<Status>),
 }
 
@@ -64,8 +64,8 @@ pub(crate) async fn poll_loop(replica: &Replica, store: &Store, rescans: &Rescan
         // Log at debug level: failures of the storage or the cluster are reported elsewhere.
         match timeout(POLL_TIMEOUT, poll(replica, store, rescans)).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!(error = telemetry::chain(&error), "wrong proofs are looked at later"),
-            Err(_) => tracing::debug!("wrong proofs are looked at later: there was no answer in time"),
+            Ok(Err(error)) => tracing::debug!(error = telemetry::chain(&error), "failed to check for prefilter false negatives; will retry"),
+            Err(_) => tracing::debug!("timed out checking for prefilter false negatives; will retry"),
         }
     }
 }
@@ -82,7 +82,7 @@ async fn poll(replica: &Replica, store: &Store, rescans: &Rescans) -> Result<(),
     for (before, hunts) in stale_hunts(&state, &detections) {
         let count = hunts.len();
         let segments = rescans.request(hunts, RescanScope::Everything { before }, None).await.map_err(log_error)?;
-        tracing::warn!(hunts = count, segments, "a proof was wrong, so all hunts with its rule begin anew");
+        tracing::warn!(hunts = count, segments, "rescanning hunts after a prefilter false negative");
     }
     Ok(())
 }
@@ -200,11 +200,11 @@ mod tests {
         let ((_dir, store), (mut state, hunts)) = (store(), fixture());
         assert!(poll_at(&store, &mut state, &misses(Digest::of(b"other"), 0), 10).await.is_empty());
         assert_eq!(poll_at(&store, &mut state, &misses(unit(), 0), 20).await, hunts);
-        assert!(poll_at(&store, &mut state, &misses(unit(), 0), 30).await.is_empty(), "nor does the next leader");
+        assert!(poll_at(&store, &mut state, &misses(unit(), 0), 30).await.is_empty(), "the next leader does not rescan again");
 
         let ahead = RescanScope::Everything { before: Timestamp(9_000) };
         commit(&mut state, Command::Rescan { hunts: hunts.clone(), scope: ahead });
-        assert_eq!(poll_at(&store, &mut state, &misses(unit(), 7), 40).await, hunts, "it was found out once more");
+        assert_eq!(poll_at(&store, &mut state, &misses(unit(), 7), 40).await, hunts, "the false negative was reported again");
         assert!(poll_at(&store, &mut state, &misses(unit(), 7), 50).await.is_empty());
     }
 

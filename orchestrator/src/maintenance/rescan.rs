@@ -69,7 +69,7 @@ impl Rescans {
         let scope = RescanScope::Exceptions { kinds: vec![Exception::TooLarge], automatic: false };
         if let Err(status) = self.request(hunts, scope, None).await {
             let error = status.message();
-            tracing::warn!(%corpus, error, "files that were too large are not scanned yet: dragnet hunt again --exceptions");
+            tracing::warn!(%corpus, error, "failed to rescan files that were too large; run `dragnet hunt rescan --exceptions`");
         }
     }
 
@@ -89,7 +89,7 @@ impl Rescans {
             if !hunts.is_empty()
                 && let Err(status) = self.request(hunts, scope, None).await
             {
-                tracing::debug!(error = status.message(), "files without an answer are tried again later");
+                tracing::debug!(error = status.message(), "failed to retry files without a result; will try again");
             }
         }
     }
@@ -105,7 +105,7 @@ pub(crate) fn select_hunts(
     let id =
         state.ruleset_id(ruleset).ok_or_else(|| Status::not_found(format!("there is no ruleset {}", ruleset.name)))?;
     if state.ruleset(id).is_some_and(|ruleset| ruleset.state == RulesetState::Retired) {
-        let text = format!("the ruleset {} is retired, and scans nothing; push it again", ruleset.name);
+        let text = format!("the ruleset {} is retired; push it again to resume scanning", ruleset.name);
         return Err(Status::failed_precondition(text));
     }
     let hunts_in =
@@ -116,5 +116,5 @@ pub(crate) fn select_hunts(
     let corpus = state.corpus_id(&key).ok_or_else(|| Status::not_found(format!("there is no corpus {}", key.name)))?;
     let hunt = hunts_in(corpus);
     hunt.map(|hunt| vec![hunt])
-        .ok_or_else(|| Status::not_found(format!("{} does not hunt in {}", ruleset.name, key.name)))
+        .ok_or_else(|| Status::not_found(format!("ruleset {} has no hunt in corpus {}", ruleset.name, key.name)))
 }

@@ -38,7 +38,7 @@ impl Collector for NodeCollector {
         members(&self.0, &mut out)?;
         state(&self.0, &mut out)?;
         let labels = [("version", telemetry::build_info())];
-        out.family("build_info", "The program's version; always 1", &[(labels, 1)])
+        out.family("build_info", "Always 1, with the program's version as a label", &[(labels, 1)])
     }
 }
 
@@ -47,21 +47,21 @@ fn raft(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
     let index = |id: Option<crate::raft::LogId>| id.map_or(0, |id| id.index);
     let (last, snapshot) = (metrics.last_log_index.unwrap_or(0), index(metrics.snapshot));
     let applied = node.replica.view.last_applied().map_or(0, |id| id.index);
-    out.counter("applied_entries", "Log entries applied of all time: the applied index", applied)?;
+    out.counter("applied_entries", "Index of the last log entry that this node has applied", applied)?;
     out.counter(
         "log_appended_bytes",
-        "Bytes of log entries appended since the start",
+        "Bytes appended to the log since the process started",
         node.replica.log.appended_bytes(),
     )?;
     out.gauge("last_log_index", "Index of the last log entry on this node's disk", last)?;
     out.gauge("committed_index", "Index of the last log entry known to be committed", index(metrics.local_committed))?;
     out.gauge("snapshot_index", "Index of the last log entry in this node's newest snapshot", snapshot)?;
-    out.gauge("log_entries_since_snapshot", "Log entries behind the newest snapshot", last.saturating_sub(snapshot))?;
+    out.gauge("log_entries_since_snapshot", "Log entries written after the newest snapshot", last.saturating_sub(snapshot))?;
     out.gauge("term", "Raft term of this node", metrics.current_term)?;
-    out.gauge("leading", "1 while this node leads", u64::from(metrics.state.is_leader()))?;
+    out.gauge("leading", "1 if this node is the leader, otherwise 0", u64::from(metrics.state.is_leader()))?;
     out.gauge(
         "ready",
-        "1 while this node hears from a leader and has caught up",
+        "1 if this node is in contact with a leader and has caught up, otherwise 0",
         u64::from(node.readiness.check().is_ok()),
     )
 }
@@ -70,27 +70,27 @@ fn members(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
     let members = node.replica.members();
     let count_role = |voter| members.iter().filter(|member| member.voter == voter).count() as u64;
     let by_role = [([("role", "voter")], count_role(true)), ([("role", "learner")], count_role(false))];
-    out.family("members", "Members of the cluster as this node knows them", &by_role)?;
+    out.family("members", "Cluster members known to this node, by role", &by_role)?;
     if !node.replica.raft.is_leader() {
         return Ok(());
     }
     let silent = |id| node.replica.time_since_contact(id).is_none_or(|silent| silent > UNREACHABLE_AFTER);
     let silent = members.iter().filter(|member| silent(member.id)).count() as u64;
-    out.gauge("silent_members", "Members of which the leader has not heard for 5 seconds", silent)?;
+    out.gauge("silent_members", "Members that have not responded to the leader for 5 seconds", silent)?;
     let lag = members.iter().filter_map(|member| node.replica.lag(member.id)).max().unwrap_or(0);
-    out.gauge("replication_lag_entries", "Log entries that the furthest member is behind the leader", lag)
+    out.gauge("replication_lag_entries", "Largest replication lag of any member, in log entries", lag)
 }
 
 fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
     let (_, state) = node.replica.view.freeze();
     let backlog = state.backlog();
-    out.gauge("sessions", "Open sessions of workers", state.sessions().count() as u64)?;
-    out.gauge("leased_segments", "Segments under a lease", backlog.leased_segments)?;
-    out.gauge("listings", "Listings under way", backlog.listings)?;
+    out.gauge("sessions", "Open worker sessions", state.sessions().count() as u64)?;
+    out.gauge("leased_segments", "Segments that are leased to workers", backlog.leased_segments)?;
+    out.gauge("listings", "Listings that are running", backlog.listings)?;
     let due = state.listings_due(node.replica.view.time());
-    out.gauge("listings_due", "Listings that are due and not under way", due)?;
+    out.gauge("listings_due", "Listings that are due but not running", due)?;
     let is_unavailable = node.storage.health.last_error().is_some_and(|error| !error.is_empty());
-    out.gauge("storage_unavailable", "1 while this node cannot use the object storage", u64::from(is_unavailable))?;
+    out.gauge("storage_unavailable", "1 if this node cannot use the object storage, otherwise 0", u64::from(is_unavailable))?;
     let damaged = node.storage.damage.list(&state, &protocol::v1::ListDamageRequest::default()).total;
     out.gauge("damaged_objects", "Missing or corrupt objects that are not repaired yet", damaged)?;
     out.counter(
@@ -106,9 +106,9 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
             .collect();
         out.family(name, help, &series)
     };
-    family("backlog_segments", "Segments that are owed and not leased", |work| work.segments)?;
-    family("backlog_files", "Files in segments that are owed and not leased", |work| work.files)?;
-    family("backlog_bytes", "Bytes in segments that are owed and not leased", |work| work.bytes)
+    family("backlog_segments", "Pending segments that are not leased", |work| work.segments)?;
+    family("backlog_files", "Files in pending segments that are not leased", |work| work.files)?;
+    family("backlog_bytes", "Bytes in pending segments that are not leased", |work| work.bytes)
 }
 
 /// Keeps the first `TENANTS` tenants by name, and sums the rest as `other`.

@@ -123,28 +123,28 @@ impl Metrics {
         let seconds = || Unit::Seconds;
         let help = "Time from proposing a log entry until it is applied on the leader";
         registry.register_with_unit("proposal", help, seconds(), proposal_seconds.clone());
-        let help = "Time from choosing work until its grants leave for the worker";
+        let help = "Time from planning grants until they are sent to workers";
         registry.register_with_unit("grant", help, seconds(), grant_seconds.clone());
-        registry.register("entry_commands", "Commands in one log entry", entry_commands.clone());
+        registry.register("entry_commands", "Commands per log entry", entry_commands.clone());
         registry.register("grants", "Jobs granted to workers", grants.clone());
-        registry.register("settlements", "Segments settled under a ruleset version", settlements.clone());
-        registry.register("refused_commands", "Commands that the state refused", refused_commands.clone());
-        registry.register("failed_attempts", "Attempts at a segment that failed", failed_attempts.clone());
+        registry.register("settlements", "Segment results committed, counted once per ruleset", settlements.clone());
+        registry.register("refused_commands", "Commands that the state machine rejected", refused_commands.clone());
+        registry.register("failed_attempts", "Failed attempts to scan a segment", failed_attempts.clone());
         registry.register(
             "abandoned_segments",
-            "Segments given up after too many failures",
+            "Segments abandoned after repeated failures",
             abandoned_segments.clone(),
         );
-        registry.register("sessions_opened", "Sessions of workers opened", sessions_opened.clone());
-        registry.register("sessions_ended", "Sessions of workers ended", sessions_ended.clone());
-        let help = "Commands of the log that a model has decided once more, on request";
+        registry.register("sessions_opened", "Worker sessions opened", sessions_opened.clone());
+        registry.register("sessions_ended", "Worker sessions ended", sessions_ended.clone());
+        let help = "Commands replayed by consistency checks";
         registry.register("checked_commands", help, checked_commands.clone());
-        let help = "Where the state is not what the model makes of the log";
+        let help = "Differences from the reference model found by consistency checks";
         registry.register("disagreements", help, disagreements.clone());
-        registry.register("backups", "Backups tried, by outcome", backups.clone());
-        let help = "Unix time of the last backup that succeeded here, 0 for none";
+        registry.register("backups", "Backup attempts, by outcome", backups.clone());
+        let help = "Unix time of this node's last successful backup, or 0 if there is none";
         registry.register_with_unit("last_backup_timestamp", help, seconds(), last_backup.clone());
-        let help = "Size of the last backup that succeeded here";
+        let help = "Size of this node's last successful backup";
         registry.register_with_unit("last_backup", help, Unit::Bytes, last_backup_bytes.clone());
         for outcome in ["succeeded", "failed"] {
             drop(backups.get_or_create(&Outcome { outcome })); // rate alerts need the series to start at 0

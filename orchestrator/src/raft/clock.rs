@@ -68,9 +68,9 @@ mod tests {
         assert_eq!(clock.read(wall, started, ahead), ahead);
         let minute = started + Duration::from_secs(60);
         let later = clock.read(wall.plus_ms(60_000), minute, ahead);
-        assert_eq!(later, ahead.plus_ms(60_000), "what falls due in a minute does");
-        assert_eq!(clock.read(wall.plus_ms(60_000), minute, later), later, "what it stamped itself is no other's time");
+        assert_eq!(later, ahead.plus_ms(60_000), "time advances at normal speed");
+        assert_eq!(clock.read(wall.plus_ms(60_000), minute, later), later, "its own timestamps do not move the clock");
         let caught_up = Timestamp(3_000 * HOUR);
-        assert_eq!(clock.read(caught_up, minute, later), caught_up, "and then its own clock counts");
+        assert_eq!(clock.read(caught_up, minute, later), caught_up, "the wall clock takes over once it catches up");
     }
 }

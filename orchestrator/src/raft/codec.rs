@@ -40,7 +40,7 @@ impl<T: DeserializeOwned> codeq::Decode for Packed<T> {
         reader.read_exact(&mut length)?;
         let length = u64::from_be_bytes(length);
         if length > MAX_RECORD_BYTES {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("a record of {length} bytes")));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("invalid record length of {length} bytes")));
         }
         let mut bytes = Vec::new();
         if reader.take(length).read_to_end(&mut bytes)? as u64 != length {

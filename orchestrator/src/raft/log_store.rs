@@ -125,7 +125,7 @@ impl LogStore {
     }
 
     fn log(&self) -> io::Result<MutexGuard<'_, RaftLog<WalTypes>>> {
-        self.log.lock().map_err(|_| io::Error::other("the log's lock is poisoned: a thread panicked over it"))
+        self.log.lock().map_err(|_| io::Error::other("the log's lock is poisoned"))
     }
 
     /// Calls `write` and waits until its changes are synced to disk.

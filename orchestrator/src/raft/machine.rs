@@ -73,11 +73,11 @@ impl StateView {
     }
 
     fn lock_for_reading(&self) -> std::sync::RwLockReadGuard<'_, Inner> {
-        self.inner.read().expect("apply does not panic: what clients cause is refused")
+        self.inner.read().expect("applying an entry never panics")
     }
 
     fn lock_for_writing(&self) -> std::sync::RwLockWriteGuard<'_, Inner> {
-        self.inner.write().expect("apply does not panic: what clients cause is refused")
+        self.inner.write().expect("applying an entry never panics")
     }
 
     fn apply(&self, log_id: LogId, payload: EntryPayload<LogEntry, u64, openraft::BasicNode>) -> Applied {

@@ -56,7 +56,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Peer {
         let channel = self.dialer.channel(&node.addr);
         if let Err(error) = &channel {
-            tracing::error!(member = target, address = node.addr, %error, "a member's address is not valid");
+            tracing::error!(member = target, address = node.addr, %error, "invalid member address");
         }
         let address = node.addr.clone();
         Peer {
@@ -121,7 +121,7 @@ impl Peer {
             self.health.record_response(Instant::now()); // give the new connection a full timeout
             self.channel = self.dialer.channel(&self.address).ok();
         }
-        let channel = self.channel.clone().ok_or_else(|| Unreachable::from_string("its address is not valid"))?;
+        let channel = self.channel.clone().ok_or_else(|| Unreachable::from_string("invalid member address"))?;
         let client = RaftClient::new(channel);
         Ok(client.max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES))
     }
@@ -205,7 +205,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 sent.sent(Instant::now());
                 let encoded = codec::encode(&request);
                 if let Err(error) = &encoded {
-                    tracing::error!(%error, "cannot encode log entries");
+                    tracing::error!(%error, "failed to encode log entries");
                 }
                 let cluster_id = cluster_id.clone();
                 let request = encoded.ok().map(|payload| RaftRequest { cluster_id, target, payload: payload.into() });
@@ -407,7 +407,7 @@ mod tests {
         let health = ConnectionHealth::default();
         drop(on_error_status(&health, &Status::unavailable("starting")));
         assert!(!health.stale.load(Ordering::Relaxed));
-        drop(on_error_status(&health, &Status::unauthenticated("callers with a certificate only")));
+        drop(on_error_status(&health, &Status::unauthenticated("certificate required")));
         assert!(health.stale.load(Ordering::Relaxed));
     }
 

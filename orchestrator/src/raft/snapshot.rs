@@ -101,7 +101,7 @@ impl SnapshotDir {
         for path in self.paths()? {
             match read(&path) {
                 Ok(snapshot) => return Ok(Some(snapshot)),
-                Err(error) => tracing::error!(path = %path.display(), %error, "damaged snapshot passed over"),
+                Err(error) => tracing::error!(path = %path.display(), %error, "skipping corrupt snapshot"),
             }
         }
         Ok(None)
@@ -146,7 +146,7 @@ fn read(path: &Path) -> io::Result<Snapshot> {
     let body_end = bytes.len().checked_sub(4).ok_or_else(|| corrupt("too short"))?;
     let checksum = u32::from_be_bytes(bytes[body_end..].try_into().map_err(io::Error::other)?);
     if crc32fast::hash(&bytes[..body_end]) != checksum {
-        return Err(corrupt("checksum differs"));
+        return Err(corrupt("checksum mismatch"));
     }
     if bytes.get(..8) != Some(MAGIC) {
         return Err(corrupt("unknown format"));
@@ -167,7 +167,7 @@ pub(crate) fn unpack(body: &[u8]) -> io::Result<State> {
     let mut bytes = Vec::new();
     let read = io::Read::read_to_end(&mut io::Read::take(&mut decoder, MAX_STATE_BYTES as u64), &mut bytes)?;
     if read == MAX_STATE_BYTES {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "the state is too large to be true"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the state exceeds the size limit"));
     }
     codec::decode(&bytes)
 }
@@ -184,7 +184,7 @@ mod tests {
         snapshots.save(&meta, &pack(&State::default()).unwrap()).unwrap();
         fs::write(dir.path().join("00000000000000000009-00000000000000000001.snapshot"), b"DRAGSNP1 torn").unwrap();
 
-        let newest = snapshots.newest().unwrap().expect("the whole one");
+        let newest = snapshots.newest().unwrap().expect("the intact snapshot");
 
         assert_eq!(newest.meta, meta);
         assert_eq!(unpack(&newest.snapshot).unwrap(), State::default());
@@ -194,7 +194,7 @@ mod tests {
     fn failed_write_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let partial = dir.path().join("00000000000000000009-00000000000000000001.snapshot.tmp");
-        fs::write(&partial, b"of a process that was killed").unwrap();
+        fs::write(&partial, b"partial write").unwrap();
         let snapshots = SnapshotDir::open(dir.path().to_owned()).unwrap();
         assert!(!partial.exists());
         // A directory at the target path makes the rename fail.

@@ -105,10 +105,10 @@ mod tests {
         let log = |log_bytes| LogGrowth { log_bytes, time: Duration::ZERO, has_entries: true };
         assert!(!is_due_with(log(63 * MIB), 0, true));
         assert!(is_due_with(log(64 * MIB), MIB, true));
-        assert!(!is_due_with(log(64 * MIB), 50 * MIB, true), "a large state has fewer");
+        assert!(!is_due_with(log(64 * MIB), 50 * MIB, true), "a large state raises the threshold");
         assert!(is_due_with(log(200 * MIB), 50 * MIB, true));
-        assert!(!is_due_with(log(200 * MIB), 50 * MIB, false), "it is another's turn");
-        assert!(is_due_with(log(600 * MIB), 50 * MIB, false), "which is not waited for for ever");
+        assert!(!is_due_with(log(200 * MIB), 50 * MIB, false), "another member has the slot");
+        assert!(is_due_with(log(600 * MIB), 50 * MIB, false), "a very long log does not wait for the slot");
         let old = |has_entries| LogGrowth { log_bytes: 1, time: Duration::from_secs(600), has_entries };
         assert!(is_due_with(old(true), 0, true) && !is_due_with(old(false), 0, true));
     }

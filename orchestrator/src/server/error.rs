@@ -8,11 +8,11 @@ use crate::cluster::join;
 pub(crate) enum Error {
     #[error("failed to prepare the directory {dir}")]
     Directory { dir: PathBuf, source: io::Error },
-    #[error("another orchestrator runs in {dir}")]
+    #[error("another orchestrator is running in {dir}")]
     Locked { dir: PathBuf },
-    #[error("failed to listen on {address}: is the port taken?")]
+    #[error("failed to listen on {address}; check that the port is free")]
     Listen { address: SocketAddr, source: io::Error },
-    #[error("no certificate to show, which --access both and strict need")]
+    #[error("failed to load the certificate that --access both and strict require")]
     Credentials { source: auth::credentials::Error },
     #[error("failed to open the object storage {url}")]
     Storage { url: String, source: store::Error },
@@ -22,16 +22,16 @@ pub(crate) enum Error {
     Log { dir: PathBuf, source: io::Error },
     #[error("failed to open the snapshots in {dir}")]
     Snapshots { dir: PathBuf, source: io::Error },
-    #[error("raft cannot run with this configuration")]
+    #[error("invalid raft configuration")]
     RaftConfig { source: openraft::ConfigError },
     /// A fatal error. The process exits, and all acknowledged entries are on disk for the restart.
     #[error("raft has stopped: {reason}")]
     Raft { reason: String },
-    #[error("failed to found the cluster: {reason}")]
+    #[error("failed to bootstrap the cluster: {reason}")]
     Bootstrap { reason: String },
-    #[error("the service on {address} has stopped")]
+    #[error("the gRPC server on {address} failed")]
     Serve { address: SocketAddr, source: tonic::transport::Error },
-    #[error("a background task ended: {reason}")]
+    #[error("a background task failed: {reason}")]
     Task { reason: String },
 }
 

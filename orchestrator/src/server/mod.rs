@@ -112,8 +112,8 @@ impl Server {
         let has_other_voters = replica.members().iter().any(|it| it.voter && it.id != replica.identity.node_id);
         if replica.raft.is_leader() && has_other_voters {
             match transfer_leadership(replica, None, time_limit / 2).await {
-                Ok(to) => tracing::info!(to, "leadership handed over"),
-                Err(error) => tracing::warn!(error, "leaving without handing leadership over"),
+                Ok(to) => tracing::info!(to, "leadership transferred"),
+                Err(error) => tracing::warn!(error, "failed to transfer leadership; shutting down anyway"),
             }
         }
         self.node.stop.cancel();
@@ -124,7 +124,7 @@ impl Server {
             self.tasks.join_all().await;
         };
         if timeout(remaining, all).await.is_err() {
-            tracing::warn!("some connections did not end in time");
+            tracing::warn!("timed out waiting for connections to close");
         }
         replica.raft.shutdown().await.map_err(Error::raft)
     }

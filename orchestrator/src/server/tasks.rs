@@ -109,7 +109,7 @@ async fn raft_failure(raft: &Raft) -> Error {
         }
         sleep(RAFT_POLL_INTERVAL).await;
         if metrics.changed().await.is_err() {
-            return Error::raft("its core is gone");
+            return Error::raft("its core task has exited");
         }
     }
 }

@@ -41,7 +41,7 @@ impl Artifacts {
         let _guard = self.locks[usize::from(digest.as_bytes()[0]) % self.locks.len()].lock().await;
         let object = keys::ruleset(&digest);
         let failed = |error: store::Error| {
-            let reason = format!("the object storage does not take the ruleset: {}", error.summary());
+            let reason = format!("failed to write the ruleset to the object storage: {}", error.summary());
             tracing::error!(%error, object, "{reason}");
             if error.is_full() {
                 return client::failing_persistently(reason);
@@ -63,8 +63,8 @@ impl Artifacts {
                         return Ok(recomputed);
                     }
                 }
-                Ok(_) => tracing::warn!(object, "another ruleset is stored under this name; it is replaced"),
-                Err(status) => tracing::warn!(object, error = status.message(), "the stored ruleset is replaced"),
+                Ok(_) => tracing::warn!(object, "replacing a stored ruleset whose digest does not match its key"),
+                Err(status) => tracing::warn!(object, error = status.message(), "replacing an unreadable stored ruleset"),
             }
         }
         let (sent, bytes) = blocking(move || {
@@ -79,14 +79,14 @@ impl Artifacts {
     /// Rescans every hunt that has used these sources. Returns false on failure, in which case the next push retries.
     async fn rescan_hunts_using(&self, digest: Digest) -> bool {
         let hunts = self.replica.view.read(|state| hunts_with(state, digest));
-        tracing::warn!(%digest, hunts = hunts.len(), "a ruleset is stored with units that are not its own; its files are scanned again");
+        tracing::warn!(%digest, hunts = hunts.len(), "stored ruleset has incorrect units; rescanning its hunts");
         if hunts.is_empty() {
             return true;
         }
         let requested =
             self.rescans.request(hunts, RescanScope::Everything { before: Timestamp(u64::MAX) }, None).await;
         requested
-            .inspect_err(|status| tracing::warn!(error = status.message(), "its files are not scanned again yet"))
+            .inspect_err(|status| tracing::warn!(error = status.message(), "failed to request the rescan; the next push will retry"))
             .is_ok()
     }
 }
@@ -119,14 +119,14 @@ pub(crate) async fn skipped_sources(store: &Store, ruleset: &v1::Ruleset) -> Res
         return Ok(Vec::new());
     };
     let stored = store.get(&keys::ruleset(&version.digest()?)).await.map_err(|error| {
-        tracing::warn!(%error, "the files that a ruleset lacks cannot be told");
-        Status::unavailable(format!("the object storage does not give the ruleset: {}", error.summary()))
+        tracing::warn!(%error, "failed to read a ruleset's skipped sources");
+        Status::unavailable(format!("failed to read the ruleset from the object storage: {}", error.summary()))
     })?;
     let artifact = blocking(move || read(&stored)).await?;
     Ok(SkippedSource::from_sources(&artifact.sources).into_iter().map(v1::LeftOutFile::from).collect())
 }
 
-/// An artifact as received (`said`) and with its units recomputed from the sources (`split`).
+/// An artifact as received (`received`) and with its units recomputed from the sources (`recomputed`).
 struct ParsedArtifact {
     received: RulesetArtifact,
     recomputed: RulesetArtifact,
@@ -151,7 +151,7 @@ pub(crate) async fn parse_and_recompute(bytes: Bytes) -> Result<RulesetArtifact,
 
 fn read(bytes: &[u8]) -> Result<RulesetArtifact, Status> {
     let artifact: RulesetArtifact = serde_json::from_slice(bytes)
-        .map_err(|error| Status::invalid_argument(format!("the ruleset's artifact is not readable: {error}")))?;
+        .map_err(|error| Status::invalid_argument(format!("failed to parse the ruleset artifact: {error}")))?;
     artifact.validate().map_err(|error| Status::invalid_argument(error.to_string()))?;
     Ok(artifact)
 }

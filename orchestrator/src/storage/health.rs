@@ -61,9 +61,9 @@ async fn probe(storage: &Storage) -> Option<String> {
         Ok(Ok(())) => Some(String::new()),
         Ok(Err(Error::MarkerMissing { .. })) if !is_decided => None,
         Ok(Err(error @ Error::MarkerMissing { .. })) => {
-            Some(format!("{error}; if it is lost for good, see `dragnet cluster storage --help`"))
+            Some(format!("{error}; if the storage is permanently lost, see `dragnet cluster storage --help`"))
         }
         Ok(Err(error)) => Some(error.summary()),
-        Err(_) => Some(format!("{} does not answer", storage.store.url())),
+        Err(_) => Some(format!("timed out accessing {}", storage.store.url())),
     }
 }

@@ -93,10 +93,10 @@ fn as_nobody<T: Send>(action: impl AsyncFnOnce() -> T + Send) -> T {
 #[tokio::test(flavor = "multi_thread")]
 async fn other_local_users_are_rejected_with_a_hint() {
     if !geteuid().is_root() {
-        return testcluster::skip("access::other_accounts_of_the_machine_hear_how_to_be_let_in", "needs root");
+        return testcluster::skip("access::other_local_users_are_rejected_with_a_hint", "needs root");
     }
     let dir = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start_with(1, &["--accounts-of", dir.path().to_str().unwrap()]).await;
+    let cluster = Cluster::start_with(1, &["--local-auth", dir.path().to_str().unwrap()]).await;
     let address = cluster.address(0);
     cluster.put_corpus("mine").await;
     as_nobody(async || {
@@ -135,7 +135,7 @@ async fn audit_log_records_callers_and_survives_a_restart() {
     }
     cluster.stop(0).await;
     cluster.restart(0);
-    eventually("it leads again", async || cluster.status(0).await.filter(|status| status.ready)).await;
+    eventually("the node is the leader again", async || cluster.status(0).await.filter(|status| status.ready)).await;
 
     let audit = async |path: &str| {
         let result = scan(&cluster, path).list_audit(v1::ListAuditRequest::default()).await;
@@ -201,7 +201,7 @@ async fn callers_without_a_valid_certificate_are_rejected() {
             assert!(std::error::Error::source(&status).is_some(), "refused before any call: {status:?}");
         }
     }
-    assert!(cluster.status(0).await.is_some(), "others are still answered");
+    assert!(cluster.status(0).await.is_some(), "valid callers are still served");
 }
 
 #[tokio::test]
@@ -323,7 +323,7 @@ async fn certificates_and_ca_rotate_without_a_restart() {
     fs::write(dir.join("ca.crt"), newest).unwrap();
     cluster.dialer = Dialer::mtls(Credentials::read(&dir).unwrap());
     for index in 0..3 {
-        eventually("it shows its new certificate", async || cluster.status(index).await).await;
+        eventually("the member presents its new certificate", async || cluster.status(index).await).await;
     }
     let leader = cluster.wait_for_leader().await;
     cluster.kill(leader);
@@ -347,7 +347,7 @@ async fn cluster_migrates_from_open_to_strict_one_member_at_a_time() {
         for index in 0..3 {
             cluster.stop(index).await;
             cluster.spawn(index, &["--access", access, "--identity", identity.to_str().unwrap()]);
-            eventually("it is ready", async || cluster.status(index).await.filter(|status| status.ready)).await;
+            eventually("the member is ready", async || cluster.status(index).await.filter(|status| status.ready)).await;
         }
         cluster.put_corpus(access).await;
     }
@@ -363,7 +363,7 @@ async fn connection_allows_256_concurrent_calls() {
     assert_eq!(
         max_concurrent_streams(&Cluster::start_uninitialized(1, &[]).await).await,
         Some(256),
-        "also before it has a role"
+        "also before bootstrap"
     );
 }
 

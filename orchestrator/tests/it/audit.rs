@@ -58,7 +58,7 @@ async fn denials_on_a_follower_are_recorded_and_counted() {
     drop(ada);
     cluster.stop(follower).await;
     let calls: u64 = records(&cluster, "red").await.iter().map(|record| record.folded.max(1)).sum();
-    assert_eq!(calls, 303, "a member that stops hands in its counts");
+    assert_eq!(calls, 303, "a stopping member delivers its counts");
 }
 
 #[tokio::test]

@@ -45,14 +45,14 @@ async fn cluster_lost_during_a_sweep_is_restored_with_correct_receipts() {
     cluster.put_ruleset("one", "rule one {condition: true}").await;
     let before: Arc<Mutex<Ledger>> = Arc::default();
     let worker = FakeWorker::start(script(&cluster, "w", &before));
-    eventually("the sweep is under way", async || (accepted_count(&before) > 50).then_some(())).await;
+    eventually("the sweep is running", async || (accepted_count(&before) > 50).then_some(())).await;
     drop(worker); // so that the sweep does not finish before the backup
 
     let taken = back_up(&cluster, 0).await.backup.unwrap();
 
     assert_eq!(taken.cluster_id, "blue");
     let worker = FakeWorker::start(script(&cluster, "w2", &before));
-    eventually("more is settled, which the backup does not know", async || {
+    eventually("more results are committed after the backup", async || {
         (accepted_count(&before) > 200 || accepted_count(&before) == SEGMENTS as usize).then_some(())
     })
     .await;
@@ -65,11 +65,11 @@ async fn cluster_lost_during_a_sweep_is_restored_with_correct_receipts() {
     assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
     let role = cluster.node(2).restore(restore(backup_url(&cluster), "green")).await.unwrap().into_inner();
     assert_eq!((role.cluster_id.as_str(), role.restored.unwrap().url), ("green", taken.url));
-    assert!(role.node_id > 2, "node {} may have been of the old cluster", role.node_id);
-    let status = eventually("it leads", async || cluster.status(2).await.filter(|status| status.ready)).await;
+    assert!(role.node_id > 2, "the old cluster may have used node ID {}", role.node_id);
+    let status = eventually("the node is the leader", async || cluster.status(2).await.filter(|status| status.ready)).await;
     assert_eq!((status.leader_id, status.members.len()), (role.node_id, 1));
-    assert_eq!((status.sessions, status.leased_segments), (0, 0), "nothing of the old cluster is under way");
-    assert!(status.applied_index > 1 << 32, "leases and sessions have ids that the old cluster cannot have given");
+    assert_eq!((status.sessions, status.leased_segments), (0, 0), "no session or lease of the old cluster remains");
+    assert!(status.applied_index > 1 << 32, "new lease and session IDs are above those of the old cluster");
     let repeated = cluster.node(2).restore(restore(backup_url(&cluster), "green")).await.unwrap().into_inner();
     assert_eq!(repeated.node_id, role.node_id);
 
@@ -91,7 +91,7 @@ async fn cluster_lost_during_a_sweep_is_restored_with_correct_receipts() {
     for index in [2, 3] {
         cluster.spawn_uninitialized(index).await;
     }
-    eventually("somebody leads", async || cluster.leader().await).await;
+    eventually("a leader is elected", async || cluster.leader().await).await;
     assert_eq!(cluster.hunts().await[0].pending_files, 0);
 
     // A member of the old cluster cannot interfere.
@@ -114,25 +114,25 @@ async fn on_demand_backup_uses_the_default_url() {
     cluster.put_corpus("a").await;
     assert!(
         cluster.wait_for_status(leader).await.log_appended_bytes > before.log_appended_bytes,
-        "whoever asks can see it grow"
+        "the status reports log growth"
     );
     let by_default = v1::ListBackupsRequest { url: String::new() };
     for index in [0, 1] {
         let listed = cluster.node(index).list_backups(by_default.clone()).await.unwrap().into_inner().backups;
-        assert_eq!(listed, [], "nobody asked for one yet");
+        assert_eq!(listed, [], "no backup was requested yet");
     }
     let request = v1::BackupRequest { url: String::new(), keep: 1 };
     let taken = cluster.node(leader).backup(request).await.unwrap().into_inner().backup.unwrap();
     assert!(taken.url.starts_with(&url), "{taken:?}");
     let listed = cluster.node(1).list_backups(by_default).await.unwrap().into_inner().backups;
-    assert_eq!(listed, [taken], "a node that awaits its role knows the place as well");
+    assert_eq!(listed, [taken], "an uninitialized node also uses the default location");
 }
 
 #[tokio::test]
 async fn backups_are_verified_listed_and_pruned() {
     let cluster = Cluster::start_uninitialized(2, &[]).await;
     cluster.init(0, "blue").await;
-    assert_eq!(list(&cluster, 1).await, [], "a node that awaits its role can look as well");
+    assert_eq!(list(&cluster, 1).await, [], "an uninitialized node can list backups");
     cluster.put_corpus("a").await;
     let first = back_up(&cluster, 2).await;
     let repeated = back_up(&cluster, 2).await;
@@ -141,7 +141,7 @@ async fn backups_are_verified_listed_and_pruned() {
     assert_eq!((state.backup, state.error.as_str()), (first.backup.clone(), ""));
 
     let foreign = cluster.dir.path().join("backups/20200101T000000Z-green-7.backup");
-    fs::write(&foreign, "of somebody else").unwrap();
+    fs::write(&foreign, "another cluster's backup").unwrap();
     cluster.put_corpus("b").await;
     let second = back_up(&cluster, 2).await;
     assert_eq!(second.removed, [] as [String; 0]);
@@ -151,7 +151,7 @@ async fn backups_are_verified_listed_and_pruned() {
     assert_eq!(third.removed, [first.backup.unwrap().url]);
     let listed = list(&cluster, 1).await;
     assert_eq!(listed[..2], [third.backup.clone().unwrap(), second.backup.clone().unwrap()]);
-    assert_eq!((listed.len(), listed[2].cluster_id.as_str()), (3, "green"), "others' backups are left alone");
+    assert_eq!((listed.len(), listed[2].cluster_id.as_str()), (3, "green"), "other clusters' backups are kept");
 
     let newest = third.backup.unwrap().url;
     let path = newest.strip_prefix("file://").unwrap();
@@ -161,15 +161,15 @@ async fn backups_are_verified_listed_and_pruned() {
     fs::write(path, &bytes).unwrap();
     let refused = cluster.node(1).restore(restore(backup_url(&cluster), "new")).await.unwrap_err();
     assert_eq!(refused.code(), Code::DataLoss, "{refused:?}");
-    assert!(refused.message().contains("checksum differs"), "{refused:?}");
-    assert_eq!(cluster.wait_for_status(1).await.role(), v1::MemberRole::Awaiting, "it may be told another");
+    assert!(refused.message().contains("checksum mismatch"), "{refused:?}");
+    assert_eq!(cluster.wait_for_status(1).await.role(), v1::MemberRole::Awaiting, "the node accepts another request");
     let missing = restore(format!("{}/20200101T000000Z-blue-1.backup", backup_url(&cluster)), "new");
     assert_eq!(cluster.node(1).restore(missing).await.unwrap_err().code(), Code::NotFound);
     fs::remove_file(path).unwrap();
     let request = v1::RestoreRequest { from_cluster_id: "blue".to_owned(), ..restore(backup_url(&cluster), "new") };
     let role = cluster.node(1).restore(request).await.unwrap().into_inner();
     assert_eq!(role.restored, second.backup);
-    eventually("it leads", async || cluster.status(1).await.filter(|status| status.ready)).await;
+    eventually("the node is the leader", async || cluster.status(1).await.filter(|status| status.ready)).await;
 }
 
 #[tokio::test]
@@ -180,7 +180,7 @@ async fn newest_backup_is_chosen_by_log_index_not_time() {
     let dir = cluster.dir.path().join("backups");
     fs::create_dir(&dir).unwrap();
     let write = |name: &str| {
-        fs::write(dir.join(name), "of another leader").unwrap();
+        fs::write(dir.join(name), "another leader's backup").unwrap();
         format!("{}/{name}", backup_url(&cluster))
     };
 
@@ -207,7 +207,7 @@ async fn leader_takes_scheduled_backups_and_reports_failures() {
         cluster.put_corpus(&format!("corpus-{number}")).await;
         let leader = cluster.wait_for_leader().await;
         let index = cluster.wait_for_status(leader).await.applied_index;
-        eventually("a backup holds it", async || {
+        eventually("a backup includes the change", async || {
             let listed = cluster.node(leader).list_backups(v1::ListBackupsRequest::default()).await.ok()?;
             let backups = listed.into_inner().backups;
             seen = seen.max(backups.len());
@@ -215,7 +215,7 @@ async fn leader_takes_scheduled_backups_and_reports_failures() {
         })
         .await;
     }
-    assert!(seen <= 3, "two are kept, and a third is there for the moment before the oldest goes: {seen}");
+    assert!(seen <= 3, "2 backups are kept, plus 1 until pruning finishes: {seen}");
 
     // Replace the directory with a file, so that writes fail even for root.
     eventually("a file is in the way", async || {
@@ -224,7 +224,7 @@ async fn leader_takes_scheduled_backups_and_reports_failures() {
     })
     .await;
     cluster.put_corpus("one-more").await;
-    eventually("the failure is told", async || {
+    eventually("the status reports the failure", async || {
         let status = cluster.status(cluster.leader().await?).await?;
         status.last_backup.filter(|last| !last.error.is_empty())
     })
@@ -248,7 +248,7 @@ async fn a_cluster_can_be_restored_by_a_flag() {
 
     cluster.spawn(0, &["--restore", &backup_url(&cluster)]);
 
-    let status = eventually("it leads", async || cluster.status(0).await.filter(|status| status.ready)).await;
+    let status = eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
     assert_ne!(status.cluster_id, "blue");
     assert_eq!(cluster.corpora().await.len(), 1);
     let refused = cluster.node(0).backup(v1::BackupRequest::default()).await.unwrap_err();
@@ -266,7 +266,7 @@ struct S3 {
 impl S3 {
     /// Starts a server with the bucket `backups`. Reports a skip and returns `None` if no server is installed.
     async fn start_or_skip(test: &str) -> Option<Self> {
-        let program = match Checkout::find().and_then(|position| position.s3_server()) {
+        let program = match Checkout::find().and_then(|checkout| checkout.s3_server()) {
             Ok(program) => program,
             Err(reason) => {
                 assert!(!must_not_skip(), "{test} cannot run: {reason:#}");
@@ -295,14 +295,14 @@ impl Drop for S3 {
 
 #[tokio::test]
 async fn backups_use_separate_credentials() {
-    let Some(s3) = S3::start_or_skip("backups_are_reached_with_credentials_of_their_own").await else { return };
+    let Some(s3) = S3::start_or_skip("backups_use_separate_credentials").await else { return };
     let flags = ["--backup-url", "s3://backups/of/all", "--backup-interval-s", "1"];
     let mut cluster = Cluster::not_started(1, &flags);
     let own = |name: &str, value: &str| (format!("DRAGNET_BACKUP_STORAGE_{name}"), value.to_owned());
     let child = cluster
         .command(0)
         .arg("--bootstrap")
-        .envs([("AWS_ENDPOINT", "https://127.0.0.1:1"), ("AWS_REGION", "nowhere"), ("AWS_SESSION_TOKEN", "of others")])
+        .envs([("AWS_ENDPOINT", "https://127.0.0.1:1"), ("AWS_REGION", "nowhere"), ("AWS_SESSION_TOKEN", "other-token")])
         .envs([("AWS_ACCESS_KEY_ID", "other"), ("AWS_SECRET_ACCESS_KEY", "wrong")])
         .envs([own("AWS_ENDPOINT", &s3.endpoint), own("AWS_ALLOW_HTTP", "true"), own("AWS_REGION", "us-east-1")])
         .envs([own("AWS_ACCESS_KEY_ID", "keeper"), own("AWS_SECRET_ACCESS_KEY", "kept-secret")])

@@ -63,7 +63,7 @@ async fn a_cluster_grows_to_three_and_shrinks_to_one_without_losing_anything() {
 
     let second = cluster.join(1).await;
     assert_eq!(cluster.wait_for_status(1).await.role(), v1::MemberRole::Joining);
-    assert_eq!(cluster.members().await, (vec![1], vec![]), "an id is no membership");
+    assert_eq!(cluster.members().await, (vec![1], vec![]), "reserving an ID does not add a member");
     cluster.add_learner(1, &second).await;
     cluster.add_learner(1, &second).await;
     assert_eq!(cluster.members().await, (vec![1], vec![2]));
@@ -84,7 +84,7 @@ async fn a_cluster_grows_to_three_and_shrinks_to_one_without_losing_anything() {
     let leader_id = cluster.wait_for_status(leader).await.node_id;
     let refused = remove_at(&cluster, leader, leader_id).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
-    assert!(refused.message().contains("leads"), "{refused:?}");
+    assert!(refused.message().contains("is the leader"), "{refused:?}");
 
     let to = cluster.wait_for_status((leader + 1) % 3).await.node_id;
     for _ in 0..2 {
@@ -92,7 +92,7 @@ async fn a_cluster_grows_to_three_and_shrinks_to_one_without_losing_anything() {
             .call_leader(|mut client| async move { client.transfer_leader(v1::TransferLeaderRequest { to }).await })
             .await;
     }
-    eventually("the new leader hears of everyone", async || {
+    eventually("the new leader reaches every member", async || {
         let status = cluster.status(cluster.leader().await?).await?;
         let is_reachable = |member: &v1::Member| {
             member.node_id == status.node_id || member.silent_ms.is_some_and(|silent| silent < 2_000)
@@ -120,7 +120,7 @@ async fn a_cluster_grows_to_three_and_shrinks_to_one_without_losing_anything() {
     cluster.add_learner(leader, &role).await;
     cluster.promote(leader_id).await;
     assert_eq!(cluster.members().await.0.len(), 2);
-    eventually("it is ready again", async || cluster.status(leader).await.filter(|status| status.ready)).await;
+    eventually("the member is ready again", async || cluster.status(leader).await.filter(|status| status.ready)).await;
 }
 
 #[tokio::test]
@@ -129,18 +129,18 @@ async fn bootstrap_survives_a_crash_at_any_step() {
     cluster.node(0).found(init_request("blue")).await.unwrap();
     cluster.kill(0);
     cluster.spawn_uninitialized(0).await;
-    eventually("it leads", async || cluster.status(0).await.filter(|status| status.ready)).await;
+    eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
     assert_eq!(cluster.node(0).found(init_request("blue")).await.unwrap().into_inner().node_id, 1);
 
     let request = join_request(&cluster, "blue");
     let role = cluster.node(1).join(request.clone()).await.unwrap().into_inner();
     cluster.kill(1);
     cluster.spawn_uninitialized(1).await;
-    let repeated = eventually("the node knows who it is", async || {
+    let repeated = eventually("the node has loaded its identity", async || {
         cluster.node(1).join(request.clone()).await.ok().map(tonic::Response::into_inner)
     })
     .await;
-    assert_eq!(repeated.node_id, role.node_id, "a repeated order makes no second member");
+    assert_eq!(repeated.node_id, role.node_id, "a repeated request does not create a second member");
 
     cluster.add_learner(1, &role).await;
     cluster.kill(1);
@@ -159,7 +159,7 @@ async fn node_joins_only_the_requested_cluster() {
 
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
     assert!(refused.message().contains("this is cluster blue"), "{refused:?}");
-    assert_eq!(cluster.wait_for_status(1).await.role(), v1::MemberRole::Awaiting, "it may still be told another");
+    assert_eq!(cluster.wait_for_status(1).await.role(), v1::MemberRole::Awaiting, "the node accepts another request");
     let refused = cluster.node(1).join(v1::JoinRequest::default()).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
     let foreign = v1::AddMemberRequest {
@@ -189,7 +189,7 @@ async fn node_with_a_lost_volume_rejoins_under_a_new_id() {
     remove(&cluster, old).await;
     let new = cluster.add(lost).await;
 
-    assert!(new > 3, "an id is never used twice");
+    assert!(new > 3, "an ID is never reused");
     let (voters, learners) = cluster.members().await;
     assert_eq!((voters.len(), voters.contains(&old), voters.contains(&new)), (3, false, true));
     assert!(learners.is_empty());
@@ -207,7 +207,7 @@ async fn rejects_a_removal_that_would_lose_the_majority() {
     let dead_id = cluster.wait_for_status(dead).await.node_id;
     let alive_id = cluster.wait_for_status(alive).await.node_id;
     cluster.kill(dead);
-    eventually("the leader misses it", async || {
+    eventually("the leader reports the member as unreachable", async || {
         let members = cluster.status(leader).await?.members;
         let member = members.into_iter().find(|member| member.node_id == dead_id)?;
         member.silent_ms.is_none_or(|silent| silent > 5_500).then_some(())
@@ -248,7 +248,7 @@ async fn member_is_reached_by_name_after_its_ip_changes() {
     let write_hosts = |ip: &str| std::fs::write(&hosts, format!("127.0.0.1 localhost\n{ip} member.test\n")).unwrap();
     write_hosts("127.0.0.2");
     if !cluster.with_hosts(&hosts) {
-        eprintln!("skipped: this machine lets nobody mount in a namespace of its own");
+        eprintln!("skipped: this machine does not allow mount namespaces");
         return;
     }
     let port = cluster.address(1).rsplit_once(':').unwrap().1.to_owned();
@@ -257,7 +257,7 @@ async fn member_is_reached_by_name_after_its_ip_changes() {
     cluster.init(0, "blue").await;
     cluster.move_to(1, &format!("127.0.0.2:{port}"));
     cluster.spawn(1, &["--await-bootstrap", "--advertise", &name]);
-    eventually("the node answers", async || cluster.status(1).await).await;
+    eventually("the node responds", async || cluster.status(1).await).await;
     let role = cluster.join(1).await;
     let request = v1::AddMemberRequest {
         node_id: role.node_id,
@@ -276,7 +276,7 @@ async fn member_is_reached_by_name_after_its_ip_changes() {
 
     // Test replication in both directions. The test process itself cannot resolve the name.
     for to in [1, role.node_id] {
-        eventually("the chosen one leads, and hears from the other", async || {
+        eventually("the target is the leader and reaches the other member", async || {
             let leader = cluster.leader().await?;
             cluster.node(leader).transfer_leader(v1::TransferLeaderRequest { to }).await.ok()?;
             cluster.status(cluster.leader().await?).await.filter(|status| status.leader_id == to && status.ready)

@@ -33,7 +33,7 @@ pub(crate) async fn eventually<T>(condition: &str, mut probe: impl AsyncFnMut() 
         if let Some(value) = probe().await {
             return value;
         }
-        assert!(started.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {condition}");
+        assert!(started.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?} waiting until {condition}");
         sleep(Duration::from_millis(20)).await;
     }
 }
@@ -71,7 +71,7 @@ impl Cluster {
     /// Starts all members.
     pub(crate) async fn start_all(&mut self) {
         self.spawn(0, &["--bootstrap"]);
-        eventually("the first member leads", async || self.status(0).await.filter(|status| status.ready)).await;
+        eventually("the first member is the leader", async || self.status(0).await.filter(|status| status.ready)).await;
         let size = self.addresses.len();
         for index in 1..size {
             self.restart(index);
@@ -119,7 +119,7 @@ impl Cluster {
     /// Starts a node with `--await-bootstrap`, and waits until it responds.
     pub(crate) async fn spawn_uninitialized(&mut self, index: usize) {
         self.spawn(index, &["--await-bootstrap"]);
-        eventually("the node answers", async || self.status(index).await).await;
+        eventually("the node responds", async || self.status(index).await).await;
     }
 
     pub(crate) fn node(&self, index: usize) -> ClusterClient<Channel> {
@@ -137,7 +137,7 @@ impl Cluster {
     /// Bootstraps a cluster called `name` on a waiting node, and waits until that node is the leader.
     pub(crate) async fn init(&self, index: usize, name: &str) -> v1::RoleResponse {
         let response = self.node(index).found(v1::FoundRequest { cluster_id: name.to_owned() }).await.unwrap();
-        eventually("it leads", async || self.status(index).await.filter(|status| status.ready)).await;
+        eventually("the node is the leader", async || self.status(index).await.filter(|status| status.ready)).await;
         response.into_inner()
     }
 
@@ -145,7 +145,7 @@ impl Cluster {
     pub(crate) async fn join(&self, index: usize) -> v1::RoleResponse {
         let request = v1::JoinRequest { addresses: self.addresses(), cluster_id: String::new() };
         let joined = self.node(index).join(request).await.unwrap().into_inner();
-        eventually("it runs", async || self.status(index).await.filter(|status| status.node_id == joined.node_id))
+        eventually("the node has started", async || self.status(index).await.filter(|status| status.node_id == joined.node_id))
             .await;
         joined
     }
@@ -180,7 +180,7 @@ impl Cluster {
     /// Returns the IDs of the voters and learners according to the leader.
     pub(crate) async fn members(&self) -> (Vec<u64>, Vec<u64>) {
         let leader = self.wait_for_leader().await;
-        let status = eventually("the leader answers", async || self.status(leader).await).await;
+        let status = eventually("the leader responds", async || self.status(leader).await).await;
         let (voters, learners): (Vec<_>, Vec<_>) = status.members.into_iter().partition(|member| member.voter);
         let ids = |members: Vec<v1::Member>| members.into_iter().map(|member| member.node_id).collect();
         (ids(voters), ids(learners))
@@ -193,12 +193,12 @@ impl Cluster {
 
     /// Returns a member's status, retrying until it responds.
     pub(crate) async fn wait_for_status(&self, index: usize) -> v1::StatusResponse {
-        eventually("the member answers", async || self.status(index).await).await
+        eventually("the member responds", async || self.status(index).await).await
     }
 
     /// Returns the status and body of a GET request, retrying until the member responds.
     pub(crate) async fn wait_for_page(&self, index: usize, path: &str) -> (u16, String) {
-        eventually("the member answers", async || self.get(index, path).await).await
+        eventually("the member responds", async || self.get(index, path).await).await
     }
 
     /// Returns the status and body of a GET request.
@@ -207,7 +207,7 @@ impl Cluster {
     }
 
     pub(crate) async fn wait_for_voters(&self, size: usize) {
-        eventually("every member votes", async || {
+        eventually("every member is a voter", async || {
             let leader = self.leader().await?;
             let status = self.status(leader).await?;
             let voters = status.members.iter().filter(|member| member.voter).count();
@@ -330,7 +330,7 @@ impl Cluster {
     }
 
     pub(crate) async fn wait_for_leader(&self) -> usize {
-        eventually("somebody leads", async || self.leader().await).await
+        eventually("a leader is elected", async || self.leader().await).await
     }
 
     pub(crate) async fn put_corpus(&self, name: &str) -> v1::PutCorpusResponse {

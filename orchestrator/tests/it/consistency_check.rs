@@ -28,7 +28,7 @@ async fn follower_replays_its_log_from_the_start_or_a_snapshot() {
     cluster.node(follower).take_snapshot(v1::TakeSnapshotRequest {}).await.unwrap();
     cluster.put_ruleset("two", "rule two {condition: true}").await;
     check_complete(&cluster, &ledger, 2).await;
-    let rest = eventually("its log begins behind the snapshot", async || {
+    let rest = eventually("the log starts after the snapshot", async || {
         Some(check().await).filter(|checked| checked.first_index > 0)
     })
     .await;

@@ -41,8 +41,8 @@ fn namespaces_work() -> bool {
 #[tokio::test]
 async fn full_disk_exits_with_a_clear_error_and_keeps_acknowledged_writes() {
     if !namespaces_work() {
-        println!("skipped: a_full_disk_…: this machine allows no user namespaces (unshare -Urm)");
-        assert!(std::env::var_os("CI").is_none(), "under CI every part runs");
+        println!("skipped: full disk test: this machine allows no user namespaces (unshare -Urm)");
+        assert!(std::env::var_os("CI").is_none(), "CI must not skip tests");
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -60,7 +60,7 @@ async fn full_disk_exits_with_a_clear_error_and_keeps_acknowledged_writes() {
         .process_group(0)
         .spawn()
         .unwrap();
-    eventually("it leads", async || status_of(&address).await.filter(|status| status.ready)).await;
+    eventually("the node is the leader", async || status_of(&address).await.filter(|status| status.ready)).await;
 
     // Each corpus has a long URL, so that the disk fills after a few thousand entries.
     let client = LeaderClient::new(vec![address.clone()]);
@@ -82,7 +82,7 @@ async fn full_disk_exits_with_a_clear_error_and_keeps_acknowledged_writes() {
             Ok(_) => acknowledged += 1,
             Err(error) => {
                 failed += 1;
-                assert!(failed < 12, "neither room nor an end: {error:?}");
+                assert!(failed < 12, "writes fail but the process does not exit: {error:?}");
             }
         }
         assert!(acknowledged < 100_000, "the disk never filled");
@@ -91,7 +91,7 @@ async fn full_disk_exits_with_a_clear_error_and_keeps_acknowledged_writes() {
     let first_log = fs::read_to_string(logs.join("first.log")).unwrap();
     assert!(first_log.to_lowercase().contains("no space left on device"), "{first_log}");
 
-    eventually("it leads again", async || status_of(&address).await.filter(|status| status.ready)).await;
+    eventually("the node is the leader again", async || status_of(&address).await.filter(|status| status.ready)).await;
     let list = |channel| async move {
         ScanClient::new(channel)
             .max_decoding_message_size(protocol::MAX_MESSAGE_BYTES)
@@ -111,8 +111,8 @@ async fn full_disk_exits_with_a_clear_error_and_keeps_acknowledged_writes() {
 #[tokio::test]
 async fn push_to_full_storage_reports_the_cause_without_retrying() {
     if !namespaces_work() {
-        println!("skipped: a_push_to_storage_that_is_full_…: this machine allows no user namespaces (unshare -Urm)");
-        assert!(std::env::var_os("CI").is_none(), "under CI every part runs");
+        println!("skipped: full storage test: this machine allows no user namespaces (unshare -Urm)");
+        assert!(std::env::var_os("CI").is_none(), "CI must not skip tests");
         return;
     }
     let mut cluster = Cluster::not_started(1, &[]);
@@ -123,7 +123,7 @@ async fn push_to_full_storage_reports_the_cause_without_retrying() {
     command.args(["-Urm", "sh", "-c", SMALL_STORAGE]).arg(&storage);
     command.arg(member.get_program()).args(member.get_args()).arg("--bootstrap");
     cluster.adopt(0, command.stderr(Stdio::null()).spawn().unwrap());
-    eventually("it leads", async || cluster.status(0).await.filter(|status| status.ready)).await;
+    eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
 
     let large = format!("/* {} */ rule large {{ condition: true }}", "x".repeat(256 << 10));
     let request = v1::PutRulesetRequest {
@@ -145,5 +145,5 @@ async fn push_to_full_storage_reports_the_cause_without_retrying() {
     let error = cluster.client().call(TIMEOUT, put).await.unwrap_err();
     assert!(matches!(error, Error::Failing { .. }), "{error:?}");
     assert_eq!(failures.load(Ordering::Relaxed), 1, "{error:?}");
-    assert!(cluster.put_ruleset("small", "rule small { condition: true }").await.created, "the room is free again");
+    assert!(cluster.put_ruleset("small", "rule small { condition: true }").await.created, "the failed write freed its space");
 }

@@ -64,7 +64,7 @@ async fn leader_crash_during_a_sweep_loses_and_duplicates_nothing() {
     let ledger = Arc::default();
     let _workers: Vec<_> =
         ["a", "b", "c"].into_iter().map(|name| FakeWorker::start(script(&cluster, name, &ledger))).collect();
-    eventually("the sweep is under way", async || (accepted_count(&ledger) > 50).then_some(())).await;
+    eventually("the sweep is running", async || (accepted_count(&ledger) > 50).then_some(())).await;
 
     let leader = cluster.wait_for_leader().await;
     cluster.kill(leader);
@@ -83,7 +83,7 @@ async fn immediate_leader_restart_loses_and_duplicates_nothing() {
     let ledger = Arc::default();
     let _workers: Vec<_> =
         ["a", "b"].into_iter().map(|name| FakeWorker::start(script(&cluster, name, &ledger))).collect();
-    eventually("the sweep is under way", async || (accepted_count(&ledger) > 30).then_some(())).await;
+    eventually("the sweep is running", async || (accepted_count(&ledger) > 30).then_some(())).await;
     let leader = cluster.wait_for_leader().await;
     let term = cluster.wait_for_status(leader).await.term;
 
@@ -92,7 +92,7 @@ async fn immediate_leader_restart_loses_and_duplicates_nothing() {
 
     check_complete(&cluster, &ledger, 1).await;
     let now = cluster.wait_for_leader().await;
-    assert!(cluster.wait_for_status(now).await.term > term, "whoever leads now was elected");
+    assert!(cluster.wait_for_status(now).await.term > term, "the current leader won a new election");
     cluster.check_replicas_agree().await;
 }
 
@@ -103,7 +103,7 @@ async fn single_node_resumes_a_sweep_after_a_crash() {
     cluster.put_ruleset("one", "rule one {condition: true}").await;
     let ledger = Arc::default();
     let _worker = FakeWorker::start(script(&cluster, "a", &ledger));
-    eventually("the sweep is under way", async || (accepted_count(&ledger) > 30).then_some(())).await;
+    eventually("the sweep is running", async || (accepted_count(&ledger) > 30).then_some(())).await;
 
     cluster.kill(0);
     cluster.restart(0);
@@ -136,11 +136,11 @@ async fn stalled_leader_is_replaced_and_harmless_when_it_resumes() {
     let ledger = Arc::default();
     let _workers: Vec<_> =
         ["a", "b"].into_iter().map(|name| FakeWorker::start(script(&cluster, name, &ledger))).collect();
-    eventually("the sweep is under way", async || (accepted_count(&ledger) > 20).then_some(())).await;
+    eventually("the sweep is running", async || (accepted_count(&ledger) > 20).then_some(())).await;
 
     let stalled = cluster.wait_for_leader().await;
     cluster.signal(stalled, Signal::STOP);
-    eventually("another leads", async || cluster.leader().await.filter(|leader| *leader != stalled)).await;
+    eventually("another member is the leader", async || cluster.leader().await.filter(|leader| *leader != stalled)).await;
     cluster.signal(stalled, Signal::CONT);
 
     check_complete(&cluster, &ledger, 1).await;
@@ -162,8 +162,8 @@ async fn worker_is_disconnected_when_its_result_is_not_committed() {
     followers.clone().for_each(|follower| cluster.signal(follower, Signal::STOP));
     holder.send_heartbeats_for(LEADER_LEASE).await;
 
-    let response = tokio::time::timeout(RESPONSE_TIMEOUT, holder.fail_job()).await.expect("it hears something");
-    assert_eq!(response, None, "without a majority nothing was decided");
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, holder.fail_job()).await.expect("the worker gets a response or is disconnected");
+    assert_eq!(response, None, "nothing is committed without a majority");
 
     followers.for_each(|follower| cluster.signal(follower, Signal::CONT));
     let ledger = Arc::default();
@@ -178,7 +178,7 @@ async fn dead_worker_loses_its_session_in_an_idle_cluster() {
     cluster.put_corpus("files").await;
     let ledger: Arc<Mutex<Ledger>> = Arc::default();
     let dying = FakeWorker::start(script(&cluster, "dying", &ledger));
-    eventually("it has a session", async || {
+    eventually("the worker has a session", async || {
         cluster.status(0).await.filter(|status| status.open_sessions.len() == 1 && status.listings == 0)
     })
     .await;
@@ -195,7 +195,7 @@ async fn expired_workers_jobs_are_reassigned() {
     cluster.put_ruleset("one", "rule one {condition: true}").await;
     let ledger: Arc<Mutex<Ledger>> = Arc::default();
     let dying = FakeWorker::start(script(&cluster, "dying", &ledger));
-    eventually("it has a lease", async || (!ledger.lock().unwrap().leases.is_empty()).then_some(())).await;
+    eventually("the worker has a lease", async || (!ledger.lock().unwrap().leases.is_empty()).then_some(())).await;
     drop(dying);
 
     let _other = FakeWorker::start(script(&cluster, "other", &ledger));

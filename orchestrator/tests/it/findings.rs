@@ -99,7 +99,7 @@ async fn leader_streams_current_findings_in_chunks() {
     let mut client = ScanClient::new(protocol::client::channel(cluster.address(0)).unwrap());
     let records = client.list_audit(v1::ListAuditRequest::default()).await.unwrap().into_inner();
     let records = records.filter_map(|record| Some(record.unwrap().call).filter(|call| call.ends_with("Findings")));
-    assert_eq!(records.collect::<Vec<_>>().await, ["Scan/ListFindings"], "one record for what belongs together");
+    assert_eq!(records.collect::<Vec<_>>().await, ["Scan/ListFindings"], "related reads share one record");
 
     let any_tenant = v1::ReadFindingsRequest { tenant: String::new(), ..request_for(&objects[1]) };
     assert_eq!(read(&cluster, any_tenant).await.unwrap().1, b"short");
@@ -119,12 +119,12 @@ async fn leader_serves_only_current_findings_of_the_tenant() {
 
     let with = |object| v1::ReadFindingsRequest { object: Some(object), ..valid.clone() };
     for (what, request) in [
-        ("another tenant's", v1::ReadFindingsRequest { tenant: "blue".to_owned(), ..valid.clone() }),
-        ("an attempt's that did not settle", with(v1::FindingsRef { lease: other.lease, ..reference })),
-        ("another version's", with(v1::FindingsRef { version: 2, ..reference })),
-        ("a segment's that is not there", v1::ReadFindingsRequest { segment: 7, ..valid.clone() }),
-        ("a corpus's that is not there", v1::ReadFindingsRequest { corpus_id: 99, ..valid.clone() }),
-        ("a ruleset's that is not there", v1::ReadFindingsRequest { ruleset_id: 99, ..valid.clone() }),
+        ("another tenant", v1::ReadFindingsRequest { tenant: "blue".to_owned(), ..valid.clone() }),
+        ("an uncommitted attempt", with(v1::FindingsRef { lease: other.lease, ..reference })),
+        ("another version", with(v1::FindingsRef { version: 2, ..reference })),
+        ("an unknown segment", v1::ReadFindingsRequest { segment: 7, ..valid.clone() }),
+        ("an unknown corpus", v1::ReadFindingsRequest { corpus_id: 99, ..valid.clone() }),
+        ("an unknown ruleset", v1::ReadFindingsRequest { ruleset_id: 99, ..valid.clone() }),
     ] {
         assert_eq!(read(&cluster, request).await.unwrap_err().code(), Code::NotFound, "{what}");
     }

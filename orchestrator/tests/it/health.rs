@@ -22,18 +22,18 @@ fn parse(text: &str) -> (BTreeMap<String, f64>, BTreeMap<String, String>) {
             ["#", "EOF"] => {}
             ["#", "TYPE", name, kind] => {
                 let before = types.insert((*name).to_owned(), (*kind).to_owned());
-                assert_eq!(before, None, "{name} is told twice");
+                assert_eq!(before, None, "{name} appears twice");
             }
             ["#", "HELP", _, help @ ..] => assert!(!help.is_empty(), "{line}"),
             ["#", "UNIT", ..] => {}
             [series, value] => {
                 let before = samples.insert((*series).to_owned(), value.parse().unwrap());
-                assert_eq!(before, None, "{series} is told twice");
+                assert_eq!(before, None, "{series} appears twice");
             }
-            _ => panic!("not a line of an exposition: {line}"),
+            _ => panic!("invalid metrics line: {line}"),
         }
     }
-    assert!(text.ends_with("# EOF\n"), "it was cut off");
+    assert!(text.ends_with("# EOF\n"), "the output is truncated");
     (samples, types)
 }
 
@@ -60,7 +60,7 @@ async fn metrics_parse_and_match_the_documentation() {
     drop(worker);
     cluster.put_ruleset("two", "rule two {condition: true}").await;
 
-    let (leader, samples, types) = eventually("one leads, is ready and has the worker's session", async || {
+    let (leader, samples, types) = eventually("a leader is ready and has the worker's session", async || {
         let leader = cluster.leader().await?;
         let (status, text) = cluster.get(leader, "/metrics").await?;
         assert_eq!(status, 200);
@@ -74,10 +74,10 @@ async fn metrics_parse_and_match_the_documentation() {
     assert!(documented.len() > 25, "{documented:?}");
     for name in &documented {
         // Backlog series exist only while work is pending, which it is here.
-        assert!(types.contains_key(name), "{name} is documented and not told: {types:#?}");
+        assert!(types.contains_key(name), "{name} is documented but not exported: {types:#?}");
     }
     for name in types.keys() {
-        assert!(documented.contains(name), "{name} is told and not documented");
+        assert!(documented.contains(name), "{name} is exported but not documented");
     }
     let value = |name: &str| samples[&format!("dragnet_orchestrator_{name}")];
     assert_eq!(value("members{role=\"voter\"}"), 3.0);
@@ -85,7 +85,7 @@ async fn metrics_parse_and_match_the_documentation() {
     assert!(value("proposal_seconds_count") > 0.0 && value("grant_seconds_count") > 0.0);
     assert!(value("entry_commands_sum") >= value("entry_commands_count"));
     // The remaining metrics change while members apply the last proposals.
-    eventually("all that is owed is told, and all of the log is applied", async || {
+    eventually("all pending work is reported and the log is applied", async || {
         let samples = samples_of(&cluster, leader).await;
         let value = |name: &str| samples[&format!("dragnet_orchestrator_{name}")];
         // The worker left without `Goodbye`, so its last grants stay leased until its session expires.
@@ -94,7 +94,7 @@ async fn metrics_parse_and_match_the_documentation() {
         (pending == f64::from(crate::faults::SEGMENTS) && is_applied).then_some(())
     })
     .await;
-    eventually("a follower tells of the backlog", async || {
+    eventually("a follower reports the backlog", async || {
         let samples = samples_of(&cluster, (leader + 1) % 3).await;
         let backlog = samples.get("dragnet_orchestrator_backlog_segments{tenant=\"default\",class=\"sweep\"}")?;
         (samples["dragnet_orchestrator_leading"] == 0.0 && *backlog > 500.0).then_some(())
@@ -110,7 +110,7 @@ async fn samples_of(cluster: &Cluster, index: usize) -> BTreeMap<String, f64> {
 async fn member_without_a_majority_is_live_but_not_ready() {
     let mut cluster = Cluster::start(3).await;
     for index in 0..3 {
-        eventually("it is ready", async || cluster.get(index, "/readyz").await.filter(|(code, _)| *code == 200)).await;
+        eventually("the member is ready", async || cluster.get(index, "/readyz").await.filter(|(code, _)| *code == 200)).await;
     }
     let survivor = (cluster.wait_for_leader().await + 1) % 3;
     for index in (0..3).filter(|index| *index != survivor) {
@@ -118,10 +118,10 @@ async fn member_without_a_majority_is_live_but_not_ready() {
     }
 
     let (_, reason) =
-        eventually("it is not ready", async || cluster.get(survivor, "/readyz").await.filter(|(code, _)| *code == 503))
+        eventually("the member is not ready", async || cluster.get(survivor, "/readyz").await.filter(|(code, _)| *code == 503))
             .await;
 
-    assert!(reason.contains("no leader has been heard of"), "{reason}");
+    assert!(reason.contains("no leader contact"), "{reason}");
     assert_eq!(cluster.wait_for_page(survivor, "/healthz").await.0, 200);
     let status = cluster.status(survivor).await.expect("status needs no majority");
     assert_eq!((status.ready, status.not_ready_reason.is_empty()), (false, false));
@@ -129,7 +129,7 @@ async fn member_without_a_majority_is_live_but_not_ready() {
         cluster.signal(index, Signal::CONT);
     }
     for index in 0..3 {
-        eventually("it is ready", async || cluster.get(index, "/readyz").await.filter(|(code, _)| *code == 200)).await;
+        eventually("the member is ready", async || cluster.get(index, "/readyz").await.filter(|(code, _)| *code == 200)).await;
     }
     let leader = cluster.wait_for_leader().await;
     for index in (0..3).filter(|index| *index != leader) {
@@ -139,7 +139,7 @@ async fn member_without_a_majority_is_live_but_not_ready() {
         cluster.get(leader, "/readyz").await.filter(|(code, _)| *code == 503)
     })
     .await;
-    assert!(reason.contains("leads, but a majority does not answer") || reason.contains("no leader"), "{reason}");
+    assert!(reason.contains("this node is the leader but cannot reach a majority") || reason.contains("no leader"), "{reason}");
 }
 
 #[tokio::test]
@@ -153,9 +153,9 @@ async fn restarted_member_is_ready_after_catching_up() {
 
     cluster.restart(away);
 
-    let status = eventually("it is ready", async || cluster.status(away).await.filter(|status| status.ready)).await;
+    let status = eventually("the member is ready", async || cluster.status(away).await.filter(|status| status.ready)).await;
     assert!(status.committed_index > 0 && status.term > 0);
-    eventually("it has what it missed", async || {
+    eventually("the member has applied the entries that it missed", async || {
         cluster.status(away).await.filter(|status| status.applied_index >= committed)
     })
     .await;

@@ -1,6 +1,6 @@
 //! Integration tests that run real orchestrator processes on loopback, with crashes, stalls and disk loss.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of tests fail as tests do")]
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod access;
 mod audit;

@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, eventually, free_addresses};
 #[tokio::test]
 async fn follower_redirects_clients_to_the_leader() {
     let cluster = Cluster::start(3).await;
-    let (follower, refused) = eventually("a follower names the leader", async || {
+    let (follower, refused) = eventually("a follower redirects to the leader", async || {
         let leader = cluster.leader().await?;
         let follower = (leader + 1) % 3;
         let mut direct = ScanClient::new(channel(cluster.address(follower)).unwrap());
@@ -26,7 +26,7 @@ async fn follower_redirects_clients_to_the_leader() {
     let list = |channel| async move {
         ScanClient::new(channel).list_corpora(v1::ListCorporaRequest { tenant: String::new() }).await
     };
-    client.call(crate::cluster::TIMEOUT, list).await.expect("it follows the hint to an address it was not given");
+    client.call(crate::cluster::TIMEOUT, list).await.expect("the client follows the redirect to a new address");
 }
 
 #[tokio::test]
@@ -39,7 +39,7 @@ async fn sigterm_transfers_leadership_and_exits_cleanly() {
         assert!(cluster.stop(leader).await.success());
         let next = cluster.wait_for_leader().await;
         let log = cluster.log(leader);
-        let is_handed_over = next != leader && log.contains("leadership handed over");
+        let is_handed_over = next != leader && log.contains("leadership transferred");
         if is_handed_over && cluster.wait_for_status(next).await.term == term + 1 {
             break;
         }
@@ -61,7 +61,7 @@ async fn follower_with_a_lost_directory_rejoins_as_a_new_member() {
 
     cluster.restart(lost);
 
-    let new_id = eventually("it votes under a new id", async || {
+    let new_id = eventually("the node is a voter with a new ID", async || {
         let status = cluster.status(cluster.leader().await?).await?;
         let address = cluster.address(lost);
         let voters: Vec<_> = status.members.iter().filter(|member| member.voter).collect();
@@ -100,7 +100,7 @@ async fn learner_is_promoted_after_a_restart() {
     cluster.init(0, "blue").await;
     let role = cluster.join(1).await;
     cluster.add_learner(1, &role).await;
-    eventually("it is a learner", async || {
+    eventually("the node is a learner", async || {
         cluster.status(1).await.filter(|status| status.role() == v1::MemberRole::Learner)
     })
     .await;
@@ -122,7 +122,7 @@ async fn leadership_is_transferred_on_request() {
         |channel| async move { ClusterClient::new(channel).transfer_leader(v1::TransferLeaderRequest { to }).await };
     cluster.client().call(crate::cluster::TIMEOUT, transfer).await.unwrap();
 
-    eventually("the chosen one leads", async || {
+    eventually("the target is the leader", async || {
         cluster.status(cluster.leader().await?).await.filter(|status| status.leader_id == to)
     })
     .await;
@@ -155,7 +155,7 @@ async fn a_second_process_in_one_directory_is_refused() {
 
     assert!(!output.status.success());
     let error = String::from_utf8_lossy(&output.stderr);
-    assert!(error.contains("another orchestrator runs in"), "{error}");
+    assert!(error.contains("another orchestrator is running in"), "{error}");
 }
 
 #[tokio::test]

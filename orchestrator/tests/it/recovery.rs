@@ -20,7 +20,7 @@ async fn names(cluster: &Cluster) -> Vec<String> {
 async fn restart(cluster: &mut Cluster) {
     cluster.kill(0);
     cluster.restart(0);
-    eventually("it leads again", async || cluster.status(0).await.filter(|status| status.ready)).await;
+    eventually("the node is the leader again", async || cluster.status(0).await.filter(|status| status.ready)).await;
 }
 
 #[tokio::test]

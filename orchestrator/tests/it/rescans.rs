@@ -36,7 +36,7 @@ impl Fixture {
 
     /// Waits until each segment has been scanned `times` times and nothing is pending.
     pub(crate) async fn wait_for_scans(&self, times: u32) -> v1::Hunt {
-        eventually("each segment has been answered so often", async || {
+        eventually("each segment has the expected number of scans", async || {
             let counts: Vec<_> = self.ledger.lock().unwrap().accepted.values().copied().collect();
             let hunt = self.cluster.hunts().await.pop()?;
             let is_done = counts == [times; SEGMENTS] && hunt.state() == v1::HuntState::CaughtUp;
@@ -76,11 +76,11 @@ async fn rescan_replaces_results_without_double_counting() {
 
     let since = after.answers_since_ms;
     let answered_before = v1::HuntAgainRequest { answered_before_ms: since, ..request() };
-    assert_eq!(fixture.rescan(answered_before).await.unwrap(), 0, "no answer is so old");
+    assert_eq!(fixture.rescan(answered_before).await.unwrap(), 0, "no result is that old");
     let from_fast_clock = v1::HuntAgainRequest { answered_before_ms: u64::MAX - 1, ..request() };
     assert_eq!(fixture.rescan(from_fast_clock).await.unwrap(), 3);
     let week = 7 * 86_400_000;
-    assert!(fixture.wait_for_scans(4).await.answers_since_ms < since + week, "others may ask again soon");
+    assert!(fixture.wait_for_scans(4).await.answers_since_ms < since + week, "later rescans are not blocked");
     fixture.cluster.check_replicas_agree().await;
 
     for (name, corpus) in [("nothing", ""), ("rules", "nowhere")] {
@@ -123,7 +123,7 @@ async fn files_that_were_too_large_are_scanned_when_the_limit_is_raised() {
     fixture.wait_for_scans(2).await;
     client.put_corpus(request).await.unwrap();
     let hunt = fixture.cluster.hunts().await.pop().unwrap();
-    assert_eq!(hunt.pending_files, 0, "the limit is as it was");
+    assert_eq!(hunt.pending_files, 0, "the limit is unchanged");
 }
 
 #[tokio::test]

@@ -28,7 +28,7 @@ async fn push_replaces_incorrect_stored_units_and_rescans() {
     let half = artifact(TEXT);
     fs::write(&path, &half[..half.len() / 2]).unwrap();
     cluster.put_ruleset("rules", TEXT).await;
-    assert!(fs::read(&path).unwrap() == artifact(TEXT), "what nobody can read is replaced");
+    assert!(fs::read(&path).unwrap() == artifact(TEXT), "an unreadable artifact is replaced");
 }
 
 /// The units must stay stable: workers cache rulesets, and reuse the results of every unit in the previous version.

@@ -11,9 +11,9 @@ struct Builder;
 
 impl StoreBuilder<TypeConfig, LogStore, Machine, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, LogStore, Machine), StorageError<TypeConfig>> {
-        let dir = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let log = LogStore::open(&dir.path().join("log")).expect("an empty log opens");
-        let snapshots = SnapshotDir::open(dir.path().join("snapshots")).expect("an empty folder opens");
+        let snapshots = SnapshotDir::open(dir.path().join("snapshots")).expect("an empty directory opens");
         let machine = Machine::open(snapshots).expect("an empty machine opens");
         Ok((dir, log, machine))
     }

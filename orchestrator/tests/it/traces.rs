@@ -34,7 +34,7 @@ async fn exports_spans_to_the_configured_collector() {
     let mut command = cluster.command(0);
     command.args(["--bootstrap"]).env("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint).env("OTEL_BSP_SCHEDULE_DELAY", "100");
     cluster.adopt(0, command.spawn().unwrap());
-    eventually("it leads", async || cluster.status(0).await.filter(|status| status.ready)).await;
+    eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
     cluster.put_corpus("files").await;
 
     let contains = |text: &str| {
@@ -44,9 +44,9 @@ async fn exports_spans_to_the_configured_collector() {
     for text in ["service.name", "orchestrator", "proposal", "Scan/PutCorpus"] {
         eventually(text, async || contains(text).then_some(())).await;
     }
-    assert!(!contains("Raft/"), "what members say to each other is not told");
+    assert!(!contains("Raft/"), "Raft calls are not traced");
     serving.abort();
-    assert!(cluster.stop(0).await.success(), "a collector that is gone holds nobody up");
+    assert!(cluster.stop(0).await.success(), "an unreachable collector does not delay the shutdown");
 }
 
 #[tokio::test]
@@ -61,10 +61,10 @@ async fn exports_spans_over_http() {
     command.args(["--bootstrap"]).env("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint).env("OTEL_BSP_SCHEDULE_DELAY", "100");
     command.env("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf");
     cluster.adopt(0, command.spawn().unwrap());
-    eventually("it leads", async || cluster.status(0).await.filter(|status| status.ready)).await;
+    eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
     cluster.put_corpus("files").await;
     let exported = async || received.lock().unwrap().windows(8).any(|window| window == b"proposal").then_some(());
-    eventually("the collector hears of a proposal", exported).await;
+    eventually("the collector receives a proposal span", exported).await;
     serving.abort();
 }
 
@@ -95,7 +95,7 @@ async fn exports_spans_over_tls_with_a_private_ca() {
             .env("OTEL_BSP_SCHEDULE_DELAY", "100");
         command.env("OTEL_EXPORTER_OTLP_PROTOCOL", protocol).env("OTEL_EXPORTER_OTLP_CERTIFICATE", &trusted);
         cluster.adopt(0, command.spawn().unwrap());
-        eventually("it leads", async || cluster.status(0).await.filter(|status| status.ready)).await;
+        eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
         cluster.put_corpus("files").await;
         let exported = async || received.lock().unwrap().windows(8).any(|window| window == b"proposal").then_some(());
         eventually(protocol, exported).await;
@@ -109,7 +109,7 @@ async fn invalid_endpoint_is_logged_and_ignored() {
     let mut command = cluster.command(0);
     command.args(["--bootstrap"]).env("OTEL_EXPORTER_OTLP_ENDPOINT", "not a url");
     cluster.adopt(0, command.spawn().unwrap());
-    eventually("it leads", async || cluster.status(0).await.filter(|status| status.ready)).await;
+    eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
     assert!(cluster.log(0).contains("no traces"), "{}", cluster.log(0));
 }
 
@@ -125,6 +125,6 @@ async fn logs_are_json_without_a_terminal() {
     let mut text = cluster.command(0);
     text.args(["--await-bootstrap", "--log-format", "text"]);
     cluster.adopt(0, text.spawn().unwrap());
-    eventually("the node answers", async || cluster.status(0).await).await;
+    eventually("the node responds", async || cluster.status(0).await).await;
     assert!(cluster.log(0).lines().any(|line| line.contains(" INFO ") && !line.starts_with('{')), "{}", cluster.log(0));
 }

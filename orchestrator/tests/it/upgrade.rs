@@ -20,10 +20,10 @@ const PREVIOUS_RELEASE_ENV: &str = "DRAGNET_FORMER_ORCHESTRATOR";
 
 /// A member exits on an unknown command, and its state diverges if it misreads one.
 #[tokio::test]
-#[ignore = "cargo xtask upgrade has the program of a release before"]
+#[ignore = "needs an earlier release; run by `cargo xtask upgrade`"]
 async fn members_of_two_releases_read_one_log_and_hold_one_state() {
     let previous =
-        env::var_os(PREVIOUS_RELEASE_ENV).unwrap_or_else(|| panic!("{PREVIOUS_RELEASE_ENV} names the program"));
+        env::var_os(PREVIOUS_RELEASE_ENV).unwrap_or_else(|| panic!("{PREVIOUS_RELEASE_ENV} is not set"));
     let mut cluster = Cluster::not_started(3, &[]);
     cluster.set_program(&previous);
     cluster.start_all().await;
@@ -38,7 +38,7 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
         let result = try_new_commands(&cluster).await;
         cluster.check_replicas_agree().await;
         let Some(next) = usize::try_from(number).ok().filter(|next| *next < 3) else {
-            return assert_eq!(result, [true; 2], "every member reads all of it now");
+            return assert_eq!(result, [true; 2], "every member now supports the new commands");
         };
         assert!(cluster.stop(next).await.success(), "{}", cluster.log(next));
         cluster.set_program(env!("CARGO_BIN_EXE_orchestrator").as_ref());

@@ -148,7 +148,7 @@ async fn run_stream(
             other @ (leader_message::Message::AskForPiece(_)
             | leader_message::Message::Piece(_)
             | leader_message::Message::PieceDone(_)
-            | leader_message::Message::DropPiece(_)) => panic!("this worker knows no pieces: {other:?}"),
+            | leader_message::Message::DropPiece(_)) => panic!("unexpected work-stealing message: {other:?}"),
         }
     }
 }
@@ -171,7 +171,7 @@ impl JobHolder {
         let mut client = WorkerClient::new(channel(address).unwrap());
         let mut messages = client.work(ReceiverStream::new(outgoing)).await.unwrap().into_inner();
         loop {
-            let message = messages.message().await.unwrap().expect("the leader goes on");
+            let message = messages.message().await.unwrap().expect("the stream stays open");
             if let Some(leader_message::Message::Grant(grant)) = message.message {
                 return Self { to_leader, messages, lease: grant.lease.unwrap() };
             }

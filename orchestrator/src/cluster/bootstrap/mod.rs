@@ -2,7 +2,7 @@
 //! or restore request.
 //!
 //! ```text
-//! Found, Join, Restore ──► waiting::Service ──order──► await_bootstrap ──► identity on the volume ──► normal startup
+//! Found, Join, Restore ──► waiting::Service ──command──► wait_for_bootstrap ──► identity on disk ──► normal startup
 //! ```
 //!
 //! Requests run here, one at a time, rather than in their RPC handlers, so that a client disconnect cannot leave a
@@ -75,9 +75,9 @@ pub(crate) async fn wait_for_bootstrap(
         .add_routes(auth::authorize(Routes::from(routes)))
         .serve_with_incoming_shutdown(Arc::clone(authenticator).incoming(listener), stop.clone().cancelled_owned());
     tokio::pin!(serve);
-    tracing::info!(address = config.advertise, "the directory is empty; waiting to be told what to be");
+    tracing::info!(address = config.advertise, "the directory is empty; waiting for a bootstrap, join or restore request");
     let identity = tokio::select! {
-        served = &mut serve => return Err(served.err().unwrap_or_else(|| unreachable!("nobody stopped the server"))),
+        served = &mut serve => return Err(served.err().unwrap_or_else(|| unreachable!("the server is not stopped before bootstrap"))),
         identity = process_commands(config, &dialer, &mut commands) => identity,
     };
     stop.cancel();
@@ -102,7 +102,7 @@ async fn process_commands(config: &Config, dialer: &Dialer, commands: &mut mpsc:
                 return identity;
             }
             Err(status) => {
-                tracing::warn!(reason = status.message(), "an order was not carried out");
+                tracing::warn!(reason = status.message(), "bootstrap request failed");
                 undelivered = reply.send(Err(status.clone())).is_err().then_some((command, status));
             }
         }
@@ -122,7 +122,7 @@ async fn execute(
         }
         BootstrapCommand::Join(v1::JoinRequest { addresses, cluster_id }) => {
             if addresses.is_empty() {
-                return Err(Status::invalid_argument("no address of a member to join through"));
+                return Err(Status::invalid_argument("a join request needs the address of at least one member"));
             }
             let client = LeaderClient::new(addresses).with_dialer(dialer.clone());
             let identity = join::allocate_identity(&client, &config.advertise, &cluster_id, JOIN_TIMEOUT).await;
@@ -143,7 +143,7 @@ async fn execute(
 
 fn save(config: &Config, identity: Identity) -> Result<Identity, Status> {
     identity.save(&config.dir).map_err(|error| Status::internal(chain(&error)))?;
-    tracing::info!(node_id = identity.node_id, cluster_id = identity.cluster_id, "new identity");
+    tracing::info!(node_id = identity.node_id, cluster_id = identity.cluster_id, "identity created");
     Ok(identity)
 }
 

@@ -28,7 +28,7 @@ impl Service {
 
     async fn submit(&self, command: BootstrapCommand) -> Result<Response<v1::RoleResponse>, Status> {
         // Another request has succeeded. The node is starting and will handle a retry.
-        let starting = || Status::unavailable("taking its role; ask again");
+        let starting = || Status::unavailable("the node is starting; try again");
         let (reply, result) = oneshot::channel();
         self.commands.send(PendingCommand { command, reply }).await.map_err(|_| starting())?;
         result.await.map_err(|_| starting())?.map(Response::new)

@@ -49,7 +49,7 @@ impl tables_server::Tables for Service {
         }
         if findings {
             if caller.role() == Some(Role::Viewer) {
-                return Err(Status::permission_denied("findings take the role analyst"));
+                return Err(Status::permission_denied("reading findings requires the analyst role"));
             }
             // Reads of findings are audited, and only the leader can write to the log.
             self.0.replica.ensure_leader().await?;
@@ -64,7 +64,7 @@ impl tables_server::Tables for Service {
                 "this member has applied the log up to {index}, not {from_index}"
             )));
         }
-        let busy = || Status::resource_exhausted("others read this member's tables already; try again in a moment");
+        let busy = || Status::resource_exhausted("too many concurrent table reads on this member; try again");
         let permit = READ_PERMITS.try_acquire().map_err(|_| busy())?;
         let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
         self.0.tasks.spawn_blocking(move || {

@@ -37,13 +37,13 @@ pub(super) struct Table {
 pub(super) const TABLES: &[Table] = &[
     Table {
         name: "tenants",
-        about: "who owns corpora and rulesets",
+        about: "owners of corpora and rulesets",
         columns: &["tenant", "corpora#", "rulesets#", "stored_files#", "stored_bytes#"],
         rows: tenants,
     },
     Table {
         name: "corpora",
-        about: "where files are, and how the last listing went",
+        about: "corpora, with their locations and listing status",
         columns: &[
             "corpus_id#",
             "tenant",
@@ -67,7 +67,7 @@ pub(super) const TABLES: &[Table] = &[
     },
     Table {
         name: "segments",
-        about: "parts of corpora, the unit of scanning",
+        about: "groups of files, the unit of scheduling",
         columns: &[
             "corpus_id#",
             "tenant",
@@ -83,7 +83,7 @@ pub(super) const TABLES: &[Table] = &[
     },
     Table {
         name: "rulesets",
-        about: "what is looked for",
+        about: "rulesets, with their state and current version",
         columns: &["ruleset_id#", "tenant", "ruleset", "state", "priority", "version#", "rules#", "corpora"],
         rows: rulesets,
     },
@@ -134,7 +134,7 @@ pub(super) const TABLES: &[Table] = &[
     },
     Table {
         name: "leases",
-        about: "jobs that workers are at",
+        about: "jobs that workers are running",
         columns: &[
             "lease",
             "session",
@@ -151,19 +151,19 @@ pub(super) const TABLES: &[Table] = &[
     },
     Table {
         name: "sessions",
-        about: "workers that are connected, those of all tenants",
+        about: "connected workers of all tenants",
         columns: &["session", "worker", "leases#", "opened_at_ms#"],
         rows: sessions,
     },
     Table {
         name: "exceptions",
-        about: "files without an answer",
+        about: "files without a scan result",
         columns: &["tenant", "ruleset", "version#", "corpus", "segment#", "file#", "reason", "last_error", "manifest"],
         rows: exceptions,
     },
     Table {
         name: "members",
-        about: "orchestrators of the cluster",
+        about: "orchestrators in the cluster",
         columns: &["node_id#", "address", "role"],
         rows: members,
     },

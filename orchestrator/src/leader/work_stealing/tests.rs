@@ -115,7 +115,7 @@ fn idle_workers_are_paired_by_owner_backlog() {
         fleet.worker("a", 0);
     }
     fleet.tick_after(SPLIT_AFTER_MS - 1);
-    assert_eq!((fleet.received(small).len(), fleet.received(large).len()), (0, 0), "young jobs stay whole");
+    assert_eq!((fleet.received(small).len(), fleet.received(large).len()), (0, 0), "young jobs are not split");
     fleet.tick_after(1);
     assert_eq!((fleet.received(small).len(), fleet.received(large).len()), (0, 4));
     for _ in 0..100 {

@@ -55,19 +55,19 @@ pub(super) fn pack(header: &Header, state: &State) -> io::Result<Bytes> {
 /// Verifies and decodes a backup. The error is a human-readable description of the defect.
 pub(super) fn unpack(bytes: &[u8]) -> Result<(Header, State), String> {
     if bytes.get(..MAGIC.len()) != Some(MAGIC) {
-        return Err("it does not begin as one".to_owned());
+        return Err("invalid magic number".to_owned());
     }
-    let (content, digest) = bytes.split_last_chunk::<DIGEST_BYTES>().ok_or("it is too short")?;
+    let (content, digest) = bytes.split_last_chunk::<DIGEST_BYTES>().ok_or("the file is truncated")?;
     if Digest::of(content).as_bytes() != digest {
-        return Err("its checksum differs: it was cut off or changed".to_owned());
+        return Err("checksum mismatch; the file is truncated or modified".to_owned());
     }
-    let (length, rest) = content[MAGIC.len()..].split_first_chunk::<4>().ok_or("it is too short")?;
-    let (header, body) = rest.split_at_checked(u32::from_be_bytes(*length) as usize).ok_or("it is too short")?;
-    let header: Header = serde_json::from_slice(header).map_err(|error| format!("its header: {error}"))?;
+    let (length, rest) = content[MAGIC.len()..].split_first_chunk::<4>().ok_or("the file is truncated")?;
+    let (header, body) = rest.split_at_checked(u32::from_be_bytes(*length) as usize).ok_or("the file is truncated")?;
+    let header: Header = serde_json::from_slice(header).map_err(|error| format!("invalid header: {error}"))?;
     if header.format != FORMAT {
-        return Err(format!("it has format {}, this program reads format {FORMAT}", header.format));
+        return Err(format!("unsupported format {}; this release reads format {FORMAT}", header.format));
     }
-    let state = snapshot::unpack(body).map_err(|error| format!("its state: {error}"))?;
+    let state = snapshot::unpack(body).map_err(|error| format!("invalid state: {error}"))?;
     Ok((header, state))
 }
 

@@ -167,7 +167,7 @@ mod tests {
         assert_eq!(location.get(&name).await.unwrap(), "x");
         location.remove(&listed[1]).await.unwrap();
         assert!(matches!(location.get(&name).await, Err(Error::Missing { .. })));
-        location.remove(&listed[1]).await.expect("gone is gone");
+        location.remove(&listed[1]).await.expect("removal is idempotent");
     }
 
     #[tokio::test]

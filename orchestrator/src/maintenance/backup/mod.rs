@@ -20,24 +20,24 @@ use std::io;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("no place for backups was named, neither in the call nor by --backup-url")]
+    #[error("no backup location; specify one in the request or set --backup-url")]
     NoLocation,
-    #[error("failed to open {url} for backups")]
+    #[error("failed to open the backup location {url}")]
     Open { url: String, source: store::Error },
-    #[error("failed to use {url} for backups")]
+    #[error("failed to access the backup location {url}")]
     Storage { url: String, source: store::Error },
     #[error("there is no backup at {url}")]
     Missing { url: String },
-    #[error("{url} is no backup that this program can read: {reason}")]
+    #[error("failed to read the backup {url}: {reason}")]
     Damaged { url: String, reason: String },
     #[error(
-        "{url} holds more of the log of cluster {cluster_id:?} than this member has: it is behind, or another cluster had that name before, \
-         whose backups need a place of their own"
+        "{url} is ahead of this member's log for cluster {cluster_id:?}; either this member is \
+         behind, or another cluster had that name and needs a separate backup location"
     )]
     Behind { url: String, cluster_id: String },
-    #[error("{cluster_id:?} is the name of the cluster that was backed up; a restored one is a new cluster")]
+    #[error("{cluster_id:?} is the name of the cluster that was backed up; choose a new name for the restored cluster")]
     SameCluster { cluster_id: String },
-    #[error("failed to pack the state")]
+    #[error("failed to encode the state")]
     Pack { source: io::Error },
     #[error("failed to write the restored state to {dir}")]
     Disk { dir: std::path::PathBuf, source: io::Error },

@@ -109,7 +109,7 @@ fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
         Event::NodeAllocated { node } => Some(node.0),
         _ => None,
     });
-    (state, node.expect("an id is always allocated"))
+    (state, node.expect("allocating a node ID cannot fail"))
 }
 
 async fn write(
@@ -148,6 +148,6 @@ mod tests {
     fn clusters_restored_from_one_backup_use_distinct_ids() {
         let (green, red) = (first_index(7, "green"), first_index(7, "red"));
         assert!(green > INDEX_STEP && red > INDEX_STEP && green.abs_diff(red) >= INDEX_STEP, "{green} {red}");
-        assert!(first_index(green + 9, "blue") > green + INDEX_STEP - 1, "nor when they are restored in turn");
+        assert!(first_index(green + 9, "blue") > green + INDEX_STEP - 1, "a second restore also uses new IDs");
     }
 }

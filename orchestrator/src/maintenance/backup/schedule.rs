@@ -126,7 +126,7 @@ impl BackupRunner {
                 let packed = spawn_low_priority(move || file::pack(&header, &state)).await;
                 let packed = packed.map_err(|source| Error::Pack { source })?;
                 let backup = location.put(&self.replica.identity.cluster_id, index, taken_at, packed).await?;
-                tracing::info!(url = backup.url, index, bytes = backup.bytes, "backed up");
+                tracing::info!(url = backup.url, index, bytes = backup.bytes, "backup written");
                 backups.insert(0, backup.clone());
                 backup
             }
@@ -193,7 +193,7 @@ impl BackupRunner {
             due = Some(match self.back_up(&url, keep, AuditAction::automatic(AUDIT_CALL)).await {
                 Ok(_) => Instant::now() + period,
                 Err(error) => {
-                    tracing::error!(error = chain(&error), "the backup failed");
+                    tracing::error!(error = chain(&error), "backup failed");
                     Instant::now() + retry_delay(period, self.until_due(&url, period).await)
                 }
             });
@@ -234,7 +234,7 @@ mod tests {
     fn pruning_failure_does_not_repeat_the_backup() {
         let hour = Duration::from_secs(3600);
         assert_eq!(retry_delay(hour, hour), hour);
-        assert_eq!(retry_delay(hour, Duration::ZERO), RETRY_DELAY, "there is none, or the storage is down");
+        assert_eq!(retry_delay(hour, Duration::ZERO), RETRY_DELAY, "there is no backup, or the storage is down");
         assert_eq!(retry_delay(Duration::from_secs(1), Duration::ZERO), Duration::from_secs(1));
     }
 }

@@ -1,7 +1,7 @@
 //! Garbage collection of unreferenced objects, by mark and sweep.
 //!
 //! ```text
-//!  state ──► referenced? ──no──► marked in litter/<time>.txt ──still unreferenced after `after`──► deleted
+//!  state ──► referenced? ──no──► marked in litter/<time>.txt ──still unreferenced after the retention──► deleted
 //! ```
 //! An object is deleted only after being unreferenced for the retention period, so any younger backup still finds all
 //! of its objects.
@@ -244,6 +244,6 @@ mod tests {
         let file = std::fs::File::options().write(true).open(dir.path().join("manifests/b")).unwrap();
         file.set_modified(std::time::UNIX_EPOCH).unwrap();
         remove(&store, vec![listed]).await.unwrap();
-        assert!(store.stat("manifests/b").await.unwrap().is_some(), "nobody says when it was written");
+        assert!(store.stat("manifests/b").await.unwrap().is_some(), "the modification time is unknown");
     }
 }

@@ -55,14 +55,14 @@ impl Retention {
         dry_run: bool,
         action: AuditAction,
     ) -> Result<v1::ForgetResponse, Status> {
-        let busy = || Status::resource_exhausted("what ended long ago is being forgotten already; try again later");
+        let busy = || Status::resource_exhausted("garbage collection is already running; try again later");
         let _permit = self.permit.try_acquire().map_err(|_| busy())?;
         self.replica.ensure_leader().await?;
         let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
         let action = action.about_cluster(format!("what ended {} s ago", retention_ms / 1_000));
         let failed = |error: store::Error| {
-            tracing::warn!(%error, "object storage cannot be tidied");
-            let reason = format!("the object storage cannot be tidied: {}", error.summary());
+            tracing::warn!(%error, "garbage collection failed");
+            let reason = format!("failed to collect garbage in the object storage: {}", error.summary());
             if matches!(error, store::Error::MarkerMissing { .. }) {
                 return protocol::client::failing_persistently(reason);
             }
@@ -76,7 +76,7 @@ impl Retention {
         if skew_ms > 0 {
             tracing::warn!(
                 skew_ms,
-                "the cluster's time is ahead of the object storage's, which counts for what is forgotten"
+                "cluster time is ahead of the object storage's clock; using the storage's clock for retention"
             );
         }
         let time = || Timestamp(self.replica.view.time().0.saturating_sub(skew_ms));
@@ -132,16 +132,16 @@ impl Retention {
                     if !shared_with.is_empty() && !is_shared {
                         tracing::warn!(
                             ?shared_with,
-                            "no object is removed: other clusters use the same object storage"
+                            "skipping garbage collection: other clusters use the same object storage"
                         );
                     }
                     is_shared = !shared_with.is_empty();
                     if objects > 0 || !hunts.is_empty() || !versions.is_empty() {
                         let (hunts, versions) = (hunts.len(), versions.len());
-                        tracing::info!(hunts, versions, objects, bytes, "what ended long ago is forgotten");
+                        tracing::info!(hunts, versions, objects, bytes, "garbage collected");
                     }
                 }
-                Err(status) => tracing::debug!(error = status.message(), "what ended long ago is forgotten later"),
+                Err(status) => tracing::debug!(error = status.message(), "garbage collection failed; will retry"),
             }
         }
     }

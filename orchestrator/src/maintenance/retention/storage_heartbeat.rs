@@ -60,7 +60,7 @@ pub(crate) async fn heartbeat_loop(replica: &Replica, storage: &Storage) {
         let _ = storage.await_adoption().await; // a failure recurs below
         match write_heartbeat(&storage.store, &replica.identity.cluster_id).await {
             Ok(_) => last = Some(Instant::now()),
-            Err(error) => tracing::debug!(%error, "the object storage does not know yet that this cluster uses it"),
+            Err(error) => tracing::debug!(%error, "failed to write the storage heartbeat"),
         }
     }
 }

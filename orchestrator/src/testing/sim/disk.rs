@@ -2,7 +2,7 @@
 //!
 //! A crash keeps or drops whole records. A real disk may also tear the last one, but the real log truncates a torn
 //! record when it opens, so Raft sees the same result. `raft::log_store` tests that in
-//! `a_torn_last_entry_is_cut_off_and_the_log_goes_on`.
+//! `torn_last_entry_is_truncated`.
 
 use std::{
     collections::BTreeMap,

@@ -29,7 +29,7 @@ use crate::{
 const TENANT: &str = "lossy";
 const FILES_PER_SEGMENT: usize = 3;
 const REBUILT: &str = "a lost manifest was rebuilt";
-const STORED_AGAIN: &str = "the files of a lost manifest were stored anew";
+const STORED_AGAIN: &str = "the files of a lost manifest were stored in a new segment";
 const RESCANNED: &str = "a segment with lost findings was scanned again";
 const REHASHED: &str = "a segment with lost hashes was hashed again";
 

@@ -9,10 +9,10 @@ use types::{Exception, Timestamp};
 use super::tally;
 
 const STATE_SET: &str = "a ruleset was paused, retired or resumed";
-const SHARE_SET: &str = "a tenant got another share";
-const RESCANNED: &str = "answered segments were owed again";
-const HUNT_DELETED: &str = "a hunt was forgotten";
-const VERSION_DELETED: &str = "a version was forgotten";
+const SHARE_SET: &str = "a tenant's share changed";
+const RESCANNED: &str = "scanned segments became pending again";
+const HUNT_DELETED: &str = "a hunt was deleted";
+const VERSION_DELETED: &str = "a version was deleted";
 
 /// Returns a random command, or `None` if the state has nothing for it to act on.
 pub(super) fn command(state: &State, rng: &mut Rng) -> Option<Command> {
@@ -22,7 +22,7 @@ pub(super) fn command(state: &State, rng: &mut Rng) -> Option<Command> {
         2..4 => set_state(state, rng, RulesetState::Active),
         4 => set_share(state, rng),
         5..7 => rescan(state, rng),
-        // NoteEnded or Forget, as `retention` chooses them.
+        // `RecordEnded` or `DeleteExpired`, as `retention` chooses them.
         _ => state.next_retention_command(state.now(), pick(rng, &[0, 0, 3_000])?),
     }
 }

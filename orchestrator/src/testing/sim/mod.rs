@@ -2,7 +2,7 @@
 //! virtual time in one thread.
 //!
 //! ```text
-//! worker ──► drive::Driver ──► openraft ──► Disk (crashes between write and flush, fills up)
+//! worker ─► leader::Driver ──► openraft ──► Disk (crashes between write and flush, fills up)
 //!                ▲                │ Network (delay, loss, partitions, also one-way)
 //!                └─── Machine ◄───┘
 //! reference: replays the committed log, checks invariants, and is compared with every member after every step
@@ -52,7 +52,7 @@ fn faults_never_lose_or_duplicate_results() {
     let first = env_number("DRAGNET_SIM_SEED").unwrap_or(1);
     for seed in first..first + env_number("DRAGNET_SIM_SEEDS").unwrap_or(SEEDS) {
         if let Err(panic) = panic::catch_unwind(|| simulate(seed, DURATION, Flaw::None)) {
-            eprintln!("to see it again: cargo xtask sim --seed {seed}");
+            eprintln!("to reproduce: cargo xtask sim --seed {seed}");
             panic::resume_unwind(panic);
         }
     }
@@ -70,6 +70,6 @@ fn same_seed_gives_the_same_trace() {
 fn detects_deliberate_durability_bugs() {
     for flaw in [Flaw::EarlyAck, Flaw::LosesVotes] {
         let is_detected = |seed| panic::catch_unwind(|| simulate(seed, DURATION, flaw)).is_err();
-        assert!((1..=SEEDS).any(is_detected), "{flaw:?} passes for a good disk");
+        assert!((1..=SEEDS).any(is_detected), "{flaw:?} was not detected");
     }
 }

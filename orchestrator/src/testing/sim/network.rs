@@ -130,7 +130,7 @@ impl Connection {
             self.network.transmit(from, to).await;
             let Some(raft) = self.network.raft(to) else {
                 self.network.transmit(to, from).await;
-                return Err(Unreachable::from_string("nobody listens").into());
+                return Err(Unreachable::from_string("connection refused").into());
             };
             let response = call(raft).await;
             self.network.transmit(to, from).await;

@@ -87,7 +87,7 @@ impl Reference {
         | Command::SettleListing { lease, .. } = command
             && !is_refused
         {
-            assert!(self.settled.insert(*lease), "{lease} was settled twice");
+            assert!(self.settled.insert(*lease), "the result of {lease} was committed twice");
         }
         events.iter().for_each(maintenance::count);
         self.mix(events.len() as u64);

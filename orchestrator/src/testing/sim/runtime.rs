@@ -170,7 +170,7 @@ fn step<F: Future>(main: Pin<&mut F>, done: &mut Option<F::Output>) {
 
 fn advance_time() {
     let due = with(|executor| {
-        let ((first, _), _) = executor.timers.first_key_value().expect("somebody sleeps, or all wait for ever");
+        let ((first, _), _) = executor.timers.first_key_value().expect("deadlock: no task is ready and no timer is set");
         executor.now = executor.now.max(*first);
         let later = executor.timers.split_off(&(executor.now + Duration::from_nanos(1), 0));
         mem::replace(&mut executor.timers, later)
@@ -198,7 +198,7 @@ pub struct Aborted;
 
 impl fmt::Display for Aborted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("it has ended without an answer")
+        f.write_str("the task was aborted or timed out")
     }
 }
 
@@ -305,7 +305,7 @@ impl AsyncRuntime for VirtualRuntime {
             step(main.as_mut(), &mut done);
             INSPECTOR.with_borrow_mut(|inspect| inspect.as_mut().map(|inspect| inspect()));
         }
-        done.expect("the loop ended for it")
+        done.expect("the main future has completed")
     }
 }
 

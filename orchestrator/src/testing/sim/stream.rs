@@ -13,7 +13,7 @@ pub(super) const BUFFER_SIZE: usize = 64;
 /// Time within which a real worker detects a dead connection: it pings after 10 s and waits 5 s.
 const KEEP_ALIVE_MS: u64 = 15_000;
 const GRANT_LOST: &str = "a stream broke with a grant unread";
-const RESPONSE_LOST: &str = "a stream broke with an answer unread";
+const RESPONSE_LOST: &str = "a stream broke with a response unread";
 
 pub(super) type Inbox = mpsc::Receiver<Box<v1::LeaderMessage>>;
 

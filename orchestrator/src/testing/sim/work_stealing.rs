@@ -11,7 +11,7 @@ use super::tally;
 
 /// The worker that does not take part in work stealing.
 const WITHOUT_FORMAT: u64 = 13;
-const RESULT_RECEIVED: &str = "an owner got the answer to its piece";
+const RESULT_RECEIVED: &str = "an owner received the result of its piece";
 
 pub(super) struct WorkStealing {
     worker: u64,
@@ -32,7 +32,7 @@ impl WorkStealing {
     /// # Panics
     /// If the leader should not have sent it to this worker.
     pub(super) fn handle(&mut self, message: Told, holding: &BTreeSet<LeaseId>, rng: &mut Rng) -> Option<Message> {
-        assert_ne!(self.worker, WITHOUT_FORMAT, "a worker without a piece format is told of pieces");
+        assert_ne!(self.worker, WITHOUT_FORMAT, "a worker without a piece format received a work-stealing message");
         match message {
             Told::AskForPiece(ask) => {
                 let held = ask.leases.into_iter().map(LeaseId::from).find(|lease| holding.contains(lease));
@@ -54,7 +54,7 @@ impl WorkStealing {
             Told::PieceDone(done) => {
                 let lease = LeaseId::from(done.lease.unwrap());
                 let is_owned = self.offered.contains(&(lease, done.answers));
-                assert!(is_owned, "worker {} got the answer to a piece of {lease} that it did not offer", self.worker);
+                assert!(is_owned, "worker {} received the result of a piece of {lease} that it did not offer", self.worker);
                 tally::count(RESULT_RECEIVED);
                 None
             }

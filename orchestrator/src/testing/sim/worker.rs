@@ -162,7 +162,7 @@ impl Worker {
 
     fn handle(&mut self, message: Told) -> Vec<Message> {
         match message {
-            Told::Welcome(_) => panic!("worker {} is welcomed twice on one stream", self.number),
+            Told::Welcome(_) => panic!("worker {} received Welcome twice on one stream", self.number),
             Told::Grant(grant) => {
                 self.start_job(grant);
                 Vec::new()
@@ -239,7 +239,7 @@ impl Worker {
             let matched = if matched > files { 0 } else { matched };
             let verdict = match self.rng.below(30) {
                 0 => v1::ruleset_result::Verdict::Failed("it does not compile".to_owned()),
-                1 => v1::ruleset_result::Verdict::Hindered("storage is away".to_owned()),
+                1 => v1::ruleset_result::Verdict::Hindered("storage is unavailable".to_owned()),
                 _ => {
                     v1::ruleset_result::Verdict::Done(v1::ScanDone { matched, findings: matched, ..Default::default() })
                 }

@@ -345,7 +345,7 @@ impl World {
         let end = Instant::now() + CONVERGENCE_TIMEOUT;
         while !self.has_converged() {
             let state = || lock(&self.shared.reference).state.hunts().collect::<Vec<_>>();
-            assert!(Instant::now() < end, "there is no rest: {:#?}", state());
+            assert!(Instant::now() < end, "the cluster did not converge: {:#?}", state());
             Runtime::sleep(Duration::from_millis(500)).await;
         }
     }
@@ -362,7 +362,7 @@ impl World {
     }
 }
 
-/// Runs a member as `server.rs` does, but without the gRPC services.
+/// Runs a member as `server` does, but without the gRPC services.
 async fn run_member(id: u64, shared: Arc<Shared>, disk: Disk, dir: Arc<FaultyDir>, skew: Arc<AtomicI64>) {
     let started = Instant::now();
     let elapsed_ms = move || i64::try_from(Instant::now().since_start().as_millis()).unwrap();

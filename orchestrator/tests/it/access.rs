@@ -91,6 +91,7 @@ fn as_nobody<T: Send>(action: impl AsyncFnOnce() -> T + Send) -> T {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root; run by `make e2e`"]
 async fn other_local_users_are_rejected_with_a_hint() {
     if !geteuid().is_root() {
         return testcluster::skip("access::other_local_users_are_rejected_with_a_hint", "needs root");

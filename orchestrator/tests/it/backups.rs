@@ -294,6 +294,7 @@ impl Drop for S3 {
 }
 
 #[tokio::test]
+#[ignore = "needs an S3 server; run by `make e2e`"]
 async fn backups_use_separate_credentials() {
     let Some(s3) = S3::start_or_skip("backups_use_separate_credentials").await else { return };
     let flags = ["--backup-url", "s3://backups/of/all", "--backup-interval-s", "1"];

@@ -64,6 +64,7 @@ async fn metrics_parse_and_match_the_documentation() {
         let leader = cluster.leader().await?;
         let (status, text) = cluster.get(leader, "/metrics").await?;
         assert_eq!(status, 200);
+        testkit::metrics::assert_documented("orchestrator", &text);
         let (samples, types) = parse(&text);
         let is_one = |name: &str| samples[&format!("dragnet_orchestrator_{name}")] == 1.0;
         ["leading", "ready", "sessions"].into_iter().all(is_one).then_some((leader, samples, types))

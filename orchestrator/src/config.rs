@@ -2,9 +2,9 @@
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
-use types::parse;
 use clap::{Parser, ValueEnum};
 use service::MetricsAuth;
+use types::parse;
 
 use crate::maintenance::backup;
 

@@ -1,9 +1,8 @@
 //! Runs background work on a low-priority thread so that it does not delay scheduling.
 
-use std::{io, thread};
+use std::io;
 
 use tokio::sync::oneshot;
-
 
 /// Runs `work` on a new low-priority thread. The work completes even if the future is dropped.
 pub(crate) async fn spawn_low_priority<T: Send + 'static>(
@@ -18,5 +17,3 @@ pub(crate) async fn spawn_low_priority<T: Send + 'static>(
     }
     result.await.map_err(|_| io::Error::other("the low-priority thread panicked"))?
 }
-
-

@@ -39,4 +39,3 @@ async fn serve(config: Config) -> Result<(), server::Error> {
     server.run_until(shutdown).await?; // fails if a task exits unexpectedly
     server.drain(drain_timeout).await
 }
-

@@ -71,7 +71,8 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    /// Returns the next batch, or `None` if there is nothing to archive. `local_cursor` is this process's archive cursor.
+    /// Returns the next batch, or `None` if there is nothing to archive. `local_cursor` is this process's archive
+    /// cursor.
     pub(super) fn next(state: &State, local_cursor: u64) -> Option<Self> {
         let after = cursor(state, local_cursor)?;
         // The records of one log entry stay together, because the cursor is a log index.

@@ -95,7 +95,8 @@ impl AuditLog {
     /// Writes a record from the backlog of this or another member. Leader only.
     pub(crate) async fn accept(&self, action: AuditAction) -> Result<(), Status> {
         if action.denied.is_some() {
-            self.log_versions.require_format(action.format()).await?; // denials have no older format, so the record must wait
+            // Denials have no older format, so the record must wait.
+            self.log_versions.require_format(action.format()).await?;
         }
         self.record(action).await
     }
@@ -114,7 +115,9 @@ impl AuditLog {
                 RaftRequest { cluster_id: self.replica.identity.cluster_id.clone(), target, payload: payload.into() };
             RaftClient::new(channel).record_audit(request).await.map(drop)
         };
-        timeout(DELIVERY_TIMEOUT, delivery).await.map_err(|_| Status::deadline_exceeded("timed out sending the audit record to the leader"))?
+        timeout(DELIVERY_TIMEOUT, delivery)
+            .await
+            .map_err(|_| Status::deadline_exceeded("timed out sending the audit record to the leader"))?
     }
 
     /// Delivers the backlog. Returns whether that succeeded; undelivered records stay in it.

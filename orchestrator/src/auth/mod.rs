@@ -131,12 +131,14 @@ impl Authenticator {
                         (Arc::clone(&self), authenticated.clone(), limiter.admit());
                     handshakes.spawn(async move {
                         let evicted = permit.evicted();
+                        let handshake = authenticator.authenticate(stream, client, permit);
                         let opened = tokio::select! {
-                            opened = timeout(AUTHENTICATION_TIMEOUT, authenticator.authenticate(stream, client, permit)) => opened,
+                            opened = timeout(AUTHENTICATION_TIMEOUT, handshake) => opened,
                             () = evicted => return,
                         };
                         match opened {
-                            Ok(Ok(connection)) => drop(authenticated.send(connection).await), // fails when the server stops
+                            // Sending fails when the server stops.
+                            Ok(Ok(connection)) => drop(authenticated.send(connection).await),
                             Ok(Err(error)) => tracing::debug!(%client, %error, "failed to accept a connection"),
                             Err(_) => tracing::debug!(%client, "authentication timed out"),
                         }
@@ -196,7 +198,9 @@ fn caller_from_certificate(domain: Name, presented: Option<Result<CertificateInf
         Some(Err(error)) => Caller::Rejected(error.to_string().into()),
         Some(Ok(caller)) if caller.identity.domain != domain => {
             let identity = caller.identity;
-            Caller::Rejected(format!("{identity} belongs to another domain; this cluster's trust domain is {domain}").into())
+            Caller::Rejected(
+                format!("{identity} belongs to another domain; this cluster's trust domain is {domain}").into(),
+            )
         }
         Some(Ok(caller)) => Caller::Certified(Arc::new(caller)),
     }
@@ -232,8 +236,7 @@ mod tests {
             caller_from_certificate("main.red".parse().unwrap(), Some(Ok(presented)))
         };
         assert!(matches!(authenticate("spiffe://main.red/ns/red/analyst/ada"), Caller::Certified(_)));
-        assert!(
-            matches!(authenticate("spiffe://main.blue/admin/ada"), Caller::Rejected(reason) if reason.contains("another domain"))
-        );
+        let foreign = authenticate("spiffe://main.blue/admin/ada");
+        assert!(matches!(foreign, Caller::Rejected(reason) if reason.contains("another domain")));
     }
 }

@@ -65,9 +65,10 @@ impl Caller {
 
     pub(crate) fn check_tenant(&self, tenant: &str) -> Result<(), Status> {
         match self.tenant() {
-            Some(own) if own.0.as_str() != tenant => {
-                Err(Status::permission_denied(format!("your certificate is for tenant {}, so it cannot access tenant {tenant}", own.0)))
-            }
+            Some(own) if own.0.as_str() != tenant => Err(Status::permission_denied(format!(
+                "your certificate is for tenant {}, so it cannot access tenant {tenant}",
+                own.0
+            ))),
             Some(_) | None => Ok(()),
         }
     }

@@ -30,7 +30,8 @@ pub(crate) enum Origin {
     /// The identity predates this field.
     #[default]
     Unknown,
-    Founded,
+    #[serde(rename = "founded")]
+    Bootstrapped,
     Joined,
     Restored,
 }
@@ -124,7 +125,7 @@ mod tests {
     fn rejects_identity_without_a_log() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Identity::load(dir.path()).unwrap(), None);
-        let identity = Identity::new(random_cluster_id().unwrap(), 7, Origin::Founded);
+        let identity = Identity::new(random_cluster_id().unwrap(), 7, Origin::Bootstrapped);
         identity.save(dir.path()).unwrap();
         assert_eq!(Identity::load(dir.path()).unwrap(), Some(identity));
 
@@ -143,6 +144,12 @@ mod tests {
         let identity = Identity::load(dir.path()).unwrap().unwrap();
 
         assert_eq!(identity, Identity::new("00c0ffee00c0ffee".to_owned(), 3, Origin::Unknown));
+    }
+
+    #[test]
+    fn origins_keep_their_stored_names() {
+        let names = serde_json::to_string(&[Origin::Bootstrapped, Origin::Joined, Origin::Restored]).unwrap();
+        assert_eq!(names, r#"["founded","joined","restored"]"#);
     }
 
     #[test]

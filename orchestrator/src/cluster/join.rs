@@ -52,7 +52,7 @@ pub(crate) async fn load_or_create_identity(
         return Ok(identity);
     }
     let identity = match &config.start {
-        Start::Bootstrap => Identity::new(identity::random_cluster_id()?, 1, Origin::Founded),
+        Start::Bootstrap => Identity::new(identity::random_cluster_id()?, 1, Origin::Bootstrapped),
         Start::Join(members) => {
             allocate_identity(
                 &LeaderClient::new(members.clone()).with_dialer(authenticator.dialer()),

@@ -137,9 +137,9 @@ impl LogVersions {
         (status.node_id == member.id).then_some(status.log_format)
     }
 
-    /// Keeps the [`NegotiatedVersion`] up to date, and calls `on_newest` after each poll in which all members support the
-    /// newest format. Members are polled until the log has an entry of that format, which every surviving member can
-    /// read. Never returns.
+    /// Keeps the [`NegotiatedVersion`] up to date, and calls `on_newest` after each poll in which all members support
+    /// the newest format. Members are polled until the log has an entry of that format, which every surviving member
+    /// can read. Never returns.
     pub(crate) async fn negotiate_loop<F: Future<Output = ()>>(&self, on_newest: impl Fn() -> F) {
         let mut tick = interval(POLL_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -172,11 +172,7 @@ mod tests {
     #[test]
     fn newest_format_in_log_follows_state_and_members() {
         assert_eq!(newest_in_log(4, 4), 4);
-        assert_eq!(
-            newest_in_log(4, 0),
-            4,
-            "a member that was rolled back has stopped, so its format is irrelevant"
-        );
+        assert_eq!(newest_in_log(4, 0), 4, "a member that was rolled back has stopped, so its format is irrelevant");
         assert_eq!(newest_in_log(0, 0), 0, "all members run the first release");
         assert_eq!(newest_in_log(0, 4), 1, "the cluster has been idle since its upgrade");
     }

@@ -166,7 +166,11 @@ impl Membership {
 
     async fn lock_changes(&self) -> Result<ChangeGuard, Status> {
         let guard = timeout(CHANGE_TIMEOUT, Arc::clone(&self.lock).lock_owned()).await;
-        guard.map_err(|_| Status::unavailable("another membership change is in progress; check that a majority of voters is reachable"))
+        guard.map_err(|_| {
+            Status::unavailable(
+                "another membership change is in progress; check that a majority of voters is reachable",
+            )
+        })
     }
 
     /// Changes the membership in a separate task, so that it completes even if the caller cancels between the two
@@ -224,6 +228,8 @@ async fn with_change_timeout<T, E: Display>(change: impl Future<Output = Result<
     match timeout(CHANGE_TIMEOUT, change).await {
         Ok(Ok(changed)) => Ok(changed),
         Ok(Err(error)) => Err(Status::unavailable(format!("failed to change the membership: {error}"))),
-        Err(_) => Err(Status::unavailable("timed out committing the membership change; check that a majority of voters is reachable")),
+        Err(_) => Err(Status::unavailable(
+            "timed out committing the membership change; check that a majority of voters is reachable",
+        )),
     }
 }

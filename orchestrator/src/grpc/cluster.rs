@@ -76,7 +76,9 @@ impl cluster_server::Cluster for Service {
     ) -> Result<Response<v1::AddMemberResponse>, Status> {
         let (caller, v1::AddMemberRequest { node_id, address, cluster_id, learner_only }) = admit(request)?;
         if cluster_id != self.0.replica.identity.cluster_id {
-            return Err(Status::invalid_argument("the node belongs to another cluster; restart it with an empty directory"));
+            return Err(Status::invalid_argument(
+                "the node belongs to another cluster; restart it with an empty directory",
+            ));
         }
         if node_id == 0 || !address.contains(':') {
             return Err(Status::invalid_argument("a member needs an ID above 0 and an address in the form HOST:PORT"));

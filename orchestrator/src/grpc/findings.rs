@@ -37,7 +37,8 @@ pub(super) fn key(state: &State, request: v1::ReadFindingsRequest) -> Result<Str
         let is_visible = corpus.tenant == ruleset.tenant && (tenant.is_empty() || tenant == corpus.tenant.0.as_str());
         (is_current && is_visible).then(|| store::keys::findings(ruleset, version, corpus, segment, lease))
     };
-    lookup().ok_or_else(|| Status::not_found("these findings do not exist or have been replaced; list the findings again"))
+    lookup()
+        .ok_or_else(|| Status::not_found("these findings do not exist or have been replaced; list the findings again"))
 }
 
 /// Streams an object in chunks.

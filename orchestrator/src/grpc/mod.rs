@@ -29,6 +29,8 @@ const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 async fn first_message<T>(messages: &mut Streaming<T>) -> Result<Option<T>, Status> {
     let first = timeout(FIRST_MESSAGE_TIMEOUT, messages.message()).await;
     first.unwrap_or_else(|_| {
-        Err(Status::deadline_exceeded(format!("timed out waiting for the first message after {FIRST_MESSAGE_TIMEOUT:?}")))
+        Err(Status::deadline_exceeded(format!(
+            "timed out waiting for the first message after {FIRST_MESSAGE_TIMEOUT:?}"
+        )))
     })
 }

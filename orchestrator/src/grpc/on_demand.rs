@@ -81,7 +81,8 @@ impl on_demand_server::OnDemand for Service {
             result = &mut response => result.ok(),
             forwarded = forward_upload(&mut parts, &assignment, sent_bytes, upload_timeout(sent_bytes)) => {
                 forwarded?;
-                let timed_out = |_| client::failing(format!("worker {} returned no result within {RESULT_TIMEOUT:?}", assignment.worker));
+                let worker = &assignment.worker;
+                let timed_out = |_| client::failing(format!("worker {worker} sent no result in {RESULT_TIMEOUT:?}"));
                 timeout(RESULT_TIMEOUT, response).await.map_err(timed_out)?.ok()
             }
         };
@@ -89,8 +90,8 @@ impl on_demand_server::OnDemand for Service {
             Some(scan_done_report::Result::Answer(response)) => {
                 Ok(Response::new(v1::ScanFileResponse { worker: assignment.worker.clone(), ..response }))
             }
-            Some(scan_done_report::Result::Missing(what)) => Err(Status::not_found(what)),
-            Some(scan_done_report::Result::Hindered(why)) => Err(client::failing(why)),
+            Some(scan_done_report::Result::Missing(message)) => Err(Status::not_found(message)),
+            Some(scan_done_report::Result::Hindered(message)) => Err(client::failing(message)),
             None => Err(disconnected()),
         }
     }
@@ -167,8 +168,9 @@ async fn forward_chunks(
             return Err(Status::invalid_argument(format!("a chunk exceeds the limit of {MAX_CHUNK_BYTES} bytes")));
         }
         let rest = remaining.checked_sub(chunk.len() as u64);
-        remaining =
-            rest.ok_or_else(|| Status::invalid_argument(format!("the upload exceeds its declared size of {bytes} bytes")))?;
+        remaining = rest.ok_or_else(|| {
+            Status::invalid_argument(format!("the upload exceeds its declared size of {bytes} bytes"))
+        })?;
         let sent = assignment.send(scan_order::Part::Chunk(chunk)).await;
         sent.map_err(|()| client::failing("the worker disconnected during the scan; send the file again"))?;
     }
@@ -184,7 +186,9 @@ fn build_order(
     let v1::ScanFileWish { tenant: _, rulesets, file } = header;
     let file = match file.ok_or_else(ConvertError::missing("file"))? {
         scan_file_wish::File::Sent(sent) if sent.bytes > MAX_FILE_BYTES => {
-            return Err(Status::invalid_argument(format!("the file exceeds the limit of {MAX_FILE_BYTES} bytes for on-demand scans")));
+            return Err(Status::invalid_argument(format!(
+                "the file exceeds the limit of {MAX_FILE_BYTES} bytes for on-demand scans"
+            )));
         }
         scan_file_wish::File::Sent(sent) => scan_file_order::File::Sent(sent),
         scan_file_wish::File::StoredPath(path) => scan_file_order::File::StoredPath(path),

@@ -90,7 +90,9 @@ impl raft_server::Raft for Service {
         while let Some(chunk) = next_chunk(&mut chunks).await? {
             let chunk = check_target(&self.0, chunk)?;
             if body.len() + chunk.payload.len() > MAX_SNAPSHOT_BYTES {
-                return Err(Status::resource_exhausted(format!("the snapshot exceeds the limit of {MAX_SNAPSHOT_BYTES} bytes")));
+                return Err(Status::resource_exhausted(format!(
+                    "the snapshot exceeds the limit of {MAX_SNAPSHOT_BYTES} bytes"
+                )));
             }
             body.extend_from_slice(&chunk.payload);
         }
@@ -116,12 +118,16 @@ fn check_target(node: &Node, request: RaftRequest) -> Result<RaftRequest, Status
     if request.cluster_id == identity.cluster_id && request.target == identity.node_id {
         Ok(request)
     } else {
-        Err(Status::failed_precondition(format!("the request is for another node or cluster; this is node {}", identity.node_id)))
+        Err(Status::failed_precondition(format!(
+            "the request is for another node or cluster; this is node {}",
+            identity.node_id
+        )))
     }
 }
 
 fn decode<T: DeserializeOwned>(request: &RaftRequest) -> Result<T, Status> {
-    codec::decode(&request.payload).map_err(|error| Status::invalid_argument(format!("failed to decode the Raft message: {error}")))
+    codec::decode(&request.payload)
+        .map_err(|error| Status::invalid_argument(format!("failed to decode the Raft message: {error}")))
 }
 
 fn encode<T: Serialize>(value: &T) -> Result<Bytes, Status> {

@@ -15,11 +15,11 @@ impl retention_server::Retention for Service {
         let (caller, v1::ForgetRequest { after_ms, dry_run }) = admit(request)?;
         let action = caller.audit_action("Retention/Forget");
         // Run in a separate task so that the collection continues if the caller disconnects.
-        let node = Arc::clone(&self.0);
+        let (node, period) = (Arc::clone(&self.0), Duration::from_millis(after_ms));
         let collected = self.0.tasks.spawn(async move {
             tokio::select! {
                 () = node.stop.cancelled() => Err(Status::unavailable("the orchestrator is stopping")),
-                collected = node.retention.collect_garbage(Duration::from_millis(after_ms), dry_run, action) => collected,
+                collected = node.retention.collect_garbage(period, dry_run, action) => collected,
             }
         });
         collected.await.map_err(|error| Status::internal(error.to_string()))?.map(Response::new)

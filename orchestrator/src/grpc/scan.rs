@@ -187,7 +187,8 @@ impl scan_server::Scan for Service {
             Event::RulesetPut { ruleset, version, created } => Some((*ruleset, *version, *created)),
             _ => None,
         });
-        let (id, number, created) = put.ok_or_else(|| Status::internal("the command did not create or update the ruleset"))?;
+        let (id, number, created) =
+            put.ok_or_else(|| Status::internal("the command did not create or update the ruleset"))?;
         let version =
             self.0.replica.view.read(|state| state.ruleset(id).and_then(|ruleset| ruleset.version(number)).cloned());
         let version = version.ok_or_else(|| Status::internal("the new ruleset version is missing from the state"))?;

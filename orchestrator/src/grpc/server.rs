@@ -60,7 +60,8 @@ fn check_addressee(address: String) -> impl Fn(Request<()>) -> Result<Request<()
     move |request| {
         let addressee = request.metadata().get(ADDRESSEE_METADATA);
         let is_addressee = addressee.is_none_or(|end| end.to_str().is_ok_and(|end| address.ends_with(end)));
-        let refused = || Status::unavailable(format!("{address} belongs to a different cluster than the client requested"));
+        let refused =
+            || Status::unavailable(format!("{address} belongs to a different cluster than the client requested"));
         if is_addressee { Ok(request) } else { Err(refused()) }
     }
 }

@@ -64,10 +64,7 @@ impl Proposal {
                     // Nothing was appended. Workers and callers retry with the next leader, which may be this node.
                     Err(ClientWriteError::ForwardToLeader(forward)) => {
                         let reason = format!("{:?}", forward.reason);
-                        tracing::info!(
-                            reason,
-                            "log entry rejected; its requests will be retried with the next leader"
-                        );
+                        tracing::info!(reason, "log entry rejected; its requests will be retried with the next leader");
                         None
                     }
                     Err(error) => {

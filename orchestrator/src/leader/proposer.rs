@@ -29,8 +29,8 @@ impl Proposer {
         Self { replica, driver, log_versions, actions }
     }
 
-    /// Proposes a command and returns its events, or a status if it is rejected. `action` is the audit record, or `None`
-    /// for internal commands.
+    /// Proposes a command and returns its events, or a status if it is rejected. `action` is the audit record, or
+    /// `None` for internal commands.
     pub(crate) async fn propose(&self, command: Command, action: Option<AuditAction>) -> Result<Vec<Event>, Status> {
         self.log_versions.require_format(command.format()).await?;
         let action = match action {

@@ -43,8 +43,8 @@ pub(super) struct Sessions {
 impl Sessions {
     /// Builds the sessions for a new leader, giving each a full TTL.
     pub(super) fn new(state: &State, now: Instant) -> Self {
-        let silent = |(id, _)| (id, LiveSession { last_contact: now, credits: 0, stream: 0, to_worker: None });
-        let live = state.sessions().map(silent).collect();
+        let detached = |(id, _)| (id, LiveSession { last_contact: now, credits: 0, stream: 0, to_worker: None });
+        let live = state.sessions().map(detached).collect();
         Self { live, free: BTreeSet::new(), ending: BTreeSet::new(), outbox: Vec::new() }
     }
 
@@ -136,8 +136,8 @@ impl Sessions {
 
     /// Returns the sessions without contact for longer than `limit`, except those already ending.
     pub(super) fn expired(&self, now: Instant, limit: Duration) -> Vec<SessionId> {
-        let silent = self.live.iter().filter(|(_, live)| now.saturating_duration_since(live.last_contact) > limit);
-        silent.map(|(session, _)| *session).filter(|session| !self.ending.contains(session)).collect()
+        let expired = self.live.iter().filter(|(_, live)| now.saturating_duration_since(live.last_contact) > limit);
+        expired.map(|(session, _)| *session).filter(|session| !self.ending.contains(session)).collect()
     }
 
     /// Marks a session as ending. Returns false if it already was.

@@ -355,7 +355,7 @@ impl LeaderState {
                 tracing::warn!(%corpus, %segment, %ruleset, reason, "an attempt failed");
             }
             Event::SegmentAbandoned { corpus, segment, ruleset, version } => {
-                tracing::error!(%corpus, %segment, %ruleset, %version, "segment abandoned; its files are recorded as exceptions");
+                tracing::error!(%corpus, %segment, %ruleset, %version, "segment abandoned after repeated failures");
             }
             Event::RulesetPut { ruleset, version, created: true } => {
                 tracing::info!(%ruleset, %version, "ruleset version created");

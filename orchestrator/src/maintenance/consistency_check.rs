@@ -52,10 +52,13 @@ impl ConsistencyCheck {
         Self { replica, metrics, permit: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Runs a consistency check for at most `time_limit` (zero means 60 s). Entries not replayed by then are not checked.
+    /// Runs a consistency check for at most `time_limit` (zero means 60 s). Entries not replayed by then are not
+    /// checked.
     pub(crate) async fn run(&self, time_limit: Duration) -> Result<v1::CheckResponse, Status> {
         let permit = Arc::clone(&self.permit).try_acquire_owned();
-        let permit = permit.map_err(|_| Status::resource_exhausted("a consistency check is already running on this member; try again later"))?;
+        let permit = permit.map_err(|_| {
+            Status::resource_exhausted("a consistency check is already running on this member; try again later")
+        })?;
         let failed = |error: &dyn std::fmt::Display| Status::internal(format!("the consistency check failed: {error}"));
         let start = self.replay_start().await.map_err(|error| failed(&error))?;
         let (applied_index, state) = self.replica.view.freeze();
@@ -85,8 +88,7 @@ impl ConsistencyCheck {
             return Ok(ReplayStart { next_index: 0, state: State::default() });
         }
         let newest = self.replica.raft.get_snapshot().await.map_err(io::Error::other)?;
-        let newest = newest
-            .ok_or_else(|| io::Error::other("the log is purged and there is no snapshot"))?;
+        let newest = newest.ok_or_else(|| io::Error::other("the log is purged and there is no snapshot"))?;
         let next_index = newest.meta.last_log_id.map_or(0, |id| id.index + 1);
         let state = spawn_low_priority(move || snapshot::unpack(&newest.snapshot)).await?;
         Ok(ReplayStart { next_index, state })

@@ -64,7 +64,10 @@ pub(crate) async fn poll_loop(replica: &Replica, store: &Store, rescans: &Rescan
         // Log at debug level: failures of the storage or the cluster are reported elsewhere.
         match timeout(POLL_TIMEOUT, poll(replica, store, rescans)).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!(error = telemetry::chain(&error), "failed to check for prefilter false negatives; will retry"),
+            Ok(Err(error)) => tracing::debug!(
+                error = telemetry::chain(&error),
+                "failed to check for prefilter false negatives; will retry"
+            ),
             Err(_) => tracing::debug!("timed out checking for prefilter false negatives; will retry"),
         }
     }
@@ -200,11 +203,18 @@ mod tests {
         let ((_dir, store), (mut state, hunts)) = (store(), fixture());
         assert!(poll_at(&store, &mut state, &misses(Digest::of(b"other"), 0), 10).await.is_empty());
         assert_eq!(poll_at(&store, &mut state, &misses(unit(), 0), 20).await, hunts);
-        assert!(poll_at(&store, &mut state, &misses(unit(), 0), 30).await.is_empty(), "the next leader does not rescan again");
+        assert!(
+            poll_at(&store, &mut state, &misses(unit(), 0), 30).await.is_empty(),
+            "the next leader does not rescan again"
+        );
 
         let ahead = RescanScope::Everything { before: Timestamp(9_000) };
         commit(&mut state, Command::Rescan { hunts: hunts.clone(), scope: ahead });
-        assert_eq!(poll_at(&store, &mut state, &misses(unit(), 7), 40).await, hunts, "the false negative was reported again");
+        assert_eq!(
+            poll_at(&store, &mut state, &misses(unit(), 7), 40).await,
+            hunts,
+            "the false negative was reported again"
+        );
         assert!(poll_at(&store, &mut state, &misses(unit(), 7), 50).await.is_empty());
     }
 

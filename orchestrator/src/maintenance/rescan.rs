@@ -69,7 +69,7 @@ impl Rescans {
         let scope = RescanScope::Exceptions { kinds: vec![Exception::TooLarge], automatic: false };
         if let Err(status) = self.request(hunts, scope, None).await {
             let error = status.message();
-            tracing::warn!(%corpus, error, "failed to rescan files that were too large; run `dragnet hunt rescan --exceptions`");
+            tracing::warn!(%corpus, error, "failed to rescan too_large files; run `dragnet hunt rescan --exceptions`");
         }
     }
 

@@ -56,7 +56,11 @@ fn raft(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
     out.gauge("last_log_index", "Index of the last log entry on this node's disk", last)?;
     out.gauge("committed_index", "Index of the last log entry known to be committed", index(metrics.local_committed))?;
     out.gauge("snapshot_index", "Index of the last log entry in this node's newest snapshot", snapshot)?;
-    out.gauge("log_entries_since_snapshot", "Log entries written after the newest snapshot", last.saturating_sub(snapshot))?;
+    out.gauge(
+        "log_entries_since_snapshot",
+        "Log entries written after the newest snapshot",
+        last.saturating_sub(snapshot),
+    )?;
     out.gauge("term", "Raft term of this node", metrics.current_term)?;
     out.gauge("leading", "1 if this node is the leader, otherwise 0", u64::from(metrics.state.is_leader()))?;
     out.gauge(
@@ -90,7 +94,11 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
     let due = state.listings_due(node.replica.view.time());
     out.gauge("listings_due", "Listings that are due but not running", due)?;
     let is_unavailable = node.storage.health.last_error().is_some_and(|error| !error.is_empty());
-    out.gauge("storage_unavailable", "1 if this node cannot use the object storage, otherwise 0", u64::from(is_unavailable))?;
+    out.gauge(
+        "storage_unavailable",
+        "1 if this node cannot use the object storage, otherwise 0",
+        u64::from(is_unavailable),
+    )?;
     let damaged = node.storage.damage.list(&state, &protocol::v1::ListDamageRequest::default()).total;
     out.gauge("damaged_objects", "Missing or corrupt objects that are not repaired yet", damaged)?;
     out.counter(

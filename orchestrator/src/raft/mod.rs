@@ -65,8 +65,8 @@ pub struct AuditedCommand {
 }
 
 impl LogEntry {
-    /// Applies the commands in order, stores their audit records, and returns each command's events. Calls `before_each`
-    /// before each command.
+    /// Applies the commands in order, stores their audit records, and returns each command's events. Calls
+    /// `before_each` before each command.
     pub(crate) fn apply(
         self,
         index: u64,

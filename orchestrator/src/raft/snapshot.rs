@@ -198,11 +198,11 @@ mod tests {
         let snapshots = SnapshotDir::open(dir.path().to_owned()).unwrap();
         assert!(!partial.exists());
         // A directory at the target path makes the rename fail.
-        let position = dir.path().join(file_name(&SnapshotMeta::default()));
-        fs::create_dir_all(position.join("x")).unwrap();
+        let target = dir.path().join(file_name(&SnapshotMeta::default()));
+        fs::create_dir_all(target.join("x")).unwrap();
         snapshots.save(&SnapshotMeta::default(), b"body").unwrap_err();
         let left: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
-        assert_eq!(left, [position]);
+        assert_eq!(left, [target]);
     }
 
     #[test]
@@ -213,11 +213,11 @@ mod tests {
         fs::write(&path, &bytes).unwrap();
         assert!(read(&path).is_ok());
         let last_of_body = bytes.len() - 5;
-        for position in [14, last_of_body] {
-            bytes[position] ^= 1;
+        for target in [14, last_of_body] {
+            bytes[target] ^= 1;
             fs::write(&path, &bytes).unwrap();
             assert!(read(&path).is_err());
-            bytes[position] ^= 1;
+            bytes[target] ^= 1;
         }
     }
 }

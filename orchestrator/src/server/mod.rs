@@ -82,7 +82,7 @@ impl Server {
             return Ok(());
         }
         match (&config.start, identity.origin) {
-            (Start::Bootstrap, Origin::Unknown) | (_, Origin::Founded) => {
+            (Start::Bootstrap, Origin::Unknown) | (_, Origin::Bootstrapped) => {
                 let members = BTreeMap::from([(identity.node_id, BasicNode::new(advertise))]);
                 raft.initialize(members).await.map_err(|error| Error::Bootstrap { reason: error.to_string() })
             }

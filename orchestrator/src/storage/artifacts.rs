@@ -64,7 +64,9 @@ impl Artifacts {
                     }
                 }
                 Ok(_) => tracing::warn!(object, "replacing a stored ruleset whose digest does not match its key"),
-                Err(status) => tracing::warn!(object, error = status.message(), "replacing an unreadable stored ruleset"),
+                Err(status) => {
+                    tracing::warn!(object, error = status.message(), "replacing an unreadable stored ruleset")
+                }
             }
         }
         let (sent, bytes) = blocking(move || {
@@ -86,7 +88,9 @@ impl Artifacts {
         let requested =
             self.rescans.request(hunts, RescanScope::Everything { before: Timestamp(u64::MAX) }, None).await;
         requested
-            .inspect_err(|status| tracing::warn!(error = status.message(), "failed to request the rescan; the next push will retry"))
+            .inspect_err(|status| {
+                tracing::warn!(error = status.message(), "failed to request the rescan; the next push will retry")
+            })
             .is_ok()
     }
 }

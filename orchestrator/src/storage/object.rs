@@ -12,7 +12,7 @@ pub(crate) enum Object {
     Manifest(CorpusId, SegmentOrdinal),
     Findings(Attempt),
     /// The list of rules that failed on files of a segment with findings.
-    Unanswered(Attempt),
+    RuleFailures(Attempt),
     Hashes(CorpusId, SegmentOrdinal),
 }
 
@@ -38,7 +38,7 @@ impl Object {
         for (ruleset, coverage) in state.coverage_of(corpus) {
             if let Some(found) = coverage.findings_of(segment) {
                 let attempt = Attempt { corpus, segment, ruleset, lease: found.lease };
-                objects.extend([Self::Findings(attempt), Self::Unanswered(attempt)]);
+                objects.extend([Self::Findings(attempt), Self::RuleFailures(attempt)]);
             }
         }
         objects.retain(|object| object.key(state).is_some());
@@ -62,7 +62,7 @@ impl Object {
                 let manifest = live_manifest(corpus, segment)?;
                 was_hashed(state, corpus, segment).then(|| keys::hashes(&manifest))
             }
-            Self::Findings(attempt) | Self::Unanswered(attempt) => {
+            Self::Findings(attempt) | Self::RuleFailures(attempt) => {
                 let Attempt { corpus, segment, ruleset, lease } = attempt;
                 let coverage = state.coverage(corpus, ruleset)?;
                 let version = coverage.findings_of(segment).filter(|found| found.lease == lease)?.version;
@@ -81,7 +81,7 @@ impl Object {
             Self::Ruleset(..) => "ruleset",
             Self::Manifest(..) => "manifest",
             Self::Findings(_) => "findings",
-            Self::Unanswered(_) => "unanswered",
+            Self::RuleFailures(_) => "unanswered",
             Self::Hashes(..) => "hashes",
         }
     }
@@ -90,7 +90,7 @@ impl Object {
         match self {
             Self::Ruleset(..) => None,
             Self::Manifest(corpus, segment) | Self::Hashes(corpus, segment) => Some((corpus, segment)),
-            Self::Findings(attempt) | Self::Unanswered(attempt) => Some((attempt.corpus, attempt.segment)),
+            Self::Findings(attempt) | Self::RuleFailures(attempt) => Some((attempt.corpus, attempt.segment)),
         }
     }
 
@@ -98,7 +98,7 @@ impl Object {
         match self {
             Self::Ruleset(id, _) => Some(id),
             Self::Manifest(..) | Self::Hashes(..) => None,
-            Self::Findings(attempt) | Self::Unanswered(attempt) => Some(attempt.ruleset),
+            Self::Findings(attempt) | Self::RuleFailures(attempt) => Some(attempt.ruleset),
         }
     }
 }

@@ -35,7 +35,7 @@ pub(crate) fn plan(state: &State, damaged: impl IntoIterator<Item = Object>) -> 
             }
             // Rescan for all rulesets: if a file has changed, its new hash must not be paired with an old result.
             Object::Hashes(..) => rulesets.extend(state.coverage_of(corpus).map(|(ruleset, _)| ruleset)),
-            Object::Findings(attempt) | Object::Unanswered(attempt) => rulesets.push(attempt.ruleset),
+            Object::Findings(attempt) | Object::RuleFailures(attempt) => rulesets.push(attempt.ruleset),
         }
         for ruleset in rulesets.into_iter().filter(|ruleset| !state.has_ended((corpus, *ruleset))) {
             work.entry(corpus).or_default().rescan.entry(ruleset).or_default().insert(segment);
@@ -59,10 +59,10 @@ pub(crate) fn remedy(state: &State, object: Object) -> &'static str {
     match object {
         Object::Ruleset(..) => "push the same rules again with `dragnet rules push`",
         Object::Manifest(..) => "automatic: the corpus is listed again",
-        Object::Findings(attempt) | Object::Unanswered(attempt) if !is_scanning(attempt) => {
+        Object::Findings(attempt) | Object::RuleFailures(attempt) if !is_scanning(attempt) => {
             "the hunt is not active; the segment is scanned again if it resumes"
         }
-        Object::Findings(_) | Object::Unanswered(_) | Object::Hashes(..) => "automatic: the segment is scanned again",
+        Object::Findings(_) | Object::RuleFailures(_) | Object::Hashes(..) => "automatic: the segment is scanned again",
     }
 }
 

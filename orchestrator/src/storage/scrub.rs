@@ -194,7 +194,7 @@ fn is_intact(object: Object, key: &str, content: &Bytes) -> bool {
         }
         Object::Hashes(..) => is_sound(Hashes::decode(content).err()),
         Object::Findings(_) => findings::is_intact(content),
-        Object::Unanswered(_) => findings::RuleFailureRecord::decode(content).is_ok_and(|gaps| !gaps.is_empty()),
+        Object::RuleFailures(_) => findings::RuleFailureRecord::decode(content).is_ok_and(|gaps| !gaps.is_empty()),
     }
 }
 

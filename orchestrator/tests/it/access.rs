@@ -376,7 +376,7 @@ async fn max_concurrent_streams(cluster: &Cluster) -> Option<u32> {
     let mut head = [0; 9];
     stream.read_exact(&mut head).await.unwrap();
     assert_eq!(head[3], 4, "settings come first");
-    let mut actual = vec![0; usize::from(head[2])];
-    stream.read_exact(&mut actual).await.unwrap();
-    actual.chunks(6).find(|setting| setting[..2] == [0, 3]).map(|it| u32::from_be_bytes([it[2], it[3], it[4], it[5]]))
+    let mut payload = vec![0; usize::from(head[2])];
+    stream.read_exact(&mut payload).await.unwrap();
+    payload.chunks(6).find(|setting| setting[..2] == [0, 3]).map(|it| u32::from_be_bytes([it[2], it[3], it[4], it[5]]))
 }

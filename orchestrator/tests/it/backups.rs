@@ -66,7 +66,8 @@ async fn cluster_lost_during_a_sweep_is_restored_with_correct_receipts() {
     let role = cluster.node(2).restore(restore(backup_url(&cluster), "green")).await.unwrap().into_inner();
     assert_eq!((role.cluster_id.as_str(), role.restored.unwrap().url), ("green", taken.url));
     assert!(role.node_id > 2, "the old cluster may have used node ID {}", role.node_id);
-    let status = eventually("the node is the leader", async || cluster.status(2).await.filter(|status| status.ready)).await;
+    let status =
+        eventually("the node is the leader", async || cluster.status(2).await.filter(|status| status.ready)).await;
     assert_eq!((status.leader_id, status.members.len()), (role.node_id, 1));
     assert_eq!((status.sessions, status.leased_segments), (0, 0), "no session or lease of the old cluster remains");
     assert!(status.applied_index > 1 << 32, "new lease and session IDs are above those of the old cluster");
@@ -105,8 +106,8 @@ async fn cluster_lost_during_a_sweep_is_restored_with_correct_receipts() {
 /// Uses the operator's configuration: no schedule, but a default location for on-demand backups.
 #[tokio::test]
 async fn on_demand_backup_uses_the_default_url() {
-    let position = tempfile::tempdir().unwrap();
-    let url = format!("file://{}", position.path().display());
+    let dir = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", dir.path().display());
     let cluster = Cluster::start_uninitialized(2, &["--backup-default-url", &url]).await;
     cluster.init(0, "blue").await;
     let leader = cluster.wait_for_leader().await;
@@ -248,7 +249,8 @@ async fn a_cluster_can_be_restored_by_a_flag() {
 
     cluster.spawn(0, &["--restore", &backup_url(&cluster)]);
 
-    let status = eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
+    let status =
+        eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
     assert_ne!(status.cluster_id, "blue");
     assert_eq!(cluster.corpora().await.len(), 1);
     let refused = cluster.node(0).backup(v1::BackupRequest::default()).await.unwrap_err();
@@ -303,7 +305,11 @@ async fn backups_use_separate_credentials() {
     let child = cluster
         .command(0)
         .arg("--bootstrap")
-        .envs([("AWS_ENDPOINT", "https://127.0.0.1:1"), ("AWS_REGION", "nowhere"), ("AWS_SESSION_TOKEN", "other-token")])
+        .envs([
+            ("AWS_ENDPOINT", "https://127.0.0.1:1"),
+            ("AWS_REGION", "nowhere"),
+            ("AWS_SESSION_TOKEN", "other-token"),
+        ])
         .envs([("AWS_ACCESS_KEY_ID", "other"), ("AWS_SECRET_ACCESS_KEY", "wrong")])
         .envs([own("AWS_ENDPOINT", &s3.endpoint), own("AWS_ALLOW_HTTP", "true"), own("AWS_REGION", "us-east-1")])
         .envs([own("AWS_ACCESS_KEY_ID", "keeper"), own("AWS_SECRET_ACCESS_KEY", "kept-secret")])

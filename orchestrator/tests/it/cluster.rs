@@ -145,8 +145,10 @@ impl Cluster {
     pub(crate) async fn join(&self, index: usize) -> v1::RoleResponse {
         let request = v1::JoinRequest { addresses: self.addresses(), cluster_id: String::new() };
         let joined = self.node(index).join(request).await.unwrap().into_inner();
-        eventually("the node has started", async || self.status(index).await.filter(|status| status.node_id == joined.node_id))
-            .await;
+        eventually("the node has started", async || {
+            self.status(index).await.filter(|status| status.node_id == joined.node_id)
+        })
+        .await;
         joined
     }
 

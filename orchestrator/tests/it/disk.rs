@@ -145,5 +145,8 @@ async fn push_to_full_storage_reports_the_cause_without_retrying() {
     let error = cluster.client().call(TIMEOUT, put).await.unwrap_err();
     assert!(matches!(error, Error::Failing { .. }), "{error:?}");
     assert_eq!(failures.load(Ordering::Relaxed), 1, "{error:?}");
-    assert!(cluster.put_ruleset("small", "rule small { condition: true }").await.created, "the failed write freed its space");
+    assert!(
+        cluster.put_ruleset("small", "rule small { condition: true }").await.created,
+        "the failed write freed its space"
+    );
 }

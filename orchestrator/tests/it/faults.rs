@@ -140,7 +140,8 @@ async fn stalled_leader_is_replaced_and_harmless_when_it_resumes() {
 
     let stalled = cluster.wait_for_leader().await;
     cluster.signal(stalled, Signal::STOP);
-    eventually("another member is the leader", async || cluster.leader().await.filter(|leader| *leader != stalled)).await;
+    eventually("another member is the leader", async || cluster.leader().await.filter(|leader| *leader != stalled))
+        .await;
     cluster.signal(stalled, Signal::CONT);
 
     check_complete(&cluster, &ledger, 1).await;
@@ -162,7 +163,9 @@ async fn worker_is_disconnected_when_its_result_is_not_committed() {
     followers.clone().for_each(|follower| cluster.signal(follower, Signal::STOP));
     holder.send_heartbeats_for(LEADER_LEASE).await;
 
-    let response = tokio::time::timeout(RESPONSE_TIMEOUT, holder.fail_job()).await.expect("the worker gets a response or is disconnected");
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, holder.fail_job())
+        .await
+        .expect("the worker gets a response or is disconnected");
     assert_eq!(response, None, "nothing is committed without a majority");
 
     followers.for_each(|follower| cluster.signal(follower, Signal::CONT));

@@ -111,16 +111,20 @@ async fn samples_of(cluster: &Cluster, index: usize) -> BTreeMap<String, f64> {
 async fn member_without_a_majority_is_live_but_not_ready() {
     let mut cluster = Cluster::start(3).await;
     for index in 0..3 {
-        eventually("the member is ready", async || cluster.get(index, "/readyz").await.filter(|(code, _)| *code == 200)).await;
+        eventually("the member is ready", async || {
+            cluster.get(index, "/readyz").await.filter(|(code, _)| *code == 200)
+        })
+        .await;
     }
     let survivor = (cluster.wait_for_leader().await + 1) % 3;
     for index in (0..3).filter(|index| *index != survivor) {
         cluster.signal(index, Signal::STOP);
     }
 
-    let (_, reason) =
-        eventually("the member is not ready", async || cluster.get(survivor, "/readyz").await.filter(|(code, _)| *code == 503))
-            .await;
+    let (_, reason) = eventually("the member is not ready", async || {
+        cluster.get(survivor, "/readyz").await.filter(|(code, _)| *code == 503)
+    })
+    .await;
 
     assert!(reason.contains("no leader contact"), "{reason}");
     assert_eq!(cluster.wait_for_page(survivor, "/healthz").await.0, 200);
@@ -130,7 +134,10 @@ async fn member_without_a_majority_is_live_but_not_ready() {
         cluster.signal(index, Signal::CONT);
     }
     for index in 0..3 {
-        eventually("the member is ready", async || cluster.get(index, "/readyz").await.filter(|(code, _)| *code == 200)).await;
+        eventually("the member is ready", async || {
+            cluster.get(index, "/readyz").await.filter(|(code, _)| *code == 200)
+        })
+        .await;
     }
     let leader = cluster.wait_for_leader().await;
     for index in (0..3).filter(|index| *index != leader) {
@@ -140,7 +147,10 @@ async fn member_without_a_majority_is_live_but_not_ready() {
         cluster.get(leader, "/readyz").await.filter(|(code, _)| *code == 503)
     })
     .await;
-    assert!(reason.contains("this node is the leader but cannot reach a majority") || reason.contains("no leader"), "{reason}");
+    assert!(
+        reason.contains("this node is the leader but cannot reach a majority") || reason.contains("no leader"),
+        "{reason}"
+    );
 }
 
 #[tokio::test]
@@ -154,7 +164,8 @@ async fn restarted_member_is_ready_after_catching_up() {
 
     cluster.restart(away);
 
-    let status = eventually("the member is ready", async || cluster.status(away).await.filter(|status| status.ready)).await;
+    let status =
+        eventually("the member is ready", async || cluster.status(away).await.filter(|status| status.ready)).await;
     assert!(status.committed_index > 0 && status.term > 0);
     eventually("the member has applied the entries that it missed", async || {
         cluster.status(away).await.filter(|status| status.applied_index >= committed)

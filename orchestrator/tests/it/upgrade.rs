@@ -22,8 +22,7 @@ const PREVIOUS_RELEASE_ENV: &str = "DRAGNET_FORMER_ORCHESTRATOR";
 #[tokio::test]
 #[ignore = "needs an earlier release; run by `cargo xtask upgrade`"]
 async fn members_of_two_releases_read_one_log_and_hold_one_state() {
-    let previous =
-        env::var_os(PREVIOUS_RELEASE_ENV).unwrap_or_else(|| panic!("{PREVIOUS_RELEASE_ENV} is not set"));
+    let previous = env::var_os(PREVIOUS_RELEASE_ENV).unwrap_or_else(|| panic!("{PREVIOUS_RELEASE_ENV} is not set"));
     let mut cluster = Cluster::not_started(3, &[]);
     cluster.set_program(&previous);
     cluster.start_all().await;

@@ -1,5 +1,5 @@
-//! Implements `--await-bootstrap`: a node with an empty volume serves health and status until it receives a bootstrap, join
-//! or restore request.
+//! Implements `--await-bootstrap`: a node with an empty volume serves health and status until it receives a bootstrap,
+//! join or restore request.
 //!
 //! ```text
 //! Found, Join, Restore ──► waiting::Service ──command──► wait_for_bootstrap ──► identity on disk ──► normal startup
@@ -75,9 +75,12 @@ pub(crate) async fn wait_for_bootstrap(
         .add_routes(auth::authorize(Routes::from(routes)))
         .serve_with_incoming_shutdown(Arc::clone(authenticator).incoming(listener), stop.clone().cancelled_owned());
     tokio::pin!(serve);
-    tracing::info!(address = config.advertise, "the directory is empty; waiting for a bootstrap, join or restore request");
+    tracing::info!(
+        address = config.advertise,
+        "the directory is empty; waiting for a bootstrap, join or restore request"
+    );
     let identity = tokio::select! {
-        served = &mut serve => return Err(served.err().unwrap_or_else(|| unreachable!("the server is not stopped before bootstrap"))),
+        served = &mut serve => return Err(served.expect_err("the server is not stopped before bootstrap")),
         identity = process_commands(config, &dialer, &mut commands) => identity,
     };
     stop.cancel();
@@ -118,7 +121,7 @@ async fn execute(
     match command {
         BootstrapCommand::Init(v1::FoundRequest { cluster_id }) => {
             let cluster_id = identity::cluster_id_or_random(&cluster_id).map_err(|error| identity_status(&error))?;
-            save(config, Identity::new(cluster_id, 1, Origin::Founded)).map(|identity| (identity, None))
+            save(config, Identity::new(cluster_id, 1, Origin::Bootstrapped)).map(|identity| (identity, None))
         }
         BootstrapCommand::Join(v1::JoinRequest { addresses, cluster_id }) => {
             if addresses.is_empty() {
@@ -178,7 +181,7 @@ pub(crate) fn response(identity: &Identity, restored: Option<v1::BackupInfo>) ->
 /// Handles an initialization request on an existing member. Succeeds if the member's identity matches the request.
 pub(crate) fn handle_on_member(identity: &Identity, command: &BootstrapCommand) -> Result<v1::RoleResponse, Status> {
     let (origin, cluster_id) = match command {
-        BootstrapCommand::Init(request) => (Origin::Founded, &request.cluster_id),
+        BootstrapCommand::Init(request) => (Origin::Bootstrapped, &request.cluster_id),
         BootstrapCommand::Join(request) => (Origin::Joined, &request.cluster_id),
         BootstrapCommand::Restore(request) => (Origin::Restored, &request.cluster_id),
     };

@@ -159,8 +159,8 @@ impl BackupRunner {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(LastBackup { outcome, ended_at_ms });
     }
 
-    /// Takes backups by time and log growth while this node is the leader. The schedule continues from the newest backup,
-    /// even if a previous leader wrote it. Returns when `stop` is cancelled and no backup is running.
+    /// Takes backups by time and log growth while this node is the leader. The schedule continues from the newest
+    /// backup, even if a previous leader wrote it. Returns when `stop` is cancelled and no backup is running.
     pub(crate) async fn backup_loop(&self, schedule: Schedule, stop: &CancellationToken) {
         let Schedule { url, interval: period, log_bytes, keep } = schedule;
         let mut tick = interval(POLL_INTERVAL);

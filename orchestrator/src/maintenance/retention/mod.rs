@@ -47,8 +47,8 @@ impl Retention {
         Self { replica, proposer, audit, storage, permit: Semaphore::new(1) }
     }
 
-    /// Deletes hunts and versions that ended at least `retention` ago, and the objects that only they referenced. Leader
-    /// only.
+    /// Deletes hunts and versions that ended at least `retention` ago, and the objects that only they referenced.
+    /// Leader only.
     pub(crate) async fn collect_garbage(
         &self,
         retention: Duration,
@@ -177,7 +177,8 @@ fn record_deletion(before: &State, event: &Event, response: &mut v1::ForgetRespo
     }
 }
 
-/// Counts the ended hunts that remain in `state`, by reason. `already_ended` holds those whose end an earlier call recorded.
+/// Counts the ended hunts that remain in `state`, by reason. `already_ended` holds those whose end an earlier call
+/// recorded.
 fn count_waiting(
     state: &State,
     already_ended: &BTreeSet<(CorpusId, RulesetId)>,

@@ -13,7 +13,6 @@ use std::{
     time::Duration,
 };
 
-use testkit::Rng;
 use openraft::{
     LogState, RaftLogReader,
     async_runtime::AsyncRuntime as _,
@@ -21,6 +20,7 @@ use openraft::{
     storage::{IOFlushed, RaftLogStorage},
     vote::RaftLeaderId as _,
 };
+use testkit::Rng;
 use tokio::sync::{mpsc, oneshot};
 
 use super::runtime::Runtime;

@@ -10,11 +10,11 @@ use std::{
     time::Duration,
 };
 
-use testkit::Rng;
 use openraft::{Instant as _, async_runtime::AsyncRuntime as _};
 use protocol::v1::{self, grant::Job, ruleset_result::Verdict, worker_message::Message};
 use scheduling::{Command, Corpus, Priority, RulesetState, State};
 use store::keys;
+use testkit::Rng;
 use types::{
     CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId, RulesetKey,
     RulesetVersion, SegmentOrdinal,

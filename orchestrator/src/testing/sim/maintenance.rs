@@ -2,8 +2,8 @@
 //!
 //! Each command is chosen from the current state, and may be stale when it reaches the log.
 
-use testkit::Rng;
 use scheduling::{Command, Event, RescanScope, RulesetState, Share, State};
+use testkit::Rng;
 use types::{Exception, Timestamp};
 
 use super::tally;

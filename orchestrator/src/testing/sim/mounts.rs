@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use testkit::Rng;
 use protocol::v1::{self, ruleset_result::Verdict};
 use scheduling::{HuntState, State};
+use testkit::Rng;
 use types::{CorpusId, Exception, FileOrdinal, SegmentOrdinal};
 
 use super::tally;

@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use testkit::Rng;
 use bytes::Bytes;
 use futures::future::pending;
 use openraft::{
@@ -19,6 +18,7 @@ use openraft::{
         VoteRequest, VoteResponse,
     },
 };
+use testkit::Rng;
 
 use super::runtime::Runtime;
 use crate::raft::{Raft, Snapshot, TypeConfig, Vote};

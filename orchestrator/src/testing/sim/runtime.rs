@@ -16,10 +16,9 @@ use std::{
     time::Duration,
 };
 
-use testkit::Rng;
 use openraft::{async_runtime::AsyncRuntime, impls::TokioRuntime, rt::deterministic_rng::DeterministicRng};
+use testkit::Rng;
 use tokio::sync::oneshot;
-
 
 /// The simulated runtime. openraft's random numbers also come from the seed.
 pub type Runtime = DeterministicRng<VirtualRuntime>;
@@ -170,7 +169,8 @@ fn step<F: Future>(main: Pin<&mut F>, done: &mut Option<F::Output>) {
 
 fn advance_time() {
     let due = with(|executor| {
-        let ((first, _), _) = executor.timers.first_key_value().expect("deadlock: no task is ready and no timer is set");
+        let ((first, _), _) =
+            executor.timers.first_key_value().expect("deadlock: no task is ready and no timer is set");
         executor.now = executor.now.max(*first);
         let later = executor.timers.split_off(&(executor.now + Duration::from_nanos(1), 0));
         mem::replace(&mut executor.timers, later)

@@ -1,9 +1,9 @@
 //! Simulates the leader-to-worker direction of a gRPC stream. Messages are delayed but stay in order. They are lost
 //! only when the stream breaks, along with all later ones.
 
-use testkit::Rng;
 use openraft::async_runtime::AsyncRuntime as _;
 use protocol::v1::{self, leader_message::Message};
+use testkit::Rng;
 use tokio::sync::mpsc;
 
 use super::{network::Network, runtime::Runtime, tally};

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use testkit::Rng;
 use protocol::v1::{self, leader_message::Message as Told, worker_message::Message};
+use testkit::Rng;
 use types::LeaseId;
 
 use super::tally;
@@ -54,7 +54,11 @@ impl WorkStealing {
             Told::PieceDone(done) => {
                 let lease = LeaseId::from(done.lease.unwrap());
                 let is_owned = self.offered.contains(&(lease, done.answers));
-                assert!(is_owned, "worker {} received the result of a piece of {lease} that it did not offer", self.worker);
+                assert!(
+                    is_owned,
+                    "worker {} received the result of a piece of {lease} that it did not offer",
+                    self.worker
+                );
                 tally::count(RESULT_RECEIVED);
                 None
             }

@@ -6,13 +6,18 @@ use std::{
     time::Duration,
 };
 
-use testkit::Rng;
 use openraft::{Instant as _, async_runtime::AsyncRuntime as _};
 use protocol::v1::{self, leader_message::Message as Told, worker_message::Message};
+use testkit::Rng;
 use tokio::sync::mpsc;
 use types::{Digest, LeaseId, SessionId};
 
-use super::{runtime::Runtime, stream::{self, Inbox, Stream}, work_stealing::WorkStealing, world::Shared};
+use super::{
+    runtime::Runtime,
+    stream::{self, Inbox, Stream},
+    work_stealing::WorkStealing,
+    world::Shared,
+};
 use crate::{leader::Attached, raft::Instant};
 
 const CAPACITY: u32 = 3;
@@ -222,8 +227,7 @@ impl Worker {
             v1::grant::Job::Scan(scan) => vec![self.scan_result(lease, scan)],
             v1::grant::Job::List(list) => self.listing_result(lease, list),
         });
-        let duration =
-            if self.rng.one_in(20) { self.rng.millis(2_000, 12_000) } else { self.rng.millis(5, 600) };
+        let duration = if self.rng.one_in(20) { self.rng.millis(2_000, 12_000) } else { self.rng.millis(5, 600) };
         self.running.insert((Instant::now() + duration, self.last_request), (lease, messages));
     }
 

@@ -9,14 +9,23 @@ use std::{
     time::Duration,
 };
 
-use testkit::Rng;
 use openraft::{BasicNode, Instant as _, async_runtime::AsyncRuntime as _};
 use scheduling::{Command, HuntState, Priority};
 use tempfile::TempDir;
+use testkit::Rng;
 use tokio_util::sync::CancellationToken;
 use types::{CorpusKey, CorpusSelection, CorpusSpec, Digest, LeaseId, Name, RulesetKey, Tenant, Timestamp};
 
-use super::{disk::{Disk, Flaw}, lost_objects, maintenance, mounts::Mounts, network::{Connector, Network}, reference::Reference, runtime::{Runtime, abort_tasks, freeze, spawn_for, thaw}, snapshot_dir::{Fault, FaultyDir}, worker::Worker};
+use super::{
+    disk::{Disk, Flaw},
+    lost_objects, maintenance,
+    mounts::Mounts,
+    network::{Connector, Network},
+    reference::Reference,
+    runtime::{Runtime, abort_tasks, freeze, spawn_for, thaw},
+    snapshot_dir::{Fault, FaultyDir},
+    worker::Worker,
+};
 use crate::{
     cluster::log_version::NegotiatedVersion,
     leader::{self, Driver},

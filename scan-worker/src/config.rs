@@ -92,8 +92,8 @@ pub struct Args {
     pub metrics_listen: Option<SocketAddr>,
 
     /// Serve metrics only to local clients: this user, root, and the directory's group if that group can read it
-    #[arg(long, value_name = "DIR", requires = "metrics_listen")]
-    pub accounts_of: Option<PathBuf>,
+    #[arg(long, alias = "accounts-of", value_name = "DIR", requires = "metrics_listen")]
+    pub local_auth: Option<PathBuf>,
 
     #[command(flatten)]
     pub metrics_auth: service::MetricsAuthArgs,
@@ -190,7 +190,7 @@ impl Config {
             drain_timeout,
             datasets,
             metrics_listen,
-            accounts_of,
+            local_auth,
             metrics_auth,
             telemetry: _,
         } = args;
@@ -223,7 +223,7 @@ impl Config {
             buckets_only,
             datasets,
             metrics_listen,
-            metrics_auth: MetricsAuth::new(&metrics_auth)?.restricted_to(accounts_of.map(Accounts::for_dir)),
+            metrics_auth: MetricsAuth::new(&metrics_auth)?.restricted_to(local_auth.map(Accounts::for_dir)),
             drain_timeout,
         })
     }
@@ -282,6 +282,10 @@ mod tests {
             assert!(!config.prefilter && !config.work_stealing);
             assert_eq!(config.excluded_dirs, ["/a", "/b"].map(PathBuf::from));
             assert_eq!(config.cache_dir, Some("/b".into()));
+        }
+        for flag in ["--local-auth=/c", "--accounts-of=/c"] {
+            let args = Args::try_parse_from(["scan-worker", "--orchestrators=h:1", "--metrics-listen=[::1]:1", flag]);
+            assert_eq!(args.unwrap().local_auth, Some("/c".into()));
         }
     }
 

@@ -151,12 +151,12 @@ impl Cluster {
         Ok(Sweep { time, receipt, cpu })
     }
 
-    /// Rescans `corpora` with a caught-up ruleset. Returns the time from the start of `dragnet hunt again` to the
+    /// Rescans `corpora` with a caught-up ruleset. Returns the time from the start of `dragnet hunt rescan` to the
     /// commit of the last segment's result.
     pub(crate) fn rescan(&self, ruleset: &str, corpora: &Corpora) -> Result<Duration> {
         let started = unix_millis();
         for corpus in &corpora.0 {
-            self.dragnet(&["hunt", "again", ruleset, "--corpus", corpus])?;
+            self.dragnet(&["hunt", "rescan", ruleset, "--corpus", corpus])?;
         }
         self.dragnet(&["hunt", "watch", ruleset, "--until-caught-up", "--timeout", SWEEP_TIMEOUT])?;
         let caught_up = self.receipt(ruleset, corpora)?.caught_up_at_ms.context("the hunt has not caught up")?;

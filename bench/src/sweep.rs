@@ -1,6 +1,6 @@
 //! Benchmarks sweeps with real workers and 3 orchestrators, all sharing this machine's cores.
 //!
-//! - Work stealing: one segment remains for one worker per core. The baseline is workers with `--no-pieces`.
+//! - Work stealing: one segment remains for one worker per core. The baseline is workers with `--no-work-stealing`.
 //! - Leader stability: scanners saturate every core, and no election may occur.
 
 use std::{
@@ -71,7 +71,7 @@ fn last_segment(runtime: &Runtime, cores: usize, rounds: u32) -> Result<Row> {
     for number in 0..FILES {
         fs::write(files.path().join(number.to_string()), vec![0; FILE_BYTES]).context("failed to write a file")?;
     }
-    let fleets = [Fleet::start(runtime, cores, 1, &[])?, Fleet::start(runtime, cores, 1, &["--no-pieces"])?];
+    let fleets = [Fleet::start(runtime, cores, 1, &[])?, Fleet::start(runtime, cores, 1, &["--no-work-stealing"])?];
     for fleet in &fleets {
         fleet.hunt("last", files.path(), SLOW_RULE)?;
     }
@@ -148,7 +148,7 @@ impl Fleet {
 
     /// Rescans every file of the hunt and returns the receipt.
     fn rescan(&self, name: &str) -> Result<Value> {
-        self.dragnet(&["hunt", "again", name])?;
+        self.dragnet(&["hunt", "rescan", name])?;
         self.caught_up(name)
     }
 

@@ -236,7 +236,7 @@ impl Many<'_> {
         let ruleset = Ruleset::prepare(Path::new(EXAMPLES), self.dir.path().join("examples"), &[Peer::Yara])?;
         let samples = || self.samples.iter().map(|(_, sample)| sample);
         let ready = |options: &[&str]| WarmCluster::new(cores, options, &ruleset.rules, samples());
-        let (with, without) = (ready(&[])?, ready(&["--no-sieve"])?);
+        let (with, without) = (ready(&[])?, ready(&["--no-prefilter"])?);
         let mut rows = Vec::new();
         for ((sample, corpora), (_, corpora_without)) in with.samples.iter().zip(&without.samples) {
             let title = format!("{}, {} example rules, {}", sample.label, ruleset.count, format_cores(cores));
@@ -282,7 +282,8 @@ impl Many<'_> {
             cluster.peak_scanner_memory()
         };
         let label = format!("scanner memory with {} rules, with and without the prefilter", ruleset.count);
-        Ok(Row::against_peer(&label, "MiB", peak(&[])?, peak(&["--no-sieve"])?, Better::Lower).with_ratio_at_least(1.0))
+        Ok(Row::against_peer(&label, "MiB", peak(&[])?, peak(&["--no-prefilter"])?, Better::Lower)
+            .with_ratio_at_least(1.0))
     }
 
     fn peer<'s>(&self, peer: Peer, ruleset: &'s Ruleset, sample: &'s Sample, cores: NonZeroUsize) -> Result<Side<'s>> {

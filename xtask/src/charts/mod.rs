@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! crates/crd ─► crds/*.yaml ─┬─► charts/dragnet-crds/templates/*.yaml
-//!                            └─► docs/custom-resources.md (with conditions and their reasons)
+//!                            └─► docs/reference/crds.md (with conditions and their reasons)
 //! charts/*/values.yaml ────────► charts/*/README.md (the part between two markers)
 //! ```
 
@@ -22,7 +22,7 @@ const CRDS: &str = "crds";
 const CHARTS: &[&str] = &["charts/dragnet", "charts/dragnet-crds"];
 const TEMPLATES: &str = "charts/dragnet-crds/templates";
 const CONDITIONS: &str = "crates/crd/src/conditions.rs";
-const REFERENCE: &str = "docs/custom-resources.md";
+const REFERENCE: &str = "docs/reference/crds.md";
 
 /// A generated file and its expected contents.
 struct GeneratedFile {

@@ -1,4 +1,4 @@
-//! Generates `docs/custom-resources.md`, which lists every CRD field with its type, default and limits.
+//! Generates `docs/reference/crds.md`, which lists every CRD field with its type, default and limits.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ use super::crds::Crd;
 
 const HEADER: &str = "# Custom resource reference
 
-Generated from `crds/` by `cargo xtask fix`. See [operator.md](operator.md) for how to use the resources.
+Generated from `crds/` by `cargo xtask fix`. See [the guide](../guides/kubernetes.md) for how to use the resources.
 Fields in **bold** are required. `a[].b` is field `b` of each entry of list `a`.
 ";
 

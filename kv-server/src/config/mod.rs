@@ -110,8 +110,8 @@ pub struct Args {
     pub users: Option<PathBuf>,
 
     /// Accept only local clients, on both ports: this user, root, and the directory's group if that group can read it
-    #[arg(long, value_name = "DIR")]
-    pub accounts_of: Option<PathBuf>,
+    #[arg(long, alias = "accounts-of", value_name = "DIR")]
+    pub local_auth: Option<PathBuf>,
 
     /// Directory with tls.crt and tls.key. The Redis port then accepts only TLS
     #[arg(long, env = "DRAGNET_KV_TLS", value_name = "DIR")]
@@ -285,7 +285,7 @@ impl Config {
             output_limit,
             password_file,
             users,
-            accounts_of,
+            local_auth,
             tls,
             mutation_error,
             cluster_topology,
@@ -321,7 +321,7 @@ impl Config {
             None => std::thread::available_parallelism().map_err(Error::Cpus)?.get().saturating_sub(1).max(1),
         };
         let shards = shards.map_or(Ok(ShardSelection::All), |text| shard_list(&text))?;
-        let accounts = accounts_of.map(Accounts::for_dir);
+        let accounts = local_auth.map(Accounts::for_dir);
         let client_auth = AuthConfig::new(client_auth::Files { password: password_file, users, tls })?
             .restricted_to(accounts.clone());
         Ok(Self {

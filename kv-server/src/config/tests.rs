@@ -104,6 +104,9 @@ fn old_and_new_spellings_are_equivalent() {
             "{flags}"
         );
     }
+    for flag in ["--local-auth", "--accounts-of"] {
+        assert!(Args::command().try_get_matches_from(["kv-server", "--rocksdb", "/x", flag, "/run"]).is_ok(), "{flag}");
+    }
     for mode in ["in-process", "inside"] {
         assert_eq!(config(&["--rocksdb", "/x", "--manager", mode]).unwrap().manager, ManagerMode::InProcess);
     }

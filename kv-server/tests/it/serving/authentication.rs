@@ -44,14 +44,14 @@ fn users_authenticate_until_they_are_removed() {
 
 #[test]
 #[ignore = "needs root; run by `make e2e`"]
-fn accounts_of_restricts_both_ports_to_the_owner_and_the_group() {
+fn local_auth_restricts_both_ports_to_the_owner_and_the_group() {
     /// The user and group `nobody`.
     const NOBODY: u32 = 65_534;
     if !rustix::process::geteuid().is_root() {
         return eprintln!("skipped: only root can connect as another account");
     }
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::with_1000_keys(&["--accounts-of", dir.path().to_str().unwrap()]);
+    let server = Server::with_1000_keys(&["--local-auth", dir.path().to_str().unwrap()]);
     let statuses = || {
         [("GET", "/healthz"), ("GET", "/metrics"), ("GET", "/datasets"), ("POST", "/datasets/none/rollback")]
             .map(|(method, path)| server.admin(method, path, "").0)

@@ -35,7 +35,7 @@ fn run() -> Result<()> {
 
 fn variable(name: &str) -> Result<String> {
     println!("cargo:rerun-if-env-changed={name}");
-    env::var(name).map_err(|_| format!("{name} is not set; see docs/libyara.md"))
+    env::var(name).map_err(|_| format!("{name} is not set; see docs/operations/system-libyara.md"))
 }
 
 /// Returns the include directory of the libyara that is linked.

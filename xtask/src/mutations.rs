@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! A vote is acknowledged before it is persisted.
-//! Test: orchestrator raft::log_store::tests::votes_and_entries_outlive_the_process
+//! Test: orchestrator raft::log_store::tests::votes_and_entries_survive_reopening
 //! ```
 //!
 //! Patches are applied one at a time to a copy of the repository. The copy keeps its own target directory, so later

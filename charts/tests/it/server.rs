@@ -109,7 +109,7 @@ fn crds_installed_by_the_main_chart_survive_uninstall() {
 
     assert!(kubectl.get("corpora", "kept").unwrap()["metadata"]["deletionTimestamp"].is_null());
     assert_eq!(count_crds(&kubectl), 5);
-    // Migrate to two separate charts, as docs/operator.md describes.
+    // Migrate to two separate charts, as docs/operations/kubernetes-install.md describes.
     server.install("dragnet-crds", "dragnet-crds", &["--take-ownership"]);
     server.install("dragnet", "dragnet", &[]);
     assert_eq!(count_crds(&kubectl), 5);

@@ -1,5 +1,5 @@
 //! Role-based access control (RBAC): the roles that may call each RPC. A test checks the table against
-//! `docs/security.md`.
+//! `docs/reference/rpc-permissions.md`.
 
 use crate::identity::{Identity, Role};
 
@@ -151,8 +151,8 @@ mod tests {
             format!("| `{}` | {} |\n", call.name, call.roles.iter().map(role).collect::<Vec<_>>().join(", "))
         };
         let table: String = RPC_RULES.iter().map(row).collect();
-        let docs = include_str!("../../../docs/security.md");
-        assert!(docs.contains(&table), "docs/security.md lacks this table:\n{table}");
+        let docs = include_str!("../../../docs/reference/rpc-permissions.md");
+        assert!(docs.contains(&table), "docs/reference/rpc-permissions.md lacks this table:\n{table}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Test helper that runs the Argo CD health check from `docs/operator.md` on a status, with Argo CD's Lua interpreter.
+//! Test helper that runs the Argo CD health check from `docs/operations/kubernetes-install.md` on a status, with Argo CD's Lua interpreter.
 
 use std::{fs, process::Command};
 
@@ -24,7 +24,7 @@ pub(crate) fn assert_conditions_health(kind: Kind, conditions: &[Condition], exp
         Ok(program) => program,
         Err(reason) => return skip(&format!("the health of a {kind} in Argo CD"), reason),
     };
-    let page = fs::read_to_string(location.repository().join("docs/operator.md")).unwrap();
+    let page = fs::read_to_string(location.repository().join("docs/operations/kubernetes-install.md")).unwrap();
     let (_, check) = page.split_once("health.lua: |\n").expect("the page has a health check");
     let (check, _) = check.split_once("```").unwrap();
     // The second object has a generation that the operator has not observed yet, so it must be `Progressing`.

@@ -1,4 +1,4 @@
-//! Checks the port table of `docs/security.md` against real processes, for all ports except the members' gRPC port.
+//! Checks the port table of `docs/operations/network-security.md` against real processes, for all ports except the members' gRPC port.
 
 use std::{
     io::{Read as _, Write as _},
@@ -84,7 +84,7 @@ fn documentation_has_the_port_table() {
         format!("| {port} | {documented_port} | {} | {} |\n", requests.join(", "), audience.description())
     });
     let table: String = rows.collect();
-    assert!(include_str!("../../../docs/security.md").contains(&table), "docs/security.md lacks this table:\n{table}");
+    assert!(include_str!("../../../docs/operations/network-security.md").contains(&table), "docs/operations/network-security.md lacks this table:\n{table}");
 }
 
 /// Killed when dropped.

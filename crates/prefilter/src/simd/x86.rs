@@ -1,4 +1,4 @@
-//! AVX2 and AVX-512 implementations, which contain all of this crate's unsafe code. See `docs/performance.md` for the
+//! AVX2 and AVX-512 implementations, which contain all of this crate's unsafe code. See `docs/benchmarks.md` for the
 //! speedup.
 //!
 //! The unsafe blocks rely on 3 invariants:

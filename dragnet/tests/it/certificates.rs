@@ -26,7 +26,7 @@ impl SecuredCluster {
         let dir = tempfile::tempdir().unwrap();
         let (root, address) = (dir.path().canonicalize().unwrap(), format!("127.0.0.1:{}", free_port(1)));
         let mut cluster = Self { _dir: dir, root, address, processes: Vec::new() };
-        cluster.ok("identity authority ca");
+        cluster.ok("identity ca ca");
         for subject in ["member one", "admin boss", "curator cora --tenant red", "analyst anna --tenant red"] {
             cluster.issue(subject);
         }
@@ -51,7 +51,7 @@ impl SecuredCluster {
     }
 
     fn issue(&self, subject: &str) {
-        self.ok(&format!("identity issue {subject} --authority ca --out {}", subject.split(' ').nth(1).unwrap()));
+        self.ok(&format!("identity issue {subject} --ca ca --out {}", subject.split(' ').nth(1).unwrap()));
     }
 
     fn spawn(&mut self, line: &str) {

@@ -141,7 +141,7 @@ fn build_show_get_verify_pin_and_rollback() {
     let first = &objects(&fixture.build("key,value\na,1\nb,2\n", &["--shards", "2", "--json"]))[0];
     assert_eq!((&first["keys"], &first["shards"], &first["announced"]), (&2.into(), &2.into(), &true.into()));
     let second = fixture.build("key,value\na,one\n", &[]);
-    assert!(second.status.success() && stdout(&second).contains("it is announced"), "{}", stderr(&second));
+    assert!(second.status.success() && stdout(&second).contains("the version is announced"), "{}", stderr(&second));
 
     let versions = fixture.json("list", &[]);
     assert_eq!(versions[1]["version"], first["version"], "newest first");
@@ -155,7 +155,7 @@ fn build_show_get_verify_pin_and_rollback() {
     let missing = fixture.run("get", &["none"]);
     assert!(!missing.status.success() && stderr(&missing).contains("has no key \"none\""), "{}", stderr(&missing));
 
-    assert!(stdout(&fixture.run("verify", &[])).contains("is whole: 1 key,"));
+    assert!(stdout(&fixture.run("verify", &[])).contains("is intact: 1 key,"));
     assert_eq!(fixture.json("verify", &["--version", old])[0]["keys"], 2);
     assert!(stdout(&fixture.run("show", &[])).contains(&format!("version      {new} (announced)")));
     assert_eq!(fixture.json("show", &["--version", old])[0]["manifest"]["version"], old);
@@ -169,7 +169,7 @@ fn build_show_get_verify_pin_and_rollback() {
     assert!(stdout(&fixture.run("list", &[])).contains("bad: wrong"));
     let rejected = fixture.run("announce", &[new]);
     assert!(stderr(&rejected).contains("marked bad (wrong); pin it"), "{}", stderr(&rejected));
-    assert!(stdout(&fixture.run("pin", &[new])).contains("it is marked bad, mind you: wrong"));
+    assert!(stdout(&fixture.run("pin", &[new])).contains("warning: it is marked bad: wrong"));
 }
 
 /// Returns a process's peak memory in bytes, or `None` if it has exited.
@@ -221,7 +221,7 @@ fn prune_removes_old_versions() {
     fixture.run("pin", &[versions[1].as_str().unwrap()]);
     let shown = fixture.run("prune", &["--keep", "1", "--dry-run"]);
     let text = stdout(&shown);
-    assert!(text.contains("VERSION") && text.contains("2 versions of") && text.contains("would be removed"), "{text}");
+    assert!(text.contains("VERSION") && text.contains("2 versions (") && text.contains("would be removed"), "{text}");
     assert_eq!(fixture.json("list", &[]).len(), 5);
 
     let removed = fixture.json("prune", &["--keep", "1"]);
@@ -268,7 +268,7 @@ fn failed_cleanup_lists_the_leftover_objects() {
     let output = fixture.build("key,value\na,1\n", &["--build-id", "a", "--part", "0"]);
     assert_eq!(output.status.code(), Some(1));
     let text = stderr(&output);
-    assert!(text.contains("stay in the dataset's storage") && text.contains("builds/a/shard-0000/"), "{text}");
+    assert!(text.contains("failed to remove unused files") && text.contains("builds/a/shard-0000/"), "{text}");
 }
 
 #[test]
@@ -288,7 +288,7 @@ fn prune_removes_stale_directories_of_killed_builds() {
     let name = dirs[0].file_name().unwrap().to_str().unwrap();
 
     let shown = stdout(&fixture.run("prune", &["--keep", "1", "--dry-run"]));
-    assert!(shown.contains(name) && shown.contains("0 versions and 1 folder of") && dirs[0].exists(), "{shown}");
+    assert!(shown.contains(name) && shown.contains("0 versions and 1 directory (") && dirs[0].exists(), "{shown}");
     let removed = &fixture.json("prune", &["--keep", "1"])[0];
     assert_eq!((&removed["folder"], &removed["removed"]), (&name.into(), &true.into()), "{removed}");
     assert_eq!(build_dirs(&fixture), Vec::<PathBuf>::new());
@@ -302,7 +302,7 @@ fn duplicate_key_fails_the_build_and_names_the_rows() {
     assert_eq!(output.status.code(), Some(1));
     let text = stderr(&output);
     assert!(
-        text.contains("key a stands in") && text.contains("row 1, and again in") && text.contains("row 2"),
+        text.contains("duplicate key a in") && text.contains("row 1, and again in") && text.contains("row 2"),
         "{text}"
     );
     assert!(!fixture.dir.path().join("facts").exists(), "no empty directory should remain");
@@ -334,7 +334,7 @@ fn show_distinguishes_missing_from_unannounced_datasets() {
     fs::create_dir(fixture.dir.path().join("facts")).expect("`show` should not create the directory");
     let output = fixture.run("show", &[]);
     assert_eq!(output.status.code(), Some(1), "the URL may be mistyped");
-    assert!(stdout(&output).contains("there is no dataset here yet. Is the address right?"), "{}", stdout(&output));
+    assert!(stdout(&output).contains("there is no dataset here yet; check the URL"), "{}", stdout(&output));
     assert!(fixture.build("key,value\na,1\n", &["--no-announce"]).status.success());
     let output = fixture.run("show", &[]);
     assert!(output.status.success() && stdout(&output).contains("announced    -"), "{}", stdout(&output));
@@ -349,7 +349,7 @@ fn show_reports_storage_state_if_the_server_is_unreachable() {
     let output = fixture.run("show", &["--server", &format!("127.0.0.1:{port}")]);
     assert!(output.status.success(), "{}", stderr(&output));
     let text = stdout(&output);
-    assert!(text.contains("announced    000001-") && text.contains("failed to ask 127.0.0.1"), "{text}");
+    assert!(text.contains("announced    000001-") && text.contains("failed to query 127.0.0.1"), "{text}");
 }
 
 #[test]
@@ -378,11 +378,11 @@ fn show_reports_server_state_if_the_storage_fails() {
     fs::remove_file(&manifest).unwrap();
     show(&[&announced, &format!("version      {version} is unusable: there is no version")]);
     fs::write(location.join("announced.json"), "{").unwrap();
-    show(&["announced    unknown: ", "announced.json is no announcement"]);
+    show(&["announced    unknown: ", "announced.json"]);
     let output = fixture.run("show", &[&logged_in[..], &["--version", version, "--json"]].concat());
     let object: Value = serde_json::from_str(&stdout(&output)).unwrap();
     let reported = |part: &str, text: &str| object[part]["error"].as_str().is_some_and(|error| error.contains(text));
-    assert!(reported("announcement", "is no announcement") && reported("manifest", "there is no version"), "{object}");
+    assert!(reported("announcement", "failed to parse") && reported("manifest", "there is no version"), "{object}");
     assert_eq!((output.status.code(), &object["server"]["datasets"][0]["serving"]), (Some(1), &version.into()));
 
     // The endpoint refuses connections, and the storage client would retry for minutes.
@@ -392,7 +392,7 @@ fn show_reports_server_state_if_the_storage_fails() {
     let output = unreachable.env("AWS_ACCESS_KEY_ID", "a").env("AWS_SECRET_ACCESS_KEY", "b").output().unwrap();
     let text = stdout(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");
-    assert!(text.contains("no answer of the object storage in 200ms"), "{text}");
+    assert!(text.contains("no response from the object storage within 200ms"), "{text}");
     assert!(text.contains(&format!("server {} does not serve this dataset", server.address)), "{text}");
 }
 
@@ -423,7 +423,7 @@ fn authenticated_server_reports_the_corrupt_file_of_the_next_version() {
     // Without the password the server's state is unavailable, but the state in object storage is still shown.
     let unauthenticated = stdout(&fixture.run("show", &["--server", &server.address]));
     assert!(
-        unauthenticated.contains("it asks for a password: ") && unauthenticated.contains("--password-file"),
+        unauthenticated.contains("the server requires a password; ") && unauthenticated.contains("--password-file"),
         "{unauthenticated}"
     );
     assert!(
@@ -432,7 +432,7 @@ fn authenticated_server_reports_the_corrupt_file_of_the_next_version() {
     );
     let wrong = fixture.write("wrong", "open barley\n");
     let rejected = stdout(&fixture.run("show", &["--server", &server.address, "--password-file", &wrong]));
-    assert!(rejected.contains(&format!("it refuses the password in {wrong}: ")), "{rejected}");
+    assert!(rejected.contains(&format!("the server rejected the password in {wrong}; ")), "{rejected}");
     let missing = fixture.run("show", &["--server", &server.address, "--password-file", "/nowhere"]);
     assert_eq!(missing.status.code(), Some(1));
     assert!(stderr(&missing).contains("failed to read the password in /nowhere"), "{}", stderr(&missing));
@@ -469,7 +469,7 @@ fn builds_from_spark_output_in_place_and_after_fetch() {
     }
     fixture.write("fetched/older.csv", "key,value\nc,3\n");
     let others = dragnet(&["dataset", "fetch", &url, "--to", fetched.to_str().unwrap()]).output().unwrap();
-    assert!(stderr(&others).contains("older.csv is not at the URL"), "{}", stderr(&others));
+    assert!(stderr(&others).contains("older.csv is not part of the source"), "{}", stderr(&others));
 }
 
 #[test]
@@ -483,7 +483,7 @@ fn mistyped_directory_is_not_created() {
     };
     for name in ["typo", "typo/rows.csv"] {
         let output = fetch(name);
-        assert!(!output.status.success() && stderr(&output).contains("there is no folder"), "{}", stderr(&output));
+        assert!(!output.status.success() && stderr(&output).contains("does not exist"), "{}", stderr(&output));
         assert!(!fixture.dir.path().join("fetched").exists(), "the output directory should not be created");
     }
     for (rows, key) in [("typo.csv", "key"), ("my rows.csv", "typo")] {
@@ -512,7 +512,7 @@ fn usage_errors_suggest_a_fix() {
     let odd = ["dataset", "build", "--from", "a.txt", "--key", "k", "--value-json", "--to", &fixture.url];
     let odd = dragnet(&odd).output().unwrap();
     assert_eq!(odd.status.code(), Some(64));
-    assert!(stderr(&odd).contains("say --format"), "{}", stderr(&odd));
+    assert!(stderr(&odd).contains("pass --format"), "{}", stderr(&odd));
     let path = dragnet(&["dataset", "list", "/srv/x"]).output().unwrap();
     assert!(stderr(&path).contains("file:///srv/x"), "{}", stderr(&path));
 }

@@ -151,7 +151,7 @@ fn losing_kv_servers_mid_sweep_loses_enrichment_but_no_results() {
     assert_eq!(with("packaged", "found") + with("unpackaged", "unavailable"), FILES);
     assert!(with("packaged", "found") > 0 && with("unpackaged", "unavailable") > 0);
     let text = cluster.ok(&["findings"]);
-    assert!(text.contains("packages: unavailable") && text.contains("the dataset packages was unavailable"), "{text}");
+    assert!(text.contains("packages: unavailable") && text.contains("dataset packages was unavailable"), "{text}");
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn corpus_add_warns_about_unusable_datasets() {
     // The dataset has only just been served, and the worker retries every 2 s.
     wait_for("a warning about the value", || stderr(&cluster.run(&add)).contains(r#"known_good is "perhaps" for"#));
     let reported = stderr(&cluster.run(&add));
-    assert!(reported.contains("warning: dataset typing-error: no worker was told where it is served"), "{reported}");
+    assert!(reported.contains("warning: dataset typing-error: no worker has an address for this dataset"), "{reported}");
     let shown = cluster.objects(&["corpus", "show", "files"]);
     assert_eq!(shown[0]["dataset_notes"][0]["dataset"], "packages", "{shown:?}");
     assert!(cluster.ok(&["corpus", "show", "files"]).contains("note         packages: known_good is"));

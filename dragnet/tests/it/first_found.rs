@@ -40,7 +40,7 @@ fn a_finding_keeps_its_time_through_new_versions_and_rescans() {
     assert!(added > first, "{second:?}");
     assert_eq!((second["kept"], second["edited"]), ((first, 1), (first, 2)));
 
-    cluster.ok(&["hunt", "again", "words"]);
+    cluster.ok(&["hunt", "rescan", "words"]);
     catch_up(&cluster);
     let rescanned = times(&cluster, &[]);
     assert_eq!([rescanned["kept"], rescanned["edited"], rescanned["added"]], [(first, 2), (first, 2), (added, 2)]);
@@ -48,8 +48,8 @@ fn a_finding_keeps_its_time_through_new_versions_and_rescans() {
     let since = |time: &str| times(&cluster, &["--since", time]).into_keys().collect::<Vec<_>>();
     assert_eq!(since(&added.to_string()), ["added"]);
     assert_eq!(since("1d"), ["added", "edited", "kept"]);
-    assert!(cluster.ok(&["findings", "--since", "2999-01-01"]).contains("nothing new was found since 2999-01-01"));
-    assert!(stderr(&cluster.run(&["findings", "--since", "yesterday"])).contains("give an age"));
+    assert!(cluster.ok(&["findings", "--since", "2999-01-01"]).contains("no new findings since 2999-01-01"));
+    assert!(stderr(&cluster.run(&["findings", "--since", "yesterday"])).contains("expected an age"));
     let query = format!("select rule from findings where first_found_ms > {first}");
     assert_eq!(cluster.objects(&["sql", &query]), [serde_json::json!({ "rule": "added" })]);
 }

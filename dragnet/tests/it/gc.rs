@@ -29,7 +29,7 @@ fn gc_deletes_obsolete_data_and_keeps_live_data() {
 
     let findings = cluster.dir.path().join("data/objects/findings");
     let before = (count_objects(&findings), cluster.objects(&["findings", "--ruleset", "words"]));
-    let gc = |flags: &[&str]| cluster.objects(&[&["cluster", "forget", "--after", "1ms"], flags].concat());
+    let gc = |flags: &[&str]| cluster.objects(&[&["cluster", "gc", "--older-than", "1ms"], flags].concat());
     let versions = |reported: &[serde_json::Value]| reported.iter().filter(|line| line["version"].is_object()).count();
 
     let reported = gc(&["--dry-run"]);
@@ -66,7 +66,7 @@ fn gc_deletes_obsolete_data_and_keeps_live_data() {
 fn gc_reports_why_ended_hunts_are_retained() {
     let cluster = Cluster::start();
     run_sample_hunt(&cluster);
-    let (real, dry) = (["cluster", "forget", "--after", "1d"], ["cluster", "forget", "--after", "1d", "--dry-run"]);
+    let (real, dry) = (["cluster", "gc", "--older-than", "1d"], ["cluster", "gc", "--older-than", "1d", "--dry-run"]);
     let assert_prints = |args: &[&str], line: &str| {
         let text = cluster.ok(args);
         assert!(text.contains(line), "{text}");
@@ -78,10 +78,10 @@ fn gc_reports_why_ended_hunts_are_retained() {
     assert_eq!(counts(), [0, 0, 0]);
 
     cluster.ok(&["rules", "retire", "words"]);
-    assert_prints(&dry, "1 ended hunt waits: the end is not noted yet");
+    assert_prints(&dry, "1 ended hunt is kept: the retention period starts at the first run");
     assert_eq!(counts(), [1, 0, 0], "a dry run should record nothing");
 
-    assert_prints(&real, "1 ended hunt waits: this run noted the end");
-    assert_prints(&dry, "1 ended hunt waits: the end was noted more recently than --after");
+    assert_prints(&real, "1 ended hunt is kept: the retention period starts now");
+    assert_prints(&dry, "1 ended hunt is kept: the retention period has not passed yet");
     assert_eq!(counts(), [0, 1, 0]);
 }

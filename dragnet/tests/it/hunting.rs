@@ -141,7 +141,7 @@ fn rules_explain_reports_rule_costs() {
     assert_eq!((rules.len(), &rules[0]["needs"]), (1, &"\"needle\"".into()));
     assert!(rules[0]["cost"]["ran"].as_u64() <= rules[0]["cost"]["files"].as_u64());
     let text = cluster.ok(&["rules", "explain", "words", "says_hay"]);
-    assert!(text.contains("ran on   1 of ") && text.ends_with("match:\n  \"haystack\"\n"), "{text}");
+    assert!(text.contains("ran on   1 of ") && text.ends_with("preconditions:\n  \"haystack\"\n"), "{text}");
     let missing = cluster.run(&["rules", "explain", "nothing"]);
     assert!(stderr(&missing).contains("there is no ruleset default/nothing"), "{}", stderr(&missing));
 }
@@ -161,7 +161,7 @@ fn changed_and_deleted_files_lose_their_old_findings() {
     let text = cluster.ok(&["findings"]);
     assert!(text.contains("2 findings by 2 rules"), "{text}");
     assert!(text.contains("0x00000004  $needle  needle"), "expected the new offset: {text}");
-    assert!(text.contains("left out: 3 findings in files that are gone or changed since"), "{text}");
+    assert!(text.contains("omitted: 3 findings in deleted or changed files"), "{text}");
     assert!(cluster.ok(&["findings", "--gone"]).contains("5 findings by 2 rules"));
     assert_eq!(cluster.objects(&["findings"]).len(), 1);
 }
@@ -226,20 +226,20 @@ fn exceptions_list_rules_without_a_result() {
     );
     let text = cluster.ok(&["receipt", "--exceptions"]);
     assert!(
-        text.contains("timed_out   files/zeros  (many v1): zeros has no answer, a pattern has more matches"),
+        text.contains("timed_out   files/zeros  (many v1): rule zeros failed: a pattern exceeded"),
         "{text}"
     );
     // The leader checks once per second whether all members support the format that records these rules.
     let is_reported = |_| {
-        cluster.ok(&["hunt", "again", "many"]);
+        cluster.ok(&["hunt", "rescan", "many"]);
         cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
-        cluster.ok(&["status"]).contains("some rules have no answer about ")
+        cluster.ok(&["status"]).contains("some rules failed on ")
     };
     assert!((0..50).any(is_reported));
     for list in [&["status"][..], &["hunt", "list"], &["receipt"]] {
         let reported = cluster.ok(list);
         assert!(
-            reported.contains("some rules have no answer about ") && reported.contains("zeros, a pattern has more"),
+            reported.contains("some rules failed on ") && reported.contains("zeros: a pattern exceeded"),
             "{reported}"
         );
     }
@@ -248,8 +248,8 @@ fn exceptions_list_rules_without_a_result() {
     let matched = cluster.write_dir("matched", &[("both", &("x".repeat(1_200_000) + "needle"))]);
     cluster.ok(&["corpus", "add", "matched", matched.to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
-    let text = cluster.ok(&["hunt", "again", "many", "--corpus", "matched", "--exceptions"]);
-    assert!(text.starts_with("1 segment owed again"), "{text}");
+    let text = cluster.ok(&["hunt", "rescan", "many", "--corpus", "matched", "--exceptions"]);
+    assert!(text.starts_with("1 segment queued for a rescan"), "{text}");
 }
 
 #[test]
@@ -308,12 +308,12 @@ fn skipped_invalid_rules_are_reported_until_fixed() {
     let numbers = ["version", "units_new", "units_carried"].map(|field| pushed[field].as_u64().unwrap());
     assert_eq!(numbers, [2, 0, 2], "{pushed}");
     let file = serde_json::json!({
-        "file": "broken.yar", "line": 1, "column": 26, "message": "nothing is called \"nope\" here",
+        "file": "broken.yar", "line": 1, "column": 26, "message": "undefined identifier \"nope\"",
         "rule": "broken", "whole_file": false,
     });
     assert_eq!(pushed["left_out"], serde_json::json!([file]));
     assert_eq!(cluster.objects(&["rules", "show", "words"])[0]["left_out"], serde_json::json!([file]));
-    assert!(cluster.ok(&["rules", "show", "words"]).contains("  broken.yar:1:26: nothing is called"));
+    assert!(cluster.ok(&["rules", "show", "words"]).contains("  broken.yar:1:26: undefined identifier"));
     cluster.ok(&["hunt", "watch", "words", "--until-caught-up", "--timeout", "60s"]);
     assert_eq!(cluster.objects(&["findings"]).len(), 2);
 
@@ -342,12 +342,12 @@ fn unknown_names_are_errors() {
     let push = ["rules", "push", rules.to_str().unwrap()];
     let output = cluster.run(&[&push[..], &["--corpus", "nope"]].concat());
     assert!(output.status.success());
-    assert!(stderr(&output).contains("there is no corpus nope yet; it hunts once that is added"));
-    assert!(!stdout(&output).contains("it hunts now"), "{}", stdout(&output));
-    assert!(cluster.ok(&["findings"]).contains("no hunt asks"));
-    assert!(cluster.ok(&push).contains("it hunts in all corpora now, before: nope"));
+    assert!(stderr(&output).contains("there is no corpus nope yet; the hunt starts when it is added"));
+    assert!(!stdout(&output).contains("hunting; to watch"), "{}", stdout(&output));
+    assert!(cluster.ok(&["findings"]).contains("no hunt matches"));
+    assert!(cluster.ok(&push).contains("now hunts in all corpora (was nope)"));
     cluster.ok(&["rules", "retire", "words"]);
-    assert!(cluster.ok(&push).contains("it was retired and is active again"));
+    assert!(cluster.ok(&push).contains("the ruleset was retired and is active again"));
 }
 
 #[test]
@@ -357,16 +357,16 @@ fn listing_failure_appears_in_every_report() {
     fs::rename(cluster.dir.path().join("files"), cluster.dir.path().join("moved")).unwrap();
     wait_for("the listing fails", || cluster.objects(&["receipt"])[0]["listing_error"].is_string());
     assert!(cluster.ok(&["receipt"]).contains("\n  listing failed: "));
-    assert!(cluster.ok(&["hunt", "list"]).contains("listing fails"));
+    assert!(cluster.ok(&["hunt", "list"]).contains("listing failed"));
     assert!(cluster.ok(&["findings"]).contains("so far; listing corpus files failed"));
     let output = cluster.run(&["hunt", "watch", "--until-caught-up", "--timeout", "5s"]);
     assert_eq!(output.status.code(), Some(1));
     let message = stderr(&output);
     assert!(
-        message.contains("1 hunt has not caught up within ") && message.contains(" s; listing corpus files fails"),
+        message.contains("1 hunt has not caught up within ") && message.contains(" s; listing corpus files failed"),
         "{message}"
     );
-    assert!(stdout(&output).contains("listing corpus files fails"), "{}", stdout(&output));
+    assert!(stdout(&output).contains("listing corpus files failed"), "{}", stdout(&output));
 }
 
 #[test]
@@ -385,7 +385,7 @@ fn failure_to_write_findings_is_reported_without_an_eta() {
     assert_eq!(waiting["waits_because"], "attempts failed");
     assert!(waiting["done_in_s"].is_null(), "{waiting}");
     let text = cluster.ok(&["hunt", "list"]);
-    let line = "words in files: 1 segment will be tried again; last error: findings cannot be written";
+    let line = "words in files: 1 segment will be retried; last error: failed to write findings";
     assert!(text.contains(line), "{text}");
 
     fs::remove_file(findings).unwrap();
@@ -396,13 +396,13 @@ fn failure_to_write_findings_is_reported_without_an_eta() {
 #[test]
 fn a_paused_ruleset_is_not_watched_and_resumes() {
     let cluster = cluster_with_hunt();
-    assert!(cluster.ok(&["rules", "pause", "words"]).contains("paused now"));
+    assert!(cluster.ok(&["rules", "pause", "words"]).contains("is now paused"));
     assert_eq!(cluster.objects(&["rules", "list"])[0]["state"], "paused");
     let output = cluster.run(&["hunt", "watch", "--until-caught-up"]);
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr(&output).contains("nothing to watch"), "{}", stderr(&output));
     let output = cluster.run(&["hunt", "watch", "words"]);
-    assert!(stderr(&output).contains("words is paused; to go on: dragnet rules resume words"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("words is paused; to resume it: dragnet rules resume words"), "{}", stderr(&output));
     cluster.ok(&["rules", "resume", "words"]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
     assert_eq!(cluster.run(&["rules", "pause", "nobody"]).status.code(), Some(1));
@@ -411,7 +411,7 @@ fn a_paused_ruleset_is_not_watched_and_resumes() {
 #[test]
 fn removing_a_corpus_ends_its_hunts() {
     let cluster = cluster_with_hunt();
-    assert!(cluster.ok(&["corpus", "remove", "files"]).contains("corpus files is removed"));
+    assert!(cluster.ok(&["corpus", "remove", "files"]).contains("removed corpus files"));
     assert!(cluster.ok(&["corpus", "list"]).contains("no corpora yet"));
     assert!(cluster.ok(&["receipt"]).contains("no hunts yet"));
     assert!(cluster.dir.path().join("files/one.txt").exists());
@@ -427,7 +427,7 @@ fn setting_the_share_of_an_empty_tenant_prints_a_note() {
         assert!(output.status.success(), "{}", stderr(&output));
         stderr(&output)
     };
-    assert!(note("defualt").contains("note: tenant defualt has no corpus and no ruleset yet"));
+    assert!(note("defualt").contains("note: tenant defualt has no corpora or rulesets yet"));
     assert_eq!(cluster.objects(&["cluster", "share", "defualt"])[0]["weight"], 200);
     assert_eq!(note("default"), "");
     cluster.ok(&["corpus", "remove", "files"]);
@@ -490,7 +490,7 @@ fn findings_fall_back_to_the_leader_if_storage_is_unreachable() {
     assert!(direct.contains("says_needle") && direct_stderr.is_empty(), "{direct}{direct_stderr}");
     let (through_leader, note) = listed(&elsewhere, &[]);
     assert_eq!(through_leader, direct);
-    assert!(note.contains("through the leader") && note.contains("not reached from here"), "{note}");
+    assert!(note.contains("through the leader") && note.contains("cannot access the object storage"), "{note}");
     assert!(fs::read_dir(&elsewhere).unwrap().next().is_none(), "no local storage directory should be created");
     assert_eq!(listed(&elsewhere, &["--through-leader"]), (direct, String::new()));
 

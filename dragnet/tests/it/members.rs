@@ -85,13 +85,13 @@ impl Drop for Nodes {
 fn bootstrap_change_members_back_up_and_restore() {
     let nodes = Nodes::start(4);
     let location = nodes.url("backups");
-    assert!(nodes.ok(&["cluster", "found", &nodes.address(0), "--name", "blue"]).contains("cluster blue is founded"));
+    assert!(nodes.ok(&["cluster", "init", &nodes.address(0), "--name", "blue"]).contains("initialized cluster blue"));
     assert!(
-        nodes.ok(&["cluster", "found", &nodes.address(0), "--name", "blue"]).contains("is node 1"),
+        nodes.ok(&["cluster", "init", &nodes.address(0), "--name", "blue"]).contains("is node 1"),
         "bootstrapping should be idempotent"
     );
-    let rejected = nodes.run(&["cluster", "found", &nodes.address(0), "--name", "green"]);
-    assert!(stderr(&rejected).contains("node 1 of cluster blue already"), "{}", stderr(&rejected));
+    let rejected = nodes.run(&["cluster", "init", &nodes.address(0), "--name", "green"]);
+    assert!(stderr(&rejected).contains("already node 1 of cluster blue"), "{}", stderr(&rejected));
 
     assert!(nodes.ok(&["cluster", "add", &nodes.address(1)]).contains("is node 2, a voter"));
     assert!(nodes.ok(&["cluster", "add", &nodes.address(2), "--learner"]).contains("is node 3, a learner"));
@@ -101,10 +101,10 @@ fn bootstrap_change_members_back_up_and_restore() {
     assert_eq!(nodes.members().iter().filter(|(_, role)| role == "voter").count(), 2, "the third voter is the leader");
     assert!(nodes.ok(&["cluster", "members"]).contains("cluster blue"));
 
-    assert!(nodes.ok(&["cluster", "transfer", "--to", "2"]).contains("node 2 leads"));
+    assert!(nodes.ok(&["cluster", "transfer", "--to", "2"]).contains("node 2 is now the leader"));
     assert_eq!(role(2).as_deref(), Some("leader"));
     let unknown = nodes.run(&["cluster", "remove", "99"]);
-    assert!(stderr(&unknown).contains("no member has the id or address 99"), "{}", stderr(&unknown));
+    assert!(stderr(&unknown).contains("no member has the ID or address 99"), "{}", stderr(&unknown));
     nodes.ok(&["cluster", "remove", "2"]);
     assert_eq!((role(2), nodes.members().len()), (None, 2), "the leader should transfer leadership first");
 
@@ -117,21 +117,21 @@ fn bootstrap_change_members_back_up_and_restore() {
     assert!(nodes.ok(&["cluster", "backups", "--at", &location]).contains("blue"));
 
     let restored = nodes.ok(&["cluster", "restore", &nodes.address(3), "--from", &location, "--name", "green"]);
-    assert!(restored.contains("of cluster blue") && restored.contains("cluster green is founded"), "{restored}");
+    assert!(restored.contains("from cluster blue") && restored.contains("restored as cluster green"), "{restored}");
     let green = nodes.address(3);
     wait_for("the new cluster has a leader", || {
         let members = dragnet(&["cluster", "members", "--cluster", &green]).output().unwrap();
         members.status.success() && stdout(&members).contains("cluster green")
     });
     let foreign = nodes.run(&["cluster", "add", &green]);
-    assert!(stderr(&foreign).contains("is of cluster green, not of blue"), "{}", stderr(&foreign));
+    assert!(stderr(&foreign).contains("belongs to cluster green, not blue"), "{}", stderr(&foreign));
 }
 
 /// Two of three members are lost with their disks, and there is no backup.
 #[test]
 fn backup_from_the_last_surviving_member_restores_a_new_cluster() {
     let mut nodes = Nodes::start(4);
-    nodes.ok(&["cluster", "found", &nodes.address(0), "--name", "blue"]);
+    nodes.ok(&["cluster", "init", &nodes.address(0), "--name", "blue"]);
     for number in [1, 2] {
         nodes.ok(&["cluster", "add", &nodes.address(number)]);
     }

@@ -36,7 +36,7 @@ fn on_demand_scan_uses_cluster_rules_and_changes_no_receipt() {
     assert_eq!(cluster.ok(&["receipt"]), receipt);
     for (args, hint) in [
         (vec!["--stored", "/nowhere/x"], "no corpus has a file /nowhere/x"),
-        (vec!["--stored", "one.txt"], "whole path"),
+        (vec!["--stored", "one.txt"], "absolute path"),
         (vec!["--ruleset", "nothing", found.to_str().unwrap()], "there is no ruleset nothing"),
         (vec![uploads.to_str().unwrap()], "dragnet corpus add"),
     ] {
@@ -108,7 +108,7 @@ fn file_is_clean_only_if_every_ruleset_has_a_result() {
         "{message}"
     );
     assert!(message.contains("open.txt: ruleset damaged failed: "), "{message}");
-    assert!(message.contains("some rules have no answer for "), "{message}");
+    assert!(message.contains("some rules failed on "), "{message}");
     assert_eq!(code, Some(0), "a file without a result does not fail a local scan either");
 
     let (_, lines, message) = run_scan(&cluster, &["--ruleset", "words", open.to_str().unwrap()]);
@@ -142,7 +142,7 @@ fn rejected_file_does_not_end_the_batch() {
         "{message}"
     );
     assert!(
-        message.contains("no answer for /nowhere/x") && message.contains("1 file could not be scanned"),
+        message.contains("failed to scan /nowhere/x") && message.contains("1 file could not be scanned"),
         "{message}"
     );
 

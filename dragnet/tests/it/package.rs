@@ -177,7 +177,7 @@ fn package_runs_a_hunt_in_an_empty_root() {
         reported.split_once("bin/dragnet\n").expect("the executable should be scanned").1.split("\n$ ").next().unwrap();
     let false_positive = ["medium", "high", "critical", "test_eicar"].iter().find(|word| itself.contains(*word));
     assert!(false_positive.is_none() && itself.contains("1 listed; the sum adds up"), "{itself}");
-    assert!(after("dragnet status").contains("3 of 3 voters answer"), "{reported}");
+    assert!(after("dragnet status").contains("3 of 3 voters reachable"), "{reported}");
     assert!(debian.is_none() || reported.contains("left by the package: 0\n"), "{reported}");
 }
 

@@ -70,9 +70,9 @@ fn logging_in_again_gets_the_current_role() {
         stdout(&output)
     };
     let identity = |args: &[&str]| ok(dragnet(&["identity"]).args(args).current_dir(&user.home).output().unwrap());
-    identity(&["authority", "ca"]);
+    identity(&["ca", "ca"]);
     for role in ["viewer", "analyst"] {
-        identity(&["issue", role, "ada", "--authority", "ca", "--out", "own"]);
+        identity(&["issue", role, "ada", "--ca", "ca", "--out", "own"]);
         let files = "--from-file=ca.crt=own/ca.crt,main.crt=own/tls.crt,main.key=own/tls.key";
         ok(user.kubectl(&["-n", "team", "create", "secret", "generic", &format!("dragnet-{role}"), files]));
         let reported: Value =

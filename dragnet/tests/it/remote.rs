@@ -55,9 +55,9 @@ impl Programs {
 
     /// Starts a member that requires certificates, and issues `worker`, `admin` and `viewer`.
     fn start_strict(&mut self, storage: &str, environment: Vec<(&str, String)>) {
-        self.ok("identity authority ca");
+        self.ok("identity ca ca");
         for role in ["member", "worker", "admin", "viewer"] {
-            self.ok(&format!("identity issue {role} one --authority ca --out {role}"));
+            self.ok(&format!("identity issue {role} one --ca ca --out {role}"));
         }
         let flags = format!("--listen {} --storage {storage} --access strict --identity member", self.address);
         self.start(&format!("orchestrator --dir node --bootstrap {flags}"), environment);
@@ -108,7 +108,7 @@ fn findings_and_exceptions_come_through_the_leader() {
     let names = "--identity admin sql select(name)from(exceptions)";
     for (line, expected) in [
         ("--identity admin findings", "needle"),
-        ("--identity admin receipt --exceptions", "matched     files/both  (words v1): letters has no answer"),
+        ("--identity admin receipt --exceptions", "matched     files/both  (words v1): rule letters failed"),
         ("--identity admin receipt --exceptions", "too_large   files/large"),
         ("--identity admin sql select(rule)from(findings)", "needle"),
         (names, "large"),
@@ -118,14 +118,14 @@ fn findings_and_exceptions_come_through_the_leader() {
         assert_eq!(stderr(&output), "", "{line}");
     }
     let viewer = remote("--identity viewer receipt --exceptions");
-    assert!(viewer.status.success() && stderr(&viewer).contains("requires the role analyst"), "{viewer:?}");
+    assert!(viewer.status.success() && stderr(&viewer).contains("requires the analyst role"), "{viewer:?}");
     assert!(stdout(&viewer).contains("files/large") && !stdout(&viewer).contains("both"), "{viewer:?}");
     assert_eq!(own_cloud.accept().unwrap_err().kind(), ErrorKind::WouldBlock, "the user's own cloud was contacted");
 
     // With `--read-bucket` the user's settings are used, and the leader remains the fallback.
     let mut direct = programs.command("--identity admin findings --read-bucket");
     let direct = direct.envs(s3.environment()).env("AWS_SECRET_ACCESS_KEY", "wrong").output().unwrap();
-    assert!(stdout(&direct).contains("needle") && stderr(&direct).contains("not reached from here"), "{direct:?}");
+    assert!(stdout(&direct).contains("needle") && stderr(&direct).contains("cannot access the object storage"), "{direct:?}");
 
     fs::remove_dir_all(s3.bucket().join("manifests")).unwrap();
     let unnamed = remote("--identity admin receipt --exceptions");
@@ -139,14 +139,14 @@ fn findings_and_exceptions_come_through_the_leader() {
 fn untrusted_certificate_fails_commands_before_their_timeouts() {
     let mut programs = Programs::new();
     programs.start_strict(&programs.local_storage_url(), Vec::new());
-    programs.ok("identity authority other");
-    programs.ok("identity issue admin eve --authority other --out eve");
+    programs.ok("identity ca other");
+    programs.ok("identity issue admin eve --ca other --out eve");
     fs::copy(programs.dir.path().join("ca/ca.crt"), programs.dir.path().join("eve/ca.crt")).unwrap();
     programs.write("file", "text");
     programs.write("one.yar", "rule one { condition: true }");
     // These commands have timeouts between 30 s and 10 min.
     let lines =
-        ["scan --on-cluster file", "cluster forget --after 1d", "cluster members", "rules push one.yar", "hunt watch"];
+        ["scan --on-cluster file", "cluster gc --older-than 1d", "cluster members", "rules push one.yar", "hunt watch"];
     let start = |line| programs.command(&format!("--identity eve {line}")).stderr(Stdio::piped()).spawn().unwrap();
     for (line, child) in lines.map(|line| (line, start(line))) {
         let output = child.wait_with_output().unwrap();
@@ -165,11 +165,11 @@ fn status_shows_the_leaders_view_of_an_unreachable_member() {
         (programs.address.clone(), format!("127.0.0.1:{}", free_port(1)), programs.local_storage_url());
     // Only the first member trusts the client's CA, so the client cannot talk to the second.
     for line in [
-        "identity authority ca",
-        "identity authority other",
-        "identity issue member one --authority ca --out one",
-        "identity issue member two --authority ca --out two",
-        "identity issue admin ada --authority other --out ada",
+        "identity ca ca",
+        "identity ca other",
+        "identity issue member one --ca ca --out one",
+        "identity issue member two --ca ca --out two",
+        "identity issue admin ada --ca other --out ada",
     ] {
         programs.ok(line);
     }
@@ -193,7 +193,7 @@ fn status_shows_the_leaders_view_of_an_unreachable_member() {
         let row = second_row(&programs);
         row["role"] == "follower" && row["reachable"] == true && row["reported_by_leader"] == true
     });
-    wait_for("both voters are counted", || programs.ok("--identity ada status").contains("2 of 2 voters answer"));
+    wait_for("both voters are counted", || programs.ok("--identity ada status").contains("2 of 2 voters reachable"));
 
     programs.children[1].kill().unwrap();
     programs.children[1].wait().unwrap();

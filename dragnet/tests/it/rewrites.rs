@@ -112,7 +112,7 @@ fn corpus_shows_its_patterns_and_counts_excluded_files() {
         "1h",
     ]);
     fixture.hunt("first");
-    let excluded = "2 files left out by include and exclude patterns";
+    let excluded = "2 files filtered out by include and exclude patterns";
     let shown = fixture.ok(&["corpus", "show", "files"]);
     for line in [excluded, "include      **/*.exe", "exclude      tmp/**"] {
         assert!(shown.contains(line), "{shown}");

@@ -101,7 +101,7 @@ fn accepts_the_rule_options_of_push() {
     let text = stdout(&output);
     assert!(text.contains("my-rules/two") && text.contains("my-rules/evil"), "{text}{}", stderr(&output));
     assert!(text.ends_with("rules push my-rules --define 'place=over there' --skip-invalid\n"), "{text}");
-    assert!(stderr(&output).contains("left out: 1 rule\n  bad.yar:1:23: "), "{}", stderr(&output));
+    assert!(stderr(&output).contains("skipped: 1 rule\n  bad.yar:1:23: "), "{}", stderr(&output));
 
     let explain = |args: &[&str]| {
         let args = [&["rules", "explain", "two"], args, &options].concat();
@@ -109,7 +109,7 @@ fn accepts_the_rule_options_of_push() {
     };
     assert!(stdout(&explain(&["--rules", "my-rules"])).contains("\"evil\""));
     let without_path = explain(&[]);
-    assert!(without_path.status.code() == Some(64) && stderr(&without_path).contains("name them with --rules PATH"));
+    assert!(without_path.status.code() == Some(64) && stderr(&without_path).contains("pass --rules PATH"));
 }
 
 /// A pipe is not scanned, so it must not count as clean. A pipe without a writer must not block the scan.
@@ -122,7 +122,7 @@ fn special_file_is_not_counted_as_clean() {
     let last: Value = serde_json::from_str(stdout(&output).lines().last().unwrap()).unwrap();
     let reported = ["unreadable", "clean", "matched"].map(|term| last["receipt"][term].as_u64().unwrap());
     assert_eq!(reported, [1, 1, 1]);
-    assert!(stderr(&output).contains("no answer for pipe: it is a pipe"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("failed to scan pipe: it is a pipe"), "{}", stderr(&output));
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn dumb_terminal_gets_findings_and_warnings() {
     for terminal in ["dumb", "xterm"] {
         let text = shown(terminal);
         assert!(text.contains("$a  evil  and 1 more\r\n"), "{terminal}: {text:?}");
-        assert!(text.contains("warning: no answer for pipe: it is a pipe"), "{terminal}: {text:?}");
+        assert!(text.contains("warning: failed to scan pipe: it is a pipe"), "{terminal}: {text:?}");
         assert_eq!(text.contains('\u{1b}'), terminal == "xterm", "{text:?}");
     }
 }

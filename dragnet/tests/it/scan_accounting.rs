@@ -155,9 +155,9 @@ fn patterns_select_files_and_the_rest_is_counted() {
     assert_eq!(selected(&["--exclude", "*.txt", "in/bin/bad.txt", "in/bad.exe"]), "in/bad.exe; 1 excluded");
 
     let text = stdout(&scan(&dir, &both));
-    assert!(text.contains("not listed: 3 files left out by include and exclude patterns\n"), "{text}");
+    assert!(text.contains("not listed: 3 files filtered out by include and exclude patterns\n"), "{text}");
     assert!(text.contains("/in --include '**/*.exe' --exclude 'cache/**' && dragnet rules push"), "{text}");
-    assert!(stderr(&scan(&dir, &["--include", "*.EXE", "in"])).contains("the patterns leave out every file"));
+    assert!(stderr(&scan(&dir, &["--include", "*.EXE", "in"])).contains("the patterns exclude every file"));
     for pattern in ["", "/srv/cache/**", "./cache/**", "cache/"] {
         let rejected = scan(&dir, &["--exclude", pattern, "in"]);
         assert!(rejected.status.code() == Some(2) && stderr(&rejected).contains("relative to"), "{rejected:?}");
@@ -274,7 +274,7 @@ fn a_false_negative_of_the_prefilter_is_reported_with_its_file() {
     let dir = setup(&["bad"]);
     let artifact = rules::split(vec![RulesetSource { namespace: "n".to_owned(), text: RULE.to_owned() }]);
     let mut units = serde_json::to_value(rules::program(&artifact, None).units).unwrap();
-    units["units"][0]["need"] = "Never".into();
+    units["units"][0]["precondition"] = "Never".into();
     let launcher = local_scan::launcher(Duration::from_secs(60), Settings::default(), true);
     let plan = ScanPlan {
         units: serde_json::from_value::<rules::Units>(units).unwrap().into(),

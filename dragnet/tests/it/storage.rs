@@ -88,7 +88,7 @@ fn nothing_is_written_while_the_storage_is_unmounted_even_after_a_restart() {
     fixture.cluster.stop();
     fixture.cluster.up(&[]);
     fixture.wait_for_missing_marker();
-    assert!(!fixture.cluster.run(&["cluster", "forget", "--after", "1s"]).status.success());
+    assert!(!fixture.cluster.run(&["cluster", "gc", "--older-than", "1s"]).status.success());
 
     assert_eq!(fs::read_dir(&fixture.objects).unwrap().count(), 0);
     fs::rename(volume, &fixture.objects).unwrap();

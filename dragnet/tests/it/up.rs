@@ -118,6 +118,6 @@ fn cluster_tolerates_and_reports_one_unresponsive_member() {
     });
     let text = cluster.ok(&["status"]);
     signal(Signal::CONT);
-    assert!(text.contains("2 of 3 voters answer"), "{text}");
-    assert!(text.contains(&format!("{address} does not answer")), "{text}");
+    assert!(text.contains("2 of 3 voters reachable"), "{text}");
+    assert!(text.contains(&format!("{address} is unreachable")), "{text}");
 }

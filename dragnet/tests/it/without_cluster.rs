@@ -40,9 +40,9 @@ fn lint_validates_manifests() {
     let good = "apiVersion: dragnet.dev/v1alpha1\nkind: Corpus\nmetadata: {name: in}\nspec: {url: s3://bucket/in}\n";
     let others = "apiVersion: v1\nkind: Secret\nmetadata: {name: keys}\n";
     let (code, text) = lint(&format!("{good}---\n{others}"));
-    assert!(code == Some(0) && text.contains("1 object of Dragnet, nothing wrong"), "{text}");
+    assert!(code == Some(0) && text.contains("checked 1 resource, no errors"), "{text}");
     let (code, text) = lint(others);
-    assert!(code == Some(0) && text.contains("nothing was checked"), "{text}");
+    assert!(code == Some(0) && text.contains("no Dragnet resources found"), "{text}");
     let listed = good.replace("s3://", "http://").replace('\n', "\n  ");
     let (code, text) = lint(&format!("apiVersion: v1\nkind: List\nitems:\n- {listed}"));
     assert!(code == Some(1) && text.contains("Corpus in: spec"), "{text}");
@@ -84,7 +84,7 @@ fn skipped_rule_files_are_reported() {
     let (counted, message) = check(&[]);
     assert!(counted.starts_with("1 rule in 1 source"), "{counted}");
     assert!(
-        message.contains("two.yar is left out: it links to") && message.contains("help: give --follow-links"),
+        message.contains("two.yar is skipped: it links to") && message.contains("help: pass --follow-links"),
         "{message}"
     );
     let (_, message) = check(&["--json"]);
@@ -169,8 +169,8 @@ fn skip_invalid_skips_rules_that_do_not_compile() {
     assert_eq!(named, expected, "{object}");
     assert_eq!((&object["rules"], &object["sources"]), (&4.into(), &3.into()), "{object}");
     let message = stdout(&check(&["--skip-invalid"]).unwrap());
-    assert!(message.contains("left out: 4 rules, 1 other statement\n"), "{message}");
-    assert!(message.contains("bad.yar:2:1: there is no module \"androguard\" (rule bad)"), "{message}");
+    assert!(message.contains("skipped: 4 rules, 1 other statement\n"), "{message}");
+    assert!(message.contains("bad.yar:2:1: unknown module \"androguard\" (rule bad)"), "{message}");
 
     fs::remove_file(dir.path().join("latin.yar")).unwrap();
     fs::remove_file(dir.path().join("index.yar")).unwrap();
@@ -191,9 +191,9 @@ fn rules_are_skipped_with_the_global_rule_of_an_unloadable_file() {
     let message =
         stdout(&dragnet(&["rules", "check", dir.path().to_str().unwrap(), "--skip-invalid"]).output().unwrap());
     for line in [
-        "left out: 1 file, 2 rules\n",
-        "limits.inc:3:1: its file is left out (rule small)",
-        "main.yar:2:1: it depends on the global rule \"small\", which is left out (rule governed)",
+        "skipped: 1 file, 2 rules\n",
+        "limits.inc:3:1: its file is skipped (rule small)",
+        "main.yar:2:1: it depends on the global rule \"small\", which is skipped (rule governed)",
         "1 rule in 1 source",
     ] {
         assert!(message.contains(line), "{message}");
@@ -218,7 +218,7 @@ fn define_sets_external_variables() {
     for (definition, code, text) in [
         ("owner=me", 64, "owner is built in"),
         ("level", 2, "NAME=VALUE"),
-        ("filesize=1", 2, "a word of the rules' language"),
+        ("filesize=1", 2, "a YARA keyword"),
     ] {
         let rejected = check(&["--define", definition]);
         assert_eq!(rejected.status.code(), Some(code), "{definition}");
@@ -237,8 +237,8 @@ fn weak_rules_get_one_warning_and_an_explanation() {
     let output = dragnet(&["rules", "check", path]).output().unwrap();
     assert!(output.status.success() && stdout(&output).starts_with("2 rules in 1 source compile"));
     let warning = format!(
-        "warning: 1 rule runs on nearly every file or program, as nothing that it asks for is rare: small; to see why: \
-         dragnet rules explain --rules {path}\n"
+        "warning: 1 rule runs on nearly every file or program, because its preconditions are not selective: small; \
+         for details: dragnet rules explain --rules {path}\n"
     );
     assert_eq!(stderr(&output), warning);
     let output = dragnet(&["rules", "check", path, "--json"]).output().unwrap();
@@ -248,10 +248,10 @@ fn weak_rules_get_one_warning_and_an_explanation() {
     let output = dragnet(&["rules", "explain", "--rules", path]).output().unwrap();
     let table = stdout(&output);
     let lines: Vec<_> = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
-    assert_eq!(lines, ["RULE SOURCE RUNS ON", "small a nearly every file", "both a files with what it needs"]);
+    assert_eq!(lines, ["RULE SOURCE RUNS ON", "small a nearly every file", "both a files that meet its preconditions"]);
     let output = dragnet(&["rules", "explain", "both", "--rules", path]).output().unwrap();
     assert!(
-        stdout(&output).ends_with("for it to match:\n  filesize < 0x500000\n  \"xmrig-needle\"\n"),
+        stdout(&output).ends_with("preconditions:\n  filesize < 0x500000\n  \"xmrig-needle\"\n"),
         "{}",
         stdout(&output)
     );
@@ -270,7 +270,7 @@ fn rejects_empty_and_oversized_rulesets() {
         assert_eq!(output.status.code(), Some(1));
         stderr(&output)
     };
-    assert!(push_error("empty.yar", "").contains("holds no rules"));
+    assert!(push_error("empty.yar", "").contains("contains no rules"));
     assert!(push_error("typo.yar", "Rule typo { condition: true }").contains("typo.yar:1:1"));
     let padding = "/* */".repeat((16 << 20) / 5 + 1);
     let text = push_error("large.yar", &format!("rule a {{ condition: true }} {padding}"));
@@ -282,12 +282,12 @@ fn unreachable_cluster_is_an_error_with_a_hint() {
     let output = dragnet(&["corpus", "list"]).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let text = stderr(&output);
-    assert!(text.starts_with("error: could not list corpora"), "{text}");
+    assert!(text.starts_with("error: failed to list corpora"), "{text}");
     assert!(text.contains("dragnet up"), "{text}");
 
     let output = dragnet(&["status"]).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
-    assert!(stderr(&output).contains("127.0.0.1:1 does not answer"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("127.0.0.1:1 is unreachable"), "{}", stderr(&output));
 }
 
 #[test]
@@ -343,7 +343,7 @@ fn completions_exist_for_each_shell() {
 fn directory_names_need_not_be_utf8() {
     let dir = tempfile::tempdir().unwrap();
     let name = OsStr::from_bytes(b"caf\xe9");
-    for command in [&["rules", "examples"][..], &["manual"], &["identity", "authority"]] {
+    for command in [&["rules", "examples"][..], &["man"], &["identity", "ca"]] {
         let subdir = dir.path().join(command[0]).join(name);
         fs::create_dir_all(subdir.parent().unwrap()).unwrap();
         let output = dragnet(command).arg("--json").arg(&subdir).output().unwrap();

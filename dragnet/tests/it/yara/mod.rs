@@ -316,7 +316,7 @@ fn counts_jumps_xor_and_wide_strings_match_yara() {
     assert_eq!((stdout(&ours), stdout(&ours).as_str()), (stdout(&theirs), "program forms/zeros\n"));
     assert!(stderr(&theirs).contains("rule \"gap\": too many matches"), "{}", stderr(&theirs));
     assert!(
-        stderr(&ours).contains("error scanning forms/zeros: rule \"gap\": a pattern has more"),
+        stderr(&ours).contains("error scanning forms/zeros: rule \"gap\": a pattern exceeded"),
         "{}",
         stderr(&ours)
     );
@@ -370,7 +370,7 @@ fn file_that_crashes_its_scanner_twice_does_not_affect_others() {
     lines.sort();
     assert_eq!(lines, ["always some/a", "always some/c"]);
     let text = stderr(&output);
-    assert!(text.starts_with("error scanning some/b: the scanner died at it") && text.lines().count() == 1, "{text}");
+    assert!(text.starts_with("error scanning some/b: the scanner crashed") && text.lines().count() == 1, "{text}");
     assert_eq!(output.status.code(), Some(0), "yara also exits with 0 if files in a directory cannot be scanned");
 }
 

@@ -81,7 +81,7 @@ fn check_certificate_required(ctx: &TestContext<'_>) -> Result<()> {
     let anonymous = ["exec", text(pod, "/metadata/name"), "--", "/dragnet", "status", "--cluster", &members];
     let response = format!("{:?}", ctx.kubectl().run(&anonymous));
     ensure!(
-        response.contains("callers with a certificate only"),
+        response.contains("requires a client certificate"),
         "unexpected response to a client without a certificate: {response}"
     );
     Ok(())

@@ -24,7 +24,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     hunt::start(ctx, &Size { members: 3, workers: 1, files: 16, kilobytes: 2 })?.wait_until_complete(ctx, 120)?;
     let user = User::new(ctx)?;
     user.expect_output("login", "admin")?;
-    user.expect_output("status", "3 of 3 voters answer")?;
+    user.expect_output("status", "3 of 3 voters reachable")?;
     check_hunt_commands(&user, ctx.namespace())?;
     check_admin_commands(&user, ctx.namespace())?;
     check_ctrl_c(&user)?;
@@ -61,18 +61,18 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
         ("findings --ruleset own", "3 findings by 2 rules"),
         ("receipt own --corpus files-0", "the sum adds up"),
         ("receipt own --exceptions", "too_large   small/000008.txt"),
-        ("receipt own --corpus files-0 --exceptions", "every file that was scanned has an answer"),
+        ("receipt own --corpus files-0 --exceptions", "every scanned file has a result"),
         ("sql 'select name from exceptions'", "000008.txt"),
         ("sql 'select distinct rule from findings'", "numbered"),
         ("scan --on-cluster samples/marked.txt", "marked"),
-        ("hunt again own --corpus files-0", "1 segment"),
+        ("hunt rescan own --corpus files-0", "1 segment"),
         ("rules pause own", "own"),
         ("rules resume own", "own"),
         ("rules retire own", "own"),
         ("corpus remove small", "small"),
         ("approval add s3://dragnet/shared", "is approved"),
         ("approval list", "s3://dragnet/shared"),
-        ("approval revoke s3://dragnet/shared", "is revoked"),
+        ("approval revoke s3://dragnet/shared", "revoked the approval"),
         ("audit", "Scan/DeleteCorpus"),
     ] {
         user.expect_output(line, expected)?;
@@ -85,10 +85,10 @@ fn check_admin_commands(user: &User<'_>, namespace: &str) -> Result<()> {
     user.expect_output(&format!("cluster backup --to {backups}"), ".backup")?;
     user.expect_output(&format!("cluster backups --at {backups}"), ".backup")?;
     user.expect_output(&format!("cluster share {namespace} --weight 250"), "250")?;
-    user.expect_output("cluster forget --after 30d --dry-run", "would be forgotten")?;
+    user.expect_output("cluster gc --older-than 30d --dry-run", "would delete")?;
     user.expect_output("cluster storage", "no damaged object")?;
     // These two commands connect to followers.
-    user.expect_output("cluster check", "0 disagreements")?;
+    user.expect_output("cluster check", "0 differences")?;
     let snapshots = user.objects("cluster snapshot")?;
     ensure!(snapshots.len() == 3, "not every member wrote a snapshot: {snapshots:?}");
     Ok(())
@@ -111,14 +111,14 @@ fn check_ctrl_c(user: &User<'_>) -> Result<()> {
 fn check_membership_commands(user: &User<'_>, namespace: &str) -> Result<()> {
     let follower = member(user, "voter")?;
     let (id, address) = (number(&follower, "/node_id"), text(&follower, "/address"));
-    user.expect_error(&format!("cluster found {address} --name other"), "already")?;
+    user.expect_error(&format!("cluster init {address} --name other"), "already")?;
     user.expect_error(
         &format!("cluster restore {address} --from s3://dragnet/{namespace}/backups --name other"),
         "already",
     )?;
-    user.expect_output(&format!("cluster remove {id}"), "no member any more")?;
+    user.expect_output(&format!("cluster remove {id}"), "removed node")?;
     user.expect_output(&format!("cluster add {address} --learner"), "a learner")?;
-    user.expect_output(&format!("cluster promote {id}"), "votes")?;
+    user.expect_output(&format!("cluster promote {id}"), "is now a voter")?;
     Ok(())
 }
 
@@ -132,14 +132,14 @@ fn check_leader_failover(user: &User<'_>, ctx: &TestContext<'_>) -> Result<()> {
     };
     query("first")?;
     let successor = number(&member(user, "voter")?, "/node_id");
-    user.expect_output(&format!("cluster transfer --to {successor}"), &format!("node {successor} leads"))?;
+    user.expect_output(&format!("cluster transfer --to {successor}"), &format!("node {successor} is now the leader"))?;
     query("transferred")?;
     user.expect_output("status", &format!("leader   node {successor} "))?;
     let leader = member(user, "leader")?;
     let pod = text(&leader, "/address").split('.').next().unwrap_or_default();
     ctx.kubectl().run(&["delete", "pod", pod, "--wait"])?;
-    ctx.wait_for("the member has rejoined", 60, || user.expect_output("status", "3 of 3 voters answer").map(Some))?;
-    user.expect_output(&format!("cluster transfer --to {successor}"), &format!("node {successor} leads"))?;
+    ctx.wait_for("the member has rejoined", 60, || user.expect_output("status", "3 of 3 voters reachable").map(Some))?;
+    user.expect_output(&format!("cluster transfer --to {successor}"), &format!("node {successor} is now the leader"))?;
     query("restarted")
 }
 

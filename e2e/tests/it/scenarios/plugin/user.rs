@@ -16,7 +16,7 @@ use crate::context::TestContext;
 
 /// Commands that need no cluster, with all their subcommands.
 const LOCAL: &[&str] =
-    &["completions", "dataset", "identity", "lint", "manual", "rules check", "rules examples", "up", "yara", "yarac"];
+    &["completions", "dataset", "identity", "lint", "man", "rules check", "rules examples", "up", "yara", "yarac"];
 
 pub(super) struct User<'s> {
     ctx: &'s TestContext<'s>,
@@ -60,7 +60,7 @@ impl<'s> User<'s> {
     pub(super) fn expect_output(&self, line: &str, expected: &str) -> Result<String> {
         let output = self.run(line)?;
         let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        let is_quiet = !["storage", "error", "does not answer"].iter().any(|word| stderr.contains(word));
+        let is_quiet = !["storage", "error", "is unreachable"].iter().any(|word| stderr.contains(word));
         ensure!(
             output.status.success() && stdout.contains(expected) && is_quiet,
             "`{line}` should print {expected:?}, but ended with {}:\n{stdout}{stderr}",

@@ -41,11 +41,6 @@ pub async fn serve(listener: TcpListener, router: Router, metrics_auth: MetricsA
     accept::run(listener, MAX_CONNECTIONS, stop, handle).await;
 }
 
-/// Logs a failed `accept` and sleeps briefly.
-pub async fn pause(error: &io::Error) {
-    accept::back_off(error).await;
-}
-
 async fn handle_connection(stream: TcpStream, router: Router, metrics_auth: MetricsAuth, permit: ConnectionPermit) {
     let setup = async {
         let rejection = metrics_auth.account_rejection(&stream).await?;

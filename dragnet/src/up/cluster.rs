@@ -212,7 +212,7 @@ impl LocalCluster {
         flag("--dir", layout.orchestrator(member).into());
         flag("--listen", own.into());
         flag("--storage", storage_url(layout).into());
-        flag("--accounts-of", layout.objects().into());
+        flag("--local-auth", layout.objects().into());
         match mode {
             StartMode::Bootstrap => args.push("--bootstrap".into()),
             StartMode::Join => {
@@ -247,9 +247,9 @@ impl LocalCluster {
         let args: [OsString; 10] = [
             "--orchestrators".into(),
             settings.addresses().join(",").into(),
-            "--never-list".into(),
+            "--exclude-dir".into(),
             layout.root().into(),
-            "--keep".into(),
+            "--cache-dir".into(),
             layout.ruleset_cache().into(),
             "--scanners".into(),
             scanners.to_string().into(),
@@ -258,7 +258,7 @@ impl LocalCluster {
         ];
         let (name, mut args) = (WORKER_PROCESS.to_owned(), [args.to_vec(), kv.worker_args()].concat());
         if kv.metrics_port().is_some() {
-            args.extend(["--accounts-of".into(), layout.objects().into()]);
+            args.extend(["--local-auth".into(), layout.objects().into()]);
         }
         let log = layout.log(WORKER_PROCESS);
         self.spawn(ProcessSpec { name, program: "scan-worker", args, log, grace_period: WORKER_GRACE_PERIOD });

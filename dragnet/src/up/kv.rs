@@ -132,7 +132,7 @@ impl KvConfig {
         flag("--data-dir", layout.kv_server(server + 1).into());
         flag("--listen", address(self.client_port(server)).into());
         flag("--admin-listen", address(self.admin_port(server)).into());
-        flag("--accounts-of", layout.objects().into());
+        flag("--local-auth", layout.objects().into());
         if self.servers > 1 {
             flag("--cluster-topology", layout.topology().into());
             flag("--cluster-node", node_id(server).into());
@@ -143,7 +143,7 @@ impl KvConfig {
         // One thread is enough, since the server shares this machine with orchestrators and scanners.
         flag("--threads", "1".into());
         flag("--read-threads", "2".into());
-        flag("--poll", "500ms".into());
+        flag("--poll-interval", "500ms".into());
         args
     }
 

@@ -106,7 +106,7 @@ impl Server {
         let out = File::create(&log).unwrap();
         let mut command = dragnet(&["kv-server"]);
         command.args(["--dataset", &fixture.url, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]);
-        command.args(["--poll", "50ms", "--retry-failed", "1h", "--disk-reserve", "1", "--threads", "1"]);
+        command.args(["--poll-interval", "50ms", "--retry-backoff", "1h", "--disk-reserve", "1", "--threads", "1"]);
         command.args(["--password-file", password_file]).arg("--data-dir").arg(dir.join("data"));
         command.arg("--port-file").arg(&ports);
         command.stdin(Stdio::null()).stdout(out.try_clone().unwrap()).stderr(out);

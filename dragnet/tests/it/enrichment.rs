@@ -185,7 +185,10 @@ fn corpus_add_warns_about_unusable_datasets() {
     // The dataset has only just been served, and the worker retries every 2 s.
     wait_for("a warning about the value", || stderr(&cluster.run(&add)).contains(r#"known_good is "perhaps" for"#));
     let reported = stderr(&cluster.run(&add));
-    assert!(reported.contains("warning: dataset typing-error: no worker has an address for this dataset"), "{reported}");
+    assert!(
+        reported.contains("warning: dataset typing-error: no worker has an address for this dataset"),
+        "{reported}"
+    );
     let shown = cluster.objects(&["corpus", "show", "files"]);
     assert_eq!(shown[0]["dataset_notes"][0]["dataset"], "packages", "{shown:?}");
     assert!(cluster.ok(&["corpus", "show", "files"]).contains("note         packages: known_good is"));

@@ -225,10 +225,7 @@ fn exceptions_list_rules_without_a_result() {
         (&"letters".into(), &"zeros".into())
     );
     let text = cluster.ok(&["receipt", "--exceptions"]);
-    assert!(
-        text.contains("timed_out   files/zeros  (many v1): rule zeros failed: a pattern exceeded"),
-        "{text}"
-    );
+    assert!(text.contains("timed_out   files/zeros  (many v1): rule zeros failed: a pattern exceeded"), "{text}");
     // The leader checks once per second whether all members support the format that records these rules.
     let is_reported = |_| {
         cluster.ok(&["hunt", "rescan", "many"]);
@@ -402,7 +399,11 @@ fn a_paused_ruleset_is_not_watched_and_resumes() {
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr(&output).contains("nothing to watch"), "{}", stderr(&output));
     let output = cluster.run(&["hunt", "watch", "words"]);
-    assert!(stderr(&output).contains("words is paused; to resume it: dragnet rules resume words"), "{}", stderr(&output));
+    assert!(
+        stderr(&output).contains("words is paused; to resume it: dragnet rules resume words"),
+        "{}",
+        stderr(&output)
+    );
     cluster.ok(&["rules", "resume", "words"]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
     assert_eq!(cluster.run(&["rules", "pause", "nobody"]).status.code(), Some(1));

@@ -17,7 +17,7 @@ struct Nodes {
 }
 
 impl Nodes {
-    /// Starts nodes with `--await-role`.
+    /// Starts nodes with `--await-bootstrap`.
     fn start(count: u16) -> Self {
         let mut nodes = Self { dir: tempfile::tempdir().unwrap(), port: free_port(count), processes: Vec::new() };
         for number in 0..count {
@@ -25,7 +25,7 @@ impl Nodes {
             let process = dragnet(&["orchestrator"])
                 .arg("--dir")
                 .arg(nodes.dir.path().join(format!("n{number}")))
-                .args(["--listen", &nodes.address(number), "--storage", &nodes.url("objects"), "--await-role"])
+                .args(["--listen", &nodes.address(number), "--storage", &nodes.url("objects"), "--await-bootstrap"])
                 .stdin(Stdio::null())
                 .stderr(log)
                 .spawn()

@@ -125,7 +125,10 @@ fn findings_and_exceptions_come_through_the_leader() {
     // With `--read-bucket` the user's settings are used, and the leader remains the fallback.
     let mut direct = programs.command("--identity admin findings --read-bucket");
     let direct = direct.envs(s3.environment()).env("AWS_SECRET_ACCESS_KEY", "wrong").output().unwrap();
-    assert!(stdout(&direct).contains("needle") && stderr(&direct).contains("cannot access the object storage"), "{direct:?}");
+    assert!(
+        stdout(&direct).contains("needle") && stderr(&direct).contains("cannot access the object storage"),
+        "{direct:?}"
+    );
 
     fs::remove_dir_all(s3.bucket().join("manifests")).unwrap();
     let unnamed = remote("--identity admin receipt --exceptions");

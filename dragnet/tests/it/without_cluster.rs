@@ -215,11 +215,9 @@ fn define_sets_external_variables() {
         object["digest"].to_string()
     };
     assert_ne!(digest("level=4"), digest("level=5"));
-    for (definition, code, text) in [
-        ("owner=me", 64, "owner is built in"),
-        ("level", 2, "NAME=VALUE"),
-        ("filesize=1", 2, "a YARA keyword"),
-    ] {
+    for (definition, code, text) in
+        [("owner=me", 64, "owner is built in"), ("level", 2, "NAME=VALUE"), ("filesize=1", 2, "a YARA keyword")]
+    {
         let rejected = check(&["--define", definition]);
         assert_eq!(rejected.status.code(), Some(code), "{definition}");
         assert!(stderr(&rejected).contains(text), "{}", stderr(&rejected));

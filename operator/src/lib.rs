@@ -1,9 +1,9 @@
 //! The Kubernetes operator, which reconciles Dragnet's custom resources.
 //!
 //! ```text
-//! kubectl apply ─► API server ─watch─► controller of the kind: fetch → plan (pure) → execute ─► StatefulSets, Deployments, …
-//!                      ▲                                         │                          └► orchestrators, kv-servers
-//!                      └──────────── status, Events ◄────────────┘
+//! kubectl apply ─► API server ─watch─► controller: fetch → plan (pure) → execute ─► StatefulSets, Deployments, …
+//!                      ▲                             │                           └► orchestrators, kv-servers
+//!                      └────── status, Events ◄──────┘
 //! ```
 //!
 //! Plans are pure functions without a client or a clock. Executing a plan makes no decisions and is safe to repeat. The

@@ -212,7 +212,7 @@ impl Worker {
                 self.storage_marker.clear();
                 self.runners = None; // cached corpus state is stale if the cluster was restored from a backup
             }
-            // During an upgrade, a leader of the earlier release may follow one that had a marker.
+            // Ignore an empty marker: during an upgrade, leadership may move to an older release that sends none.
             Event::StorageMarker(marker) if marker.is_empty() || marker == self.storage_marker => {}
             Event::StorageMarker(marker) => (self.storage_marker, self.runners) = (marker, None),
             Event::Ended => self.cancel_jobs(),
@@ -315,8 +315,8 @@ impl Worker {
         self.jobs.spawn(async move { costs.write(&store).await });
     }
 
-    /// Finishes running scans within `grace_period` and releases the remaining leases. Listings are cancelled, because they
-    /// can take long and the next one finds whatever was missed.
+    /// Finishes running scans within `grace_period` and releases the remaining leases. Listings are cancelled, because
+    /// they can take long and the next one finds whatever was missed.
     async fn drain(&mut self, grace_period: Duration) {
         info!(jobs = self.jobs.len(), ?grace_period, "draining");
         self.metrics.set_draining();

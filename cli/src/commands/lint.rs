@@ -93,7 +93,7 @@ fn validate(object: &Value) -> Result<Option<Vec<String>>> {
     });
     let sources: Vec<_> = sources.collect();
     if spec["skipInvalid"] == true {
-        // The rules in ConfigMaps may be valid.
+        // Sources in ConfigMaps cannot be checked here, and may contain valid rules.
         let has_others = sources.len() < list("sources").len();
         let skipped = scanner::compiler::skip_invalid(&sources, &definitions)?;
         if has_others || sources.iter().zip(&skipped).any(|(source, skipped)| skipped.keeps_any_rule(source)) {

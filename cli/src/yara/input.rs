@@ -70,7 +70,7 @@ fn rule_file(name: &OsStr) -> Result<RuleFile, Vec<u8>> {
     Ok(RuleFile { namespace: lossy(namespace), path: lossy(path), bytes: text })
 }
 
-/// Reads a file of `yarac`, and applies the options that it was compiled with to `args`.
+/// Reads a rules file compiled by `yarac`, and applies the options that it was compiled with to `args`.
 pub(super) fn compiled(args: &mut Args, names: &[OsString]) -> Result<Rules> {
     let [name] = names else {
         return Err(print_error(b"error: can't accept multiple rules files if one of them is in compiled form."));
@@ -113,7 +113,8 @@ pub(super) fn module_data(args: &Args) -> Result<Vec<ModuleData>> {
 pub(super) struct Spooled(File);
 
 impl Spooled {
-    /// Reads `path` to its end if it is a pipe. That may take long, so it first waits until the rules are `wait_for_check`.
+    /// Copies `path` to a temporary file if it is a pipe. That may take long, so it first calls `wait_for_check`, which
+    /// blocks until the rules are checked.
     pub(super) fn if_pipe(path: &Path, wait_for_check: &mut dyn FnMut() -> Result<()>) -> Result<Option<Self>> {
         if !fs::metadata(path).is_ok_and(|metadata| metadata.file_type().is_fifo()) {
             return Ok(None);

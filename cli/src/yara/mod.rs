@@ -1,7 +1,7 @@
 //! `dragnet yara` and `dragnet yarac`: drop-in replacements for YARA's commands that use Dragnet's scanners.
 //!
 //! ```text
-//!  args ──► rule files ──gather──► check: yara's errors and warnings ──► standard error
+//!  args ──► rule files ──input───► check: yara's errors and warnings ──► standard error
 //!                         └──► table: sources for the scanners ──► scan ──► print: yara's output format
 //! ```
 //!

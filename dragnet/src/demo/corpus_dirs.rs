@@ -157,7 +157,7 @@ fn subdirs(parent: &Path) -> Vec<PathBuf> {
     entries(parent).filter(|(_, metadata)| metadata.is_dir()).map(|(path, _)| path).collect()
 }
 
-/// Returns the readable entries of a folder, without following links.
+/// Returns the readable entries of a directory, without following links.
 fn entries(dir: &Path) -> impl Iterator<Item = (PathBuf, fs::Metadata)> {
     let paths = corpus::atime::read_dir(dir).into_iter().flatten().flatten().map(|name| dir.join(name));
     paths.filter_map(|path| fs::symlink_metadata(&path).ok().map(|metadata| (path, metadata)))

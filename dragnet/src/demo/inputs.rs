@@ -25,7 +25,7 @@ static EICAR: ([u8; 43], [u8; 25]) =
     (masked(br"X5O!P%@AP[4\PZX54(P^)7CC)7}$EICAR-STANDARD-"), masked(b"ANTIVIRUS-TEST-FILE!$H+H*"));
 pub(super) const EICAR_FILE: &str = "eicar.com";
 
-/// The name of a program that belongs to no package, for the rule that uses the dataset to find.
+/// The name of a program that belongs to no package. The rule that uses the dataset must match it.
 pub(super) const UNPACKAGED_FILE: &str = "unpackaged-program";
 /// An x86-64 ELF header without segments or sections, so it cannot be executed. See elf(5).
 const UNPACKAGED: [u8; 64] = {

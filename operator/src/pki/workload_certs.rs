@@ -178,7 +178,7 @@ impl Pki {
         self.ensure_in(SECRET, EntryGroup::Own, owner, entries).await
     }
 
-    /// Like [`Self::ensure`], for a given Secret and part.
+    /// Like [`Self::ensure`], for a given Secret and entry group.
     pub(crate) async fn ensure_in<K: Resource<DynamicType = ()>>(
         &self,
         secret: &str,

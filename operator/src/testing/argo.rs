@@ -1,4 +1,5 @@
-//! Test helper that runs the Argo CD health check from `docs/operations/kubernetes-install.md` on a status, with Argo CD's Lua interpreter.
+//! Test helper that runs the Argo CD health check from `docs/operations/kubernetes-install.md` on a status, with Argo
+//! CD's Lua interpreter.
 
 use std::{fs, process::Command};
 

@@ -1,4 +1,5 @@
-//! Checks the port table of `docs/operations/network-security.md` against real processes, for all ports except the members' gRPC port.
+//! Checks the port table of `docs/operations/network-security.md` against real processes, for all ports except the
+//! members' gRPC port.
 
 use std::{
     io::{Read as _, Write as _},

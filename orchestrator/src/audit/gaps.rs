@@ -76,7 +76,7 @@ impl GapDetector {
         self.record(after_index, text, v1::AuditGap { after_index, through_index, records: 0, retryable: true })
     }
 
-    /// A gap has the fields of a record, so that clients which do not know gaps show it too.
+    /// Builds a gap in the form of an audit record, so that clients without support for gaps still show it.
     fn record(&self, index: u64, text: String, gap: v1::AuditGap) -> v1::AuditRecord {
         let AuditAction { caller, call, about, .. } = AuditAction::automatic("Audit/Gap").about_cluster(text);
         v1::AuditRecord { index, at_ms: self.now.0, caller, call, about, gap: Some(gap), ..v1::AuditRecord::default() }

@@ -24,10 +24,10 @@ use types::LeaseId;
 use super::views::{self, HuntFilter, ResultId};
 use crate::{auth::admit, node::Node};
 
-/// Maximum size of one segment's list of gaps, about 150,000 entries. A longer list is truncated and reported as
-/// incomplete.
+/// Maximum size of one segment's list of rule failures (gaps), about 150,000 entries. A longer list is truncated and
+/// reported as incomplete.
 const MAX_GAP_BYTES: u64 = 32 << 20;
-/// Limits concurrent segment reads for all callers, which bounds the gaps being decoded at 2 x 32 MiB.
+/// Limits concurrent segment reads for all callers, which bounds the rule failures being decoded at 2 x 32 MiB.
 static READ_PERMITS: Semaphore = Semaphore::const_new(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for listing a hunt's objects. There is one per segment, and storage lists 1,000 per request.
@@ -86,7 +86,7 @@ impl receipts_server::Receipts for Service {
 #[derive(Default)]
 struct Listing {
     is_empty: bool,
-    /// Sizes of the lists of gaps, by segment and by the lease that wrote them.
+    /// Sizes of the lists of rule failures, by segment and by the lease that wrote them.
     gaps: BTreeMap<u32, BTreeMap<LeaseId, u64>>,
 }
 
@@ -100,7 +100,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Returns `None` if every file of the segment has a result from every rule.
+    /// Returns the details of one segment, or `None` if every file has a result from every rule.
     async fn segment(&mut self, state: &State, result_id: ResultId) -> Option<v1::ReadExceptionsResponse> {
         let segment = views::exceptions(state, self.store.url(), result_id)?;
         let mut message = v1::ReadExceptionsResponse::default();
@@ -131,7 +131,7 @@ impl Reader {
         (!files.is_empty() || !message.error.is_empty()).then_some(message)
     }
 
-    /// Appends the segment's gaps to `gaps`. May append some even if it returns an error.
+    /// Appends the segment's rule failures to `gaps`. May append some even if it returns an error.
     async fn add_gaps(
         &mut self,
         state: &State,

@@ -13,7 +13,8 @@ pub(super) fn done(skipped: v1::Skipped, mounts: Vec<v1::Mount>) -> ListingResul
     ListingResult::DoneWithMounts { skipped: skipped.into(), mounts }
 }
 
-/// Uses [`ListingResult::Done`] if it is equivalent, or if a member cannot read the newer form.
+/// Converts a listing result to [`ListingResult::Done`] if that is equivalent, or if a member cannot read the newer
+/// form.
 pub(super) fn oldest_form(state: &State, format: &NegotiatedVersion, command: Command) -> Command {
     let is_readable = format.supports(state, command.format());
     let Command::SettleListing { lease, result: ListingResult::DoneWithMounts { skipped, mut mounts } } = command

@@ -119,7 +119,7 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
     family("backlog_bytes", "Bytes in pending segments that are not leased", |work| work.bytes)
 }
 
-/// Keeps the first `TENANTS` tenants by name, and sums the rest as `other`.
+/// Keeps the first [`MAX_TENANTS`] tenants by name, and sums the rest as `other`.
 fn limit_tenants(
     pending: BTreeMap<(types::Tenant, WorkClass), PendingWork>,
 ) -> BTreeMap<(String, WorkClass), PendingWork> {

@@ -55,7 +55,7 @@ pub struct LogEntry {
     pub actions: Vec<AuditedCommand>,
 }
 
-/// The audit record of one command in an entry. No signature is involved.
+/// The audit record of one command in an entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AuditedCommand {
     /// Index of the command in the entry.

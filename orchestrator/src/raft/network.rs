@@ -87,7 +87,7 @@ pub(crate) struct Peer {
 /// The health of a connection.
 #[derive(Debug)]
 struct ConnectionHealth {
-    /// Set if the connection must be replaced, because requests went unanswered or were rejected as unauthenticated.
+    /// Set if the connection must be replaced, because requests timed out or were rejected as unauthenticated.
     /// Reconnecting resolves the member's name again, which finds a new IP address sooner than a keepalive failure
     /// would. It also retries TLS after a fallback to plaintext, which the member would reject indefinitely.
     stale: AtomicBool,

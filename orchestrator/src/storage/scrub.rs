@@ -43,7 +43,7 @@ pub(crate) async fn scrub_loop(storage: &Storage, proposer: &Proposer, rate: u32
 
 struct Scrub {
     rate: u64,
-    /// Objects that were read ahead of the rate.
+    /// Number of objects read in excess of the rate limit.
     debt: u64,
     round: Option<Round>,
     suspects: VecDeque<Object>,

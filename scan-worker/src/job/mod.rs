@@ -89,8 +89,8 @@ impl Runner {
         results
     }
 
-    /// Runs the steps that all targets share. Returns `None` if the job was cancelled, and otherwise an error is the
-    /// verdict for all of them.
+    /// Runs the steps that all targets share. Returns `None` if the job was cancelled. An error is the verdict for all
+    /// targets.
     async fn scan_segment(
         &self,
         job: &ScanJob,

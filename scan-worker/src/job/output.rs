@@ -13,7 +13,8 @@ use super::{Runner, ScanJob, Target, merge::Merged, verdict::transient_failure};
 impl Runner {
     /// Writes the segment's hashes if they differ from the `stored` ones.
     ///
-    /// Listings compare them with files whose change time moved, so a file that is read late needs one too.
+    /// Listings use the hashes to check files whose change time moved, so a file that only a later scan could read
+    /// needs a hash too.
     pub(super) async fn write_hashes(
         &self,
         job: &ScanJob,

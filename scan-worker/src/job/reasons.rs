@@ -8,7 +8,7 @@ use types::{Exception, FileOrdinal};
 use super::merge::SegmentContext;
 use crate::origin::Origin;
 
-/// Groups the unreadable files by reason. Files in a directory have none.
+/// Groups the unreadable files by reason. Only buckets report reasons, so the result is empty for a directory.
 pub(super) fn unreadable_reasons(
     segment: &SegmentContext<'_>,
     excepted: &BTreeMap<FileOrdinal, Exception>,

@@ -1,8 +1,8 @@
 //! Converts dataset values into the external variables that rules can use.
 //!
 //! Parsing is lenient: `true`, `"TRUE"`, `1` and `"1.0"` are equivalent, because CSV is untyped, warehouses export
-//! integers as decimals, and data frames turn them into floats. Unparsable values are treated as absent, and [`warnings`]
-//! warns about them.
+//! integers as decimals, and data frames turn them into floats. Unparsable values are treated as absent, and
+//! [`warnings`] warns about them.
 
 use std::{borrow::Cow, collections::BTreeMap};
 

@@ -124,7 +124,7 @@ pub(crate) async fn list_segments(
     pages(channel, v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: from, ..Default::default() }).await
 }
 
-/// Returns a request for no segments and no gone files.
+/// Returns a request whose response lists no segments and no gone files.
 pub(super) fn empty_request(corpus: CorpusId) -> v1::ListSegmentsRequest {
     v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: u32::MAX, omit_gone: true, ..Default::default() }
 }

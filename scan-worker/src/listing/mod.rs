@@ -272,7 +272,8 @@ fn encode(mut manifest: Manifest, stored: &HashSet<Digest>) -> (SegmentDescripto
     (descriptor, manifest.encode().1)
 }
 
-/// Packs rewritten files into segments for [`Lister::publish_segments`]. `stored` is the corpus's current number of segments.
+/// Packs rewritten files into segments for [`Lister::publish_segments`]. `stored` is the corpus's current number of
+/// segments.
 fn pack(files: Vec<(corpus::FileEntry, corpus::Ctime)>, stored: usize) -> mpsc::Receiver<NewSegment> {
     let mut packer = SegmentPacker::after(stored);
     let mut segments: Vec<_> = files.into_iter().filter_map(|(entry, ctime)| packer.push(entry, Some(ctime))).collect();

@@ -102,8 +102,8 @@ impl Costs {
     }
 }
 
-/// Merges `unwritten` into the stored object and removes the written entries from it. Returns `false` if every attempt lost
-/// to a concurrent writer.
+/// Merges `unwritten` into the stored object and removes the written entries from it. Returns `false` if every attempt
+/// lost to a concurrent writer.
 async fn merge_into_store(store: &Store, unwritten: &mut BTreeMap<Digest, UnitCost>) -> Result<bool, store::Error> {
     for _ in 0..MAX_ATTEMPTS {
         let stored = store.get_versioned(keys::UNIT_COSTS).await?;

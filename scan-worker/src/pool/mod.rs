@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  job ── Handle::submit ──► Queue of Tasks ◄── take a batch, give back ── Slot (thread) ──fds──► scanner process
-//!      ◄── Scanned ────────── Task ◄── results ─────────────────────────────┘
+//!      ◄── TaskResult ─────── Task ◄── results ─────────────────────────────┘
 //! ```
 //!
 //! A slot keeps a scanner for each recently seen tenant, and feeds one at a time.

@@ -33,10 +33,10 @@ pub struct Pass {
 
 /// Groups a segment's files into passes.
 ///
-/// Each file is in at most one pass, so it is read once for all rulesets. A target without new units needs only its
-/// excepted files, and files that no target needs are omitted.
+/// Each file is in at most one pass, so it is read once for all rulesets. A target without new units needs only the
+/// files that have no previous result (`excepted`), and files that no target needs are omitted.
 ///
-/// Runs in O(files × targets). There is one pass per distinct set of targets that excepted a file.
+/// Runs in O(files × targets). There is one pass per distinct set of targets that lack a result for a file.
 pub fn passes(files: u32, work: &[TargetWork]) -> Vec<Pass> {
     let default_targets: Vec<PassTarget> = pass_targets(work, |_| false);
     let excepted_files: BTreeSet<FileOrdinal> =
@@ -56,7 +56,7 @@ pub fn passes(files: u32, work: &[TargetWork]) -> Vec<Pass> {
             Pass { pass_targets, files }
         })
         .collect();
-    // Run the largest pass first: previously excepted files are often slow or crash scanners.
+    // Run the largest pass first: files without a previous result are often slow or crash scanners.
     passes.sort_by_key(|pass| std::cmp::Reverse(pass.files.len()));
     passes
 }

@@ -127,7 +127,7 @@ fn dataset_warnings(notes: &[v1::DatasetNote]) -> Vec<DatasetWarning<'_>> {
     notes.iter().map(|v1::DatasetNote { dataset, note, passing: _ }| DatasetWarning { dataset, note }).collect()
 }
 
-/// Polls until no dataset note is transient or `DATASET_WARNING_TIMEOUT` has elapsed, and returns the notes.
+/// Polls until no dataset warning is transient or `DATASET_WARNING_TIMEOUT` has elapsed, and returns the warnings.
 async fn wait_for_stable_warnings(
     name: &Name,
     mut notes: Vec<v1::DatasetNote>,

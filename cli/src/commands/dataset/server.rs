@@ -37,7 +37,7 @@ impl KvCredentials {
     }
 }
 
-/// Returns the server's state for this dataset, with one object for each time that the server has it configured.
+/// Returns the state of each of the server's datasets whose URL is that of `repository`. There may be several.
 ///
 /// If `ca_file` is given, connects with TLS and verifies the server against the CAs in that file.
 pub(super) async fn fetch_states(

@@ -1,4 +1,4 @@
-//! `dragnet receipt --exceptions`: files without a result, and rules without a result for files that others match.
+//! `dragnet receipt --exceptions`: lists files without a result, and matched files on which some rules failed.
 
 use std::collections::BTreeSet;
 

@@ -137,7 +137,7 @@ fn check_uploadable(path: &Path) -> Result<()> {
 fn open_upload(path: &Path) -> io::Result<(Named, Content)> {
     let mut file = corpus::atime::open(path)?;
     let mut bytes = file.metadata()?.len();
-    // The size is sent first, so it has to be right.
+    // The size is sent before the content, so it must be exact.
     if content::has_wrong_size(&file, bytes)? {
         let mut buffer = Vec::new();
         let all = content::read_to_end(&file, bytes, &mut buffer)?;

@@ -58,7 +58,7 @@ pub(super) async fn run(options: &Options, ctx: &mut Context) -> Result<()> {
     }
 }
 
-/// Fails with [`Interrupted`] when a signal comes while tables load or SQLite runs.
+/// Runs a command or a query. Fails with [`Interrupted`] if a signal arrives while tables load or SQLite runs.
 async fn execute_until_signal(text: &str, options: &Options, ctx: &mut Context) -> Result<ControlFlow<()>> {
     let interrupt = Arc::new(Interrupt::listen()?);
     let result: Result<ControlFlow<()>> = tokio::select! {

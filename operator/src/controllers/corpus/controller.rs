@@ -114,8 +114,8 @@ async fn reconcile(
             (status, updates)
         }
     };
-    // The Orchestrator that accepted the corpus keeps it, whatever the spec says now. If that Orchestrator is gone, one
-    // restored from its backup has the corpus, or none does.
+    // The Orchestrator that accepted the corpus keeps it, even if the spec now names another. If that Orchestrator is
+    // gone, only one that was restored from its backup can have the corpus.
     let previous = before.orchestrator.clone().filter(|previous| match &resolved {
         Ok(now) => now.is_restored || now.name == *previous,
         Err(unresolved) => unresolved.reason != reason::ORCHESTRATOR_AMBIGUOUS,

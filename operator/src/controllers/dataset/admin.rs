@@ -12,7 +12,7 @@ use super::{
     topology::Topology,
 };
 
-/// Timeout for status requests, which servers answer from memory.
+/// Timeout for status requests, which servers handle from memory.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for switch requests. A server responds when it has switched, or after 10 s.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(15);

@@ -135,7 +135,7 @@ fn decide(inputs: &StageInputs) -> Stage {
         (Access::Both, Access::Open) if all_accept_plaintext && awaited.is_none() => Access::Open,
         _transitional => Access::Both,
     };
-    // Until then, the change waits for members and not for a pool.
+    // Report a pool as awaited only once all members are updated. Until then, the change is waiting for members.
     let members_updated = pods.iter().all(|pod| *pod == members);
     let awaited = awaited.filter(|_| members != wanted && members_updated).map(|pool| pool.name.clone());
     let reached = members == wanted && pods.iter().all(|pod| *pod == wanted);

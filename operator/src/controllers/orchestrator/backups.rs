@@ -59,7 +59,7 @@ struct LogPosition {
 }
 
 impl BackupState {
-    /// Records the end of a backup. A failure keeps the old mark, so that the log growth still makes a backup due.
+    /// Records the end of a backup. A failure keeps the old baseline, so that the log growth still makes a backup due.
     fn finish(&mut self, is_written: bool, now: Timestamp) {
         self.failed_at = (!is_written).then_some(now);
         let started = self.started_at.take();
@@ -142,7 +142,7 @@ fn failed(spec: &Backup, before: Option<BackupStatus>, error: &Error) -> BackupS
     BackupStatus { error: Some(message), ..before.unwrap_or_default() }
 }
 
-/// Returns the mark from which to measure log growth. It resets when the leader changes or restarts.
+/// Returns the log position from which to measure growth. It resets when the leader changes or restarts.
 fn growth_baseline(baseline: Option<LogPosition>, leader: &MemberReport) -> LogPosition {
     let now = LogPosition { node_id: leader.node_id, log_bytes: leader.log_bytes };
     baseline.filter(|baseline| baseline.node_id == now.node_id && baseline.log_bytes <= now.log_bytes).unwrap_or(now)

@@ -44,7 +44,7 @@ pub(crate) struct Set {
     pub(crate) replicas: i32,
     /// Authentication mode of its pod template.
     pub(crate) access: Access,
-    /// Digests with which it was applied.
+    /// Digest of the pod template with which it was applied. `requested` is the digest of that template's inputs.
     pub(crate) template: String,
     pub(crate) requested: String,
     /// Generation of the resource when the StatefulSet was applied.

@@ -207,7 +207,7 @@ fn set_plan(observed: &Observed, staged: bool) -> SetPlan {
             return SetPlan::Leave;
         }
         // The StatefulSet is missing, or volumes were retained. Keep as many members as the leader knows, or else as
-        // there are PVCs, whatever the spec says.
+        // there are PVCs, regardless of the spec.
         let claimed = || observed.claims.keys().max().map(|highest| highest + 1);
         let members = members_by_leader(observed).or_else(claimed).unwrap_or(0);
         return SetPlan::Apply { replicas: wanted.max(members), recovery: recovery.map(str::to_owned) };

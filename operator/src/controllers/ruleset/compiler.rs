@@ -61,7 +61,7 @@ pub enum Task {
 pub(crate) struct CompileReport {
     pub(crate) warnings: Vec<Problem>,
     pub(crate) problems: Vec<Problem>,
-    /// Why each rule or other statement is left out, for the status.
+    /// The reason why each skipped rule or other statement was skipped, for the status.
     pub(crate) skipped: Vec<Problem>,
     /// The same parts by namespace, for [`remove_dropped`].
     pub(crate) dropped: BTreeMap<String, Vec<Dropped>>,

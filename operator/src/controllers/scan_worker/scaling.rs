@@ -37,8 +37,8 @@ pub(crate) struct Recommendation {
 }
 
 impl History {
-    /// Restores, before the first recommendation, that an earlier operator was keeping a manually set size. It is then
-    /// kept for another full window.
+    /// Records that an earlier operator process was keeping a manually set size, which is then kept for another full
+    /// window. Has no effect after the first recommendation.
     pub(crate) fn restore_manual(&mut self, manual: bool, now: Duration) {
         if manual && self.started_at.is_none() {
             self.manual = Some(now);

@@ -14,8 +14,8 @@ const UPGRADE: &str = "upgrade";
 
 /// Returns the command that records the missing authors, or `None` if none is missing.
 ///
-/// The audit log decides where it still has the corpus's creation. Otherwise a corpus inside an older one counts as an
-/// analyst's.
+/// If the audit log still records the creation of a corpus, that record determines the author. Otherwise a corpus
+/// inside an older one counts as an analyst's.
 pub(super) fn plan(state: &State) -> Option<Command> {
     let unrecorded: Vec<_> = state.corpora().filter(|(id, _)| state.clearance(*id).is_none()).collect();
     if unrecorded.is_empty() {

@@ -74,7 +74,7 @@ struct PassState {
     pass_targets: Arc<[PassTarget]>,
     program: Arc<Program>,
     load_crashes: u32,
-    /// Whether the results are still needed. A wanted pass without targets only computes hashes.
+    /// Whether the results are still needed. A needed pass without targets only computes hashes.
     is_needed: bool,
 }
 

@@ -9,7 +9,7 @@
 //!
 //! `tls` serves ports whose clients have no Dragnet identity: datasets and metrics.
 //!
-//! Cryptography is left to rustls, and handling calls to the servers.
+//! Cryptography is left to rustls, and request handling to the servers.
 
 pub mod accounts;
 pub mod authority;

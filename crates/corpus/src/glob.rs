@@ -74,7 +74,7 @@ impl Pattern {
         }
     }
 
-    /// Matches by NFA simulation: `at[i]` is true if the key so far matches the first `i` tokens.
+    /// Matches by NFA simulation: `states[i]` is true if the key so far matches the first `i` tokens.
     fn matches(&self, key: &[u8]) -> bool {
         let Self(tokens) = self;
         let mut states = vec![false; tokens.len() + 1];

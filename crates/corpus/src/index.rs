@@ -32,7 +32,7 @@ struct Row {
     ctime: i64,
 }
 
-/// A stored file whose etag is the same, but whose change time is not known to belong to the stored content.
+/// A stored file with an unchanged etag but an unverified change time, so its content may have changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TouchedFile {
     pub file: FileOrdinal,

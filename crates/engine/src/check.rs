@@ -30,8 +30,8 @@ const MODULES: &str = "pe, elf, macho, dex, dotnet, hash, math, time, string, co
 const MAX_LOOKBACK_LINES: usize = 200;
 /// Stack size of compiler threads, equal to that of a main thread.
 const STACK_BYTES: usize = 8 << 20;
-/// Maximum number of compiler threads. Each may need enough memory for the largest source, and 4 check thousands of
-/// files in 1 s.
+/// Maximum number of compiler threads. Each may need enough memory for the largest source, and 4 threads check
+/// thousands of files in 1 s.
 const MAX_THREADS: usize = 4;
 
 /// Compiles the sources. Returns the warnings on success, or all problems if there is an error.
@@ -145,7 +145,7 @@ pub(crate) fn warnings_if_valid(source: &LoadedSource, definitions: &[Definition
     compiles.then_some(warnings)
 }
 
-/// Returns what must not reach libyara.
+/// Returns the problems that make a source unsafe to pass to libyara.
 fn unsafe_syntax(source: &LoadedSource) -> Vec<Problem> {
     if source.namespace.contains('\0') {
         return vec![Problem::at(source, Severity::Error, "the namespace contains a NUL byte", 0..0)];

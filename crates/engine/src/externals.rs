@@ -70,15 +70,15 @@ static ALIASES: LazyLock<BTreeMap<&str, String>> = LazyLock::new(|| {
     EXTERNALS.iter().map(|external| (external.name, format!("dragnet_variable_{}", external.name))).collect()
 });
 
-/// Returns the name under which compiled programs know one of the [`EXTERNALS`].
+/// Returns the alias that compiled programs use for one of the [`EXTERNALS`].
 ///
-/// A rule may have the name of a variable, and in its source the name then means the rule. libyara allows no rule in
-/// any namespace to be named like a variable, so the other sources of a program use the variable under this alias.
+/// A rule may have the same name as a variable, and shadows it in its own source. libyara rejects such a rule in any
+/// namespace while the variable is defined, so the variable is defined under an alias, which the other sources use.
 pub(crate) fn alias(name: &str) -> &'static str {
     &ALIASES[name]
 }
 
-/// Returns the variables that a source may use: it contains their name, and has no rule of that name.
+/// Returns the variables whose names occur in a source and are not shadowed by one of its rules.
 pub(crate) fn usable(text: &str) -> Vec<External> {
     let mut usable: Vec<_> = EXTERNALS.into_iter().filter(|variable| text.contains(variable.name)).collect();
     if !usable.is_empty() {

@@ -1,7 +1,7 @@
 //! Groups units that first become candidates for the same file, so that they share one program.
 //!
-//! Compiling a group takes little longer than compiling one unit, and units that are needed together once often are
-//! again.
+//! Compiling a group takes little longer than compiling one unit, and units that are candidates for the same file once
+//! are often candidates together for later files.
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc};
 

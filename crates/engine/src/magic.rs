@@ -39,18 +39,19 @@ unsafe extern "C" {
 unsafe extern "C" fn magic_load(cookie: *mut c_void, _path: *const c_char) -> c_int {
     let mut buffer = DATABASE.as_ptr().cast_mut().cast::<c_void>();
     let mut size = MASKED.len() - KEY_BYTES;
-    // SAFETY: the buffer is static. libmagic writes to it only to convert a database of another byte order, and this
-    // one is from the machine that the library is from.
+    // SAFETY: the buffer is static. libmagic writes to it only to convert a database with a different byte order, and
+    // this database comes from the same machine as the library.
     unsafe { magic_load_buffers(cookie, &raw mut buffer, &raw mut size, 1) }
 }
 
-/// Describes a file's bytes. An empty file has no description, as with the `yara` command, which never passes one on.
+/// Returns libmagic's description of a file's bytes, or null for an empty file. This matches the `yara` command, which
+/// never passes an empty file to libmagic.
 ///
 /// # Safety
 ///
 /// `cookie` must come from `magic_open`, and `bytes` must be readable for `length`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn magic_buffer(cookie: *mut c_void, bytes: *const c_void, length: usize) -> *const c_char {
-    // SAFETY: the requirements are the same.
+    // SAFETY: the original function has the same requirements as this one.
     if length == 0 { std::ptr::null() } else { unsafe { original_magic_buffer(cookie, bytes, length) } }
 }

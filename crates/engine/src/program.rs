@@ -89,7 +89,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// Compiles all parts; see [`compile`].
+    /// Compiles all parts; see [`compile()`].
     pub fn new(mut parts: Vec<ProgramPart>, mode: PrefilterMode) -> Result<Self, CompileFailure> {
         let texts: Vec<_> = parts.iter().map(|part| part.units.sources_for(part.units.iter())).collect();
         let full = compile(&named(&parts, &texts))?;

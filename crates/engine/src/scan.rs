@@ -45,7 +45,7 @@ pub enum MetadataValue {
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct PatternMatch {
-    /// The identifier including `$`, which is all there is for an anonymous pattern.
+    /// The identifier including `$`, or just `$` for an anonymous pattern.
     pub pattern: String,
     pub offset: u64,
     /// Full length of the match, even if `data` is truncated.

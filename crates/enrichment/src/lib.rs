@@ -6,7 +6,7 @@
 //!                      Topology ◄── MOVED, lost node ────┘
 //! ```
 //!
-//! A lookup returns an [`Lookup`] for each key within a bounded time, and never fails as a whole. A key that cannot be
+//! A lookup returns a [`Lookup`] for each key within a bounded time, and never fails as a whole. A key that cannot be
 //! looked up is [`Lookup::Unavailable`] with a reason, and is never reported as missing. The scan continues without it.
 //!
 //! Any server that speaks the Redis protocol works, standalone or as a cluster. If it supports `KV.VERSION`, results

@@ -39,8 +39,8 @@ pub struct Finding {
     pub matches_truncated: bool,
     /// The ruleset version whose scan produced the finding. It is less than `version` for a reused finding.
     pub found_in: u32,
-    /// When a rule of this name first matched this content at this place in the corpus, by the worker's clock.
-    /// `None` if a release that recorded no time found it or last wrote it.
+    /// When a rule of this name first matched this content at this path in the corpus, by the worker's clock. `None` if
+    /// the finding was created or last rewritten by a release that does not record the time.
     pub first_found: Option<Timestamp>,
     /// Lookup results from the corpus's datasets at the time of the match, in the order that the corpus lists them.
     ///

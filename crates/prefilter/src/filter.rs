@@ -187,7 +187,7 @@ impl Table {
         &candidates[..count]
     }
 
-    /// Verifies the candidates at `candidates` and adds the matching literals to `found`.
+    /// Verifies `candidates` and adds the matching literals to `found`.
     ///
     /// If given, `hits` holds a list that records each literal whose window matched, and the window's bit mask.
     fn verify(

@@ -131,7 +131,8 @@ impl Costs<'_> {
                 let cost =
                     |triggers: &Option<Triggers>| triggers.as_ref().map_or(f64::INFINITY, |triggers| triggers.cost);
                 each.sort_by(|one, other| cost(one).total_cmp(&cost(other)));
-                // If none of these hold, too few remain to reach `count`.
+                // At least one of the cheapest `all.len() + 1 - count` operands must hold, because the others are too
+                // few to reach `count`.
                 let mut sum = Triggers { cost: 0.0, literals: Vec::new() };
                 for triggers in each.into_iter().take(all.len() + 1 - count) {
                     let triggers = triggers?;

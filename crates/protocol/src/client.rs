@@ -254,7 +254,7 @@ impl LeaderClient {
         Ok(channel)
     }
 
-    /// Records a redirect, or forgets a leader that failed. Returns true if the known leader changed.
+    /// Records a redirect, or clears a leader that failed. Returns true if the known leader changed.
     async fn record_failure(&self, address: &str, hint: Option<String>) -> bool {
         let mut inner = self.inner.lock().await;
         let before = inner.leader.clone();

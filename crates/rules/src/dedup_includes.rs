@@ -13,7 +13,7 @@ use crate::{
 /// Builds an artifact from loaded sources, substituting variables as [`substitute_variables`] does. Also returns the
 /// names of unused variables.
 ///
-/// Unlike with [`split`], a rule from a shared include becomes a unit of only one source, the first by namespace. It
+/// Unlike with [`split()`], a rule from a shared include becomes a unit of only one source, the first by namespace. It
 /// remains a unit of any other source that changes its meaning, for example with a global rule. The extra cost is one
 /// more pass over the rules of shared files.
 pub fn split_loaded<'d>(sources: &[LoadedSource], definitions: &'d [Definition]) -> (RulesetArtifact, Vec<&'d str>) {
@@ -50,7 +50,7 @@ pub fn split_loaded<'d>(sources: &[LoadedSource], definitions: &'d [Definition])
 ///
 /// A forged unit could hide findings by pointing at another rule's text or reusing a digest from an older version. A
 /// unit that the input omits stays omitted only if it duplicates one that is present, as after [`split_loaded`]. Costs
-/// as much as [`split`].
+/// as much as [`split()`].
 #[must_use]
 pub fn recompute_units(artifact: RulesetArtifact) -> RulesetArtifact {
     let claimed: BTreeSet<Digest> = artifact.units.iter().map(|unit| unit.digest).collect();

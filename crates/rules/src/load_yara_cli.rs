@@ -1,6 +1,6 @@
 //! Loads rule files as the `yara` command does: in order, with shared namespaces and unrestricted includes.
 //!
-//! Unlike in a pushed ruleset ([`crate::load`]), a file may reference rules from earlier files.
+//! Unlike in a pushed ruleset ([`crate::load()`]), a file may reference rules from earlier files.
 
 use std::{collections::BTreeMap, fs, ops::Range, path::Path};
 

@@ -21,7 +21,7 @@ pub struct RuleOutline {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PatternOutline {
-    /// The identifier including `$`, which is all there is for an anonymous pattern.
+    /// The identifier including `$`, or just `$` for an anonymous pattern.
     pub name: Range<usize>,
     /// The value without modifiers. For a hex pattern, only the opening brace.
     pub value: Range<usize>,

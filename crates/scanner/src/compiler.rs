@@ -107,7 +107,7 @@ impl Input {
         Self { texts, variables, patterns_per_rule }
     }
 
-    /// Calls `compile` with the texts and variables while the limit applies.
+    /// Calls `compile` with the texts and variables, with the limit on patterns per rule in effect.
     fn compile<T>(
         self,
         compile: impl FnOnce(&[String], &[(String, Variable)]) -> Result<T, String>,

@@ -1,7 +1,7 @@
 //! Reads files whose reported size cannot be trusted.
 //!
 //! Files in `/proc` report a size of 0, files in `/sys` report 4096, and FUSE file systems may report anything. Their
-//! content ends where `read` says it does.
+//! content ends where `read` returns end of file.
 
 use std::{fs::File, io, os::unix::fs::FileExt as _};
 
@@ -43,7 +43,7 @@ pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::R
 
 /// Returns whether the content ends before or after `size`, the size that the file reported.
 ///
-/// A file that reports another size by now was written to, and its size is not wrong.
+/// Returns `false` if the reported size has changed since, because the file was then modified and not misreported.
 pub fn has_wrong_size(file: &File, size: u64) -> io::Result<bool> {
     let has_byte = |offset| read_at(file, &mut [0; PROBE_BYTES], offset).map(|read| read > 0);
     let ends_at_size = !has_byte(size)? && (size == 0 || has_byte(size - 1)?);

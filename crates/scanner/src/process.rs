@@ -118,8 +118,7 @@ const STDERR_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 impl Process {
     /// Starts a scanner.
     ///
-    /// Call this on a thread that lives as long as the pool: the kernel kills the scanner when the spawning thread
-    /// exits.
+    /// Call this on a thread that outlives the scanner: the kernel kills the scanner when the spawning thread exits.
     pub(crate) fn start(launcher: &Launcher) -> Result<Self, Error> {
         let Launcher { executable, name, sandbox, file_timeout, settings, prefilter: _ } = launcher;
         let (parent_end, child_end) =

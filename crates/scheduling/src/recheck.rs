@@ -1,4 +1,4 @@
-//! Resolves missing files: lists their corpus ahead of schedule, and scans again the files that are still there.
+//! Resolves missing files: lists their corpus ahead of schedule, and rescans the files that still exist.
 //!
 //! ```text
 //! scan: not found ──► missing ──► next listing ──┬─ not found either ──► gone
@@ -6,7 +6,7 @@
 //!                        └──────────── not found, with backoff ─────┘
 //! ```
 //!
-//! This is policy of the leader and is not replicated. A new leader starts again from the missing files in the state.
+//! This is leader policy and is not replicated. A new leader starts over from the missing files in the state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,7 @@ pub struct Rechecks {
 pub struct DueRechecks {
     /// Corpora to list ahead of their schedule.
     pub list: BTreeSet<CorpusId>,
-    /// Hunts whose missing files are to be scanned again.
+    /// Hunts whose missing files need a rescan.
     pub retry: Vec<(CorpusId, RulesetId)>,
 }
 
@@ -99,10 +99,11 @@ impl Rechecks {
         due
     }
 
-    /// Returns whether the running listing of a corpus must leave new content to the next one.
+    /// Returns whether the running listing of a corpus may only confirm missing files, leaving new content to the next
+    /// listing.
     ///
-    /// A file that changes all the time, such as a log, is missing again whenever its latest version is scanned. Every
-    /// second listing that a hunt waits for therefore adds nothing, which lets the hunt catch up.
+    /// A file that changes constantly, such as a log, goes missing each time its latest version is scanned. Every
+    /// second listing that a hunt waits for therefore adds no files, which lets the hunt catch up.
     pub fn is_confirm_only(&self, corpus: CorpusId) -> bool {
         self.listings.get(&corpus).is_some_and(|listing| listing.confirm_only)
     }

@@ -28,7 +28,7 @@ const MAX_HEADER_BYTES: usize = 16 << 10;
 /// Delay after a failed `accept`, which usually means that file descriptors ran out. Prevents a busy loop.
 const ERROR_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Binds a listener with [`telemetry::listen`] and registers it with the current tokio runtime.
+/// Binds a listener with [`telemetry::listen()`] and registers it with the current tokio runtime.
 pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     telemetry::listen(address).and_then(TcpListener::from_std)
 }

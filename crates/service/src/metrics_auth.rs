@@ -101,7 +101,8 @@ impl MetricsAuth {
         Ok(Self { inner: Arc::new(Inner { token, tls }), extra_check: None, accounts: None })
     }
 
-    /// Also allows any request whose headers `extra_check` accepts. Use it on ports that have more privileged credentials.
+    /// Also allows any request whose headers `extra_check` accepts. Use it on ports that have more privileged
+    /// credentials.
     #[must_use]
     pub fn or_allow(self, extra_check: impl Fn(&HeaderMap) -> bool + Send + Sync + 'static) -> Self {
         Self { extra_check: Some(ExtraCheck(Arc::new(extra_check))), ..self }

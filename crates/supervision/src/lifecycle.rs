@@ -95,7 +95,8 @@ impl Lifecycle {
         vec![Action::Kill]
     }
 
-    /// Returns when to call [`Lifecycle::tick`] next or, if the scanner is down, when [`Event::WorkAvailable`] can restart it.
+    /// Returns when to call [`Lifecycle::tick`] next or, if the scanner is down, when [`Event::WorkAvailable`] can
+    /// restart it.
     pub fn deadline(&self) -> Option<Duration> {
         let Limits { progress_timeout, load_timeout, stop_timeout, .. } = self.limits;
         match self.state {

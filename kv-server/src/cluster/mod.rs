@@ -69,7 +69,7 @@ pub struct Topology {
     me: usize,
     /// Index of this node's primary, or of this node if it is a primary.
     primary: usize,
-    /// Index of the node that owns each hash slot, or `NOBODY`.
+    /// Index of the node that owns each hash slot, or `UNASSIGNED`.
     owners: Box<[u16]>,
 }
 
@@ -128,7 +128,7 @@ impl Topology {
 
     /// Returns whether this node serves `slot`.
     pub(crate) fn serves(&self, slot: u16, reads_from_replicas: bool) -> bool {
-        let owner = usize::from(self.owners[usize::from(slot)]); // `NOBODY` matches no node index
+        let owner = usize::from(self.owners[usize::from(slot)]); // `UNASSIGNED` matches no node index
         owner == self.me || (owner == self.primary && reads_from_replicas)
     }
 

@@ -30,8 +30,8 @@ impl Transaction {
 
     /// Returns the lane needed to run the whole transaction.
     ///
-    /// A transaction that starts in too fast a lane is rerun from the start, and by then its later requests may have
-    /// changed the state that earlier ones depend on.
+    /// The lane is chosen up front because a transaction that has to move to a slower lane is rerun from the start. By
+    /// then, its later requests may have changed the state that earlier ones depend on.
     fn lane(&self) -> Lane {
         let by_command = match (self.may_scan, self.has_keyless) {
             (true, _) => Lane::ScanPool,

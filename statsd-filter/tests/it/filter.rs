@@ -1,4 +1,4 @@
-//! Test harness that starts, drives and stops the binary. Every wait is for a condition and is limited by `DEADLINE`.
+//! Test harness that starts, drives and stops the binary. Every wait is for a condition and is limited by `TIMEOUT`.
 
 #![expect(clippy::disallowed_types, reason = "these tests wait for real processes")]
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]

@@ -74,7 +74,7 @@ impl<'s> Analysis<'s> {
     }
 
     pub(crate) fn copy(&self, precondition: &Precondition) -> Precondition {
-        // Measuring a tree takes as long as copying it.
+        // Check the budget first, because measuring a tree takes as long as copying it.
         if self.is_exhausted() {
             return Precondition::Always;
         }

@@ -152,8 +152,8 @@ fn analyze_count_sums(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondi
     if !is_sum(left, false) || !is_sum(right, true) {
         return None;
     }
-    // libyara's sums wrap, and a count of 0 is greater than a negative sum. Counts have 32 bits, so they cannot
-    // overflow a sum of constants that has no more than that.
+    // libyara's sums wrap on overflow, and a count of 0 is greater than a negative sum. Counts have 32 bits, so the sum
+    // cannot overflow if its constants also fit in 32 bits.
     let mut constants = right.iter().filter(|word| word.kind == SyntaxKind::INTEGER_LIT);
     constants.try_fold(0_u32, |sum, constant| sum.checked_add(u32::try_from(number(constant.text)?).ok()?))?;
     let counts = |side: &[Word<'_>]| -> Vec<_> {
@@ -399,8 +399,8 @@ impl<'s> Scope<'s> {
         }
     }
 
-    /// Handles `#a > #b`, which requires a literal that counts more for `$a` than for `$b`. Returns `None` if the
-    /// patterns' literals are unknown.
+    /// Handles `#a > #b`: the file must contain a literal that adds more to the left count than to the right. Returns
+    /// `None` if the patterns' literals are unknown.
     fn count_comparison(&self, left: &[String], right: &[String]) -> Option<Precondition> {
         let places = |name: &String| {
             // `$` is ambiguous: it may be the loop's pattern or any anonymous one.

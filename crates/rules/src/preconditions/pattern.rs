@@ -19,7 +19,7 @@ use crate::{lexer::strip_quotes, syntax::Word};
 
 #[derive(Clone, Debug)]
 pub(super) struct Pattern<'a> {
-    /// The identifier including `$`, which is all there is for an anonymous pattern.
+    /// The identifier including `$`, or just `$` for an anonymous pattern.
     pub(super) name: &'a str,
     pub(super) precondition: Precondition,
     /// Every literal that a match can start with, if there are only a few.
@@ -141,8 +141,8 @@ fn analyze_text(bytes: &[u8], modifiers: &Modifiers, analysis: &Analysis<'_>) ->
     }
     let places = |literals: Vec<u32>| {
         let is_whole = plain.iter().all(|text| text.len() <= MAX_LITERAL);
-        // libyara compares non-ASCII bytes that are masked out here, and counts an ASCII and a wide match at one offset
-        // once.
+        // An occurrence is not always a distinct match: libyara compares the non-ASCII bytes that are masked out here,
+        // and counts an ASCII and a wide match at the same offset only once.
         let is_exact = !nocase || bytes.is_ascii();
         let is_once = plain.len() == 1 || bytes.get(1).is_some_and(|byte| *byte != 0);
         is_whole.then_some(ExactMatches { literals, all_match: !fullword && xor.is_none() && is_exact && is_once })

@@ -40,7 +40,7 @@ const MAX_REPLY_BYTES: usize = 64 << 20;
 /// Result size above which a scanner replies before it has finished the batch.
 pub(crate) const EARLY_REPLY_BYTES: usize = 4 << 20;
 
-/// Identifies a program within a scanner. Assigned by the scanner's slot.
+/// Identifies a program within a scanner. Assigned by the supervisor.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ProgramId(pub u32);
 

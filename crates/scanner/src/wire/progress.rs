@@ -7,7 +7,7 @@ use rustix::{
     io::{Errno, fcntl_dupfd_cloexec, read, write},
 };
 
-/// A shared counter of started files, which tells the supervisor which file a scanner crashed on.
+/// A shared counter of started files, from which the supervisor determines the file that a scanner crashed on.
 ///
 /// It is an `eventfd`, so it costs one system call per file and causes no wakeups. Reporting over the socket would
 /// either wake the supervisor for every file or identify only the batch.

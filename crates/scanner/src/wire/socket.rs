@@ -201,7 +201,7 @@ impl Connection {
         Self { socket, inbox: Inbox::new(max_reply_bytes), outbox: VecDeque::new() }
     }
 
-    /// Queues a frame for sending. The slot's window bounds the queue.
+    /// Queues a frame for sending. The caller's limit on batches in flight bounds the queue.
     pub fn queue<T: Serialize>(&mut self, value: &T, descriptors: Vec<Arc<File>>) -> Result<(), Error> {
         self.outbox.push_back(Outgoing { bytes: encode(value, MAX_FRAME_BYTES)?, sent: 0, descriptors });
         Ok(())

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use types::RulesetSource;
 
-/// Asks for an [`engine::trace`] of every file, in addition to its scan.
+/// Requests an [`engine::trace()`] of every file, in addition to its scan.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Trace {
     /// The rules to evaluate, in order.

@@ -104,8 +104,8 @@ impl AuditAction {
         Self { denied: Some(sanitize(reason.into(), MAX_TEXT_CHARS)), ..self }
     }
 
-    /// Returns the log format that a member must read to store all fields. An older member would silently drop the
-    /// others, and its state would differ.
+    /// Returns the log format that a member must support to store all fields. An older member would silently drop the
+    /// newer fields, and its state would diverge.
     pub fn format(&self) -> u32 {
         let is_plain =
             self.change.is_empty() && self.denied.is_none() && self.coalesced == 0 && self.archived_through == 0;

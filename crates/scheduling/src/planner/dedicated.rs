@@ -34,7 +34,7 @@ impl Planner {
 
     /// Fills dedicated slots in the same order as shared ones: listings first, with a minimum share for scans.
     ///
-    /// `tenant_work` is sorted by tenant. `avoids` tells whether a corpus should go to another worker.
+    /// `tenant_work` is sorted by tenant. `avoids` returns whether a corpus should go to another worker.
     pub(super) fn plan_dedicated(
         &mut self,
         state: &State,

@@ -17,7 +17,7 @@ use crate::Share;
 const MS_PER_WEIGHT: i64 = 10;
 /// Initial estimate of a tenant's job cost, in milliseconds.
 const INITIAL_ESTIMATE_MS: i64 = 1_000;
-/// Smoothing of the cost estimate. The newest job has a weight of `1 / MEMORY`, so outliers have little effect.
+/// Smoothing of the cost estimate. The newest job has a weight of `1 / SMOOTHING`, so outliers have little effect.
 const SMOOTHING: i64 = 8;
 /// Maximum debt, so that a job that hung for days does not lock its tenant out for as long.
 const MAX_DEBT_MS: i64 = 3_600_000;

@@ -10,7 +10,8 @@ use types::{CorpusId, Exception, LeaseId, SessionId, Tenant, Timestamp};
 use super::FreeSlots;
 use crate::{AttemptResult, Command, ListingResult, State, Work};
 
-/// How long a worker gets no job of a corpus after its first failure. It doubles up to 64 s.
+/// Backoff after a worker first fails to reach a corpus, during which it gets no jobs of that corpus. It doubles up to
+/// 64 s.
 const PAUSE_MS: u64 = 1_000;
 const MAX_DOUBLINGS: u32 = 6;
 
@@ -69,8 +70,8 @@ impl Reachability {
 
     /// Returns whether the jobs of a corpus should go to a worker other than `session`.
     ///
-    /// They should while a worker that failed less recently, or not at all, has a free slot. During its pause, a worker
-    /// also yields to busy workers that have not failed. A worker without such a peer is never held back.
+    /// This is the case if a worker that failed less recently, or not at all, has a free slot. During its backoff, a
+    /// worker also yields to busy workers that have not failed. A worker without such a peer is never held back.
     pub(super) fn avoids(
         &self,
         state: &State,

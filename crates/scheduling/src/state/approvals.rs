@@ -110,7 +110,8 @@ impl State {
             }
             self.check_added_by_analyst(key)?;
         }
-        // Changing a corpus's limits approves nothing. A curator who adds a suspended corpus again takes it over.
+        // Changing a corpus's limits does not approve its location. If a curator adds a suspended corpus again, the
+        // curator becomes its author.
         let keeps_author = self.corpus_id(key).is_some_and(|id| !self.is_suspended(id));
         self.put_corpus(key.clone(), spec, events)?;
         if let Some(id) = self.corpus_id(key).filter(|_| !keeps_author) {

@@ -7,7 +7,7 @@ use std::io::{self, BufRead};
 
 /// The header is expected within this many bytes.
 const MAX_HEAD_BYTES: u64 = 1 << 20;
-/// Lines other than comments that are examined.
+/// Number of non-comment lines to examine.
 const SAMPLE_LINES: usize = 20;
 const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
 /// Lengths of MD5, SHA-1, SHA-256, SHA-384 and SHA-512 in hex digits.

@@ -4,7 +4,7 @@ use std::io::{self, BufRead, Cursor, Read};
 
 use super::dialect::Dialect;
 
-/// This many `#` at the start of a line are a comment, whatever follows.
+/// Number of leading `#` characters that make a line a comment, whatever follows them.
 const BANNER_HASHES: usize = 4;
 
 /// Applies a [`Dialect`] to the text from its header on. Quoted fields pass through unchanged.

@@ -142,7 +142,7 @@ mod tests {
         let mut counts = TestCounts::default();
         counts.observe("test a_node_is_lost ... FAILED (84.1 s)");
         counts.observe("in vain waited until a leader is there");
-        counts.observe("which is told in many lines");
+        counts.observe("a second line of the reason");
         counts.observe("test life::a_server_ends ... FAILED");
         counts.observe("test life::a_server_starts ... ok");
         let failure_messages: Vec<String> = counts.failure_messages().collect();

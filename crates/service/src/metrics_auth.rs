@@ -36,7 +36,7 @@ pub struct Args {
 
     /// Directory with tls.crt and tls.key for serving metrics over TLS only. If it also has ca.crt, clients need a
     /// certificate signed by that CA, or the token if one is set
-    #[arg(long, env = "DRAGNET_METRICS_TLS", value_name = "FOLDER")]
+    #[arg(long, env = "DRAGNET_METRICS_TLS", value_name = "DIR")]
     pub metrics_tls: Option<PathBuf>,
 }
 

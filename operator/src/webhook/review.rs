@@ -93,7 +93,7 @@ impl Reviewer {
                 match report.problems.is_empty() || has_other_sources {
                     true => {
                         let skipped = format_all(&report.skipped).into_iter().chain(format_all(&report.problems));
-                        let skipped = skipped.map(|it| format!("left out: {it}"));
+                        let skipped = skipped.map(|it| format!("skipped: {it}"));
                         // Unused variables are not reported, because rules in ConfigMaps may use them.
                         let warnings = skipped.chain(format_all(&report.warnings)).take(MAX_WARNINGS);
                         Outcome::Valid { warnings: warnings.map(|it| truncate_warning(&it)).collect() }

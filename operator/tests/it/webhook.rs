@@ -172,7 +172,7 @@ async fn invalid_rules_are_admitted_with_skip_invalid() {
     object["spec"]["skipInvalid"] = json!(true);
     let response = webhook.send(&review("CREATE", &object, &Value::Null)).await;
     assert_eq!(response["allowed"], true, "{response}");
-    assert!(response["warnings"][0].as_str().unwrap().starts_with("left out: spec.sources[0] (bad.yar)"), "{response}");
+    assert!(response["warnings"][0].as_str().unwrap().starts_with("skipped: spec.sources[0] (bad.yar)"), "{response}");
     let mut none = object.clone();
     none["spec"]["variables"] = json!([]);
     let response = webhook.send(&review("UPDATE", &none, &object)).await;

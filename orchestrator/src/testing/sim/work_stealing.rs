@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use protocol::v1::{self, leader_message::Message as Told, worker_message::Message};
+use protocol::v1::{self, leader_message::Message as LeaderMessage, worker_message::Message};
 use testkit::Rng;
 use types::LeaseId;
 
@@ -31,10 +31,10 @@ impl WorkStealing {
     ///
     /// # Panics
     /// If the leader should not have sent it to this worker.
-    pub(super) fn handle(&mut self, message: Told, holding: &BTreeSet<LeaseId>, rng: &mut Rng) -> Option<Message> {
+    pub(super) fn handle(&mut self, message: LeaderMessage, holding: &BTreeSet<LeaseId>, rng: &mut Rng) -> Option<Message> {
         assert_ne!(self.worker, WITHOUT_FORMAT, "a worker without a piece format received a work-stealing message");
         match message {
-            Told::AskForPiece(ask) => {
+            LeaderMessage::AskForPiece(ask) => {
                 let held = ask.leases.into_iter().map(LeaseId::from).find(|lease| holding.contains(lease));
                 let lease = if rng.one_in(4) { None } else { held };
                 let piece = format!("{} {}", self.worker, self.offered.len()).into_bytes();
@@ -47,11 +47,11 @@ impl WorkStealing {
                     piece,
                 }))
             }
-            Told::Piece(piece) => {
+            LeaderMessage::Piece(piece) => {
                 let results = if rng.one_in(10) { Vec::new() } else { piece.piece };
                 Some(Message::PieceDone(v1::PieceDone { lease: piece.lease, answers: results }))
             }
-            Told::PieceDone(done) => {
+            LeaderMessage::PieceDone(done) => {
                 let lease = LeaseId::from(done.lease.unwrap());
                 let is_owned = self.offered.contains(&(lease, done.answers));
                 assert!(
@@ -63,8 +63,8 @@ impl WorkStealing {
                 None
             }
             // Respond anyway, because the leader must handle a result that is already in flight.
-            Told::DropPiece(_) => None,
-            Told::Welcome(_) | Told::Grant(_) | Told::Answer(_) | Told::SessionEnded(_) => {
+            LeaderMessage::DropPiece(_) => None,
+            LeaderMessage::Welcome(_) | LeaderMessage::Grant(_) | LeaderMessage::Answer(_) | LeaderMessage::SessionEnded(_) => {
                 unreachable!("the worker handles these itself")
             }
         }

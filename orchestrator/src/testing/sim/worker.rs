@@ -7,7 +7,7 @@ use std::{
 };
 
 use openraft::{Instant as _, async_runtime::AsyncRuntime as _};
-use protocol::v1::{self, leader_message::Message as Told, worker_message::Message};
+use protocol::v1::{self, leader_message::Message as LeaderMessage, worker_message::Message};
 use testkit::Rng;
 use tokio::sync::mpsc;
 use types::{Digest, LeaseId, SessionId};
@@ -85,7 +85,7 @@ impl Worker {
             let attached = handle.attach(crate::leader::Registration { hello, tenant: None }, to_worker).await.ok()?;
             let mut inbox = stream.open(sent);
             let first = inbox.recv().await?;
-            let Some(Told::Welcome(welcome)) = first.message else { return None };
+            let Some(LeaderMessage::Welcome(welcome)) = first.message else { return None };
             Some((attached, welcome, inbox))
         };
         Runtime::timeout(WELCOME_TIMEOUT, hello).await.ok()?
@@ -111,7 +111,7 @@ impl Worker {
                 },
             };
             let mut messages = match message {
-                Some(Told::SessionEnded(_)) => return self.reset(),
+                Some(LeaderMessage::SessionEnded(_)) => return self.reset(),
                 Some(message) => self.handle(message),
                 None => Vec::new(),
             };
@@ -165,25 +165,25 @@ impl Worker {
         messages
     }
 
-    fn handle(&mut self, message: Told) -> Vec<Message> {
+    fn handle(&mut self, message: LeaderMessage) -> Vec<Message> {
         match message {
-            Told::Welcome(_) => panic!("worker {} received Welcome twice on one stream", self.number),
-            Told::Grant(grant) => {
+            LeaderMessage::Welcome(_) => panic!("worker {} received Welcome twice on one stream", self.number),
+            LeaderMessage::Grant(grant) => {
                 self.start_job(grant);
                 Vec::new()
             }
-            Told::Answer(response) => {
+            LeaderMessage::Answer(response) => {
                 self.on_response(&response);
                 Vec::new()
             }
-            Told::SessionEnded(_) => Vec::new(),
-            message @ (Told::AskForPiece(_) | Told::Piece(_) | Told::PieceDone(_) | Told::DropPiece(_)) => {
+            LeaderMessage::SessionEnded(_) => Vec::new(),
+            message @ (LeaderMessage::AskForPiece(_) | LeaderMessage::Piece(_) | LeaderMessage::PieceDone(_) | LeaderMessage::DropPiece(_)) => {
                 self.handle_piece(message)
             }
         }
     }
 
-    fn handle_piece(&mut self, message: Told) -> Vec<Message> {
+    fn handle_piece(&mut self, message: LeaderMessage) -> Vec<Message> {
         match self.work_stealing.handle(message, &self.holding, &mut self.rng) {
             // A borrowed piece takes time, as a job does.
             Some(Message::PieceDone(done)) => {

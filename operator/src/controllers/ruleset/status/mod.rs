@@ -306,7 +306,7 @@ fn rules_condition(inputs: &StatusInputs<'_>, status: &YaraRulesetStatus) -> Con
             }
             (None, _) if !report.skipped.is_empty() => {
                 let (count, first) = (report.skipped.len(), status.left_out.first().cloned().unwrap_or_default());
-                let message = format!("rules or other statements left out: {count}, the first: {first}");
+                let message = format!("skipped rules or other statements: {count}; the first is {first}");
                 ConditionUpdate::yes(RulesValid, reason::SOURCES_LEFT_OUT, message)
             }
             (None, 0) => ConditionUpdate::yes(RulesValid, reason::AS_EXPECTED, "all rules compile"),

@@ -58,7 +58,9 @@ fn check_lookahead(mut input: &[u8]) {
     while let Some((key, end)) = parse_get(input) {
         let mut decoder = Decoder::default();
         let decoded = decoder.decode(input, &limits);
-        let Ok(Decoded::Request { request, consumed }) = decoded else { panic!("the lookahead found a GET, but the decoder returned {decoded:?}") };
+        let Ok(Decoded::Request { request, consumed }) = decoded else {
+            panic!("the lookahead found a GET, but the decoder returned {decoded:?}")
+        };
         let args: Vec<&[u8]> = request.iter().collect();
         assert!(args.len() == 2 && args[0].eq_ignore_ascii_case(b"get"), "{args:?}");
         assert_eq!((args[1], consumed), (&input[key], end));

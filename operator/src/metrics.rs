@@ -1,15 +1,5 @@
 //! Prometheus metrics of the operator.
 //!
-//! | name (prefix `dragnet_operator_`) | unit | labels |
-//! |---|---|---|
-//! | `is_leader` | 1 or 0 | |
-//! | `missing_definitions`: CRDs that are not installed | kinds | |
-//! | `reconciles_total` | | kind |
-//! | `reconcile_errors_total`: failed reconciles, excluding conflicts | | kind |
-//! | `reconcile_seconds` (histogram) | seconds | kind |
-//! | `api_requests_total`: excluding watches and the Lease | | verb: get, apply, status, delete, event, patch |
-//! | `resource_condition`: omitted while `Unknown` | 1 if `True`, 0 if `False` | kind, namespace, name, type |
-//!
 //! `resource_condition` has name labels despite their cardinality: resources are few, and an alert must name one to be
 //! useful.
 

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use charts::{Helm, files_below};
 use serde_json::{Value, json};
 use testcluster::Checkout;
 
-/// Directories searched for metric definitions.
-const SOURCES: &[&str] = &["orchestrator/src", "scan-worker/src", "kv-server/src", "operator/src", "crates"];
+/// The programs that the chart monitors, named as in the metrics reference.
+pub(crate) const PROGRAMS: [&str; 4] = ["orchestrator", "scan-worker", "kv-server", "operator"];
 /// Metrics exported by Kubernetes.
 const KUBERNETES_METRICS: &[&str] = &["kubelet_volume_stats_available_bytes", "kubelet_volume_stats_capacity_bytes"];
 
@@ -28,34 +28,10 @@ fn base(name: &str) -> &str {
     ["_total", "_bucket", "_sum", "_count"].iter().find_map(|end| name.strip_suffix(end)).unwrap_or(name)
 }
 
-/// Returns the path and text of each file named `metrics.rs` or in a `metrics` directory.
-pub(crate) fn sources() -> Vec<(PathBuf, String)> {
-    let files = SOURCES.iter().flat_map(|dir| files_below(&root().join(dir), "rs").unwrap());
-    let lists = files.filter(|file| {
-        file.file_name().is_some_and(|name| name == "metrics.rs")
-            || file.parent().and_then(Path::file_name).is_some_and(|name| name == "metrics")
-    });
-    lists.map(|file| (file.clone(), fs::read_to_string(file).unwrap())).collect()
-}
-
-/// Returns the metric names in those files, including names in tables whose heading gives a common prefix.
+/// Returns the names in the metrics reference, without suffixes.
 fn defined_metrics() -> BTreeSet<String> {
-    sources().iter().flat_map(|(_file, text)| names_in(text)).collect()
-}
-
-fn names_in(text: &str) -> BTreeSet<String> {
-    let mut names: BTreeSet<String> = metric_words(text).map(|word| base(word).to_owned()).collect();
-    let mut prefix = None;
-    for line in text.lines().filter_map(|line| line.strip_prefix("//! |")) {
-        let cell = line.split('|').next().unwrap_or_default();
-        let quoted: Vec<&str> = cell.split('`').skip(1).step_by(2).collect();
-        if cell.trim_start().starts_with("name (") {
-            prefix = quoted.first().copied();
-        } else if let Some(prefix) = prefix {
-            names.extend(quoted.iter().map(|name| base(&format!("{prefix}{name}")).to_owned()));
-        }
-    }
-    names
+    let names = PROGRAMS.iter().flat_map(|program| testkit::metrics::documented(program).into_keys());
+    names.map(|name| base(&name).to_owned()).collect()
 }
 
 pub(crate) fn alerts() -> Vec<Value> {
@@ -207,15 +183,5 @@ fn collect(value: &Value, into: &mut Vec<String>) {
         }
         Value::Array(list) => list.iter().for_each(|value| collect(value, into)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-    }
-}
-
-#[test]
-fn names_are_found_in_lists_and_in_tables() {
-    let names = names_in(
-        "//! | name (prefix `dragnet_kv_`) | unit |\n//! |---|---|\n//! | `hits_total`, `waits` | |\nconst A: &str = \"dragnet_x_seconds\";\n",
-    );
-    for name in ["dragnet_kv_hits", "dragnet_kv_waits", "dragnet_x_seconds"] {
-        assert!(names.contains(name), "{name}: {names:?}");
     }
 }

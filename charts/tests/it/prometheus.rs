@@ -10,7 +10,7 @@ use charts::{Helm, Object};
 use serde_json::{Value, json};
 use testcluster::{Checkout, skip};
 
-use crate::monitoring::{alerts, expressions, root, sources};
+use crate::monitoring::{PROGRAMS, alerts, expressions, root};
 
 const ALERT_TESTS: &str = "charts/tests/alerts.yaml";
 /// Target labels that Prometheus attaches. They override a metric's own labels unless the monitor sets `honorLabels`.
@@ -84,16 +84,6 @@ fn dashboard_queries_pass_promtool() {
     promtool("dashboard_queries_pass_promtool", &["check", "rules"], &file);
 }
 
-/// Returns the label names in the last column of a `metrics.rs` table, written as `kind, namespace` or
-/// `outcome: failed, succeeded`.
-fn labels(source: &str) -> BTreeSet<String> {
-    let rows = source.lines().filter_map(|line| line.strip_prefix("//! | `"));
-    let last = rows.filter_map(|row| row.trim_end().trim_end_matches('|').rsplit('|').next());
-    let words =
-        last.flat_map(|cell| cell.split([',', ';']).map(|word| word.split([':', '(']).next().unwrap_or_default()));
-    words.map(|word| word.trim().to_owned()).filter(|word| !word.is_empty()).collect()
-}
-
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn a_metric_keeps_its_own_labels_when_it_is_scraped() {
@@ -104,14 +94,13 @@ fn a_metric_keeps_its_own_labels_when_it_is_scraped() {
         objects.iter().find(monitor).unwrap().0["spec"]["podMetricsEndpoints"][0]["honorLabels"] == true
     };
     let mut own = BTreeMap::new();
-    for (path, source) in sources() {
-        let monitor =
-            if path.starts_with(root().join("operator")) { "dragnet-operator" } else { "dragnet-operator-operands" };
-        for label in labels(&source).into_iter().filter(|label| TARGET_LABELS.contains(&label.as_str())) {
+    for program in PROGRAMS {
+        let monitor = if program == "operator" { "dragnet-operator" } else { "dragnet-operator-operands" };
+        let labels = testkit::metrics::documented(program).into_values().flatten();
+        for label in labels.filter(|label| TARGET_LABELS.contains(&label.as_str())) {
             assert!(
                 honours(monitor),
-                "{}: the target label {label} would override the metric's; set honorLabels in {monitor}",
-                path.display()
+                "{program}: the target label {label} would override the metric's; set honorLabels in {monitor}"
             );
             own.insert(label, monitor);
         }
@@ -121,10 +110,4 @@ fn a_metric_keeps_its_own_labels_when_it_is_scraped() {
         [("namespace".to_owned(), "dragnet-operator")].into(),
         "metric labels that collide with target labels"
     );
-}
-
-#[test]
-fn labels_are_found_in_tables() {
-    let table = "//! | name | unit | labels |\n//! |---|---|---|\n//! | `a` | s | kind, namespace |\n//! | `b`: x | | |\n//! | `c` | | role: voter, pod |\n";
-    assert!(labels(table).is_superset(&["kind", "namespace", "role"].map(str::to_owned).into()), "{:?}", labels(table));
 }

@@ -1,12 +1,5 @@
 //! Metrics for dataset lookups.
 //!
-//! | name (all begin with `dragnet_enrichment_`) | unit | labels |
-//! |---|---|---|
-//! | `lookups_total`, `hits_total`, `misses_total` | keys | dataset |
-//! | `unavailable_total` | keys | dataset, reason: see [`Reason`] |
-//! | `lookup_seconds` (histogram) | | dataset |
-//! | `server_left_alone` | 1 while it is | dataset, server |
-//!
 //! `server_left_alone` means that the server's circuit breaker is open.
 
 use std::{sync::Arc, time::Duration};

@@ -45,6 +45,17 @@ pub fn assert_documented(program: &str, scrape: &str) {
     }
 }
 
+/// Returns the label names of each metric in the section `## program` of the metrics reference.
+///
+/// # Panics
+/// If the page or the section is missing.
+#[must_use]
+pub fn documented(program: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let page = fs::read_to_string(page_path()).expect("the metrics reference is readable");
+    let (_, table, _) = split_page(&page, program);
+    parse_table(table).into_iter().map(|(name, metric)| (name, metric.labels)).collect()
+}
+
 fn page_path() -> PathBuf {
     let package = env::var_os("CARGO_MANIFEST_DIR").expect("tests run under cargo");
     let mut candidates = Path::new(&package).ancestors().map(|dir| dir.join(PAGE));

@@ -1,21 +1,5 @@
 //! Version metrics, computed at scrape time from the same [`Status`] that the admin API returns.
 //!
-//! | name (all begin with `dragnet_kv_dataset_`) | unit | labels |
-//! |---|---|---|
-//! | `serving_info` | 1 for the served version | dataset, version |
-//! | `state` | 1 for the current state | dataset, state |
-//! | `up` | 1 if a version is served | dataset |
-//! | `age_seconds` | age of the served data | dataset |
-//! | `announcement_age_seconds` | time since the last successful poll, or since the manager started | dataset |
-//! | `announced_epoch` | | dataset |
-//! | `keys` | keys served here | dataset |
-//! | `locator_bytes` | memory for the locators of all open versions | dataset |
-//! | `last_error_seconds` | Unix time of the last error, 0 for none | dataset |
-//! | `download_bytes`, `download_total_bytes` | progress of the current download | dataset |
-//! | `downloaded_bytes_total`, `downloads_total`, `verifications_total` | | dataset |
-//! | `failures_total` | | dataset, kind: storage, verification, no_space, local |
-//! | `switches_total`, `rollbacks_total` | | dataset |
-//!
 //! Label cardinality is bounded: `dataset` has one value per configured dataset, and `version` has one per dataset at a
 //! time.
 

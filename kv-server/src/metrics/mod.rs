@@ -1,16 +1,5 @@
 //! Request and connection metrics for Prometheus.
 //!
-//! | name (all begin with `dragnet_kv_`) | unit | labels |
-//! |---|---|---|
-//! | `requests_total`, `request_seconds` (histogram) | | command: names of the table |
-//! | `batch_seconds` (histogram): latency seen by clients | | |
-//! | `hits_total`, `misses_total` | keys looked up | |
-//! | `refused_mutations_total`, `error_replies_total`, `read_errors_total`, `wrong_passwords_total` | | |
-//! | `received_bytes_total`, `sent_bytes_total` | bytes | |
-//! | `open_connections` (gauge), `connections_total`, `rejected_connections_total` | | |
-//! | `closed_connections_total` | | reason: see [`CloseReason`] |
-//! | `waits_total`: batches that waited for the read pool; `waiting` (gauge) | | |
-//!
 //! Each thread updates its own counters, without locks or shared cache lines, and a scrape sums them.
 //!
 //! A request's time is its batch's execution time divided by the number of requests, because 2 clock reads per request

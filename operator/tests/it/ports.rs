@@ -85,7 +85,10 @@ fn documentation_has_the_port_table() {
         format!("| {port} | {documented_port} | {} | {} |\n", requests.join(", "), audience.description())
     });
     let table: String = rows.collect();
-    assert!(include_str!("../../../docs/operations/network-security.md").contains(&table), "docs/operations/network-security.md lacks this table:\n{table}");
+    assert!(
+        include_str!("../../../docs/operations/network-security.md").contains(&table),
+        "docs/operations/network-security.md lacks this table:\n{table}"
+    );
 }
 
 /// Killed when dropped.

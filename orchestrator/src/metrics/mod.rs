@@ -1,30 +1,5 @@
 //! Prometheus metrics.
 //!
-//! | name (all begin with `dragnet_orchestrator_`) | unit | labels |
-//! |---|---|---|
-//! | `proposal_seconds` (histogram): time from proposing a log entry to applying it; leader only | seconds | |
-//! | `grant_seconds` (histogram): time from choosing work to sending its grants; leader only | seconds | |
-//! | `entry_commands` (histogram): commands in one log entry | commands | |
-//! | `grants_total`, `settlements_total`, `refused_commands_total` | | |
-//! | `failed_attempts_total`, `abandoned_segments_total` | | |
-//! | `sessions_opened_total`, `sessions_ended_total` | | |
-//! | `checked_commands_total`, `disagreements_total`: commands replayed and differences found by consistency checks | | |
-//! | `backups_total` | | outcome: succeeded, failed |
-//! | `last_backup_timestamp_seconds`, `last_backup_bytes`: this node's last successful backup; 0 if none | Unix seconds, bytes | |
-//! | `applied_entries_total`: the applied index | entries | |
-//! | `last_log_index`, `committed_index`, `snapshot_index`, `term` | | |
-//! | `log_entries_since_snapshot` | entries | |
-//! | `log_appended_bytes_total`: since the process started | bytes | |
-//! | `leading`, `ready` | 1 or 0 | |
-//! | `members` | members | role: voter, learner |
-//! | `silent_members`: members that have not responded for 5 s; leader only | members | |
-//! | `replication_lag_entries`: the largest lag of any member; leader only | entries | |
-//! | `sessions`, `leased_segments`, `listings`, `listings_due` | | |
-//! | `backlog_segments`, `backlog_files`, `backlog_bytes` | | tenant (the first 50 by name, then `other`), class: urgent, fresh, sweep, background |
-//! | `storage_unavailable`: this node cannot use the object storage | 1 or 0 | |
-//! | `damaged_objects`: missing or corrupt and not repaired yet; `damaged_objects_found_total` | objects | |
-//! | `build_info`: 1 | | version |
-//!
 //! Metrics of the state and of Raft are read at scrape time. All members export them, and the leader's are the most
 //! current.
 

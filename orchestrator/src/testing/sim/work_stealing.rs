@@ -31,7 +31,12 @@ impl WorkStealing {
     ///
     /// # Panics
     /// If the leader should not have sent it to this worker.
-    pub(super) fn handle(&mut self, message: LeaderMessage, holding: &BTreeSet<LeaseId>, rng: &mut Rng) -> Option<Message> {
+    pub(super) fn handle(
+        &mut self,
+        message: LeaderMessage,
+        holding: &BTreeSet<LeaseId>,
+        rng: &mut Rng,
+    ) -> Option<Message> {
         assert_ne!(self.worker, WITHOUT_FORMAT, "a worker without a piece format received a work-stealing message");
         match message {
             LeaderMessage::AskForPiece(ask) => {
@@ -64,7 +69,10 @@ impl WorkStealing {
             }
             // Respond anyway, because the leader must handle a result that is already in flight.
             LeaderMessage::DropPiece(_) => None,
-            LeaderMessage::Welcome(_) | LeaderMessage::Grant(_) | LeaderMessage::Answer(_) | LeaderMessage::SessionEnded(_) => {
+            LeaderMessage::Welcome(_)
+            | LeaderMessage::Grant(_)
+            | LeaderMessage::Answer(_)
+            | LeaderMessage::SessionEnded(_) => {
                 unreachable!("the worker handles these itself")
             }
         }

@@ -177,9 +177,10 @@ impl Worker {
                 Vec::new()
             }
             LeaderMessage::SessionEnded(_) => Vec::new(),
-            message @ (LeaderMessage::AskForPiece(_) | LeaderMessage::Piece(_) | LeaderMessage::PieceDone(_) | LeaderMessage::DropPiece(_)) => {
-                self.handle_piece(message)
-            }
+            message @ (LeaderMessage::AskForPiece(_)
+            | LeaderMessage::Piece(_)
+            | LeaderMessage::PieceDone(_)
+            | LeaderMessage::DropPiece(_)) => self.handle_piece(message),
         }
     }
 

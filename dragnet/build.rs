@@ -29,7 +29,7 @@ fn find_archive() -> Option<PathBuf> {
 }
 
 /// Makes the linker find the static libstdc++ first. RocksDB's crate passes `-lstdc++`, and the linker uses the first
-/// directory that has the library in either form.
+/// directory that has the library, whether static or shared.
 fn link_archive(archive: &Path, out: &Path) -> io::Result<()> {
     let link = out.join("libstdc++.a");
     if link.is_symlink() {
@@ -50,7 +50,8 @@ fn link_arc4random(out: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the compiler that the variable names. It may start with a wrapper, as in `ccache g++`.
+/// Returns the compiler command given by an environment variable. The command may start with a wrapper, as in
+/// `ccache g++`.
 fn compiler(variable: &str, default: &str) -> Command {
     println!("cargo::rerun-if-env-changed={variable}");
     let value = env::var(variable).unwrap_or_default();

@@ -9,7 +9,8 @@ use crate::{demo, up};
 
 pub(crate) const BUNDLE: Bundle = Bundle { command_line, programs, run_subcommand: run_up };
 
-/// The position of `up` in the help. It ties with `scan`, and clap breaks ties by name.
+/// The position of `up` in the help. `scan` has the same position, and clap sorts commands with equal positions by
+/// name.
 const UP_DISPLAY_ORDER: usize = 2;
 
 pub(crate) fn command_line() -> clap::Command {

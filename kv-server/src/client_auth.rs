@@ -80,7 +80,7 @@ struct Users(BTreeMap<String, User>);
 
 #[derive(Clone, Debug)]
 struct User {
-    /// Valid passwords. `None` accepts any password, like Redis's `default` user until it has one.
+    /// Valid passwords. `None` accepts any password, as Redis does for the user `default` until a password is set.
     passwords: Option<Vec<Password>>,
     login: Arc<Login>,
 }
@@ -92,7 +92,7 @@ impl AuthConfig {
         Ok(Self { files, accounts: None, users, tls, last_error: Mutex::default() })
     }
 
-    /// Accepts connections only from these local accounts. Passwords apply in addition.
+    /// Accepts connections only from these local accounts. Any configured passwords are still required.
     #[must_use]
     pub fn restricted_to(self, accounts: Option<Accounts>) -> Self {
         Self { accounts, ..self }
@@ -251,7 +251,8 @@ impl Users {
                 .all(|((name, user), (other, other_user))| name == other && user.passwords == other_user.passwords)
     }
 
-    /// Carries logins over from `before` and ends those of removed users, as Redis does.
+    /// Keeps the logins from the previous user list, `before`, for users that still exist. Ends the logins of removed
+    /// users, as Redis does.
     fn inherit_logins(mut self, before: &Self) -> Self {
         for (name, User { login, .. }) in &before.0 {
             match self.0.get_mut(name) {

@@ -1,9 +1,9 @@
 //! Maps `SCAN` cursors to positions in key order.
 //!
-//! A cursor is a hash of its position, so repeated scans use no extra memory and all threads agree. When the table is
-//! full, it first evicts positions that every scan has moved past, and then those that a scan may still need, each
-//! least recently used first. An unknown cursor is an error, because an empty reply would look like the end of the
-//! scan.
+//! A cursor is a hash of its position, so repeated scans use no extra memory and all threads compute the same cursor.
+//! When the table is full, it first evicts positions that every scan has moved past, and then positions that a scan may
+//! still need. Within each group, the least recently used position is evicted first. An unknown cursor is an error,
+//! because an empty reply would look like the end of the scan.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -22,8 +22,8 @@ const OVERHEAD: usize = 160;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Position {
     pub(crate) dataset: usize,
-    /// Slot range of the key's part. An index would not work, because the next version may have a different shard
-    /// count.
+    /// Hash slot range of the shard that holds the key. A shard index would not work, because the next version may have
+    /// a different shard count.
     pub(crate) slots: SlotRange,
     /// The last key, without the dataset's prefix.
     pub(crate) after: Box<[u8]>,
@@ -86,7 +86,7 @@ impl Cursors {
 }
 
 impl Table {
-    /// Marks a cursor as the most recently used of its eviction class.
+    /// Updates a cursor's eviction rank: records this use, and whether a scan may still need the cursor.
     fn touch(&mut self, cursor: u64) {
         let Some(entry) = self.positions.get_mut(&cursor) else { return };
         self.clock += 1;

@@ -1,8 +1,9 @@
-//! Syncs the ancestor directories that `LocalFileSystem` does not.
+//! Syncs the ancestor directories that `LocalFileSystem` leaves unsynced.
 //!
-//! With `with_fsync(true)`, it syncs a new file, its directory and any directories that it created. It does not sync a
-//! directory that another task or a crashed process has just created, and losing that directory would lose the object.
-//! So this process's first write to a directory also syncs all ancestors up to the root.
+//! With `with_fsync(true)`, `LocalFileSystem` syncs a new file, its directory and any directories that it created. It
+//! does not sync a directory that another task or a crashed process has just created, and losing that directory would
+//! lose the object. Therefore, the first time that this process writes to a directory, it also syncs all ancestors of
+//! that directory up to the root.
 
 use std::{
     collections::HashSet,

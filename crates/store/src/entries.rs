@@ -1,4 +1,5 @@
-//! Access to users' objects, as in a corpus: listing with ETags, and reading only if the ETag still matches.
+//! Lists users' objects, such as the files of a corpus, with their ETags, and reads an object only if its ETag is
+//! unchanged.
 
 use futures::{StreamExt as _, stream::BoxStream};
 use object_store::{GetOptions, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
@@ -72,8 +73,8 @@ impl Store {
 
     /// Returns whether a failed read indicates a problem with the storage rather than with one object.
     ///
-    /// A server returns the same internal error for a corrupt object as for an outage. A listing tells them apart,
-    /// because it fails only in an outage.
+    /// A server returns the same internal error for a corrupt object as for an outage. To tell the two cases apart,
+    /// this function sends a list request, which fails only in an outage.
     pub async fn is_outage(&self, error: &Error, key: &str) -> bool {
         let Ok(prefix) = Path::parse(key_escaping::escape(key)) else { return false };
         // A permanent error, such as bad credentials, is not specific to the object.

@@ -28,7 +28,7 @@ pub enum Error {
         .server.as_ref().map_or_else(String::new, |server| format!(" at {server}"))
     )]
     NoConditionalWrites { url: String, server: Option<String> },
-    /// The storage is not mounted, or is not the cluster's.
+    /// The cluster's marker object is missing: the storage is not mounted, or does not belong to this cluster.
     #[error("the object storage {url} lacks this cluster's marker {marker}; check that it is mounted")]
     MarkerMissing { url: String, marker: String },
     /// The progress callback cancelled the write.

@@ -22,8 +22,8 @@ use crate::{
     store::{local_error, parse_key},
 };
 
-/// Minimum part size for multipart uploads, and the maximum size for a single request. S3 requires parts of at least 5
-/// MiB.
+/// Minimum part size for multipart uploads, and the size of the largest file that is uploaded in a single request. S3
+/// requires parts of at least 5 MiB.
 const PART_BYTES: u64 = 8 << 20;
 /// Maximum number of parts, safely below S3's limit of 10,000.
 const MAX_PARTS: u64 = 9_000;
@@ -33,11 +33,12 @@ const PARTS_IN_FLIGHT: usize = 4;
 impl Store {
     /// Writes a local file as an object and returns its size. The object is durable when this returns.
     ///
-    /// At most a few parts are held in memory. On the same local file system, the object is a hard link, so the file
-    /// must not be modified afterwards.
+    /// At most a few parts are held in memory. If the store is on the same local file system as the file, the object is
+    /// a hard link to the file, so the file must not be modified afterwards.
     ///
-    /// `progress` receives the number of newly written bytes and may cancel the upload. The call then returns
-    /// [`Error::Cancelled`] once no request is in flight. A small object may already be complete.
+    /// `progress` receives the number of newly written bytes and may cancel the upload. After a cancellation, this
+    /// function waits for the requests in flight and returns [`Error::Cancelled`]. A small object may have been written
+    /// completely by then.
     pub async fn put_file(
         &self,
         key: &str,
@@ -188,7 +189,7 @@ fn link_or_copy(file: &Path, target: &Path, may_link: bool) -> io::Result<u64> {
     result
 }
 
-/// Opens a file to be copied, without updating its access time where that is permitted.
+/// Opens a file to be copied. Leaves the file's access time unchanged if the process is permitted to use `O_NOATIME`.
 fn open_source(path: &Path) -> io::Result<File> {
     use std::os::unix::fs::OpenOptionsExt as _;
     File::options().read(true).custom_flags(nix::libc::O_NOATIME).open(path).or_else(|_| File::open(path))
@@ -199,11 +200,13 @@ fn copy(file: &Path, staged: &Path) -> io::Result<u64> {
     io::copy(&mut open_source(file)?, &mut File::create(staged)?)
 }
 
-/// Links or copies `file` to a temporary name next to `target`. Listings ignore its suffix of `#` and digits.
+/// Links or copies `file` to a temporary name next to `target`. The name ends in `#` and digits, and listings skip such
+/// names.
 fn stage(file: &Path, target: &Path, may_link: bool) -> io::Result<PathBuf> {
     /// Makes names unique among threads.
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    /// Makes names unique among processes. A PID would not: containers that share a directory may each have PID 1.
+    /// Makes names unique among processes. A PID would not be unique, because containers that share a directory may
+    /// each have PID 1.
     static PROCESS_ID: LazyLock<u64> = LazyLock::new(|| RandomState::new().build_hasher().finish());
     loop {
         let mut staged = target.as_os_str().to_owned();

@@ -1,11 +1,11 @@
 //! Escapes object keys that `object_store` cannot represent.
 //!
-//! Its paths cannot contain empty segments, `.`, `..`, control characters, or a leading or trailing slash. One such
-//! key, like `a//b`, fails a whole listing page and hides all later objects. A leading or trailing slash or space is
-//! silently dropped, so the object appears to be missing.
+//! An `object_store` path cannot contain empty segments, `.`, `..`, control characters, or a leading or trailing slash.
+//! One such key, like `a//b`, fails a whole listing page and hides all later objects. A leading or trailing slash or
+//! space is silently dropped, so the object appears to be missing.
 //!
 //! An HTTP middleware therefore escapes such keys in listings with private-use characters, and unescapes them in
-//! requests. Google uses the S3 listing format, and Azure has its own.
+//! requests. Google uses the S3 listing format, and Azure has a different format.
 
 use std::sync::{Arc, OnceLock};
 

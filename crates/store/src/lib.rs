@@ -4,8 +4,9 @@
 //! Most objects are immutable, so repeating a [`Store::put`] is harmless and readers need no locks. Mutable objects are
 //! updated with [`Store::compare_and_swap`], and unique names are claimed with [`Store::put_new`].
 //!
-//! There is no caching. The only retries are those of the underlying client, whose budget is reset whenever a download
-//! makes progress. Further retries belong to a single layer of the caller: see [`Error::is_retryable`].
+//! There is no caching. The only retries are those of the underlying client, whose retry budget is reset whenever a
+//! download makes progress. A caller that needs more retries should add them in only one layer; see
+//! [`Error::is_retryable`].
 //!
 //! `s3://` reads its endpoint and credentials from the environment (`AWS_ENDPOINT`, `AWS_ACCESS_KEY_ID`, …) or from key
 //! files that may be rotated. `gs://` and `az://` use the process's Google or Azure identity.

@@ -1,8 +1,8 @@
 //! Guards a cluster's storage with a marker object.
 //!
-//! An unmounted volume looks like an empty directory, and whatever is written there disappears when the volume
-//! returns. A store that requires a marker fails with [`Error::MarkerMissing`] instead of writing there or reporting an
-//! object as missing. The orchestrator decides when storage gets the marker.
+//! An unmounted volume looks like an empty directory, and whatever is written there disappears when the volume is
+//! mounted again. A store that requires a marker fails with [`Error::MarkerMissing`] instead of writing there or
+//! reporting an object as missing. The orchestrator decides when to write the marker.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -50,9 +50,10 @@ impl Store {
         Ok(store?.requiring_marker(marker))
     }
 
-    /// Makes every write, removal and read of a missing object fail unless the object `key` exists.
+    /// Requires the marker object `key` to exist. While the marker is absent, all writes and removals fail, and reading
+    /// a missing object reports the absent marker instead.
     ///
-    /// An empty key, which a leader of an earlier release sends, requires nothing.
+    /// If `key` is empty, no marker is required. Leaders that run an earlier release send an empty key.
     #[must_use]
     pub fn requiring_marker(self, key: &str) -> Self {
         let marker =
@@ -60,7 +61,8 @@ impl Store {
         Self { marker, ..self }
     }
 
-    /// Returns the key of the required marker. With one, a missing object is lost rather than on an absent volume.
+    /// Returns the key of the required marker, if any. If a marker is required, an object that is reported as missing
+    /// is really lost, because an unmounted volume causes a different error.
     pub fn marker(&self) -> Option<&str> {
         self.marker.as_ref().map(|marker| marker.key.as_str())
     }
@@ -94,7 +96,8 @@ impl Store {
         self.clone().requiring_marker("").put(key, Bytes::from_static(CONTENT)).await
     }
 
-    /// Checks the marker: every time in a directory, and at most once a second in a bucket.
+    /// Checks that the marker exists. A local store checks on every call; a bucket store reuses a successful check for
+    /// 1 s.
     pub(crate) async fn ensure_marker(&self) -> Result<(), Error> {
         if !self.is_local() && self.marker.as_ref().is_some_and(|marker| marker.verified.is_valid()) {
             return Ok(());

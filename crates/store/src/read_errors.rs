@@ -1,14 +1,15 @@
 //! Decides whether a failed read concerns one object or the whole storage.
 //!
-//! An unreadable object is that file's outcome. A storage failure says nothing about any file, so the job is retried.
-//! The codes are from the error references of Amazon S3, Cloud Storage's XML API and Azure Storage.
+//! If only one object cannot be read, its file gets the outcome `unreadable`. A storage failure says nothing about any
+//! file, so the job is retried. The codes are from the error references of Amazon S3, Cloud Storage's XML API and Azure
+//! Storage.
 
 use futures::StreamExt as _;
 use object_store::{Error as Failure, ObjectStore as _, ObjectStoreExt as _};
 
 use crate::{Store, error};
 
-/// Codes about the credentials, the clock, the network path, the account or the bucket.
+/// Error codes that indicate a problem with the credentials, the clock, the network path, the account or the bucket.
 const STORAGE_CODES: &[&str] = &[
     // Amazon S3; Cloud Storage shares many of them.
     "AccountProblem",
@@ -51,9 +52,9 @@ const STORAGE_CODES: &[&str] = &[
     "PublicAccessNotPermitted",
 ];
 
-/// Azure returns this both for a missing role and for the ACL of a single blob.
+/// The error code that Azure returns both when the caller lacks a role and when the ACL of a single blob denies access.
 const PERMISSION_MISMATCH: &str = "AuthorizationPermissionMismatch";
-/// Number of blobs sampled to tell those two cases apart.
+/// Number of blobs to try reading in order to tell a missing role from a denial by the ACL of a single blob.
 const SAMPLE_BLOBS: usize = 16;
 
 /// Returns whether the server's error code concerns the whole storage.
@@ -61,7 +62,7 @@ pub(crate) fn is_storage_failure(error: &dyn std::error::Error) -> bool {
     error::code(error).is_some_and(|code| STORAGE_CODES.contains(&code.as_str()))
 }
 
-/// Explains a code that always concerns a single object.
+/// Returns an explanation of an error code that always concerns a single object, or `None` for any other code.
 fn explain(code: &str) -> Option<&'static str> {
     match code {
         "InvalidObjectState" | "BlobArchived" => Some("the object is archived; restore it first"),

@@ -1,7 +1,7 @@
 //! Resumes downloads after connection failures.
 //!
 //! The client's own retries are limited in number and total time, which is not enough for the largest objects. This
-//! module resumes with a new range request as long as the previous one made progress.
+//! module resumes with a new range request as long as the previous request delivered some data.
 
 use std::io;
 
@@ -30,8 +30,8 @@ struct Download {
 }
 
 impl Store {
-    /// Returns an object's content as a resumable stream. [`Error::NotFound`] means that it was replaced or removed
-    /// during the read.
+    /// Returns an object's content as a resumable stream. [`Error::NotFound`] means that the object was replaced or
+    /// removed during the read.
     pub(crate) fn resumable_stream(&self, key: &str, path: Path, found: GetResult) -> ChunkStream {
         let download = Download {
             store: self.clone(),

@@ -41,7 +41,8 @@ pub(crate) struct Inner {
     pub(crate) server: Option<String>,
     /// Set once the conditional write probe has passed.
     pub(crate) probe_passed: OnceCell<()>,
-    /// The credentials were found to work, so a denied read concerns only its object.
+    /// Caches a successful check of the credentials. While it is valid, a denied read is attributed to the object being
+    /// read rather than to the whole storage.
     pub(crate) has_access: CachedCheck,
 }
 
@@ -141,7 +142,7 @@ impl Store {
         Some(self.inner.dirs.as_ref()?.root().to_owned())
     }
 
-    /// Syncs the ancestor directories of a local object. Every write ends with this.
+    /// Syncs the ancestor directories of a local object. This is the last step of every write.
     pub(crate) async fn sync_ancestors(&self, path: &Path) -> Result<(), Error> {
         let Some(dirs) = self.inner.dirs.clone() else { return Ok(()) };
         // The volume may have been unmounted during the write.

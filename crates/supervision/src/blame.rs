@@ -5,16 +5,16 @@ use types::Exception;
 /// The cause of a scanner's unexpected exit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExitCause {
-    /// It exited because of a signal, the memory limit or an error, or another process killed it.
+    /// The scanner exited because of a signal, the memory limit or an error, or was killed by another process.
     Crashed,
-    /// The worker killed it because it made no progress in time.
+    /// The scanner made no progress within the timeout, so the worker killed it.
     Hung,
 }
 
 /// A file that was sent to a scanner and has no result yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct InFlight {
-    /// Position among all files sent to this process, starting at 1.
+    /// Position among all files sent to this scanner process, starting at 1.
     pub sequence: u64,
     /// Whether a scanner has already crashed on this file.
     pub suspect: bool,
@@ -23,7 +23,7 @@ pub struct InFlight {
 /// How to handle an in-flight file after its scanner died.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RetryDecision {
-    /// Resend the file, which was not being scanned at the time.
+    /// Resend the file. It was not being scanned when the scanner died.
     Resend,
     /// Retry the file with nothing else in flight. The scanner crashed on it, but the cause may have been external.
     RetryIsolated,

@@ -6,8 +6,8 @@
 //!  files in flight at a crash ──► retry_decisions ──► resend · retry alone · record an exception
 //! ```
 //!
-//! This crate uses no processes, sockets or clocks. The driver in `scanner` reports events, passes the time since its
-//! start as `now`, and carries out the actions.
+//! This crate uses no processes, sockets or clocks. The driver in `scanner` reports events, passes the time since the
+//! driver started as the argument `now`, and carries out the actions.
 
 mod blame;
 mod lifecycle;

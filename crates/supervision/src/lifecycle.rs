@@ -54,7 +54,7 @@ pub struct Lifecycle {
     limits: Limits,
     state: State,
     started_at: Duration,
-    /// Failures since a scanner last ran for `stable_after`.
+    /// Number of failures since a scanner last stayed up for the duration `Limits::stable_after`.
     consecutive_failures: u32,
     failures: u64,
 }
@@ -95,8 +95,8 @@ impl Lifecycle {
         vec![Action::Kill]
     }
 
-    /// Returns when to call [`Lifecycle::tick`] next or, if the scanner is down, when [`Event::WorkAvailable`] can
-    /// restart it.
+    /// Returns the time at which to call [`Lifecycle::tick`] next. If the scanner is down, returns the earliest time at
+    /// which [`Event::WorkAvailable`] can restart the scanner.
     pub fn deadline(&self) -> Option<Duration> {
         let Limits { progress_timeout, load_timeout, stop_timeout, .. } = self.limits;
         match self.state {
@@ -142,7 +142,8 @@ impl Lifecycle {
         Vec::new()
     }
 
-    /// Starts the timeout only if the scanner was idle. Resetting it for queued files would hide a hang.
+    /// Starts the progress timeout if the scanner was idle. Restarting the timeout whenever a busy scanner is sent more
+    /// files would hide a hang.
     fn on_files_sent(&mut self, now: Duration) -> Vec<Action> {
         if let State::Idle { .. } = self.state {
             self.state = State::Scanning { since: now };

@@ -11,7 +11,7 @@ pub struct Limits {
     pub load_timeout: Duration,
     /// Grace period between closing a scanner's input and killing it.
     pub stop_timeout: Duration,
-    /// Backoff after the second consecutive failure, doubled for each further one. The first restart is immediate,
+    /// Backoff after the second consecutive failure, doubled for each further failure. The first restart is immediate,
     /// so that one bad file does not stall the pod.
     pub initial_backoff: Duration,
     pub max_backoff: Duration,

@@ -5,7 +5,8 @@ use std::sync::LazyLock;
 /// Returns the version for `--version`, startup logs and findings, such as `0.1.0` or `0.1.0 (1a2b3c4)`.
 ///
 /// The revision comes from the `DRAGNET_REVISION` environment variable at build time. It is not read from git, because
-/// sources must build without a repository and every commit would rebuild all crates that print a version.
+/// the sources must build without a repository, and because every commit would then force a rebuild of all crates that
+/// print a version.
 pub fn build_info() -> &'static str {
     static BUILD: LazyLock<String> =
         LazyLock::new(|| describe(env!("CARGO_PKG_VERSION"), option_env!("DRAGNET_REVISION")));

@@ -12,8 +12,8 @@ use clap::{ArgMatches, Command, Error, Parser, error::Result};
 /// Placeholder for a non-breaking space. It is a private-use code point, so it does not occur in help text.
 const NO_BREAK_SPACE: char = '\u{e000}';
 
-/// Parses a command line whose first item is the program name. On a usage error or a request for help, prints it and
-/// exits.
+/// Parses a command line whose first item is the program name. On a usage error or a request for help, prints the error
+/// or the help and exits.
 pub fn parse<A: Parser>(args: impl IntoIterator<Item = OsString>) -> A {
     try_parse(args).unwrap_or_else(|error| std::process::exit(print(&error).into()))
 }
@@ -30,7 +30,8 @@ pub fn try_get_matches(command: Command, args: impl IntoIterator<Item = OsString
     with_unwrapped_examples(command).try_get_matches_from(args)
 }
 
-/// Prints a usage error to standard error, or help or the version to standard output. Returns the exit code.
+/// Prints a clap error. Usage errors go to standard error; help and version text go to standard output. Returns the
+/// exit code.
 pub fn print(error: &Error) -> u8 {
     let use_stderr = error.use_stderr();
     let text = render(error, if use_stderr { stderr().is_terminal() } else { stdout().is_terminal() });

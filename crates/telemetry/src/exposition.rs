@@ -7,7 +7,7 @@ const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Returns the content type and body for a request with this `Accept` header.
 ///
-/// `text` holds all metrics in OpenMetrics format, which is also the default for the response.
+/// The argument `text` holds all metrics in OpenMetrics format. The response uses that format by default.
 pub fn exposition(accept: Option<&str>, text: String) -> (&'static str, String) {
     let accept = accept.unwrap_or_default();
     let [open, plain] = ["application/openmetrics-text", "text/plain"].map(|kind| quality(accept, kind));

@@ -90,8 +90,8 @@ impl Telemetry {
     }
 }
 
-/// Returns a builder that drops log lines it cannot write, as on a full disk. Reporting that failure to standard error
-/// would end the process.
+/// Returns a builder for a subscriber that silently drops log lines if it cannot write them, for example on a full
+/// disk. Reporting the failed write to standard error would end the process.
 fn base_builder() -> SubscriberBuilder {
     tracing_subscriber::fmt().log_internal_errors(false)
 }

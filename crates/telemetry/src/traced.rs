@@ -1,7 +1,7 @@
 //! Logging, plus span export over OTLP when a collector is configured.
 //!
-//! This module has its own types so that a program that only calls [`crate::init`] links none of it. That matters for
-//! sidecars, which run by the thousand.
+//! This module has its own types so that a program that only calls [`crate::init`] links none of the tracing code. That
+//! matters for sidecars, which run by the thousand.
 
 use std::{
     env,
@@ -31,7 +31,7 @@ pub struct Traced {
     provider: Option<SdkTracerProvider>,
 }
 
-/// Initializes logging like [`crate::init`], and exports spans as `service` to the collector at
+/// Initializes logging like [`crate::init`], and exports spans, with `service` as the service name, to the collector at
 /// `OTEL_EXPORTER_OTLP_ENDPOINT`.
 ///
 /// Uses gRPC unless `OTEL_EXPORTER_OTLP_PROTOCOL` is set otherwise, and TLS if the endpoint starts with `https://`. All

@@ -55,8 +55,8 @@ impl UnitCosts {
     /// Maximum number of units (about 1.5 MB of JSON). The least recently run are evicted.
     pub const MAX_UNITS: usize = 10_000;
 
-    /// Moves the costs of units that have ever run out of `unreported` and adds them. The rest stay in `unreported`
-    /// until their unit first runs.
+    /// Adds the costs in the map `unreported` to the totals, and removes them from that map. The cost of a unit that
+    /// has never run stays in the map until the unit first runs.
     pub fn add(&mut self, unreported: &mut BTreeMap<Digest, UnitCost>) {
         self.revision += 1;
         unreported.retain(|unit, cost| {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// A count of files on which the engine gave up on some rules. The other rules' results remain valid.
+/// Counts the files for which the engine failed to evaluate some rules. The results of the other rules for those files
+/// remain valid.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RuleFailures {
     pub files: u64,
@@ -37,7 +38,7 @@ impl RuleFailures {
         }
     }
 
-    /// Subtracts files from the count. The rule names are cleared when it reaches 0.
+    /// Subtracts files from the count. The rule names are cleared when the count reaches 0.
     pub fn subtract(&mut self, files: u64) {
         self.files = self.files.saturating_sub(files);
         if self.files == 0 {

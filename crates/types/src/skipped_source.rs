@@ -1,7 +1,7 @@
 //! Records of rules and files that were skipped when a ruleset was pushed, because they do not compile.
 //!
-//! Each is recorded as a comment in the sources that are pushed. So the record is stored with the version that lacks
-//! the rule, changes only when the rules do, and has no effect on compiling and scanning.
+//! Each skipped rule or file is recorded as a comment in the pushed sources. The record is therefore stored with the
+//! version that lacks the rule, changes only when the rules change, and has no effect on compiling and scanning.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::RulesetSource;
 
-/// Prefix of every record. Records for part of a file use it too, so that releases that only support whole files still
-/// list them, with the last field appended to the message.
+/// Prefix of every record. A record of a single rule or statement has the same prefix, so that older releases, which
+/// can skip only whole files, still list the record. Those releases show its last field as part of the message.
 const COMMENT_PREFIX: &str = "// This file is left out, as it does not compile.";
 const RULE_MARKER: &str = "(only the rule ";
 const STATEMENT_MARKER: &str = "(only this statement)";
@@ -40,7 +40,7 @@ impl fmt::Display for SkippedSource {
 }
 
 impl SkippedSource {
-    /// Returns the comment line that records it.
+    /// Formats this record as a comment line for a ruleset source.
     pub fn to_comment(&self) -> String {
         let Self { file, line, column, message, rule, whole_file } = self;
         let part = match (rule, whole_file) {

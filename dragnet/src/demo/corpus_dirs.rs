@@ -11,7 +11,8 @@ use std::{
 use anyhow::Result;
 use cli::report::UsageError;
 
-/// Target size. Selection stops once both this and `TARGET_FILES` are reached.
+/// Target total size of the selected directories. Selection stops once they reach this size and hold at least
+/// `TARGET_FILES` files.
 const TARGET_BYTES: u64 = 3 << 29;
 const TARGET_FILES: u64 = 5_000;
 /// Maximum total size, so that the demo does not take too long.
@@ -141,7 +142,8 @@ pub(super) fn names(dirs: &[CorpusDir], taken: &[&str]) -> Vec<String> {
     names
 }
 
-/// Converts a path to a corpus name. A long path keeps its end, which is more specific.
+/// Converts a path to a corpus name. If the path is too long, the name is made from its end, which is the more specific
+/// part.
 fn name(path: &Path) -> String {
     let text: String = path
         .to_string_lossy()

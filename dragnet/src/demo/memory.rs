@@ -6,7 +6,8 @@ use tokio::time::sleep;
 
 use crate::up::cluster::LocalCluster;
 
-/// Sampling interval. The kernel tracks each process's peak, so this only limits how late a new process is noticed.
+/// Sampling interval. The kernel tracks each process's peak, so the interval mainly determines how soon a new process
+/// is noticed.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Peak memory use since the start of the demo.
@@ -17,9 +18,10 @@ pub(super) struct MemoryTracker {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The highest single-process peak and the highest process count, by program.
+    /// For each program, the highest peak memory of any one process, and the largest number of concurrent processes.
     by_program: BTreeMap<&'static str, (u64, usize)>,
-    /// The highest sum of the peaks of concurrent processes, which is an upper bound on total use.
+    /// An upper bound on total memory use. Each sample adds up the peaks of all running processes; this is the largest
+    /// sum.
     total: u64,
 }
 
@@ -55,7 +57,8 @@ impl MemoryTracker {
         }
     }
 
-    /// Returns the highest single-process peak and the highest process count, by program.
+    /// Returns, for each program, the highest peak memory of any one process and the largest number of concurrent
+    /// processes.
     pub(super) fn by_program(&self) -> BTreeMap<&'static str, (u64, usize)> {
         self.state.borrow().by_program.clone()
     }

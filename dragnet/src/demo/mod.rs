@@ -65,7 +65,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         return Err(UsageError("the demo kills the leader, so it needs 3 orchestrators".to_owned()).into());
     }
     if !datasets.is_empty() || !kv.is_empty() || kv_servers.is_some() {
-        return Err(UsageError("the demo builds and serves its own dataset".to_owned()).into());
+        return Err(UsageError("the demo has its own dataset; omit --dataset, --kv, --kv-servers".to_owned()).into());
     }
     let dir_selection = DirSelection::new(&corpus_dirs)?;
     let given = examples.map(|examples| Examples::from_dir(&examples)).transpose()?;

@@ -65,8 +65,8 @@ impl Dataset {
         &self.packages
     }
 
-    /// Builds a version as `dragnet dataset build` does. `prevalence` adds the column that is new in the second
-    /// version.
+    /// Builds a version as `dragnet dataset build` does. If `prevalence` is true, the rows include the prevalence
+    /// column, which is new in the second version.
     pub(super) async fn build(&self, prevalence: bool, announce: bool) -> Result<VersionId> {
         let path = self.dir.join(if prevalence { "packages-2.jsonl" } else { "packages-1.jsonl" });
         let (packages, to) = (Arc::clone(&self.packages), path.clone());
@@ -97,7 +97,7 @@ impl Dataset {
     }
 }
 
-/// Waits until every server serves `version`. Returns the time that each took, in server order.
+/// Waits until every server serves `version`. Returns the time that each server took, in server order.
 pub(super) async fn wait_until_served(kv: &KvConfig, version: VersionId) -> Result<Vec<Duration>> {
     let started = Instant::now();
     let expected = version.to_string();

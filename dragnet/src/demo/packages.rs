@@ -1,7 +1,7 @@
 //! Maps this machine's files to their packages, using the dpkg database.
 //!
-//! dpkg records the MD5 of each installed file. If a file still has that MD5, it is unmodified, and its SHA-256, which
-//! hunts use as the lookup key, is attributed to the package. Both digests are computed in one pass.
+//! dpkg records the MD5 of each installed file. A file that still has that MD5 is unmodified, so its SHA-256 is mapped
+//! to the package. Hunts use the SHA-256 as the lookup key. Both digests are computed in one pass.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,7 +37,7 @@ pub(super) struct Row {
 /// The result of hashing the files of all packages.
 #[derive(Debug, Default)]
 pub(super) struct Packages {
-    /// Rows by SHA-256. If several packages have the same content, the first by name wins.
+    /// Rows by SHA-256. If several packages contain identical files, the row names the package whose name sorts first.
     rows: BTreeMap<[u8; 32], Row>,
     pub(super) packages: usize,
     pub(super) files: u64,
@@ -117,7 +117,8 @@ impl Packages {
         self.rows.len()
     }
 
-    /// Writes the rows as JSON Lines, ordered by digest. `prevalence` includes the column of that name.
+    /// Writes the rows as JSON Lines, ordered by digest. If `prevalence` is true, the rows include the prevalence
+    /// column.
     pub(super) fn write(&self, path: &Path, prevalence: bool) -> Result<()> {
         let failed = || format!("failed to write {}", path.display());
         let mut file = BufWriter::new(File::create(path).with_context(failed)?);

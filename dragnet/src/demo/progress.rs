@@ -15,7 +15,8 @@ const TICK: Duration = Duration::from_millis(250);
 /// Timeout for one wait. Far longer than any demo step on a healthy machine.
 const TIMEOUT: Duration = Duration::from_secs(1200);
 
-/// Shows the progress of the hunts that match `filter` until `done` returns true. Returns their final state.
+/// Shows the progress of the hunts that match `filter` until the callback `done` returns true. Returns the final state
+/// of those hunts.
 pub(super) async fn follow(
     cluster: &Cluster,
     out: &mut Out,

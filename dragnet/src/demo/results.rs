@@ -25,7 +25,7 @@ pub(super) struct FindingsSummary {
     /// Number of findings in files that a dataset has an entry for.
     pub(super) in_dataset: u64,
     pub(super) unavailable: u64,
-    /// Number of findings by the dataset version that was queried.
+    /// Number of findings for each dataset version that was used to look up their files.
     pub(super) versions: BTreeMap<String, u64>,
 }
 

@@ -38,10 +38,11 @@ use crate::up::{cluster::LocalCluster, kv::KvConfig, layout::Layout};
 const STEPS: usize = 9;
 const INCOMING: &str = "incoming";
 const SWEEP: &str = "demo-sweep";
-/// Sweep progress at which the leader is killed, in thousandths of the bytes. It is early because the last part may be
-/// assigned all at once.
+/// Sweep progress at which the leader is killed, in thousandths of the bytes. The leader is killed early because the
+/// last part of the sweep may be assigned to the worker all at once.
 const KILL_AT_PER_MILLE: u64 = 250;
-/// Minimum size of a typical demo. With less data, the leader is killed as soon as the sweep starts.
+/// Minimum total size of the directories to scan on a typical machine. With less data, the leader is killed as soon as
+/// the sweep starts.
 const TYPICAL_BYTES: u64 = 1 << 30;
 const TYPICAL_FILES: u64 = 5_000;
 
@@ -306,13 +307,13 @@ impl Demo<'_> {
             self.print(format!("of these, {} are in unmodified files of a package", count(in_dataset)))?;
             // Directories chosen by the user may have no findings.
             if (in_dataset == 0 && self.dir_selection == DirSelection::Automatic) || unavailable > 0 {
-                bail!("{in_dataset} findings have package data, and the lookup failed for {unavailable}");
+                bail!("{in_dataset} findings have package data, and the lookup failed for {unavailable} findings");
             }
         }
         self.out.line("")?;
         results::print_corpus_totals(hunts, self.out)?;
         if let Some(example) = hunts.iter().max_by_key(|hunt| hunt.outcomes.unwrap_or_default().matched) {
-            self.print("one of them in full, as `dragnet receipt` prints it:")?;
+            self.print("one receipt in full, as `dragnet receipt` prints it:")?;
             for line in render::receipt::text(&Receipt::from_hunt(example)?).lines() {
                 self.print(format!("  {line}"))?;
             }
@@ -320,7 +321,8 @@ impl Demo<'_> {
         Ok(found)
     }
 
-    /// Pushes the next ruleset versions. Returns a description of the last one and its rescan time.
+    /// Pushes the next ruleset versions. Returns a description of the last version pushed, and the duration of its
+    /// rescan.
     async fn next_versions(&mut self, first: &[v1::Hunt]) -> Result<Option<(String, Duration)>> {
         self.heading(7, "Incremental rescan: only new rules run when a ruleset changes")?;
         let mut last = None;
@@ -464,7 +466,7 @@ impl Demo<'_> {
         let selection = Filter { ruleset: Some(ruleset), rule: Some(rule), ..Filter::default() };
         let found = FindingsSummary::read(self.cluster, &selection).await?;
         self.print(format!(
-            "one of its rules uses the dataset; it matched {} not from any package:",
+            "one rule of the sweep uses the dataset; that rule matched {} not from any package:",
             plural(found.findings(), "program")
         ))?;
         found.print(self.out)?;

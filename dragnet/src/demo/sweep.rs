@@ -36,8 +36,8 @@ rule unpackaged_program
 }
 ";
 
-/// Writes the rules to a file in `dir`. `has_dataset` adds the rule that uses the dataset, which without a dataset
-/// would match every program.
+/// Writes the rules to a file in `dir`. The rule that uses the dataset is included only if `has_dataset` is true,
+/// because without a dataset that rule would match every program.
 pub(super) fn write(dir: &Path, has_dataset: bool) -> Result<()> {
     fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     let path = dir.join("sweep.yar");

@@ -46,7 +46,8 @@ pub(crate) struct LocalCluster {
     on_status: StatusCallback,
     /// Control handles by process name.
     handles: BTreeMap<String, ProcessHandle>,
-    /// One supervisor task per process. Each ends on request, or with an error if its process cannot run.
+    /// One supervisor task per process. A task ends when its process is told to stop, or returns an error if its
+    /// process cannot run.
     tasks: Mutex<JoinSet<(String, Result<()>)>>,
 }
 
@@ -104,7 +105,7 @@ impl LocalCluster {
         self.wait_for(wait_worker(self.config.settings.addresses()), &[WORKER_PROCESS]).await
     }
 
-    /// Waits for `ready`. Fails on timeout, or as soon as a process cannot run.
+    /// Waits for the future `ready` to complete. Fails on timeout, or as soon as a process cannot run.
     async fn wait_for<T>(&mut self, ready: impl Future<Output = T>, processes: &[&str]) -> Result<T> {
         tokio::select! {
             ready = ready => Ok(ready),
@@ -150,7 +151,7 @@ impl LocalCluster {
         self.terminate(&names, DesiredState::Kill).await;
     }
 
-    /// Sends `state` to the named processes and waits for them to exit.
+    /// Sets the desired state of the named processes to `state`, and waits for them to exit.
     async fn terminate(&self, names: &[String], state: DesiredState) {
         let handles: Vec<_> = names.iter().filter_map(|name| self.handles.get(name)).collect();
         for handle in &handles {
@@ -275,7 +276,7 @@ impl LocalCluster {
     }
 }
 
-/// The startup mode of a member without data. A member that already has an identity ignores it.
+/// The startup mode of a member without data. A member that already has a node ID ignores the mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum StartMode {
     Bootstrap,
@@ -301,8 +302,8 @@ async fn wait_ready(addresses: Vec<String>) {
     }
 }
 
-/// Waits until every member is a ready voter, or until a majority has been for `straggler_timeout`. Returns the
-/// numbers of the other members, counting from 1.
+/// Waits until every member is a ready voter, or until a majority of members have been ready voters for the duration
+/// `straggler_timeout`. Returns the numbers, counting from 1, of the members that are not ready voters.
 async fn wait_members(addresses: Vec<String>, straggler_timeout: Option<Duration>) -> Vec<u16> {
     let mut last_without_quorum = Instant::now();
     loop {

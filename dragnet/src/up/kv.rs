@@ -18,14 +18,16 @@ use types::Name;
 use super::layout::{Layout, Settings};
 
 pub(crate) const MAX_SERVERS: u16 = 8;
-/// Offset of the first client port from the first orchestrator's port. The next two constants are also offsets.
+/// Offset of the first key-value server's client port. This offset and the next two are relative to the first
+/// orchestrator's port.
 const CLIENT_PORT_OFFSET: u16 = 20;
 const ADMIN_PORT_OFFSET: u16 = 40;
 const METRICS_PORT_OFFSET: u16 = 10;
 /// Timeout for reading a dataset's announcement, which is one small object.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns the ports that `servers` servers and the worker need, as offsets from the first orchestrator's port.
+/// Returns the ports needed by the worker and by the given number of key-value servers, as offsets from the first
+/// orchestrator's port.
 pub(crate) fn port_offsets(servers: u16) -> Vec<u16> {
     let servers = (0..servers).flat_map(|server| [CLIENT_PORT_OFFSET + server, ADMIN_PORT_OFFSET + server]);
     servers.chain([METRICS_PORT_OFFSET]).collect()
@@ -195,9 +197,9 @@ async fn resolve(url: &str) -> Result<LocalDataset> {
     }
     let repository = Repository::open(url)?;
     let announced = tokio::time::timeout(ANNOUNCEMENT_TIMEOUT, repository.announcement());
-    let announced = announced.await.map_err(|_| anyhow!("its object storage did not respond"))??;
+    let announced = announced.await.map_err(|_| anyhow!("the dataset's object storage did not respond"))??;
     let Some(version) = announced.target() else {
-        bail!("it has no announced version; build one with `dragnet dataset build`, or announce an existing one")
+        bail!("the dataset has no announced version; run `dragnet dataset build`, or announce an existing version")
     };
     let manifest = repository.manifest(&version).await?;
     Ok(LocalDataset {
@@ -208,8 +210,8 @@ async fn resolve(url: &str) -> Result<LocalDataset> {
     })
 }
 
-/// Assigns separate databases to datasets with the same key prefix. Fails if that needs cluster mode, which has only
-/// one database.
+/// Assigns separate databases to datasets with the same key prefix. Fails if datasets share a prefix and there are
+/// several servers, because several servers run in cluster mode, which has only one database.
 fn assign_databases(datasets: &mut [LocalDataset], servers: u16) -> Result<()> {
     for index in 0..datasets.len() {
         let (before, rest) = datasets.split_at_mut(index);

@@ -38,12 +38,13 @@ pub(crate) struct Settings {
     /// The first member's port. The other members use the following ports.
     pub(crate) port: u16,
     pub(crate) orchestrators: u16,
-    /// True once the cluster exists. A member without data then joins it and never bootstraps another.
+    /// True once the cluster exists. From then on, a member without data joins this cluster and never bootstraps a new
+    /// one.
     pub(crate) bootstrapped: bool,
     /// URLs of the locally served datasets.
     #[serde(default)]
     pub(crate) datasets: Vec<String>,
-    /// Number of key-value servers. 0 means 1.
+    /// Number of key-value servers. A value of 0 is treated as 1.
     #[serde(default)]
     pub(crate) kv_servers: u16,
     /// Externally served datasets, as `NAME=redis://..`.
@@ -100,7 +101,8 @@ impl Settings {
         }
     }
 
-    /// Replaces each dataset setting that is given and keeps the others. `clear` removes all datasets.
+    /// Replaces each dataset setting that is given and keeps the others. If `clear` is true, removes all datasets
+    /// instead.
     #[must_use]
     pub(crate) fn with_datasets(
         self,
@@ -121,7 +123,7 @@ impl Settings {
         }
     }
 
-    /// Replaces the group if one is given. `clear` removes it.
+    /// Replaces the group if one is given. If `clear` is true, removes the group.
     #[must_use]
     pub(crate) fn with_group(self, group: Option<String>, clear: bool) -> Self {
         Self { group: group.or(self.group).filter(|_| !clear), ..self }

@@ -40,7 +40,7 @@ use self::{
 };
 
 pub(crate) const DEFAULT_PORT: u16 = 7601;
-/// Maximum time for which the children of a killed `up` keep draining.
+/// Maximum time that child processes take to finish their work and exit after `dragnet up` is killed.
 const ORPHAN_DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, clap::Args)]

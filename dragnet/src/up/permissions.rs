@@ -1,4 +1,5 @@
-//! Sets the permissions of a local cluster's directories. Orchestrators use them to decide which users may connect.
+//! Sets the permissions of a local cluster's directories. Orchestrators use these permissions to decide which users may
+//! connect.
 
 use std::{
     fs::{self, DirBuilder, Permissions},
@@ -25,7 +26,7 @@ const FILES: [&str; 4] = ["lock", "up.json", "up.json.next", "topology.json"];
 
 /// Creates the cluster's directories, accessible only to the owner, root and the configured group.
 ///
-/// The data directory itself is restricted only if it contains nothing else, because it may be shared.
+/// The data directory itself may be shared, so it is restricted only if it contains nothing but the cluster's files.
 pub(super) fn create_dirs(layout: &Layout, settings: &Settings) -> Result<()> {
     let group = match &settings.group {
         None => None,
@@ -64,7 +65,7 @@ pub(super) fn world_readable_dataset(url: &str) -> Option<PathBuf> {
 fn restrict(dir: &Path, group: Option<u32>) -> Result<()> {
     if let Some(group) = group {
         chown(dir, None, Some(group)).with_context(|| {
-            format!("failed to change the group of {}; only root and members of that group can", dir.display())
+            format!("failed to change the group of {}; you must be root or a member of the new group", dir.display())
         })?;
     }
     let mode = if group.is_some() { OWNER_AND_GROUP } else { OWNER_ONLY };

@@ -10,8 +10,8 @@ const STEP: u16 = 10;
 
 /// Fails if a port is in use, with an error that names it and suggests a fix.
 ///
-/// Retries for `timeout`, because the children of a killed `up` hold their ports until they exit. `fixed` means that
-/// the cluster already exists and cannot change its ports.
+/// Retries for the duration `timeout`, because the children of a killed `up` hold their ports until they exit. `fixed`
+/// is true if the cluster already exists and cannot change its ports.
 pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout: Duration, fixed: bool) -> Result<()> {
     if first.checked_add(members).is_none() {
         bail!("port {first} leaves no room for {members} orchestrators; choose a lower one with --port");
@@ -34,7 +34,8 @@ pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout
     }
 }
 
-/// Returns the first base port from `from` on at which `members` consecutive ports and all `offsets` are free.
+/// Returns the first usable base port, starting the search at the port `from`. A base port is usable if one consecutive
+/// port per member is free from there on, and so is the port at each of the given offsets.
 pub(crate) fn free_base(from: u16, members: u16, offsets: &[u16]) -> Option<u16> {
     let span = offsets.iter().copied().max().unwrap_or(0).max(members);
     let bases = (from..u16::MAX - span).step_by(STEP.into());

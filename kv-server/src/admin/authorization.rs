@@ -59,7 +59,7 @@ impl Token {
 
     /// Reloads the token file, unless it was just reloaded. Keeps the current token if the file cannot be read.
     ///
-    /// Call this when a server rejects the token or a client presents a different one.
+    /// Call this when a server rejects the token or a client presents a token that does not match.
     pub async fn reload(&self) {
         let shared = self.0.clone();
         let reloading = async {

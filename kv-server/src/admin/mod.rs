@@ -10,7 +10,8 @@
 //! ```
 //!
 //! Bodies, headers and connections have size, count and time limits. On a non-loopback address, mutating requests need
-//! a token. Read-only requests need one only if it is configured; metrics and health checks are exempt.
+//! a token. Read-only requests need a token only if the server has one configured. Metrics and health checks never need
+//! the token.
 //!
 //! The API has its own thread, which never blocks, so that a slow disk cannot fail the liveness probe of a healthy
 //! server. Calls to `OpenVersions`, which may be writing to that disk, run on blocking threads. Metrics that do not

@@ -132,8 +132,8 @@ async fn rollback(State(admin): Shared, Path(name): Path<String>) -> Result<Resp
     apply_override(admin.managed.versions(&name)?, OpenVersions::roll_back).await
 }
 
-/// Runs a switch or rollback and returns the dataset's status: with `200` if the version is served, or `202` if
-/// pending.
+/// Runs a switch or rollback and returns the dataset's status. The HTTP status code is `200` if the requested version
+/// is now served, or `202` if the switch is still pending.
 async fn apply_override(
     versions: Arc<OpenVersions>,
     request: impl FnOnce(&OpenVersions) -> Result<VersionId, VersionError> + Send + 'static,

@@ -96,8 +96,8 @@ impl Catalog {
 
     /// Opens the version in `dir` without serving it.
     ///
-    /// With a manifest, the shards are `shard-0000` and so on. Without one, `dir` itself is the only shard. Blocks
-    /// while RocksDB reads metadata.
+    /// With a manifest, the shards are `shard-0000` and so on. Without a manifest, `dir` itself is the only shard.
+    /// Blocks while RocksDB reads metadata.
     pub fn open(&self, name: &str, dir: &Path, manifest: Option<Arc<Manifest>>) -> Result<Version, OpenError> {
         let index = self.specs.iter().position(|spec| spec.name == name);
         if let (Some(manifest), Some(index)) = (&manifest, index) {
@@ -115,7 +115,8 @@ impl Catalog {
         Version::open(dir, manifest, &self.selection, &self.memory, other_bytes)
     }
 
-    /// Starts serving `version` and returns the previous version. A caller that keeps it can switch back immediately.
+    /// Starts serving `version` and returns the previous version. A caller that keeps the previous version can switch
+    /// back to it immediately.
     pub fn switch(&self, name: &str, version: Arc<Version>) -> Result<Option<Arc<Version>>, Error> {
         let index = self.specs.iter().position(|spec| spec.name == name);
         let index = index.ok_or_else(|| Error::UnknownDataset { name: name.to_owned() })?;

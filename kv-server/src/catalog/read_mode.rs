@@ -26,7 +26,8 @@ impl MemoryBudget {
         self.budget
     }
 
-    /// Chooses the read mode for a version of `bytes` bytes, given that other datasets serve `other_bytes` bytes.
+    /// Chooses the read mode for a version. `bytes` is the size of that version, and `other_bytes` is the total size of
+    /// the versions that other datasets serve.
     ///
     /// The version being replaced is not counted, because its pages are evicted first after the switch.
     pub(super) fn read_mode(&self, bytes: u64, other_bytes: u64) -> ReadMode {

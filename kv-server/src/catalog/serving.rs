@@ -35,7 +35,7 @@ pub enum Route<'a> {
     NoDataset,
 }
 
-/// The prefix and index of each dataset, by database, longest prefix first.
+/// For each database, the key prefix and index of each of its datasets, sorted with the longest prefix first.
 struct Routes(Vec<Vec<(Vec<u8>, usize)>>);
 
 impl Serving {
@@ -52,7 +52,8 @@ impl Serving {
         Self { generation: 0, slots: vec![Slot::default(); specs.len()], routes: Arc::new(Routes(routes)) }
     }
 
-    /// Returns a copy in which dataset `index` serves `version`, and the replaced version.
+    /// Copies this snapshot, making the dataset at `index` serve `version`. Returns the copy and the version that was
+    /// replaced.
     pub(super) fn with_version(&self, index: usize, version: Arc<Version>) -> (Self, Option<Arc<Version>>) {
         let mut next = self.clone();
         next.generation += 1;

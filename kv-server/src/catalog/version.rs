@@ -65,7 +65,8 @@ pub struct Version {
     parts: Vec<Part>,
     keys: u64,
     bytes: u64,
-    /// Number of keys shadowed by other datasets' prefixes. Computed on first use.
+    /// Number of shadowed keys, which clients cannot reach because they match another dataset's longer prefix. Computed
+    /// on first use.
     shadowed: OnceLock<u64>,
 }
 
@@ -73,7 +74,7 @@ pub struct Version {
 pub struct Part {
     index: u32,
     slots: SlotRange,
-    /// `None` if this server does not hold it.
+    /// The open shard, or `None` if this server does not hold the shard.
     shard: Option<Shard>,
     /// Number of keys, or 0 if this server does not hold the shard.
     keys: u64,
@@ -205,7 +206,8 @@ impl Version {
         &self.parts[self.parts.partition_point(|part| part.slots.last < slot)..]
     }
 
-    /// Rechecks which mapped shards are resident enough for event loops to read. Returns `false` if a check failed.
+    /// Rechecks which mapped shards are resident enough for event loops to read. Returns `false` if the residency of
+    /// any shard could not be measured.
     ///
     /// Call this periodically and after warming, because pages can be evicted. It costs 1 to 2 ms of CPU per shard.
     /// `throttle` is called between steps and may sleep or cancel the check.
@@ -241,7 +243,8 @@ impl Part {
         self.keys
     }
 
-    /// Counts the keys in a hash slot that pass `is_counted`. Keys are hashed with `prefix` prepended.
+    /// Counts the keys in a hash slot for which the callback `is_counted` returns true. Keys are hashed with `prefix`
+    /// prepended.
     ///
     /// The first call scans every key, which may take minutes, and caches the counts, so `prefix` and `is_counted` must
     /// be the same in every call. Returns `None` while another thread is scanning.

@@ -183,7 +183,8 @@ fn validate_node(node: &Node, nodes: &[Node], index: usize) -> Result<(), Error>
     Ok(())
 }
 
-/// The current topology, if any. Without one, this node serves all slots.
+/// This node's view of the cluster, including the current topology, if any. Without a topology, this node serves all
+/// slots.
 #[derive(Debug)]
 pub struct View {
     generation: u64,
@@ -215,8 +216,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Creates the cluster state. `id` comes from `--cluster-node`; without it, the server generates a random ID and
-    /// rejects topologies.
+    /// Creates the cluster state. `id` comes from `--cluster-node`; without that flag, the server generates a random ID
+    /// and rejects topologies.
     pub fn new(id: Option<String>, announce: Option<(String, u16)>) -> Self {
         let has_node_id = id.is_some();
         let id = id.unwrap_or_else(crate::shared::random_id);

@@ -179,7 +179,7 @@ pub(super) fn countkeysinslot(context: &mut Context<'_>, request: Request<'_>) -
     }
     match count_slot(context, slot) {
         Ok(Some(count)) => context.integer(i64::try_from(count).unwrap_or(i64::MAX)),
-        Ok(None) => context.error("TRYAGAIN the keys of this node's slots are being counted, which is done once"),
+        Ok(None) => context.error("TRYAGAIN this node is running a one-time count of its keys per slot"),
         Err(ScanError::Rejected(text)) => context.error(text),
         Err(ScanError::Read(error)) => {
             context.read_failed(&error);
@@ -226,7 +226,7 @@ fn finish(
     match scanned {
         Ok(true) => write_reply(context),
         Ok(false) => {
-            context.error(format!("ERR more than {MAX_SCANNED_KEYS} keys would have to be looked at, use SCAN instead"))
+            context.error(format!("ERR more than {MAX_SCANNED_KEYS} keys would have to be examined, use SCAN instead"))
         }
         Err(ScanError::Rejected(text)) => context.error(text),
         Err(ScanError::Read(error)) => {

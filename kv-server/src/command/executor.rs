@@ -109,13 +109,15 @@ impl Context<'_> {
         }
     }
 
-    /// Returns the `Flow` to stop with if the reply that starts at `start` exceeds [`Context::reply_limit`].
+    /// Returns the `Flow` to stop with if the reply, which begins at offset `start` of the output, exceeds
+    /// [`Context::reply_limit`].
     pub(crate) fn check_reply_limit(&self, start: usize) -> Option<Flow> {
         let (max, overflow) = self.reply_limit();
         (self.out.len() - start > max).then_some(overflow)
     }
 
-    /// Returns the `Flow` that moves the request to a thread that allows `needed`, or `None` if this thread does.
+    /// Returns the `Flow` that moves the request to a thread in the lane `needed`. Returns `None` if the current thread
+    /// can already run requests of that lane.
     pub(crate) fn require_lane(&self, needed: Lane) -> Option<Flow> {
         let flow = if needed == Lane::ScanPool { Flow::NeedsScan } else { Flow::NeedsDisk };
         (self.lane < needed).then_some(flow)
@@ -233,8 +235,8 @@ impl Executor {
         &self.stats
     }
 
-    /// Executes the requests in `input`, stopping at the first that cannot run in `lane`. Appends complete replies to
-    /// `out` in order.
+    /// Executes the requests in `input`, stopping at the first request that cannot run in the given lane. Appends
+    /// complete replies to `out` in order.
     pub fn run(
         &mut self,
         lane: Lane,
@@ -340,7 +342,8 @@ impl Executor {
     }
 }
 
-/// Returns whether the request is a line of an HTTP request, which a web page can make a browser send to any port.
+/// Returns whether the request is a line of an HTTP request. This is checked because a web page can make a browser send
+/// HTTP requests to any port.
 fn is_http(request: Request<'_>) -> bool {
     request.iter().next().is_some_and(|name| name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:"))
 }

@@ -33,8 +33,8 @@ pub(super) struct BatchResult {
 impl GetBatch {
     /// Executes the GETs at the start of `input` as one batch.
     ///
-    /// Returns `None` and writes nothing if there are too few or they cannot be read together. In a cluster, the batch
-    /// ends before the first key that belongs to another node.
+    /// Returns `None` and writes nothing if there are too few GETs, or if their keys cannot be read together. In a
+    /// cluster, the batch ends before the first key that belongs to another node.
     #[expect(clippy::too_many_arguments, reason = "these are separately borrowed fields of the executor")]
     pub(super) fn execute(
         &mut self,

@@ -140,8 +140,8 @@ fn cpu(_context: &Context<'_>, text: &mut String) {
     line(text, "used_cpu_user", format_args!("{user:.6}"));
 }
 
-/// Writes per-command statistics in the format before Redis 6.2, because rejected and failed calls are not counted per
-/// command.
+/// Writes per-command statistics in the format that Redis used before 6.2. The newer format includes rejected and
+/// failed calls, which this server does not count per command.
 fn command_stats(context: &Context<'_>, text: &mut String) {
     for (name, calls, seconds) in context.shared.metrics.by_command() {
         let micros = seconds * 1e6;

@@ -20,8 +20,8 @@ pub(super) const MAX_SCANNED_KEYS: usize = 1_000_000;
 const MAX_COUNT: usize = 100_000;
 /// Largest `COUNT` for which a `SCAN` is scheduled as an ordinary read.
 const SMALL_COUNT: usize = 1000;
-/// Maximum number of random choices that `RANDOMKEY` makes to reach a key. Each takes about 20 seeks. 1 billion keys
-/// written in binary digits need 30 choices.
+/// Maximum number of random choices that `RANDOMKEY` makes to reach a key. Each choice picks one more byte of the key
+/// and takes about 20 seeks. Even if keys consist only of the digits 0 and 1, 30 choices are enough for 1 billion keys.
 const MAX_CHOICES: usize = 64;
 const PATTERN_TOO_LONG: &str = "ERR the pattern is longer than 1024 bytes";
 /// Default `COUNT` of a `SCAN`, as in Redis.
@@ -42,8 +42,8 @@ pub(super) fn dbsize(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
     Flow::Done
 }
 
-/// Returns the `Flow` that moves the request to a thread that may count shadowed keys. Returns `None` if they are
-/// already counted or this thread may count them.
+/// Returns the `Flow` that moves the request to a thread that may count shadowed keys. Returns `None` if those keys are
+/// already counted, or if the current thread may count them.
 fn require_key_counts(context: &Context<'_>, views: &[DatasetView<'_>]) -> Option<Flow> {
     let are_counted = |view: &DatasetView<'_>| view.shadowing.is_empty() || view.version.is_shadowed_cached();
     if views.iter().all(are_counted) { None } else { context.require_lane(Lane::ScanPool) }
@@ -65,8 +65,9 @@ struct DatasetView<'a> {
     prefix: &'a [u8],
     dataset: usize,
     version: &'a Version,
-    /// The suffixes by which other datasets' prefixes extend `prefix`, longest first. Stored keys that start with one
-    /// are shadowed.
+    /// The remainders of other datasets' prefixes that start with this dataset's prefix, longest first. For the
+    /// prefixes `a:` and `a:b:`, the remainder is `b:`. A stored key that starts with a remainder is shadowed: requests
+    /// for it go to the other dataset.
     shadowing: Vec<&'a [u8]>,
 }
 
@@ -87,7 +88,7 @@ fn open_views(serving: &Serving, db: usize) -> Vec<DatasetView<'_>> {
 }
 
 impl<'a> DatasetView<'a> {
-    /// Returns the suffix that shadows a stored key, if any.
+    /// Returns the entry of `shadowing` that the stored key starts with, or `None` if the key is not shadowed.
     fn shadowed_by(&self, key: &[u8]) -> Option<&'a [u8]> {
         self.shadowing.iter().copied().find(|longer| key.starts_with(longer))
     }
@@ -160,8 +161,8 @@ pub(super) fn scan(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     Flow::Done
 }
 
-/// Scans up to `options.count` keys (fewer if they are long), starting at `from` or at the beginning. Returns the
-/// position to resume from, or `None` at the end.
+/// Scans up to `options.count` keys (fewer if the keys are long). Starts at the position `from` if it is given, and
+/// otherwise at the beginning. Returns the position to resume from, or `None` at the end.
 fn scan_page(
     views: &[DatasetView<'_>],
     mut from: Option<Position>,
@@ -289,7 +290,8 @@ pub(super) fn keys(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     Flow::Done
 }
 
-/// Handles `RANDOMKEY` by seeking to a random position in a shard. Keys that follow wide gaps are chosen more often.
+/// Handles `RANDOMKEY` by seeking to a random position in a shard. The choice is not uniform: a key that follows a wide
+/// gap in the key space is chosen more often.
 pub(super) fn randomkey(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
     if !context.may_block {
         return Flow::NeedsDisk;
@@ -450,7 +452,8 @@ pub(super) fn count_slot(context: &Context<'_>, slot: u16) -> Result<Option<u64>
     Ok(Some(count))
 }
 
-/// Visits a database's keys in a hash slot until `visit` breaks. Returns `false` if there are too many keys to examine.
+/// Visits a database's keys in a hash slot until the callback `visit` returns `Break`. Returns `false` if there are too
+/// many keys to examine.
 pub(super) fn scan_slot(
     context: &Context<'_>,
     slot: u16,

@@ -45,7 +45,8 @@ const MAX_EVENT_LOOP_ARGUMENTS: usize = 1024;
 /// Maximum number of arguments for an ordinary read. At 0.1 ms per key from disk, larger requests take over 1 s.
 const MAX_READ_POOL_ARGUMENTS: usize = 16 * 1024;
 
-/// The kind of thread that a request runs on. Each lane can also run the requests of the previous ones.
+/// The kind of thread that a request runs on. Each lane can also run the requests of the lanes that are declared before
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// No blocking: the thread is an event loop.
@@ -57,7 +58,7 @@ pub enum Lane {
 }
 
 impl Lane {
-    /// Returns the lane that any request with `count` arguments needs.
+    /// Returns the minimum lane for a request with `count` arguments, regardless of its command.
     fn for_argument_count(count: usize) -> Self {
         match count {
             _ if count <= MAX_EVENT_LOOP_ARGUMENTS => Self::EventLoop,
@@ -74,7 +75,7 @@ pub(crate) enum Flow {
     Done,
     /// Nothing was written. Retry on a thread that may block on the disk.
     NeedsDisk,
-    /// Nothing was written. Retry on a thread where it delays neither event loops nor reads.
+    /// Nothing was written. Retry on the scan pool, where a slow request delays neither event loops nor reads.
     NeedsScan,
     /// The reply was written, and the connection must close.
     Close,
@@ -166,7 +167,7 @@ impl Command {
         Self { no_auth: true, ..self }
     }
 
-    /// Returns the name without the container.
+    /// Returns the name without the `container|` prefix of a subcommand.
     fn short_name(&self) -> &'static str {
         self.name.split_once('|').map_or(self.name, |(_, name)| name)
     }

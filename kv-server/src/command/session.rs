@@ -39,7 +39,8 @@ pub struct Tracking {
     pub(crate) opt_in: bool,
     pub(crate) opt_out: bool,
     pub(crate) no_loop: bool,
-    /// Whether `CLIENT CACHING` applies to the next command: `YES` with `opt_in`, `NO` with `opt_out`.
+    /// Whether the client has sent `CLIENT CACHING` for its next command. That is `CLIENT CACHING YES` in opt-in mode,
+    /// and `CLIENT CACHING NO` in opt-out mode.
     pub(crate) caching: bool,
 }
 
@@ -106,7 +107,7 @@ impl Session {
         self.skip_reply = std::mem::take(&mut self.skip_next_reply);
     }
 
-    /// Restores the initial state for `RESET`. A preceding `CLIENT REPLY SKIP` still suppresses its reply.
+    /// Restores the initial state for `RESET`. A preceding `CLIENT REPLY SKIP` still suppresses the reply to `RESET`.
     pub(crate) fn reset(&mut self, login: Option<Arc<Login>>) {
         self.client.reset();
         let skip_reply = self.skip_reply;

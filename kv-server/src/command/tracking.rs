@@ -65,7 +65,7 @@ pub(super) fn tracking(context: &mut Context<'_>, request: Request<'_>) -> Flow 
     context.ok()
 }
 
-/// Returns an error reply if one of the connection's prefixes starts with another.
+/// Returns an error reply if one of the connection's prefixes starts with another of its prefixes.
 fn overlap(requested: &[Vec<u8>], current: Option<&Tracking>) -> Option<Vec<u8>> {
     let existing = current.map_or(&[][..], |current| &current.prefixes);
     requested.iter().enumerate().find_map(|(index, prefix)| {

@@ -1,5 +1,5 @@
-//! `MULTI` and `EXEC`, in which many clients wrap every pipeline. Data is read-only, so a transaction is just a list of
-//! requests.
+//! Transactions with `MULTI` and `EXEC`. Many clients wrap every pipeline in a transaction. Data is read-only, so a
+//! transaction is just a list of requests.
 
 use resp::{Decoded, Decoder, Request};
 
@@ -16,9 +16,10 @@ pub(crate) struct Transaction {
     /// Total number of arguments in all requests.
     arguments: usize,
     aborted: bool,
-    /// Whether a request has no keys. Such a request may change connection state, such as the database.
+    /// Whether at least one queued request has no keys. Such a request may change connection state, such as the
+    /// database.
     has_keyless: bool,
-    /// Whether a request may scan many keys.
+    /// Whether at least one queued request may scan many keys.
     may_scan: bool,
 }
 

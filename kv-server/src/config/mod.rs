@@ -417,7 +417,7 @@ fn directory(text: &str) -> Result<DatasetSpec, Error> {
     spec(text, &last, options, Source::Directory(path))
 }
 
-/// Returns the configured data directory, or else one in the user's cache directory.
+/// Returns the configured data directory. If none is configured, returns a directory in the user's cache directory.
 ///
 /// The default lets a first run work without setup. The container images and the operator set the directory explicitly.
 fn resolve_data_dir(configured: Option<PathBuf>, dataset: &str) -> Result<PathBuf, Error> {

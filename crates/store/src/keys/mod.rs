@@ -44,7 +44,7 @@ pub fn gc_candidates(at: Timestamp) -> String {
     format!("{GC_CANDIDATES}/{at}.txt")
 }
 
-/// Prefix of the heartbeat objects. Each cluster that uses the storage rewrites its own periodically.
+/// Prefix of the heartbeat objects. Each cluster that uses the storage periodically rewrites its own heartbeat object.
 pub const HEARTBEATS: &str = "clusters";
 
 /// Returns the key of a cluster's heartbeat object.
@@ -67,7 +67,8 @@ pub fn hashes(manifest: &Digest) -> String {
     fanned_out("hashes", manifest)
 }
 
-/// Returns the key of the change times of a segment's local files, given its manifest digest.
+/// Returns the key of the object that holds the change times of a segment's local files. `manifest` is the digest of
+/// the segment's manifest.
 pub fn ctimes(manifest: &Digest) -> String {
     fanned_out("ctimes", manifest)
 }

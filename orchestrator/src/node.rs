@@ -19,7 +19,7 @@ use crate::{
 
 /// The components of a running member, for use by its services and background tasks.
 ///
-/// Each component holds the others that it needs. None refers back to the node.
+/// Each component holds references to the components that it needs. No component refers back to the node.
 pub(crate) struct Node {
     pub(crate) replica: Arc<Replica>,
     pub(crate) log_versions: Arc<LogVersions>,

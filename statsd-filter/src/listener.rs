@@ -15,7 +15,8 @@ use nix::sys::socket::{setsockopt, sockopt};
 
 use crate::config::Listen;
 
-/// Mode of the Unix socket file. As with an agent's socket, any client in the pod may write to it, and none may read.
+/// Mode of the Unix socket file. As with an agent's socket, any client in the pod may write to the socket, but no
+/// client may read from it.
 const SOCKET_MODE: u32 = 0o722;
 
 #[derive(Debug, thiserror::Error)]
@@ -32,17 +33,17 @@ pub enum Error {
 #[derive(Debug)]
 pub(crate) struct Listener {
     fd: OwnedFd,
-    /// Maximum time the worker may sleep without reading: the time to fill half the receive buffer at 1 GB/s, which is
-    /// more than one core can send over loopback. Zero for a Unix socket, whose queue may hold only 10 datagrams and
-    /// blocks clients when full.
+    /// Maximum time the worker may sleep without reading. This is the time to fill half the receive buffer at 1 GB/s, a
+    /// rate that one core cannot reach over loopback. Zero for a Unix socket, whose queue may hold only 10 datagrams
+    /// and blocks clients when full.
     pub(crate) max_sleep: Duration,
     /// The socket file to remove on drop.
     path: Option<PathBuf>,
 }
 
 impl Listener {
-    /// Opens one socket for `listen`, or with `multi_thread` one UDP socket per core on a shared port. Also returns the
-    /// bound address, in which port 0 is replaced by the port that the kernel chose.
+    /// Opens one socket for the address `listen`. If `multi_thread` is set, opens one UDP socket per core on a shared
+    /// port. Also returns the bound address, in which port 0 is replaced by the port that the kernel chose.
     pub(crate) fn bind(listen: &Listen, multi_thread: bool, buffer_bytes: usize) -> Result<(Listen, Vec<Self>), Error> {
         let bind_error = |source| Error::Bind { listen: listen.clone(), source };
         match listen {

@@ -39,7 +39,7 @@ impl Packer {
     /// Adds a line, given without its newline. A line longer than the limit gets its own datagram.
     ///
     /// If `has_newline` is true, the line keeps its newline even at the end of a datagram. Some agents treat a final
-    /// line without one as truncated.
+    /// line without a newline as truncated.
     pub fn push(&mut self, line: &[u8], has_newline: bool) -> Result<(), Full> {
         debug_assert!(line.len() < BUFFER_BYTES / 2, "any line fits in an empty packer");
         let size = line.len() + usize::from(has_newline);

@@ -63,8 +63,9 @@ impl Resolver {
 
 /// Resolves `target` to one destination.
 ///
-/// Keeps the previous address if it is still listed and has not refused traffic. After a refusal, moves to the next
-/// address in round-robin order. Skips the filter's own addresses, and fails if there are no others.
+/// Keeps the previous address if the lookup still returns it and it has not refused traffic. After a refusal, moves to
+/// the next address in round-robin order. Skips the filter's own addresses, and fails if the target has no other
+/// address.
 pub(crate) fn resolve(
     target: &Target,
     before: Option<&Destination>,

@@ -25,7 +25,7 @@ pub(crate) struct BatchSender {
     /// Whether the last flush failed. Limits logging to one line at the start of an outage and one at the end.
     is_failing: bool,
     /// Whether a flush has succeeded since the socket was connected. Over UDP the first send always succeeds, because a
-    /// refusal is only reported on the next one.
+    /// refusal is only reported by the next send.
     has_sent: bool,
 }
 
@@ -41,8 +41,8 @@ impl BatchSender {
         }
     }
 
-    /// Sends all packed datagrams in order and empties `packer`. Returns whether errors call for resolving the target
-    /// again.
+    /// Sends all packed datagrams in order and empties `packer`. The result says whether the target should be resolved
+    /// again because of a send error.
     pub(crate) fn send(&mut self, packer: &mut Packer, tally: &mut Tally) -> ResolveTrigger {
         let error = self.send_all(packer, tally);
         packer.clear();
@@ -97,7 +97,8 @@ impl BatchSender {
         last_error
     }
 
-    /// Sends datagrams starting at index `first` and returns how many were sent. An error applies to the first one.
+    /// Sends datagrams starting at index `first` and returns how many were sent. An error means that the datagram at
+    /// that index could not be sent.
     fn send_from(&mut self, first: usize, packer: &Packer, flags: MsgFlags) -> io::Result<usize> {
         let socket = match &self.socket {
             Some(socket) => socket,

@@ -53,8 +53,8 @@ pub(crate) struct Shared {
     generation: AtomicU64,
     stopping: AtomicBool,
     current: Mutex<ActiveConfig>,
-    /// The pending request to resolve the target. Shutdown also takes this lock, so one condition variable wakes the
-    /// resolver for both.
+    /// The pending request to resolve the target. Shutdown also takes this lock, so one condition variable can wake the
+    /// resolver for either a request or shutdown.
     trigger: Mutex<ResolveTrigger>,
     woken: Condvar,
 }

@@ -50,7 +50,8 @@ struct WorkerState {
     packer: Packer,
     sender: BatchSender,
     tally: Tally,
-    /// When the oldest unsent line was received. May be slightly early, but never late.
+    /// The time at which the oldest unsent line was received. May be slightly earlier than the true time, but never
+    /// later.
     held_since: Option<Instant>,
 }
 

@@ -43,7 +43,8 @@ pub(crate) struct ReplayStart {
 pub(crate) struct ConsistencyCheck {
     replica: Arc<Replica>,
     metrics: Arc<Metrics>,
-    /// Allows one check at a time, because each holds a second state and the model's rows.
+    /// Allows one check at a time, because each check keeps a second copy of the state and the reference model in
+    /// memory.
     permit: Arc<Semaphore>,
 }
 

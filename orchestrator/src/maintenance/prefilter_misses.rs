@@ -16,7 +16,7 @@ use types::{CorpusId, Digest, RulesetId, Timestamp};
 use super::Rescans;
 use crate::cluster::Replica;
 
-/// Interval between polls. Each costs one storage request as long as there are no false negatives.
+/// Interval between polls. While there are no false negatives, a poll costs one storage request.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -34,9 +34,10 @@ struct PrefilterMiss {
 /// The time at which a leader first saw a unit's false negative. [`keys::PREFILTER_MISSES_SEEN`] holds one per unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Detection {
-    /// Time by the worker's clock. Used only to recognise a new report after the workers' list was cleared.
+    /// Detection time by the worker's clock. Used only to recognise that a unit was reported again after the workers'
+    /// list of false negatives was cleared.
     found_at_ms: u64,
-    /// Cluster time. Earlier results may lack the unit's findings.
+    /// Cluster time at which the leader saw the false negative. Earlier results may lack the unit's findings.
     noticed_at: Timestamp,
 }
 
@@ -90,7 +91,8 @@ async fn poll(replica: &Replica, store: &Store, rescans: &Rescans) -> Result<(),
     Ok(())
 }
 
-/// Persists the time at which each new unit was noticed, so that the next leader does not repeat the rescans.
+/// Stores the time at which the leader noticed each newly reported unit, so that the next leader does not repeat the
+/// rescans.
 async fn record_detections(
     store: &Store,
     state: &State,
@@ -116,8 +118,9 @@ async fn record_detections(
     Ok(detections)
 }
 
-/// Returns the hunts that may have results from before a false negative was noticed, grouped by the latest such time.
-/// Ended hunts are skipped until they resume, because their results would not be replaced.
+/// Returns the hunts that may have results from before a false negative was noticed. Hunts are grouped by the time at
+/// which their most recent false negative was noticed. Ended hunts are skipped until they resume, because their results
+/// would not be replaced.
 fn stale_hunts(state: &State, detections: &Detections) -> BTreeMap<Timestamp, Vec<(CorpusId, RulesetId)>> {
     let mut latest: BTreeMap<(CorpusId, RulesetId), Timestamp> = BTreeMap::new();
     for (unit, detection) in detections {

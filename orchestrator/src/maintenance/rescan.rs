@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// Log format required by [`RescanScope::Incomplete`].
 const RULE_FAILURE_RESCAN_FORMAT: u32 = 5;
 
-/// Makes scanned segments pending again. Leader only.
+/// Requests rescans, which make scanned segments pending again. Works only on the leader.
 pub(crate) struct Rescans {
     replica: Arc<Replica>,
     proposer: Arc<Proposer>,
@@ -47,8 +47,8 @@ impl Rescans {
         Ok(segments.sum())
     }
 
-    /// Returns the widest scope for a rescan of exceptions that all members support. Older releases can rescan files
-    /// without any result, but not files on which only some rules failed.
+    /// Returns the widest scope that all members support for rescanning exceptions. Older releases can rescan files
+    /// that have no result at all, but cannot rescan files on which only some rules failed.
     pub(crate) async fn widest_exception_scope(&self) -> RescanScope {
         match self.log_versions.require_format(RULE_FAILURE_RESCAN_FORMAT).await {
             Ok(()) => RescanScope::Incomplete,

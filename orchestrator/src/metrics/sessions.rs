@@ -17,7 +17,7 @@ const MIN_WINDOW: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     totals: Mutex<BTreeMap<SessionId, Totals>>,
-    /// The tenants of workers that serve only one.
+    /// The tenant of each session whose worker serves a single tenant.
     tenants: Mutex<BTreeMap<SessionId, Tenant>>,
 }
 

@@ -12,8 +12,9 @@ pub(crate) type WallClock = Box<dyn Fn() -> Timestamp + Send + Sync>;
 
 /// The clock for a leader's timestamps: its wall clock, but never behind a previous leader's timestamps.
 ///
-/// A leader with a fast clock may leave the time years ahead. Cluster time then advances from there at normal speed. If
-/// it paused until the wall clock caught up, no listing would become due and no backoff would expire.
+/// A leader with a fast clock may leave cluster time years ahead. Cluster time then advances from there at normal
+/// speed. If cluster time paused until the wall clock caught up, no listing would become due and no backoff would
+/// expire.
 pub(super) struct Clock {
     wall: WallClock,
     from: Timestamp,

@@ -28,8 +28,8 @@ use super::{AuditedCommand, Entry, LogEntry, LogId, Term, TypeConfig, Vote, code
 
 /// Maximum size of one log file in bytes. A purge deletes whole files. Entries of the open file stay in memory.
 const FILE_BYTES: usize = 16 << 20;
-/// Size of the cache of recent entries, which saves disk reads during replication. It holds a few seconds of peak load.
-/// A purge frees it all at once and blocks Raft meanwhile.
+/// Size of the cache of recent entries, which saves disk reads during replication. The cache holds a few seconds of
+/// entries at peak load. A purge frees the cached entries all at once, and blocks Raft while it frees them.
 const CACHE_BYTES: usize = 32 << 20;
 /// Approximate maximum size of one read. A read returns at least one entry.
 const READ_BYTES: usize = 8 << 20;

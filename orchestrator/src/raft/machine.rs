@@ -39,7 +39,7 @@ impl StateView {
         Self { inner: Arc::default(), applied: watch::Sender::new(0), clock: Arc::new(Mutex::new(Clock::new(wall))) }
     }
 
-    /// Calls `read` with the state. It must be quick, because it blocks entries from being applied.
+    /// Calls `read` with the state. The closure must be quick, because no entries can be applied while it runs.
     pub fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
         read(&self.lock_for_reading().state)
     }
@@ -50,7 +50,8 @@ impl StateView {
         self.clock.lock().unwrap_or_else(PoisonError::into_inner).now(latest)
     }
 
-    /// Returns the last applied index and a copy of the state. The copy is cheap because it shares large parts.
+    /// Returns the last applied index and a copy of the state. The copy is cheap because it shares its large data
+    /// structures with the original.
     pub fn freeze(&self) -> (u64, State) {
         let inner = self.lock_for_reading();
         (inner.last_applied.map_or(0, |id| id.index), inner.state.clone())

@@ -107,9 +107,9 @@ pub struct Applied {
 pub const HEARTBEAT: Duration = Duration::from_millis(200);
 /// Time after replicating entries during which heartbeats are suppressed, since entries also prove liveness.
 const HEARTBEAT_AFTER_ENTRIES: Duration = Duration::from_millis(150);
-/// Minimum and maximum election timeout. It starts after the leader lease, which openraft sets to the maximum, for a
-/// total of 1.2 to 1.4 s. That tolerates scheduling delays when scanners use every core, and still keeps failover
-/// short.
+/// Minimum and maximum election timeout. The timeout starts when the leader lease expires, and openraft uses the
+/// maximum as the length of that lease. An election therefore starts after 1.2 to 1.4 s. That tolerates scheduling
+/// delays when scanners use every core, and still keeps failover short.
 const ELECTION_TIMEOUT: (Duration, Duration) = (Duration::from_millis(500), Duration::from_millis(700));
 
 /// Returns the openraft configuration.

@@ -89,7 +89,8 @@ pub(crate) struct Peer {
 struct ConnectionHealth {
     /// Set if the connection must be replaced, because requests timed out or were rejected as unauthenticated.
     /// Reconnecting resolves the member's name again, which finds a new IP address sooner than a keepalive failure
-    /// would. It also retries TLS after a fallback to plaintext, which the member would reject indefinitely.
+    /// would. Reconnecting also tries TLS again if the connection had fallen back to plaintext. The member would
+    /// otherwise reject the plaintext requests indefinitely.
     stale: AtomicBool,
     last_response: Mutex<Instant>,
 }
@@ -310,8 +311,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     }
 }
 
-/// Drops requests that carry only a commit index if another request follows within `MAX_COMMIT_DELAY`. Under load, this
-/// removes every second request.
+/// Drops a request that carries only a commit index if another request follows within `MAX_COMMIT_DELAY`. Under load,
+/// this removes every second request.
 fn coalesce_commit_updates<S>(requests: S) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin,
@@ -381,7 +382,8 @@ fn on_error_status(health: &ConnectionHealth, status: &Status) -> RpcError {
     rpc_error(status)
 }
 
-/// Converts an error status. `Unreachable` makes openraft back off, and also covers the wrong node at an address.
+/// Converts a gRPC error status to an openraft error. The error `Unreachable` makes openraft back off. It is also
+/// returned if a different node than expected responds at the member's address.
 fn rpc_error(status: &Status) -> RpcError {
     match status.code() {
         Code::Unavailable | Code::FailedPrecondition | Code::Unimplemented | Code::Unauthenticated => {

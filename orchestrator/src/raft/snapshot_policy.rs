@@ -1,7 +1,9 @@
-//! Decides when to take a snapshot, by log bytes and by time. An entry count would be a poor measure of either.
+//! Decides when to take a snapshot, based on the log's growth in bytes and on elapsed time. The number of entries would
+//! be a poor measure of both size and time.
 //!
-//! A snapshot's cost grows with the state, and it competes with scheduling for CPU and disk. Larger states are
-//! therefore snapshotted less often. Members take turns in slots of cluster time, which needs no coordination.
+//! A snapshot's cost grows with the state, and taking a snapshot competes with scheduling for CPU and disk. Larger
+//! states are therefore snapshotted less often. Members take turns in slots of cluster time, which needs no
+//! coordination.
 
 use std::{path::Path, time::Duration};
 
@@ -21,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LOG_TO_SNAPSHOT_RATIO: u64 = 4;
 /// Length of each member's time slot. Longer than most snapshots take.
 const SLOT_MS: u64 = 5_000;
-/// Multiple of the log size threshold at which a member stops waiting for its slot.
+/// A member takes a snapshot without waiting for its time slot once the log exceeds its size threshold by this factor.
 const URGENT_FACTOR: u64 = 3;
 
 /// Growth of the log since the last snapshot.

@@ -28,7 +28,7 @@ impl Health {
         node.metrics.register(registry.sub_registry_with_prefix("dragnet_orchestrator"));
         metrics::register_node(Arc::clone(node), &mut registry);
         let started = self.0.set(Running { node: Arc::clone(node), registry });
-        assert!(started.is_ok(), "a process has one node");
+        assert!(started.is_ok(), "a process must start only one node");
     }
 
     /// Returns the routes for `/healthz`, `/readyz` and `/metrics`.

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// TCP listen backlog, sized for a whole fleet that reconnects at once. A dropped connection attempt is retried only
-/// after 1 s. The kernel caps it at `net.core.somaxconn`.
+/// after 1 s. The kernel caps the backlog at `net.core.somaxconn`.
 const BACKLOG: i32 = 16_384;
 
 /// Creates the directory and locks it exclusively. Two processes would corrupt the log.
@@ -42,7 +42,8 @@ pub(super) fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::from_std(listener)
 }
 
-/// Duplicates a listener for two servers that run in sequence. Connections that arrive in between wait for the second.
+/// Duplicates a listener for two servers that run one after the other. Connections that arrive between the two runs
+/// wait for the second server.
 pub(super) fn duplicate_listener(listener: TcpListener) -> io::Result<(TcpListener, TcpListener)> {
     let listener = listener.into_std()?;
     let other = listener.try_clone()?;

@@ -1,9 +1,9 @@
 //! Decides when to write the cluster's marker to storage that lacks it.
 //!
 //! The marker is missing for a new cluster, and for one that was upgraded or restored under a new name. It is also
-//! missing from the empty mount point of an unmounted volume, where it must never be written. The cluster's oldest
-//! objects distinguish these cases. Newer objects do not, because a worker of an earlier release may have written them
-//! to the mount point.
+//! missing from the empty mount point of an unmounted volume, where it must never be written. The presence of the
+//! cluster's oldest objects shows that the storage is not such a mount point. Newer objects prove nothing, because a
+//! worker of an earlier release may have written them to the mount point.
 
 use std::{
     fs, io,
@@ -14,7 +14,7 @@ use std::{
 use scheduling::State;
 use store::{Error, Store, keys};
 
-/// File in the member's directory that records the storage in which it has seen the marker.
+/// Name of a file in the member's directory. The file records in which storage this member has seen the marker.
 const FILE: &str = "storage-marker";
 
 /// Remembers, across restarts, whether this member has seen the marker in its storage.
@@ -47,7 +47,7 @@ impl Adoption {
     }
 }
 
-/// Returns the keys of the oldest ruleset version and the oldest manifest, where the state has them.
+/// Returns the keys of the oldest ruleset version and the oldest manifest. Omits a key if the state has no such object.
 pub(super) fn oldest_objects(state: &State) -> Vec<String> {
     let versions = state.rulesets().filter_map(|(_, ruleset)| ruleset.versions.first());
     let ruleset = versions.min_by_key(|version| version.put_at).map(|version| keys::ruleset(&version.digest));
@@ -55,8 +55,8 @@ pub(super) fn oldest_objects(state: &State) -> Vec<String> {
     ruleset.into_iter().chain(segment.map(|segment| keys::manifest(&segment.manifest))).collect()
 }
 
-/// Returns whether the marker may be written. A first adoption tolerates the loss of one of the `oldest` objects.
-/// Replacing a marker needs all of them.
+/// Returns whether the marker may be written. If this member has never seen the marker, one of the `oldest` objects may
+/// be missing. If the marker existed before (`had_marker`), all of those objects must be present.
 pub(super) async fn is_adoptable(store: &Store, oldest: &[String], had_marker: bool) -> Result<bool, Error> {
     let unguarded = store.clone().requiring_marker("");
     let mut present = 0;

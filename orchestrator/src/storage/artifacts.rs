@@ -22,7 +22,8 @@ pub(crate) struct Artifacts {
     replica: Arc<Replica>,
     storage: Arc<Storage>,
     rescans: Arc<Rescans>,
-    /// Serializes pushes of the same sources, so that all get the units of the first. Sharded by digest.
+    /// Serializes pushes of the same sources, so that later pushes get the units that the first push stored. Sharded by
+    /// digest.
     locks: [Mutex<()>; 16],
 }
 
@@ -34,8 +35,9 @@ impl Artifacts {
     /// Stores a pushed ruleset and returns it, or returns the stored copy if it is the same ruleset.
     ///
     /// If the stored units do not match the stored sources, replaces the object and rescans the hunts that used it.
-    /// Otherwise keeps the stored units: a push may omit one of two duplicate rules, and a unit that reappeared later
-    /// would be treated as already scanned.
+    /// Otherwise keeps the stored units, because the units of a version must not change. A push may omit one of two
+    /// duplicate rules. If a later push added that rule's unit to the same version, the unit would be treated as
+    /// already scanned.
     pub(crate) async fn store(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
         let digest = sent.digest();
         let _guard = self.locks[usize::from(digest.as_bytes()[0]) % self.locks.len()].lock().await;
@@ -106,8 +108,8 @@ fn hunts_with(state: &State, digest: Digest) -> Vec<(CorpusId, RulesetId)> {
     hunts.filter(|(corpus, ruleset)| state.coverage(*corpus, *ruleset).is_some()).collect()
 }
 
-/// Returns whether stored units are equivalent to the recomputed ones. Earlier releases ran some units on all file
-/// types, which is harmless.
+/// Returns whether stored units are equivalent to the recomputed ones. A stored unit may apply to all file types while
+/// the recomputed unit is restricted to some. Earlier releases stored such units, and the difference is harmless.
 fn are_equivalent(received: &[UnitSource], recomputed: &[UnitSource]) -> bool {
     let is_same = |(received, recomputed): (&UnitSource, &UnitSource)| {
         let file_types =

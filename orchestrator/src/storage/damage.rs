@@ -13,11 +13,13 @@ use types::{CorpusId, SegmentOrdinal};
 
 use super::{object::Object, repair};
 
-/// Maximum number of reported segments awaiting verification. A client reports a dropped one again at its next failure.
+/// Maximum number of reported segments awaiting verification. If a report is dropped, the client reports the segment
+/// again the next time it fails to read the segment.
 const MAX_SUSPECTS: usize = 4_096;
 /// Maximum number of objects per response, about 3 MB.
 const MAX_LISTED: usize = 10_000;
-/// The delay before a repair is checked and repeated. It doubles up to about an hour.
+/// Initial delay before a repair is checked and, if necessary, repeated. The delay doubles each time, up to about an
+/// hour.
 const FIRST_RETRY: Duration = Duration::from_secs(2);
 const MAX_DOUBLINGS: u32 = 11;
 
@@ -41,7 +43,7 @@ pub(crate) struct Damage(Mutex<Inner>);
 
 #[derive(Default)]
 struct Inner {
-    /// At most one entry for each object of the state.
+    /// The damaged objects. Holds at most one entry for each object that the state refers to.
     found: BTreeMap<Object, Found>,
     suspects: BTreeSet<(CorpusId, SegmentOrdinal)>,
     found_total: u64,
@@ -91,7 +93,7 @@ impl Damage {
         }
     }
 
-    /// Returns up to `limit` objects whose repair is due, and postpones their next one.
+    /// Returns up to `limit` objects whose repair is due, and postpones the next repair attempt of each.
     pub(super) fn take_due(&self, limit: usize) -> Vec<Object> {
         let (now, mut inner) = (Instant::now(), self.lock());
         let due = inner.found.iter_mut().filter(|(_, found)| found.repair_at <= now).take(limit);

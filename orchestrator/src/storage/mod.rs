@@ -1,4 +1,5 @@
-//! Keeps the cluster's object storage usable: the right volume, with every object that the state refers to.
+//! Keeps the cluster's object storage usable: checks that it is the right volume, and that it has every object that the
+//! state refers to.
 //!
 //! ```text
 //! adoption ──► the storage has the cluster's marker, or nothing is written to it
@@ -46,7 +47,8 @@ impl Storage {
         Self { replica, adoption, store, health: StorageHealth::default(), damage: Damage::default() }
     }
 
-    /// Checks the marker. The leader writes a missing one if the storage is evidently the cluster's.
+    /// Checks that the storage has the cluster's marker. If the marker is missing, the leader writes it, provided that
+    /// the storage evidently belongs to this cluster.
     pub(crate) async fn check(&self) -> Result<(), Error> {
         match self.store.check_marker().await {
             Ok(()) => {}
@@ -68,8 +70,8 @@ impl Storage {
         Ok(())
     }
 
-    /// Ensures that the marker exists before a new cluster's first writes. Ignores a timeout, which the following write
-    /// reports.
+    /// Ensures that the marker exists before a new cluster's first writes. A timeout is not an error here, because the
+    /// caller's next write reports the problem.
     pub(crate) async fn await_adoption(&self) -> Result<(), Error> {
         if self.adoption.has_seen_marker() {
             return Ok(());

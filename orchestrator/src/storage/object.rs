@@ -11,7 +11,7 @@ pub(crate) enum Object {
     Ruleset(RulesetId, Digest),
     Manifest(CorpusId, SegmentOrdinal),
     Findings(Attempt),
-    /// The list of rules that failed on files of a segment with findings.
+    /// For a segment that has findings, the list of rules that failed on its files.
     RuleFailures(Attempt),
     Hashes(CorpusId, SegmentOrdinal),
 }

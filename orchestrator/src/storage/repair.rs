@@ -15,8 +15,8 @@ struct Work {
 
 /// Returns one command for each corpus that has something to repair.
 ///
-/// A listing rebuilds a manifest, or stores its files as a new segment. A scan rewrites findings and hashes. Lost
-/// rulesets must be pushed again, and ended hunts are not rescanned.
+/// A listing rebuilds a lost manifest, or stores the manifest's files as a new segment. A scan rewrites lost findings
+/// and hashes. Lost rulesets must be pushed again, and ended hunts are not rescanned.
 pub(crate) fn plan(state: &State, damaged: impl IntoIterator<Item = Object>) -> Vec<Command> {
     let mut work: BTreeMap<CorpusId, Work> = BTreeMap::new();
     for object in damaged.into_iter().filter(|object| object.key(state).is_some()) {

@@ -1,6 +1,7 @@
 //! Scrubs the object storage: verifies all referenced objects in rate-limited rounds, and starts repairs.
 //!
-//! Segments that clients report go first. Objects are read one at a time, so memory is bounded by the largest.
+//! Segments that clients report as damaged are verified first. Objects are read one at a time, so memory use is bounded
+//! by the size of the largest object.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -21,11 +22,11 @@ const MIN_ROUND: Duration = Duration::from_secs(15);
 const SUSPECTS_PER_TICK: usize = 32;
 /// Maximum number of steps per tick. Needed because missing objects are cheap and do not count against the rate.
 const MAX_STEPS_PER_TICK: usize = 1_000;
-/// Bytes that count as one additional object against the rate.
+/// For the rate limit, an object counts as one additional object for each multiple of this many bytes.
 const BYTES_PER_OBJECT: u64 = 1 << 20;
 
-/// Verifies and repairs objects while this node is the leader. `rate` is in objects per second, and 0 verifies only
-/// reported ones.
+/// Verifies and repairs objects while this node is the leader. `rate` is in objects per second. If the rate is 0, only
+/// objects that clients report are verified.
 pub(crate) async fn scrub_loop(storage: &Storage, proposer: &Proposer, rate: u32) {
     let mut scrub = Scrub { rate: rate.into(), debt: 0, round: None, suspects: VecDeque::new() };
     loop {
@@ -163,7 +164,8 @@ async fn verify(storage: &Storage, object: Object) -> Verified {
     verified
 }
 
-/// Reports damage only if a second read agrees, after the marker has shown that the volume is mounted.
+/// Reads and verifies an object. If the object seems damaged, checks the marker to make sure that the volume is
+/// mounted, then reads the object again and returns the second result.
 async fn confirm(store: &Store, object: Object, key: &str) -> Result<Verified, Error> {
     let first = read(store, object, key).await?;
     if !matches!(first, Verified::Damaged(_)) {

@@ -2,9 +2,9 @@
 //!
 //! A worker that finds that the prefilter skipped a matching unit records the unit in a shared object. Every job reads
 //! that object first, so later jobs run the unit on every file. The worker then requests a rescan of each of the job's
-//! rulesets that contain the unit, because earlier results may lack its findings. The leader also cancels their running
-//! scans, so that none of those hunts appears caught up. It handles all other rulesets a few seconds later, when it
-//! reads the object itself.
+//! rulesets that contain the unit, because earlier results may lack its findings. The leader also cancels the running
+//! scans of those rulesets, so that none of their hunts appears caught up. The leader rescans all other rulesets with
+//! the unit a few seconds later, when it reads the shared object itself.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -141,7 +141,7 @@ async fn update(
 }
 
 /// Requests a rescan and returns the number of requeued segments. Returns `None` if the leader cannot rescan now, for
-/// example because the ruleset was retired. The leader then does so when it can.
+/// example because the ruleset was retired. In that case the leader starts the rescan itself as soon as it is possible.
 async fn request_rescan(
     leader: &LeaderClient,
     ruleset: &RulesetKey,

@@ -91,7 +91,8 @@ pub struct Inputs {
     store: Store,
     artifacts: Cache<Digest, RulesetArtifact>,
     parts: Cache<(Option<Digest>, Digest), Part>,
-    /// Held while building a part, which uses all cores for seconds. After a push, all jobs need the same part.
+    /// Held while building a part, which uses all cores for seconds. After a push, all jobs need the same part, and the
+    /// lock keeps them from building it at the same time.
     build_lock: tokio::sync::Mutex<()>,
     disk_cache: RulesetDiskCache,
 }
@@ -122,7 +123,8 @@ impl Inputs {
     }
 
     /// Classifies a missing manifest: either the object is lost, or the whole storage is unavailable, which is not the
-    /// segment's fault. Leaders of earlier releases have no storage marker, so the job's rulesets are probed instead.
+    /// segment's fault. The storage marker distinguishes the two cases. Leaders of earlier releases write no marker, so
+    /// with such a leader the worker checks whether the job's rulesets exist instead.
     async fn classify_missing_manifest(&self, job: &ScanJob) -> Result<Error, Error> {
         let digest = job.segment.manifest;
         if self.store.marker().is_some() {
@@ -187,8 +189,8 @@ impl Inputs {
         }
     }
 
-    /// Returns whether the previous version contains every unit that `prior` refers to. It may not if an older release
-    /// split the rules differently, or trusted units that did not match the sources.
+    /// Returns whether the previous version contains every unit that `prior` refers to. A unit can be missing if an
+    /// older release split the rules differently, or trusted units that did not match the sources.
     async fn has_all_units(&self, target: &Target, prior: &Prior) -> Result<bool, Error> {
         let Some(from) = target.from else { return Ok(true) };
         let artifact = self.artifact(from.digest).await?;

@@ -18,7 +18,8 @@ use crate::pool::TargetParts;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Runner {
-    /// Returns the verdict for a job without a manifest, and reports a lost one to the leader.
+    /// Returns the verdict for a job whose manifest could not be loaded. If the manifest is missing or corrupt, also
+    /// reports the loss to the leader.
     pub(super) async fn handle_missing_manifest(&self, job: &ScanJob, error: &InputError) -> Verdict {
         // A leader without a storage marker does not support repairs either.
         if !error.is_lost_manifest() || self.inputs.store().marker().is_none() {
@@ -37,10 +38,11 @@ impl Runner {
         if let Err(error) = self.leader.call(REPORT_TIMEOUT, verify).await {
             debug!(%error, "failed to report a lost manifest");
         }
-        transient_failure(job, "the segment's manifest is lost, and the next listing replaces it", error)
+        transient_failure(job, "the segment's manifest is lost; the next listing will replace it", error)
     }
 
-    /// Loads a target's rules and earlier findings. If an earlier input is lost, `target` becomes a full scan.
+    /// Loads a target's rules and earlier findings. If an input from the previous version is lost, changes `target` to
+    /// a full scan.
     pub(super) async fn load_target(
         &self,
         job: &ScanJob,
@@ -81,7 +83,8 @@ impl Runner {
     }
 }
 
-/// Keeps `target.prior`, because a full scan takes `first_found` from the earlier findings if they are intact.
+/// Changes `target` to a full scan. Keeps `target.prior`, because a full scan copies the `first_found` timestamps from
+/// the earlier findings if those are intact.
 fn scan_in_full(target: &mut Target) {
     target.from = None;
     target.excepted.clear();

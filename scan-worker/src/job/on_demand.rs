@@ -82,7 +82,7 @@ impl Runner {
         })
     }
 
-    /// Returns the targets that can be scanned, and the results of those whose rules are unusable.
+    /// Returns the targets that can be scanned, and a result for each target whose rules are unusable.
     async fn prepare_on_demand(
         &self,
         targets: Vec<Target>,

@@ -13,8 +13,8 @@ use super::{Runner, ScanJob, Target, merge::Merged, verdict::transient_failure};
 impl Runner {
     /// Writes the segment's hashes if they differ from the `stored` ones.
     ///
-    /// Listings use the hashes to check files whose change time moved, so a file that only a later scan could read
-    /// needs a hash too.
+    /// When a file's change time differs, a listing uses the stored hash to check whether the content changed. A file
+    /// that the first scan could not read therefore needs its hash stored by the later scan that reads it.
     pub(super) async fn write_hashes(
         &self,
         job: &ScanJob,

@@ -72,7 +72,7 @@ impl Runner {
         }
     }
 
-    /// Returns the targets that can be scanned, and the results of those that cannot.
+    /// Returns the targets that can be scanned, and a result for each target that cannot be scanned.
     pub(super) async fn prepare_targets(
         &self,
         job: &ScanJob,
@@ -107,7 +107,8 @@ impl Runner {
         }
     }
 
-    /// Synchronizes prefilter false negatives with the cluster. After an error, the scan could miss findings.
+    /// Synchronizes prefilter false negatives with the cluster. If this fails, a scan that went ahead could miss
+    /// findings.
     pub(super) async fn sync_false_negatives(&self, prepared: &[PreparedTarget]) -> Result<(), false_negatives::Error> {
         let parts =
             prepared.iter().flat_map(|PreparedTarget { target, parts: TargetParts { delta, full }, .. }| {

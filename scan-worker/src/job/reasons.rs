@@ -1,4 +1,4 @@
-//! Collects the storage's reasons for a segment's unreadable objects.
+//! Collects the reasons that the storage gave for failing to read a segment's objects.
 
 use std::collections::BTreeMap;
 

@@ -43,9 +43,9 @@ pub struct Target {
     pub key: RulesetKey,
     pub from: Option<Version>,
     pub to: Version,
-    /// The lease that wrote the findings of `from`.
+    /// The version and lease under which the findings of the previous version (`from`) were written.
     pub prior: Option<(RulesetVersion, LeaseId)>,
-    /// Whether that lease also wrote a list of failed rules.
+    /// Whether the lease in `prior` also wrote a list of failed rules.
     pub prior_has_rule_failures: bool,
     pub excepted: BTreeSet<FileOrdinal>,
 }

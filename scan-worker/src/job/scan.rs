@@ -77,7 +77,7 @@ impl Runner {
         Ok(ScannedSegment { task, passes, result, lookups, hashes })
     }
 
-    /// Looks up the files with findings that were not looked up before the scan.
+    /// Looks up each file that has findings in the datasets, unless the file was already looked up before the scan.
     pub(super) async fn enrich_findings(&self, scanned: &mut ScannedSegment, datasets: &[Name]) {
         scanned.lookups.look_up(&self.datasets, datasets, &scanned.hashes, files_with_hits(&scanned.result)).await;
     }
@@ -177,7 +177,7 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// Returns the budget that remains after the earlier findings that the targets may reuse.
+/// Returns the memory budget for new findings, after deducting the earlier findings that the targets may reuse.
 fn findings_budget(prepared: &[PreparedTarget]) -> FindingsBudget {
     // A full scan reuses only the timestamps of the earlier findings.
     let incremental = prepared.iter().filter(|prepared| prepared.target.from.is_some());

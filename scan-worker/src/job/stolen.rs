@@ -91,8 +91,8 @@ impl Runner {
     }
 }
 
-/// Converts a result for the owner, renumbering its hits to match the stolen parts. Returns `None` unless the file was
-/// scanned with all parts at once and every rule completed.
+/// Converts a file's result for the job's owner, so that each hit refers to its part by the index in the stolen work.
+/// Returns `None` unless the file was scanned with all parts at once and every rule completed.
 fn complete_result(result: FileResult, parts: usize) -> Option<StolenFileResult> {
     let FileResult { file, pass_targets, outcome } = result;
     let FileOutcome::Scanned { bytes: _, sha256, mut hits, rule_failures } = outcome else { return None };

@@ -72,7 +72,8 @@ fn parse_integer(text: &str) -> Option<i64> {
     })
 }
 
-/// Builds the variables from the values that are JSON objects. For each variable, the first dataset that has it wins.
+/// Builds the variables from the dataset values that are JSON objects. If several datasets provide a variable, the
+/// first dataset takes precedence.
 pub fn from_lookups(lookups: &[Enrichment]) -> engine::EnrichmentVars {
     let objects: Vec<_> = lookups
         .iter()

@@ -14,7 +14,8 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-/// Timeout for the handshake. It leaves a busy leader time for the one commit that it needs.
+/// Timeout for the handshake. It is long enough for a busy leader to commit the one log entry that a handshake
+/// requires.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Capacity of the outgoing queue: one result per job and a heartbeat, plus headroom.
 const OUTBOX_CAPACITY: usize = 64;

@@ -58,7 +58,8 @@ impl Ledger {
     /// Handles the leader's `Welcome`. Returns whether the session is new, and the messages to send: all outstanding
     /// requests, then a request for as many jobs as fit.
     ///
-    /// Job credits are per stream, because the leader may have changed or missed the end of the previous stream.
+    /// A request for jobs is valid only on the stream that carried it, because there may be a new leader, or the leader
+    /// may not have noticed that the previous stream ended.
     pub(super) fn welcome(&mut self, session: SessionId) -> (bool, Vec<Message>) {
         let is_new = self.session != Some(session);
         if is_new {
@@ -74,7 +75,8 @@ impl Ledger {
         (is_new, messages)
     }
 
-    /// Records a lease. Returns `false` if it is already held or the worker is draining; `Goodbye` then releases it.
+    /// Records a lease. Returns `false` if the lease is already held or the worker is draining. A lease that arrives
+    /// during a drain is released by the `Goodbye` message.
     pub(super) fn on_grant(&mut self, lease: LeaseId) -> bool {
         !self.draining && self.holding.insert(lease)
     }

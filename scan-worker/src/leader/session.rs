@@ -30,8 +30,8 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the leader to close the stream after `Goodbye`.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Capacity of the queue from jobs to the session task. Each request waits for its response, so there is about one per
-/// job, or a few for a listing. Work-stealing messages wait for space.
+/// Capacity of the queue from jobs to the session task. A job waits for the response to each request, so the queue
+/// holds about one request per scan and a few per listing. Work-stealing messages wait for space.
 const COMMAND_QUEUE_CAPACITY: usize = 64;
 
 #[derive(Clone, Debug)]
@@ -57,7 +57,8 @@ pub enum Event {
     Opened {
         storage_url: String,
     },
-    /// The key of the storage marker. Sent for every new stream, because a session can outlive a leader upgrade.
+    /// The key of the storage marker. Sent for every new stream, because the leader may be upgraded to a release with
+    /// markers during a session.
     StorageMarker(String),
     Granted(Box<v1::Grant>),
     Steal(StealEvent),

@@ -33,7 +33,8 @@ impl IndexCache {
         self.0.remove(&corpus).map(|entry| (entry.index, now - entry.used_at)).unwrap_or_default()
     }
 
-    /// Returns an entry to the cache. The corpus is overdue after twice the time that [`IndexCache::take`] returned.
+    /// Puts an entry back into the cache. `unused` is the duration that [`IndexCache::take`] returned. The corpus
+    /// becomes overdue after twice that duration, within the minimum and maximum check intervals.
     pub(super) fn put(&mut self, corpus: CorpusId, url: String, index: CorpusIndex, unused: Duration, now: Instant) {
         let check_after = (unused * 2).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
         self.0.insert(corpus, Entry { index, url, used_at: now, check_after });
@@ -59,7 +60,7 @@ impl IndexCache {
 }
 
 /// Returns freed heap pages to the operating system. glibc otherwise keeps them in the arena of each thread that once
-/// ran a listing. Blocks.
+/// ran a listing. Blocks the calling thread.
 pub(super) fn trim_heap() {
     #[cfg(target_env = "gnu")]
     {

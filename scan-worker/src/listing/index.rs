@@ -39,7 +39,7 @@ pub(super) struct CorpusIndex {
     /// The mounts that this worker last saw. Used during a rolling upgrade, when the leader may be unable to record
     /// them.
     pub(super) mounts: Vec<types::Mount>,
-    /// Segments whose manifest is missing or corrupt, unless all their files are gone.
+    /// Segments whose manifest is missing or corrupt. Excludes segments in which every file is gone.
     pub(super) lost: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
     /// Ordinal of the first segment that has not been loaded.
     next: u32,
@@ -87,7 +87,8 @@ impl CorpusIndex {
         Ok(())
     }
 
-    /// Takes the segment index, so that the next [`CorpusIndex::catch_up`] reads every manifest.
+    /// Returns the index and leaves an empty one that keeps only the mounts, so that the next [`CorpusIndex::catch_up`]
+    /// reads every manifest.
     pub(super) fn take_segments(&mut self) -> Self {
         let mounts = std::mem::take(&mut self.mounts);
         std::mem::replace(self, Self { mounts, ..Self::default() })

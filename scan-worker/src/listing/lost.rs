@@ -1,7 +1,7 @@
 //! Repairs segments whose manifest is missing or corrupt.
 //!
-//! The manifest is rebuilt if the segment's files are unchanged, and its results stay valid. Otherwise the listing
-//! stores the files that still exist as new segments, and reports every file of the old one as gone.
+//! If the segment's files are unchanged, the manifest is rebuilt and the segment's results stay valid. Otherwise the
+//! listing stores the files that still exist as new segments, and reports every file of the old segment as gone.
 
 use std::{sync::Arc, time::Duration};
 
@@ -35,7 +35,7 @@ impl Lister {
         }
         let lost = index.lost.len();
         let rebuilt = self.rebuild(corpus, index.take_segments(), cancel).await?;
-        warn!(corpus = %corpus.key, lost, rebuilt, "manifests were lost; files of those that were not rebuilt get new segments");
+        warn!(corpus = %corpus.key, lost, rebuilt, "manifests were lost; unless rebuilt, their files get new segments");
         Ok(index.catch_up(corpus.id, &self.leader, &self.store, LIST_SEGMENTS_TIMEOUT).await?)
     }
 

@@ -86,7 +86,8 @@ pub struct Lister {
     /// Dragnet's own directories, which are excluded from every corpus.
     excluded_dirs: Vec<PathBuf>,
     buckets: Arc<Buckets>,
-    /// Segment index of each corpus, removed while in use. The cluster runs one listing per corpus at a time.
+    /// Segment index of each corpus. A listing takes its index out of the cache while it runs, which is safe because
+    /// the cluster runs one listing per corpus at a time.
     indexes: Mutex<IndexCache>,
 }
 
@@ -261,8 +262,8 @@ impl Lister {
     }
 }
 
-/// Encodes a manifest with a digest that is not in `stored`. Files that were deleted and then restored would otherwise
-/// produce a duplicate segment, which would be ignored.
+/// Encodes a manifest so that its digest differs from every digest in `stored`. Files that were deleted and then
+/// restored would otherwise produce a duplicate segment, which would be ignored.
 fn encode(mut manifest: Manifest, stored: &HashSet<Digest>) -> (SegmentDescriptor, Bytes) {
     let mut descriptor = manifest.descriptor();
     while stored.contains(&descriptor.manifest) {

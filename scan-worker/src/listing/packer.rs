@@ -10,7 +10,7 @@ pub(super) struct NewSegment {
     pub(super) ctimes: Option<Ctimes>,
 }
 
-/// A [`Packer`] that keeps change times. Either all files have one, or none.
+/// A [`Packer`] that also keeps the files' change times. Either every file has a change time, or no file has one.
 #[derive(Debug)]
 pub(super) struct SegmentPacker {
     packer: Packer,

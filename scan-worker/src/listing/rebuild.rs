@@ -1,8 +1,8 @@
 //! Rebuilds lost manifests from the files of a listing. Does no I/O.
 //!
-//! A segment's files were adjacent in a listing, and its name is the digest of their entries. If they are unchanged,
-//! they form a contiguous run among the files that belong to no other segment. File and byte counts identify candidate
-//! runs, and the digest confirms one.
+//! A segment's files were adjacent in a listing, and the manifest is named by the digest of their entries. If the files
+//! are unchanged, they form a contiguous run among the files that belong to no other segment. File and byte counts
+//! identify candidate runs, and the digest confirms one.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,8 +11,8 @@ use types::{Digest, MAX_SEGMENT_FILES, SegmentDescriptor};
 
 /// Maximum number of distinct segment lengths to search for, which bounds the work per file.
 const MAX_LENGTHS: usize = 256;
-/// Hashing budget, in entries, that each file adds to `INITIAL_BUDGET`. It is needed because files of equal size make
-/// every run a candidate.
+/// Number of entries that each file adds to the hashing budget, which starts at `INITIAL_BUDGET`. The budget limits the
+/// work when files have equal sizes, which makes every run of files a candidate.
 const BUDGET_PER_FILE: usize = 64;
 const INITIAL_BUDGET: usize = 1 << 20;
 
@@ -43,7 +43,8 @@ impl Rebuilder {
         Self { wanted, window: VecDeque::new(), bytes: 0, budget: INITIAL_BUDGET }
     }
 
-    /// Adds the next file that is in no readable manifest. Returns the lost manifest that ends with it, if any.
+    /// Adds the next file that belongs to no readable manifest. If the file is the last file of a lost manifest,
+    /// returns the rebuilt manifest.
     pub(super) fn push(&mut self, entry: FileEntry, ctime_ns: Option<i64>) -> Option<Manifest> {
         if self.window.len() == MAX_SEGMENT_FILES {
             self.window.pop_front();

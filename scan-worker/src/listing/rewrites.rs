@@ -1,8 +1,8 @@
 //! Finds files that were rewritten with their old size and modification time.
 //!
-//! A file whose change time moved is read and compared with the SHA-256 that its scan stored. If they are equal, the
-//! new change time is recorded. Otherwise it is a changed file. Files without a result are left alone, because their
-//! scan will read the current content anyway.
+//! If a file's change time differs from the recorded one, the file is hashed and compared with the SHA-256 that its
+//! scan stored. If the hashes are equal, the new change time is recorded. Otherwise the file is treated as changed.
+//! Files without a result are left alone, because their scan will read the current content anyway.
 
 use std::{
     collections::BTreeMap,
@@ -26,16 +26,16 @@ use crate::{
     origin::{OpenError, Origin},
 };
 
-/// Time budget per listing for reading files without a recorded change time, as after an upgrade. Later listings
-/// continue the work, so that a large corpus does not delay new files for hours.
+/// Time budget per listing for reading files that have no recorded change time, for example after an upgrade. Later
+/// listings continue the work, so that a large corpus does not delay new files for hours.
 const BACKFILL_PER_LISTING: Duration = Duration::from_secs(60);
 
-/// The result of the check.
+/// The result of checking for rewritten files.
 #[derive(Debug, Default)]
 pub(super) struct Rewritten {
     /// Files to store in new segments.
     pub(super) files: Vec<(FileEntry, Ctime)>,
-    /// Their old entries.
+    /// The positions of the rewritten files in their old segments.
     pub(super) gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
     /// Files that could not be read for the comparison. The next listing tries again.
     pub(super) unreadable: u64,
@@ -53,7 +53,7 @@ enum Content {
     Same,
     Different,
     Unreadable,
-    /// The file vanished or got another etag after the walk, which the next listing will see.
+    /// The file was deleted or its etag changed after the walk. The next listing will detect that change.
     Gone,
 }
 

@@ -19,7 +19,8 @@ pub(super) struct Walked {
     pub(super) gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
     pub(super) skipped: Skipped,
     pub(super) touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
-    /// An error if a directory with known files seems to be unmounted. Those files are not in `gone`.
+    /// The mounts that the walk found, or an error if a directory with known files seems to be unmounted. The files of
+    /// such a directory are not in `gone`.
     pub(super) mounts: Result<Vec<Mount>, Unmounted>,
     pub(super) origin: Origin,
 }

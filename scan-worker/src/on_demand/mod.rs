@@ -191,7 +191,7 @@ fn not_found_message(query: &FileQuery) -> String {
     match query {
         FileQuery::Path(path) => {
             let path = corpus::display_key(&unescaped(path).unwrap_or_else(|| path.clone()));
-            format!("no corpus has a file {path} at present; use the path as findings show it")
+            format!("no corpus has a file {path} at present; specify the path as it appears in findings")
         }
         FileQuery::Sha256(sha256) => format!("no scanned file that still exists has the SHA-256 {sha256}"),
     }

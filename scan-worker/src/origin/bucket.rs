@@ -19,8 +19,8 @@ use types::{Exception, Skipped};
 
 use super::{OpenError, memfd};
 
-/// Number of concurrent fetches per scanner: enough to overlap round trips of a few milliseconds with the previous
-/// batch's scan.
+/// Number of concurrent fetches per scanner. It is enough to fetch a batch, at a few milliseconds per round trip, while
+/// the previous batch is being scanned.
 const CONCURRENT_FETCHES: usize = 16;
 
 /// A corpus in object storage.
@@ -30,13 +30,14 @@ pub struct Bucket {
     runtime: Handle,
     /// Key prefix of Dragnet's own storage, which listings skip.
     storage_prefix: Option<String>,
-    /// Why objects could not be read, by key. Each job opens its own `Bucket`, so this holds at most one segment.
+    /// The reasons why objects could not be read, by key. Each job opens its own `Bucket`, so the map holds the objects
+    /// of at most one segment.
     unreadable: Arc<Mutex<BTreeMap<Vec<u8>, String>>>,
 }
 
 impl Bucket {
     /// Returns whether `url` refers to a bucket. The scheme must be alphanumeric, because URL parsers strip whitespace
-    /// and control characters, which could disguise `file`.
+    /// and control characters. A scheme with such characters could be a disguised `file` scheme.
     pub(super) fn is_url(url: &str) -> bool {
         let is_bucket = |scheme: &str| {
             scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()) && !scheme.eq_ignore_ascii_case("file")

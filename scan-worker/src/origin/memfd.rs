@@ -4,8 +4,8 @@ use std::{fs::File, io};
 
 use rustix::fs::{CWD, MemfdFlags, Mode, OFlags, SealFlags, fcntl_add_seals, memfd_create, openat};
 
-/// Size limit for objects held in memory. Larger ones go to disk, where the kernel can reclaim their pages for
-/// scanners.
+/// Size limit for objects held in memory. Larger objects go to disk, so that the kernel can reclaim their pages when
+/// scanners need memory.
 const MAX_IN_MEMORY_BYTES: u64 = 32 << 20;
 
 /// Creates an empty anonymous file for `bytes` bytes of content.

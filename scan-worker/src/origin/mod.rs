@@ -49,7 +49,8 @@ pub enum Origin {
     Uploaded(UploadedFile),
 }
 
-/// Opens the files that it was created for. They must be requested in the same order.
+/// A function that opens the files passed to [`Origin::opener`]. The files must be requested in the order in which they
+/// were passed.
 pub type Opener<'o> = Box<dyn FnMut(&FileEntry) -> Result<File, OpenError> + 'o>;
 
 /// Cache of open buckets by URL, so that jobs share connections.
@@ -72,7 +73,8 @@ impl Buckets {
 
     /// Opens an origin. Blocks, and must be called within a Tokio runtime.
     ///
-    /// A directory must resolve to a path within `approved`. Buckets have no symlinks, so the leader's check suffices.
+    /// A directory must resolve to a path within the `approved` location. A bucket is not checked here: it has no
+    /// symlinks, so the leader's check of its URL is sufficient.
     pub fn open(&self, url: &str, approved: Option<&str>) -> Result<Origin, Error> {
         if !Bucket::is_url(url) {
             return if self.buckets_only {
@@ -178,7 +180,8 @@ impl Listing {
         }
     }
 
-    /// Returns the change time of the entry that was returned last. Objects have none: their etag follows the content.
+    /// Returns the change time of the entry that was returned last. Objects in a bucket have no change time, and need
+    /// none because their etag changes with their content.
     pub fn last_ctime(&self) -> Option<corpus::Ctime> {
         match self {
             Self::Directory(listing) => listing.last_ctime(),

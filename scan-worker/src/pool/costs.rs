@@ -21,9 +21,10 @@ use super::{Part, Program};
 /// Minimum interval between writes.
 const WRITE_INTERVAL: Duration = Duration::from_mins(1);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum compare-and-swap attempts per write. If other workers win them all, the costs wait for the next write.
+/// Maximum compare-and-swap attempts per write. If every attempt conflicts with another worker, the costs are kept for
+/// the next write.
 const MAX_ATTEMPTS: u32 = 5;
-/// Number of buffered units (about 20 MB) above which those that never ran are dropped.
+/// Limit on the number of buffered units (about 20 MB). Above the limit, units that never ran are dropped.
 const MAX_UNITS: usize = 200_000;
 
 #[derive(Debug, Default)]

@@ -20,13 +20,14 @@ const FILE_WEIGHT: u64 = 16 << 10;
 pub struct SegmentFiles {
     pub source: Origin,
     pub manifest: Arc<Manifest>,
-    /// Hashes from an earlier scan. If `None`, this scan hashes every file. If empty, it hashes only matching files.
+    /// Hashes from an earlier scan. If `None`, this scan hashes every file. If empty, this scan hashes only the files
+    /// that match a rule.
     pub hashes: Option<Hashes>,
     pub max_file_bytes: u64,
     /// Enrichment variables by file. Files without an entry get the defaults.
     pub enrichment: BTreeMap<FileOrdinal, engine::EnrichmentVars>,
-    /// Files that were removed from the corpus. They are not opened: one that was restored is in a new segment and
-    /// would count twice.
+    /// Files that were removed from the corpus. They are not opened, because a file that was restored since is also in
+    /// a new segment and would be counted twice.
     pub gone: BTreeSet<FileOrdinal>,
 }
 

@@ -12,15 +12,16 @@ const MATCH_BYTES: usize = 64 << 20;
 const RULE_BYTES: usize = 128 << 20;
 /// Fixed overhead of a match, tag or metadata entry.
 const ENTRY_BYTES: usize = 64;
-/// Maximum number of findings per segment and job: 128 rules per file. Their other fields then take about 400 MB.
+/// Maximum number of findings per segment and job, which allows 128 matching rules per file. That many findings take
+/// about 400 MB, not counting their matches, tags and metadata.
 const MAX_HITS: usize = 1 << 19;
 
 /// The memory budget for one segment's findings.
 ///
-/// File content determines the number of matches, and a worker that runs out of memory loses all its
-/// results. Once the budget is spent, a finding keeps only its first match, and eventually only its rule name. Findings
-/// are never silently dropped: if there are still too many, the ruleset with the most fails, and the others keep their
-/// results.
+/// File content determines the number of matches, and a worker that runs out of memory loses all its results. Once the
+/// budget is spent, a finding keeps only its first match, and eventually only its rule name. Findings are never
+/// silently dropped: if there are still too many findings, the ruleset with the most findings fails, and the other
+/// rulesets keep their results.
 #[derive(Debug)]
 pub struct FindingsBudget {
     matches: usize,
@@ -36,15 +37,16 @@ impl Default for FindingsBudget {
 }
 
 impl FindingsBudget {
-    /// Returns the budget that remains after the reused `findings`, which can accumulate with each version.
+    /// Returns the budget that remains after deducting the reused `findings`. Reused findings count because they can
+    /// accumulate with each version.
     pub fn after_reused<'f>(findings: impl Iterator<Item = &'f Finding>) -> Self {
         let matches = findings.flat_map(|finding| &finding.matches);
         let reused = matches.map(|found| ENTRY_BYTES + found.pattern.len() + found.data.len()).sum();
         Self { matches: MATCH_BYTES.saturating_sub(reused), ..Self::default() }
     }
 
-    /// Counts a hit for `target`. If the limit is exceeded, returns the target with the most hits, and whether it has
-    /// more than half of them.
+    /// Counts a hit for `target`. If the total exceeds the limit, returns the target with the most hits, and whether
+    /// that target has more than half of all hits.
     pub(super) fn count(&mut self, target: usize) -> Option<(usize, bool)> {
         *self.hits.entry(target).or_default() += 1;
         let total: usize = self.hits.values().sum();

@@ -1,6 +1,7 @@
 //! Measures a job's cost to its tenant: the time for which it occupies scanners.
 //!
-//! Time is measured per slot, not per process, so it includes fetching files, compiling rules and hung scanners.
+//! Time is measured per slot, not per process, so it includes fetching files, compiling rules and waiting for a hung
+//! scanner.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -33,8 +34,8 @@ impl Meter {
 
     /// Returns the cost of a job that took `elapsed`.
     ///
-    /// Time outside the pool is charged as one scanner. A worker has about one job per scanner, so a job that waits for
-    /// storage leaves one idle.
+    /// Time outside the pool is charged as if the job occupied one scanner. A worker has about one job per scanner, so
+    /// a job that waits for storage leaves one scanner idle.
     pub fn cost(&self, elapsed: Duration) -> Duration {
         let times = self.lock();
         times.scanners.saturating_add(elapsed.saturating_sub(times.in_pool))

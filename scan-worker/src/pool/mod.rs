@@ -131,8 +131,8 @@ impl Handle {
         self.queue.ready.notify_all();
     }
 
-    /// Reserves files for another worker, from the job in `leases` that would finish last. Returns `None` if too little
-    /// work remains.
+    /// Reserves files for another worker to steal. Among the jobs in `leases`, the files come from the job that would
+    /// finish last. Returns `None` if too little work remains.
     pub fn offer_steal(&self, leases: &[LeaseId]) -> Option<StealOffer> {
         let mut state = self.queue.lock();
         state.last_steal_id += 1;
@@ -191,7 +191,8 @@ enum Next {
 }
 
 impl Queue {
-    /// Takes the next batch of at most `weight`. If `wait` is set, the slot is idle and blocks until there is one.
+    /// Takes the next batch, whose weight is at most `weight`. An idle slot sets `wait` to block until a batch is
+    /// available.
     fn next(&self, wait: bool, weight: u64) -> Next {
         let mut state = self.lock();
         loop {
@@ -238,8 +239,8 @@ impl Queue {
 
 /// Takes a batch from the oldest task that has files left.
 ///
-/// Stolen files are taken back before newer work starts; otherwise a busy worker would never reach files whose thief
-/// has failed. If there is no newer work, only an idle slot takes them back.
+/// A task's stolen files are taken back before a newer task starts. Otherwise a busy worker would never scan the files
+/// of a thief that has failed. If no newer task has queued files, only an idle slot takes stolen files back.
 fn next_batch(tasks: &[Arc<Task>], is_idle: bool, weight: u64) -> Option<Batch> {
     let reclaim = |tasks: &[Arc<Task>]| tasks.iter().find_map(|task| task.reclaim_batch(weight));
     for (index, task) in tasks.iter().enumerate().filter(|(_, task)| task.has_queued_files()) {

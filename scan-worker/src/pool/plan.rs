@@ -13,7 +13,7 @@ pub struct TargetWork {
     pub excepted: BTreeSet<FileOrdinal>,
 }
 
-/// One target's participation in a pass.
+/// The rules that one target runs in a pass.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PassTarget {
     /// Index of the target in the job.
@@ -22,7 +22,7 @@ pub struct PassTarget {
     pub full: bool,
 }
 
-/// Files that are scanned with the same program.
+/// A pass: a group of files that are scanned with the same program.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pass {
     /// Sorted by target. Never empty.
@@ -36,7 +36,7 @@ pub struct Pass {
 /// Each file is in at most one pass, so it is read once for all rulesets. A target without new units needs only the
 /// files that have no previous result (`excepted`), and files that no target needs are omitted.
 ///
-/// Runs in O(files × targets). There is one pass per distinct set of targets that lack a result for a file.
+/// Runs in O(files × targets). Two files are in the same pass if the same targets lack a previous result for them.
 pub fn passes(files: u32, work: &[TargetWork]) -> Vec<Pass> {
     let default_targets: Vec<PassTarget> = pass_targets(work, |_| false);
     let excepted_files: BTreeSet<FileOrdinal> =

@@ -50,7 +50,7 @@ impl Part {
     }
 }
 
-/// A set of units, in which those with a prefilter false negative bypass the prefilter.
+/// A set of units, and the subset that bypasses the prefilter because of a false negative.
 #[derive(Debug)]
 pub struct SharedUnits(Mutex<UnitsState>);
 
@@ -74,7 +74,7 @@ impl SharedUnits {
         self.lock().false_negatives.len()
     }
 
-    /// Disables the prefilter for those of `units` that are in this set.
+    /// Disables the prefilter for the given `units`. Ignores units that are not in this set.
     pub fn disable_prefilter(&self, units: &BTreeSet<Digest>) {
         let mut state = self.lock();
         let is_new = |unit: &Digest| units.contains(unit) && !state.false_negatives.contains(unit);

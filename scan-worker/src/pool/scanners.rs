@@ -17,8 +17,8 @@ use super::{
 
 /// Interval at which a busy slot checks its scanner's progress and whether it should stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Maximum source size of a scanner's loaded programs: 4 times the largest ruleset. Compiled, they are about 3 times as
-/// large.
+/// Maximum total source size of a scanner's loaded programs: 4 times the largest ruleset. Compiled programs are about 3
+/// times as large as their sources.
 const MAX_LOADED_BYTES: usize = 64 << 20;
 const MAX_LOADED: usize = 64;
 /// Maximum number of idle scanners per slot. Starting one and compiling its rules takes at most 1 s.
@@ -62,8 +62,8 @@ impl IdleScanners {
         self.0.remove(index)
     }
 
-    /// Adds an idle scanner, then stops the oldest ones while there are too many or fewer than `needed` bytes are
-    /// available for the active scanner.
+    /// Adds an idle scanner. Then stops the oldest idle scanners until at most `MAX_IDLE` remain and at least `needed`
+    /// bytes of memory are available for the active scanner.
     pub(super) fn park(&mut self, scanner: Scanner, needed: u64) {
         if scanner.tenant.is_some() {
             self.0.push_back(scanner);

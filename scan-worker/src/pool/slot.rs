@@ -95,8 +95,8 @@ impl Slot {
         self.idle.stop();
     }
 
-    /// Charges the time since the last call, then starts charging the task whose files are next. Call it after every
-    /// wait, before results can finish that task.
+    /// Charges the time since the last call to the task that was being charged, then starts charging the task whose
+    /// files are next. Call this after every wait and before recording results, because a result may finish the task.
     fn charge(&mut self) {
         let scanning = self.scanner.driver.in_flight().next().map(|file| &file.task);
         let task = scanning.or(self.waiting.as_ref().map(|batch| &batch.task));
@@ -143,7 +143,8 @@ impl Slot {
         self.scanner.driver.has_capacity(MAX_BATCHES_IN_FLIGHT) && bytes < MAX_BYTES_IN_FLIGHT
     }
 
-    /// Sends the waiting batch, or its rules if they are not loaded. Returns `false` if the slot must wait for a reply.
+    /// Sends the waiting batch. If the scanner has not loaded the batch's rules, sends the rules instead. Returns
+    /// `false` if the slot must wait for a reply.
     fn send_waiting(&mut self) -> bool {
         if self.scanner.driver.is_loading() {
             return false;
@@ -173,7 +174,7 @@ impl Slot {
         self.batch_weight = FIRST_BATCH_WEIGHT;
     }
 
-    /// Opens and sends a batch's files. A file that cannot be opened gets its result here.
+    /// Opens and sends a batch's files. If a file cannot be opened, records its result without sending it.
     fn send_files(&mut self, program: ProgramId, batch: Batch) {
         let Batch { task, pass, pass_targets, files, isolated, .. } = &batch;
         let mut inputs = Vec::with_capacity(files.len());
@@ -305,7 +306,7 @@ impl Slot {
                 ExitCause::Hung => "timed out".to_owned(),
                 ExitCause::Crashed => format!("the scanner crashed ({status})"),
             };
-            warn!(scanner = pid, reason, "scanner died compiling rules");
+            warn!(scanner = pid, reason, "scanner died while compiling rules");
             if let Some(batch) = self.waiting.take() {
                 let task = Arc::clone(&batch.task);
                 task.load_crashed(batch, &reason);
@@ -338,7 +339,8 @@ impl Slot {
         self.queue.task_changed(&task);
     }
 
-    /// Ends `tasks` with a transient failure if scanners keep failing. Call it only if no file is to blame.
+    /// Ends `tasks` with a transient failure if scanners keep failing. Call this only if the failure was not caused by
+    /// a file.
     fn fail_if_crash_looping(&mut self, tasks: &[Arc<Task>], reason: &str) {
         if !self.scanner.driver.is_crash_looping() {
             return;

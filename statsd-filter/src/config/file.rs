@@ -12,8 +12,8 @@ use serde::de::{self, Deserialize, Deserializer, SeqAccess, Visitor};
 
 use crate::rules::{Patterns, PrefixList};
 
-/// Maximum size of the configuration file. A million 60-byte prefixes take 64 MB, so a larger file is probably the
-/// wrong one.
+/// Maximum size of the configuration file. A million 60-byte prefixes take 64 MB, so a file above this limit is
+/// probably not a configuration file.
 const MAX_FILE_BYTES: u64 = 256 << 20;
 
 #[derive(Debug, thiserror::Error)]

@@ -191,8 +191,9 @@ impl<'a> Builder<'a> {
         self.list.entry(self.sorted[at] as usize).as_bytes()
     }
 
-    /// Returns the leading run of `entries` that have the same byte at offset `depth`. No entry ends before that byte,
-    /// because its extensions would have been removed.
+    /// Returns the leading run of `entries` that have the same byte at offset `depth`. Every entry is long enough to
+    /// have that byte: a shorter entry would be a prefix of the others, and entries that extend another entry were
+    /// removed.
     fn group(&self, entries: Range<usize>, depth: usize) -> Range<usize> {
         let byte = self.bytes(entries.start)[depth];
         let same = self.sorted[entries.clone()]

@@ -45,8 +45,8 @@ impl Backup {
     }
 }
 
-/// Prefix of the environment variables that configure separate storage or credentials for backups. The suffixes are the
-/// same as for `--storage`, such as `AWS_ACCESS_KEY_ID`.
+/// Prefix of the environment variables that configure separate storage or credentials for backups. The prefix is
+/// followed by the name of a variable that configures `--storage`, such as `AWS_ACCESS_KEY_ID`.
 const ENV_PREFIX: &str = "DRAGNET_BACKUP_STORAGE_";
 
 /// A directory or bucket prefix that holds backups.

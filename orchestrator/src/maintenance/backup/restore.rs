@@ -12,8 +12,9 @@ use crate::{
     raft::{LogId, SnapshotMeta, StoredMembership, Vote, log_store::LogStore, snapshot},
 };
 
-/// Alignment of a restored log's first index. Lease and session IDs are log indexes, and the lost cluster may have
-/// issued some after the backup. Objects and workers may still refer to those, so they must never be reused.
+/// The first index of a restored log is a multiple of this step. Lease and session IDs are log indexes, and the lost
+/// cluster may have issued more IDs after the backup. Objects and workers may still refer to those IDs, so the restored
+/// cluster must never reuse them.
 const INDEX_STEP: u64 = 1 << 32;
 
 /// Returns the first log index of a cluster restored from a backup at `index`. The result depends on a hash of the
@@ -23,7 +24,8 @@ fn first_index(index: u64, cluster_id: &str) -> u64 {
     (index / INDEX_STEP + 1 + u64::from(u16::from_be_bytes([high, low]))) * INDEX_STEP
 }
 
-/// Returns the log index at which the cluster that has reached `index` was restored, or 0 if it never was.
+/// Returns the log index at which a cluster was restored, given any `index` that its log has reached since. Returns 0
+/// if the cluster was never restored.
 pub(crate) fn first_index_since_restore(index: u64) -> u64 {
     index - index % INDEX_STEP
 }
@@ -32,9 +34,9 @@ pub(crate) fn first_index_since_restore(index: u64) -> u64 {
 pub(crate) struct RestoreOptions<'a> {
     /// URL of a backup location or of a single backup.
     pub(crate) url: &'a str,
-    /// The cluster whose backups to consider. Empty: any.
+    /// Only backups of the cluster with this name are considered. If empty, backups of all clusters are considered.
     pub(crate) from_cluster_id: &'a str,
-    /// Name of the new cluster. Empty: random.
+    /// Name of the new cluster. If empty, a random name is generated.
     pub(crate) cluster_id: &'a str,
 }
 

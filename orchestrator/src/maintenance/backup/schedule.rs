@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{audit::AuditLog, cluster::Replica, low_priority::spawn_low_priority, metrics::Metrics, storage::Storage};
 
-/// The call under which the audit log records deleted backups.
+/// The call name in the audit records of deleted backups.
 pub(crate) const AUDIT_CALL: &str = "Cluster/Backup";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Retry delay after a failed backup. Recovers quickly without overloading storage that is down.
@@ -50,7 +50,7 @@ impl LastBackup {
     }
 }
 
-/// Serializes backups and stores the last result.
+/// Runs one backup at a time, and stores the result of the last backup.
 pub(crate) struct BackupRunner {
     replica: Arc<Replica>,
     storage: Arc<Storage>,
@@ -81,8 +81,9 @@ impl BackupRunner {
         }
     }
 
-    /// Backs up the current state and deletes this cluster's oldest backups beyond `keep` (0 keeps all). Returns the
-    /// backup and the URLs of the deleted ones. Deletions are audited as `action`.
+    /// Backs up the current state, then deletes all but the newest `keep` backups of this cluster (0 keeps all).
+    /// Returns the backup and the URLs of the deleted backups. The audit log records the deletions under the given
+    /// `action`.
     pub(crate) async fn back_up(
         &self,
         url: &str,
@@ -159,8 +160,9 @@ impl BackupRunner {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(LastBackup { outcome, ended_at_ms });
     }
 
-    /// Takes backups by time and log growth while this node is the leader. The schedule continues from the newest
-    /// backup, even if a previous leader wrote it. Returns when `stop` is cancelled and no backup is running.
+    /// Takes a backup whenever the interval elapses or the log has grown enough, while this node is the leader. The
+    /// schedule continues from the newest backup, even if a previous leader wrote it. Returns when `stop` is cancelled
+    /// and no backup is running.
     pub(crate) async fn backup_loop(&self, schedule: Schedule, stop: &CancellationToken) {
         let Schedule { url, interval: period, log_bytes, keep } = schedule;
         let mut tick = interval(POLL_INTERVAL);
@@ -213,15 +215,16 @@ impl BackupRunner {
     }
 }
 
-/// Returns whether a backup at `backed_up` holds the state at `index`. The audit record of its own pruning does not
-/// count as a change. Otherwise an idle cluster would replace its older backups with copies of one state.
+/// Returns whether the state is unchanged between a backup's log index, `backed_up`, and the log index `index`. The
+/// audit record of the pruning that followed the backup does not count as a change. If it did, an idle cluster would
+/// replace its older backups with copies of one state.
 fn is_up_to_date(backed_up: u64, index: u64, state: &State) -> bool {
     let is_pruning = || state.audit_after(backed_up).map(|record| record.action.call.as_str()).eq([AUDIT_CALL]);
     index == backed_up || (index.checked_sub(backed_up) == Some(1) && is_pruning())
 }
 
-/// Returns the retry delay after a failure. If the backup was written and only pruning failed, waits until the next one
-/// is due, because pruning would probably fail again.
+/// Returns the retry delay after a failure. If the backup was written and only pruning failed, the delay lasts until
+/// the next backup is due, because pruning would probably fail again.
 fn retry_delay(period: Duration, until_next: Duration) -> Duration {
     until_next.max(period.min(RETRY_DELAY))
 }

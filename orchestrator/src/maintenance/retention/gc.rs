@@ -3,13 +3,13 @@
 //! ```text
 //!  state ──► referenced? ──no──► marked in litter/<time>.txt ──still unreferenced after the retention──► deleted
 //! ```
-//! An object is deleted only after being unreferenced for the retention period, so any younger backup still finds all
-//! of its objects.
+//! An object is deleted only after being unreferenced for the retention period, so a backup that is younger than that
+//! period still finds all of its objects.
 //!
 //! Findings are stored under the lease that wrote them. An ended lease cannot commit a result, so its unreferenced
-//! objects stay unreferenced. Manifests are written before they are referenced, so those written since the start of a
-//! running listing are kept. Manifests and sources can also be rewritten at any time, when a deleted corpus is added
-//! again or the same version is pushed again.
+//! objects stay unreferenced. Manifests are written before they are referenced, so the collector keeps every manifest
+//! that was written after a running listing started. Manifests and sources can also be rewritten at any time, when a
+//! deleted corpus is added again or the same version is pushed again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +20,8 @@ use types::{Digest, Timestamp};
 
 /// Maximum number of concurrent storage requests.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
-/// Minimum retention of unreferenced manifests and sources, regardless of the storage's clock. Writers reference them
-/// within minutes.
+/// Minimum retention of unreferenced manifests and sources, regardless of the storage's clock. A newly written manifest
+/// or source is referenced by the state within minutes.
 const MIN_RETENTION_MS: u64 = 3_600_000;
 
 pub(super) struct GarbageCollector<'a> {
@@ -122,8 +122,8 @@ impl GarbageCollector<'_> {
         self.write_marks(store, &plan.waiting, plan.mark_files).await
     }
 
-    /// Returns whether an object is garbage. `first_listing` is the start of the oldest running listing, or the current
-    /// time.
+    /// Returns whether an object is garbage. `first_listing` is the start time of the oldest running listing, or the
+    /// current time if no listing is running.
     fn is_garbage(&self, object: &ObjectInfo, live: &LiveSet, first_listing: Timestamp) -> bool {
         if let Some(attempt) = keys::Attempt::parse(&object.key) {
             return !self.may_be_referenced(&attempt);
@@ -135,7 +135,7 @@ impl GarbageCollector<'_> {
         is_unreferenced && object.written_at_ms < first_listing.0
     }
 
-    /// Returns whether an attempt's object is referenced or may become referenced.
+    /// Returns whether the state references an object that a scan attempt wrote, or may reference it later.
     fn may_be_referenced(&self, attempt: &keys::Attempt) -> bool {
         let keys::Attempt { ruleset, version, corpus, segment, lease, is_findings } = attempt;
         if lease.index > self.index || self.state.lease(*lease).is_some() {
@@ -165,7 +165,8 @@ impl GarbageCollector<'_> {
     }
 }
 
-/// Deletes objects, except those that may have been rewritten since they were listed and may soon be referenced.
+/// Deletes the listed objects. Skips an object that may have been rewritten since it was listed, because the state may
+/// soon reference it.
 async fn remove(store: &Store, listed: Vec<ObjectInfo>) -> Result<(), store::Error> {
     let removals = stream::iter(listed).map(async |listed: ObjectInfo| match store.stat(&listed.key).await? {
         Some(now) if (1..=listed.written_at_ms).contains(&now.written_at_ms) => store.remove(&listed.key).await,

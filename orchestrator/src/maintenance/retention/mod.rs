@@ -177,8 +177,8 @@ fn record_deletion(before: &State, event: &Event, response: &mut v1::ForgetRespo
     }
 }
 
-/// Counts the ended hunts that remain in `state`, by reason. `already_ended` holds those whose end an earlier call
-/// recorded.
+/// Counts the ended hunts that remain in `state`, by the reason why they are not deleted yet. `already_ended` holds the
+/// hunts that an earlier garbage collection recorded as ended.
 fn count_waiting(
     state: &State,
     already_ended: &BTreeSet<(CorpusId, RulesetId)>,

@@ -1,8 +1,9 @@
 //! Storage heartbeats, which detect other clusters on the same object storage and measure clock skew.
 //!
 //! A cluster would treat another cluster's objects as garbage. Each leader therefore writes a heartbeat object
-//! periodically, and no objects are deleted while another cluster has a recent one. All times here use the storage's
-//! clock. The leader's clock is compared with it, so that a fast clock does not expire data early.
+//! periodically, and no objects are deleted while another cluster has a recent heartbeat. All times here use the
+//! storage's clock. The leader's clock is compared with the storage's, so that a leader with a fast clock does not
+//! expire data early.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Merges scanner results with the previous version's findings into one target's findings and counts. Does no I/O.
+//! Builds one target's findings and counts by merging scanner results with the previous version's findings. Does no
+//! I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,9 +53,9 @@ pub struct MissingResults {
 /// Builds the result of the job's `index`th target.
 ///
 /// `planned` is the set of files to be scanned, and `prior` holds the previous version's findings. A prior row is
-/// reused if both versions have its unit and its file was not rescanned with the full version. A file that is now an
-/// exception loses its rows, so that findings and counts agree. The target's hits are moved out of `results`, because
-/// there can be many and no other target needs them.
+/// reused on two conditions: its unit is in both versions, and its file was not rescanned with the full version. A file
+/// that is now an exception loses its rows, so that findings and counts agree. The target's hits are moved out of
+/// `results`, because there can be many and no other target needs them.
 pub fn merge(
     segment: &SegmentContext<'_>,
     index: usize,
@@ -139,8 +140,8 @@ pub fn merge(
     Ok(Merged { rows, rule_failures: failures, done })
 }
 
-/// Copies `first_found` from the matching prior row, even if it is unknown there. Rules are identified by namespace and
-/// name.
+/// Copies the `first_found` timestamp to each row from the prior row for the same file and rule, even if the prior
+/// row's timestamp is unknown. Rules are identified by namespace and name.
 fn preserve_first_found(rows: &mut [Finding], prior: &[Finding]) {
     if rows.is_empty() {
         return;

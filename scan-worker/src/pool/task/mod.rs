@@ -23,7 +23,7 @@ use super::{
 use crate::metrics::Outcome;
 use steals::Steal;
 
-/// Number of scanner crashes while compiling a program after which it is not retried.
+/// Number of times that compiling a program may crash a scanner before the task stops retrying the program.
 const MAX_LOAD_CRASHES: u32 = 2;
 const TOO_MANY_FINDINGS: &str =
     "the ruleset has too many findings in one segment; remove the rules that match nearly every file";
@@ -44,7 +44,7 @@ pub struct TaskOwner {
     /// The tenant that owns the files and rules.
     pub tenant: Tenant,
     pub meter: Meter,
-    /// The job's lease, if this worker holds it. Files can be stolen only then.
+    /// The job's lease, if this worker holds it. Other workers can steal files only from a task that has a lease.
     pub lease: Option<LeaseId>,
 }
 
@@ -74,7 +74,7 @@ struct PassState {
     pass_targets: Arc<[PassTarget]>,
     program: Arc<Program>,
     load_crashes: u32,
-    /// Whether the results are still needed. A needed pass without targets only computes hashes.
+    /// Whether the pass's results are still needed. A pass that is needed but has no targets only computes hashes.
     is_needed: bool,
 }
 
@@ -109,7 +109,8 @@ pub struct TaskResult {
     pub results: Vec<FileResult>,
     /// Failed targets, such as those whose rules do not compile, with the reason.
     pub failed: BTreeMap<usize, String>,
-    /// The failed targets that only exceeded the findings budget together with others, and should be retried.
+    /// The targets that failed only because their findings and those of other targets together exceeded the budget.
+    /// They should be retried.
     pub over_budget: BTreeSet<usize>,
     /// A transient failure, which invalidates the whole result.
     pub transient_failure: Option<String>,
@@ -171,7 +172,8 @@ impl Task {
         (task, result)
     }
 
-    /// Takes the next batch of queued files, if any. It has at least one file, and otherwise stays within `weight`.
+    /// Takes the next batch of queued files, if any. The batch has at least one file, and gets more files only within
+    /// the limit `weight`.
     pub(super) fn take_batch(self: &Arc<Self>, weight: u64) -> Option<Batch> {
         let mut state = self.lock();
         let (pass, files, isolated) = match state.queue.front_mut()? {
@@ -330,7 +332,7 @@ impl State {
         }
     }
 
-    /// Requeues files once for each target of the pass.
+    /// Requeues files so that each target of the pass scans them separately.
     fn split(&mut self, pass: usize, files: Vec<FileOrdinal>, parts: &[TargetParts]) {
         let pass_targets = Arc::clone(&self.passes[pass].pass_targets);
         for pass_target in pass_targets.iter().copied() {

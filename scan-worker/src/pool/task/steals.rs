@@ -1,7 +1,7 @@
 //! Tracks files that other workers have stolen from a task.
 //!
-//! Stolen files stay in the task, behind all its other files. They go to whichever comes first: the thief's results or
-//! an idle local scanner. A task therefore never waits for a thief, and no file gets two results.
+//! Stolen files stay in the task, behind all its other files. A stolen file gets the thief's result, unless an idle
+//! local scanner takes the file back first. A task therefore never waits for a thief, and no file gets two results.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -18,7 +18,7 @@ use super::{Batch, FileOutcome, FileResult, PassState, PassTarget, Program, Task
 pub(super) struct Steal {
     id: u64,
     pub(super) pass: usize,
-    /// The pass's targets at the time of the steal. Hits refer to their part by its index here.
+    /// The pass's targets at the time of the steal. A hit's `part` is an index into this list.
     pass_targets: Arc<[PassTarget]>,
     /// Files that have no result and have not been started locally. Never empty.
     pub(super) files: VecDeque<FileOrdinal>,
@@ -56,7 +56,8 @@ impl Task {
         files.flatten().map(|file| self.files.weight(*file)).fold(0, u64::saturating_add)
     }
 
-    /// Lends files from the back of the queue, until they reach `weight` or their pass has no more.
+    /// Offers files from the back of the queue to a thief. Takes files until their total weight reaches `weight` or
+    /// their pass has no more files there.
     pub(in crate::pool) fn offer_steal(self: &Arc<Self>, steal_id: u64, weight: u64) -> Option<StealOffer> {
         let mut state = self.lock();
         let Work::Files { pass, files: queued } = state.queue.back_mut()? else { return None };
@@ -80,7 +81,8 @@ impl Task {
         Some(offer)
     }
 
-    /// Accepts a thief's results for the files that have not been reclaimed, and returns their number.
+    /// Accepts a thief's results for the files that have not been reclaimed, and returns the number of accepted
+    /// results.
     pub(in crate::pool) fn complete_steal(&self, steal_id: u64, results: Vec<StolenFileResult>) -> usize {
         let mut state = self.lock();
         let Some(index) = state.steals.iter().position(|offer| offer.id == steal_id) else { return 0 };

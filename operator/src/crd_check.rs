@@ -59,8 +59,8 @@ fn missing_message(missing: &[Kind]) -> String {
     format!("custom resource definitions are missing for {names} ({GROUP}/{VERSION}); install the chart dragnet-crds")
 }
 
-/// Returns why the installed CRDs would reject statuses. Returns `None` if they would not, or if that cannot be
-/// checked.
+/// Returns a message that lists the status fields missing from the installed CRDs. Returns `None` if no field is
+/// missing, or if the check fails.
 async fn outdated(client: &Client) -> Option<String> {
     // The `system:discovery` role lets every account read this.
     let request =
@@ -98,7 +98,8 @@ fn unknown_fields(served: &Value) -> Vec<String> {
     unknown.collect()
 }
 
-/// Returns the first field of `ours`, below `path`, that `served` lacks or for which it lacks an enum value.
+/// Returns the path of the first field in the schema `ours` that the schema `served` does not fully support: either the
+/// field or one of its enum values is missing. `path` is the location of both schemas.
 fn first_unknown_field(path: &str, ours: &Value, served: &Value) -> Option<String> {
     if served["x-kubernetes-preserve-unknown-fields"] == true {
         return None;

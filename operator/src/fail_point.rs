@@ -1,8 +1,8 @@
 //! Fail points for crash tests: places between two writes where the operator can be made to exit.
 //!
-//! `DRAGNET_FAIL_POINTS=after-join,after-promote` enables some, and `all` enables all. The process exits immediately,
-//! as if killed. Each point follows a durable change that the next process sees as done, so the operator makes progress
-//! however many are enabled.
+//! `DRAGNET_FAIL_POINTS=after-join,after-promote` enables the named points, and the value `all` enables every point.
+//! The process exits immediately, as if killed. Each fail point comes after a durable change, which the restarted
+//! operator does not repeat. The operator therefore makes progress even if all fail points are enabled.
 
 use std::sync::OnceLock;
 

@@ -1,7 +1,7 @@
 //! Prometheus metrics of the operator.
 //!
-//! `resource_condition` has name labels despite their cardinality: resources are few, and an alert must name one to be
-//! useful.
+//! The metric `resource_condition` is labelled with resource names, although that raises its cardinality. There are few
+//! resources, and an alert is useful only if it names the affected resource.
 
 use std::{
     collections::BTreeMap,
@@ -20,8 +20,8 @@ use tokio::time::Instant;
 
 /// Histogram buckets, from a no-op reconcile to one that waits for a member.
 const DURATION_BUCKETS: [f64; 11] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0, 60.0];
-/// Expiry of a condition's series: over twice the resync interval, so the resource must have been deleted without a
-/// watch event.
+/// Time without an update after which a condition's series is removed. This is over twice the resync interval, so a
+/// series expires only if its resource was deleted without a watch event.
 const CONDITION_TTL: Duration = Duration::from_secs(1300);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -34,7 +34,7 @@ struct VerbLabels {
     verb: &'static str,
 }
 
-/// Kind, namespace, name, type.
+/// Labels of a condition's series: the resource's kind, namespace and name, and the condition type.
 type ConditionLabels = [(&'static str, String); 4];
 
 /// The operator's metrics. Clones are cheap and share their values.
@@ -121,7 +121,7 @@ impl Metrics {
         self.requests.get_or_create(&VerbLabels { verb }).inc();
     }
 
-    /// Sets a condition's series. `None` (unknown) removes it, so that it raises no alert.
+    /// Sets a condition's series. If `is_true` is `None` (unknown), the series is removed so that it raises no alert.
     pub fn set_condition(&self, kind: Kind, namespace: &str, name: &str, condition: &str, is_true: Option<bool>) {
         let labels = [
             ("kind", kind.as_str().to_owned()),

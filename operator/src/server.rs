@@ -61,7 +61,7 @@ pub enum Error {
     TaskStopped(&'static str),
 }
 
-/// Runs the operator until `stop`. Fails if a background task ends or leadership is lost.
+/// Runs the operator until `stop` is cancelled. Fails if a background task ends or leadership is lost.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
     let Config {
         settings,

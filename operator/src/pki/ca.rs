@@ -1,6 +1,6 @@
 //! Stores and rotates the CA in a Secret in the operator's namespace.
 //!
-//! Rotation happens in steps, so that every peer trusts the new CA before it sees one of its certificates:
+//! Rotation happens in steps, so that every peer trusts the new CA before it sees a certificate signed by that CA:
 //!
 //! ```text
 //! requested ──► new CA is trusted ──9 hours──► it signs; old CA is still trusted ──14 days──► old CA is removed
@@ -31,12 +31,13 @@ const TRUST_PROPAGATION_DELAY: SignedDuration = SignedDuration::from_hours(9);
 
 /// Annotation that triggers a CA rotation whenever its value changes.
 const REPLACE: &str = "dragnet.dev/replace-authority";
-/// Last value of that annotation that was acted on. `STEP_AT` holds the time of the last step.
+/// Annotation with the last value of [`REPLACE`] that the operator acted on. The annotation [`STEP_AT`] holds the time
+/// of the last rotation step.
 const REPLACED: &str = "dragnet.dev/replaced-authority";
 const STEP_AT: &str = "dragnet.dev/authority-step-at";
-/// Name of the Secret from which the current or next CA came. Absent if the operator created the CA.
+/// Annotation that names the Secret from which the current or next CA came. Absent if the operator created the CA.
 const ISSUED: &str = "dragnet.dev/authority-from";
-/// Private key of a CA that does not sign yet.
+/// Secret entry with the private key of the next CA, which does not sign certificates yet.
 const NEXT_KEY: &str = "next.key";
 /// Key names in cert-manager's Secret.
 const ISSUED_CERTIFICATE: &str = "tls.crt";
@@ -93,7 +94,8 @@ pub(super) async fn get_cached(
     }
 }
 
-/// Reads the CA, creating it or advancing its rotation if needed. If operators race, all use the first write.
+/// Reads the CA, creating it or advancing its rotation if needed. If several operators write the Secret at once, all of
+/// them use the version that was written first.
 async fn fetch(client: &Client, location: &CaLocation) -> Result<Authority, Error> {
     let CaLocation { namespace, secret: name, issued } = location;
     let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
@@ -195,7 +197,8 @@ fn new_secret(name: &str, pem: CaPem) -> Secret {
     }
 }
 
-/// Returns the Secret after the rotation step that is due, if any, and a log message for it.
+/// Applies the next rotation step to a copy of the Secret, and returns the copy with a log message. Returns `None` if
+/// no step is due.
 fn rotation_step(secret: &Secret, wanted: DesiredCa, now: Timestamp) -> Result<Option<(Secret, &'static str)>, Error> {
     let empty = BTreeMap::new();
     let data = secret.data.as_ref().unwrap_or(&empty);
@@ -256,7 +259,7 @@ fn rotation_step(secret: &Secret, wanted: DesiredCa, now: Timestamp) -> Result<O
     Ok(Some((next, message)))
 }
 
-/// Returns the Secret with cert-manager's renewed certificate, if it changed.
+/// Returns an updated Secret and a log message if cert-manager has renewed the CA certificate.
 fn renewed(secret: &Secret, trusted: &[&str], pem: &CaPem) -> Option<(Secret, &'static str)> {
     let data = secret.data.as_ref()?;
     // The signing CA comes first, and the next CA second.

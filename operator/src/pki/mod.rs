@@ -35,7 +35,8 @@ pub use ca::CaLocation;
 pub use workload_certs::METRICS_NAME;
 pub(crate) use workload_certs::{EntryGroup, SECRET, SecretEntry, Subject, files, secure_metrics, volume};
 
-/// Lifetime of a certificate. Without an operator, a cluster keeps working for this long minus [`RENEW_AFTER`].
+/// Lifetime of a certificate. Without an operator, a cluster keeps working for at least this lifetime minus the renewal
+/// age [`RENEW_AFTER`].
 const LIFETIME: SignedDuration = SignedDuration::from_hours(14 * 24);
 /// Age at which a certificate is renewed.
 const RENEW_AFTER: SignedDuration = SignedDuration::from_hours(2 * 24);
@@ -114,16 +115,18 @@ impl Pki {
 }
 
 /// Returns the trust domain of an Orchestrator. One CA signs for all clusters, so separate domains keep an identity
-/// from being valid in another cluster. Neither name contains a dot.
+/// from being valid in another cluster. The domain joins the Orchestrator's name and its namespace with a dot, which is
+/// unambiguous because neither contains a dot.
 pub(crate) fn trust_domain(namespace: &str, orchestrator: &str) -> Name {
     let readable = Name::new(format!("{orchestrator}.{namespace}"));
     let short = || Name::new(format!("{orchestrator}.{}.ns", digest_of(namespace)));
-    readable.or_else(|_| short()).expect("an Orchestrator's name has at most 39 characters")
+    readable.or_else(|_| short()).expect("an Orchestrator's name must have at most 39 characters")
 }
 
 /// Returns a program's identity in the cluster of an Orchestrator.
 ///
-/// Workers have no tenant: a cluster's administrators may add other tenants than the namespace, such as `default`.
+/// A worker's identity is not limited to a tenant. The namespace is one tenant, but the cluster's administrators may
+/// add others, such as `default`.
 pub(crate) fn program_identity(namespace: &str, orchestrator: &str, role: Role, name: &str) -> Result<Identity, Error> {
     let named = |name: &str| Name::new(name).map_err(|error| Error::Other(error.to_string()));
     let tenant = Some(Tenant(named(namespace)?)).filter(|_| role != Role::Worker);

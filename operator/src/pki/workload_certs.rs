@@ -1,7 +1,7 @@
 //! Maintains the per-namespace Secret with the certificates and tokens of managed pods.
 //!
 //! Each resource owns its entries through its own field manager, so that updates do not affect other resources.
-//! Kubernetes deletes the Secret with its last owner.
+//! Kubernetes deletes the Secret when its last owner is deleted.
 
 use std::{
     collections::BTreeMap,
@@ -48,13 +48,14 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// Minimum length of a token that the operator generated.
 const MIN_TOKEN_LEN: usize = 32;
 
-/// Time at which each owner's entries were last verified, by Secret and by owner and field manager.
+/// Cache of each owner's entries and the time at which they were last verified. The first part of the key identifies
+/// the Secret, and the second part identifies the owner and field manager.
 pub(super) type VerifiedEntries = Mutex<BTreeMap<(String, String), (Instant, Vec<SecretEntry>)>>;
 
 /// A certificate or token in the Secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SecretEntry {
-    /// Prefix of its keys, such as `main.member`.
+    /// Prefix of this entry's keys in the Secret, such as `main.member`.
     pub(crate) key: String,
     pub(crate) subject: Subject,
 }
@@ -66,12 +67,12 @@ pub(crate) enum Subject {
     Identity(Identity),
     /// A server certificate for these host names, for clients that do not use Dragnet identities.
     Host(Vec<String>),
-    /// A token, stored under the key itself.
+    /// A token, stored under [`SecretEntry::key`] without a suffix.
     Token(Vec<u8>),
 }
 
-/// A group of entries that are written together. Each has its own field manager, so that one write does not remove
-/// another's entries.
+/// A group of entries that are written together. Each group has its own field manager, so that writing one group does
+/// not remove the entries of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EntryGroup {
     /// Identity certificates, or a BatchDataset's admin token.
@@ -93,8 +94,8 @@ impl SecretEntry {
         format!("{}.key", self.key)
     }
 
-    /// Returns whether the stored entry is valid and not yet due for renewal. The stored CA bundle proves nothing,
-    /// because another owner may have updated it.
+    /// Returns whether the stored entry is valid and not yet due for renewal. The certificate's issuer is checked even
+    /// if the stored CA bundle is current, because another owner may have updated the bundle.
     fn is_valid(&self, authority: &Authority, data: &BTreeMap<String, ByteString>, now: Timestamp) -> bool {
         if let Subject::Token(token) = &self.subject {
             return data.get(&self.key).is_some_and(|found| found.0 == *token);
@@ -139,7 +140,8 @@ pub(crate) fn files(name: &str, items: impl IntoIterator<Item = (String, String)
 
 /// Gives a container the same metrics authentication as the operator has, and returns the volume that its pod needs.
 ///
-/// It uses environment variables, so that an older image serves metrics without authentication instead of failing.
+/// The settings are passed as environment variables, so that an older image ignores them and serves metrics without
+/// authentication instead of failing.
 pub(crate) fn secure_metrics<K: Resource<DynamicType = ()>>(
     settings: &Settings,
     container: &mut Container,
@@ -233,7 +235,8 @@ impl Pki {
         if entries.is_empty() { Ok(()) } else { self.ensure_in(SECRET, EntryGroup::Metrics, owner, &entries).await }
     }
 
-    /// Returns the token under `key` that the operator shares with the pods of `owner`, creating it once.
+    /// Returns the token under `key` that the operator shares with the pods of `owner`, creating the token if it does
+    /// not exist.
     pub(crate) async fn ensure_token<K: Resource<DynamicType = ()>>(
         &self,
         group: EntryGroup,

@@ -17,10 +17,12 @@ const HOST: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
 const ARCHITECTURE: &str = "kubernetes.io/arch";
 
-/// Returns this program's architecture as a node label value. It is the only one that its image is known to support.
+/// Returns this program's architecture as a node label value. This is the only architecture that the image is known to
+/// support.
 ///
 /// The value is recorded in the status of a new resource, so that operator replicas on different architectures agree. A
-/// resource without it keeps its nodes, because its image may be multi-arch and its volumes may be on any node.
+/// resource with no recorded architecture is not restricted to one, because its image may be multi-arch and its volumes
+/// may be on any node.
 pub(crate) fn own_architecture() -> String {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -30,8 +32,8 @@ pub(crate) fn own_architecture() -> String {
     .to_owned()
 }
 
-/// Returns the settings for one resource's pods. `architecture` comes from its status, and applies if neither the chart
-/// nor the spec sets one.
+/// Returns the settings for one resource's pods. `architecture` comes from the resource's status, and applies if
+/// neither the chart nor the spec sets an architecture.
 pub(crate) fn settings_for(settings: &Settings, overrides: &PodOverrides, architecture: Option<&String>) -> Settings {
     let nodes = overrides.affinity.iter().filter_map(|affinity| affinity.node_affinity.as_ref());
     let required = nodes.filter_map(|nodes| nodes.required_during_scheduling_ignored_during_execution.as_ref());
@@ -66,11 +68,11 @@ pub(super) fn spread(overrides: &PodOverrides, component: Component, instance: &
     constraints
 }
 
-/// Returns the affinity: nodes of `architectures` (any if empty), preferably in different zones unless the resource
-/// sets its own spread constraints.
+/// Returns the pods' affinity. It requires a node with one of the given architectures, unless that list is empty. It
+/// also prefers different zones, unless the resource sets its own spread constraints.
 ///
-/// Zones are not a second spread constraint, because the scheduler would then score only nodes that have both labels.
-/// In a cluster without zones, spreading across hosts would stop working too.
+/// Zones are not a second spread constraint, because the scheduler would then score only nodes that have both a host
+/// label and a zone label. In a cluster without zones, spreading across hosts would stop working too.
 pub(super) fn affinity(
     overrides: &PodOverrides,
     architectures: &[String],

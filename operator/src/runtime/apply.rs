@@ -69,8 +69,8 @@ impl ApplyCache {
 /// Applies the object, taking ownership of the fields it sets and leaving other fields alone. Returns whether a request
 /// was sent.
 ///
-/// An existing object with another controller is not modified. One with Dragnet's labels and no controller is adopted,
-/// because restoring a backup or `kubectl delete --cascade=orphan` removes owner references.
+/// An existing object with another controller is not modified. An object with Dragnet's labels and no controller is
+/// adopted, because restoring a backup or `kubectl delete --cascade=orphan` removes owner references.
 ///
 /// Fails if the API request fails or the name is taken.
 pub async fn apply<K>(ctx: &Context, object: &K) -> Result<bool, Error>
@@ -161,7 +161,7 @@ enum Ownership {
     Ours,
     /// The operator created it, but the owner reference is missing.
     Orphaned,
-    /// Description of the other owner.
+    /// The object belongs to another resource or to a user. Holds a description of that owner.
     Foreign(String),
 }
 

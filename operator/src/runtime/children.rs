@@ -115,7 +115,7 @@ impl Children {
         self.changes.subscribe()
     }
 
-    /// Waits for the initial sync. Until then, an empty cache means nothing.
+    /// Waits for the initial sync. Until then, an object may exist even though it is not in the cache.
     pub async fn wait_for_sync(&self) -> bool {
         let all = async {
             let Self { pods, stateful_sets, deployments, claims, jobs, changes: _ } = self;

@@ -30,7 +30,8 @@ impl ConditionUpdate {
 /// Returns all conditions of `kind` in their defined order: the update if there is one, else the previous value, else
 /// `Unknown`.
 ///
-/// `now` is used only where the status changed, so that equal updates give identical conditions.
+/// A condition's transition time is set to `now` only if its status changed, so that repeating an update gives
+/// identical conditions.
 pub(crate) fn merge(
     kind: Kind,
     before: &[Condition],

@@ -1,8 +1,8 @@
 //! Ingress NetworkPolicies for managed pods. Egress is not restricted here, because only the resource's owner knows
 //! where object storage is.
 //!
-//! Only new resources get a policy, so that existing clients keep working. The operator keeps updating a policy that
-//! exists, so deleting it opts out.
+//! Only new resources get a policy, so that existing clients keep working. After that, the operator updates a policy
+//! only if it still exists, so a user can opt out by deleting the policy.
 
 use std::{
     collections::BTreeMap,
@@ -40,7 +40,7 @@ pub struct Peers {
 /// Cache of whether each policy exists, by namespace and name.
 pub(super) type ExistenceCache = Mutex<BTreeMap<(String, String), bool>>;
 
-/// Applies the policy for the pods of `owner`, if the owner is new or already has one.
+/// Applies the policy for the pods of `owner`, if the owner is new or already has a policy.
 pub(crate) async fn ensure<K>(ctx: &Context, owner: &K, component: Component, is_new: bool) -> Result<(), Error>
 where
     K: Resource<DynamicType = ()> + Debug,

@@ -31,7 +31,8 @@ impl Orchestrators {
         self.0.wait_for_sync().await
     }
 
-    /// Returns the Orchestrator that `reference` names in `namespace`, or the only one if there is no reference.
+    /// Returns the Orchestrator that `reference` names in `namespace`, or the namespace's only Orchestrator if there is
+    /// no reference.
     pub fn resolve(
         &self,
         namespace: &str,
@@ -60,8 +61,8 @@ impl Orchestrators {
         }
     }
 
-    /// Like [`Self::resolve`], but without a reference it keeps the previously used Orchestrator `before`, even if
-    /// there are now several.
+    /// Like [`Self::resolve`], but if there is no reference, returns the previously used Orchestrator, even if the
+    /// namespace now has several. `before` is the name of that Orchestrator.
     pub fn resolve_or_previous(
         &self,
         namespace: &str,
@@ -98,15 +99,15 @@ pub fn member_address(namespace: &str, name: &str, ordinal: i32) -> String {
     format!("{name}-orchestrator-{ordinal}{}", member_domain(namespace, name))
 }
 
-/// Returns the address suffix that exactly this Orchestrator's members share.
+/// Returns the address suffix that all members of this Orchestrator share, and that no other Orchestrator uses.
 pub fn member_domain(namespace: &str, name: &str) -> String {
     format!(".{name}-orchestrator-peers.{namespace}.svc:{GRPC_PORT}")
 }
 
 /// Returns addresses that do not depend on the number of members, for programs that are configured once.
 ///
-/// The first leads to any ready member. The second leads to any running member, because none is ready during an
-/// election. Every member redirects to the leader, and both names are resolved again for each connection.
+/// The first address leads to any ready member. The second leads to any running member, because no member is ready
+/// during an election. Every member redirects to the leader, and both names are resolved again for each connection.
 pub fn stable_addresses(namespace: &str, name: &str) -> Vec<String> {
     vec![client_address(namespace, name), format!("{name}-orchestrator-peers.{namespace}.svc:{GRPC_PORT}")]
 }

@@ -118,12 +118,13 @@ pub fn template(
 /// Annotation that triggers a rolling restart of a resource's pods whenever its value changes.
 pub(crate) const RESTART: &str = "dragnet.dev/restart";
 
-/// Returns the current restart value: the annotation, or `before` from the status if the annotation was removed.
+/// Returns the value of the restart annotation. If the annotation was removed, returns `before`, which is the value
+/// recorded in the status.
 pub(crate) fn restart_value<K: Resource>(object: &K, before: Option<&String>) -> Option<String> {
     object.annotations().get(RESTART).or(before).cloned()
 }
 
-/// Returns the overrides with the restart value as a pod annotation, whose change replaces the pods.
+/// Returns the overrides with the restart value added as a pod annotation. Changing that value replaces the pods.
 pub(crate) fn with_restart(overrides: &PodOverrides, word: Option<&String>) -> PodOverrides {
     let mut overrides = overrides.clone();
     overrides.annotations.extend(word.map(|word| (RESTART.to_owned(), word.clone())));
@@ -180,10 +181,11 @@ pub fn probe(path: &str, period: i32, failures: i32) -> Probe {
     }
 }
 
-/// Hint for storage that still rejects corrected keys: the kubelet refreshes Secret files about once a minute.
+/// Hint for users who have corrected their storage keys and still see errors. The kubelet refreshes Secret files about
+/// once a minute.
 pub const KEY_REFRESH_HINT: &str = "new keys in that Secret reach pods within two minutes";
 
-/// Returns the condition reason for a pod problem, which may include its remedy.
+/// Returns the condition reason for a pod problem. The text `problem` may include the hint from [`remedy`].
 pub fn problem_reason(problem: &str) -> &'static str {
     let lower = problem.to_lowercase();
     // Matches `secret "keys" not found` and `couldn't find key AWS_ACCESS_KEY_ID in Secret team/keys`.
@@ -198,8 +200,8 @@ pub fn problem_reason(problem: &str) -> &'static str {
 /// Linux's error for an executable of another architecture.
 const EXEC_FORMAT_ERROR: &str = "exec format error";
 
-/// Returns a hint about which field to check for a pod that does not start. `secrets` lists other fields that name a
-/// Secret, with those names.
+/// Returns a hint about which field to check for a pod that does not start. `secrets` holds a pair of field path and
+/// Secret name for each field, other than `spec.storage.credentialsSecret`, that refers to a Secret.
 pub fn remedy(problem: &str, storage_class: Option<&str>, secrets: &[(&str, &str)]) -> String {
     let lower = problem.to_lowercase();
     if problem.starts_with(NOT_CREATED) {

@@ -30,7 +30,8 @@ use super::{Context, Error, Watched, network_policies, status, watched::cleanup_
 
 /// Maximum concurrent reconciles per kind. Reconciles wait for the network, not the CPU.
 const MAX_CONCURRENT_RECONCILES: u16 = 8;
-/// Merges the several updates that a pod reports for one change.
+/// Delay before a reconcile. A pod reports several updates for one change, and the delay merges them into one
+/// reconcile.
 const DEBOUNCE: Duration = Duration::from_millis(300);
 /// Requeue delay while the watch has not shown the operator's own last write.
 const STALE_CACHE_DELAY: Duration = Duration::from_millis(200);
@@ -51,7 +52,7 @@ pub enum Outcome {
     After(Duration),
 }
 
-/// Runs the controller of `K` until `stop`.
+/// Runs the controller of `K` until `stop` is cancelled.
 ///
 /// Calls `reconcile` when a resource or one of its owned objects changes, when `triggers` names it, or when its requeue
 /// delay ends. One resource is never reconciled concurrently.
@@ -223,8 +224,8 @@ where
     Ok(stub)
 }
 
-/// Yields objects once `store` has them. During a relist that is only after the last page; an earlier reconcile would
-/// not find the object and would be dropped.
+/// Yields objects once `store` has them. During a relist, the store receives them only after the last page. An earlier
+/// reconcile would not find the object and would be dropped.
 fn once_cached<K>(
     events: impl Stream<Item = watcher::Result<watcher::Event<K>>>,
     store: Store<K>,

@@ -108,7 +108,8 @@ where
     }
 }
 
-/// Publishes one Event per new reason, for the most important condition that changed with that reason.
+/// Publishes Events for changed conditions. If several changed conditions have the same reason, only the most important
+/// one gets an Event.
 async fn publish_events<K: Resource<DynamicType = ()>>(
     ctx: &Context,
     object: &K,

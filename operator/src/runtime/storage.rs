@@ -1,7 +1,7 @@
 //! Passes object storage settings and credentials to a container, in the form that `crates/store` reads.
 //!
-//! Keys are passed twice. The files follow changes to the Secret while the pod runs. The variables serve older images,
-//! and make the pod wait with a visible reason until the Secret exists.
+//! Access keys are passed both as files and as environment variables. The files follow changes to the Secret while the
+//! pod runs. The variables support older images, and make the pod wait with a visible reason until the Secret exists.
 
 use crd::{LocalRef, ObjectCredentials};
 use k8s_openapi::api::core::v1::{
@@ -16,8 +16,8 @@ const KEYS: [(&str, bool); 3] =
 /// Key of the CA bundle in its Secret, and the name of the mounted file.
 const CERTIFICATES: &str = "ca.crt";
 
-/// Configures the container for object storage. Returns the volume `name` if the pod needs one. `prefix` is prepended
-/// to the variable names, for programs with several sets of credentials.
+/// Configures the container for object storage. If the pod needs a volume, returns one with the given name. `prefix` is
+/// prepended to the variable names, for programs with several sets of credentials.
 pub(crate) fn configure(
     container: &mut Container,
     credentials: &ObjectCredentials,
@@ -57,8 +57,9 @@ pub(crate) fn configure(
     Some(Volume { name: name.to_owned(), projected, ..Volume::default() })
 }
 
-/// Projects keys of a Secret to files. The projection is optional, because a pod that waits for a volume gives no
-/// useful error, while one that fails on a missing file does.
+/// Projects keys of a Secret to files. The projection is marked `optional`, so that the volume mounts even if the
+/// Secret is missing. A pod that waits for a volume gives no useful error, whereas a program that fails on a missing
+/// file reports the cause.
 fn files(secret: &LocalRef, keys: &[&str]) -> VolumeProjection {
     let items = keys.iter().map(|key| KeyToPath { key: (*key).to_owned(), path: (*key).to_owned(), mode: None });
     let secret = SecretProjection { name: secret.name.clone(), items: Some(items.collect()), optional: Some(true) };

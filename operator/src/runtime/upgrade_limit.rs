@@ -3,7 +3,8 @@
 //! Annotations on each workload record the inputs of its pod template. If the template changes although neither the
 //! resource nor its dependencies (Orchestrator, datasets) changed, an operator upgrade caused it.
 //!
-//! A slot expires after a timeout. Orchestrators have a stricter limiter in their controller, whose slots do not.
+//! Each such update occupies a slot, which expires after a timeout. The Orchestrator controller has its own, stricter
+//! limiter, whose slots never expire.
 
 use std::{
     collections::BTreeMap,
@@ -17,14 +18,15 @@ use tokio::time::Instant;
 
 use super::pods::{self, RESTART};
 
-/// Digest of the template inputs in the resource itself, which distinguishes user changes from operator upgrades.
+/// Annotation with a digest of the template inputs that come from the resource itself. It distinguishes user changes
+/// from operator upgrades.
 pub(crate) const REQUESTED: &str = "dragnet.dev/requested";
 /// Generation of the resource for which the workload was applied.
 pub(crate) const GENERATION: &str = "dragnet.dev/generation";
 /// Digest of the pod template. Orchestrator pods carry the digest of the template they were created from.
 pub(crate) const TEMPLATE: &str = "dragnet.dev/template";
-/// Digest of the template inputs from other resources. `DEPENDENCY_GENERATIONS` is a digest of their names and
-/// generations.
+/// Annotation with a digest of the template inputs that come from other resources. The annotation
+/// [`DEPENDENCY_GENERATIONS`] holds a digest of the names and generations of those resources.
 const DEPENDENCY_INPUTS: &str = "dragnet.dev/surroundings";
 const DEPENDENCY_GENERATIONS: &str = "dragnet.dev/surrounded-by";
 
@@ -56,8 +58,8 @@ pub(crate) fn restart_annotation(template: &PodTemplateSpec) -> Option<(String, 
     Some((RESTART.to_owned(), value.clone()))
 }
 
-/// Adds the annotations for inputs from other resources: `inputs` holds the inputs, and `generations` the resources
-/// with their generations.
+/// Adds the annotations for template inputs that come from other resources. `inputs` holds those inputs, and
+/// `generations` maps each of those resources to its generation.
 pub(crate) fn add_dependencies(
     annotations: &mut Annotations,
     inputs: &serde_json::Value,
@@ -84,8 +86,8 @@ impl Default for UpgradeLimiter {
 }
 
 impl UpgradeLimiter {
-    /// Returns whether `key` must wait because `limit` other upgrades are in progress. `settled` means that all its
-    /// pods exist and use the existing template.
+    /// Returns whether the workload identified by `key` must wait because the number of upgrades in progress has
+    /// reached `limit`. `settled` means that all of the workload's pods exist and use the existing template.
     pub(crate) fn must_wait(
         &self,
         key: &Key,

@@ -28,8 +28,9 @@ use super::{Context, Error, apply};
 /// The spec field that sets the volume size.
 const FIELD: &str = "spec.volume.size";
 
-/// Annotations that stop GitOps tools from pruning an object. Argo CD claims an object with its label once it has no
-/// owner, as happens while the StatefulSet is recreated. Flux prunes only its own objects, but is covered too.
+/// Annotations that stop GitOps tools from pruning an object. Argo CD treats an object as its own if the object has
+/// Argo CD's label and no owner, as happens while the StatefulSet is recreated. Flux prunes only its own objects, but
+/// is covered too.
 const PROTECTION: [(&str, &str); 3] = [
     ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
     ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
@@ -86,7 +87,7 @@ struct Rejection {
 }
 
 impl ResizeRejections {
-    /// Returns the recent rejection of this size, if any.
+    /// Returns the cached rejection if a request to expand the PVC to `size` was recently rejected.
     fn get(&self, claim: &(String, String), size: &Quantity, now: Instant) -> Option<Box<Status>> {
         let mut rejections = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         rejections.retain(|_, rejection| now.duration_since(rejection.at) < REJECTION_RETRY_DELAY);
@@ -133,8 +134,8 @@ pub(crate) fn needs_resize(wanted: u128, requested: u128, capacity: u128, templa
 
 const MIB: u128 = 1 << 20;
 
-/// Returns the bytes to request for a volume of `wanted` bytes. Kubernetes allows a lower request only while it exceeds
-/// the capacity, so the result may be rounded up to the next MiB.
+/// Returns the bytes to request for a volume of `wanted` bytes. Kubernetes allows a request to be lowered only if the
+/// new request exceeds the volume's capacity, so the result may be rounded up to the next MiB.
 pub(crate) fn size_to_request(wanted: u128, requested: u128, capacity: u128) -> u128 {
     if wanted < requested { wanted.max((capacity / MIB + 1) * MIB) } else { wanted }
 }
@@ -147,8 +148,8 @@ pub(crate) fn is_unbound(claim: &PersistentVolumeClaim) -> bool {
     claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Pending") && !has_volume
 }
 
-/// Returns whether a PVC that [`is_unbound`] should be recreated. `template_size` is the size in the claim template,
-/// which the new PVC will have.
+/// Returns whether an unbound PVC (see [`is_unbound`]) should be recreated. `template_size` is the size in the claim
+/// template, which the new PVC will have.
 pub(crate) fn needs_recreation(wanted: u128, requested: u128, template_size: Option<u128>) -> bool {
     requested != wanted && template_size == Some(wanted)
 }
@@ -179,7 +180,7 @@ pub(crate) fn template(set: &StatefulSet) -> Option<&PersistentVolumeClaim> {
     set.spec.as_ref()?.volume_claim_templates.as_ref()?.first()
 }
 
-/// Deletes the StatefulSet and orphans its pods. The next reconcile recreates it, and it adopts them.
+/// Deletes the StatefulSet and orphans its pods. The next reconcile creates a new StatefulSet, which adopts the pods.
 pub(crate) async fn recreate<K>(ctx: &Context, owner: &K, set: &StatefulSet) -> Result<(), Error>
 where
     K: Resource<DynamicType = ()>,

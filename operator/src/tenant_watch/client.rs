@@ -124,7 +124,7 @@ impl Error {
 pub(crate) struct CachedStatus {
     pub(crate) hunts: BTreeMap<String, Vec<HuntStatus>>,
     pub(crate) corpora: BTreeMap<String, v1::Corpus>,
-    /// Whether corpora have been fetched. Until then, an empty `corpora` means nothing.
+    /// Whether corpora have been fetched. Until then, the field `corpora` is empty even if the cluster has corpora.
     pub(crate) has_corpora: bool,
 }
 

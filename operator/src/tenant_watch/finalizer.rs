@@ -44,8 +44,8 @@ pub(crate) struct Cleanup<'a> {
 
 /// Interprets the result of a cleanup request. Returns `None` if the finalizer can be removed.
 ///
-/// The cluster must confirm the cleanup or report that the object does not exist. Otherwise it would keep scanning,
-/// with no resource to show it.
+/// The cluster must confirm the cleanup or report that the object does not exist. Otherwise the cluster could keep
+/// scanning, and no Kubernetes resource would show that scan.
 pub(crate) fn check_cleanup(result: Result<(), tenant_watch::Error>, cleanup: &Cleanup<'_>) -> Option<DeletionBlocked> {
     let Cleanup { failure, orchestrator, finalizer, was_registered } = *cleanup;
     let error = result.err()?;

@@ -99,7 +99,7 @@ impl TenantClients {
         declared.retain(|_, names| !names.is_empty());
     }
 
-    /// Returns the declared corpora. A ruleset is not complete until it has covered them too.
+    /// Returns the declared corpora. A ruleset is not complete until it has also scanned these corpora.
     pub(crate) fn declared_corpora(&self, client: &TenantKey) -> BTreeSet<String> {
         let declared = self.declared.lock().unwrap_or_else(PoisonError::into_inner);
         declared.get(client).cloned().unwrap_or_default()

@@ -26,7 +26,8 @@ pub(crate) struct Resolved {
     pub(crate) client: Arc<TenantClient>,
 }
 
-/// Resolves `reference` from the spec, or else `before`, the Orchestrator recorded in the status.
+/// Finds the Orchestrator that the spec names in `reference`. If there is no reference, uses the Orchestrator recorded
+/// in the status, whose name is passed as `before`.
 pub(crate) async fn resolve(
     ctx: &Context,
     clients: &TenantClients,

@@ -22,8 +22,8 @@ use super::{
 
 /// Minimum time between updates on the watch.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which a silent watch is reopened. A watch without changes sends nothing, but its connection may also be
-/// dead.
+/// Time after which a silent watch is reopened. Silence can mean either that nothing has changed or that the connection
+/// is dead.
 pub(super) const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Poll interval for corpora, which change with every listing and have no watch.
 const CORPORA_POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -232,7 +232,8 @@ impl Watcher {
     }
 }
 
-/// Returns `None` if a ruleset's status is unchanged, and otherwise whether to reconcile it immediately.
+/// Compares a ruleset's old and new status. Returns `None` if it is unchanged, `Some(true)` if the ruleset should be
+/// reconciled immediately, and `Some(false)` if the reconcile can wait.
 fn classify_change(old: Option<&Vec<HuntStatus>>, new: Option<&Vec<HuntStatus>>) -> Option<bool> {
     let (Some(old), Some(new)) = (old, new) else { return Some(true) };
     let summary = |hunt_status: &HuntStatus| {

@@ -1,8 +1,8 @@
 //! Rotates the webhook's certificate and keeps the API server's CA bundle up to date.
 //!
-//! Each renewal creates a new CA. It is added to the bundle beside the old one before the new certificate is served,
-//! and other replicas switch at their next check. The API server therefore trusts every certificate that is being
-//! served.
+//! Each renewal creates a new CA. The new CA is added to the bundle beside the old CA before the new certificate is
+//! served, and other replicas switch at their next check. The API server therefore trusts every certificate that is
+//! being served.
 
 use std::{collections::BTreeMap, fs, path::Path, sync::Arc, time::Duration};
 
@@ -32,7 +32,7 @@ const BUNDLE_PROPAGATION_DELAY: Duration = Duration::from_secs(10);
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 const MANAGER: &str = "dragnet-operator-webhook";
-/// Annotation with the certificate's expiry time, which avoids parsing it.
+/// Annotation with the certificate's expiry time, so that the certificate need not be parsed.
 const EXPIRES_AT: &str = "dragnet.dev/certificate-ends";
 const CA_BUNDLE: &str = "ca.crt";
 const CERTIFICATE: &str = "tls.crt";
@@ -100,7 +100,8 @@ fn is_due(secret: &Secret, now: Timestamp) -> bool {
     !complete || expires_at.is_none_or(|expires_at| expires_at - RENEW_BEFORE_EXPIRY <= now)
 }
 
-/// Issues and stores a new certificate. If replicas race, all use the first write.
+/// Issues and stores a new certificate. If several replicas renew at once, all of them use the certificate that was
+/// stored first.
 async fn renew(secrets: &Api<Secret>, names: &Names<'_>, before: Option<&Secret>) -> Result<Secret, Error> {
     let Names { namespace, secret, service, .. } = names;
     let hosts = [format!("{service}.{namespace}.svc"), format!("{service}.{namespace}.svc.cluster.local")];

@@ -7,8 +7,8 @@
 //!                          mounted: files that another tool renews
 //! ```
 //!
-//! Every replica serves it, not only the leader. Correctness does not depend on it: the controller checks all rules
-//! again and reports errors in the status.
+//! Every replica serves the webhook, not only the leader. Correctness does not depend on the webhook: the controller
+//! checks all rules again and reports errors in the status.
 
 mod cert_rotation;
 mod certificate;

@@ -1,8 +1,8 @@
 //! Decides whether to admit a YaraRuleset.
 //!
-//! Only rules that certainly do not compile are rejected, with line and column. If the compiler does not respond, they
-//! are admitted with a warning. Rules in ConfigMaps are left to the controller. The webhook reads nothing but the
-//! request, because any client that reaches the port can send one about any namespace.
+//! Only rules that certainly do not compile are rejected, with line and column. If the compiler does not respond, the
+//! rules are admitted with a warning. Rules in ConfigMaps are left to the controller. The webhook reads nothing but the
+//! request, because any client that reaches the port can send a request about any namespace.
 
 use std::{sync::Arc, time::Duration};
 

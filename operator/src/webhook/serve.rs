@@ -31,16 +31,17 @@ use super::{Error, Reviewer};
 const MAX_CONNECTIONS: usize = 256;
 /// Maximum size of a body that does not count towards [`BODY_BUDGET_BYTES`].
 const SMALL_BODY_BYTES: u32 = 64 << 10;
-/// Budget that larger bodies share while they are read: 12 of the maximum size, or 48 of 1 MiB.
+/// Memory budget shared by all large bodies that are being read. It fits 12 bodies of the maximum size, or 48 bodies of
+/// 1 MiB.
 const BODY_BUDGET_BYTES: usize = 48 << 20;
-/// Unit in which a sender's time is counted. Each step starts when the previous one is seen to end, so a stall of this
-/// process costs the sender only one step.
+/// Length of the steps in which the wait for a body is measured. A step starts only when this process sees the previous
+/// step end, so a stall of this process counts as only one step towards the sender's timeout.
 const STEP: Duration = Duration::from_millis(10);
 /// Time in which a healthy API server delivers a large body.
 const FAST_BODY_TIME: Duration = Duration::from_millis(250);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout for a body, which an API server has ready to send.
+/// Timeout for receiving a body. It is short because an API server has the whole body ready to send.
 const BODY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum body size. A request holds the old and the new object, and etcd limits each to 1.5 MiB.
 const MAX_BODY_BYTES: usize = 4 << 20;
@@ -56,7 +57,7 @@ struct Parameters {
 }
 
 impl Parameters {
-    /// Returns a timeout below the API server's, so that it receives a response before it gives up.
+    /// Returns a timeout below the API server's, so that the API server receives a response before it gives up.
     fn time_limit(&self) -> Duration {
         let seconds = self.timeout.as_deref().and_then(|timeout| timeout.strip_suffix('s')?.parse().ok());
         Duration::from_secs(seconds.unwrap_or(DEFAULT_TIMEOUT).min(MAX_TIMEOUT)) * 4 / 5
@@ -126,8 +127,8 @@ async fn validate(
 
 /// Reads a body with a timeout. `steps` yields once per [`STEP`].
 ///
-/// A large body waits for its bytes in `budget`. If it is slow while others wait, it is rejected, so that slow senders
-/// cannot block anyone.
+/// A large body must first reserve its size from the semaphore `budget`. If the body then arrives slowly while other
+/// requests wait for the budget, it is rejected, so that slow senders cannot block other clients.
 async fn read(
     body: Body,
     budget: &Semaphore,
@@ -157,8 +158,8 @@ async fn read(
     Err((StatusCode::REQUEST_TIMEOUT, format!("the body did not arrive within {} s", BODY_TIMEOUT.as_secs())))
 }
 
-/// Collects the body into one buffer. Keeping the chunks would cost about 100 bytes per byte from a sender of single
-/// bytes.
+/// Collects the body into one buffer. If the chunks were kept separately, a client that sends 1 byte at a time would
+/// use about 100 bytes of memory for each byte.
 async fn collect_body(body: Body) -> Result<Vec<u8>, Rejection> {
     let too_large = || (StatusCode::PAYLOAD_TOO_LARGE, format!("the body exceeds the limit of {MAX_BODY_BYTES} bytes"));
     if body.size_hint().lower() > MAX_BODY_BYTES as u64 {

@@ -1,6 +1,7 @@
 //! Copies audit records from the state to object storage, as one JSON Lines object per tenant and batch.
 //!
-//! Objects are never changed or deleted. After a change of leader they may overlap; readers drop the duplicates.
+//! Objects are never changed or deleted. After a change of leader several objects may contain the same record; readers
+//! drop the duplicates.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +21,8 @@ use crate::cluster::Replica;
 const BATCH_RECORDS: usize = 1_000;
 /// Maximum delay before a smaller batch is archived.
 const MAX_DELAY: Duration = Duration::from_secs(30);
-/// Interval between checks for new records. The state holds 20,000, so this supports 80,000 records per second.
+/// Interval between checks for new records. The state holds 20,000 records, so this interval supports 80,000 records
+/// per second.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const CONCURRENT_WRITES: usize = 8;
@@ -42,7 +44,7 @@ pub(super) async fn archive_loop(replica: &Replica, store: &Store, archived_thro
                     archived_through.store(through, Ordering::Relaxed);
                     waiting_since = None;
                     if std::mem::take(&mut is_failing) {
-                        tracing::info!("audit records are archived again");
+                        tracing::info!("archiving of audit records has resumed");
                     }
                 }
                 Err(error) => {

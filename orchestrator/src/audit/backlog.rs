@@ -34,7 +34,8 @@ struct Window {
     ends: Instant,
     /// The calls and reasons that got a record of their own.
     recorded: BTreeSet<(String, Option<String>)>,
-    /// The remaining denials by call, each with the reason of the first.
+    /// Counts of the denials that got no record of their own, keyed by call. Each entry keeps the reason of its first
+    /// denial.
     folded: BTreeMap<String, AuditAction>,
 }
 
@@ -74,7 +75,8 @@ impl Backlog {
         is_queued
     }
 
-    /// Queues the counts of windows that have ended. While the backlog is full, the windows keep counting.
+    /// Queues the records of counted denials for each window that has ended. While the backlog is full, the windows
+    /// keep counting.
     pub(super) fn close_windows(&mut self, now: Instant) {
         self.windows.retain(|_, window| {
             if now < window.ends || self.waiting.len() >= MAX_WAITING {

@@ -29,8 +29,8 @@ impl GapDetector {
         self.last_seen.insert(tenant, position);
     }
 
-    /// Returns a gap if the reader should have seen the record at `expected`, and has not. `index` places the gap in
-    /// the output.
+    /// Returns a gap if the record at the position `expected` is in the requested range but was not read. `index` is
+    /// the log index at which the gap appears in the output.
     pub(super) fn check(
         &self,
         tenant: &Option<Tenant>,

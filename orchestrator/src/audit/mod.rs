@@ -120,7 +120,7 @@ impl AuditLog {
             .map_err(|_| Status::deadline_exceeded("timed out sending the audit record to the leader"))?
     }
 
-    /// Delivers the backlog. Returns whether that succeeded; undelivered records stay in it.
+    /// Sends the backlog to the leader, and returns whether that succeeded. Undelivered records stay in the backlog.
     async fn deliver_backlog(&self) -> bool {
         // One record first: while delivery fails, each attempt should cost one call.
         for limit in [1, usize::MAX] {

@@ -12,7 +12,7 @@ use tonic::Status;
 use super::{FORMAT_TIMEOUT, changes, log};
 use crate::cluster::{LogVersions, Replica};
 
-/// Adds the change and the archive cursor to audit records, in a form that every member can read.
+/// Adds a description of the change and the archive cursor to audit records, in a form that every member can read.
 pub(crate) struct ActionPreparer {
     replica: Arc<Replica>,
     log_versions: Arc<LogVersions>,

@@ -45,7 +45,7 @@ impl RecentReads {
     }
 }
 
-/// The audited calls that list findings objects.
+/// Names of the audited calls that return a list of findings objects.
 const LISTINGS: [&str; 2] = ["Scan/ListFindings", "Tables/ReadTables"];
 
 /// Records reads of findings in the audit log.
@@ -59,7 +59,8 @@ impl ReadAudit {
         Self { audit, recent: RecentReads::default() }
     }
 
-    /// Audits a read of findings. Call it before returning any data. An empty name means all.
+    /// Audits a read of findings. Call it before returning any data. An empty name means that the read is not filtered
+    /// by that name.
     pub(crate) async fn record_read(
         &self,
         action: AuditAction,

@@ -17,8 +17,8 @@ use tonic::Status;
 
 /// Maximum size of an ordinary request. A corpus with the maximum number of patterns takes about 40 KiB.
 const MAX_REQUEST_BYTES: usize = 1 << 20;
-/// Bytes of a request that are buffered without a permit. Larger requests need one from `LARGE_REQUEST_PERMITS`, which
-/// bounds their total size at 256 MiB.
+/// Maximum size of a request that is buffered without a permit. Larger requests need a permit from
+/// `LARGE_REQUEST_PERMITS`, which bounds their total size at 256 MiB.
 const UNMETERED_BYTES: usize = 64 << 10;
 static LARGE_REQUEST_PERMITS: Semaphore = Semaphore::const_new(256);
 /// Maximum size of a ruleset push, including gRPC's 5-byte message header.

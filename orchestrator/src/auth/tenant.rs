@@ -14,8 +14,8 @@ pub(crate) trait TenantScoped {
     fn tenant(&mut self) -> Option<&mut String>;
 }
 
-/// Returns the caller and the message after checking its tenant. An empty tenant defaults to the caller's. Services
-/// must unwrap tenant-scoped requests only through this function.
+/// Checks that the caller may access the tenant in the request, and returns the caller and the message. An empty tenant
+/// field defaults to the caller's tenant. Services must unwrap tenant-scoped requests only through this function.
 pub(crate) fn admit<T: TenantScoped>(request: Request<T>) -> Result<(Caller, T), Status> {
     let (_, extensions, mut message) = request.into_parts();
     let Some(RequestContext { caller, .. }) = extensions.get().cloned() else {

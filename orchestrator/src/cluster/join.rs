@@ -80,7 +80,8 @@ pub(crate) async fn load_or_create_identity(
     Ok(identity)
 }
 
-/// Reserves a node ID in the cluster that `client` reaches, which must be `cluster_id` unless that is empty.
+/// Reserves a node ID in the cluster that `client` connects to. If `cluster_id` is not empty, the cluster must have
+/// that ID.
 pub(crate) async fn allocate_identity(
     client: &LeaderClient,
     address: &str,
@@ -120,8 +121,8 @@ pub(crate) async fn request_promotion(node_id: u64, client: LeaderClient, stop: 
     }
 }
 
-/// Requests membership, retrying until this node is a voter. The services must be running, because the leader connects
-/// to them.
+/// Requests membership, retrying until this node is a voter. This node's gRPC services must already be running, because
+/// the leader connects to them.
 pub(crate) async fn request_membership(
     identity: Identity,
     client: LeaderClient,

@@ -66,7 +66,7 @@ impl LogVersions {
     }
 
     /// Checks that every member can read `format`. Leader only. Fails with `FAILED_PRECONDITION`, naming the member
-    /// that cannot or is unreachable.
+    /// that is unreachable or cannot read the format.
     pub(crate) async fn require_format(&self, format: u32) -> Result<(), Status> {
         if format == 0 || self.replica.view.read(State::format) >= format {
             return Ok(());

@@ -1,8 +1,8 @@
 //! Adds, promotes and removes members. Changes are serialized and safe to retry.
 //!
-//! Voters change in two steps (joint consensus). After the first, every commit needs a majority of both the old and the
-//! new voters, so a cluster of three may not tolerate a failure. The second step therefore runs even if the caller
-//! disconnects, and the next leader completes it if this one fails.
+//! Voters change in two steps (joint consensus). After the first step, every commit needs a majority of both the old
+//! and the new voters, so a cluster of three may not tolerate a failure. The second step therefore runs even if the
+//! caller disconnects, and the next leader completes that step if the current leader fails.
 
 use std::{collections::BTreeSet, fmt::Display, sync::Arc, time::Duration};
 
@@ -126,8 +126,8 @@ impl Membership {
         self.change(guard, desired, false).await.map(drop)
     }
 
-    /// Returns the voter set that includes `id` and no other member with its address, or `None` if that is already the
-    /// voter set.
+    /// Returns the voters after the promotion of node `id`, which replaces any voter with the same address. Returns
+    /// `None` if the voters would not change.
     fn voters_after_promotion(&self, id: u64) -> Result<Option<BTreeSet<u64>>, Status> {
         let members = self.replica.members();
         let own = members.iter().find(|member| member.id == id).ok_or_else(|| unknown_member(id))?;
@@ -136,7 +136,8 @@ impl Membership {
         Ok(Some(desired).filter(|desired| *desired != voter_ids(&members)))
     }
 
-    /// Removes a member. Refuses to remove the leader and, unless `force` is set, to leave no reachable majority.
+    /// Removes a member. Fails if the member is the leader. Unless `force` is set, also fails if no majority of the
+    /// remaining voters is reachable.
     pub(crate) async fn remove(&self, id: u64, force: bool) -> Result<(), Status> {
         let guard = self.lock_changes().await?;
         let members = self.replica.members();

@@ -23,7 +23,7 @@ const LEADER_CONTACT_TIMEOUT_MS: u64 = 5_000;
 #[derive(Debug)]
 struct LastLeaderContact {
     started: Instant,
-    /// Milliseconds after `started`, or 0 before the first contact.
+    /// Time of the contact in milliseconds since the instant `started`, or 0 before the first contact.
     contact_ms: AtomicU64,
 }
 

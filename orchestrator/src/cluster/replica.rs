@@ -67,7 +67,7 @@ impl Replica {
         Some(metrics.last_log_index.unwrap_or(0).saturating_sub(matched))
     }
 
-    /// Returns the time since a member last responded, or `None` if it has not in this term. Leader only.
+    /// Returns the time since a member last responded, or `None` if it has not responded in this term. Leader only.
     pub(crate) fn time_since_contact(&self, id: u64) -> Option<Duration> {
         if id == self.identity.node_id {
             return Some(Duration::ZERO);

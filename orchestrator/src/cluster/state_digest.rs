@@ -1,5 +1,5 @@
-//! Computes the state digest used to compare members. Its cost grows with the state and any `Status` call can request
-//! it, so it is rate-limited to 10% of a core.
+//! Computes the state digest used to compare members. The cost grows with the state, and every `Status` call can
+//! request a digest, so the computation is rate-limited to 10% of a core.
 
 use std::{
     io,
@@ -29,7 +29,8 @@ struct LastDigest {
 }
 
 impl StateDigests {
-    /// Returns the digest of `state`, whose last entry is `index`, or `None` if rate-limited. Blocks the thread.
+    /// Returns the digest of `state`, whose last applied log index is `index`, or `None` if rate-limited. Blocks the
+    /// thread.
     pub(crate) fn compute(&self, index: u64, state: &State) -> io::Result<Option<Digest>> {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let started = Instant::now();

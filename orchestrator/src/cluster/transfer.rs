@@ -8,7 +8,8 @@ use tokio::time::interval;
 use super::Replica;
 use crate::raft::HEARTBEAT;
 
-/// Transfers leadership to `to`, or to the most up-to-date voter. Returns the ID of the target.
+/// Transfers leadership to the node with the ID `to`, or by default to the most up-to-date voter. Returns the ID of the
+/// target.
 pub(crate) async fn transfer_leadership(
     replica: &Replica,
     to: Option<u64>,

@@ -30,7 +30,8 @@ const MAX_GAP_BYTES: u64 = 32 << 20;
 /// Limits concurrent segment reads for all callers, which bounds the rule failures being decoded at 2 x 32 MiB.
 static READ_PERMITS: Semaphore = Semaphore::const_new(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
-/// Timeout for listing a hunt's objects. There is one per segment, and storage lists 1,000 per request.
+/// Timeout for listing a hunt's objects. There is one object per segment, and the storage lists 1,000 objects per
+/// request.
 const LIST_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
@@ -161,7 +162,7 @@ impl Reader {
         let Some((&lease, &bytes)) = written else {
             return match coverage.rule_failures_of(segment) {
                 0 => Ok(()),
-                _ => Err(format!("a list of rules without a result is missing from {prefix} in the object storage")),
+                _ => Err(format!("a list of rule failures is missing from {prefix} in the object storage")),
             };
         };
         let key = keys::rule_failures(ruleset, version, corpus, segment, lease);
@@ -208,7 +209,7 @@ impl Reader {
         Manifest::decode(digest, &object).map_err(|error| format!("the object {key} is damaged: {error}"))
     }
 
-    /// Makes one request to the storage, unless an earlier one has failed.
+    /// Makes one request to the storage, unless an earlier request has failed.
     async fn request<T>(
         &mut self,
         key: &str,

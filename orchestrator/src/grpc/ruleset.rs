@@ -51,8 +51,8 @@ pub(super) async fn read(
     Ok(stream::iter([Ok(first)]).chain(chunks).boxed())
 }
 
-/// Returns the costs of `units`. Returns none if the object is corrupt or has a newer format, in which case workers
-/// rebuild it.
+/// Returns the costs of `units`. Returns an empty list if the stored object `costs` is corrupt or has a newer format,
+/// in which case workers rebuild that object.
 fn costs_of(units: &[Digest], costs: &Bytes) -> Vec<v1::UnitCost> {
     let known: BTreeMap<Digest, StoredCost> = match serde_json::from_slice::<UnitCosts>(costs) {
         Ok(costs) if costs.format == UnitCosts::FORMAT => costs.units,

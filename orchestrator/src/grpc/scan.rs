@@ -167,7 +167,7 @@ impl scan_server::Scan for Service {
         let priority = priority(request.priority());
         if priority == Priority::Urgent && caller.role().is_some_and(|role| role != Role::Admin) {
             return Err(Status::permission_denied(
-                "the priority urgent requires the admin role, because it delays all other hunts",
+                "urgent priority requires the admin role, because it delays all other hunts",
             ));
         }
         let v1::PutRulesetRequest { key, artifact, corpora, priority: _ } = request;

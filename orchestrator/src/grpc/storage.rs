@@ -57,7 +57,8 @@ impl storage_server::Storage for Service {
     }
 }
 
-/// Adds the number of damaged objects and any worker's storage error to `status`, limited to `tenant`.
+/// Adds the number of damaged objects to `status`, and a storage error if a worker has reported one. If `tenant` is
+/// set, only that tenant's data is considered.
 pub(super) fn add_to_status(node: &Node, state: &State, tenant: Option<&Tenant>, status: &mut v1::StatusResponse) {
     let tenant = tenant.map(ToString::to_string).unwrap_or_default();
     let corpora = state.corpora().filter(|(_, corpus)| matches_tenant(&tenant, &corpus.key.tenant.0));

@@ -198,8 +198,8 @@ pub(crate) fn hunts(index: u64, state: &State, tenant: &str, include_superseded:
     v1::ListHuntsResponse { hunts: state.hunts().filter(wanted).map(hunt).collect(), applied_index: index }
 }
 
-/// Adds retries and the worker share to running hunts. Watches skip this, because they send several responses per
-/// second.
+/// Adds to each running hunt its retries and its tenant's share of the workers. Watches do not call this function,
+/// because they send several responses per second.
 pub(crate) fn explain_waits(state: &State, now: Timestamp, hunts: &mut [v1::Hunt]) {
     let shares = state.worker_shares(now);
     for hunt in hunts.iter_mut().filter(|hunt| hunt.state() == v1::HuntState::Running) {
@@ -296,7 +296,7 @@ impl HuntFilter<'_> {
     }
 }
 
-/// Describes the findings object of a segment's latest completed version.
+/// Describes a segment's findings object, for the latest ruleset version that has finished scanning the segment.
 pub(crate) fn findings(state: &State, storage_url: &str, result_id: ResultId) -> Option<v1::FindingsObject> {
     let (corpus_id, segment, ruleset_id) = result_id;
     let (corpus, ruleset) = (state.corpus(corpus_id)?, state.ruleset(ruleset_id)?);
@@ -315,7 +315,8 @@ pub(crate) fn findings(state: &State, storage_url: &str, result_id: ResultId) ->
     })
 }
 
-/// Returns the files without a result at a segment's latest completed version.
+/// Returns a segment's files that have no result, for the latest ruleset version that has finished scanning the
+/// segment.
 pub(crate) fn exceptions(state: &State, storage_url: &str, result_id: ResultId) -> Option<v1::SegmentExceptions> {
     let (corpus_id, segment, ruleset_id) = result_id;
     let (corpus, ruleset) = (state.corpus(corpus_id)?, state.ruleset(ruleset_id)?);

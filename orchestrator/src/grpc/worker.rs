@@ -87,8 +87,8 @@ pub(super) fn identify(extensions: &Extensions, worker: &str) -> Result<(String,
     }
 }
 
-/// Checks a worker's name against its certificate, and prefixes the tenant. A session can be resumed only under the
-/// same name, so this binds it to the certificate.
+/// Checks a worker's name against its certificate, and returns the name with the tenant as a prefix. A session can be
+/// resumed only under the same name, so this check binds the session to the certificate.
 fn qualified_name(identity: &Identity, worker: &str) -> Result<String, Status> {
     let own = identity.name.as_str();
     let rest = worker.strip_prefix(own);

@@ -45,7 +45,8 @@ impl DatasetWarnings {
         Registration { warnings: self, stream: streams.last_id, tenant }
     }
 
-    /// Returns the distinct warnings of the tenant's workers about `datasets`, in that order.
+    /// Returns the distinct warnings that the tenant's workers have reported for the given datasets, in the order of
+    /// `datasets`.
     pub(crate) fn for_datasets(&self, tenant: &Tenant, datasets: &[Name]) -> Vec<v1::DatasetNote> {
         let streams = self.lock();
         let reports = || streams.reports.values().filter(|it| it.tenant.as_ref().is_none_or(|own| own == tenant));

@@ -21,7 +21,7 @@ fn list(state: &State, id: CorpusId) -> Option<v1::ListJob> {
     Some(v1::ListJob { corpus: Some(reference), confirm_only: false })
 }
 
-/// Returns the tenant whose corpus a live lease is for.
+/// Returns the tenant that owns the lease's corpus, or `None` if the lease has ended.
 pub(super) fn tenant_of(state: &State, lease: LeaseId) -> Option<&Tenant> {
     let (Work::Scan { corpus, .. } | Work::List { corpus }) = &state.lease(lease)?.work;
     state.corpus(*corpus).map(|corpus| &corpus.key.tenant)

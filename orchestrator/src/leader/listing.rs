@@ -13,8 +13,8 @@ pub(super) fn done(skipped: v1::Skipped, mounts: Vec<v1::Mount>) -> ListingResul
     ListingResult::DoneWithMounts { skipped: skipped.into(), mounts }
 }
 
-/// Converts a listing result to [`ListingResult::Done`] if that is equivalent, or if a member cannot read the newer
-/// form.
+/// Converts a listing result to the older form [`ListingResult::Done`] if no information is lost, or if a member cannot
+/// read the newer form.
 pub(super) fn oldest_form(state: &State, format: &NegotiatedVersion, command: Command) -> Command {
     let is_readable = format.supports(state, command.format());
     let Command::SettleListing { lease, result: ListingResult::DoneWithMounts { skipped, mut mounts } } = command

@@ -51,7 +51,8 @@ use state::LeaderState;
 const INPUT_QUEUE: usize = 4096;
 /// Maximum number of inputs per loop iteration, so that ticks and commits are not starved.
 const MAX_INPUTS_PER_ITERATION: usize = 1024;
-/// Maximum number of proposed, unapplied entries. A few keep disk and network busy. More would shrink the batches.
+/// Maximum number of proposed, unapplied entries. A few entries are enough to keep the disk and network busy. A higher
+/// limit would make each batch smaller.
 const MAX_IN_FLIGHT: usize = 4;
 const TICK: Duration = Duration::from_millis(100);
 
@@ -83,7 +84,7 @@ pub enum Error {
 /// Sender for a worker's stream. Messages are boxed because each channel preallocates 32 slots.
 pub(crate) type ToWorker = mpsc::Sender<Box<v1::LeaderMessage>>;
 
-/// A worker's stream and its session. A newer stream for the same session replaces it.
+/// A worker's stream and its session. A newer stream for the same session replaces this stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Attached {
     pub(crate) session: SessionId,
@@ -226,8 +227,8 @@ impl Driver {
     ///
     /// The driver starts only once an entry of its own term is applied, so that the state has every lease granted by
     /// previous leaders. Otherwise a worker could resume its session just before one of its leases is applied, and that
-    /// lease would never complete. For the same reason, the driver resumes a term in which Raft rejected an entry only
-    /// when nothing is in flight, and never resumes a term from before this process started.
+    /// lease would never complete. For the same reason, after Raft rejects an entry, the driver waits until no entries
+    /// are in flight before it resumes that term. It never resumes a term from before this process started.
     fn sync_leadership(&mut self) {
         let term = self.raft.as_leader().ok().map(|leader| leader.to_committed_leader_id());
         let term = term.filter(|term| self.startup_term != Some(*term));
@@ -305,8 +306,8 @@ impl Driver {
     }
 }
 
-/// Returns whether a majority responded within `limit`. If `limit` is below the minimum election timeout, no other
-/// leader can exist.
+/// Returns whether a majority responded within `limit`. If a majority did, and `limit` is below the minimum election
+/// timeout, no other leader can exist.
 pub(crate) fn quorum_is_fresh(raft: &Raft, limit: Duration) -> bool {
     let Ok(leader) = raft.as_leader() else {
         return false;

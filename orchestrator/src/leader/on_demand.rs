@@ -50,12 +50,12 @@ struct Inner {
 
 struct Worker {
     name: String,
-    /// The only tenant that it serves, if it is restricted to one.
+    /// The only tenant that the worker serves, if the worker is restricted to one.
     tenant: Option<Tenant>,
     orders: OrderSender,
     /// The current request's ID and the channel for its result.
     current: Option<(u64, oneshot::Sender<v1::scan_done_report::Result>)>,
-    /// Digests of the rulesets that its scanner has compiled.
+    /// Digests of the rulesets that the worker's scanner has compiled.
     rules: Vec<Digest>,
 }
 

@@ -76,7 +76,8 @@ impl Planning {
         Some(Command::Rescan { hunts, scope }).filter(|command| self.format.supports(state, command.format()))
     }
 
-    /// Returns whether the running listing of a corpus must leave new content to the next one.
+    /// Returns whether the running listing of a corpus must not add files. New content is then left to the next
+    /// listing.
     pub(super) fn is_confirm_only(&self, corpus: CorpusId) -> bool {
         self.rechecks.is_confirm_only(corpus)
     }

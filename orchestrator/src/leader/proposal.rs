@@ -9,7 +9,7 @@ use tracing::Instrument as _;
 use super::{Attached, Error, Registration, ToWorker};
 use crate::raft::{Applied, AuditedCommand, Instant, LogEntry, Raft, Term};
 
-/// The source of a command, which receives its result.
+/// The source of a command. The command's result is sent back to this source.
 pub(crate) enum Origin {
     Caller {
         /// The audit record, until it is moved into the entry.

@@ -48,7 +48,7 @@ impl Sessions {
         Self { live, free: BTreeSet::new(), ending: BTreeSet::new(), outbox: Vec::new() }
     }
 
-    /// Attaches a stream to its session and resets its credits, which the worker must request again.
+    /// Attaches a stream to its session and resets the session's credits. The worker must then request jobs again.
     pub(super) fn attach(&mut self, to: Attached, to_worker: ToWorker, now: Instant) {
         let live = LiveSession { last_contact: now, credits: 0, stream: to.stream, to_worker: Some(to_worker) };
         self.live.insert(to.session, live);

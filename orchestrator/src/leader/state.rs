@@ -212,7 +212,8 @@ impl LeaderState {
         }
     }
 
-    /// Ends expired sessions, but only with a fresh quorum: a stalled ex-leader must not take work from live workers.
+    /// Ends expired sessions, but only if a majority has responded recently. A stalled former leader must not take work
+    /// from live workers.
     pub(crate) fn tick(&mut self, config: &Config, quorum_is_fresh: bool) {
         self.planning.wake(); // listings fall due and back-offs end with time alone
         if quorum_is_fresh {
@@ -300,7 +301,8 @@ impl LeaderState {
         }
     }
 
-    /// Sends grants to workers. A failed grant returns its credit, because the worker will not request it again.
+    /// Sends grants to workers. If a grant failed, the session gets its credit back, because the worker will not repeat
+    /// its request for a job.
     fn deliver(&mut self, view: &StateView, grants: &[Grant], events: &[Event]) {
         // There is one event per grant, or a single rejection of all.
         for (position, grant) in grants.iter().enumerate() {

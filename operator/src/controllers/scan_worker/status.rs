@@ -20,11 +20,12 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) deployment: Option<&'a Deployment>,
     /// Name of the Orchestrator, if it was resolved.
     pub(crate) orchestrator: Option<&'a str>,
-    /// Number of sessions and files per second, or `None` if the Orchestrator does not respond.
+    /// The number of worker sessions and the scan rate in files per second, or `None` if the Orchestrator does not
+    /// respond.
     pub(crate) sessions: Option<(i32, i64)>,
     pub(crate) backlog: Option<i64>,
     pub(crate) recommendation: Option<Recommendation>,
-    /// Field manager that set the size that is being kept, if any.
+    /// Field manager that set the number of pods manually, if autoscaling is keeping that number.
     pub(crate) scaled_by: Option<&'a str>,
     /// References that could not be resolved.
     pub(crate) unresolved: Vec<Unresolved>,
@@ -153,13 +154,14 @@ fn scaling(inputs: &StatusInputs<'_>) -> ConditionUpdate {
         Some(Recommendation { manual: true, replicas, .. }) => {
             let by = inputs.scaled_by.map_or_else(String::new, |by| format!(" (by {by})"));
             let message = format!(
-                "{replicas} pods were set manually{by} and are kept for autoscaling.stabilization. A tool that \
-                 reapplies the manifest suspends autoscaling each time: omit spec.replicas from it"
+                "{replicas} pods were set manually{by} and are kept for the duration in autoscaling.stabilization. \
+                 A tool that reapplies the manifest suspends autoscaling each time: omit spec.replicas from the \
+                 manifest"
             );
             ConditionUpdate::yes(condition, reason::SCALED_BY_HAND, message)
         }
         Some(Recommendation { limited: true, wanted, .. }) => {
-            let message = format!("the backlog calls for a size outside the limits, so it is limited to {wanted}");
+            let message = format!("the backlog calls for a size outside the limits, so {wanted} pods are used");
             ConditionUpdate::yes(condition, reason::SCALING_LIMITED, message)
         }
         Some(Recommendation { wanted, .. }) => {

@@ -34,7 +34,7 @@ const MAX_CONCURRENT_REQUESTS: usize = 8;
 /// Timeout for handling one request. The waiting client then retries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Handles requests until `stop`, if this operator is cluster-scoped.
+/// Handles requests until `stop` is cancelled. Does nothing unless this operator is cluster-scoped.
 pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
     if !ctx.settings.signs_user_certs() {
         return;
@@ -136,7 +136,7 @@ async fn identity(ctx: &Context, request: &CertificateSigningRequest) -> Result<
     )))
 }
 
-/// Returns whether RBAC allows the requesting user this action.
+/// Returns whether RBAC allows the requesting user to perform the given action.
 async fn is_allowed(
     ctx: &Context,
     spec: &CertificateSigningRequestSpec,

@@ -9,7 +9,8 @@ use crate::{
     runtime::{Error, pods::digest_of},
 };
 
-/// The permission that grants each role, most powerful first. A role includes all that follow it.
+/// The permission that grants each role, most powerful first. Each role includes the rights of the roles listed after
+/// it.
 pub(super) const PERMISSIONS: [(Role, &str, &str); 4] = [
     (Role::Admin, "update", "orchestrators"),
     (Role::Curator, "create", "corpora"),

@@ -12,12 +12,12 @@ use std::time::Duration;
 pub(crate) struct Timeouts {
     /// Time without a renewal, on the observer's clock, after which the Lease has expired.
     pub(crate) term: Duration,
-    /// Time without a renewal after which the holder stops acting. The margin to the term covers clock drift and
-    /// shutdown.
+    /// Time without a renewal after which the holder stops acting. It is shorter than the term, to allow for clock
+    /// drift and shutdown.
     pub(crate) renew_deadline: Duration,
     /// Time between renewals. With a term of 30 s, an idle leader makes 6 requests per minute.
     pub(crate) renew: Duration,
-    /// Timeout of one write. Two writes fit between a due renewal and giving up.
+    /// Timeout of one write. It allows two attempts between the time a renewal is due and the renewal deadline.
     pub(crate) write: Duration,
     /// Delay after a failed renewal.
     pub(crate) retry: Duration,
@@ -77,7 +77,7 @@ impl Election {
         self.renewed.is_some_and(|renewed| now < renewed + self.timeouts.renew_deadline)
     }
 
-    /// Records a read of the Lease, with `None` if it does not exist.
+    /// Records a read of the Lease. `lease` is `None` if the Lease does not exist.
     pub(crate) fn record_read(&mut self, now: Duration, lease: Option<LeaseState>) {
         match (&self.observed, lease) {
             (Some((before, _)), Some(lease)) if *before == lease => {}
@@ -85,7 +85,7 @@ impl Election {
         }
     }
 
-    /// Records that a write sent at `sent` succeeded and resulted in `lease`.
+    /// Records a successful write. `sent` is the time at which it was sent, and `lease` is the resulting Lease.
     pub(crate) fn record_write(&mut self, sent: Duration, lease: LeaseState) {
         self.renewed = Some(sent);
         self.observed = Some((lease, sent));

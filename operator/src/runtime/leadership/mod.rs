@@ -40,7 +40,7 @@ pub struct Leadership {
 
 impl Leadership {
     /// Creates the election state for a Lease of duration `term`. The identity is `pod` plus a unique suffix, because a
-    /// pod's name outlives its container.
+    /// restarted container has the same pod name.
     pub fn new(client: Client, namespace: &str, name: &str, pod: &str, term: Duration) -> Self {
         let since_epoch = jiff::Timestamp::now().as_nanosecond();
         let identity = format!("{pod}_{:x}", since_epoch ^ (i128::from(std::process::id()) << 64));
@@ -113,7 +113,8 @@ impl Leadership {
         }
     }
 
-    /// Releases the Lease so that another replica can take over immediately. Nothing may act after this call.
+    /// Releases the Lease so that another replica can take over immediately. This replica must not act as the leader
+    /// after this call.
     pub async fn release(&mut self) {
         if let Step::Lost = self.election.step(self.now()) {
             return;

@@ -20,8 +20,8 @@ use crate::maintenance::backup::first_index_since_restore;
 
 const STOPPING: &str = "the orchestrator is stopping";
 
-/// Returns the records after log index `after`, and the gaps between them. `tenant` selects one tenant; `None` selects
-/// all records. `applied` is the last log index in `state`.
+/// Returns the records whose log index is greater than `after`, and the gaps between those records. `tenant` selects
+/// one tenant; `None` selects all records. `applied` is the last log index in `state`.
 pub(crate) fn read(
     store: Store,
     (applied, state): (u64, &State),
@@ -78,7 +78,8 @@ struct Reader {
     /// The unread objects by their first index; `None` until they are listed.
     objects: Option<VecDeque<AuditObject>>,
     merging: BTreeMap<Key, AuditEntry>,
-    /// The last evicted record of each tenant. It is checked at the end, because no later record may link to it.
+    /// The last evicted record of each tenant. These positions are checked for gaps at the end of the read, because
+    /// there might be no later record that links to them.
     evicted: Vec<(Option<Tenant>, AuditPosition)>,
     gaps: GapDetector,
     /// The log index of the last record returned.

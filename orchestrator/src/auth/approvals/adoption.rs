@@ -1,7 +1,8 @@
 //! Infers the authors of corpora for which the state records none.
 //!
 //! Such corpora come from older releases, from the middle of a rolling upgrade, or from before the cluster required
-//! certificates. All of them keep working: a corpus counts as an analyst's only if an approval will contain it.
+//! certificates. All of them keep working: a corpus is attributed to an analyst only if its location will be inside an
+//! approved location.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +15,8 @@ const UPGRADE: &str = "upgrade";
 
 /// Returns the command that records the missing authors, or `None` if none is missing.
 ///
-/// If the audit log still records the creation of a corpus, that record determines the author. Otherwise a corpus
-/// inside an older one counts as an analyst's.
+/// If the audit log still records the creation of a corpus, that record determines the author. Otherwise a corpus is
+/// attributed to an analyst if its location is inside the location of an older corpus.
 pub(super) fn plan(state: &State) -> Option<Command> {
     let unrecorded: Vec<_> = state.corpora().filter(|(id, _)| state.clearance(*id).is_none()).collect();
     if unrecorded.is_empty() {

@@ -1,7 +1,7 @@
 //! Checks corpus changes against the approved locations, and proposes them in a format that every member can read.
 //!
 //! Until all members are upgraded, and in clusters without certificates, authors are not written to the log. The leader
-//! then applies the same rules to a copy of the state in which they are inferred.
+//! then applies the same rules to a copy of the state in which the authors are inferred.
 
 mod adoption;
 
@@ -66,7 +66,9 @@ impl Approvals {
         self.choose_command(caller, command, Command::DeleteCorpus { key }).await
     }
 
-    /// Checks an analyst's `command`. Returns it if it can be written, and otherwise `fallback`, its older equivalent.
+    /// Chooses the command to propose, after checking that it is allowed if the caller is an analyst. Returns `command`
+    /// if the cluster uses approvals and every member can read it. Otherwise returns `fallback`, which is the
+    /// equivalent command in an older log format.
     async fn choose_command(
         &self,
         caller: &Caller,

@@ -38,10 +38,10 @@ use crate::{
 
 /// Capacity of the request queue. A client that retries after a timeout may leave several requests in it.
 const QUEUE_CAPACITY: usize = 16;
-/// Shutdown timeout for the temporary server. Lets the response reach the client without an idle connection delaying
-/// startup.
+/// Shutdown timeout for the temporary server. It gives the response time to reach the client, and limits how long an
+/// idle connection can delay startup.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for reserving a node ID. Shorter than the client's timeout, so that it receives the error.
+/// Timeout for reserving a node ID. Shorter than the client's timeout, so that the client receives the error.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A request that initializes an empty node.

@@ -61,7 +61,7 @@ impl tables_server::Tables for Service {
         if !caught_up.is_ok_and(|applied| applied.is_ok()) {
             let index = node.replica.view.last_applied().map_or(0, |id| id.index);
             return Err(Status::unavailable(format!(
-                "this member has applied the log up to {index}, not {from_index}"
+                "this member has applied the log up to {index}, but the request requires index {from_index}"
             )));
         }
         let busy = || Status::resource_exhausted("too many concurrent table reads on this member; try again");

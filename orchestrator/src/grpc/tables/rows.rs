@@ -15,7 +15,7 @@ use crate::cluster::Member;
 
 /// The snapshot from which rows are generated.
 pub(super) struct Frozen<'a> {
-    /// Empty: every tenant.
+    /// The tenant whose rows are generated, or an empty string for all tenants.
     pub(super) tenant: &'a str,
     pub(super) state: &'a State,
     pub(super) members: Vec<Member>,

@@ -23,10 +23,10 @@ use super::{job, sessions::Sessions};
 const SPLIT_AFTER_MS: u64 = 200;
 /// Timeout for an owner's offer.
 const OFFER_TIMEOUT_MS: u64 = 5_000;
-/// Backoff for an owner with nothing to lend, which may still be compiling its rules.
+/// Delay before an owner that had nothing to lend is asked again. The owner may still be compiling its rules.
 const OWNER_BACKOFF_MS: u64 = 300;
-/// Backoff for a borrower that returns no results. It may be unable to read the corpus, and would take pieces from
-/// workers that can.
+/// Backoff for a borrower that returns no results. The borrower may be unable to read the corpus, and would otherwise
+/// keep taking pieces that other workers could scan.
 const BORROWER_BACKOFF_MS: u64 = 10_000;
 /// Maximum number of borrowers per owner. Each has one message of at most [`MAX_PIECE_BYTES`] in flight.
 const MAX_BORROWERS: u64 = 32;
@@ -44,7 +44,7 @@ pub(super) struct StealCoordinator {
 
 struct Worker {
     format: String,
-    /// The only tenant whose files it may borrow, if it is restricted to one.
+    /// The only tenant whose files the worker may borrow, if the worker is restricted to one.
     tenant: Option<Tenant>,
     lends_from: Timestamp,
     borrows_from: Timestamp,

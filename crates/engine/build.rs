@@ -55,7 +55,8 @@ fn libyara_headers() -> Result<PathBuf> {
     }
 }
 
-/// libyara has no function that returns its version. It is linked statically, so its headers stay accurate.
+/// Exports the libyara version from its headers, because libyara has no function that returns it. The library is linked
+/// statically, so the version at run time is the same.
 fn export_version(headers: &Path) -> Result<()> {
     let path = headers.join("yara/libyara.h");
     let header = fs::read_to_string(&path).map_err(|error| format!("failed to read {}: {error}", path.display()))?;

@@ -46,8 +46,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns whether a retry may succeed without a configuration change. Directories can be remounted, and data may
-    /// have been corrupted in transit.
+    /// Returns whether a retry may succeed without a configuration change. For example, a missing directory may be
+    /// mounted again, and corrupt data may have been damaged only in transit.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Url { .. }

@@ -82,7 +82,7 @@ fn decompress(compressed: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
     Ok(payload)
 }
 
-/// Reads little-endian fields from the front of a payload. Methods return `None` at its end.
+/// Reads little-endian fields from the front of a payload. Its methods return `None` if too few bytes remain.
 pub(crate) struct FieldReader<'a>(pub(crate) &'a [u8]);
 
 impl<'a> FieldReader<'a> {

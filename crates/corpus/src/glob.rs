@@ -1,6 +1,7 @@
 //! Include and exclude glob patterns for a corpus's files.
 
-/// A filter that accepts files that are included and not excluded. With no include patterns, every file is included.
+/// A filter that accepts a file if it matches an include pattern and no exclude pattern. With no include patterns,
+/// every file is included.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GlobFilter {
     include: Vec<Pattern>,
@@ -98,7 +99,8 @@ impl Pattern {
         states[tokens.len()]
     }
 
-    /// Advances past tokens that can match nothing. `**/` can be left only at the start of a name.
+    /// Advances past tokens that can match the empty string. Matching can move past `**/` only at the start of a path
+    /// component.
     fn skip_empty_matches(&self, states: &mut [bool], at_name_start: bool) {
         for (position, token) in self.0.iter().enumerate() {
             let may_be_empty = match token {

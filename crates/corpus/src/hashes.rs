@@ -13,13 +13,13 @@ const HASH_BYTES: usize = 32;
 /// Encoded size per file: a presence byte and the hash.
 const ROW_BYTES: usize = 1 + HASH_BYTES;
 
-/// The SHA-256 of each file of a segment, by ordinal. The first scan computes them, because listings do not read
-/// contents. Unreadable files have none.
+/// The SHA-256 of each file of a segment, by ordinal. The first scan computes the hashes, because listings do not read
+/// file contents. Unreadable files have no hash.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Hashes(pub Vec<Option<Digest>>);
 
 impl Hashes {
-    /// Creates the record for a segment of `files` files without known hashes.
+    /// Creates the record for a segment with the given number of files. Every hash is initially unknown.
     pub fn unknown(files: usize) -> Self {
         Self(vec![None; files])
     }
@@ -33,7 +33,7 @@ impl Hashes {
         self.0[file.0 as usize] = Some(hash);
     }
 
-    /// Encodes the hashes for storage. Panics if there are more than a segment can have.
+    /// Encodes the hashes for storage. Panics if there are more hashes than the maximum number of files in a segment.
     pub fn encode(&self) -> Bytes {
         assert!(self.0.len() <= MAX_SEGMENT_FILES, "too many hashes for one segment: {}", self.0.len());
         let mut payload = Vec::with_capacity(self.0.len() * ROW_BYTES);
@@ -45,7 +45,7 @@ impl Hashes {
     }
 
     /// Decodes a stored object. Fails with [`Error::Format`] for another kind of object or a newer format, and with
-    /// [`Error::Corrupt`] if it is corrupt.
+    /// [`Error::Corrupt`] if the object is corrupt.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let (_, payload) = frame::unpack(KIND, MAX_SEGMENT_FILES * ROW_BYTES, bytes)?;
         let (rows, []) = payload.as_chunks::<ROW_BYTES>() else {

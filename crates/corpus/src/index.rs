@@ -7,7 +7,7 @@ use types::{Digest, FileOrdinal, SegmentOrdinal};
 
 use crate::{Ctime, FileEntry, ListingSummary, Manifest, ctimes};
 
-/// An index of the files in a corpus's stored segments, excluding those that are gone.
+/// An index of the files in a corpus's stored segments, excluding the files that are gone (deleted or changed).
 ///
 /// Keys are concatenated in one buffer, so each file takes its key length plus 48 bytes.
 #[derive(Debug, Default)]
@@ -28,11 +28,12 @@ struct Row {
     segment: SegmentOrdinal,
     file: FileOrdinal,
     etag: EtagHash,
-    /// The latest change time at which the content is known to be the stored one.
+    /// The latest change time (ctime) at which the file is known to have had the content that its segment describes.
     ctime: i64,
 }
 
-/// A stored file with an unchanged etag but an unverified change time, so its content may have changed.
+/// A stored file whose etag is unchanged, but whose change time differs from the last verified one. Its content may
+/// have changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TouchedFile {
     pub file: FileOrdinal,
@@ -92,7 +93,8 @@ impl FileIndex {
         }
     }
 
-    /// Records that a file had its stored content at this change time. Unknown files are ignored.
+    /// Records that a file's content was verified as unchanged at the change time `ctime_ns`. Unknown files are
+    /// ignored.
     pub fn record_verified(&mut self, segment: SegmentOrdinal, file: FileOrdinal, ctime_ns: i64) {
         let Some(range) = self.segments.get(&segment) else { return };
         let rows = &mut self.rows[range.clone()];
@@ -169,7 +171,8 @@ impl Diff<'_> {
         self.classify_with_ctime(entry, None)
     }
 
-    /// Like [`Diff::classify`], but also records known files with an unverified change time for [`Diff::take_touched`].
+    /// Like [`Diff::classify`], but also records a known file if its change time differs from the last verified one.
+    /// [`Diff::take_touched`] returns the recorded files.
     pub fn classify_with_ctime(&mut self, entry: &FileEntry, ctime: Option<Ctime>) -> Change {
         let index = self.index;
         let first = self.by_key.partition_point(|&row| index.key(row) < entry.key.as_slice());
@@ -201,8 +204,9 @@ impl Diff<'_> {
         self.by_key[first..].partition_point(|&row| self.index.key(row).starts_with(&prefix))
     }
 
-    /// Returns the files that are gone, sorted by segment and ordinal: those not seen, and the old versions of changed
-    /// ones. Unseen files below unreadable or unmounted directories are excluded.
+    /// Returns the files that are gone, sorted by segment and ordinal: files that the listing did not find, and the old
+    /// versions of changed files. A file below an unreadable or unmounted directory does not count as gone merely
+    /// because it was not found.
     ///
     /// It requires a [`ListingSummary`], so that an interrupted listing cannot report the remaining files as gone.
     pub fn finish(self, listed: &ListingSummary) -> Vec<(SegmentOrdinal, Vec<FileOrdinal>)> {

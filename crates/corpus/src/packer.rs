@@ -13,8 +13,8 @@ const MIN_FILE_LIMIT: usize = 512;
 
 /// Splits a stream of files into segments, keeping adjacent files together.
 ///
-/// A segment has at most [`MAX_SEGMENT_FILES`] files and [`MAX_SEGMENT_BYTES`] bytes. A larger file gets a segment of
-/// its own.
+/// A segment has at most [`MAX_SEGMENT_FILES`] files and [`MAX_SEGMENT_BYTES`] bytes. A file that exceeds the byte
+/// limit gets a segment of its own.
 #[derive(Debug, Default)]
 pub struct Packer {
     files: Vec<FileEntry>,
@@ -31,8 +31,9 @@ impl Packer {
 
     /// Creates a packer for a corpus that already has `segments` segments.
     ///
-    /// A corpus's first segments are small, because each is assigned to one worker and the others would be idle near
-    /// the end of a sweep. Later ones are at most about 1/64 of everything before them.
+    /// A corpus's first segments are small. Each segment is assigned to one worker, so a few large segments would leave
+    /// the other workers idle near the end of a sweep. A later segment is at most about 1/64 of the combined size of
+    /// all earlier segments.
     pub fn with_existing_segments(segments: usize) -> Self {
         Self { segments, ..Self::default() }
     }

@@ -10,7 +10,7 @@ use crate::{Error, FileEntry, local};
 /// The reason why a file could not be opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OpenError {
-    /// A problem with the file, which becomes its outcome.
+    /// A problem with the file itself. The exception is recorded as the file's outcome.
     Outcome(Exception),
     /// A transient failure of the environment, unrelated to the file.
     Transient(String),
@@ -49,7 +49,7 @@ pub struct ListingSummary {
     /// Keys of directories that were wholly or partly unreadable. The root is the empty key. The status of files below
     /// them is unknown.
     pub unreadable: Vec<Vec<u8>>,
-    /// The root and the mount points below it that hold files. Empty without [`Listing::track_mounts`].
+    /// The root and the mount points below it that hold files. Empty unless [`Listing::track_mounts`] was called.
     pub mounts: Vec<Mount>,
     /// Keys of directories whose volume seems to be unmounted. The status of files below them is unknown.
     pub unmounted: Vec<Vec<u8>>,
@@ -90,8 +90,8 @@ impl Source {
         parsed.to_file_path().map_err(|()| invalid("the URL is not a local path"))
     }
 
-    /// Excludes these directories from listings, so that Dragnet does not endlessly scan its own output. They are
-    /// counted as special, and listing fails if one of them is the root.
+    /// Excludes these directories from listings, so that Dragnet does not endlessly scan its own output. A listing
+    /// counts them as skipped special entries, and fails if one of them is the corpus root.
     #[must_use]
     pub fn exclude_dirs(mut self, dirs: Vec<PathBuf>) -> Self {
         match &mut self.kind {
@@ -113,8 +113,8 @@ impl Source {
         self.opener().open_file(entry, max_bytes)
     }
 
-    /// Returns an opener for a batch of files, which opens the root only once. Do not keep it, because it would not
-    /// notice if the directory is replaced.
+    /// Returns an opener for a batch of files, which opens the root only once. Do not keep the opener after the batch,
+    /// because it does not notice when the root directory is replaced.
     pub fn opener(&self) -> Opener<'_> {
         Opener { source: self, root: None }
     }
@@ -127,7 +127,8 @@ impl Source {
         }
     }
 
-    /// Returns whether the `recorded` root has been replaced by a directory without files.
+    /// Returns whether the root that `recorded` describes has been replaced by a directory without files, as happens
+    /// when a volume is unmounted.
     pub fn seems_unmounted(&self, recorded: &Mount) -> bool {
         match &self.kind {
             Kind::Local(dir) => dir.seems_unmounted(recorded),
@@ -179,7 +180,8 @@ impl Iterator for Listing {
 }
 
 impl Listing {
-    /// Compares directories with the mounts that the last complete listing `recorded`. Call it before the first entry.
+    /// Enables the detection of unmounted volumes. `recorded` holds the mounts that the last complete listing found.
+    /// Call this method before reading the first entry.
     pub fn track_mounts(&mut self, recorded: Vec<Mount>) {
         match &mut self.kind {
             ListingKind::Local(walk) => walk.track_mounts(recorded),

@@ -23,7 +23,7 @@ use crate::{LocalRef, PodOverrides, Resources, Span, StorageLocation, Volume, sc
     derive = "PartialEq",
     doc = "A dataset: immutable versions of key-value data in object storage, served over the Redis protocol.",
     cel,
-    validation = Rule::new("self.metadata.name.size() <= 39").message("metadata.name may have at most 39 characters: pod and Job names are derived from it"),
+    validation = Rule::new("self.metadata.name.size() <= 39").message("metadata.name must have at most 39 characters: pod and Job names are derived from it"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')").message("metadata.name must begin with a letter and have only a-z, 0-9 and dashes: Service names are derived from it"),
     validation = Rule::new("!isQuantity(self.spec.volume.size) || !isQuantity(oldSelf.spec.volume.size) || quantity(self.spec.volume.size).compareTo(quantity(oldSelf.spec.volume.size)) >= 0 || !has(oldSelf.status) || !has(oldSelf.status.volumeCapacity) || quantity(self.spec.volume.size).compareTo(quantity(oldSelf.status.volumeCapacity)) >= 0").message("spec.volume.size: a volume cannot shrink below status.volumeCapacity; for smaller volumes, create a new \
          resource and migrate to it")
@@ -35,7 +35,8 @@ pub struct BatchDatasetSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
-    /// Object storage location of the versions. They are built from `source`, or elsewhere by `dragnet dataset build`.
+    /// Object storage location of the versions. The operator builds versions from the input in `source`, or you build
+    /// them elsewhere with `dragnet dataset build`.
     #[x_kube(validation = ("self.url == oldSelf.url", "versions.url cannot change: create another BatchDataset for a different location"))]
     pub versions: StorageLocation,
     /// Input files to build versions from. Omit it if versions are built elsewhere.
@@ -44,7 +45,8 @@ pub struct BatchDatasetSpec {
     /// Settings of the build Job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub build: Option<Build>,
-    /// Number of shards, each served by `replicas` pods. Versions built elsewhere must have the same number.
+    /// Number of shards. Versions built elsewhere must have the same number of shards. `replicas` sets the number of
+    /// pods that serve each shard.
     #[serde(default = "one")]
     #[x_kube(validation = ("self >= 1 && self <= 64", "shards must be between 1 and 64"))]
     #[x_kube(validation = ("self == oldSelf", "shards cannot change: existing versions have this number of shards; create another BatchDataset"))]
@@ -56,12 +58,12 @@ pub struct BatchDatasetSpec {
     /// Version to serve: `latest`, or a version name, which pins that version.
     #[serde(default = "latest")]
     #[schemars(length(min = 1, max = 128))]
-    #[x_kube(validation = ("self == 'latest' || self.matches('^[0-9]{6,10}-[0-9a-f]{8}$')", "version must be latest, or the name of a version such as 000007-1f0c22ab, as status and dragnet dataset list show it"))]
+    #[x_kube(validation = ("self == 'latest' || self.matches('^[0-9]{6,10}-[0-9a-f]{8}$')", "version must be latest, or the name of a version such as 000007-1f0c22ab, as shown in the status and by dragnet dataset list"))]
     pub version: String,
     /// Number of versions that each server keeps on its volume, including the served one. `build.keep` controls
     /// retention in object storage.
     #[serde(default = "two")]
-    #[x_kube(validation = ("self >= 2 && self <= 100", "keep must be between 2 and 100: the version before is needed for going back"))]
+    #[x_kube(validation = ("self >= 2 && self <= 100", "keep must be between 2 and 100: a rollback needs the previous version"))]
     pub keep: i32,
     /// Rollout strategy for new versions.
     #[serde(default)]
@@ -98,12 +100,13 @@ impl BatchDatasetSpec {
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("has(self.passwordSecret) || has(self.usersSecret) || has(self.tls)", "access needs passwordSecret, usersSecret or tls; omit it to allow unauthenticated clients"))]
 pub struct DatasetAccess {
-    /// Secret with a `password` key. Clients must send the password with AUTH; scan workers that use the dataset do so
-    /// automatically.
+    /// Secret with a `password` key. Clients must send the password with AUTH. Scan workers that use the dataset send
+    /// it automatically.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password_secret: Option<LocalRef>,
-    /// Secret with one key per user name and one password per line, for `AUTH user password`. Unless `passwordSecret`
-    /// is also set, clients must send a user name. Scan workers use their own user, `dragnet`.
+    /// Secret with the credentials for `AUTH user password`. Each key is a user name, and its value lists that user's
+    /// passwords, one per line. Unless `passwordSecret` is also set, clients must send a user name. Scan workers use
+    /// their own user, `dragnet`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub users_secret: Option<LocalRef>,
     /// Requires TLS on all client connections.
@@ -124,7 +127,7 @@ pub struct DatasetTls {
 /// Input files to build versions from.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = ("!has(self.value) || !has(self.columns)", "a source has either value (one column) or columns (combined into one JSON object)"))]
+#[x_kube(validation = ("!has(self.value) || !has(self.columns)", "a source may set either value (one column) or columns (combined into one JSON object), but not both"))]
 pub struct DatasetSource {
     /// A file, or a directory whose files are read in order.
     pub storage: StorageLocation,
@@ -193,9 +196,9 @@ pub struct Build {
     #[serde(default = "default_build_deadline")]
     #[x_kube(validation = ("duration(self) >= duration('10s') && duration(self) <= duration('168h')", "build.deadline must be between 10s and 168h"))]
     pub deadline: Span,
-    /// Number of newest versions to keep in object storage after a build. Announced, pinned, served and previous
-    /// versions, and those that this resource names, are also kept. Default: keep all. Do not set it if other resources
-    /// serve the same versions.
+    /// Number of newest versions to keep in object storage after a build. The announced, pinned, served and previous
+    /// versions are also kept, as is every version that this resource names. Default: keep all. Do not set this field
+    /// if other resources serve the same versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("self >= 2 && self <= 1000", "build.keep must be between 2 and 1000"))]
     pub keep: Option<i32>,
@@ -219,9 +222,9 @@ pub struct Scratch {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Rollout {
-    /// Percentage of servers that switch first, rounded up. With 2 or more `replicas` it applies per shard, so that
-    /// every shard is tested. With 1 it applies to all servers, and the other shards switch untested. 100 switches all
-    /// servers at once.
+    /// Percentage of servers that switch first, rounded up. If `replicas` is 2 or more, the percentage applies to each
+    /// shard, so that every shard is tested. If `replicas` is 1, it applies to all servers together, and shards without
+    /// a canary switch untested. The value 100 switches all servers at once.
     #[serde(default = "default_canary_percent")]
     #[x_kube(validation = ("self >= 1 && self <= 100", "rollout.canaryPercent must be between 1 and 100"))]
     pub canary_percent: i32,
@@ -229,20 +232,21 @@ pub struct Rollout {
     #[serde(default = "default_rollout_wait")]
     #[x_kube(validation = ("duration(self) <= duration('168h')", "rollout.wait must be at most 168h"))]
     pub wait: Span,
-    /// Time that servers may take to download and open the version before the rollout stops. It does not run while a
-    /// server is absent.
+    /// Time that servers may take to download and open the version before the rollout stops. The deadline is suspended
+    /// while a server does not respond or its pod is terminating.
     #[serde(default = "default_rollout_deadline")]
     #[x_kube(validation = ("duration(self) >= duration('5s') && duration(self) <= duration('168h')", "rollout.deadline must be between 5s and 168h"))]
     pub deadline: Span,
-    /// Error rate of the canaries, in failed requests per 1,000, that fails the rollout.
+    /// Maximum error rate of the canaries, in failed requests per 1,000 requests. A higher rate fails the rollout.
     #[serde(default = "one")]
     #[x_kube(validation = ("self >= 0 && self <= 1000", "rollout.maxErrorsPerMille must be between 0 and 1000"))]
     pub max_errors_per_mille: i32,
-    /// The rollout fails if the new version has more than this percentage fewer keys than the previous one.
+    /// Maximum decrease in the number of keys from the previous version to the new one, in percent. A larger decrease
+    /// fails the rollout.
     #[serde(default = "default_max_key_loss_percent")]
     #[x_kube(validation = ("self >= 0 && self <= 100", "rollout.maxKeyLossPercent must be between 0 and 100"))]
     pub max_key_loss_percent: i32,
-    /// Rolls a failed rollout back automatically. If false, it stops and waits for manual action.
+    /// Rolls a failed rollout back automatically. If false, a failed rollout stops and waits for manual action.
     #[serde(default = "default_automatic_rollback")]
     pub automatic_rollback: bool,
 }
@@ -292,7 +296,8 @@ pub struct BatchDatasetStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarted: Option<String>,
     /// CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-    /// architecture unless the chart or the spec sets one, or the spec sets an image.
+    /// architecture by default. The default does not apply if the chart or the spec selects an architecture, or if the
+    /// spec sets an image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
     /// Capacity of the largest volume.
@@ -324,7 +329,7 @@ pub struct ServerStatus {
     /// Current activity, as the server reports it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub state: String,
-    /// Number of keys that the server holds of the served version.
+    /// Number of keys in this server's shard of the served version.
     #[serde(default)]
     pub keys: i64,
     /// Last error in preparing or serving a version.
@@ -356,8 +361,8 @@ pub struct RolloutStatus {
     /// State of each server before the rollout, by pod name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub before: BTreeMap<String, Baseline>,
-    /// Time since which each server with the new version has been unready, by pod name. The rollout fails if this lasts
-    /// too long.
+    /// Time since which each server with the new version has been unready, by pod name. The rollout fails if a server
+    /// stays unready for too long.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unready: BTreeMap<String, String>,
     /// Servers that do not respond or whose pods are terminating. The rollout waits for them, and the deadline restarts

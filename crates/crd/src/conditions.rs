@@ -73,7 +73,7 @@ impl ConditionType {
             Degraded => "something needs attention; the message gives the problem and the remedy",
             Paused => "reconciliation is suspended by spec.paused; the status is still updated",
             QuorumHealthy => "a majority of members responds, agrees on a leader and has caught up",
-            BackupHealthy => "the newest backup is not older than twice its interval",
+            BackupHealthy => "the newest backup is not older than twice the backup interval",
             StorageHealthy => "the leader can access object storage; lastTransitionTime shows when that last changed",
             Secured => "members require a client certificate (mTLS)",
             ScalingActive => "the number of pods follows the backlog",
@@ -154,7 +154,7 @@ pub mod reason {
     pub const STORAGE_REFUSED: &str = "StorageRefused";
     /// Object storage does not respond, or returns errors.
     pub const STORAGE_UNREACHABLE: &str = "StorageUnreachable";
-    /// An object with the required name exists and does not belong to this resource.
+    /// The operator cannot create an object, because an object that does not belong to this resource has the same name.
     pub const NAME_TAKEN: &str = "NameTaken";
     /// The API server rejected a write by the operator.
     pub const API_REFUSED: &str = "ApiRefused";
@@ -189,7 +189,8 @@ pub mod reason {
     pub const BACKUP_OVERDUE: &str = "BackupOverdue";
     /// The last backup failed.
     pub const BACKUP_FAILED: &str = "BackupFailed";
-    /// An operator upgrade changed the pod template. The rolling update waits for other resources to finish theirs.
+    /// An operator upgrade changed the pod template. The rolling update waits until the rolling updates of other
+    /// resources have finished.
     pub const UPGRADE_STAGED: &str = "UpgradeStaged";
     /// The pool has reached `autoscaling.minReplicas` or `maxReplicas`.
     pub const SCALING_LIMITED: &str = "ScalingLimited";

@@ -21,8 +21,8 @@ use crate::{OrchestratorRef, Span, schemas};
     doc = "A named, growing set of files in object storage. It is listed periodically, and new files are scanned with \
          every ruleset.",
     cel,
-    validation = Rule::new("self.metadata.name.size() <= 63").message("metadata.name may have at most 63 characters"),
-    validation = Rule::new("has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name").message("orchestratorRef cannot change, and status.orchestrator already manages this corpus: create another Corpus \
+    validation = Rule::new("self.metadata.name.size() <= 63").message("metadata.name must have at most 63 characters"),
+    validation = Rule::new("has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name").message("orchestratorRef cannot change to a value other than status.orchestrator, which manages this corpus: create another Corpus \
          for another Orchestrator")
 )]
 #[serde(rename_all = "camelCase")]
@@ -45,8 +45,8 @@ pub struct CorpusSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 256)))]
     pub exclude: Vec<String>,
-    /// Maximum size of a scanned file. Larger files are counted as too large. Raising the limit queues them for
-    /// scanning at once.
+    /// Maximum size of a scanned file. Larger files are counted as too large. Raising the limit immediately queues the
+    /// files that now fit for scanning.
     #[serde(default = "default_max_file_size")]
     #[schemars(schema_with = "schemas::quantity")]
     #[x_kube(validation = ("isQuantity(self) && quantity(self).isGreaterThan(quantity('0')) && quantity(self).compareTo(quantity('2G')) <= 0", "maxFileSize must be a quantity above zero and at most 2G: larger files cannot be scanned"))]
@@ -55,8 +55,8 @@ pub struct CorpusSpec {
     #[serde(default = "default_listing_interval")]
     #[x_kube(validation = ("duration(self) >= duration('1s') && duration(self) <= duration('720h')", "listingInterval must be between 1s and 720h"))]
     pub listing_interval: Span,
-    /// BatchDatasets in this namespace in which files are looked up. If several have a file, rules see the values of
-    /// the first in this list.
+    /// BatchDatasets in this namespace in which files are looked up. If several datasets contain a file, rules see the
+    /// values from the dataset that is listed first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub datasets: Vec<String>,
@@ -87,7 +87,7 @@ pub struct CorpusStatus {
     /// too recent.
     #[serde(default)]
     pub skipped: i64,
-    /// Number of files that have since been deleted or changed.
+    /// Number of files that were deleted or changed after they were listed.
     #[serde(default)]
     pub gone: i64,
     #[serde(default)]

@@ -1,4 +1,4 @@
-//! Validates manifests offline, reporting errors that the API server would reject.
+//! Validates manifests offline, reporting the errors for which the API server would reject them.
 
 use std::fmt;
 

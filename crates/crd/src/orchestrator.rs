@@ -24,7 +24,7 @@ use crate::{ObjectCredentials, PodOverrides, Resources, Span, StorageLocation, V
     derive = "PartialEq",
     doc = "A Raft cluster of 1, 3 or 5 orchestrators, each with its own volume.",
     cel,
-    validation = Rule::new("self.metadata.name.size() <= 39").message("metadata.name may have at most 39 characters: pod and volume names are derived from it"),
+    validation = Rule::new("self.metadata.name.size() <= 39").message("metadata.name must have at most 39 characters: pod and volume names are derived from it"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')").message("metadata.name must begin with a letter and have only a-z, 0-9 and dashes: Service names are derived from it"),
     validation = Rule::new("!isQuantity(self.spec.volume.size) || !isQuantity(oldSelf.spec.volume.size) || quantity(self.spec.volume.size).compareTo(quantity(oldSelf.spec.volume.size)) >= 0 || !has(oldSelf.status) || !has(oldSelf.status.volumeCapacity) || quantity(self.spec.volume.size).compareTo(quantity(oldSelf.status.volumeCapacity)) >= 0").message("spec.volume.size: a volume cannot shrink below status.volumeCapacity; for smaller volumes, create a new \
          resource and migrate to it")
@@ -63,13 +63,13 @@ pub struct OrchestratorSpec {
     #[x_kube(validation = ("duration(self) >= duration('2s') && duration(self) <= duration('10m')", "sessionTtl must be between 2s and 10m"))]
     pub session_ttl: Option<Span>,
     /// Retention period of superseded ruleset versions, and of the hunts and findings of retired rulesets. Backups
-    /// younger than this can be restored in full. Default: keep everything.
+    /// younger than this period can be restored in full. Default: keep everything.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("duration(self) >= duration('1h') && duration(self) <= duration('87600h')", "forgetAfter must be between 1h and 87600h, which is ten years"))]
     pub forget_after: Option<Span>,
     /// Client authentication mode: `strict` requires a client certificate (mTLS), `open` gives every client full access
     /// without TLS, and `both` accepts certificates but also gives clients without one full access. A change is applied
-    /// as a rolling update. Default: the chart's `access` value (`strict`) for a new cluster, and `open` for one
+    /// as a rolling update. Default: the chart's `access` value (`strict`) for a new cluster, and `open` for a cluster
     /// created before this field existed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
@@ -145,7 +145,7 @@ pub struct Backup {
     #[x_kube(validation = (schemas::IS_BUCKET, "backup.url must be s3://bucket/prefix, gs://bucket/prefix or az://container@account.blob.core.windows.net/prefix; pods share no files, so file:// cannot work"))]
     pub url: String,
     /// Separate credentials for the backups, so that they survive the loss or compromise of the main storage. Default:
-    /// those of `storage`.
+    /// the credentials of `storage`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credentials: Option<ObjectCredentials>,
     /// Time between backups.
@@ -175,8 +175,8 @@ pub struct Bootstrap {
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Recovery {
-    /// URL of a backup, or of a directory whose newest backup is used. It is read with the credentials of `backup` if
-    /// set, otherwise with those of `storage`.
+    /// URL of a backup, or of a directory whose newest backup is used. The backup is read with `backup.credentials` if
+    /// that field is set, and otherwise with the credentials of `storage`.
     #[schemars(length(max = 1024))]
     #[x_kube(validation = (schemas::IS_BUCKET, "bootstrap.recovery.url must be s3://bucket/prefix, gs://bucket/prefix or az://container@account.blob.core.windows.net/prefix; pods share no files, so file:// cannot work"))]
     pub url: String,
@@ -205,11 +205,12 @@ pub struct OrchestratorStatus {
     /// Whether the cluster was adopted from retained volumes. If so, `bootstrap` was ignored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopted: bool,
-    /// Recovery in progress. Once started, it completes even if the annotation is changed or removed.
+    /// Recovery in progress. Once started, it completes even if the `dragnet.dev/recover-from` annotation is changed or
+    /// removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryStatus>,
-    /// Recovery request that was completed, recorded so that it runs only once. It is cleared when the annotation is
-    /// removed.
+    /// Recovery request that was completed, recorded so that it runs only once. This field is cleared when the
+    /// `dragnet.dev/recover-from` annotation is removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovered_from: Option<String>,
     /// Name of the leader's pod.
@@ -242,7 +243,8 @@ pub struct OrchestratorStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarted: Option<String>,
     /// CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-    /// architecture unless the chart or the spec sets one, or the spec sets an image.
+    /// architecture by default. The default does not apply if the chart or the spec selects an architecture, or if the
+    /// spec sets an image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
     /// Rolling update that is in progress or queued.
@@ -331,11 +333,12 @@ pub struct RollStatus {
     pub template: String,
     /// Number of pods that have been updated.
     pub updated: i32,
-    /// Whether the update was caused by an operator upgrade and waits for other clusters to finish theirs.
+    /// Whether the update was caused by an operator upgrade and waits until the updates of other clusters have
+    /// finished.
     #[serde(default)]
     pub staged: bool,
-    /// Whether the update is exempt from the `upgradesAtATime` limit, because this resource's spec caused it or members
-    /// were already missing.
+    /// Whether the update is exempt from the `upgradesAtATime` limit, because a change to this resource's spec caused
+    /// the update, or because members were already missing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub aside: bool,
 }

@@ -26,9 +26,9 @@ use crate::{ObjectCredentials, OrchestratorRef, PodOverrides, Resources, Span, s
          scale or an autoscaler, or follows the backlog.",
     scale(spec_replicas_path = ".spec.replicas", status_replicas_path = ".status.replicas", label_selector_path = ".status.selector"),
     cel,
-    validation = Rule::new("self.metadata.name.size() <= 39").message("metadata.name may have at most 39 characters: pod names are derived from it"),
+    validation = Rule::new("self.metadata.name.size() <= 39").message("metadata.name must have at most 39 characters: pod names are derived from it"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')").message("metadata.name must begin with a letter and have only a-z, 0-9 and dashes"),
-    validation = Rule::new("has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name").message("orchestratorRef cannot change, and these pods already work for status.orchestrator: create another \
+    validation = Rule::new("has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name").message("orchestratorRef cannot change to a value other than status.orchestrator, which these pods work for: create another \
          ScanWorker for another Orchestrator")
 )]
 #[serde(rename_all = "camelCase")]
@@ -76,7 +76,7 @@ pub struct ScanWorkerSpec {
     #[x_kube(validation = ("duration(self) >= duration('1s') && duration(self) <= duration('1h')", "drainTimeout must be between 1s and 1h"))]
     pub drain_timeout: Span,
     /// Compute resources of each pod. Default: `cores` CPUs, and a memory request of 512Mi plus 512Mi per core. A
-    /// memory limit must cover `scannerMemory` per core plus 512Mi.
+    /// memory limit must be at least `cores` times `scannerMemory`, plus 512Mi.
     #[serde(default)]
     pub resources: Resources,
     /// Additional settings for the pods.
@@ -92,8 +92,8 @@ pub struct ScanWorkerSpec {
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("self.minReplicas <= self.maxReplicas", "autoscaling.minReplicas must not be above autoscaling.maxReplicas"))]
 pub struct Autoscaling {
-    /// Minimum number of pods. With 0, the pool scales to zero when no work is pending. A due listing starts a pod
-    /// again, so set the `listingInterval` of corpora well above `stabilization`.
+    /// Minimum number of pods. With 0, the pool scales to zero when no work is pending. Each corpus listing that
+    /// becomes due starts a pod again, so set the `listingInterval` of corpora well above `stabilization`.
     #[serde(default)]
     #[x_kube(validation = ("self >= 0 && self <= 10000", "autoscaling.minReplicas must be between 0 and 10000"))]
     pub min_replicas: i32,
@@ -109,7 +109,8 @@ pub struct Autoscaling {
     #[serde(default = "default_stabilization")]
     #[x_kube(validation = ("duration(self) <= duration('24h')", "autoscaling.stabilization must be at most 24h"))]
     pub stabilization: Span,
-    /// Maximum number of pods added in one step. Default: twice the current number, and at least 4.
+    /// Maximum number of pods added in one step. Default: the current number of pods, which doubles the pool, and at
+    /// least 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("self >= 1 && self <= 10000", "autoscaling.maxStepUp must be between 1 and 10000"))]
     pub max_step_up: Option<i32>,
@@ -149,7 +150,8 @@ pub struct ScanWorkerStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarted: Option<String>,
     /// CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-    /// architecture unless the chart or the spec sets one, or the spec sets an image.
+    /// architecture by default. The default does not apply if the chart or the spec selects an architecture, or if the
+    /// spec sets an image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
     /// Number of sessions that the pods have with the Orchestrator.
@@ -170,10 +172,12 @@ pub struct ScanWorkerStatus {
 }
 
 impl ScanWorkerSpec {
-    /// Returns the container's resource requirements, with `cores` CPUs as the default request and limit.
+    /// Returns the container's resource requirements, in which the CPU request and the CPU limit default to the value
+    /// of `cores`.
     ///
-    /// If only one of the two is set, the other is adjusted to fit it. Otherwise the API server would reject a request
-    /// above its limit with a confusing error about the Deployment.
+    /// If the spec sets only the request or only the limit, the default is adjusted so that the request does not exceed
+    /// the limit. Without this adjustment, the API server would reject a request above its limit with a confusing error
+    /// about the Deployment.
     pub fn requirements(&self) -> ResourceRequirements {
         let mut resources = self.resources.clone();
         let cores = u128::try_from(self.cores).unwrap_or(0) * 1000;

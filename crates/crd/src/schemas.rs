@@ -1,5 +1,5 @@
 //! Short schemas for embedded Kubernetes types. The full schema of `Affinity` alone would be longer than all of
-//! Dragnet's.
+//! Dragnet's own schemas together.
 
 use schemars::{Schema, SchemaGenerator, json_schema};
 

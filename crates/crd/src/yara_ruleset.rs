@@ -22,8 +22,8 @@ use crate::{Engine, OrchestratorRef, schemas};
     doc = "A named set of YARA rules that runs over all existing and future files of its corpora. Changing the rules \
          creates a new version; deleting the resource retires the ruleset.",
     cel,
-    validation = Rule::new("self.metadata.name.size() <= 63").message("metadata.name may have at most 63 characters"),
-    validation = Rule::new("has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name").message("orchestratorRef cannot change, and status.orchestrator already manages this ruleset: create another \
+    validation = Rule::new("self.metadata.name.size() <= 63").message("metadata.name must have at most 63 characters"),
+    validation = Rule::new("has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name").message("orchestratorRef cannot change to a value other than status.orchestrator, which manages this ruleset: create another \
          YaraRuleset for another Orchestrator")
 )]
 #[serde(rename_all = "camelCase")]
@@ -93,8 +93,8 @@ pub struct RuleVariable {
     #[schemars(length(min = 1, max = 128))]
     #[x_kube(validation = ("self.matches('^[A-Za-z_][A-Za-z0-9_]*$')", "variables[].name must have only letters, digits and underscores, and not begin with a digit"))]
     pub name: String,
-    /// Value of the variable. Digits are an integer, digits with a decimal point a float, `true` and `false` a boolean,
-    /// and anything else a string.
+    /// Value of the variable. Digits are read as an integer, digits with a decimal point as a float, `true` and `false`
+    /// as booleans, and anything else as a string.
     #[schemars(length(max = 2000))]
     pub value: String,
 }
@@ -130,7 +130,7 @@ pub enum PriorityClass {
 pub enum RulesetState {
     /// The Orchestrator has not accepted the ruleset yet, or does not respond.
     Pending,
-    /// Files are pending.
+    /// Some files have not been scanned yet.
     Hunting,
     /// No files are pending. New files are scanned as they arrive.
     CaughtUp,
@@ -206,7 +206,8 @@ pub struct YaraRulesetStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub unanswered_rules: Vec<String>,
-    /// Progress per corpus. At most 256 are listed, and complete ones are omitted first.
+    /// Progress per corpus. At most 256 corpora are listed. If there are more, the completely scanned corpora are
+    /// omitted first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub corpora: Vec<CorpusProgress>,

@@ -35,11 +35,11 @@ pub struct BadMark {
 /// The outcome of announcing a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AnnounceOutcome {
-    /// The version is now the announced one.
+    /// The version is now the announced version.
     Current,
     /// The version was already announced.
     Unchanged,
-    /// A newer version was announced first. This one remains available for a rollback.
+    /// A newer version was announced first. The superseded version remains available for a rollback.
     Superseded { by: VersionId },
 }
 
@@ -76,8 +76,8 @@ impl Announcement {
         self.bad.contains_key(&version)
     }
 
-    /// Announces a newly built version. Among concurrent builds, the highest sequence number wins, whichever finishes
-    /// first.
+    /// Announces a newly built version. Among concurrent builds, the one with the highest sequence number wins,
+    /// regardless of the order in which they finish.
     pub fn announce_built(&mut self, version: VersionId) -> Result<AnnounceOutcome, ChangeError> {
         match self.version {
             Some(by) if by > version => {
@@ -103,7 +103,7 @@ impl Announcement {
         Ok(AnnounceOutcome::Current)
     }
 
-    /// Pins `version`, even if it is marked bad. Returns the mark in that case.
+    /// Pins `version`, even if it is marked bad. Returns the version's [`BadMark`] if it has one.
     pub fn pin(&mut self, version: VersionId) -> Option<&BadMark> {
         self.pin = Some(version);
         self.bad.get(&version)
@@ -115,7 +115,8 @@ impl Announcement {
         self.pin.take().ok_or(ChangeError::NotPinned)
     }
 
-    /// Marks the announced version bad and announces `previous`, or else the newest older good version in `existing`.
+    /// Marks the announced version bad and announces the version in the field `previous`. If that version is missing or
+    /// bad, announces the newest good version in `existing` that is older than the announced version.
     ///
     /// Returns the bad version and the newly announced one.
     pub fn roll_back(

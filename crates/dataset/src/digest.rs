@@ -11,8 +11,8 @@ const SMALL_RECORD_BYTES: usize = 512;
 /// The sum modulo 2^128 of the XXH3-128 hashes of all records. Each hash covers the key length (u32, little-endian),
 /// key and value.
 ///
-/// Addition is commutative, so a dataset's digest is the sum of its shards' digests. It detects accidental corruption,
-/// not tampering. Files have SHA-256 digests for that.
+/// Addition is commutative, so a dataset's digest is the sum of its shards' digests. The digest detects accidental
+/// corruption, but not tampering. The SHA-256 digests of the files detect tampering.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ContentDigest(u128);

@@ -144,9 +144,9 @@ impl Repository {
     /// The manifest is written last, so its presence means that all shards are complete and durable. Files are verified
     /// by SHA-256. To verify the records too, see [`crate::verify::content`].
     ///
-    /// Valid chunks from an earlier call are reused, and everything else in `dir` is deleted. After an error, or if
-    /// the future is dropped, the partial download stays without a manifest. It is deleted only if it cannot be resumed
-    /// ([`FetchError::is_resumable`]), which includes a full disk.
+    /// Valid chunks from an earlier call are reused, and everything else in `dir` is deleted. After an error, or if the
+    /// future is dropped, the partial download stays without a manifest. The partial download is deleted only if it
+    /// cannot be resumed ([`FetchError::is_resumable`]), for example because the disk is full.
     pub async fn fetch(
         &self,
         manifest: &Manifest,
@@ -371,7 +371,7 @@ fn remove_others(dir: &Path, belongs: impl Fn(&Path, fs::FileType) -> bool) -> i
     Ok(())
 }
 
-/// Opens a file for reading and writing, truncated to at most `size` bytes. Returns it with its length.
+/// Opens a file for reading and writing, truncated to at most `size` bytes. Returns the file and its length.
 fn open(path: &Path, size: u64) -> io::Result<(File, u64)> {
     let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
     let local_len = file.metadata()?.len();

@@ -46,8 +46,8 @@ pub(crate) fn build(id: &str) -> String {
     format!("{BUILDS}/{id}")
 }
 
-/// Returns the prefix of one attempt's files. Each attempt has its own, because several machines may build the same
-/// shard.
+/// Returns the prefix of one attempt's files. Each attempt has its own prefix, because several machines may build the
+/// same shard.
 pub(crate) fn attempt(id: &str, shard: u16, attempt: &str) -> String {
     format!("{BUILDS}/{id}/{}/{attempt}", shard_dir_name(shard))
 }
@@ -61,7 +61,8 @@ pub(crate) fn part(id: &str, shard: u16) -> String {
     format!("{BUILDS}/{id}/{}.json", shard_dir_name(shard))
 }
 
-/// Returns the key that records the first finisher's choices, such as the sequence number, so that retries reuse them.
+/// Returns the key that records the values chosen by the first attempt to finish a build, such as the sequence number,
+/// so that retries reuse them.
 pub(crate) fn finish_plan(id: &str) -> String {
     format!("{BUILDS}/{id}/finish.json")
 }

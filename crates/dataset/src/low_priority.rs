@@ -6,7 +6,8 @@ use tokio::sync::oneshot;
 
 /// Bytes that a low-priority thread processes between sleeps: about 0.2 ms of hashing or copying.
 ///
-/// Regardless of niceness, a running thread keeps its core for several milliseconds unless it sleeps.
+/// The sleeps are needed because, regardless of its nice value, a running thread keeps its core for several
+/// milliseconds unless it sleeps.
 const SLICE_BYTES: usize = 256 << 10;
 /// The shortest possible sleep, used to yield the core.
 const YIELD_SLEEP: Duration = Duration::from_nanos(1);

@@ -101,7 +101,7 @@ pub enum Error {
 impl Manifest {
     /// Parses and validates the manifest that is stored under `version`.
     pub fn parse(bytes: &[u8], version: VersionId) -> Result<Self, Error> {
-        /// Parsed first, because a newer format may have a different structure.
+        /// The format number alone. It is parsed first, because a newer format may have a different structure.
         #[derive(Deserialize)]
         struct Versioned {
             format: u32,

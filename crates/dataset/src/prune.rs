@@ -20,7 +20,8 @@ use crate::{Announcement, Repository, VersionId, layout, repository::Error};
 pub struct RetentionPolicy {
     /// Number of newest versions to keep, regardless of the other rules.
     pub newest: usize,
-    /// Additional versions to keep, such as those in use that the announcement does not mention.
+    /// Additional versions to keep, such as versions that are still in use although the announcement does not mention
+    /// them.
     pub protected: BTreeSet<VersionId>,
     /// Grace period for unfinished builds, measured from their start.
     pub build_grace_period: Duration,

@@ -8,8 +8,8 @@ use std::{
 
 use tokio::time::{Instant, sleep_until};
 
-/// Maximum delay that the limiter makes up for. On busy cores every sleep ends late, and without this the rate would
-/// never be reached.
+/// Maximum lost time that the limiter compensates for by granting later reads sooner. On busy cores every sleep ends
+/// late, so without compensation the configured rate would never be reached.
 const MAX_CATCH_UP: Duration = Duration::from_millis(20);
 
 /// A limit in bytes per second for downloads or background reads. Clones share one limit.
@@ -19,7 +19,7 @@ pub struct RateLimit(Option<Arc<Limit>>);
 #[derive(Debug)]
 struct Limit {
     bytes_per_second: NonZeroU64,
-    /// The time at which all bytes granted so far are within the rate.
+    /// The earliest time at which the next read may start without exceeding the rate.
     next_free: Mutex<Option<Instant>>,
 }
 
@@ -29,14 +29,14 @@ impl RateLimit {
         Self(bytes_per_second.map(|bytes_per_second| Arc::new(Limit { bytes_per_second, next_free: Mutex::default() })))
     }
 
-    /// Waits until `bytes` more may be read. Idle time does not accumulate as credit.
+    /// Waits until the rate limit allows reading the given number of bytes. Idle time does not accumulate as credit.
     pub(crate) async fn wait_for(&self, bytes: u64) {
         if let Some(limit) = &self.0 {
             sleep_until(limit.reserve(Instant::now(), bytes)).await;
         }
     }
 
-    /// Accounts for `bytes` that were already read and returns how long to sleep. For callers that cannot wait
+    /// Accounts for `bytes` that were already read and returns how long to sleep. Use it in callers that cannot wait
     /// asynchronously.
     pub fn pause_after(&self, bytes: u64) -> Duration {
         self.pause_at(Instant::now(), bytes)

@@ -14,8 +14,8 @@ use crate::{
     random::random_id,
 };
 
-/// Maximum number of compare-and-swap attempts. Each conflict means that another writer succeeded, and there are far
-/// fewer concurrent writers.
+/// Maximum number of compare-and-swap attempts. Each conflict means that another writer succeeded, and the number of
+/// concurrent writers is far below this limit.
 const MAX_CONFLICTS: u32 = 1000;
 
 /// One dataset in object storage. Cheap to clone.
@@ -154,7 +154,7 @@ impl Repository {
         Ok(announced)
     }
 
-    /// Pins a version, overriding the announced one. Returns its mark if it is marked bad.
+    /// Pins a version, overriding the announced one. Returns the pinned version's [`BadMark`] if it has one.
     pub async fn pin(&self, version: VersionId) -> Result<Option<BadMark>, Error> {
         self.manifest(&version).await?;
         let bad = self.update_announcement(|announcement| Ok(announcement.pin(version).cloned())).await?;

@@ -26,7 +26,8 @@ const BYTES_PER_STEP: u64 = 128 << 10;
 pub enum Error {
     #[error("{} is missing", file.display())]
     Missing { file: PathBuf },
-    /// Extra files are errors because RocksDB might read them. A write-ahead log would add records.
+    /// The directory has a file that the manifest does not list. This is an error because RocksDB might read the file:
+    /// a write-ahead log, for example, would add records.
     #[error("{} does not belong to the version", file.display())]
     Unexpected { file: PathBuf },
     #[error("{} has {found} bytes instead of {expected}", file.display())]
@@ -125,7 +126,7 @@ fn check_file(path: &Path, expected: &FileEntry, on_progress: OnProgress<'_>) ->
 
 /// Reads every record with RocksDB checksums enabled, and checks the count, size, digest and hash slots.
 ///
-/// If the shard has locator tables, also checks that they find every record.
+/// If the shard has locator tables, also checks that every record can be found through those tables.
 pub fn content(dir: &Path, key_prefix: &str, shard: &ShardEntry, on_progress: OnProgress<'_>) -> Result<(), Error> {
     // A small private cache is enough, because each record is read once.
     let read_mode = ReadMode::Cached(shard::BlockCache::new(8 << 20));

@@ -58,8 +58,8 @@ pub(crate) fn with_contents<T>(
     Ok(consume(&buffer[..filled]))
 }
 
-/// Returns whether `predicate` accepts any chunk of the file. Consecutive chunks share `overlap` bytes so that no match
-/// is split.
+/// Returns whether `predicate` accepts any chunk of the file. `overlap` is the number of bytes that consecutive chunks
+/// share, so that no match is split between chunks.
 pub(crate) fn any_chunk(
     file: &File,
     buffer: &mut Vec<u8>,

@@ -26,18 +26,19 @@ use crate::{
 /// The built-in modules, listed in the hint for an unknown module.
 const MODULES: &str = "pe, elf, macho, dex, dotnet, hash, math, time, string, console, magic, cuckoo";
 
-/// Number of lines to search backwards for a name, because libyara often reports a line after the error.
+/// Number of lines to search backwards for a name, because the line that libyara reports is often later than the line
+/// with the error.
 const MAX_LOOKBACK_LINES: usize = 200;
 /// Stack size of compiler threads, equal to that of a main thread.
 const STACK_BYTES: usize = 8 << 20;
-/// Maximum number of compiler threads. Each may need enough memory for the largest source, and 4 threads check
-/// thousands of files in 1 s.
+/// Maximum number of compiler threads. The limit bounds memory use, because each thread may need enough memory for the
+/// largest source. 4 threads already check thousands of files in 1 s.
 const MAX_THREADS: usize = 4;
 
 /// Compiles the sources. Returns the warnings on success, or all problems if there is an error.
 ///
-/// Returns at most [`MAX_PROBLEMS`] problems, ordered by source and line. If there are more, errors come first. An
-/// `Err` always contains at least one error.
+/// Returns at most [`MAX_PROBLEMS`] problems, ordered by source and line. If there are more problems than that, errors
+/// are placed before warnings. An `Err` always contains at least one error.
 ///
 /// See [`check_each`] for the cost.
 pub fn check(sources: &[LoadedSource]) -> Result<Vec<Problem>, Vec<Problem>> {
@@ -78,7 +79,7 @@ pub fn check_each(sources: &[LoadedSource], definitions: &[Definition]) -> Vec<V
     problems
 }
 
-/// Runs `work`, which compiles, for each source on up to [`MAX_THREADS`] threads. Returns the results in order.
+/// Runs the compilation task `work` for each source on up to [`MAX_THREADS`] threads. Returns the results in order.
 pub(crate) fn in_parallel<R: Send>(sources: &[LoadedSource], work: impl Fn(&LoadedSource) -> R + Sync) -> Vec<R> {
     keep_freed_memory();
     // Keep libyara initialised. It is set up with the first compiler and torn down with the last.
@@ -106,10 +107,10 @@ pub(crate) fn in_parallel<R: Send>(sources: &[LoadedSource], work: impl Fn(&Load
 
 /// Makes glibc keep freed memory instead of returning it to the kernel.
 ///
-/// Each compiler allocates and frees megabytes. Having the kernel zero them again takes 10 times as long as compiling a
-/// small source. glibc raises its trim threshold to twice the largest mapped block that was freed, for blocks of up to
-/// 32 MiB, so this function allocates and frees such a block. The block is never written, so it costs only 2 system
-/// calls.
+/// Each compiler allocates and frees megabytes. Having the kernel zero that memory again takes 10 times as long as
+/// compiling a small source. glibc raises its trim threshold to twice the largest mapped block that was freed, for
+/// blocks of up to 32 MiB, so this function allocates and frees such a block. The block is never written, so it costs
+/// only 2 system calls.
 pub(crate) fn keep_freed_memory() {
     const LARGEST_BLOCK: usize = (32 << 20) - (64 << 10);
     let mut block = Vec::<u8>::new();
@@ -136,7 +137,7 @@ pub(crate) fn check_one(source: &LoadedSource, definitions: &[Definition]) -> Ve
     warnings_if_valid(source, definitions).unwrap_or_else(|| errors(source, definitions))
 }
 
-/// Returns the warnings of a source that compiles, and `None` for any other. Compiles it once at most.
+/// Returns the warnings of a source that compiles, or `None` if it does not compile. Compiles the source at most once.
 pub(crate) fn warnings_if_valid(source: &LoadedSource, definitions: &[Definition]) -> Option<Vec<Problem>> {
     if !unsafe_syntax(source).is_empty() {
         return None;
@@ -219,8 +220,9 @@ struct InjectedErrorResult {
 
 /// Collects a source's warnings by injecting an error, because the bindings return warnings only on failure.
 ///
-/// Appends `import 1` and discards the resulting error. The parser reaches that number only if the source is complete.
-/// After an unclosed comment or a dangling keyword, it reports a different error or none.
+/// Appends `import 1` and discards the resulting error. The parser reports the expected error at the `1` only if the
+/// source is complete. After an unclosed comment or a dangling keyword, the parser reports a different error or no
+/// error.
 fn collect_warnings(source: &LoadedSource, compiler: Compiler) -> Option<InjectedErrorResult> {
     let injected = format!("{}\nimport 1", source.text);
     let Err(yara::Error::Compile(found)) = compiler.add_rules_str_with_namespace(&injected, &source.namespace) else {

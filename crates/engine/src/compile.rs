@@ -13,7 +13,7 @@ use crate::{
     scan::{self, XorPatterns},
 };
 
-/// One ruleset, or the delta of one, to compile into a program.
+/// One ruleset, or only its new and changed rules, to compile into a program.
 #[derive(Clone, Copy, Debug)]
 pub struct Part<'a> {
     /// The name used in compile errors.
@@ -62,8 +62,8 @@ impl Compiled {
     /// Creates a scanner for this program. Reuse it for as many files as possible.
     ///
     /// The scanner borrows the program, because owning it would require `unsafe` or a leak. A scanner process caches
-    /// programs and creates one scanner per segment. The few allocations, proportional to the number of patterns, are
-    /// amortised over up to 4,096 files.
+    /// programs and creates one scanner per segment. Creating a scanner takes a few allocations, proportional to the
+    /// number of patterns, and that cost is amortised over up to 4,096 files.
     pub fn scanner(&self) -> Result<Scanner<'_>, scan::ScanError> {
         Scanner::new(&self.rules, &self.xor_patterns, self.uses_entry_point, self.lazy_externals)
     }
@@ -110,8 +110,8 @@ pub fn compile(parts: &[Part<'_>]) -> Result<Compiled, CompileFailure> {
     }
 }
 
-/// A serialised program. It is much smaller than a newly compiled one, for which libyara allocates megabytes of
-/// buffers.
+/// A serialised program. It takes much less memory than a newly compiled program, for which libyara allocates megabytes
+/// of buffers.
 #[derive(Debug)]
 pub(crate) struct SerializedProgram {
     rules: Box<[u8]>,
@@ -133,7 +133,8 @@ impl SerializedProgram {
         self.rules.len()
     }
 
-    /// Loads the program. Use each of its scanners for only one file, because they do not reset the entry point.
+    /// Loads the program. Use each of its scanners for only one file, because these scanners keep the `entrypoint`
+    /// value of the previous file.
     pub(crate) fn load(&self) -> Result<Compiled, String> {
         let rules = Rules::load_from_stream(&self.rules[..]).map_err(|error| error.to_string())?;
         Ok(Compiled {
@@ -229,8 +230,8 @@ pub(crate) fn new_compiler(
 
 /// Finishes compiling, and checks that the bindings can read every rule's name, tags and metadata.
 ///
-/// The bindings unwrap these values. During a scan, that would abort the process because C frames are on the stack.
-/// Here the panic can be caught. `rules::unsafe_syntax` should already have rejected such rules.
+/// The bindings unwrap these values. During a scan, a failed unwrap would abort the process because C frames are on the
+/// stack. Here the panic can be caught. `rules::unsafe_syntax` should already have rejected such rules.
 pub(crate) fn finish(compiler: Compiler) -> Result<Rules, String> {
     let rules =
         compiler.compile_rules().map_err(|error| format!("libyara failed to finish compiling: {}", error.kind))?;

@@ -23,13 +23,13 @@ pub struct UnitCost {
 pub(crate) struct Usage {
     pub(crate) files: u32,
     pub(crate) time: Duration,
-    /// Number of the last file counted.
+    /// Sequence number of the last file that was counted for this unit.
     last: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Costs {
-    /// Number of the current file, starting at 1.
+    /// Sequence number of the current file, starting at 1.
     file: Cell<u64>,
     /// Keyed by unit number.
     usage: RefCell<HashMap<usize, Usage>>,

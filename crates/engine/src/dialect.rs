@@ -14,7 +14,7 @@ pub(crate) struct Dialect<'a> {
 
 pub(crate) enum Explanation {
     YaraX(Problem),
-    /// The error is a consequence of one that was already explained.
+    /// The error is a consequence of another error that was already explained.
     Repeated,
     None,
 }

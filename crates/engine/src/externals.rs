@@ -3,8 +3,8 @@
 //! The list is fixed because a unit's digest must cover everything that its result depends on. User-defined values are
 //! substituted into the rule text instead (`rules::Definition`).
 //!
-//! Dataset variables ([`EnrichmentVars`]) are the exception. A finding records the dataset version that it used, and is
-//! not updated when the dataset changes.
+//! Dataset variables ([`EnrichmentVars`]) are the exception: the digest does not cover their values. A finding records
+//! the dataset version that it used, and is not updated when the dataset changes.
 
 use std::{
     borrow::Cow,
@@ -72,8 +72,9 @@ static ALIASES: LazyLock<BTreeMap<&str, String>> = LazyLock::new(|| {
 
 /// Returns the alias that compiled programs use for one of the [`EXTERNALS`].
 ///
-/// A rule may have the same name as a variable, and shadows it in its own source. libyara rejects such a rule in any
-/// namespace while the variable is defined, so the variable is defined under an alias, which the other sources use.
+/// A rule may have the same name as a variable, and then shadows the variable in the rule's source. However, libyara
+/// rejects such a rule in every namespace if a variable of that name is defined. The variable is therefore defined
+/// under an alias, and the other sources are rewritten to use the alias.
 pub(crate) fn alias(name: &str) -> &'static str {
     &ALIASES[name]
 }
@@ -101,7 +102,8 @@ pub fn uses_owner(units: &Units) -> bool {
 
 /// The values of the external variables for one file.
 ///
-/// Strings are passed to libyara as raw bytes in any encoding. They end at the first NUL byte, which no path contains.
+/// Strings are passed to libyara as raw bytes in any encoding. A string ends at its first NUL byte. Paths are never
+/// truncated, because they cannot contain that byte.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FileVars {
     pub(crate) filename: CString,

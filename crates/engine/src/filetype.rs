@@ -1,7 +1,7 @@
 //! Detects a file's type from its magic bytes, using the names that Loki and THOR assign to `filetype`.
 //!
 //! Only formats that have such a name and a fixed signature are detected. Rules compare the name exactly, so a more
-//! specific one would break them.
+//! specific type name would stop those rules from matching.
 
 /// Number of leading bytes examined. The TAR signature starts at offset 257.
 pub(crate) const HEADER_BYTES: usize = 264;
@@ -9,7 +9,7 @@ pub(crate) const HEADER_BYTES: usize = 264;
 /// The type of a file that matches no signature.
 const UNKNOWN: &str = "UNKNOWN";
 
-/// Signatures and their type names. A signature must precede any that is a prefix of it.
+/// Signatures and their type names. If one signature is a prefix of another, the longer signature must come first.
 const SIGNATURES: &[(&[u8], &str)] = &[
     // Executables.
     (b"MZ", "EXE"),

@@ -1,11 +1,13 @@
-//! Groups units that first become candidates for the same file, so that they share one program.
+//! Groups units so that they share one program. Units form a group if the prefilter selects each of them for the first
+//! time on the same file.
 //!
 //! Compiling a group takes little longer than compiling one unit, and units that are candidates for the same file once
 //! are often candidates together for later files.
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc};
 
-/// Number of times that a unit may run with unneeded group members before it gets its own program.
+/// Number of times that a unit may run together with group members that the file does not need. After that, the unit
+/// gets its own program.
 const MAX_WASTED_RUNS: u32 = 4;
 
 /// Units that run in one program.
@@ -35,7 +37,8 @@ struct Member {
 }
 
 impl Groups {
-    /// Returns groups in which each of `units` is wanted exactly once. `units` must be sorted.
+    /// Returns the groups to run for `units`. Each unit appears in the `wanted` list of exactly one group. `units` must
+    /// be sorted.
     pub(crate) fn assign(&self, units: &[usize]) -> Vec<Group> {
         let mut members = self.0.borrow_mut();
         let (known, new): (Vec<_>, Vec<_>) = units.iter().copied().partition(|unit| members.contains_key(unit));
@@ -61,7 +64,8 @@ impl Groups {
         groups
     }
 
-    /// Splits up `units` after one of them failed on a file, so that later failures do not affect the others.
+    /// Moves each of `units` into its own group after one of them failed on a file, so that a later failure of one unit
+    /// does not affect the other units.
     pub(crate) fn split(&self, units: &[usize]) {
         let mut members = self.0.borrow_mut();
         for unit in units {

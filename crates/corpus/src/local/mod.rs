@@ -45,13 +45,13 @@ impl LocalDir {
         Walk::new(self.clone())
     }
 
-    /// Opens the root directory. Do not keep it for long: if the directory is replaced, all its files would appear to
-    /// be gone.
+    /// Opens the root directory. Do not keep the result for long: it would still refer to the old directory after a
+    /// replacement, and all files would appear to be gone.
     pub(crate) fn root(&self) -> Result<Root, OpenError> {
         self.open_root().map(Root::new).map_err(|error| OpenError::Transient(error.to_string()))
     }
 
-    /// Returns whether the path leads to a directory without files that is not the `recorded` one.
+    /// Returns whether the path now leads to a directory that has no files and differs from the one in `recorded`.
     pub(crate) fn seems_unmounted(&self, recorded: &types::Mount) -> bool {
         self.open_root().is_ok_and(|root| !mounts::is_recorded_root(&root, recorded)) && self.walk().next().is_none()
     }
@@ -87,8 +87,8 @@ pub(crate) struct Root {
     dir: OwnedFd,
     /// Key of the directory that contained the last file.
     last_parent: Vec<u8>,
-    /// That directory's descriptor, cached once a second file in it is opened. Path resolution is half the cost of an
-    /// open.
+    /// Descriptor of the directory `last_parent`, cached once a second file in that directory is opened. The cache
+    /// avoids path resolution, which is half the cost of opening a file.
     parent_fd: Option<OwnedFd>,
 }
 
@@ -167,8 +167,8 @@ impl Etag {
         Self { inode: stat.st_ino, modified_ns, size: size(stat) }
     }
 
-    /// Parses an etag that `etag` wrote, or returns `None`. This runs twice per scanned file and is cheaper than
-    /// formatting.
+    /// Parses an etag that the function `etag` formatted, or returns `None`. Etags are compared twice per scanned file,
+    /// and parsing the listed etag is cheaper than formatting the current one.
     fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.split('-').map(parse_hex);
         let (inode, modified_ns, size) = (numbers.next()??, numbers.next()??, numbers.next()??);

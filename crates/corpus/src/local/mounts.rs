@@ -1,7 +1,7 @@
 //! Distinguishes an unmounted volume from a directory whose files were deleted.
 //!
-//! Both are empty. An emptied directory is still the one that an earlier listing recorded, whereas an unmounted volume
-//! exposes its mount point, which is a different directory.
+//! In both cases the directory is empty. An emptied directory is still the one that an earlier listing recorded,
+//! whereas an unmounted volume exposes its mount point, which is a different directory.
 
 use std::os::fd::OwnedFd;
 
@@ -15,7 +15,7 @@ use super::beneath;
 pub(super) struct MountTracker {
     recorded: Vec<Mount>,
     visits: Vec<Visit>,
-    /// Indexes of the visits that contain the current directory, outermost first.
+    /// Indexes into `visits` of the tracked directories that contain the current directory, outermost first.
     enclosing: Vec<usize>,
 }
 
@@ -38,7 +38,7 @@ impl MountTracker {
         Self { recorded, visits: Vec::new(), enclosing: Vec::new() }
     }
 
-    /// Call for each directory, depth first.
+    /// Records that the walk entered a directory. Call it for each directory, in depth-first order.
     pub(super) fn enter(&mut self, key: &[u8], descriptor: &OwnedFd) {
         while self.enclosing.last().is_some_and(|visit| !is_below(key, &self.visits[*visit].directory.identity.key)) {
             self.enclosing.pop();
@@ -50,7 +50,7 @@ impl MountTracker {
         }
     }
 
-    /// Call for each regular file of the directory that was entered last.
+    /// Records that the directory that was entered last has a regular file. Call it for each such file.
     pub(super) fn record_file(&mut self) {
         for visit in &self.enclosing {
             self.visits[*visit].has_files = true;

@@ -82,8 +82,9 @@ impl Walk {
         &self.summary
     }
 
-    /// Finishes the walk, checking that the path still leads to the directory that was walked. A deleted directory
-    /// looks empty through its descriptor, and a moved or unmounted one no longer represents the corpus.
+    /// Finishes the walk, checking that the path still leads to the directory that was walked. The check is needed
+    /// because a deleted directory looks empty through its descriptor, and a moved or unmounted directory no longer
+    /// represents the corpus.
     pub(crate) fn finish(mut self) -> Result<ListingSummary, Error> {
         let walked = self.root?;
         if let Some(mounts) = self.mounts {
@@ -154,7 +155,7 @@ impl Walk {
     }
 
     /// Returns whether a directory holds Dragnet's own state or is on a pseudo file system. `/proc` alone has millions
-    /// of files that change with every listing, and reading some in `/sys` has side effects.
+    /// of files that change with every listing, and reading some files in `/sys` has side effects.
     fn should_skip(&self, dir: &OwnedFd) -> bool {
         let Ok(Stat { st_dev, st_ino, .. }) = fstat(dir) else { return false };
         // Only a directory on another device can have a different file system type.
@@ -230,7 +231,7 @@ impl Walk {
         subdirs.extend(self.child_key(dir, name));
     }
 
-    /// Returns an entry's key. A key that is too long to open is counted as unreadable instead.
+    /// Returns an entry's key. If the key is too long to open, counts the entry as unreadable and returns `None`.
     fn child_key(&mut self, dir: &[u8], name: &CStr) -> Option<Vec<u8>> {
         let name = name.to_bytes();
         let key = if dir.is_empty() { name.to_vec() } else { [dir, b"/", name].concat() };
@@ -249,7 +250,8 @@ impl Walk {
         }
     }
 
-    /// Records a directory as unreadable, only once: without search permission, every entry in it fails.
+    /// Records a directory as unreadable. Repeated calls record it once, because a directory without search permission
+    /// causes one call for each of its entries.
     fn mark_unreadable(&mut self, dir: &[u8]) {
         if self.summary.unreadable.last().is_none_or(|last| last != dir) {
             self.summary.unreadable.push(dir.to_vec());

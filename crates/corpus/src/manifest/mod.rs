@@ -19,8 +19,8 @@ const MAX_PAYLOAD_BYTES: usize =
 pub struct Manifest {
     /// 1 to [`MAX_SEGMENT_FILES`] files, in the order of the listing.
     pub files: Vec<FileEntry>,
-    /// Distinguishes segments with equal entries, whose files were restored after deletion or have different change
-    /// times.
+    /// Gives different digests to segments that have equal entries. Equal entries occur when files are restored after
+    /// deletion, or when only their change times differ.
     pub discriminator: u32,
 }
 
@@ -29,7 +29,7 @@ impl Manifest {
     /// release that wrote it.
     ///
     /// Panics if there are no files or too many, or if a key or etag is too long. [`crate::Packer`] and
-    /// [`crate::Listing`] rule these out.
+    /// [`crate::Listing`] never produce such a manifest.
     pub fn encode(&self) -> (Digest, Bytes) {
         frame::pack(KIND, &self.payload())
     }

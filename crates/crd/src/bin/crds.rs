@@ -30,7 +30,8 @@ fn usage_error() -> ExitCode {
     ExitCode::from(64)
 }
 
-/// Returns the files that are out of date. After writing, there are none.
+/// Writes the CRDs and returns an empty list. If `check` is set, writes nothing and returns the files that are out of
+/// date.
 fn run(dir: &PathBuf, check: bool) -> Result<Vec<PathBuf>, Box<dyn std::error::Error>> {
     if !check {
         fs::create_dir_all(dir)?;

@@ -93,7 +93,8 @@ impl Resources {
 
     /// Returns a copy with default requests for resources that have neither a request nor a limit.
     ///
-    /// Pods without requests are evicted first. Kubernetes treats a limit as the request if no request is set.
+    /// The defaults matter because pods without requests are evicted first. A resource with a limit needs no default,
+    /// because Kubernetes then uses the limit as the request.
     #[must_use]
     pub fn with_defaults(&self, defaults: &[(&str, String)]) -> Self {
         let mut all = self.clone();

@@ -13,7 +13,7 @@ pub(crate) fn millicores_of(quantity: &Quantity) -> Option<u128> {
     text.strip_suffix('m').map_or_else(|| parse_scaled(text, 1000), |millicores| parse_scaled(millicores, 1))
 }
 
-/// Parses the quantity `text` and multiplies it by `parts`.
+/// Parses the quantity `text` and multiplies it by the factor `parts`, such as 1000 to convert cores to millicores.
 fn parse_scaled(text: &str, parts: u128) -> Option<u128> {
     let text = text.strip_prefix('+').unwrap_or(text);
     let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());

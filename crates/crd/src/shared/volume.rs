@@ -32,7 +32,8 @@ pub struct Volume {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct VolumePolicy {
-    /// Policy after `replicas` is reduced. The remaining pods hold the same data.
+    /// Policy for the volumes of pods that are removed when `replicas` is reduced. The remaining pods hold copies of
+    /// the same data.
     #[serde(default = "delete")]
     pub when_scaled: RetainPolicy,
     /// Policy after the resource is deleted.

@@ -6,8 +6,8 @@
 //! …                                                ┘
 //! ```
 //! Each machine reads the whole source and keeps only its shard's rows, since reading is cheap compared with sorting
-//! and writing. The version's path depends on the content of all shards, so the final step copies the files
-//! server-side.
+//! and writing. The version's path depends on the content of all shards, so the shards are uploaded to a temporary
+//! path, and the final step copies them within object storage.
 //!
 //! Every step is idempotent and can be retried on any machine: the same build ID yields the same version. A machine
 //! that was presumed dead may still be running, so the first writer of each object wins.
@@ -55,7 +55,8 @@ pub struct Part {
     attempt: String,
 }
 
-/// The values chosen by the first attempt to finish a build. The rest of the manifest is deterministic.
+/// The manifest values, such as the sequence number, that the first call of [`Build::finish`] chose for a build. The
+/// rest of the manifest is deterministic.
 #[derive(Debug, Serialize, Deserialize)]
 struct FinishPlan {
     sequence: u32,

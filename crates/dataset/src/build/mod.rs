@@ -46,7 +46,8 @@ pub const MIN_MEMORY: usize = 16 << 20;
 #[derive(Clone, Debug)]
 pub struct Build {
     pub name: Name,
-    /// Source files, read in this order. The order defines first and last for [`OnDuplicate`].
+    /// Source files, read in this order. The order determines which duplicate row [`OnDuplicate`] treats as the first
+    /// or the last.
     pub sources: Vec<SourceFile>,
     pub key: String,
     pub value: Value,
@@ -56,7 +57,8 @@ pub struct Build {
     pub on_duplicate: OnDuplicate,
     /// Approximate memory budget in bytes for buffered rows and writer state. At least [`MIN_MEMORY`] is used.
     ///
-    /// A single larger row exceeds the budget. A small budget per core produces smaller shard files.
+    /// The budget is exceeded if a single row is larger than it. If the budget per core is small, shards are split into
+    /// smaller files.
     pub memory: usize,
     /// Directory for sorted runs and shards, which need about twice the size of the keys and values.
     ///
@@ -164,8 +166,8 @@ impl Build {
 
     /// Builds one version, cancelling the build if `stop` completes first.
     ///
-    /// Cancellation removes the uploaded files and returns [`Error::Cancelled`]. It is ignored once the upload is
-    /// complete. Dropping the future instead leaves the uploaded files behind.
+    /// Cancellation removes the uploaded files and returns [`Error::Cancelled`]. Cancellation is ignored once the
+    /// upload is complete. In contrast, dropping the future leaves the uploaded files behind.
     pub async fn run_until(
         self,
         repository: &Repository,
@@ -183,7 +185,7 @@ impl Build {
         built
     }
 
-    /// Reads and sorts the sources, then writes all shards, or `only` one, to the local disk.
+    /// Reads and sorts the sources, then writes the shards to the local disk. If `only` is set, writes only that shard.
     async fn prepare(
         self: &Arc<Self>,
         only: Option<u16>,

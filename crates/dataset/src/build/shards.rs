@@ -25,8 +25,8 @@ const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
 /// Divisor of [`Build::memory`] that gives the writers' combined budget (25%). In-memory rows take almost 50%, and read
 /// buffers for spilled runs take 25%.
 const WRITER_MEMORY_DIVISOR: u64 = 4;
-/// Lower bound on the per-file key limit. Smaller files would cost a server more than the roughly 1.3 MB per thread
-/// they save here.
+/// Lower bound on the per-file key limit. Smaller files would save the build at most about 1.3 MB per thread, and would
+/// cost the server that opens them more than that.
 const MIN_FILE_KEYS: u64 = 64 << 10;
 const MIN_FILE_BYTES: u64 = 64 << 20;
 /// Ratio of file size to index size. The index has one entry of about 100 bytes per 4 KiB block.
@@ -41,7 +41,7 @@ pub(super) struct WrittenShards {
     pub(super) source: ContentDigest,
 }
 
-/// Writes all shards, or `only` one, under `dir`, using up to one thread per core.
+/// Writes the shards under `dir`, using up to one thread per core. If `only` is set, writes only that shard.
 pub(super) fn write(
     build: &Build,
     only: Option<u16>,

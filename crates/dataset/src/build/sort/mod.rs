@@ -39,11 +39,11 @@ pub(super) struct Sorted {
     pub(super) rows: u64,
     /// Digest of all source rows. Computed only when a single shard is built.
     pub(super) source: ContentDigest,
-    /// For each source file, the last row number before its first row.
+    /// For each source file, the number of rows in all earlier source files.
     first_rows: Vec<u64>,
 }
 
-/// Reads and sorts all rows, or `only` those of one shard. Spills runs to `dir`.
+/// Reads and sorts the rows, and spills runs to `dir`. If `only` is set, keeps only the rows of that shard.
 pub(super) fn sort(
     build: &Build,
     only: Option<u16>,
@@ -84,7 +84,7 @@ pub(super) fn sort(
 
 struct Filled {
     rest: Arena,
-    /// Number of rows kept, out of `read`.
+    /// Number of rows that were kept. The field `read` also counts the rows that were discarded.
     rows: u64,
     read: u64,
     source: ContentDigest,
@@ -183,8 +183,8 @@ impl Sorted {
 
     /// Visits the rows of one shard, ordered by key and then by source order.
     ///
-    /// Up to `threads` callers may run concurrently. Their buffers use 25% of the memory in total, which leaves another
-    /// 25% for writing.
+    /// `threads` is the maximum number of concurrent callers. Their buffers use 25% of the memory in total, which
+    /// leaves another 25% for writing.
     pub(super) fn shard_rows(
         &self,
         shard: u16,

@@ -11,9 +11,9 @@ use super::{json, shredded::Variant, time};
 pub(super) enum Shape {
     /// Encoded according to the Arrow data type.
     Scalar,
-    /// 16 bytes.
+    /// A UUID, stored as 16 bytes.
     Uuid,
-    /// 12 bytes.
+    /// A Parquet interval, stored as 12 bytes.
     Interval,
     Variant(Variant),
     List(Box<Shape>),

@@ -112,7 +112,8 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
     Ok(())
 }
 
-/// Detects the dialect, and returns the text from its header on. A pipe can be read only once.
+/// Detects the dialect, and returns it with a reader that starts at the header. The bytes used for detection are not
+/// read again, because the source may be a pipe.
 fn normalized(context: &ReadContext<'_>, text: Text) -> (Dialect, impl Read + use<>) {
     let mut text = BufReader::with_capacity(BUFFER, text);
     let mut head = Vec::new();
@@ -135,7 +136,8 @@ fn is_comment(line: &ByteRecord, dialect: Dialect) -> bool {
     first.starts_with(b"# ") || (line.len() == 1 && (is_divider || (dialect.has_comments && first.starts_with(b"#"))))
 }
 
-/// Trims white space around a hash, since hash lookups never contain any. Other keys are unchanged.
+/// Trims white space around a hash, because clients look up hashes without white space. Keys that are not hashes are
+/// unchanged.
 fn trim_hash(key: &[u8]) -> &[u8] {
     let trimmed = key.trim_ascii();
     if trimmed.len() < key.len() && dialect::is_hash(trimmed) { trimmed } else { key }

@@ -1,7 +1,8 @@
 //! Detects the dialect of a CSV file from its first lines: separator, header, comments and padding.
 //!
 //! Threat intelligence feeds put a banner of `#` comments before the rows, often with the header as its last line, and
-//! a space after each comma. Both are data in RFC 4180, so they are removed only from files that clearly use them.
+//! a space after each comma. RFC 4180 treats such comments and spaces as data, so they are removed only from files that
+//! clearly use them.
 
 use std::io::{self, BufRead};
 
@@ -164,7 +165,8 @@ fn hash_is_part_of_name(line: Line<'_>, separator: u8, key: &str, values: &[&str
     is_named(line) || !(is_marker || is_named(line.uncommented()))
 }
 
-/// Returns the last leading comment if it is as wide as the first row, so that an error can list its columns.
+/// Returns the last comment before the first row if both have the same number of columns. That comment is probably the
+/// header, so an error message can list its columns.
 fn commented_header(lines: &[Line<'_>], separator: u8) -> Option<Header> {
     let first_row = lines.iter().position(|line| !line.is_comment())?;
     let (index, width) = (first_row.checked_sub(1)?, lines[first_row].width(separator));
@@ -180,7 +182,7 @@ pub(super) fn is_hash(text: &[u8]) -> bool {
 
 /// Returns whether the file puts a space after each separator. `lines` starts with the header.
 ///
-/// A single value that starts with a space is no evidence.
+/// One unquoted value that starts with a space is not enough to conclude that the file is padded.
 fn is_padded(lines: &[Line<'_>], separator: u8) -> bool {
     let all_start_with = |line: &Line<'_>, prefix: &[u8]| {
         line.width(separator) > 1 && line.fields(separator).skip(1).all(|field| field.starts_with(prefix))

@@ -24,7 +24,8 @@ use super::{
     SourceFile, Value,
 };
 
-/// Divisor of [`Build::memory`] that gives the budget for decoded rows (5%, half of what the arenas leave).
+/// Divisor of [`Build::memory`] that gives the budget for decoded rows (5%). That is half of the memory that the sort
+/// arenas leave unused.
 const READER_MEMORY_DIVISOR: usize = 20;
 
 /// The format of a source file.
@@ -176,7 +177,7 @@ pub(super) fn read(
             if !has_warned && has_surrounding_whitespace(key) {
                 has_warned = true;
                 let (file, key) = (source.path.display(), String::from_utf8_lossy(key));
-                warn!(%file, row, ?key, "some keys begin or end with white space, which lookups must include");
+                warn!(%file, row, ?key, "some keys begin or end with white space; lookups must include that space");
             }
             sink(index, row, key, value)
         };

@@ -7,7 +7,8 @@ use super::dialect::Dialect;
 /// Number of leading `#` characters that make a line a comment, whatever follows them.
 const BANNER_HASHES: usize = 4;
 
-/// Applies a [`Dialect`] to the text from its header on. Quoted fields pass through unchanged.
+/// A reader that removes the comments and padding of a [`Dialect`] from text that starts at the CSV header. Quoted
+/// fields pass through unchanged.
 ///
 /// A comment starts with `#` and a space, a quote or the end of the line. A line such as `#fff,white` is a row.
 pub(super) struct Normalized<R> {
@@ -39,7 +40,7 @@ impl<R> Normalized<R> {
 }
 
 impl State {
-    /// Appends what `byte` stands for to `output`, and returns the next state.
+    /// Consumes `byte`, appends any resulting normalized text to `output`, and returns the next state.
     fn next(self, byte: u8, dialect: Dialect, output: &mut Vec<u8>) -> Self {
         let is_line_end = matches!(byte, b'\r' | b'\n');
         let next = match (self, byte) {

@@ -72,8 +72,8 @@ impl RowGroupSize {
     }
 }
 
-/// Returns the number of rows per batch, at most [`MAX_BATCH_ROWS`]. A batch fits in `limit` bytes at the largest
-/// average row size of any group.
+/// Returns the number of rows per batch, at most [`MAX_BATCH_ROWS`]. The number is chosen so that a batch fits in
+/// `limit` bytes, even in the row group with the largest average row size.
 fn batch_rows(groups: impl Iterator<Item = RowGroupSize>, limit: u64) -> usize {
     let row_bytes = groups.map(|RowGroupSize { rows, bytes }| bytes.div_ceil(rows.max(1))).max().unwrap_or_default();
     usize::try_from(limit / row_bytes.max(1)).map_or(MAX_BATCH_ROWS, |rows| rows.clamp(1, MAX_BATCH_ROWS))
@@ -94,7 +94,8 @@ enum ValueSource {
     Column(usize),
     /// The value of a partition column, or `None` for null.
     Partition(Option<String>),
-    /// A JSON object over the columns that are read, followed by these partition values.
+    /// A JSON object. The indexes in its field order refer first to the columns that are read, and then to these
+    /// partition values.
     Json(FieldOrder, Vec<Option<String>>),
 }
 

@@ -8,8 +8,8 @@ use std::io::{self, Read};
 
 use crate::build::RowError;
 
-/// A reader that fails with a [`RowError`] on invalid quoting. At that point, the parser is in the row where the value
-/// began.
+/// A reader that fails with a [`RowError`] on invalid quoting. When it fails, the CSV parser's current row is the row
+/// in which the invalid value began.
 pub(super) struct QuoteValidator<R> {
     inner: R,
     /// The field separator.

@@ -100,7 +100,7 @@ impl Columns {
     }
 }
 
-/// Returns a version of the column that Arrow can read, and whether it preserves the meaning of the values.
+/// Returns a version of the column that Arrow can read, and whether that version preserves the meaning of the values.
 fn simplify(column: &TypePtr) -> Result<(TypePtr, bool)> {
     let is_interval = |parquet_type: &Type| parquet_type.get_basic_info().converted_type() == ConvertedType::INTERVAL;
     let without_intervals = strip_annotations(column, &is_interval)?;

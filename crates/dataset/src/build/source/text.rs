@@ -67,7 +67,7 @@ impl FileKind {
         found.or(is_bzip2.then_some(Self::Other("bzip2", "bunzip2")))
     }
 
-    /// Returns the problem to report when this format is not supported in context.
+    /// Returns the error to report when the caller cannot read a file of this format.
     pub(super) fn to_error(self) -> RowError {
         match self {
             Self::Gzip => RowError::Compressed { compression: "gzip", command: "gunzip" },

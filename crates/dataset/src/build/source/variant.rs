@@ -31,13 +31,14 @@ pub(super) fn json(metadata: &[u8], value: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Returns the members of an object by name, each as JSON. Anything but a valid object yields `metadata` and `value` as
-/// hex strings.
+/// Returns the members of an object by name, each as JSON. If the value is not a valid object, returns the two members
+/// `metadata` and `value` as hex strings.
 pub(super) fn members(metadata: &[u8], value: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
     members_up_to(MAX_VALUE_BYTES, metadata, value).unwrap_or_else(|| raw_members(metadata, value))
 }
 
-/// Decodes an object's members, up to `limit` bytes in total, because members may share input bytes.
+/// Decodes an object's members, up to `limit` bytes in total. The limit is needed because members may share input
+/// bytes, so a small input could produce a huge output.
 fn members_up_to(limit: usize, metadata: &[u8], value: &[u8]) -> Option<BTreeMap<Vec<u8>, Vec<u8>>> {
     let (names, mut members, mut written) = (Names::new(metadata)?, BTreeMap::new(), 0);
     let (header, data) = value.split_first().filter(|(header, _)| *header & 0b11 == 2)?;

@@ -15,11 +15,11 @@ use crate::{
 /// A rule, an import, or other text at the top level of a source.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Statement<'a> {
-    /// From its first token to the end of its last one.
+    /// The statement's byte range, from the start of its first token to the end of its last token.
     pub range: Range<usize>,
     pub text: &'a str,
     pub kind: StatementKind<'a>,
-    /// Whether it follows a `/*` between two statements that is never closed.
+    /// Whether the statement comes after an unclosed `/*` comment that was opened between two statements.
     pub is_commented_out: bool,
 }
 

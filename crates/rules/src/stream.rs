@@ -17,13 +17,13 @@ use crate::{
 /// The namespace of an unnamed pipe. Its path ends in a descriptor number, which may differ from run to run.
 const UNNAMED: &str = "stdin";
 
-/// Returns whether a path is a pipe, or a deleted file that is still open, which shells use for here-documents.
+/// Returns whether a path is a pipe, or a deleted file that is still open. Shells pass here-documents as such files.
 pub fn is_stream(path: &Path) -> bool {
     let Ok(metadata) = fs::metadata(path) else { return false };
     metadata.file_type().is_fifo() || (metadata.is_file() && path.canonicalize().is_err())
 }
 
-/// The content of a pipe, and the file that it represents.
+/// The content read from a pipe, with the paths under which it is loaded as a rule file.
 pub(crate) struct Stream {
     /// The pipe's path, for messages.
     pub(crate) display_path: String,

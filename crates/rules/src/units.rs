@@ -1,4 +1,4 @@
-//! Units prepared for scanning: the text to compile and the precondition of each.
+//! Prepares units for scanning. Provides each unit's precondition and the text to compile for it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -27,20 +27,20 @@ pub struct Units {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Unit {
     pub digest: Digest,
-    /// The rules whose hits this unit reports. Its text may also contain their dependencies.
+    /// The rules whose hits this unit reports. The unit's text may also contain other rules that these rules depend on.
     pub rules: Vec<String>,
-    /// The precondition for any of these rules to match.
+    /// A condition that a file must meet before any of the unit's rules can match it.
     pub precondition: Precondition,
     /// Whether the rule is private, so that it runs only as a dependency of other rules.
     pub is_private: bool,
     /// Index into the sources.
     source: u32,
-    /// As in [`UnitSource::ranges`].
+    /// The byte ranges of the source that make up the unit's text. See [`UnitSource::ranges`].
     ranges: Vec<(u32, u32)>,
 }
 
 impl Unit {
-    /// Returns whether a rule of the unit's source is one of [`Self::rules`].
+    /// Returns whether `rule` is in [`Self::rules`]. The argument must name a rule in the unit's source.
     pub fn owns(&self, rule: &str) -> bool {
         // A whole source has thousands of rules, and owns all of them.
         self.ranges.is_empty() || self.rules.iter().any(|own| own == rule)
@@ -177,8 +177,8 @@ impl Units {
     }
 }
 
-/// Derives the preconditions of one source's units and returns them in source order. The caller renumbers their
-/// `source`.
+/// Derives the preconditions of one source's units and returns them in source order. The caller must then set each
+/// unit's `source` index.
 fn analyze_units(source: &RulesetSource, units: &[&UnitSource], analysis: &Analysis<'_>) -> Vec<Unit> {
     let analyzed = preconditions::analyze_source(&source.text, analysis).unwrap_or_default();
     let positions: BTreeMap<_, _> =
@@ -225,7 +225,8 @@ impl Selection {
     }
 }
 
-/// Maximum size of an expanded source. Thousands of sets over thousands of rules would exhaust memory.
+/// Maximum size of an expanded source. Without a limit, expanding thousands of wildcard rule sets that each match
+/// thousands of rules would exhaust memory.
 const MAX_EXPANDED_BYTES: usize = 2 * MAX_RULESET_BYTES;
 
 /// Expands each `prefix*` in a rule set to its members. Returns the source unchanged if the result would be too long.

@@ -1,7 +1,8 @@
 //! Finds and replaces uses of external variables in conditions, without a parser.
 //!
 //! A name in a condition is a variable unless it is a field (after a dot) or is shadowed by the variable of an
-//! enclosing loop. For text that does not compile, the result is unspecified but takes no longer to compute.
+//! enclosing loop. For text that does not compile, the result is unspecified, but computing it is no slower than for
+//! valid text.
 
 use std::{collections::BTreeSet, ops::Range};
 
@@ -116,7 +117,8 @@ impl<'a> Condition<'a> {
         self.before.push(lexeme);
     }
 
-    /// A name and a `*` without a second operand, as in `any of (package*)`, is a prefix of rule names.
+    /// Discards the last recorded use if it is a prefix of rule names and not a variable. Such a prefix is followed by
+    /// a `*` without a second operand, as in `any of (package*)`.
     fn discard_rule_prefix(&mut self) {
         if let [.., name, star] = &self.before[..]
             && star.kind == Kind::Punct(b'*')
@@ -131,7 +133,8 @@ impl<'a> Condition<'a> {
         }
     }
 
-    /// Records the names before `in` as loop variables instead of uses. There are none in `#a in (0..9)`.
+    /// Records the names before `in` as loop variables instead of uses. An expression such as `#a in (0..9)` declares
+    /// no loop variables.
     fn take_variables(&mut self) {
         let mut first = None;
         let mut variables = Vec::new();

@@ -14,7 +14,8 @@ const MODULES: &str = "crx lnk msi olecf vba vt zip";
 
 const FUNCTIONS: &str = "float32 float32be float64 float64be int64 int64be uint64 uint64be";
 
-/// YARA-X-only fields, functions and constants of modules that both engines have. A trailing `*` matches any suffix.
+/// Fields, functions and constants that only YARA-X has, in modules that both engines support. A trailing `*` matches
+/// any suffix.
 const FIELDS: [(&str, &str); 4] = [
     (
         "pe",
@@ -53,7 +54,7 @@ pub struct YaraXFeature {
     pub span: Range<usize>,
 }
 
-/// Returns the feature of YARA-X in `statement` that explains libyara's `error` about it, if there is one.
+/// Returns the YARA-X-only feature in `statement` that explains why libyara reported `error`, if there is one.
 pub fn yara_x_feature(statement: &str, error: &str) -> Option<YaraXFeature> {
     let tokens: Vec<_> = Lexer::new(statement).collect();
     let named = error.split('"').nth(1).unwrap_or_default();
@@ -111,12 +112,13 @@ fn has_special_group(regex: &str) -> bool {
     ["(?:", "(?i", "(?s", "(?m", "(?P<"].iter().any(|group| unescaped.contains(group))
 }
 
-/// Distinguishes a jump from a range of XOR keys, which both engines accept in hexadecimal.
+/// Returns whether `token` can end a number in a hex pattern's jump. This distinguishes a jump from a range of XOR
+/// keys, which both engines allow to be written in hexadecimal.
 fn is_jump_end(token: &str) -> bool {
     matches!(token, "]" | "-")
 }
 
-/// Returns whether a set, given from its first member on, contains an operator or a constant.
+/// Returns whether a set contains an operator or a constant. `tokens` must start at the set's first member.
 fn has_expression(statement: &str, tokens: &[Lexeme]) -> bool {
     const OPERATORS: &str = "true false and or not at in defined contains matches = < > ! .";
     let tokens = tokens.iter().map(|token| &statement[token.range.clone()]);

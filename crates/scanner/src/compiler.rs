@@ -1,4 +1,5 @@
-//! Compiles untrusted rules in a sandboxed process, which contains any exploit of libyara's compiler.
+//! Compiles untrusted rules in a sandboxed process, so that an exploit of libyara's compiler cannot reach the rest of
+//! the system.
 //!
 //! ```text
 //!  check_each, messages ── anonymous file ──► this program, sandboxed ──► libyara
@@ -24,7 +25,8 @@ use crate::{
     sandbox::{self, Mode, Sandbox},
 };
 
-/// First argument that selects compiler mode, chosen not to look like a rule file. The second is the operation.
+/// The first command-line argument of a compiler process, chosen not to look like the name of a rule file. The second
+/// argument names the operation.
 pub(crate) const SUBCOMMAND: &str = "--compile-rules";
 const CHECK: &str = "check";
 const SKIP: &str = "skip";
@@ -107,7 +109,7 @@ impl Input {
         Self { texts, variables, patterns_per_rule }
     }
 
-    /// Calls `compile` with the texts and variables, with the limit on patterns per rule in effect.
+    /// Applies the limit on patterns per rule, and then calls `compile` with the texts and variables.
     fn compile<T>(
         self,
         compile: impl FnOnce(&[String], &[(String, Variable)]) -> Result<T, String>,
@@ -165,7 +167,7 @@ impl From<Value> for Variable {
     }
 }
 
-/// Starts a compiler and blocks until it responds, so that the spawning thread outlives it.
+/// Starts a compiler and blocks until it responds, so that the thread that spawned the compiler outlives the compiler.
 fn call<Q: Serialize, A: DeserializeOwned>(operation: &str, request: &Q) -> Result<A, Error> {
     // With a file instead of a pipe, there is no need to write the request while reading the response.
     let file = memfd_create("rules", MemfdFlags::CLOEXEC).map_err(|error| Error::Io(error.into()))?;

@@ -7,15 +7,17 @@ use std::{fs::File, io, os::unix::fs::FileExt as _};
 
 use rustix::fs::fstat;
 
-/// Limit for content of unknown length. It cannot be mapped, so it is held in memory, and it may be endless.
+/// Maximum size of content whose length is unknown. Such content cannot be mapped and must be held in memory, and it
+/// may be endless.
 pub const MAX_UNSIZED_BYTES: usize = 64 << 20;
 const PAGE_BYTES: usize = 4096;
-/// Some kernel files accept only reads whose length is a multiple of their record size.
+/// Length of the read that probes for the end of a file. Some kernel files accept only reads whose length is a multiple
+/// of their record size.
 const PROBE_BYTES: usize = 8;
 
 /// Reads a file from its start to its end into `buffer`, and returns the content.
 ///
-/// `size` is the reported size. A file that has this size usually takes one system call.
+/// `size` is the reported size. If that size is correct, reading the file usually takes one system call.
 ///
 /// Errors: [`io::ErrorKind::FileTooLarge`] if the content exceeds [`MAX_UNSIZED_BYTES`], and any error of `pread`.
 pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::Result<&'b [u8]> {
@@ -28,7 +30,7 @@ pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::R
         filled += read;
         if filled > MAX_UNSIZED_BYTES {
             let message =
-                format!("the file reports a wrong size and has more than {} MiB of content", MAX_UNSIZED_BYTES >> 20);
+                format!("the file reports a wrong size, and its content exceeds {} MiB", MAX_UNSIZED_BYTES >> 20);
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
         }
         // A short read that stops at the reported size confirms it, unless the file is served in whole pages.
@@ -43,7 +45,8 @@ pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::R
 
 /// Returns whether the content ends before or after `size`, the size that the file reported.
 ///
-/// Returns `false` if the reported size has changed since, because the file was then modified and not misreported.
+/// Returns `false` if the file now reports a different size. In that case the file was modified, and the earlier size
+/// was not wrong.
 pub fn has_wrong_size(file: &File, size: u64) -> io::Result<bool> {
     let has_byte = |offset| read_at(file, &mut [0; PROBE_BYTES], offset).map(|read| read > 0);
     let ends_at_size = !has_byte(size)? && (size == 0 || has_byte(size - 1)?);

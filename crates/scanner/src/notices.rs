@@ -1,4 +1,4 @@
-//! Logs notices about missing sandbox features once, although every scanner prints them at startup.
+//! Logs each notice about a missing sandbox feature only once, although every scanner prints the notices at startup.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -31,8 +31,8 @@ const SUBCOMMAND: &str = "scanner";
 const ISOLATED_SUBCOMMAND: &str = "scanner-alone";
 /// Second argument of a scanner, followed by `=` and a number.
 const MEMORY_FLAG: &str = "--memory-limit-bytes";
-/// glibc tunables that retain freed memory. Compiling a small program needs megabytes for about 1 ms, and the kernel
-/// would otherwise zero them every time.
+/// glibc tunables that keep freed memory in the process. Compiling a small program uses megabytes of memory for about 1
+/// ms. If that memory were returned, the kernel would have to zero it again for every compilation.
 pub(crate) const MALLOC_TUNABLES: &str = "glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=33554432";
 
 /// Configuration for starting scanners.

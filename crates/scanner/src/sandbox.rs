@@ -1,8 +1,9 @@
 //! The sandbox for processes that handle untrusted files or rules. They can only compute, read the descriptors they
 //! receive, and respond.
 //!
-//! There are 4 layers: `no_new_privs`, resource limits, Landlock (no paths or ports) and a seccomp allowlist. Other
-//! system calls fail with `EPERM` instead of killing the process, so that a newer libc can fall back.
+//! There are 4 layers: `no_new_privs`, resource limits, Landlock (no paths or ports) and a seccomp allowlist. System
+//! calls outside the allowlist fail with `EPERM` instead of killing the process, so that a newer libc can fall back to
+//! older calls.
 //!
 //! If seccomp is unavailable, the process reports an error and reads no input.
 
@@ -87,7 +88,7 @@ pub(crate) fn die_with_parent() -> Result<(), Error> {
 /// Denies access to all paths and ports with Landlock.
 ///
 /// Kernels before 5.13 lack Landlock, and some are built without it. The seccomp filter also prevents opening paths and
-/// sockets, so the scanner only prints a notice in that case.
+/// sockets, so on those kernels the scanner prints a notice and continues.
 fn forbid_paths_and_ports() -> Result<(), Error> {
     let status = Ruleset::default()
         .handle_access(AccessFs::from_all(ABI::V5))?

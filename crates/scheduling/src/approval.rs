@@ -11,13 +11,15 @@ pub const APPROVALS_FORMAT: u32 = 6;
 /// The listing error of a suspended corpus. Like [`RESUMED`], it is replicated state, so its text must not change.
 pub(crate) const SUSPENDED: &str =
     "suspended because its location is no longer approved; a curator can approve it with `dragnet approval add`";
-/// The listing error of a resumed corpus, which keeps its hunts from counting as caught up until it is listed.
+/// The listing error of a resumed corpus. This error keeps the corpus's hunts from counting as caught up until the
+/// corpus is listed again.
 pub(crate) const RESUMED: &str = "approved again, and not listed since";
 
 /// A command that changes approvals or depends on them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ApprovalCommand {
-    /// Adds or updates a corpus. A curator's new corpus approves its location for as long as the corpus exists.
+    /// Adds or updates a corpus. When a curator adds a new corpus, its location becomes approved for as long as the
+    /// corpus exists.
     PutCorpus { key: CorpusKey, spec: CorpusSpec, by: Author },
     /// Deletes a corpus, provided that an analyst added it.
     DeleteAnalystCorpus { key: CorpusKey },
@@ -25,7 +27,8 @@ pub enum ApprovalCommand {
     Approve { tenant: Tenant, url: String, by: String },
     /// Removes every approval of exactly this location.
     Revoke { tenant: Tenant, url: String },
-    /// Records the authors of corpora that were added by [`crate::Command::PutCorpus`]. Skips all others.
+    /// Records the authors of corpora that were added by [`crate::Command::PutCorpus`]. Corpora that were added in any
+    /// other way are skipped.
     Adopt { corpora: Vec<(CorpusId, Author)> },
 }
 
@@ -44,7 +47,8 @@ pub struct ApprovalKey {
     pub tenant: Tenant,
     /// The location, normalized.
     pub url: String,
-    /// The curator's corpus whose deletion ends this approval. `None` for a standalone approval.
+    /// The corpus that a curator added to create this approval. Deleting that corpus ends the approval. `None` for a
+    /// standalone approval.
     pub corpus: Option<CorpusId>,
 }
 
@@ -55,7 +59,7 @@ pub struct Approval {
     pub at: Timestamp,
 }
 
-/// The basis on which a corpus's files are read.
+/// Whether workers may read a corpus's files, and which location they must stay within.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Clearance {
     /// A curator added the corpus, so it needs no approval.

@@ -18,7 +18,8 @@ pub struct Attempts {
     pub last_error: Option<String>,
 }
 
-/// Backoff after a transient failure. It doubles with each consecutive one, at most [`MAX_DOUBLINGS`] times.
+/// Backoff after a transient failure. It doubles with each consecutive transient failure, at most [`MAX_DOUBLINGS`]
+/// times.
 const TRANSIENT_BACKOFF_MS: u64 = 1_000;
 const MAX_DOUBLINGS: u32 = 6;
 
@@ -47,8 +48,8 @@ type Rows = BTreeMap<SegmentOrdinal, Attempts>;
 
 /// Attempts by segment, serialized as a plain map.
 ///
-/// Nearly every attempt is a first attempt that succeeds, and a job makes one per ruleset. In memory, those take a
-/// single bit, and only the others get a row.
+/// Nearly every attempt is a first attempt that succeeds, and a job makes one attempt per ruleset. In memory, a first
+/// attempt that has not failed takes a single bit. Only the other attempts get a row.
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
 #[serde(from = "Rows", into = "Rows")]
 pub(crate) struct AttemptTable {
@@ -92,7 +93,7 @@ impl AttemptTable {
         FIRST_ATTEMPT
     }
 
-    /// Returns the segments that are in backoff at `now`, each with the time at which it ends.
+    /// Returns the segments that are in backoff at `now`, each with the time at which its backoff ends.
     pub(crate) fn backing_off(&self, now: Timestamp) -> impl Iterator<Item = (SegmentOrdinal, Timestamp)> {
         let ends = self.others.iter().map(|(segment, attempts)| (*segment, attempts.backoff_until()));
         ends.filter(move |(_, end)| *end > now)

@@ -8,7 +8,8 @@ use types::{
 
 use crate::{APPROVALS_FORMAT, ApprovalCommand, Priority, Reasons, RulesetState, Share};
 
-/// Maximum number of grants per command, which keeps ID slots within a log entry from colliding.
+/// Maximum number of grants per command. The limit keeps the ID slots that are used within one log entry from
+/// colliding.
 pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
@@ -65,8 +66,8 @@ pub enum Command {
     },
     SettleAttempt {
         lease: LeaseId,
-        /// At most one per target of the lease. A target without a result becomes pending again, and no failure is
-        /// counted.
+        /// At most one result per target of the lease. A target without a result becomes pending again, and no failure
+        /// is counted.
         results: Vec<RulesetResult>,
     },
     /// Adds segments found by a running listing. They can be scanned immediately.
@@ -135,8 +136,8 @@ pub enum Command {
 pub enum RescanScope {
     /// Discards all results and rescans every file with every unit.
     Everything {
-        /// Only hunts with results from before this time are rescanned. This deduplicates requests from workers that
-        /// detect the same problem.
+        /// Only hunts that have results from before this time are rescanned. This deduplicates requests from workers
+        /// that detect the same problem.
         before: Timestamp,
     },
     /// Rescans the excepted files of each segment that has an exception of one of these kinds. Other results are kept.
@@ -149,7 +150,8 @@ pub enum RescanScope {
     /// Rescans files that have an exception or on which some rules failed. Other results are kept. Format 5.
     #[serde(rename = "Unanswered")]
     Incomplete,
-    /// Rescans the excepted files of each segment with a missing file that no listing has confirmed as gone. Format 6.
+    /// Rescans the excepted files of every segment that has a missing file. A file is missing if a scan did not find it
+    /// and no listing has confirmed that it is gone. Format 6.
     Missing,
 }
 
@@ -157,7 +159,7 @@ impl Command {
     /// Returns the log format that a member must support to read this command. Every release reads format 0.
     ///
     /// A member stops at a command whose format it does not know, so a command is proposed only once all members
-    /// support it.
+    /// support its format.
     pub fn format(&self) -> u32 {
         match self {
             Self::Rescan { scope: RescanScope::Missing, .. }
@@ -323,7 +325,7 @@ pub enum Work {
     List { corpus: CorpusId },
 }
 
-/// One ruleset of a job. The worker runs the units that are in `to` but not in `from`.
+/// One ruleset of a job. The worker runs the units that are in version `to` but not in version `from`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Target {
     pub ruleset: RulesetId,
@@ -353,7 +355,7 @@ pub enum AttemptResult {
     },
 }
 
-/// The complete result of one ruleset version for one segment, including results reused from `from`.
+/// The complete result of one ruleset version for one segment, including results reused from an earlier version.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ScanDone {
     /// Number of files with at least one finding. Excludes exceptions.

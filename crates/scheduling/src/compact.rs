@@ -1,7 +1,7 @@
 //! Converts grants and results to their compact commands.
 //!
-//! With 100 rulesets, the long forms take 11 KB of log per job, mostly repetition. They remain for members that cannot
-//! read the compact forms.
+//! With 100 rulesets, the long forms take 11 KB of log per job, mostly repetition. The long forms are still used for
+//! members that cannot read the compact forms.
 
 use crate::{AttemptResult, Command, Grant, Lease, RulesetResult, SegmentGrant, Target, Work};
 

@@ -17,8 +17,8 @@ pub struct Corpus {
     pub key: CorpusKey,
     pub spec: CorpusSpec,
     pub created_at: Timestamp,
-    /// In a separate `Arc`, because leases change a corpus far more often than segments arrive, and must not copy
-    /// megabytes while a snapshot shares the state.
+    /// The segments. They are in a separate `Arc`, because leases change a corpus far more often than segments arrive.
+    /// Otherwise such a change would copy megabytes of segments whenever a snapshot shares the state.
     segments: Arc<Vec<SegmentDescriptor>>,
     manifests: Arc<BTreeSet<Digest>>,
     /// Total number of files ever stored.

@@ -75,7 +75,7 @@ pub enum Event {
     NodeAllocated {
         node: NodeId,
     },
-    /// A rescan made `segments` done segments pending again.
+    /// A rescan made done segments pending again. The `segments` field is their number.
     #[serde(rename = "AskedAgain")]
     RescanScheduled {
         corpus: CorpusId,
@@ -103,10 +103,11 @@ pub enum Event {
     },
 }
 
-/// The reason why a command was rejected without effect. Clients can cause these, so they never panic.
+/// The reason why a command was rejected without effect. Clients can cause any of these cases, so the state rejects the
+/// command instead of panicking.
 ///
-/// The messages for users' commands are stored in audit records, which are replicated state. Changing one makes members
-/// on different releases diverge.
+/// The messages for users' commands are stored in audit records, which are replicated state. Changing such a message
+/// makes members on different releases diverge.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Rejection {
     #[error("there is no such corpus")]

@@ -25,7 +25,8 @@ pub fn enclosing(url: &str) -> Vec<&str> {
     locations
 }
 
-/// URL parsers drop control characters and trailing spaces, and decode `%2e` before they resolve dot segments.
+/// Returns whether a URL parser could resolve `url` to another location. Parsers drop control characters and trailing
+/// spaces, and decode `%2e` before they resolve dot segments.
 fn may_escape(url: &str) -> bool {
     let decoded = url.trim_end().to_ascii_lowercase().replace("%2e", ".").replace("%2f", "/");
     url.contains(char::is_control) || decoded.split(['/', '\\', '?', '#']).any(|name| matches!(name, "." | ".."))

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use types::FileOrdinal;
 
-/// Maximum number of distinct reasons per segment, which bounds their text at about 2 KiB. It is rarely reached.
+/// Maximum number of distinct reasons per segment, which bounds their text at about 2 KiB. The limit is rarely reached.
 const MAX_REASONS: usize = 8;
 const MAX_REASON_CHARS: usize = 240;
 
@@ -14,7 +14,7 @@ const MAX_REASON_CHARS: usize = 240;
 pub struct Reasons(BTreeMap<String, BTreeSet<FileOrdinal>>);
 
 impl Reasons {
-    /// Adds files with a reason. A long reason is truncated, and a ninth distinct one is dropped.
+    /// Adds files with a reason. A long reason is truncated. A new reason is dropped if 8 reasons are already stored.
     pub fn add(&mut self, reason: &str, files: impl IntoIterator<Item = FileOrdinal>) {
         let reason: String = reason.chars().take(MAX_REASON_CHARS).collect();
         let mut files = files.into_iter().peekable();

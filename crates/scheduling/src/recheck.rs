@@ -22,7 +22,8 @@ const MAX_DOUBLINGS: u32 = 8;
 /// Tracks the corpora that have missing files.
 #[derive(Debug, Default)]
 pub struct Rechecks {
-    /// Kept until all hunts in the corpus have caught up, so that the backoff keeps growing.
+    /// The recheck state of each corpus. An entry is kept until all hunts in the corpus have caught up, so that the
+    /// backoff keeps growing.
     corpora: BTreeMap<CorpusId, Recheck>,
     listings: BTreeMap<CorpusId, Listing>,
 }
@@ -38,9 +39,9 @@ pub struct DueRechecks {
 
 #[derive(Debug, Default)]
 struct Recheck {
-    /// Whether a listing left missing files unconfirmed.
+    /// Whether a retry is due, because a listing completed without confirming that every missing file is gone.
     is_retry_due: bool,
-    /// Retries since a listing last confirmed all missing files.
+    /// Number of retries since the last listing that confirmed every missing file as gone.
     retries: u32,
     retry_at: Timestamp,
     /// Number of completed listings that a hunt was waiting for.
@@ -48,7 +49,7 @@ struct Recheck {
     list_at: Timestamp,
 }
 
-/// A running listing, with the situation at its start.
+/// A running listing, and the state of its corpus's missing files when the listing started.
 #[derive(Debug)]
 struct Listing {
     lease: LeaseId,
@@ -99,8 +100,8 @@ impl Rechecks {
         due
     }
 
-    /// Returns whether the running listing of a corpus may only confirm missing files, leaving new content to the next
-    /// listing.
+    /// Returns whether the running listing of a corpus is restricted to confirming that missing files are gone. New
+    /// files are then left to the next listing.
     ///
     /// A file that changes constantly, such as a log, goes missing each time its latest version is scanned. Every
     /// second listing that a hunt waits for therefore adds no files, which lets the hunt catch up.
@@ -108,9 +109,11 @@ impl Rechecks {
         self.listings.get(&corpus).is_some_and(|listing| listing.confirm_only)
     }
 
-    /// Removes from a listing's report the files that went missing after that listing started.
+    /// Removes from `gone`, the files that a listing reported as gone, those that went missing after the listing
+    /// started.
     ///
-    /// The scan and the listing may have hit the same short outage, so the decision is left to the next listing.
+    /// The scan and the listing may have hit the same short outage, so the next listing decides whether these files are
+    /// gone.
     pub fn defer_recent(&self, state: &State, lease: LeaseId, gone: &mut [(SegmentOrdinal, Vec<FileOrdinal>)]) {
         let Some(Work::List { corpus: id }) = state.lease(lease).map(|lease| &lease.work) else { return };
         let listing = self.listings.get(id).filter(|listing| listing.lease == lease);

@@ -37,8 +37,8 @@ pub enum Priority {
 }
 
 impl Priority {
-    /// Returns whether this is the default, which is not serialized, so that data from older releases keeps its exact
-    /// bytes.
+    /// Returns whether this is the default priority. The default is not serialized, so that data from older releases
+    /// keeps its exact bytes.
     pub(crate) fn is_default(&self) -> bool {
         *self == Self::default()
     }

@@ -13,7 +13,7 @@ pub struct Share {
 }
 
 impl Share {
-    /// Maximum weight. The range follows the familiar one of Linux cgroups.
+    /// Maximum weight. Weights have the same range as in Linux cgroups.
     pub const MAX_WEIGHT: u32 = 10_000;
     const DEFAULT_WEIGHT: u32 = 100;
 

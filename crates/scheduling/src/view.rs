@@ -12,7 +12,7 @@ use crate::{Corpus, Ruleset, RulesetState, Share, State, Version, planner::Corpu
 /// The status of a hunt. A hunt never ends by itself: once caught up, it scans new files as they arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HuntState {
-    /// Files are pending or missing, the first listing has not completed, or the last one failed.
+    /// Files are pending or missing, the first listing has not completed, or the latest listing failed.
     Running,
     /// Every stored file has an outcome.
     CaughtUp,
@@ -96,7 +96,7 @@ pub struct PendingWork {
     pub bytes: u64,
 }
 
-/// The pending segments of one hunt whose last attempt failed.
+/// Describes the pending segments of one hunt that failed on their most recent attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Retries {
     pub segments: u64,
@@ -109,7 +109,7 @@ pub struct Retries {
 pub struct WorkerShare {
     /// Share of the cluster's current work in thousandths, from 1 to 1000.
     pub permille: u32,
-    /// The tenant's job quota, if that is what keeps its segments waiting.
+    /// The tenant's job quota, if the quota is the reason why the tenant's segments are waiting.
     pub limited_to_jobs: Option<u32>,
     /// Whether the tenant's segments are waiting for a worker while other tenants also have work.
     pub contended: bool,
@@ -131,7 +131,8 @@ impl Demand {
 }
 
 impl State {
-    /// Divides the running jobs by weight between the tenants that have work. Unused shares go to the others.
+    /// Divides the running jobs by weight between the tenants that have work. Any share that a tenant cannot use goes
+    /// to the other tenants.
     ///
     /// This is weighted max-min fairness, which the planner's deficit round robin approximates. Takes O(corpora ×
     /// rulesets) bitmap operations.

@@ -36,8 +36,8 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 /// Accepts connections and runs `handle` for each in its own task, until `stop` is cancelled or the future is dropped.
 /// Open connections are then closed.
 ///
-/// At `max_connections`, the connection that has been idle longest is closed. A handler marks its connection as busy
-/// with [`ConnectionPermit::start_request`].
+/// When the number of connections reaches `max_connections`, the connection that has been idle longest is closed. A
+/// handler marks its connection as busy with [`ConnectionPermit::start_request`].
 pub async fn run<F>(
     listener: TcpListener,
     max_connections: usize,

@@ -1,6 +1,7 @@
 //! Atomic file replacement: readers see the old contents or the new ones, never a partial file.
 //!
-//! Temporary files have predictable names, so one that a crash leaves behind is overwritten by the next write.
+//! Temporary files have predictable names, so a temporary file that a crash leaves behind is overwritten by the next
+//! write.
 
 use std::{
     fs::{self, File},

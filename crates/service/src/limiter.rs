@@ -84,7 +84,8 @@ impl ConnectionLimiter {
 
     /// Admits a new connection.
     ///
-    /// At the limit, evicts the connection that has been idle longest, or the newest one if all are busy.
+    /// At the limit, evicts the connection that has been idle longest, or the newest connection if all connections are
+    /// busy.
     ///
     /// Runs in O(n) at the limit and in amortized O(1) otherwise, so bursts of thousands of connections are cheap.
     pub fn admit(&mut self) -> ConnectionPermit {

@@ -64,9 +64,11 @@ fn own_cgroups() -> Vec<Cgroup> {
     cgroups(Path::new(CGROUP_ROOT), &fs::read_to_string("/proc/self/cgroup").unwrap_or_default())
 }
 
-/// Returns the memory cgroups in `membership`, the contents of `/proc/self/cgroup`, and all their ancestors.
+/// Returns the memory cgroups that `membership` lists, and all their ancestors. `membership` is the content of
+/// `/proc/self/cgroup`.
 ///
-/// In a container the listed path is often the host's and does not exist. The limit is then at the root of the mount.
+/// In a container, the listed path is often a path on the host that does not exist in the container. The limit is then
+/// found at the root of the cgroup mount.
 fn cgroups(root: &Path, membership: &str) -> Vec<Cgroup> {
     let mut cgroups = Vec::new();
     for line in membership.lines() {

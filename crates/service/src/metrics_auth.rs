@@ -58,7 +58,7 @@ pub struct MetricsAuth {
     inner: Arc<Inner>,
     /// An additional authentication check that applies with or without TLS.
     extra_check: Option<ExtraCheck>,
-    /// The local accounts to which everything but health checks is restricted.
+    /// The local accounts that may use routes other than the health checks.
     accounts: Option<Accounts>,
 }
 
@@ -101,8 +101,8 @@ impl MetricsAuth {
         Ok(Self { inner: Arc::new(Inner { token, tls }), extra_check: None, accounts: None })
     }
 
-    /// Also allows any request whose headers `extra_check` accepts. Use it on ports that have more privileged
-    /// credentials.
+    /// Additionally allows a request for metrics if the function `extra_check` accepts its headers. Use this when the
+    /// port has a more privileged credential, such as an admin token, that should also grant access to metrics.
     #[must_use]
     pub fn or_allow(self, extra_check: impl Fn(&HeaderMap) -> bool + Send + Sync + 'static) -> Self {
         Self { extra_check: Some(ExtraCheck(Arc::new(extra_check))), ..self }
@@ -114,7 +114,7 @@ impl MetricsAuth {
         Self { accounts, ..self }
     }
 
-    /// Returns the reason why the connection's account has no access, if it has none.
+    /// Returns the reason why the client's local account is denied access, or `None` if access is allowed.
     pub(crate) async fn account_rejection(&self, stream: &TcpStream) -> io::Result<Option<String>> {
         let Some(accounts) = self.accounts.clone() else { return Ok(None) };
         let (client, server) = (stream.peer_addr()?, stream.local_addr()?);

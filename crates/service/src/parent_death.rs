@@ -1,8 +1,9 @@
 //! Uses the parent-death signal to ensure that child processes never outlive this process.
 //!
-//! A process can request a signal on its parent's death, and the setting survives `exec`. A parent cannot set it for a
-//! child without unsafe code. Each child therefore starts as this executable under a special `argv[0]`, sets the signal
-//! itself, and then executes the real program with the same process ID. `main` must call [`exec_if_child`] first.
+//! A process can request a signal on its parent's death, and the setting survives `exec`. A parent cannot set this
+//! signal for a child without unsafe code. Each child therefore starts as this executable under a special `argv[0]`,
+//! sets the signal itself, and then executes the real program with the same process ID. `main` must call
+//! [`exec_if_child`] first.
 
 use std::{
     ffi::OsString,
@@ -43,8 +44,8 @@ pub fn external(program: &str) -> Command {
     command
 }
 
-/// Sets the parent-death signal and executes the real program if this process is such a child. Returns `None`
-/// otherwise.
+/// If this process was started through [`command`] or [`external`], sets the parent-death signal and executes the real
+/// program. Otherwise returns `None`.
 pub fn exec_if_child() -> Option<ExitCode> {
     let mut args = std::env::args_os();
     let is_external = match args.next()?.to_str()? {

@@ -8,7 +8,8 @@
 //! A RocksDB directory written by another program also opens as a [`Shard`]. Reading never modifies the directory (no
 //! log file, lock or compaction), so several processes can read it at once.
 //!
-//! Existing shards cannot be modified. The crate has no clocks or threads of its own; callers throttle warming.
+//! Existing shards cannot be modified. The crate has no clocks or threads of its own, so callers must limit the rate at
+//! which a shard is loaded into the page cache.
 
 mod error;
 mod locator;

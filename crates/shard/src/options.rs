@@ -5,7 +5,8 @@ use rocksdb::{
     Options, ReadOptions,
 };
 
-/// RocksDB table format version: the newest that the last 5 years of readers support. Its filters use XXH3.
+/// RocksDB table format version: the newest version that RocksDB releases of the last 5 years can read. Filters in this
+/// version use XXH3.
 const FORMAT_VERSION: i32 = 6;
 
 /// The layout of a shard's files. [`Layout::default`] is tuned for point reads of records of about 200 bytes.
@@ -14,14 +15,16 @@ pub struct Layout {
     pub filter: Filter,
     /// Block size in bytes, which is also the size of one disk read.
     pub block_bytes: usize,
-    /// Whether each block has a hash index, which replaces binary search, and stores full keys. Uses about 5% more
-    /// space.
+    /// Whether blocks have a hash index and store full keys. The hash index replaces binary search within a block.
+    /// Enabling this uses about 5% more space.
     pub hash_index: bool,
     pub compression: Compression,
-    /// Size at which a new file starts; `file_keys` is the corresponding key count.
+    /// File size in bytes at which the writer starts a new file. The `file_keys` field is a similar limit on the number
+    /// of keys.
     ///
-    /// Both limit the writer's memory. The size limits the index, which has one key per block, and the key count limits
-    /// the rest (see [`crate::Writer::BYTES_PER_KEY`]). A few large files open faster than many small ones.
+    /// Both limits bound the writer's memory. The size bounds the index, which has one key per block. The number of
+    /// keys bounds the remaining memory (see [`crate::Writer::BYTES_PER_KEY`]). A few large files open faster than many
+    /// small ones.
     pub file_bytes: u64,
     pub file_keys: u64,
 }
@@ -174,7 +177,8 @@ impl OpenOptions {
         options
     }
 
-    /// Returns the default column family with the same options. Without this, it would silently get RocksDB's defaults.
+    /// Returns the default column family with the same options. Without this descriptor, the column family would
+    /// silently get RocksDB's defaults.
     pub(crate) fn default_family(&self) -> ColumnFamilyDescriptor {
         ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, self.database_options())
     }

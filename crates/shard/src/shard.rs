@@ -15,10 +15,11 @@ use crate::{
 
 /// Readahead in bytes for full scans. Large enough to keep reads sequential on a spinning or remote disk.
 const SCAN_READAHEAD: usize = 2 << 20;
-/// Value size from which a read must run on a thread that may block. Matches the limit of a locator's 16-bit lengths.
+/// Values of this size or larger must be read on a thread that may block. Matches the limit of a locator's 16-bit
+/// lengths.
 const LARGE_VALUE_BYTES: usize = 64 << 10;
-/// Number of keys per MultiGet call. RocksDB overlaps no more lookups than this, and it pins the values' memory, beyond
-/// any cache limit, until all are read.
+/// Number of keys per MultiGet call. RocksDB overlaps at most this many lookups. It also keeps all values of a call in
+/// memory until they are read, even if they exceed the cache limit.
 const MULTI_GET_BATCH: usize = 32;
 
 /// A read-only shard. Any number of threads may read it concurrently.
@@ -144,14 +145,16 @@ impl Shard {
         }
     }
 
-    /// Calls `read` with the index and value, if any, of each key in order, until it breaks.
+    /// Looks up the keys in order, and calls `read` with each key's index and its value, if any. Stops when `read`
+    /// returns `Break`.
     ///
     /// This is cheaper than repeated calls to [`Shard::get`], because keys in the same block share a search. At most 32
     /// values are held in memory at a time.
     ///
-    /// Without `may_block`, it reads only from memory, like [`Shard::get_in_memory`], and stops at the first key that
-    /// needs the disk, possibly after calling `read` for earlier keys. With [`ReadMode::Cached`] it then stops
-    /// immediately, because RocksDB's MultiGet does not distinguish uncached keys from missing ones.
+    /// If `may_block` is false, this method reads only from memory, like [`Shard::get_in_memory`], and stops at the
+    /// first key that needs the disk, possibly after calling `read` for earlier keys. If `may_block` is false and the
+    /// mode is [`ReadMode::Cached`], it stops before the first key, because RocksDB's MultiGet does not distinguish
+    /// uncached keys from missing ones.
     pub fn multi_get(
         &self,
         keys: &[&[u8]],
@@ -190,7 +193,8 @@ impl Shard {
         Ok(InMemory::Done(()))
     }
 
-    /// Calls `visit` for each record from `from` onward in key order, until it breaks. Returns `Break` if it did.
+    /// Calls `visit` for each record in key order, starting at the key `from`. If `visit` returns `Break`, stops and
+    /// returns `Break`.
     pub fn scan_from(
         &self,
         from: Bound<&[u8]>,

@@ -1,6 +1,7 @@
 //! Loads a shard's files into the page cache and estimates how much of them is resident.
 //!
-//! Newly written or downloaded files may not be in memory, which would slow down the first reads after a switch.
+//! Newly written or downloaded files may not be in memory, which would slow down the first reads after a server
+//! switches to the shard.
 
 use std::{
     fs::File,
@@ -17,18 +18,19 @@ use rustix::{
 
 use crate::{Error, Shard};
 
-/// Bytes to read between calls to the pacing function. Takes under 0.1 ms of CPU if they are already cached.
+/// Bytes to read between calls to the `throttle` callback. Reading one chunk takes under 0.1 ms of CPU if it is already
+/// cached.
 const CHUNK_BYTES: usize = 128 << 10;
 /// Number of pages to sample across all files. The estimate's error is almost always below 3%.
 const SAMPLES: u64 = 2048;
-/// Number of samples between calls to the pacing function. Takes about 50 µs of CPU.
+/// Number of samples between calls to the `throttle` callback. One batch takes about 50 µs of CPU.
 const SAMPLES_PER_BATCH: u32 = 64;
 const PAGE: u64 = 4096;
 
 impl Shard {
     /// Reads all files once to load them into the page cache, as far as it has room. Returns the number of bytes read.
     ///
-    /// `throttle` is called with the size of each chunk. It may sleep to limit the rate, or break to stop.
+    /// `throttle` is called with the size of each chunk. It may sleep to limit the rate, or return `Break` to stop.
     pub fn warm(&self, mut throttle: impl FnMut(u64) -> ControlFlow<()>) -> Result<u64, Error> {
         let mut total = 0;
         let mut buffer = vec![0; CHUNK_BYTES];
@@ -55,7 +57,7 @@ impl Shard {
     /// cannot report it.
     ///
     /// Makes about 2,000 non-blocking 1-byte reads, which take 1 to 2 ms of CPU. `throttle` is called after every 64
-    /// reads. It may sleep to yield the core, or break to estimate from the samples so far.
+    /// reads. It may sleep to yield the core, or return `Break` to estimate from the samples so far.
     pub fn resident_fraction(&self, mut throttle: impl FnMut() -> ControlFlow<()>) -> Result<Option<f64>, Error> {
         let (mut sampled, mut resident) = (0_u32, 0_u32);
         let bytes = self.bytes().max(1);

@@ -43,7 +43,7 @@ pub struct Written {
 }
 
 impl<'a> Writer<'a> {
-    /// Approximate memory per key of the current file: 9 bytes for the filter and index, then 11 for the locator.
+    /// Approximate memory per key of the current file: 9 bytes for the filter and index, plus 11 bytes for the locator.
     pub const BYTES_PER_KEY: u64 = 20;
 
     /// Starts a shard in `dir`, which is created if necessary and must be empty.

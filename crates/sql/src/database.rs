@@ -123,8 +123,8 @@ impl Database {
     /// Extracts tables and columns from the query's bytecode (<https://sqlite.org/opcode.html>), which does not depend
     /// on the rows.
     ///
-    /// The authorizer is not enough: it misses USING and NATURAL joins, and reports some tables as the query spells
-    /// them.
+    /// The authorizer is not enough: it misses USING and NATURAL joins, and it reports some table names as they are
+    /// spelled in the query, not in the schema.
     fn compiled_reads(&self, query: &str) -> Result<Reads> {
         let mut explain = self.connection.prepare(&format!("explain {}", skip_blank(query)))?;
         let program = explain

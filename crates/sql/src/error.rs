@@ -34,7 +34,7 @@ pub enum QueryError {
     NotSelect,
     #[error("{message}; the tables are {}", .tables.join(", "))]
     UnknownTable { message: String, tables: Vec<String> },
-    #[error("{0}; strings need 'single quotes'")]
+    #[error("{0}; strings must be in 'single quotes'")]
     UnknownColumn(String),
     /// Any other error from SQLite, such as a syntax error, a malformed JSON path or an overflow.
     #[error("{0}")]

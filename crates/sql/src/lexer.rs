@@ -1,6 +1,7 @@
 //! Finds the boundaries of queries in SQL text, without parsing them.
 
-/// Delimiters of strings, quoted identifiers and comments, inside which a semicolon does not end a query.
+/// The opening and closing delimiters of strings, quoted identifiers and comments. A semicolon between such delimiters
+/// does not end a query.
 const DELIMITERS: [(&str, &str); 6] = [("'", "'"), ("\"", "\""), ("`", "`"), ("[", "]"), ("--", "\n"), ("/*", "*/")];
 
 /// Returns the first token: a span delimited by one of [`DELIMITERS`], or one character. Returns `None` if the text is

@@ -50,7 +50,8 @@ async fn start_read(
     }
 }
 
-/// Returns the next part of a read. A complete read ends with [`Part::End`], so the end of the stream is an error.
+/// Returns the next part of a read. A complete read ends with [`Part::End`], so it is an error if the stream ends
+/// before that part.
 pub(crate) async fn next_part(parts: &mut Streaming<v1::ReadTablesResponse>) -> Result<Part> {
     let message = next_message(parts).await?.ok_or(client::Error::Interrupted { source: None })?;
     message.part.ok_or(Error::UnknownPart)

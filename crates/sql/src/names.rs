@@ -7,7 +7,7 @@ use types::Digest;
 
 use crate::{Error, Result, database::Database};
 
-/// Reads the names from object storage if this client can, and otherwise through the leader.
+/// Reads the names from object storage if this client has access to it, and otherwise through the leader.
 ///
 /// A name that cannot be read stays NULL, and the reason is returned. An empty `tenant` means all tenants.
 pub(crate) async fn fill(
@@ -34,7 +34,8 @@ async fn from_storage(database: &mut Database, store: &Store, digest: &Digest) -
     database.set_exception_names(digest, |file| Some(manifest.files.get(file as usize)?.key.as_slice()))
 }
 
-/// Fills in the names that the leader sends. Returns the leader's last error for a segment, if any.
+/// Fills in the names that the leader sends. If the leader failed to read the names of some segments, returns the last
+/// of those errors.
 async fn from_leader(database: &mut Database, cluster: &Cluster, tenant: String) -> Result<Option<String>> {
     let request = v1::ReadExceptionsRequest { tenant, ..v1::ReadExceptionsRequest::default() };
     let mut exceptions = Exceptions::read(cluster, request).await?;

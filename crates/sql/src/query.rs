@@ -43,7 +43,8 @@ pub struct Query {
     database: Database,
     /// The Raft log index of the snapshot.
     pub log_index: u64,
-    /// Findings objects that could not be read. The caller must check this.
+    /// Findings objects that could not be read. The query's result omits their findings, so the caller must check this
+    /// field.
     pub skipped: SkippedObjects,
     /// The reason why some values of `exceptions.name` are NULL, if any are.
     pub missing_names: Option<String>,

@@ -37,7 +37,8 @@ pub enum CasResult {
 impl Store {
     /// Creates an object if it does not exist. Among concurrent writers, only one gets `true`.
     ///
-    /// If a response is lost, the retry may find the caller's own object and return `false`.
+    /// If the storage's response is lost, the retried request may find the object that the first request created. This
+    /// method then returns `false` although it created the object.
     pub async fn put_new(&self, key: &str, bytes: Bytes) -> Result<bool, Error> {
         let to_error = |source| Error::Put { key: key.to_owned(), source: Box::new(source) };
         let path = parse_key(key).map_err(to_error)?;
@@ -120,8 +121,8 @@ impl Store {
     }
 }
 
-/// Takes a file lock that serializes writers of an object, since local disks have no conditional writes. Readers need
-/// no lock.
+/// Takes a file lock so that only one writer at a time changes an object, because local disks have no conditional
+/// writes. Readers need no lock.
 async fn lock(file: &FilePath) -> io::Result<File> {
     let name = file.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let lock = file.with_file_name(format!(".{name}.lock"));

@@ -22,8 +22,8 @@ pub enum Event<T> {
 pub struct ScannedFile<T> {
     pub context: T,
     pub outcome: ScanOutcome,
-    /// Units that match the file although the prefilter skipped them. `outcome` includes their hits, but they may have
-    /// been skipped for other files too, so callers must report them.
+    /// Units that match the file although the prefilter skipped them. The `outcome` field includes their hits. Callers
+    /// must still report these units, because the prefilter may have wrongly skipped them for other files too.
     pub false_negatives: Vec<FalseNegative>,
 }
 

@@ -31,7 +31,7 @@ use crate::{
 /// Number of consecutive scanner failures that counts as a crash loop.
 const MAX_CONSECUTIVE_FAILURES: u32 = 5;
 
-/// An open file to scan. See [`FileToScan`] for the fields that they share.
+/// An open file to scan. See [`FileToScan`] for the meaning of the fields that both types have.
 #[derive(Debug)]
 pub struct ScanInput<T> {
     /// The caller's data, which is returned with the file's result.
@@ -51,7 +51,7 @@ pub struct ScanInput<T> {
 pub struct Driver<T> {
     /// Maximum time for which one call blocks, so that the caller can notice cancellation.
     poll_interval: Duration,
-    /// The origin of the times that `lifecycle` receives.
+    /// The instant from which all times passed to `lifecycle` are measured.
     created_at: Instant,
     lifecycle: Lifecycle,
     running: Option<Running>,
@@ -61,7 +61,7 @@ pub struct Driver<T> {
     loading: Option<ProgramId>,
 }
 
-/// A scanner process, and the state that ends with it.
+/// A scanner process, and the state that is discarded when the process exits.
 #[derive(Debug)]
 struct Running {
     process: Process,
@@ -108,7 +108,7 @@ impl<T> Driver<T> {
         self.in_flight.is_empty() && self.loading.is_none()
     }
 
-    /// Returns whether scanners keep failing. If no file is to blame, they probably cannot run on this machine.
+    /// Returns whether scanners keep failing. If no file is to blame, scanners probably cannot run on this machine.
     pub fn is_crash_looping(&self) -> bool {
         self.lifecycle.consecutive_failures() >= MAX_CONSECUTIVE_FAILURES
     }
@@ -130,7 +130,7 @@ impl<T> Driver<T> {
         self.in_flight.iter().find(|file| file.sequence == last_started).map(|file| &file.context)
     }
 
-    /// Starts a scanner, which has no programs loaded. None may be running.
+    /// Starts a scanner, which has no programs loaded. The driver must not already have a running scanner.
     ///
     /// During restart backoff, sleeps for at most the poll interval and returns `false`.
     pub fn start(&mut self, launcher: &Launcher) -> Result<bool, ProcessError> {
@@ -168,7 +168,7 @@ impl<T> Driver<T> {
         if batch.is_empty() {
             return Ok(());
         }
-        let running = self.running.as_mut().expect("files are sent only to a running scanner");
+        let running = self.running.as_mut().expect("a scanner must be running before files are sent");
         let mut files = Vec::with_capacity(batch.len());
         let mut descriptors = Vec::with_capacity(batch.len());
         for ScanInput { context, file, size, path, hash, enrichment } in batch {
@@ -229,7 +229,8 @@ impl<T> Driver<T> {
         self.reap();
     }
 
-    /// Queues a request. On failure the scanner is killed, because it would miss a frame.
+    /// Queues a request. If queueing fails, kills the scanner, which would otherwise continue without having received
+    /// the request.
     fn queue(&mut self, request: &Request, descriptors: Vec<Arc<File>>) -> Result<(), wire::Error> {
         let Some(Running { process, .. }) = &mut self.running else { return Ok(()) };
         process.connection.queue(request, descriptors).inspect_err(|_| process.kill())

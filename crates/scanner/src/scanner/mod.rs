@@ -148,7 +148,8 @@ struct ScanContext {
 }
 
 impl ScanContext {
-    /// Scans consecutive batches for one program, reusing its libyara scanners. Returns the first other request.
+    /// Scans consecutive batches for one program, reusing its libyara scanners. Returns the first request that is not a
+    /// batch for this program.
     fn scan_batches(
         &mut self,
         program: ProgramId,

@@ -24,7 +24,8 @@ use rules::Units;
 use serde::{Deserialize, Serialize};
 use types::{Digest, Exception};
 
-/// Maximum number of files per message. The kernel allows 253 descriptors, but a few dozen are just as fast.
+/// Maximum number of files per message. The kernel allows 253 descriptors per message, but batches of a few dozen files
+/// are just as fast as larger ones.
 pub const MAX_FILES_PER_BATCH: usize = 64;
 
 /// Maximum total file size per message, so that results for large files do not wait for other files.
@@ -33,8 +34,8 @@ pub const MAX_BYTES_PER_BATCH: u64 = 2 << 20;
 /// Maximum frame size. A larger frame is a bug: rulesets are at most 16 MiB each, and a job fits in a gRPC message.
 const MAX_FRAME_BYTES: usize = 1 << 30;
 
-/// Maximum reply size. It is 100 times what thousands of rules find in one file, but small enough that a compromised
-/// scanner cannot exhaust the worker's memory.
+/// Maximum reply size. It is 100 times the size of the results that thousands of rules produce for one file, but small
+/// enough that a compromised scanner cannot exhaust the worker's memory.
 const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// Result size above which a scanner replies before it has finished the batch.
@@ -71,7 +72,7 @@ pub enum Request {
 pub struct Settings {
     pub stack_slots: Option<u32>,
     pub patterns_per_rule: Option<u32>,
-    /// See [`engine::Reporting`] for this and the next 2 fields.
+    /// This field, `unmatched` and `every_match` are described in [`engine::Reporting`].
     pub first_matches: bool,
     pub unmatched: bool,
     pub every_match: bool,
@@ -108,7 +109,7 @@ pub struct FileToScan {
     pub path: Vec<u8>,
 }
 
-/// Returns the UID of a file's owner, or `None` for an unlinked file, which is how bucket objects are held.
+/// Returns the UID of a file's owner, or `None` for an unlinked file. Objects from buckets are held in unlinked files.
 pub fn owner_of(file: &File) -> Option<u32> {
     file.metadata().ok().filter(|metadata| metadata.nlink() > 0).map(|metadata| metadata.uid())
 }
@@ -207,7 +208,7 @@ pub enum ScanOutcome {
         sha256: Option<[u8; 32]>,
         hits: Vec<Hit>,
         rule_failures: Vec<RuleFailure>,
-        /// The text of [`Settings::trace`].
+        /// The output of the trace that [`Settings::trace`] requested.
         #[serde(with = "engine::as_bytes")]
         output: Vec<u8>,
     },
@@ -226,7 +227,7 @@ pub struct RuleFailure {
     pub unit: Digest,
     pub rule: String,
     pub reason: String,
-    /// The file's outcome if no other rule matches it.
+    /// The exception that becomes the file's outcome if none of the other rules matches the file.
     pub exception: Exception,
 }
 

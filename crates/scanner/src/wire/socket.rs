@@ -34,7 +34,7 @@ pub enum Error {
     Decode(#[from] rmp_serde::decode::Error),
     #[error("a frame of {bytes} bytes is too long")]
     TooLong { bytes: usize },
-    #[error("a frame came with fewer file descriptors than it needs")]
+    #[error("received a frame with too few file descriptors")]
     DescriptorsMissing,
 }
 
@@ -174,7 +174,8 @@ impl BlockingConnection {
 struct Outgoing {
     bytes: Vec<u8>,
     sent: usize,
-    /// Sent with the first byte. Shared with the caller, which checks each file after its scan.
+    /// The descriptors to send with the frame's first byte. They are shared with the caller, which checks each file
+    /// after it has been scanned.
     descriptors: Vec<Arc<File>>,
 }
 
@@ -186,8 +187,8 @@ pub enum Received<T> {
     Closed,
 }
 
-/// The supervisor's end of the socket. Writes never block, which would deadlock with a scanner that is blocked sending
-/// results.
+/// The supervisor's end of the socket. Writes never block, because a blocking write could deadlock with a scanner that
+/// is itself blocked while sending results.
 #[derive(Debug)]
 pub struct Connection {
     socket: OwnedFd,
@@ -260,7 +261,7 @@ fn send_some(socket: BorrowedFd<'_>, frame: &Outgoing) -> Result<usize, Errno> {
     let mut control = SendAncillaryBuffer::new(&mut space);
     assert!(
         control.push(SendAncillaryMessage::ScmRights(&descriptors)),
-        "a batch has at most MAX_FILES_PER_BATCH descriptors"
+        "a batch must have at most MAX_FILES_PER_BATCH descriptors"
     );
     sendmsg(socket, &[IoSlice::new(&frame.bytes)], &mut control, flags)
 }

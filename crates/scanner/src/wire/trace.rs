@@ -8,7 +8,7 @@ use types::RulesetSource;
 pub struct Trace {
     /// The rules to evaluate, in order.
     pub sources: Vec<RulesetSource>,
-    /// See [`engine::TraceOptions`], also for the next field.
+    /// This field and `module_fields` are described in [`engine::TraceOptions`].
     pub console: bool,
     pub module_fields: bool,
 }

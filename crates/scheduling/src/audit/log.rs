@@ -26,7 +26,7 @@ pub(crate) struct AuditLog(Arc<VecDeque<AuditRecord>>);
 pub struct AuditArchive {
     /// Separates this archive from those of other clusters in the same storage. A restored cluster inherits it.
     pub name: String,
-    /// Records up to this log index are archived. The leader's own figure may be higher.
+    /// Records up to this log index are archived. The leader may already have archived later records.
     pub archived_through: u64,
     /// Records up to this log index may have been dropped before there was an archive.
     pub dropped_through: u64,
@@ -59,7 +59,7 @@ impl AuditEntry {
 }
 
 impl AuditArchive {
-    /// Starts the archive with the records in `audit`, followed by `next`.
+    /// Creates the archive's state. The archive starts with the records in `audit`, followed by the record `next`.
     pub(crate) fn new(audit: &AuditLog, next: &AuditRecord) -> Self {
         Self {
             name: format!("{}-{}", next.at.0, next.index),
@@ -80,8 +80,8 @@ impl AuditLog {
         self.0.is_empty()
     }
 
-    /// Appends a record, evicting old ones if needed. Without an archive, the oldest is evicted, as in releases before
-    /// format 6. With one, only archived records are, until [`MAX_RECORDS`] is reached.
+    /// Appends a record, evicting old ones if needed. Without an archive, the oldest record is evicted, as in releases
+    /// before format 6. With an archive, only archived records are evicted, until [`MAX_RECORDS`] is reached.
     pub(crate) fn add(&mut self, record: AuditRecord, archive: Option<&mut AuditArchive>) {
         let records = Arc::make_mut(&mut self.0);
         match archive {
@@ -102,7 +102,8 @@ impl AuditLog {
         self.0.range(self.0.partition_point(|record| record.index <= index)..)
     }
 
-    /// Returns the same records with their links. Takes O(records) unless there are none.
+    /// Returns the same records as [`Self::after`], each with a link to its predecessor. Takes O(all records), unless
+    /// the result is empty.
     pub(crate) fn entries_after<'a>(
         &'a self,
         index: u64,
@@ -132,7 +133,8 @@ fn evict(records: &mut VecDeque<AuditRecord>, archive: &mut AuditArchive) {
     }
 }
 
-/// Evicts the oldest 10% of the records of the tenant that has the most. Batching keeps the cost per record low.
+/// Evicts the oldest 10% of the records of the tenant that has the most records. Batching keeps the cost per record
+/// low.
 fn evict_from_largest_tenant(records: &mut VecDeque<AuditRecord>, archive: &mut AuditArchive) {
     let mut counts: BTreeMap<&Option<Tenant>, usize> = BTreeMap::new();
     for record in records.iter() {

@@ -1,4 +1,5 @@
-//! Audit records of changes, reads of findings and denied calls. Every member holds the same recent records.
+//! Audit records of changes, of denied calls, and of calls that read findings. Every member holds the same recent
+//! records.
 //!
 //! The leader archives records in object storage. This module only tracks the archive's progress.
 
@@ -38,11 +39,12 @@ pub struct AuditAction {
     /// The number of denied calls that this record summarizes; 0 for a record of a single call. Format 6.
     #[serde(rename = "folded", default, skip_serializing_if = "is_zero")]
     pub coalesced: u64,
-    /// The reason why the call was denied before it became a command. It moves to [`AuditRecord::refused`]. Format 6.
+    /// The reason why the call was denied before it became a command. When the action is recorded, this value is moved
+    /// to [`AuditRecord::refused`]. Format 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub denied: Option<String>,
-    /// The log index up to which the leader had archived records when it proposed this one. It moves to
-    /// [`AuditArchive`], so archiving needs no log entries of its own. Format 6.
+    /// The log index up to which the leader had archived records when it proposed this action. When the action is
+    /// recorded, this value is moved to [`AuditArchive`], so archiving needs no log entries of its own. Format 6.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub archived_through: u64,
 }
@@ -113,7 +115,7 @@ impl AuditAction {
     }
 
     /// Removes the fields that are newer than [`AUDIT_FORMAT`]. Returns `None` for a denied call, which would look like
-    /// a successful one without them.
+    /// a successful one without those fields.
     pub fn into_plain(self) -> Option<Self> {
         self.denied.is_none().then(|| Self { change: String::new(), coalesced: 0, archived_through: 0, ..self })
     }

@@ -1,4 +1,4 @@
-//! Counts missing files: a scan did not find them, and no listing has confirmed that they are gone.
+//! Counts missing files. A file is missing if a scan did not find it and no listing has confirmed that it is gone.
 
 use roaring::RoaringBitmap;
 use types::{Exception, FileOrdinal, RulesetVersion, SegmentOrdinal};
@@ -24,7 +24,7 @@ impl Coverage {
         self.missing.contains_key(&segment)
     }
 
-    /// Updates the count after the exceptions or the gone files of a segment changed.
+    /// Recounts a segment's missing files after its exceptions or its gone files changed.
     pub(crate) fn count_missing(&mut self, segment: SegmentOrdinal, corpus: &Corpus) {
         let files = self.missing_of(segment, corpus).count();
         if files == 0 {
@@ -41,7 +41,7 @@ impl Coverage {
         }
     }
 
-    /// Marks the segments with missing files for a rescan. Returns their number.
+    /// Marks the segments with missing files for a rescan. Returns the number of segments marked.
     pub(crate) fn rescan_missing(&mut self, version: RulesetVersion, corpus: &Corpus) -> u32 {
         let segments: RoaringBitmap = self.missing.keys().map(|segment| segment.0).collect();
         self.mark_for_rescan(segments, version, corpus)

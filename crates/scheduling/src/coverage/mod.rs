@@ -20,21 +20,21 @@ use crate::{Attempts, Corpus, Reasons, ScanDone, attempts::AttemptTable};
 pub struct Coverage {
     /// Segments by their latest done version. The bitmaps are disjoint and non-empty.
     done: BTreeMap<RulesetVersion, RoaringBitmap>,
-    /// The first segment that arrived after the hunt started. It and later ones are fresh work rather than part of the
-    /// sweep.
+    /// The first segment that arrived after the hunt started. This segment and all later ones are fresh work rather
+    /// than part of the sweep.
     pub(crate) first_fresh: SegmentOrdinal,
-    /// Location of the findings of each segment that has any. Like `excepted`, it is in a separate `Arc`, so that
-    /// committing a clean segment does not copy it while a snapshot shares the state.
+    /// The findings object of each segment that has findings. Like the `excepted` map, this map is in a separate `Arc`,
+    /// so that committing a clean segment does not copy the map while a snapshot shares the state.
     findings: Arc<BTreeMap<SegmentOrdinal, FindingsObject>>,
     /// Files without a result at their segment's latest done version.
     excepted: Arc<BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>>,
     /// Attempts for each segment since it was last done.
     pub(crate) attempts: AttemptTable,
-    /// The reason for each segment that was abandoned at its latest done version.
+    /// For each segment that was abandoned at its latest done version, the reason why it was abandoned.
     abandoned: BTreeMap<SegmentOrdinal, String>,
     hunts: BTreeMap<RulesetVersion, Hunt>,
-    /// Done segments whose exceptions are pending a rescan at the same version. They are excluded from that hunt's
-    /// totals.
+    /// Done segments whose exceptions are pending a rescan at the same version. They are excluded from the totals of
+    /// that version's hunt.
     #[serde(rename = "asked_again", default, skip_serializing_if = "RoaringBitmap::is_empty")]
     marked_for_rescan: RoaringBitmap,
     /// Results from before this time were discarded by a full rescan. 0 if there was none.
@@ -46,12 +46,12 @@ pub struct Coverage {
     /// Number of files with failed rules, for each segment that has any.
     #[serde(rename = "gaps", default, skip_serializing_if = "BTreeMap::is_empty")]
     rule_failures: BTreeMap<SegmentOrdinal, u64>,
-    /// Start time of the first hunt, set when that hunt is deleted. It still matters, because later versions reuse
-    /// results.
+    /// Start time of the first hunt, set when that hunt is deleted. The time is still needed, because later versions
+    /// reuse that hunt's results.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     first_started_at: Option<Timestamp>,
-    /// The number of files per segment that are excepted as gone and that no listing has confirmed; never 0.
-    /// Derived from `excepted` and the corpus, and rebuilt when a state is read.
+    /// For each segment, the number of files that have the exception `gone` but that no listing has confirmed as gone.
+    /// No entry is 0. Derived from `excepted` and the corpus, and rebuilt when a state is read.
     #[serde(skip)]
     missing: BTreeMap<SegmentOrdinal, usize>,
     /// The reasons for the unreadable files in `excepted`. No entry is empty.
@@ -274,7 +274,7 @@ impl Coverage {
         u32::try_from(done_segments.len()).unwrap_or(u32::MAX)
     }
 
-    /// Marks the segments with an exception of one of these kinds for a rescan. Returns their number.
+    /// Marks the segments with an exception of one of these kinds for a rescan. Returns the number of segments marked.
     pub(crate) fn rescan_excepted(&mut self, version: RulesetVersion, corpus: &Corpus, kinds: &[Exception]) -> u32 {
         let is_affected = |files: &BTreeMap<_, Exception>| files.values().any(|exception| kinds.contains(exception));
         let segments =
@@ -282,14 +282,14 @@ impl Coverage {
         self.mark_for_rescan(segments, version, corpus)
     }
 
-    /// Marks the segments with an exception or a failed rule for a rescan. Returns their number.
+    /// Marks the segments with an exception or a failed rule for a rescan. Returns the number of segments marked.
     pub(crate) fn rescan_incomplete(&mut self, version: RulesetVersion, corpus: &Corpus) -> u32 {
         let segments = self.excepted.keys().chain(self.rule_failures.keys()).map(|segment| segment.0).collect();
         self.mark_for_rescan(segments, version, corpus)
     }
 
-    /// Marks `segments` for a rescan, removes them from the hunt's totals and returns their number. Ignores those that
-    /// are not done or already marked.
+    /// Marks `segments` for a rescan, removes them from the hunt's totals and returns their number. Ignores segments
+    /// that are already marked or are not done.
     pub(crate) fn mark_for_rescan(
         &mut self,
         mut segments: RoaringBitmap,
@@ -414,8 +414,8 @@ impl Coverage {
         self.done.entry(version).or_default().insert(ordinal.0);
     }
 
-    /// Returns whether the hunt's `caught_up_at` is out of date. It must be set exactly when the corpus has been listed
-    /// and every file has an outcome.
+    /// Returns whether the hunt's `caught_up_at` is out of date. That field must be set if and only if the corpus has
+    /// been listed and every file has an outcome.
     pub(crate) fn progress_changed(&self, version: RulesetVersion, corpus: &Corpus) -> bool {
         self.hunts.get(&version).is_some_and(|hunt| hunt.caught_up_at.is_some() != hunt.is_complete(corpus))
     }

@@ -96,12 +96,12 @@ impl Model {
         for (id, corpus) in state.corpora() {
             differences.compare(format_args!("id of {:?}", corpus.key), &state.corpus_id(&corpus.key), &Some(id));
             let is_same = corpus.segments().iter().eq(self.segments_of(id).map(|(_, segment)| segment));
-            differences.compare(format_args!("segments of corpus {id:?} are as they came"), &is_same, &true);
+            differences.compare(format_args!("segments of corpus {id:?} equal the appended ones"), &is_same, &true);
             let gone = corpus.gone().flat_map(|(segment, files)| files.iter().map(move |file| (segment, file)));
             let rows = self.gone.iter().filter(|(corpus, ..)| *corpus == id);
             let is_same = gone.eq(rows.map(|(_, segment, file)| (*segment, file.0)));
             differences.compare(
-                format_args!("files gone from corpus {id:?} are those that were named"),
+                format_args!("files gone from corpus {id:?} equal the files that were reported"),
                 &is_same,
                 &true,
             );

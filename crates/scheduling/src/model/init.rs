@@ -15,8 +15,8 @@ impl Model {
         coverage.flat_map(|(_, coverage)| coverage.done_bitmaps()).map(roaring::RoaringBitmap::len).sum()
     }
 
-    /// Builds a model that is equivalent to `state`. For superseded versions it has totals, and rows only for results
-    /// that have not been replaced.
+    /// Builds a model that is equivalent to `state`. For a superseded version, the model has the totals, but it has
+    /// rows only for the results that have not been replaced.
     pub fn from_state(state: &State) -> Self {
         let (last_node, corpora_created) = state.last_ids();
         let mut model = Self { now: state.now(), nodes: last_node.max(1) - 1, corpora_created, ..Self::default() };

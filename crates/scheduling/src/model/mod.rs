@@ -1,7 +1,8 @@
 //! The reference model: a simple, slow reimplementation of the scheduling rules over tables of plain rows.
 //!
-//! It shares only `types`, the commands and the events with the core, so a bug goes unnoticed only if both have it.
-//! Tests compare the core with it after every command, and a member replays its log against it on request.
+//! It shares only `types`, the commands and the events with the core, so a bug goes unnoticed only if both
+//! implementations have the same bug. Tests compare the core with the model after every command, and a member replays
+//! its log against the model on request.
 //!
 //! Each row of `results` is the result of one ruleset version for one segment. Everything that the core keeps as
 //! bitmaps and running totals is recomputed from these rows on each query. Impossible states panic.
@@ -52,7 +53,8 @@ struct HuntRow {
     is_deleted: bool,
     /// Totals of the results that were replaced before the model was initialized.
     before: Totals,
-    /// The last segment found without a result. The next search starts here, since another is usually nearby.
+    /// The last segment found without a result. The next search starts here, because the next segment without a result
+    /// is usually nearby.
     search_from: SegmentOrdinal,
 }
 
@@ -125,7 +127,7 @@ pub struct Model {
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
     pub(crate) shares: BTreeMap<Tenant, Share>,
     approvals: BTreeMap<ApprovalKey, Approval>,
-    /// For each corpus with a recorded author, whether that is a curator.
+    /// For each corpus with a recorded author, whether the author is a curator.
     is_curated: BTreeMap<CorpusId, bool>,
     pub(crate) suspended: BTreeSet<CorpusId>,
     /// Recorded end times of hunts.
@@ -158,7 +160,7 @@ impl Model {
         self.segments_of(corpus).fold(0, |sum, (_, segment)| sum.saturating_add(segment.bytes))
     }
 
-    /// Returns a segment's valid result: the last one of the highest version.
+    /// Returns a segment's valid result: the most recently committed result of the highest version.
     fn result_row(&self, key: SegmentKey) -> Option<&ResultRow> {
         self.last_result(key).filter(|row| !matches!(row.validity, Validity::Discarded { .. }))
     }

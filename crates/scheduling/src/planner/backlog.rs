@@ -1,7 +1,7 @@
 //! Pending segments by corpus and work class.
 //!
-//! Computing them requires every ruleset's coverage of every segment, so they are cached between plans for as long as
-//! jobs are only granted and completed.
+//! Finding the pending segments requires every ruleset's coverage of every segment, so the result is cached between
+//! plans. The cache stays valid as long as the only changes are that jobs are granted and completed.
 
 use std::cmp::Reverse;
 
@@ -11,8 +11,9 @@ use types::{CorpusId, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
 use super::Reservations;
 use crate::{Corpus, Coverage, Priority, State, Target, Work, WorkClass};
 
-/// Number of a corpus's first segments that a sweep scans last, largest first. These segments are small, so no worker
-/// is left with a large one while the others are idle.
+/// Number of segments at the start of a corpus that a sweep postpones to its end, where it scans them from largest to
+/// smallest. A sweep thus ends with small segments, so no worker is left with a large segment while the other workers
+/// are idle.
 const SWEEP_TAIL_SEGMENTS: u32 = 1_024;
 
 const CLASSES: usize = WorkClass::ALL.len();
@@ -48,8 +49,8 @@ pub(crate) struct CorpusBacklog {
     corpus: CorpusId,
     /// The rulesets with pending segments and their current versions, sorted.
     rulesets: Vec<(RulesetId, RulesetVersion)>,
-    /// Pending segments by class. A segment that qualifies for several classes is only in the first. Segments that were
-    /// since granted or completed are removed lazily.
+    /// Pending segments by class. A segment that qualifies for several classes appears only in the class with the
+    /// highest priority. Segments that were granted or completed after this backlog was computed are removed lazily.
     pub(crate) classes: [RoaringBitmap; CLASSES],
     /// The segments that the sweep scans last, in order.
     last: Vec<u32>,
@@ -221,8 +222,8 @@ impl<'a> Candidates<'a> {
     }
 }
 
-/// Returns the `segments` that arrived after the hunt started and that the ruleset has never scanned. A new version
-/// does not move them back into the sweep.
+/// Returns the `segments` that arrived after the hunt started and that the ruleset has never scanned. A new version of
+/// the ruleset does not move these segments back into the sweep.
 fn fresh(coverage: &Coverage, segments: &RoaringBitmap, stored: SegmentOrdinal) -> RoaringBitmap {
     if coverage.first_fresh >= stored {
         return RoaringBitmap::new();

@@ -1,6 +1,6 @@
 //! Plans jobs for dedicated sessions, whose workers serve a single tenant.
 //!
-//! Tenants do not compete for these workers, so their jobs are not charged to their fair share.
+//! Tenants do not compete for these workers, so jobs on these workers are not charged to the tenant's fair share.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ impl Planner {
 
     /// Fills dedicated slots in the same order as shared ones: listings first, with a minimum share for scans.
     ///
-    /// `tenant_work` is sorted by tenant. `avoids` returns whether a corpus should go to another worker.
+    /// `tenant_work` is sorted by tenant. The callback `avoids` returns whether a corpus should go to another worker.
     pub(super) fn plan_dedicated(
         &mut self,
         state: &State,

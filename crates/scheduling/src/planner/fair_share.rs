@@ -1,8 +1,8 @@
 //! Fair sharing of scanner time between tenants, by deficit round robin.
 //!
-//! In each round a tenant is credited time in proportion to its weight, and waits for the next round once that is
-//! spent. A job's cost is known only when it ends, so the tenant prepays an estimate based on its recent jobs, and the
-//! difference is charged afterwards. A tenant whose jobs get slower receives fewer turns until the others catch up.
+//! In each round a tenant is credited time in proportion to its weight, and waits for the next round once that credit
+//! is spent. A job's cost is known only when it ends, so the tenant prepays an estimate based on its recent jobs, and
+//! the difference is charged afterwards. A tenant whose jobs get slower receives fewer turns until the others catch up.
 //!
 //! Source: Shreedhar and Varghese, Efficient Fair Queuing using Deficit Round Robin, SIGCOMM 1995.
 
@@ -19,7 +19,7 @@ const MS_PER_WEIGHT: i64 = 10;
 const INITIAL_ESTIMATE_MS: i64 = 1_000;
 /// Smoothing of the cost estimate. The newest job has a weight of `1 / SMOOTHING`, so outliers have little effect.
 const SMOOTHING: i64 = 8;
-/// Maximum debt, so that a job that hung for days does not lock its tenant out for as long.
+/// Maximum debt, so that a job that hung for days does not also lock its tenant out for days.
 const MAX_DEBT_MS: i64 = 3_600_000;
 
 #[derive(Clone, Debug, Default)]

@@ -21,8 +21,8 @@ pub(super) struct Listings<'a> {
 }
 
 impl<'a> Listings<'a> {
-    /// Collects the due listings. `waiting` yields the tenants with grantable segments, and `jobs` is the number of
-    /// running jobs plus free slots.
+    /// Collects the due listings. The iterator `waiting` yields the tenants with grantable segments, and the argument
+    /// `jobs` is the number of running jobs plus free slots.
     pub(super) fn new(
         state: &'a State,
         reservations: &Reservations,

@@ -23,12 +23,12 @@ use reachability::Reachability;
 
 use crate::{Command, Corpus, Event, Grant, Share, State, Work, WorkClass};
 
-/// Minimum share of each work class, to prevent starvation. A class with pending work gets at least 1 in this many of a
-/// tenant's scan grants.
+/// Minimum share of each work class, to prevent starvation. A class with pending work gets at least 1 of every N scan
+/// grants of a tenant, where N is the class's entry in this array.
 const MIN_SHARE_PERIODS: [u32; WorkClass::ALL.len()] = [8, 8, 8, 32];
 const MAX_SHARE_PERIOD: u32 = 32;
 /// Minimum share of scans: at least 1 in this many grants while scans are pending. Otherwise a corpus with no interval
-/// between listings could starve them.
+/// between listings could starve the scans.
 const SCAN_SHARE_PERIOD: u32 = 8;
 
 /// A session and the number of additional jobs that it requested.
@@ -103,7 +103,7 @@ pub struct Planner {
 /// Round-robin state for one tenant's work. It is kept between calls, because most calls fill a single slot.
 #[derive(Clone, Debug, Default)]
 struct RoundRobin {
-    /// Scan grants since the last one from each class, up to [`MAX_SHARE_PERIOD`].
+    /// For each class, the number of scan grants since that class last got a grant, up to [`MAX_SHARE_PERIOD`].
     since: [u32; WorkClass::ALL.len()],
     /// The corpus last served in each class.
     last: [Option<CorpusId>; WorkClass::ALL.len()],
@@ -121,7 +121,7 @@ struct Running {
     cost_ms: Option<u64>,
     /// `None` for a listing.
     segment: Option<(CorpusId, SegmentOrdinal)>,
-    /// Whether it runs on a worker that all tenants share. Other jobs are not charged to the tenant.
+    /// Whether the job runs on a worker that all tenants share. Other jobs are not charged to the tenant.
     is_shared: bool,
 }
 
@@ -271,8 +271,8 @@ impl Planner {
 
     /// Records the cost that a worker reported for a job.
     ///
-    /// It replaces the time from grant to end, which includes queueing behind other jobs and ignores how many scanners
-    /// were used.
+    /// The tenant is charged this cost instead of the time from the grant to the end of the job. That time includes
+    /// queueing behind other jobs and ignores how many scanners were used.
     pub fn record_cost(&mut self, lease: LeaseId, cost_ms: u64) {
         if let Some(running) = self.running.get_mut(&lease) {
             running.cost_ms = Some(cost_ms);

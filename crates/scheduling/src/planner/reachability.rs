@@ -1,7 +1,7 @@
 //! Steers the jobs of a corpus away from workers that cannot reach its files.
 //!
-//! Such a worker fails quickly, so it always has a free slot. Without this it would get most retries of the jobs that
-//! it failed.
+//! Such a worker fails quickly, so it always has a free slot. Without this steering, that worker would get most retries
+//! of the jobs that failed on it.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use types::{CorpusId, Exception, LeaseId, SessionId, Tenant, Timestamp};
 use super::FreeSlots;
 use crate::{AttemptResult, Command, ListingResult, State, Work};
 
-/// Backoff after a worker first fails to reach a corpus, during which it gets no jobs of that corpus. It doubles up to
-/// 64 s.
+/// Initial backoff after a worker fails to reach a corpus. During the backoff, the worker gets no jobs of that corpus.
+/// The backoff doubles up to 64 s.
 const PAUSE_MS: u64 = 1_000;
 const MAX_DOUBLINGS: u32 = 6;
 
@@ -70,8 +70,9 @@ impl Reachability {
 
     /// Returns whether the jobs of a corpus should go to a worker other than `session`.
     ///
-    /// This is the case if a worker that failed less recently, or not at all, has a free slot. During its backoff, a
-    /// worker also yields to busy workers that have not failed. A worker without such a peer is never held back.
+    /// This is the case if `session` failed to reach the corpus, and another worker with a free slot either has not
+    /// failed or failed longer ago. While `session` is in backoff, the jobs also wait for a busy worker that has not
+    /// failed. If there is no such other worker, `session` still gets the jobs.
     pub(super) fn avoids(
         &self,
         state: &State,

@@ -15,7 +15,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Approvals {
     locations: Arc<BTreeMap<ApprovalKey, Approval>>,
-    /// Has no entry for corpora whose author is not recorded.
+    /// The clearance of each corpus. A corpus whose author is not recorded has no entry.
     clearances: Arc<BTreeMap<CorpusId, Clearance>>,
 }
 
@@ -41,7 +41,8 @@ impl State {
         !self.approvals.is_empty()
     }
 
-    /// Returns the basis on which a corpus is read, or `None` if its author is not recorded.
+    /// Returns a corpus's clearance, which determines whether workers may read its files. Returns `None` if the
+    /// corpus's author is not recorded.
     pub fn clearance(&self, corpus: CorpusId) -> Option<&Clearance> {
         self.approvals.clearances.get(&corpus)
     }
@@ -52,7 +53,8 @@ impl State {
 
     /// Returns the outermost approved location that contains `url`.
     ///
-    /// An inner one would be weaker: anyone who can write to the outer one could replace it with a symbolic link.
+    /// Confining workers to an inner location would be less safe: anyone who can write to the outer location could
+    /// replace the inner location with a symbolic link.
     pub fn approved_location(&self, tenant: &Tenant, url: &str) -> Option<String> {
         let url = location::normalize(url);
         location::enclosing(&url).into_iter().find(|url| self.approvals.contains(tenant, url)).map(str::to_owned)
@@ -141,7 +143,8 @@ impl State {
         Ok(())
     }
 
-    /// Records the author of a corpus. An analyst's clearance is provisional until [`Self::update_clearances`].
+    /// Records the author of a corpus. The clearance of an analyst's corpus is provisional until
+    /// [`Self::update_clearances`] runs.
     fn set_author(&mut self, id: CorpusId, by: Author) {
         let Some(corpus) = self.corpus(id) else { return };
         let (tenant, url) = (corpus.key.tenant.clone(), location::normalize(&corpus.spec.url));

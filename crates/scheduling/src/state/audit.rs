@@ -4,7 +4,8 @@ use super::{State, truncate_error};
 use crate::{AUDIT_ARCHIVE_FORMAT, AuditAction, AuditArchive, AuditEntry, AuditRecord, Event, Stamp, audit::redact};
 
 impl State {
-    /// Records `action`. `events` are those of its command, and show whether the command was rejected.
+    /// Records `action`. The argument `events` holds the events of the action's command, which show whether the command
+    /// was rejected.
     pub fn record(&mut self, stamp: Stamp, mut action: AuditAction, events: &[Event]) {
         self.now = self.now.max(stamp.at);
         if action.format() >= AUDIT_ARCHIVE_FORMAT {
@@ -27,7 +28,7 @@ impl State {
         self.audit.add(record, self.audit_archive.as_mut());
     }
 
-    /// Returns whether there is any audit record. If so, every member reads [`crate::AUDIT_FORMAT`].
+    /// Returns whether there is any audit record. If so, every member supports the log format [`crate::AUDIT_FORMAT`].
     pub fn has_audit(&self) -> bool {
         !self.audit.is_empty()
     }

@@ -1,4 +1,5 @@
-//! Queries about missing files: a scan did not find them, and no listing has confirmed that they are gone.
+//! Queries about missing files. A file is missing if a scan did not find it and no listing has confirmed that it is
+//! gone.
 //!
 //! The counts are derived and never stored, so they also cover results that earlier releases wrote.
 
@@ -30,7 +31,8 @@ impl<'de> Deserialize<'de> for State {
 }
 
 impl State {
-    /// Returns the files of a segment that have no result under any ruleset, or `None` if it was never scanned.
+    /// Returns the files of a segment for which none of the rulesets has a result. Returns `None` if the segment was
+    /// never scanned.
     pub fn files_without_result(&self, corpus: CorpusId, segment: SegmentOrdinal) -> Option<Vec<FileOrdinal>> {
         let scanned = self.coverage_of(corpus).filter(|(_, coverage)| coverage.done_version(segment).is_some());
         let excepted = scanned.map(|(_, coverage)| coverage.excepted_of(segment).map(|(file, _)| file.0).collect());
@@ -62,7 +64,7 @@ impl State {
         missing.map(|(segment, _)| segment.0).collect()
     }
 
-    /// Returns whether missing files are all that keeps some hunt in the corpus from catching up.
+    /// Returns whether the corpus has a hunt that would be caught up if it had no missing files.
     pub(crate) fn awaits_confirmation(&self, corpus: CorpusId) -> bool {
         self.active_hunts(corpus).any(|(_, version, coverage)| {
             coverage.missing_at(version).next().is_some()

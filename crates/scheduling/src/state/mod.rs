@@ -28,8 +28,9 @@ use crate::{
 
 /// Number of non-transient failures after which a segment is abandoned for a ruleset.
 pub const FAILED_ATTEMPTS_LIMIT: u32 = 3;
-/// Number of sessions lost while leasing a segment after which it is assumed to crash workers and is abandoned. Much
-/// higher than [`FAILED_ATTEMPTS_LIMIT`], because lost sessions are usually caused by a host or the network.
+/// Limit on the number of sessions that may be lost while they hold a segment's lease. At the limit, the segment is
+/// assumed to crash workers and is abandoned. This limit is much higher than [`FAILED_ATTEMPTS_LIMIT`], because lost
+/// sessions are usually caused by a host or the network.
 pub const LOST_ATTEMPTS_LIMIT: u32 = 10;
 
 const MAX_WORKER_NAME_BYTES: usize = 253;

@@ -7,7 +7,8 @@ use types::{CorpusId, Exception, RulesetId, SegmentOrdinal, Timestamp};
 use super::State;
 use crate::{Event, Lease, RescanScope, Target, Work};
 
-/// The exceptions that are retried automatically. The others depend on the file and the rules, so they would recur.
+/// The exceptions that are retried automatically. Other exceptions depend on the file and the rules, so they would
+/// recur.
 const TRANSIENT_EXCEPTIONS: [Exception; 2] = [Exception::Unreadable, Exception::Abandoned];
 /// Maximum number of times that the retry delay doubles.
 const MAX_DOUBLINGS: u32 = 5;
@@ -72,7 +73,7 @@ impl State {
         }
     }
 
-    /// Ends the hunt's running scans, because their results may build on discarded ones.
+    /// Ends the hunt's running scans, because their results may reuse results that were discarded.
     fn end_scans(&mut self, wanted: CorpusId, ruleset: RulesetId, events: &mut Vec<Event>) {
         let is_affected = |lease: &Lease| match &lease.work {
             Work::Scan { corpus, targets, .. } => {

@@ -13,11 +13,11 @@ use super::{State, selects};
 use crate::{Command, Corpus, Event, Lease, Ruleset, RulesetState, Target, Work};
 
 impl State {
-    /// Returns the next command needed to delete everything that ended at least `after_ms` ago, or `None` if there is
-    /// nothing to do.
+    /// Returns the next command needed to delete the hunts and versions that ended at least `after_ms` milliseconds
+    /// ago, or `None` if there is nothing to do.
     ///
-    /// Newly ended hunts get their end time recorded first, because nothing else records it. Takes one pass over the
-    /// hunts, findings, leases and versions.
+    /// If any ended hunt has no recorded end time, the command records that time first, because no other command does.
+    /// Takes one pass over the hunts, findings, leases and versions.
     pub fn next_retention_command(&self, now: Timestamp, after_ms: u64) -> Option<Command> {
         let is_old = |at: Timestamp| at.plus_ms(after_ms) <= now;
         let ended =

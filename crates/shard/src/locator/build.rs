@@ -19,10 +19,11 @@ const TRAILER_BYTES: usize = 5;
 const HASH_INDEX_FLAG: u32 = 1 << 31;
 /// Upper bound on the size of a block's hash index in bytes. Only blocks of up to about 250 records have one.
 const MAX_HASH_INDEX_BYTES: usize = 1024;
-/// Slots per 3 keys. At this load, a hit takes about 2 probes and a miss about 6, within 1 or 2 cache lines.
+/// Number of hash table slots for every 3 keys. At this load, a hit takes about 2 probes and a miss about 6, within 1
+/// or 2 cache lines.
 const SLOTS_PER_3_KEYS: u64 = 4;
 
-/// Writes the table for `file`, which holds `keys` records, next to it.
+/// Writes the locator table for `file` into the same directory. `keys` is the number of records in the file.
 ///
 /// Returns `false` and writes nothing if the file's layout is unexpected; lookups then use RocksDB. Reads the file once
 /// and uses about 11 bytes of memory per key.

@@ -1,4 +1,4 @@
-//! Verifies locator tables against the records, which a verification scan reads without them.
+//! Verifies locator tables against the records. A verification scan reads the records without using the tables.
 //!
 //! A table can have a valid checksum and match its file, yet omit a key or point to the wrong record. Lookups would
 //! then report the key as missing. To detect this, every scanned record is also looked up here.
@@ -47,8 +47,8 @@ enum Lookup<'a> {
 }
 
 impl LocatorChecker {
-    /// Creates a checker for all `files` of a shard. If any file lacks a table, lookups use no tables and nothing is
-    /// checked.
+    /// Creates a checker for all `files` of a shard. If any file lacks a table, lookups ignore all the tables, so the
+    /// checker checks nothing.
     pub(crate) fn new(files: &[RecordFile<'_>]) -> Self {
         let mut tables: Vec<_> = files.iter().map(TableInfo::new).collect::<Option<_>>().unwrap_or_default();
         tables.sort_by(|a, b| a.smallest_key.cmp(&b.smallest_key));
@@ -84,7 +84,7 @@ impl LocatorChecker {
             (Lookup::Missing, Some(_)) => (None, "the key exists but the lookup misses"),
             (Lookup::Record { offset, .. }, Some(_)) => (Some(offset), "the lookup returns a different value"),
             (Lookup::Record { offset, .. }, None) => (Some(offset), "the lookup finds a key that does not exist"),
-            (Lookup::InvalidRecord { offset }, _) => (Some(offset), "the entry points to no record"),
+            (Lookup::InvalidRecord { offset }, _) => (Some(offset), "the entry does not point to a valid record"),
         };
         Err(table.mismatch(key, offset, reason))
     }

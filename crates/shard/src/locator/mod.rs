@@ -1,8 +1,8 @@
 //! Locators: hash tables of record positions, which reduce a lookup to one table probe and one read.
 //!
 //! A RocksDB lookup checks a filter, searches the block index and then searches a block. That costs about 10 cache
-//! misses, or 3.7 µs with 10 million keys in memory. A locator needs 1 or 2 misses. Its read can also report that it
-//! would block on the disk, which a read of mapped memory cannot.
+//! misses, or 3.7 µs with 10 million keys in memory. A locator needs 1 or 2 misses. A read through a locator can also
+//! report that it would block on the disk, whereas a read of mapped memory simply blocks.
 //!
 //! ```text
 //! 000008.sst ──build──► 000008.locator ──load──► Locator ──► slot (offset, length, 16 bits of the hash) ──pread──► key, value
@@ -49,8 +49,8 @@ struct Table {
 
 /// A table entry: 32 bits of offset, 16 of length and 16 of the key's hash.
 ///
-/// A length of [`Slot::LONG`] means that the length must be read from the record. 0 marks an empty slot, because no
-/// record has length 0.
+/// A length of [`Slot::LONG`] means that the length must be read from the record. The value 0 marks an empty slot,
+/// because no record has length 0.
 #[derive(Clone, Copy)]
 struct Slot(u64);
 
@@ -231,7 +231,7 @@ impl Slot {
 /// Maps the high bits of `hash` to a slot index. The low bits serve as the key's fingerprint.
 fn home_slot(hash: u64, slots: usize) -> usize {
     let scaled = (u128::from(hash) * slots as u128) >> 64;
-    usize::try_from(scaled).expect("the index is below the slot count")
+    usize::try_from(scaled).expect("the index must be below the slot count")
 }
 
 fn corrupt_record(offset: u64) -> io::Error {
@@ -350,8 +350,8 @@ fn read_slots(mut table: File, header: Header, file: &RecordFile<'_>) -> io::Res
     Ok(Table { path: file.path.to_owned(), records: open_for_lookups(file.path)?, smallest_key, slots: read })
 }
 
-/// Opens a record file with `O_NOATIME`. The daily access time update is a write that would make a lookup wait for the
-/// journal.
+/// Opens a record file with `O_NOATIME`. Otherwise the kernel updates the file's access time once a day. That update is
+/// a write that would make a lookup wait for the journal.
 fn open_for_lookups(path: &Path) -> io::Result<File> {
     match rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOATIME, Mode::empty()) {
         Ok(file) => Ok(file.into()),

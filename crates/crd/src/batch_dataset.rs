@@ -63,7 +63,7 @@ pub struct BatchDatasetSpec {
     /// Number of versions that each server keeps on its volume, including the served one. `build.keep` controls
     /// retention in object storage.
     #[serde(default = "two")]
-    #[x_kube(validation = ("self >= 2 && self <= 100", "keep must be between 2 and 100: a rollback needs the previous version"))]
+    #[x_kube(validation = ("self >= 2 && self <= 100", "keep must be between 2 and 100: the previous version is needed for going back to it"))]
     pub keep: i32,
     /// Rollout strategy for new versions.
     #[serde(default)]

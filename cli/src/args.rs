@@ -15,7 +15,7 @@ use crate::{
     parse,
 };
 
-/// The default addresses of `dragnet up`, which other commands connect to by default.
+/// The addresses on which `dragnet up` listens by default. Other commands connect to them by default.
 pub const DEFAULT_CLUSTER: &str = "127.0.0.1:7601,127.0.0.1:7602,127.0.0.1:7603";
 
 const LONG_ABOUT: &str = "\
@@ -119,7 +119,7 @@ Examples:
     /// Build and manage versioned key-value datasets
     #[command(subcommand)]
     Dataset(dataset::Command),
-    /// Show the audit log of changes and of reads of findings
+    /// Show the audit log, which records who made changes and who read findings
     Audit(audit::Args),
     /// Get a client certificate for your current kubectl user
     Login(login::Args),

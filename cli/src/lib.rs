@@ -7,8 +7,8 @@
 //!             └──► local-scan ──► scanner processes, without a cluster ◄── yara, which has its own arguments
 //! ```
 //!
-//! Cluster commands make no scheduling decisions and commit no results. They query the leader, read the objects that it
-//! lists, and print them.
+//! Cluster commands make no scheduling decisions and commit no results. They query the leader, read the objects that
+//! the leader lists, and print the results.
 
 pub mod args;
 pub mod commands;

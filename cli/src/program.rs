@@ -26,7 +26,7 @@ pub struct Bundle {
     pub command_line: fn() -> clap::Command,
     /// Returns the command lines of the other programs in the binary.
     pub programs: fn() -> Vec<clap::Command>,
-    /// Runs a subcommand that is not a [`Command`], given that subcommand's matches.
+    /// Runs a subcommand that is not a [`Command`], given that subcommand's parsed arguments.
     pub run_subcommand: for<'a> fn(&'a ArgMatches, &'a mut Out) -> LocalBoxFuture<'a, Result<()>>,
 }
 

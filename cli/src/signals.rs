@@ -19,7 +19,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The signals sent by Ctrl-C, and by `kill` and `timeout`.
 const TERMINATION_SIGNALS: [Signal; 2] = [Signal::SIGINT, Signal::SIGTERM];
 
-/// Returns whether this process ignores a signal, as under `nohup`. Installing a handler would undo that.
+/// Returns whether this process ignores a signal, as under `nohup`. Installing a handler would stop the signal from
+/// being ignored.
 pub fn is_ignored(signal: Signal) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -28,7 +29,8 @@ pub fn is_ignored(signal: Signal) -> bool {
     ignored.and_then(|ignored| u64::from_str_radix(ignored.trim(), 16).ok()).is_some_and(|ignored| ignored & bit != 0)
 }
 
-/// A listener for SIGINT, SIGTERM and SIGHUP. SIGHUP is left alone if it is ignored, as under `nohup`.
+/// A listener for SIGINT, SIGTERM and SIGHUP. It does not listen for SIGHUP if the process ignores that signal, as
+/// under `nohup`.
 pub struct StopSignals {
     signals: Vec<unix::Signal>,
 }
@@ -50,8 +52,8 @@ impl StopSignals {
 /// A guard that blocks the first termination signal, so that the command can report its progress. A second signal
 /// terminates immediately.
 ///
-/// Threads and processes started meanwhile inherit the signal mask, so scanners survive a Ctrl-C sent to the process
-/// group.
+/// Threads and processes started while the guard exists inherit the signal mask, so scanners survive a Ctrl-C sent to
+/// the process group.
 #[derive(Debug)]
 pub struct Interrupt {
     signals: SigSet,

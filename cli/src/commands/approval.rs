@@ -18,7 +18,7 @@ use tonic::{Code, Response, Status, transport::Channel};
 use super::{Context, corpus};
 use crate::render::{Align, Table, one_line, utc};
 
-/// Request timeout. Allows for an election, and for the leader to query each member's release.
+/// Request timeout. It leaves time for an election, and for the leader to ask each member which release it runs.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Subcommand)]
@@ -41,7 +41,7 @@ Examples:
     List,
     /// Withdraw the approval of a location
     #[command(after_help = "\
-Requires the curator or admin role. Analysts' corpora that no other approval contains are suspended: they are \
+Requires the curator or admin role. Analysts' corpora outside all remaining approvals are suspended: they are \
 no longer listed or scanned, and their findings remain. Curators' corpora are not affected.
 
 Example:
@@ -102,7 +102,7 @@ async fn revoke(location: &Path, ctx: &mut Context) -> Result<()> {
     report_suspended(&suspended, ctx)
 }
 
-/// Prints which corpora were suspended and how to resume them. Prints nothing if there are none.
+/// Prints which corpora were suspended and how to resume them. Prints nothing if `corpora` is empty.
 pub(super) fn report_suspended(corpora: &[String], ctx: &mut Context) -> Result<()> {
     if corpora.is_empty() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! `dragnet audit`: prints the audit log of changes, reads of findings and denied calls.
+//! `dragnet audit`: prints the audit log, which records changes, denied calls, and who read findings.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for which `--follow` retries, so that it survives elections and restarts.
+/// How long `--follow` retries failed requests, so that the command survives elections and restarts.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, clap::Args)]
@@ -68,14 +68,14 @@ struct Gap {
 /// The outcome of one request for records.
 enum BatchOutcome {
     Complete,
-    /// The archive could not be read, for this reason.
+    /// The audit archive could not be read. The string is the reason.
     ArchiveUnreadable(String),
-    /// The request failed. Repeating it neither skips nor repeats a record.
+    /// The request failed. It can be retried without skipping a record or printing one twice.
     Failed(client::Error),
 }
 
 struct Printer {
-    /// All records up to this log index are printed.
+    /// The log index up to which all records have been printed.
     after: u64,
     follow: bool,
     table: Table,
@@ -98,7 +98,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
             }
             BatchOutcome::ArchiveUnreadable(reason) => {
                 if !is_waiting {
-                    notify(format!("warning: {reason}; waiting for the archive (a later --after skips these records)"));
+                    notify(format!("warning: {reason}; waiting for the archive (raise --after to skip these records)"));
                 }
                 (last_response, is_waiting) = (Some(Instant::now()), true);
             }
@@ -171,7 +171,7 @@ impl Printer {
         Ok(())
     }
 
-    /// Prints pending rows. The header of an empty table is printed only if `is_final`.
+    /// Prints pending rows. The header of an empty table is printed only if `is_final` is true.
     fn flush(&mut self, is_final: bool, out: &mut Out) -> Result<()> {
         if !out.is_json() && (self.has_rows || is_final) {
             self.table.print_pending(out)?;

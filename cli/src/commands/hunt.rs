@@ -195,13 +195,14 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
     Ok(())
 }
 
-/// Returns the last error of a hunt as a line for below the table, because it is too long for a column.
+/// Returns the last error of a hunt as a line to print below the table, because the error is too long for a column.
 fn retry_text(eta: &HuntEta) -> Option<String> {
     let (segments, error) = (plural(eta.retrying_segments, "segment"), one_line(eta.last_error.as_deref()?));
     Some(format!("{segments} will be retried; last error: {error}"))
 }
 
-/// Returns the state to display. A failing listing takes precedence, because new files may be undiscovered.
+/// Returns the state to display. A failed listing is shown instead of the hunt's own state, because the corpus may have
+/// new files that have not been discovered.
 fn state(hunt: &v1::Hunt) -> String {
     match (hunt.state(), hunt.listing_error.is_empty()) {
         (v1::HuntState::Running | v1::HuntState::CaughtUp, false) => "listing failed".to_owned(),
@@ -294,8 +295,8 @@ fn timeout_message(hunts: &[v1::Hunt], waited: Duration) -> Option<String> {
     (remaining > 0).then_some(text)
 }
 
-/// Returns the requested hunts that can make progress. Fails if there are none, because waiting for nothing would look
-/// like success.
+/// Returns the requested hunts that can make progress. Fails if no hunt can, because a watch of zero hunts would look
+/// like a success.
 fn select_hunts(hunts: Vec<v1::Hunt>, names: &BTreeSet<&str>) -> Result<Vec<v1::Hunt>> {
     let is_live = |hunt: &v1::Hunt| matches!(hunt.state(), v1::HuntState::Running | v1::HuntState::CaughtUp);
     for name in names {
@@ -359,7 +360,7 @@ impl View {
         out.flush()
     }
 
-    /// Prints a line immediately. Does nothing in JSON mode, where the objects contain the same information.
+    /// Prints a line immediately. Does nothing in JSON mode, because the JSON objects contain the same information.
     fn print(&self, text: &str, out: &mut Out) -> Result<()> {
         match self {
             Self::Bars(bars) => {

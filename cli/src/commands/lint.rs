@@ -125,7 +125,7 @@ fn read_inputs(files: &[PathBuf]) -> Result<Vec<(String, String)>> {
     Ok(texts)
 }
 
-/// Returns the manifests directly in `dir`, as `kubectl apply -f` selects them.
+/// Returns the manifest files in `dir` that `kubectl apply -f` would select. Subdirectories are not searched.
 fn manifests_in(dir: &Path) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(dir).with_context(|| format!("failed to list {}", dir.display()))?;
     let is_manifest = |path: &PathBuf| {

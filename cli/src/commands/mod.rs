@@ -43,7 +43,7 @@ pub struct Context {
 
 /// Runs the parsed command.
 ///
-/// `tunnel` is used to reach members that have no direct route.
+/// `tunnel` is used to reach members to which this client cannot connect directly.
 pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -> Result<()> {
     let Args { global: Global { cluster, tenant, identity, read_bucket, json }, command } = args;
     if let Command::Identity(command) = command {

@@ -5,8 +5,8 @@
 //! local private key ──► CertificateSigningRequest ──kubectl──► operator signs ──► cache directory (valid for hours)
 //! ```
 //!
-//! If the operator may not sign requests, each role has a Secret, and the most privileged one that kubectl can read is
-//! used.
+//! If the operator is not allowed to sign requests, a certificate for each role is stored in a Secret instead. This
+//! module then uses the most privileged Secret that kubectl can read.
 
 #![expect(clippy::disallowed_types, reason = "kubectl runs in real time, which tests cannot pause")]
 
@@ -33,9 +33,10 @@ use types::Digest;
 use super::Kubectl;
 use crate::dirs;
 
-/// Minimum remaining validity of a cached certificate. Below this it is renewed.
+/// Minimum remaining validity of a cached certificate. A certificate that expires sooner is renewed.
 const MIN_VALIDITY: SignedDuration = SignedDuration::from_mins(10);
-/// Timeout for the operator to sign. It normally takes under 1 s, but longer while the operator restarts.
+/// Timeout for the operator to sign a certificate. Signing normally takes under 1 s, but longer while the operator
+/// restarts.
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A short kubectl timeout, because the cluster may not be on Kubernetes at all.
@@ -50,8 +51,8 @@ pub struct ClientCertificate {
     pub info: CertificateInfo,
 }
 
-/// Returns a certificate for the cluster of `orchestrator`, from the cache unless it expires soon. Returns `None` if
-/// the cluster does not authenticate clients.
+/// Returns a certificate for the cluster of `orchestrator`, using the cached certificate unless that expires soon.
+/// Returns `None` if the cluster does not authenticate clients.
 ///
 /// `orchestrator` is the resource as returned by the API server.
 pub fn certificate(kubectl: &Kubectl, orchestrator: &Value) -> Result<Option<ClientCertificate>> {
@@ -67,7 +68,7 @@ pub fn certificate(kubectl: &Kubectl, orchestrator: &Value) -> Result<Option<Cli
     renew_certificate(kubectl, orchestrator)
 }
 
-/// Like `certificate`, but always gets a new one, because permissions or the CA may have changed.
+/// Like `certificate`, but always gets a new certificate, because permissions or the CA may have changed.
 pub fn renew_certificate(kubectl: &Kubectl, orchestrator: &Value) -> Result<Option<ClientCertificate>> {
     if is_open(orchestrator) {
         return Ok(None);
@@ -86,8 +87,8 @@ pub fn renew_certificate(kubectl: &Kubectl, orchestrator: &Value) -> Result<Opti
 
 /// Gets a certificate for a user who gave an address but no identity, as with `kubectl port-forward`.
 ///
-/// The cluster's trust domain identifies its Orchestrator. Returns `None` if the cluster requires no certificate or
-/// kubectl cannot find it.
+/// The cluster's trust domain identifies its Orchestrator. Returns `None` if the cluster requires no certificate or if
+/// kubectl cannot find the Orchestrator.
 pub async fn credentials_if_required(addresses: &[String]) -> Result<Option<Credentials>> {
     let Some(domain) = client::required_trust_domain(addresses).await else { return Ok(None) };
     let Some((name, namespace)) = domain.split_once('.') else { return Ok(None) };
@@ -134,7 +135,7 @@ fn request_certificate(kubectl: &Kubectl, signer: &str, orchestrator: &Value) ->
     let created = kubectl.run_json_with_input(&["create", "--filename=-", "--output=json"], &csr.to_string());
     let created = created.map_err(|error| match error.to_string().contains("(Forbidden)") {
         true => error.context(
-            "you are not allowed to request one; ask an administrator to add you to the chart's rbac.loginSubjects",
+            "you may not request a certificate; ask an administrator to add you to the chart's rbac.loginSubjects",
         ),
         false => error,
     })?;

@@ -20,15 +20,15 @@ pub struct Kubectl {
 }
 
 impl Kubectl {
-    /// Runs kubectl and parses its output as JSON. Its standard error goes to the terminal.
+    /// Runs kubectl and parses its output as JSON. kubectl's standard error goes to the terminal.
     pub fn run_json(&self, args: &[&str]) -> Result<Value> {
         let output = self.command(args).stderr(Stdio::inherit()).output().context("failed to run kubectl")?;
         ensure!(output.status.success(), "kubectl {} failed", args.join(" "));
         serde_json::from_slice(&output.stdout).context("kubectl's output is not valid JSON")
     }
 
-    /// Runs kubectl with `input` on standard input and parses its output as JSON. On failure, returns its standard
-    /// error as the error.
+    /// Runs kubectl with `input` on standard input and parses its output as JSON. On failure, the returned error
+    /// contains kubectl's standard error.
     pub fn run_json_with_input(&self, args: &[&str], input: &str) -> Result<Value> {
         let piped = self.command(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut kubectl = piped.context("failed to run kubectl")?;

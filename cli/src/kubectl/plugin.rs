@@ -1,8 +1,8 @@
 //! `kubectl dragnet`: the kubectl plugin mode, used when this program is named `kubectl-dragnet`.
 //!
-//! It gets the Orchestrator from kubectl and reaches its members through port forwards, so it needs no address and only
-//! the user's own permissions. It gets a client certificate if the cluster requires one. The namespace is the tenant.
-//! Commands that need no cluster run as usual.
+//! The plugin gets the Orchestrator from kubectl and reaches its members through port forwards. It therefore needs no
+//! address, and the user's own permissions are enough. It gets a client certificate if the cluster requires one. The
+//! namespace is the tenant. Commands that need no cluster run as usual.
 
 use std::{ffi::OsString, path::PathBuf, sync::Arc};
 
@@ -48,8 +48,8 @@ struct SplitArgs {
     rest: Vec<OsString>,
 }
 
-/// Takes the plugin's options from anywhere in a cluster command, and otherwise only from before the command, because
-/// `yara` has a `-n` of its own.
+/// Separates the plugin's options from the arguments for `dragnet`. If the subcommand needs a cluster, the options may
+/// appear anywhere. Otherwise they must precede the subcommand, because `yara` has its own `-n` option.
 fn parse_args(args: &[OsString]) -> Result<SplitArgs> {
     let leading = split(args, false)?;
     if needs_cluster(&leading.rest) {
@@ -133,7 +133,7 @@ fn prepare(args: &[OsString]) -> Result<Invocation> {
     Ok(Invocation { args, tunnel: Some(Arc::new(forwards)) })
 }
 
-/// Starts a forward to the first pod that accepts one, and returns its index.
+/// Starts a port forward to the first reachable pod, and returns that pod's index in `pods`.
 fn forward_first_reachable(forwards: &PortForwards, pods: &[String]) -> Result<usize> {
     let mut first_error = None;
     for (index, pod) in pods.iter().enumerate() {
@@ -146,7 +146,7 @@ fn forward_first_reachable(forwards: &PortForwards, pods: &[String]) -> Result<u
     Err(first_error.map_or_else(no_members, Into::into))
 }
 
-/// Returns the certificate to present to the pod `leader`, if that pod accepts certificates.
+/// Returns the certificate to present to the pod whose name is in `leader`, if that pod accepts certificates.
 fn certificate_for_pod(kubectl: &Kubectl, orchestrator: &Value, leader: &str) -> Result<Option<ClientCertificate>> {
     if orchestrator["status"]["access"]["members"] != "both" {
         return login::certificate(kubectl, orchestrator);

@@ -32,7 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum kubectl output to read. The port or the startup error is in the first lines.
 const MAX_OUTPUT_BYTES: usize = 16 << 10;
 
-/// The port forwards to the pods of one Orchestrator. They end when this is dropped or the process dies.
+/// The port forwards to the pods of one Orchestrator. The forwards end when this value is dropped or the process dies.
 #[derive(Debug)]
 pub(super) struct PortForwards {
     kubectl: Kubectl,
@@ -60,7 +60,8 @@ impl PortForwards {
         Ok(())
     }
 
-    /// Returns the pod that `address` names, in full or shortened at a dot, if it belongs to this Orchestrator.
+    /// Returns the name of the pod at `address`, or `None` if that is not a pod of this Orchestrator. The host name may
+    /// be complete, or may omit trailing DNS labels.
     fn pod_at<'a>(&self, address: &'a str) -> Option<&'a str> {
         let host = address.strip_suffix(&format!(":{PORT}"))?;
         let pod = host.split('.').next()?;
@@ -102,9 +103,9 @@ impl Tunnel for PortForwards {
 #[derive(Debug)]
 struct Forward {
     kubectl: Child,
-    /// Standard output and error. kubectl prints a line per connection, so it would die on a closed pipe and block on a
-    /// full one. A thread that drained a pipe would receive the signals that commands block. A file has neither
-    /// problem.
+    /// The file that receives kubectl's standard output and error. kubectl prints a line per connection, so it would
+    /// die on a closed pipe and block on a full one. Draining a pipe would need a thread, which would receive the
+    /// signals that CLI commands block in order to handle them later. A file has neither problem.
     output: File,
     started: Instant,
     port: Option<u16>,
@@ -123,8 +124,8 @@ impl Forward {
         Ok(Self { kubectl, output, started: Instant::now(), port: None })
     }
 
-    /// Discards a forward that was established and has since exited, as kubectl does when it loses its connection to
-    /// the pod.
+    /// Returns `None` if the forward was established and kubectl has since exited. kubectl exits when it loses its
+    /// connection to the pod.
     fn unless_exited(mut self) -> Option<Self> {
         (self.port.is_none() || self.is_running()).then_some(self)
     }

@@ -1,5 +1,5 @@
 //! Escapes untrusted text, such as file names, rules and errors, so that it cannot move a terminal's cursor or reorder
-//! its text.
+//! the displayed text.
 
 use std::{borrow::Cow, fmt::Write as _};
 
@@ -26,7 +26,8 @@ pub fn escape_control_bytes(bytes: &[u8]) -> Vec<u8> {
     shown
 }
 
-/// Replaces the same characters with JSON escapes. They can occur only in strings, so the value does not change.
+/// Like [`escape_control`], but for JSON text, using JSON escapes. The escaped characters can occur only inside JSON
+/// strings, so the parsed value does not change.
 pub fn escape_control_json(text: &str) -> Cow<'_, str> {
     // All such characters are in the Basic Multilingual Plane, so 4 hex digits suffice.
     escape(text, |escaped, c| write!(escaped, "\\u{:04x}", u32::from(c)))

@@ -9,7 +9,7 @@ use types::Timestamp;
 
 use crate::render::{Align, Out, Table, count, escape_bytes, file_name, plural, utc};
 
-/// Maximum number of bytes shown per match. Longer matches also show their length.
+/// Maximum number of bytes shown per match. For a longer match, its length is shown too.
 const MAX_MATCH_BYTES: usize = 60;
 
 /// Maximum number of bytes shown per dataset value.
@@ -71,7 +71,8 @@ pub fn print_ndjson(rows: &[Finding], out: &mut Out) -> Result<()> {
     Ok(())
 }
 
-/// Returns a sort key for a severity. Known words rank highest, in their usual order, then numbers, then anything else.
+/// Returns a sort key for a severity. Known words rank highest, from `critical` down to `info`. Numbers rank below
+/// those words, and any other text ranks lowest.
 fn severity_rank(severity: &str) -> (u8, i64) {
     const WORDS: [&[&str]; 5] =
         [&["info", "informational", "none"], &["low"], &["medium", "moderate"], &["high"], &["critical"]];
@@ -86,7 +87,8 @@ fn severity_rank(severity: &str) -> (u8, i64) {
 /// The number of matched files for each rule.
 #[derive(Debug, Default)]
 pub struct RuleSummary {
-    /// Keyed by ruleset and rule, then by namespace, because rules in different sources may share a name.
+    /// Statistics for each rule. They are keyed by ruleset and rule name, then by namespace, because rules in different
+    /// sources may share a name.
     rules: BTreeMap<(String, String), BTreeMap<String, RuleStats>>,
     /// Number of findings recorded while a dataset was unavailable, by dataset.
     unavailable_datasets: BTreeMap<String, u64>,
@@ -95,9 +97,11 @@ pub struct RuleSummary {
 #[derive(Debug, Default)]
 struct RuleStats {
     files: u64,
-    /// The highest severity. It can differ between versions of a rule, or if a finding had no room for metadata.
+    /// The highest severity among the rule's findings. Their severities can differ if they come from different versions
+    /// of the rule, or if a finding had no room for metadata.
     severity: Option<String>,
-    /// The time of the earliest finding. `None` if any finding has no timestamp, since that one is probably the oldest.
+    /// The time of the earliest finding. `None` if any finding has no timestamp, because such a finding is probably the
+    /// oldest.
     first_found: Option<Timestamp>,
 }
 
@@ -119,8 +123,8 @@ impl RuleSummary {
         }
     }
 
-    /// Returns a rule's display name. It includes the namespace, as in YARA, if an added rule in another namespace has
-    /// the same name.
+    /// Returns a rule's display name. The name is prefixed with the namespace, as in YARA, if this summary has a rule
+    /// of the same name in another namespace.
     pub fn name(&self, finding: &Finding) -> String {
         let namespaces = self.rules.get(&(finding.ruleset.clone(), finding.rule.clone()));
         let others = namespaces.is_some_and(|namespaces| namespaces.keys().any(|other| *other != finding.namespace));
@@ -139,8 +143,8 @@ impl RuleSummary {
         self.rules.values().flat_map(BTreeMap::values).map(|stats| stats.files).sum()
     }
 
-    /// Returns one note for each dataset that was unavailable, so that a missing value is not mistaken for an unknown
-    /// file.
+    /// Returns one note for each dataset that was unavailable, so that a missing value is not taken to mean that the
+    /// file is absent from the dataset.
     pub fn dataset_notes(&self) -> impl Iterator<Item = String> {
         self.unavailable_datasets.iter().map(|(dataset, findings)| {
             format!("{} recorded while dataset {dataset} was unavailable", plural_were(*findings))

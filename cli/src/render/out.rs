@@ -46,7 +46,7 @@ pub fn eprint_json(text: &str) {
 }
 
 /// Writes text with color codes to standard error. The caller must escape untrusted parts, and should use color only if
-/// [`stderr_is_terminal`].
+/// [`stderr_is_terminal`] returns true.
 pub fn eprint_colored(text: &str) -> Result<()> {
     stderr().write_all(text.as_bytes()).context("failed to write to standard error")
 }
@@ -61,7 +61,7 @@ pub fn stdout_is_terminal() -> bool {
     stdout().is_terminal()
 }
 
-/// Writes bytes to standard output. They are escaped only if it is a terminal.
+/// Writes bytes to standard output. The bytes are escaped only if standard output is a terminal.
 pub fn print_bytes(bytes: &[u8]) -> Result<()> {
     let mut stdout = stdout().lock();
     let written =
@@ -69,7 +69,7 @@ pub fn print_bytes(bytes: &[u8]) -> Result<()> {
     written.and_then(|()| stdout.flush()).map_err(write_error)
 }
 
-/// Writes a line of bytes to standard error. They are escaped only if it is a terminal.
+/// Writes a line of bytes to standard error. The bytes are escaped only if standard error is a terminal.
 pub fn eprint_bytes(line: &[u8]) {
     let mut stderr = stderr().lock();
     let line = if stderr.is_terminal() { escape_control_bytes(line) } else { line.to_vec() };

@@ -38,8 +38,8 @@ impl Progress {
         })
     }
 
-    /// Returns the progress from 0 to 1000. Uses bytes, which determine the scan time, or file counts if all files are
-    /// empty.
+    /// Returns the progress from 0 to 1000. It is measured in bytes, because they determine the scan time. If all files
+    /// are empty, it is measured in files.
     pub fn per_mille(&self) -> u64 {
         let (part, total) = if self.bytes > 0 { (self.bytes_done, self.bytes) } else { (self.files_done, self.files) };
         let share = u128::from(part) * 1000 / u128::from(total.max(1));
@@ -82,8 +82,8 @@ impl Speed {
         u64::try_from(per_second).unwrap_or(u64::MAX)
     }
 
-    /// Formats the speed and remaining time, as in `310 MiB/s  12 s left`. Omits the time when done, and is empty if
-    /// the speed is unknown.
+    /// Formats the speed and remaining time, as in `310 MiB/s  12 s left`. Omits the time if no work remains. Returns
+    /// an empty string if the speed is unknown.
     pub fn text(&self, progress: &Progress) -> String {
         let per_second = self.per_second();
         if per_second == 0 {

@@ -4,7 +4,7 @@ use client::receipt::Receipt;
 
 use super::{bytes, count, elapsed, plural, skipped, utc};
 
-/// Formats a receipt as text: a heading, then the terms and their total.
+/// Formats a receipt as text: a heading, then the file count of each outcome and the total.
 pub fn text(receipt: &Receipt<'_>) -> String {
     let mut lines = vec![
         format!("{} in {}: {}", receipt.ruleset, receipt.corpus, receipt.state.replace('_', " ")),
@@ -20,7 +20,7 @@ pub fn text(receipt: &Receipt<'_>) -> String {
     lines.extend(sum(&receipt.terms(), receipt.stored_files, "stored"));
     if receipt.missing_files > 0 {
         let missing = plural(receipt.missing_files, "file");
-        lines.push(format!("  not confirmed gone: {missing}; any that the next listing finds are rescanned"));
+        lines.push(format!("  not confirmed gone: {missing}; files that the next listing finds are rescanned"));
     }
     if receipt.not_listed.total() > 0 {
         let skipped_text = skipped::text(receipt.not_listed);
@@ -46,7 +46,8 @@ fn times(receipt: &Receipt<'_>) -> String {
     }
 }
 
-/// Formats terms and their total as lines. `stored` is the label of `expected_total`.
+/// Formats labeled file counts as a sum, one per line, and states whether they add up to `expected_total`. The argument
+/// `stored` is the label printed for that total.
 pub fn sum(terms: &[(u64, &str)], expected_total: u64, stored: &str) -> Vec<String> {
     let sum: u64 = terms.iter().map(|(files, _)| files).sum();
     let width = count(expected_total.max(sum)).len() + 2;

@@ -46,7 +46,7 @@ impl Table {
 
     /// Adds a row to a table whose number of columns is known only at run time.
     pub fn cells(&mut self, cells: &[String]) {
-        assert_eq!(cells.len(), self.aligns.len(), "a row has one cell per column");
+        assert_eq!(cells.len(), self.aligns.len(), "a row must have one cell per column");
         // A line break in a cell would start another row.
         let row: Vec<String> = cells.iter().map(|cell| one_line(cell)).collect();
         for (width, cell) in self.widths.iter_mut().zip(&row) {

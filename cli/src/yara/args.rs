@@ -200,7 +200,7 @@ fn number(text: &[u8]) -> Option<i64> {
     if digits.starts_with(['+', '-']) { None } else { i64::from_str_radix(&format!("{sign}{digits}"), base).ok() }
 }
 
-/// Parses the arguments after the program name. The error is the line to print.
+/// Parses the arguments after the program name. On failure, returns the error line to print.
 pub(super) fn parse(tool: Tool, argv: &[OsString]) -> Result<Args, Vec<u8>> {
     let mut args = Args { tool, ..Args::default() };
     let mut uses = vec![0; OPTIONS.len()];

@@ -51,7 +51,7 @@ pub(super) fn sources(args: &Args, names: &[OsString]) -> Result<Rules> {
     Ok(rules)
 }
 
-/// Reads `[NAMESPACE:]FILE`. The error is the line to print.
+/// Reads `[NAMESPACE:]FILE`. On failure, returns the error line to print.
 fn rule_file(name: &OsStr) -> Result<RuleFile, Vec<u8>> {
     let bytes = name.as_bytes();
     let colon = bytes.iter().position(|byte| *byte == b':').filter(|_| !Path::new(name).exists());
@@ -70,7 +70,7 @@ fn rule_file(name: &OsStr) -> Result<RuleFile, Vec<u8>> {
     Ok(RuleFile { namespace: lossy(namespace), path: lossy(path), bytes: text })
 }
 
-/// Reads a rules file compiled by `yarac`, and applies the options that it was compiled with to `args`.
+/// Reads a rules file compiled by `yarac`, and updates `args` with the options that were used to compile the file.
 pub(super) fn compiled(args: &mut Args, names: &[OsString]) -> Result<Rules> {
     let [name] = names else {
         return Err(print_error(b"error: can't accept multiple rules files if one of them is in compiled form."));
@@ -113,8 +113,8 @@ pub(super) fn module_data(args: &Args) -> Result<Vec<ModuleData>> {
 pub(super) struct Spooled(File);
 
 impl Spooled {
-    /// Copies `path` to a temporary file if it is a pipe. That may take long, so it first calls `wait_for_check`, which
-    /// blocks until the rules are checked.
+    /// Copies `path` to a temporary file if it is a pipe. Copying may take a long time, so this function first calls
+    /// `wait_for_check`, which blocks until the rules are checked.
     pub(super) fn if_pipe(path: &Path, wait_for_check: &mut dyn FnMut() -> Result<()>) -> Result<Option<Self>> {
         if !fs::metadata(path).is_ok_and(|metadata| metadata.file_type().is_fifo()) {
             return Ok(None);

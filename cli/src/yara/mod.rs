@@ -47,7 +47,8 @@ use print::{Printer, escaped_path};
 
 /// The default for `--timeout`, the same as in yara.
 const DEFAULT_TIMEOUT_S: i64 = 1_000_000;
-/// Size below which a single file is scanned without the prefilter, because preparing it would not pay off.
+/// Size below which a single file is scanned without the prefilter, because preparing the prefilter would take more
+/// time than it saves.
 const MIN_PREFILTER_BYTES: u64 = 16 << 20;
 
 /// A command line of `yara` or `yarac`.
@@ -57,7 +58,7 @@ pub struct Invocation {
     pub args: Vec<OsString>,
 }
 
-/// Returns the tool and its arguments if this process was started as one: by its name, or by its first argument.
+/// Returns the tool and its arguments if the program name or the first argument of this process is `yara` or `yarac`.
 pub fn detect_invocation() -> Option<Invocation> {
     let mut args = std::env::args_os();
     let program = PathBuf::from(args.next()?);
@@ -65,7 +66,7 @@ pub fn detect_invocation() -> Option<Invocation> {
     Some(Invocation { tool, args: args.collect() })
 }
 
-/// Runs with the arguments of `yara` or `yarac`. Most errors are printed here, in their format.
+/// Runs with the arguments of `yara` or `yarac`. Most errors are printed here, in the format of those tools.
 pub fn run(invocation: &Invocation) -> Result<()> {
     let tool = invocation.tool;
     let mut args = args::parse(tool, &invocation.args).map_err(|line| print_error(&line))?;
@@ -111,8 +112,8 @@ fn help(tool: Tool) -> String {
 
 /// Checks the rules while the scan starts. No result is printed before the check has passed.
 ///
-/// The scanners' own compilation cannot replace the check, even with `-w`: it does not happen when there are no files,
-/// it leaves out unused private rules, and it knows more variables.
+/// The scanners' own compilation cannot replace the check, even with `-w`. The scanners compile nothing when there are
+/// no files, leave out unused private rules, and define more variables than `yara` does.
 fn check_and_scan(args: &Args, rules: &Rules, module_data: Vec<ModuleData>, target: &Path) -> Result<()> {
     std::thread::scope(|scope| {
         let checking = std::thread::Builder::new().spawn_scoped(scope, || check(args, rules));
@@ -259,7 +260,7 @@ fn scan_list_path(line: &[u8]) -> &Path {
     if !path(line).exists() && trimmed.exists() { trimmed } else { path(line) }
 }
 
-/// Queues the files of a directory. Returns `false` if `put` ended the walk.
+/// Queues the files of a directory. Returns `false` if the callback `put` ended the walk.
 fn queue_dir(args: &Args, walk: Walk, dir: &Path, put: &mut dyn FnMut(ListedFile) -> bool) -> bool {
     let mut each = |file: ListedFile| {
         let limit = u64::try_from(args.skip_larger).unwrap_or(0);
@@ -314,7 +315,7 @@ fn failure_message(failure: &ScanFailure, path: &Path) -> String {
     }
 }
 
-/// Standard output that is block-buffered, or flushed after each file on a terminal.
+/// Buffered standard output. On a terminal, it is flushed after each scanned file.
 struct Output {
     buffer: Vec<u8>,
     is_terminal: bool,

@@ -23,8 +23,8 @@ impl<'a> Printer<'a> {
         Self { args, table, matched: 0 }
     }
 
-    /// Appends the output for one file and returns its number of matching rules. With `--negate`, `hits` are the rules
-    /// that do not match.
+    /// Appends the output for one file and returns its number of matching rules. With `--negate`, `hits` holds the
+    /// rules that do not match.
     pub(super) fn file(&mut self, path: &Path, hits: &[Hit], out: &mut Vec<u8>) -> u64 {
         let index = |hit: &Hit| self.table.index_of(&hit.namespace, &hit.rule);
         let mut hits: Vec<_> = hits.iter().filter_map(|hit| Some((index(hit)?, hit))).collect();
@@ -120,7 +120,7 @@ impl<'a> Printer<'a> {
     }
 }
 
-/// Returns a path with `\n` and `\r` in place of line breaks, so that a file name cannot forge a line of output.
+/// Returns a path with its line breaks escaped as `\n` and `\r`, so that a file name cannot forge a line of output.
 pub(super) fn escaped_path(path: &Path) -> Vec<u8> {
     let mut escaped = Vec::with_capacity(path.as_os_str().len());
     for byte in path.as_os_str().as_bytes() {

@@ -25,7 +25,7 @@ pub struct Accounts {
     dir: PathBuf,
 }
 
-/// Error for an account without access. Its message explains how to grant it.
+/// Error for an account without access. Its message explains how to grant access.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "this cluster belongs to the account {owner}, and {account} may not use it; {owner} or root can \
@@ -52,7 +52,8 @@ impl Accounts {
         Self { dir }
     }
 
-    /// Returns the user ID behind a TCP connection if that account has access. Blocks, like [`Self::check`].
+    /// Returns the user ID of the account that opened a TCP connection, if that account has access. Blocks, like
+    /// [`Self::check`].
     pub fn authenticate(&self, client: SocketAddr, server: SocketAddr) -> Result<u32, AuthError> {
         let owner = peer_uid::owner(client, server).map_err(|error| {
             tracing::warn!(%error, "failed to find the account that owns a connection");
@@ -63,7 +64,8 @@ impl Accounts {
         Ok(account)
     }
 
-    /// Checks that a user ID has access. Blocks, possibly for long if accounts come from a directory service.
+    /// Checks that a user ID has access. This call blocks, possibly for a long time if accounts come from a directory
+    /// service.
     pub fn check(&self, account: u32) -> Result<(), AccessDenied> {
         let owner = geteuid().as_raw();
         if account == 0 || account == owner || is_in_dir_group(&self.dir, account).unwrap_or(false) {
@@ -82,7 +84,7 @@ pub fn group_id(group: &str) -> io::Result<Option<u32>> {
     Ok(found.map(|group| group.gid.as_raw()))
 }
 
-/// Returns the directory's group ID if that group can read it.
+/// Returns the directory's group ID if that group can read the directory.
 fn readable_group(dir: &Path) -> io::Result<Option<u32>> {
     let dir = fs::metadata(dir)?;
     Ok((dir.permissions().mode() & GROUP_READ_MODE == GROUP_READ_MODE).then_some(dir.gid()))

@@ -48,8 +48,8 @@ pub enum Error {
     InvalidCa { path: PathBuf },
     #[error(
         "the CA in {path} has the subject {subject:?}, which repeats an attribute or joins several with '+'; \
-         certificates that Dragnet issues under such a subject do not verify, so use a CA in whose subject each \
-         attribute appears once"
+         certificates that Dragnet issues under such a subject do not verify, so use a CA whose subject has each \
+         attribute only once"
     )]
     UnsupportedSubject { path: PathBuf, subject: String },
     #[error("invalid certificate signing request")]
@@ -98,7 +98,7 @@ impl Authority {
 
     /// Performs the next of the two steps that rotate the CA in `dir`.
     ///
-    /// Reissue all certificates after each step, so that every peer trusts the new CA before it starts signing.
+    /// Reissue all certificates after each step, so that every peer trusts the new CA before that CA starts signing.
     pub fn rotate(dir: &Path, now: Timestamp) -> Result<RotationStep, Error> {
         let Self { domain, certificates, issuer } = Self::open(dir)?;
         let trusted: Vec<_> = certificates.split_inclusive("-----END CERTIFICATE-----\n").collect();
@@ -136,7 +136,8 @@ impl Authority {
         Self::from_pem(&dir.join(CA_FILE), read(CA_FILE)?, &read(CA_KEY_FILE)?)
     }
 
-    /// Loads a CA from its trust bundle, in which it must come first, and its key. `path` is used in error messages.
+    /// Loads a CA from its trust bundle and its key. The CA's own certificate must come first in the bundle. `path` is
+    /// used in error messages.
     pub fn from_pem(path: &Path, certificates: String, key: &str) -> Result<Self, Error> {
         let invalid_ca = || Error::InvalidCa { path: path.to_owned() };
         let first = CertificateDer::from_pem_slice(certificates.as_bytes()).map_err(|_| invalid_ca())?;
@@ -160,7 +161,8 @@ impl Authority {
         &self.certificates
     }
 
-    /// Returns whether a PEM certificate verifies against the trust bundle at `now`, as a client or server certificate.
+    /// Returns whether a PEM certificate verifies against the trust bundle at the time `now`, as a client or server
+    /// certificate.
     pub fn is_trusted(&self, certificate: &[u8], now: Timestamp) -> bool {
         let Ok(certificate) = CertificateDer::from_pem_slice(certificate) else { return false };
         let mut trusted = RootCertStore::empty();
@@ -198,8 +200,8 @@ impl Authority {
         Ok(IssuedCertificate { ca_bundle: self.certificates.clone(), certificate, key: key.serialize_pem() })
     }
 
-    /// Issues a server certificate and key for clients that verify host names, such as Redis clients and Prometheus. It
-    /// has no Dragnet identity.
+    /// Issues a server certificate and key for clients that verify host names, such as Redis clients and Prometheus.
+    /// The certificate has no Dragnet identity.
     pub fn issue_host(
         &self,
         names: &[String],

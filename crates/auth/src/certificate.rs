@@ -46,7 +46,7 @@ impl CertificateInfo {
     }
 }
 
-/// Returns the expiry time of the first certificate in a PEM file. It need not have an identity.
+/// Returns the expiry time of the first certificate in a PEM file. The certificate need not have an identity.
 pub fn expiry_from_pem(pem: &[u8]) -> Result<Timestamp, Error> {
     expiry(&CertificateDer::from_pem_slice(pem).map_err(|_| Error::Unreadable)?)
 }
@@ -65,7 +65,8 @@ pub(crate) fn spiffe_uris(certificate: &CertificateDer<'_>) -> Result<Vec<String
 
 /// Returns the subject as text if it cannot be copied into the issuer field of another certificate.
 ///
-/// rcgen keeps one value for each attribute type, and one attribute for each component of the name.
+/// rcgen cannot represent a subject that repeats an attribute type, or that has several attributes in one component of
+/// the name.
 pub(crate) fn unsupported_subject(certificate: &CertificateDer<'_>) -> Result<Option<String>, Error> {
     let certificate = parse(certificate)?;
     let subject = certificate.subject();

@@ -1,10 +1,10 @@
 //! A program's mTLS certificate and trusted CAs.
 //!
 //! They are loaded from a directory with `tls.crt`, `tls.key` and `ca.crt`, the layout that cert-manager writes to a
-//! Kubernetes Secret. A program that issues certificates can hold its own in memory instead.
+//! Kubernetes Secret. A program that issues certificates can hold its own credentials in memory instead.
 //!
-//! The files can be rotated at any time, and apply to new connections. `ca.crt` may hold several CAs, so that a CA can
-//! be rotated without downtime.
+//! The files can be rotated at any time, and new connections use the new files. `ca.crt` may hold several CAs, so that
+//! a CA can be rotated without downtime.
 
 use std::{
     fmt, fs, io,
@@ -73,7 +73,7 @@ pub type Stream = Box<dyn Io>;
 pub struct Credentials(Arc<Shared>);
 
 struct Shared {
-    /// `None` for in-memory credentials, which are never reloaded.
+    /// The directory with the credential files. `None` for in-memory credentials, which are never reloaded.
     dir: Option<PathBuf>,
     state: Mutex<State>,
 }
@@ -120,7 +120,7 @@ impl Credentials {
         Ok(())
     }
 
-    /// Returns this program's identity and its expiry time.
+    /// Returns this program's identity and the expiry time of its certificate.
     pub fn certificate(&self) -> CertificateInfo {
         self.current().certificate
     }
@@ -216,7 +216,7 @@ pub fn is_plaintext_server(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|error| error.is::<PlaintextServer>())
 }
 
-/// Returns whether the first byte of the response is not a TLS record type.
+/// Returns whether a handshake failed because the first byte of the server's response is not a TLS record type.
 fn is_plaintext_response(error: &io::Error) -> bool {
     let error = error.get_ref().and_then(|error| error.downcast_ref());
     matches!(error, Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)))

@@ -60,7 +60,7 @@ impl FromStr for Role {
 pub struct Identity {
     /// The trust domain, which distinguishes clusters that share a CA.
     pub domain: Name,
-    /// `None` means all tenants.
+    /// The tenant to which the identity is limited. `None` means all tenants.
     pub tenant: Option<Tenant>,
     pub role: Role,
     pub name: Name,

@@ -21,7 +21,8 @@ const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;
 const IPPROTO_TCP: u8 = 6;
 
-/// States of a connected client, including one that has shut down its sending half (`include/net/tcp_states.h`).
+/// TCP states of a connected client, including a client that has shut down its sending half
+/// (`include/net/tcp_states.h`).
 const ESTABLISHED: u8 = 1;
 const FIN_WAIT1: u8 = 4;
 const FIN_WAIT2: u8 = 5;
@@ -48,7 +49,8 @@ struct Socket {
 }
 
 impl Socket {
-    /// Returns the owner if this is the open client end of the connection from `client` to `server`.
+    /// Returns the user ID that owns this socket, if the socket is the open client end of the connection from `client`
+    /// to `server`.
     fn owner_if_client(&self, client: SocketAddr, server: SocketAddr) -> Option<u32> {
         // When no connection matches, `sock_diag` returns a listener on the client's port.
         let is_connected = matches!(self.state, ESTABLISHED | FIN_WAIT1 | FIN_WAIT2);

@@ -20,7 +20,7 @@ use crate::{
 /// Default request timeout. It spans several elections, so a cluster without a leader for this long has lost its
 /// quorum.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time without a leader after which calls with a longer timeout also fail.
+/// Maximum time that a call waits for a leader, even if the call's own timeout is longer.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for pushing a ruleset. The leader splits the rules first, which takes seconds for thousands of rules on a
 /// slow CPU.
@@ -66,8 +66,8 @@ impl Cluster {
 
     /// Returns whether this client may access the cluster's object storage at `url` directly.
     ///
-    /// A bucket URL does not identify the endpoint or account, so with the user's own settings it may refer to a
-    /// different bucket.
+    /// Reading a bucket must be enabled explicitly. A bucket URL does not identify the endpoint or account, so with the
+    /// user's cloud settings the URL might refer to a different bucket than it does on the cluster.
     pub fn may_read_storage(&self, url: &str) -> bool {
         self.reads_bucket || (url.starts_with("file:") && !self.dialer.has_tunnel())
     }
@@ -128,7 +128,8 @@ impl Cluster {
         self.list_rulesets(String::new()).await
     }
 
-    /// Returns a ruleset, including its skipped rules and files. Older leaders do not report those.
+    /// Returns a ruleset, including its skipped rules and files. A leader that runs an older release does not report
+    /// what was skipped.
     pub async fn ruleset(&self, name: &Name) -> Result<Option<v1::Ruleset>> {
         let rulesets = self.list_rulesets(name.to_string()).await?;
         Ok(rulesets.into_iter().find(|ruleset| ruleset.key.as_ref().is_some_and(|key| key.name == name.as_str())))
@@ -182,14 +183,14 @@ impl Cluster {
         Ok(response.hunts)
     }
 
-    /// Lists findings objects. An empty name matches everything.
+    /// Lists findings objects. An empty ruleset or corpus name matches all rulesets or corpora.
     pub async fn findings(&self, ruleset: String, corpus: String) -> Result<Streaming<v1::FindingsObject>> {
         let request = v1::ListFindingsRequest { tenant: self.tenant.to_string(), ruleset, corpus };
         self.call_leader("list findings", request, async |mut client, request| client.list_findings(request).await)
             .await
     }
 
-    /// Reads an object that [`Cluster::findings`] listed, through the leader.
+    /// Reads a findings object through the leader. The object must have been listed by [`Cluster::findings`].
     pub async fn read_findings(&self, object: &v1::FindingsObject) -> Result<Vec<u8>> {
         let version = object.version.as_ref().map_or(0, |version| version.number);
         let request = v1::ReadFindingsRequest {
@@ -211,7 +212,8 @@ impl Cluster {
         object.finish()
     }
 
-    /// Returns a header with the current version and its unit costs, and that version's artifact.
+    /// Returns the response header and the artifact of a ruleset's current version. The header identifies the version
+    /// and holds the measured cost of its units.
     pub async fn read_ruleset(&self, name: &Name) -> Result<(v1::ReadRulesetResponse, Vec<u8>)> {
         let request = v1::ReadRulesetRequest { key: Some(self.key(name)) };
         let operation = format!("read ruleset {name}");
@@ -226,7 +228,7 @@ impl Cluster {
         Ok((first, object.finish()?))
     }
 
-    /// Lists exceptions by segment. An empty name matches everything.
+    /// Lists exceptions by segment. An empty ruleset or corpus name matches all rulesets or corpora.
     pub async fn exceptions(&self, ruleset: String, corpus: String) -> Result<Streaming<v1::SegmentExceptions>> {
         let request = v1::ListExceptionsRequest { tenant: self.tenant.to_string(), ruleset, corpus };
         self.call_leader("list exceptions", request, async |mut client, request| client.list_exceptions(request).await)
@@ -246,7 +248,8 @@ impl Cluster {
         Ok(response.await.map_err(Error::request("list exceptions"))?.into_inner())
     }
 
-    /// Returns the leader's brief status. Followers serve the same call, so their responses are treated as redirects.
+    /// Returns the leader's brief status. Followers also answer status requests, so a follower's response is treated as
+    /// a redirect to the leader.
     pub async fn find_leader(&self, time_limit: Duration) -> Result<v1::StatusResponse> {
         let probe = |channel| async move {
             let status = ClusterClient::new(channel).status(v1::StatusRequest { brief: true }).await?.into_inner();
@@ -265,7 +268,7 @@ impl Cluster {
         Ok(response.map_err(Error::request("get the cluster's status"))?.into_inner())
     }
 
-    /// Streams the audit records of log entries after `index`.
+    /// Streams the audit records of the log entries whose index is greater than `index`.
     pub async fn audit(&self, index: u64) -> Result<Streaming<v1::AuditRecord>> {
         let request = v1::ListAuditRequest { tenant: String::new(), after_index: index };
         self.call_leader("read the audit log", request, async |mut client, request| client.list_audit(request).await)

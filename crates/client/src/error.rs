@@ -48,7 +48,7 @@ pub enum Error {
     DecodeFindings { key: String, source: findings::Error },
     #[error("failed to decode object {key}")]
     DecodeManifest { key: String, source: corpus::Error },
-    /// A findings object decodes, but its number of findings differs from the one that the leader recorded.
+    /// A findings object decodes, but its number of findings differs from the number that the leader recorded.
     #[error("object {key} has {found} findings, but the leader recorded {expected}")]
     CountMismatch { key: String, found: usize, expected: u32 },
     /// Some findings objects are missing or corrupt. All others were read.

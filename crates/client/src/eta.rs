@@ -1,4 +1,5 @@
-//! Estimates when a hunt will catch up and explains why it waits, from the leader's worker and backlog statistics.
+//! Estimates when a hunt will catch up and explains why it waits. Both are based on the leader's worker and backlog
+//! statistics.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,9 +14,10 @@ pub struct EtaEstimator {
     /// Throughput of all workers over about the last minute.
     files_per_second: f64,
     workers: usize,
-    /// The tenant's pending, unassigned files by priority rank. Priorities apply only within a tenant.
+    /// Number of the tenant's pending files that are not assigned to a worker, keyed by priority rank. Priorities apply
+    /// only within a tenant.
     backlog: BTreeMap<u8, u64>,
-    /// The backlog of all other tenants. 0 for a tenant-scoped caller, which cannot see it.
+    /// The backlog of all other tenants. It is 0 for a tenant-scoped caller, which cannot see other tenants.
     other_tenants_files: u64,
     /// The work class of each ruleset.
     classes: BTreeMap<String, WorkClass>,
@@ -26,11 +28,12 @@ pub struct EtaEstimator {
 pub struct HuntEta {
     /// The reason for waiting, or `None` if the hunt is making progress.
     pub waits_because: Option<String>,
-    /// Estimated seconds left if no other work arrives. `None` without recent throughput, and while attempts fail.
+    /// Estimated seconds left if no other work arrives. `None` if no files were scanned recently, or if the hunt's
+    /// attempts are failing.
     pub done_in_s: Option<u64>,
     /// Number of segments whose last attempt failed, including transient failures.
     pub retrying_segments: u64,
-    /// The worker's last error for one of those segments.
+    /// The last error that a worker reported for one of the segments that are being retried.
     pub last_error: Option<String>,
 }
 
@@ -61,7 +64,7 @@ impl EtaEstimator {
         }
     }
 
-    /// Returns the estimate for a hunt, or `None` if it is not running or its listing fails.
+    /// Returns the estimate for a hunt, or `None` if the hunt is not running or the listing of its corpus is failing.
     pub fn estimate(&self, hunt: &v1::Hunt) -> Option<HuntEta> {
         if hunt.state() != v1::HuntState::Running || !hunt.listing_error.is_empty() {
             return None;
@@ -96,14 +99,14 @@ impl EtaEstimator {
         })
     }
 
-    /// Returns the share to assume if an older leader reports none: 50% if other tenants have a backlog, otherwise
-    /// 100%.
+    /// Returns the tenant's assumed share of the workers, for use when an older leader reports no share. It is 50% if
+    /// both this tenant and other tenants have a backlog, and otherwise 100%.
     fn assumed_share(&self) -> v1::WorkerShare {
         let contended = self.other_tenants_files > 0 && !self.backlog.is_empty();
         v1::WorkerShare { permille: if contended { 500 } else { 1_000 }, limited_to_jobs: 0, contended }
     }
 
-    /// Estimates the time to scan `files`. Assumes that files of all tenants take equally long.
+    /// Estimates the time to scan the given number of files. Assumes that files of all tenants take equally long.
     fn time_for(&self, files: u64, share: v1::WorkerShare) -> Option<Duration> {
         // The total number of files that the cluster scans until this tenant's are done.
         let mut total_files = files as f64 * 1_000.0 / f64::from(share.permille);

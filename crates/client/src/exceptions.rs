@@ -1,7 +1,7 @@
 //! Reads exceptions: files that have no scan result, and files on which some rules failed.
 //!
-//! The leader sends the file names. An older leader does not, and they then come from object storage if this client
-//! may read it.
+//! The leader sends the file names. A leader that runs an older release does not send them. The client then reads the
+//! names from object storage, if it is allowed to access the storage.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ pub struct FileException<'a> {
     pub storage_error: Option<&'a str>,
     /// The error of the last failed attempt on the whole segment.
     pub segment_error: Option<&'a str>,
-    /// Rules that have no result for the file although other rules do.
+    /// The rules that failed on the file, if other rules produced a result for it.
     pub rules: Vec<RuleFailure<'a>>,
 }
 
@@ -63,15 +63,16 @@ impl<'a> Exceptions<'a> {
         Ok(Self { cluster, source })
     }
 
-    /// Returns the reason why rules without a result are omitted, if they are.
+    /// Returns the reason why the results do not name the rules that failed, or `None` if they do name them.
     pub fn why_rule_failures_omitted(&self) -> Option<&'static str> {
         match self.source {
-            Source::Leader { gaps_withheld, .. } => gaps_withheld.then_some("that requires the analyst role"),
+            Source::Leader { gaps_withheld, .. } => gaps_withheld.then_some("showing them requires the analyst role"),
             Source::OlderLeader { .. } => Some("the leader runs an older release"),
         }
     }
 
-    /// Returns the next segment. The leader bounds its own waits for storage, and keepalives detect a dead leader.
+    /// Returns the next segment. This call needs no timeout, because the leader limits how long it waits for storage
+    /// and keepalives detect a dead leader.
     pub async fn next(&mut self) -> Result<Option<v1::ReadExceptionsResponse>> {
         match &mut self.source {
             Source::Leader { segments, .. } => segments.message().await.map_err(Error::interrupted),
@@ -139,7 +140,7 @@ pub fn files(details: &v1::ReadExceptionsResponse) -> Result<Vec<FileException<'
     Ok(files.collect())
 }
 
-/// Returns whether a file can get this outcome because some rules have no result for it and none matches.
+/// Returns whether a file can get the outcome `reason` when only some rules failed on it and no other rule matched.
 fn can_result_from_rule_failure(reason: Exception) -> bool {
     matches!(reason, Exception::TimedOut | Exception::Crashed | Exception::Unreadable)
 }

@@ -1,4 +1,5 @@
-//! Orders a cluster's members for work that any of them can do, so that it is kept off the leader where possible.
+//! Chooses the order in which to try a cluster's members for work that any member can do. Followers come first, to keep
+//! the work off the leader where possible.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ pub struct Members {
     pub addresses: Vec<String>,
     /// The leader's address, if one is known.
     pub leader: Option<String>,
-    /// The leader's applied index, or that of the member that responded if there is no leader.
+    /// The leader's applied index. If there is no leader, it is the applied index of the member that responded.
     pub log_index: u64,
 }
 
@@ -77,8 +78,8 @@ impl Members {
     }
 }
 
-/// Returns the self-reported leader with the highest term. Ignores nodes that await a role, whose own ID and leader ID
-/// are both 0.
+/// Of the members that claim to be the leader, returns the one with the highest term. Ignores nodes that await a role.
+/// They would look like leaders, because their own ID and their leader ID are both 0.
 fn current_leader<'a>(members: impl Iterator<Item = &'a v1::StatusResponse>) -> Option<&'a v1::StatusResponse> {
     members
         .filter(|member| member.leader_id != 0 && member.node_id == member.leader_id)

@@ -7,7 +7,7 @@ use crate::Error;
 /// A non-fatal event during a call.
 #[derive(Debug)]
 pub enum Notice {
-    /// A watch found no leader, and retries for up to `timeout`.
+    /// A watch found no leader, and keeps retrying for at most the duration `timeout`.
     WaitingForLeader { timeout: Duration },
     /// No leader is reachable, so the state comes from a member that may be behind.
     StaleRead,

@@ -27,12 +27,13 @@ pub struct Receipt<'a> {
     pub scanned_bytes: u64,
     pub started_at_ms: u64,
     pub caught_up_at_ms: Option<u64>,
-    /// Files counted as gone that no listing has confirmed yet.
+    /// Number of files that are counted as gone, although no listing has confirmed yet that they are gone.
     pub missing_files: u64,
     /// Entries that the listing skipped. They are not counted in `stored_files`.
     pub not_listed: Skipped,
     pub listing_error: Option<&'a str>,
-    /// Files of any outcome for which only some rules have a result. Not a term of the sum.
+    /// Files for which only some rules have a result. Each is already counted under its outcome, so this is not added
+    /// to the receipt's total.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without_some_rules: Option<RuleFailures<'a>>,
 }
@@ -66,7 +67,7 @@ impl<'a> Receipt<'a> {
         })
     }
 
-    /// Returns the file count and label of each term of the sum, in display order.
+    /// Returns the file count and label of each outcome, in display order.
     pub fn terms(&self) -> [(u64, &'static str); 9] {
         let OutcomeCounts { matched, clean, timed_out, crashed, too_large, unreadable, gone, abandoned } =
             self.outcomes;
@@ -83,12 +84,12 @@ impl<'a> Receipt<'a> {
         ]
     }
 
-    /// Returns the total of the terms.
+    /// Returns the sum of the file counts of all outcomes.
     pub fn sum(&self) -> u64 {
         self.terms().iter().map(|(files, _)| files).sum()
     }
 
-    /// Returns whether the terms account for exactly the stored files. A mismatch is a bug.
+    /// Returns whether the file counts of all outcomes add up to the number of stored files. A mismatch is a bug.
     pub fn adds_up(&self) -> bool {
         self.sum() == self.stored_files
     }

@@ -39,14 +39,14 @@ pub(crate) async fn brief_status(dialer: &Dialer, address: &str) -> Result<v1::S
     Ok(response.unwrap_or_else(|_| Err(Status::deadline_exceeded("the request timed out")))?.into_inner())
 }
 
-/// Returns the cluster's trust domain if it requires a client certificate. Returns `None` if it does not, or if no
-/// member responds.
+/// Returns the cluster's trust domain if the cluster requires a client certificate. Returns `None` if no certificate is
+/// required, or if no member responds.
 pub async fn required_trust_domain(addresses: &[String]) -> Option<String> {
     let (domain, _) = select_ok(addresses.iter().map(|address| Box::pin(probe_trust_domain(address)))).await.ok()?;
     domain
 }
 
-/// Returns the trust domain that one member requires, or an error if the member is unreachable.
+/// Returns one member's trust domain if that member requires a client certificate. Fails if the member is unreachable.
 async fn probe_trust_domain(address: &str) -> Result<Option<String>, ()> {
     let mut client = ClusterClient::new(Dialer::default().channel(address).map_err(drop)?);
     match timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true })).await.map_err(drop)? {

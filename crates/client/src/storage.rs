@@ -29,7 +29,7 @@ pub enum OpenError {
     Timeout,
 }
 
-/// Opens the storage at `url` if the client may read it and it has the object `key`.
+/// Opens the storage at `url` if the client is allowed to read the storage and the object named by `key` exists there.
 pub async fn open(cluster: &Cluster, url: &str, key: &str) -> Result<Store> {
     probe(cluster, url, key).await.map_err(|source| Error::OpenStorage { url: url.to_owned(), source })
 }
@@ -56,8 +56,8 @@ pub async fn read_manifest(store: &Store, digest: &Digest) -> Result<Manifest> {
     Manifest::decode(digest, &bytes).map_err(|source| Error::DecodeManifest { key, source })
 }
 
-/// Returns the directory of a `file://` URL if it does not exist. Opening a store would create it, even for a mistyped
-/// URL.
+/// Returns the directory of a `file://` URL if that directory does not exist. Opening a store would create the
+/// directory, even for a mistyped URL.
 pub fn missing_dir(url: &str) -> Option<PathBuf> {
     let dir = Url::parse(url).ok().filter(|url| url.scheme() == "file")?.to_file_path().ok()?;
     (!dir.is_dir()).then_some(dir)

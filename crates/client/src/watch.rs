@@ -12,11 +12,12 @@ use tonic::Streaming;
 
 use crate::{Cluster, Error, Notice, Result, cluster::REQUEST_TIMEOUT};
 
-/// Time for which a watch retries, so that it survives elections and restarts.
+/// How long a watch keeps trying to reconnect, so that it survives elections and restarts.
 const WATCH_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Minimum interval between watch updates from the leader.
 const WATCH_INTERVAL_MS: u64 = 250;
-/// Idle time after which a watch reconnects. A watch without changes is silent, so its connection may be dead.
+/// Idle time after which a watch reconnects. The leader sends nothing while no hunt changes, so an idle connection
+/// cannot be told apart from a dead one.
 const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A watch on hunts that reconnects after connection failures and elections.
@@ -32,8 +33,8 @@ impl<'a> HuntWatch<'a> {
         Self { cluster, stream: None, has_connected: false }
     }
 
-    /// Returns an endless stream that yields the hunts after each change. Polling it in `select!` does not restart the
-    /// search for a leader.
+    /// Returns an endless stream that yields the hunts after each change. The stream is cancel safe: a search for a
+    /// leader is not restarted when another branch of a `select!` completes first.
     pub fn changes(self) -> impl Stream<Item = Result<Vec<v1::Hunt>>> {
         stream::unfold(self, async |mut watch| Some((watch.next().await, watch)))
     }

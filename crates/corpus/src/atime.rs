@@ -13,9 +13,11 @@ use std::{
 
 use rustix::fs::{Dir, Mode, OFlags, fcntl_setfl};
 
-/// Sets `O_NOATIME` on a descriptor that has not been read yet, if that is permitted, and makes it non-blocking.
+/// Sets `O_NOATIME` on a descriptor that has not been read yet, if that is permitted, and makes the descriptor
+/// non-blocking.
 ///
-/// Opening does not update the access time, so setting the flag afterwards needs no second `open` as a fallback.
+/// Opening a file does not update its access time, so the flag can be set afterwards. Passing the flag to `open` would
+/// require a second `open` whenever the flag is not permitted.
 pub fn preserve(descriptor: impl AsFd) {
     let _ = fcntl_setfl(descriptor, OFlags::NOATIME | OFlags::NONBLOCK);
 }

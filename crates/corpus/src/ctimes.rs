@@ -1,8 +1,8 @@
 //! Change times (ctime) of the files of a segment.
 //!
 //! The kernel updates a file's ctime with every write, and users cannot set it back. It also changes with `chmod`,
-//! `chown`, `ln` and `mv`, so a new ctime is only a reason to compare contents. Change times are stored beside the
-//! manifest because they change while the file stays the same.
+//! `chown`, `ln` and `mv`, so a new ctime is only a reason to compare contents. Change times are stored separately from
+//! the manifest, because they can change while a file's content stays the same.
 
 use bytes::Bytes;
 use types::{Digest, FileOrdinal, MAX_SEGMENT_FILES};
@@ -22,17 +22,18 @@ pub(crate) const UNKNOWN: i64 = i64::MIN;
 pub struct Ctime {
     /// Nanoseconds since 1970.
     pub ns: i64,
-    /// Whether it equals the modification time, meaning that nothing touched the file since the write that its etag
-    /// records.
+    /// Whether the change time equals the modification time. If so, nothing has touched the file since the write that
+    /// the file's etag records.
     pub is_mtime: bool,
 }
 
-/// For each file of a segment, by ordinal, the latest change time at which it had the content that was scanned.
+/// The change times of a segment's files, indexed by file ordinal. Each is the latest change time at which the file
+/// still had the content that was scanned.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ctimes(Vec<i64>);
 
 impl Ctimes {
-    /// Creates the record for a segment of `files` files without known change times.
+    /// Creates the record for a segment with the given number of files. All change times are unknown.
     pub fn unknown(files: usize) -> Self {
         Self(vec![UNKNOWN; files])
     }

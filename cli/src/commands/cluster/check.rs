@@ -14,14 +14,14 @@ use crate::{
     render::{count, plural},
 };
 
-/// Time added to `--timeout` for reading a snapshot and comparing states.
+/// Time added to `--timeout`, so that the member can also read a snapshot and compare states.
 const EXTRA_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 A follower replays its Raft log against a simple reference model and counts the differences. This uses one core at \
-low priority for a while. The output shows which log entries were covered: all of them on a new cluster, and later \
-those after the member's last snapshot. The exit code is 1 if there are differences.
+low priority for a while. The output shows which log entries were covered: all entries on a new cluster, otherwise \
+the entries after the member's last snapshot. The exit code is 1 if there are differences.
 
 Examples:
   dragnet cluster check

@@ -106,8 +106,8 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     if !shared_with.is_empty() {
         let others = shared_with.join(", ");
         notify(format!(
-            "note: no objects are deleted, because the object storage is shared with {others}. If such a cluster no \
-             longer exists, delete its object clusters/NAME"
+            "note: no objects are deleted, because the object storage is shared with {others}. If one of them no \
+             longer exists, delete the object clusters/NAME, where NAME is that cluster's name"
         ));
     }
     match waiting_objects {

@@ -40,7 +40,7 @@ pub(super) async fn restore(ctx: &mut Context, node: &str, request: v1::RestoreR
     ctx.out.line(format!("restored as cluster {cluster_id}; {node} is node {node_id}"))
 }
 
-/// Assigns the node an ID, then asks the leader to add it. Safe to repeat after a partial attempt.
+/// Assigns the node an ID, then asks the leader to add the node. Safe to repeat after a partial attempt.
 pub(super) async fn add(ctx: &mut Context, node: &str, learner: bool) -> Result<()> {
     let leader = leader_status(ctx).await?;
     let status = member_status(ctx.cluster.dialer(), node).await?;

@@ -19,7 +19,7 @@ struct Row<'a> {
     address: &'a str,
     /// One of `leader`, `voter` and `learner`.
     role: &'static str,
-    /// Number of log entries behind the leader.
+    /// Number of log entries by which the member is behind the leader.
     lag: Option<u64>,
     /// Milliseconds since the leader's last contact with the member.
     silent_ms: Option<u64>,

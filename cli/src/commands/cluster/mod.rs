@@ -20,7 +20,7 @@ use types::Tenant;
 use super::Context;
 use crate::parse;
 
-/// Default request timeout. A membership change needs two commits, and the leader limits each step itself.
+/// Default request timeout. A membership change needs two commits, and the leader applies its own timeout to each step.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for promoting a learner, which may first have to copy a large state.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(90);
@@ -66,7 +66,7 @@ Examples:
         #[arg(long)]
         learner: bool,
     },
-    /// Promote a learner that has caught up to voter
+    /// Make a learner a voter, once it has caught up
     #[command(after_help = "Example:\n  dragnet cluster promote 4 --wait 1m")]
     Promote {
         /// ID or address of the member
@@ -116,7 +116,7 @@ Examples:
     /// Garbage-collect old ruleset versions, ended hunts and unreferenced objects
     #[command(alias = "forget")]
     Gc(gc::Args),
-    /// List missing and corrupt objects, or adopt storage that replaces a lost one
+    /// List missing and corrupt objects, or adopt new storage after the old storage was lost
     Storage(storage::Args),
     /// Back up the cluster's state to object storage
     #[command(after_help = "\
@@ -134,7 +134,7 @@ Examples:
         /// Backup location [default: the members' --backup-url]
         #[arg(long, value_name = "URL", default_value = "", hide_default_value = true)]
         to: String,
-        /// Number of this cluster's newest backups to keep there; 0 keeps all
+        /// Number of this cluster's newest backups to keep in the backup location; 0 keeps all
         #[arg(long, value_name = "N", default_value_t = 0)]
         keep: u32,
         /// Member that writes the backup [default: the leader]
@@ -179,7 +179,7 @@ Examples:
     /// Restore a backup as a new cluster, on a node started with --await-bootstrap
     #[command(after_help = "\
 The node must have been started with --await-bootstrap. The new cluster has a new name and one voter. Workers \
-reconnect, and unfinished jobs run again. Nodes of the old cluster cannot join it with their old directories.
+reconnect, and unfinished jobs run again. Nodes of the old cluster cannot join the new one with their old directories.
 
 Examples:
   dragnet cluster restore 10.0.0.5:7601 --from s3://bucket/backups
@@ -191,7 +191,7 @@ Examples:
         /// URL of a backup, or of the location that holds the backups
         #[arg(long, value_name = "URL")]
         from: String,
-        /// Use only backups of this cluster, if the location holds those of several
+        /// Use only backups of this cluster, if the location holds backups of several clusters
         #[arg(long, alias = "of", value_name = "NAME", default_value = "", hide_default_value = true)]
         source_cluster: String,
         /// Name of the new cluster [default: random]
@@ -270,7 +270,7 @@ fn status_error(status: &Status) -> anyhow::Error {
     }
 }
 
-/// Finds a member by ID or address in the leader's status, and returns both.
+/// Finds a member by ID or address in the leader's status, and returns the status and the member.
 async fn find_member(ctx: &Context, node: &str) -> Result<(v1::StatusResponse, v1::Member)> {
     let status = leader_status(ctx).await?;
     let id: Option<u64> = node.parse().ok();

@@ -1,4 +1,4 @@
-//! `dragnet cluster storage`: missing and corrupt objects, and adopting storage that replaces a lost one.
+//! `dragnet cluster storage`: lists missing and corrupt objects, or adopts new storage after the old storage was lost.
 
 use anyhow::{Context as _, Result, bail};
 use client::names::key_name;
@@ -27,7 +27,7 @@ Examples:
   dragnet cluster storage --json | jq -r .key
   dragnet cluster storage --adopt")]
 pub struct Args {
-    /// Write the cluster's marker to the storage that the leader sees now, even if it is empty
+    /// Write the cluster's marker to the storage that the leader sees now, even if that storage is empty
     #[arg(long)]
     adopt: bool,
 }

@@ -25,7 +25,7 @@ use crate::{
     report::notify,
 };
 
-/// Time to wait for transient dataset warnings to clear, as when the servers have just started.
+/// Time to wait for transient dataset warnings to clear. They occur, for example, just after the dataset servers start.
 const DATASET_WARNING_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Subcommand)]
@@ -79,16 +79,16 @@ pub struct Add {
     /// Interval between listings, which discover new and changed files
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse::positive_duration)]
     list_every: Duration,
-    /// Dataset in which to look up each file's SHA-256, for findings and rules. May be repeated; on a conflict the
-    /// first dataset wins. Omitting it removes the corpus's existing datasets
+    /// Dataset in which to look up each file's SHA-256, so that findings and rules can use the value. May be repeated;
+    /// on a conflict the first dataset wins. Omitting this option detaches the corpus's existing datasets
     #[arg(long = "dataset", value_name = "NAME")]
     datasets: Vec<Name>,
-    /// Include only files whose relative path matches, such as '**/*.exe'. '*' matches anything but '/', and '**/' any
-    /// directories. Case-sensitive; may be repeated. `corpus show` counts skipped files; those already in the corpus
-    /// become gone
+    /// Include only files whose relative path matches, such as '**/*.exe'. '*' matches anything but '/', and '**/'
+    /// matches any number of directories. Case-sensitive; may be repeated. `corpus show` counts the skipped files.
+    /// Files that are already in the corpus and no longer match are marked as gone
     #[arg(long, value_name = "PATTERN")]
     include: Vec<String>,
-    /// Exclude files whose relative path matches, even if they are included. May be repeated
+    /// Exclude files whose relative path matches, even if they also match --include. May be repeated
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<String>,
 }
@@ -204,7 +204,8 @@ fn join_names<T: ToString>(datasets: &[T]) -> String {
     datasets.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns `location` as a bucket URL if it is one. Access is not checked, because only the workers need it.
+/// Returns `location` as a bucket URL if it is one. Access is not checked, because only the workers need access to the
+/// bucket.
 pub(super) fn bucket_url(location: &Path) -> Option<String> {
     let text = location.to_str()?;
     let is_bucket = ["s3://", "gs://", "az://"].iter().any(|scheme| text.starts_with(scheme));

@@ -25,7 +25,7 @@ Example:
 pub struct RollbackArgs {
     /// Dataset URL: file:///absolute/path or s3://bucket/path
     url: String,
-    /// Reason to record for marking the announced version bad
+    /// Reason why the announced version is bad; it is recorded with the rollback
     #[arg(long, value_name = "TEXT", default_value = "rolled back by hand")]
     reason: String,
 }

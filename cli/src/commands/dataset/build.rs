@@ -49,14 +49,14 @@ steps must use the same --build-id and options. Each step is safe to repeat.
 s3:// reads AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and related variables from the \
 environment.")]
 pub struct Args {
-    /// Input file (.parquet, .csv with a header, or .jsonl; the last two also as .gz or .zst), or a directory to read
-    /// recursively. May be repeated; inputs are read in order
+    /// Input file (.parquet, .csv with a header, or .jsonl), or a directory to read recursively. CSV and JSON Lines
+    /// files may be compressed (.gz or .zst). May be repeated; inputs are read in order
     #[arg(long, value_name = "FILE", required_unless_present = "finish")]
     from: Vec<PathBuf>,
     /// Input format [default: detected from the file extension]
     #[arg(long, value_name = "FORMAT")]
     format: Option<FormatArg>,
-    /// Key column: text or integers, at most 64 KiB each
+    /// Key column, which must hold text or integers; at most 64 KiB per key
     #[arg(long, value_name = "COLUMN")]
     key: String,
     /// Value column, at most 512 MiB per value
@@ -103,8 +103,8 @@ pub struct Args {
     /// Assemble the built shards into a version, without reading the input again
     #[arg(long, requires = "build_id")]
     finish: bool,
-    /// After the build, prune all but this many of the newest versions, like `dataset prune --keep`. A failure to prune
-    /// is only a warning
+    /// After the build, keep this many of the newest versions and prune the others, like `dataset prune --keep`. A
+    /// failure to prune is only a warning
     #[arg(long, value_name = "N", env = "DRAGNET_BUILD_KEEP", conflicts_with = "part")]
     keep: Option<usize>,
     /// Version to keep regardless of --keep. May be repeated
@@ -122,8 +122,8 @@ pub struct Args {
     report: Option<PathBuf>,
 }
 
-/// Age at which the files of an unfinished build are pruned. Longer than any build, so that it can be resumed until
-/// then.
+/// Age at which the files of an unfinished build are pruned. It is longer than any build takes, and an unfinished build
+/// can be resumed until its files reach this age.
 const UNFINISHED_BUILD_MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Time allowed for cleanup after a termination signal. Kubernetes sends SIGKILL after 30 s.
@@ -261,7 +261,7 @@ fn build_step(id: Option<BuildId>, part: Option<u16>) -> BuildStep {
 }
 
 impl BuildStep {
-    /// Runs the build. It is cancelled when `stop` completes, unless it is too late to cancel.
+    /// Runs the build. The build is cancelled when the future `stop` completes, unless it is too late to cancel.
     async fn run(
         &self,
         build: Build,

@@ -108,7 +108,7 @@ fn open_or_create(url: &str) -> Result<Repository> {
 struct NewDirsGuard(Vec<PathBuf>);
 
 impl NewDirsGuard {
-    /// Records `dir` and its ancestors that do not exist yet. Call this before creating them.
+    /// Records which of `dir` and its ancestors do not exist yet. Call this before creating the directories.
     fn new(dir: &Path) -> Self {
         let is_new = |dir: &&Path| !dir.as_os_str().is_empty() && !dir.exists();
         Self(dir.ancestors().take_while(is_new).map(Path::to_owned).collect())

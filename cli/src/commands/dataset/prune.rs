@@ -17,7 +17,7 @@ use crate::{
 #[command(after_help = "\
 The announced version, the pinned version, the rollback target and running builds are always kept. A version's \
 manifest is deleted first, so an incomplete version is never visible, and an interrupted prune is completed by the \
-next. Servers keep their local copies. For a local dataset, directories left by killed builds are deleted too.
+next prune. Servers keep their local copies. For a local dataset, directories left by killed builds are deleted too.
 
 Examples:
   dragnet dataset prune s3://bucket/packages --keep 5 --dry-run
@@ -25,7 +25,7 @@ Examples:
 pub struct Args {
     /// Dataset URL: file:///absolute/path or s3://bucket/path
     url: String,
-    /// Number of newest versions to keep, in addition to protected ones
+    /// Number of newest versions to keep, in addition to the versions that are always kept
     #[arg(long, value_name = "N")]
     keep: usize,
     /// Additional version to keep. May be repeated
@@ -103,7 +103,8 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     ctx.out.line(format!("\n{}{dirs} ({}) {verb}", plural(versions, "version"), bytes(freed)))
 }
 
-/// Returns the stable JSON value and the table label for a removal. `None` means that the version was kept after all.
+/// Returns the stable JSON value and the table label for a removal. A `reason` of `None` means that the version was
+/// kept, because it was announced or pinned during the prune.
 fn describe(reason: Option<RemovalReason>) -> (&'static str, &'static str) {
     match reason {
         Some(RemovalReason::Old) => ("old", "old"),

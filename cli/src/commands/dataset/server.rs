@@ -37,7 +37,8 @@ impl KvCredentials {
     }
 }
 
-/// Returns the state of each of the server's datasets whose URL is that of `repository`. There may be several.
+/// Returns the state of each dataset that the server loads from the URL of `repository`. Several datasets may have the
+/// same URL.
 ///
 /// If `ca_file` is given, connects with TLS and verifies the server against the CAs in that file.
 pub(super) async fn fetch_states(

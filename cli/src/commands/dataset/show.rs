@@ -96,7 +96,7 @@ const NO_DATASET: &str =
 /// The dataset's state in object storage.
 struct StoredState {
     announcement: Result<Announcement>,
-    /// The manifest of the requested version, or else of the pinned or announced one.
+    /// The manifest of the requested version, or of the pinned or announced version if none was requested.
     manifest: Option<(VersionId, Result<Manifest>)>,
     /// True if nothing exists at the URL, for example because it is misspelled.
     is_missing: bool,
@@ -213,7 +213,7 @@ fn print_version(manifest: &Manifest, announcement: &Announcement, ctx: &mut Con
     ctx.out.line(table)
 }
 
-/// Returns the manifest as JSON without its chunk digests, of which there may be millions.
+/// Returns the manifest as JSON without its chunk digests, because there may be millions of digests.
 fn summary(manifest: Manifest) -> serde_json::Value {
     let mut summary = json!(manifest);
     for shard in summary["shards"].as_array_mut().into_iter().flatten() {

@@ -14,7 +14,7 @@ use dataset::build::{Format, PartitionColumn, SourceFile};
 
 use crate::report::{UsageError, notify};
 
-/// Returns the input files in reading order: argument order, and by name within a directory.
+/// Returns the input files in reading order: in the order of the arguments, and sorted by name within a directory.
 pub(super) fn expand_sources(from: &[PathBuf], format: Option<Format>) -> Result<Vec<SourceFile>> {
     let source = |path: PathBuf| {
         let unknown =
@@ -41,7 +41,7 @@ pub(super) fn expand_sources(from: &[PathBuf], format: Option<Format>) -> Result
 }
 
 /// Returns whether a name is tool metadata, such as `_SUCCESS`, `_temporary/` or `.part-0.csv.crc`. Partition
-/// directories such as `_day=1/` are not.
+/// directories such as `_day=1/` are not tool metadata.
 pub(super) fn is_tool_metadata(name: &str) -> bool {
     name.starts_with('.') || (name.starts_with('_') && !name.contains('='))
 }
@@ -54,7 +54,8 @@ pub(super) fn list_files(dir: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Collects files recursively. `ancestors` holds the canonical paths of the ancestors, to detect link cycles.
+/// Collects files recursively. `ancestors` holds the canonical paths of the directories above `dir`, to detect link
+/// cycles.
 fn collect(dir: &Path, ancestors: &mut Vec<PathBuf>, files: &mut Vec<PathBuf>) -> Result<()> {
     let unreadable = || format!("failed to list {}", dir.display());
     let canonical = fs::canonicalize(dir).with_context(unreadable)?;

@@ -18,7 +18,7 @@ use crate::{
     report::notify,
 };
 
-/// The reason shown for a file that has findings and no result from some rules.
+/// The reason shown for a file on which some rules matched and other rules failed.
 const MATCHED: &str = "matched";
 /// Maximum number of distinct errors to print. The rest are only counted.
 const MAX_ERRORS: usize = 10;
@@ -31,13 +31,13 @@ struct Row<'a> {
     corpus: &'a str,
     /// Null if the segment's manifest cannot be read.
     file: Option<&'a str>,
-    /// Set only if the name is not valid UTF-8.
+    /// The file name in hex. Set only if the name is not valid UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     file_hex: Option<&'a str>,
     reason: &'a str,
     segment: u32,
     last_error: Option<&'a str>,
-    /// Rules that have no result for the file although other rules do.
+    /// The rules that failed on the file, if other rules produced a result for it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     rules: Vec<RuleFailure<'a>>,
 }
@@ -45,9 +45,9 @@ struct Row<'a> {
 #[derive(Debug, Default)]
 struct Totals {
     excepted: u64,
-    /// Files with findings and without a result from some rules.
+    /// Number of files on which some rules matched and other rules failed.
     matched: u64,
-    /// Segments whose details could not be read.
+    /// Number of segments whose details could not be read.
     incomplete: u64,
 }
 

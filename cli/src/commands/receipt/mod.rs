@@ -25,7 +25,7 @@ pub struct Args {
     /// Show only this corpus
     #[arg(long, value_name = "NAME")]
     corpus: Option<Name>,
-    /// List the files that have no scan result instead
+    /// Instead of the receipt, list the files that have no scan result
     #[arg(long)]
     exceptions: bool,
 }

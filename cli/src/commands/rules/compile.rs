@@ -17,7 +17,7 @@ pub struct Options {
     /// Define an external variable, like `yara -d`. May be repeated
     #[arg(long = "define", value_name = "NAME=VALUE")]
     definitions: Vec<Definition>,
-    /// Skip and list rules that do not compile, and the rules that depend on them
+    /// Skip rules that do not compile and the rules that depend on them, and list what was skipped
     #[arg(long)]
     skip_invalid: bool,
     /// Follow symbolic links that point outside the rules directory

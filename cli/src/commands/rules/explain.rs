@@ -42,7 +42,7 @@ pub struct Explain {
 /// Rules and their measured costs.
 struct Explanation {
     units: Units,
-    /// `None` for local rules.
+    /// The measured cost of each unit. `None` for local rules.
     costs: Option<HashMap<Digest, UnitCost>>,
     /// The origin of the rules, for messages.
     origin: String,
@@ -57,9 +57,9 @@ struct Row<'u> {
     private: bool,
     /// The requirements that a file must meet for the unit to run.
     needs: String,
-    /// The files on which the unit nearly always runs. Null if its requirements are selective.
+    /// A description of the files on which the unit nearly always runs. Null if the unit's requirements are selective.
     weak: Option<&'static str>,
-    /// Null if no worker has reported running the unit.
+    /// The unit's measured cost. Null if no worker has reported running the unit.
     cost: Option<UnitCost>,
 }
 
@@ -220,7 +220,7 @@ impl Explanation {
     }
 }
 
-/// Formats a unit's rule names. A unit has several if its source could not be split.
+/// Formats a unit's rule names. A unit has several rules if its source could not be split.
 fn format_rule_names(unit: &Unit) -> String {
     match &unit.rules[..] {
         [one, two, three, _, ..] => format!("{one}, {two}, {three} and {} more", unit.rules.len() - 3),

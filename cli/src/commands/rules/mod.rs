@@ -133,7 +133,7 @@ struct Row<'a> {
     name: &'a str,
     id: u32,
     state: &'static str,
-    /// Empty means all of the tenant's corpora.
+    /// The corpora in which the ruleset hunts. An empty list means all of the tenant's corpora.
     corpora: &'a [String],
     priority: &'static str,
     versions: Vec<VersionRow>,
@@ -234,7 +234,7 @@ pub fn compile(path: &Path, options: &Options, json: bool) -> Result<RulesetArti
     Ok(artifact)
 }
 
-/// Counts the sources that were skipped entirely and contain only the comment that records this.
+/// Counts the sources that were skipped entirely. Such a source contains only a comment that records what was skipped.
 fn count_skipped_sources(artifact: &RulesetArtifact) -> usize {
     let is_placeholder = |source: &&RulesetSource| {
         !SkippedSource::from_sources(std::slice::from_ref(source)).is_empty()
@@ -249,7 +249,7 @@ fn warn_unused(unused: &[String]) {
     }
 }
 
-/// Lists the rules, other statements and files that a ruleset lacks, one per line.
+/// Lists the files, rules and other statements that were skipped when a ruleset was compiled, one per line.
 fn describe_skipped(skipped: &[SkippedSource]) -> Vec<String> {
     let files = skipped.iter().filter(|part| part.whole_file).count();
     let rules = skipped.iter().filter(|part| part.rule.is_some()).count();
@@ -314,7 +314,7 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     Ok(())
 }
 
-/// Returns those of `corpora` that do not exist yet.
+/// Returns the names in `corpora` for which no corpus exists yet.
 async fn missing_corpora<'a>(cluster: &Cluster, corpora: &'a [Name]) -> Result<BTreeSet<&'a Name>> {
     if corpora.is_empty() {
         return Ok(BTreeSet::new());
@@ -326,7 +326,7 @@ async fn missing_corpora<'a>(cluster: &Cluster, corpora: &'a [Name]) -> Result<B
 
 /// Describes what a push changed: sources, corpora, priority and state.
 ///
-/// `corpora` must be sorted. Empty means all corpora.
+/// `corpora` must be sorted. An empty list means all corpora.
 fn describe_changes(
     name: &Name,
     version: &str,

@@ -1,4 +1,5 @@
-//! Warns about rules that pass the prefilter on nearly every file, since findings do not reveal this cost.
+//! Warns about rules that pass the prefilter on nearly every file, because such rules slow down scans and the findings
+//! do not show that.
 
 use std::path::Path;
 
@@ -15,7 +16,7 @@ use crate::{
 /// Maximum number of rules named in the warning.
 const MAX_NAMED_RULES: usize = 3;
 
-/// The JSON form of the warning: a regular problem plus the rule names.
+/// The JSON form of the warning: the same fields as a compiler warning, plus the rule names.
 #[derive(Serialize)]
 struct JsonWarning<'u> {
     #[serde(flatten)]
@@ -35,14 +36,15 @@ pub(super) fn runs_on(units: &Units, unit: &Unit) -> Option<&'static str> {
         [Elf] => Some("nearly every ELF file"),
         [Pe] => Some("nearly every Windows program"),
         [Elf, Pe] => Some("nearly every program"),
-        [Other] => Some("nearly every file that is no program"),
-        [Other, Elf] => Some("nearly every file but Windows programs"),
-        [Other, Pe] => Some("nearly every file but ELF files"),
+        [Other] => Some("nearly every file that is not a program"),
+        [Other, Elf] => Some("nearly every file except Windows programs"),
+        [Other, Pe] => Some("nearly every file except ELF files"),
         _ => Some("nearly every file"),
     }
 }
 
-/// Prints one warning about all weak rules to standard error. `explain_command` is the command that lists them.
+/// Prints one warning about all weak rules to standard error. `explain_command` is the command that lists the weak
+/// rules.
 pub(super) fn warn(artifact: &RulesetArtifact, path: &Path, explain_command: &str, json: bool) -> Result<()> {
     let units = rules::program(artifact, None).units;
     let weak = units.iter().filter(|unit| runs_on(&units, unit).is_some());

@@ -24,7 +24,8 @@ enum Condition {
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct FailOn {
-    /// Exit with 3 if there are findings, or with 4 if something was not scanned. Without a value: any
+    /// Exit with 3 if there are findings, or with 4 if something was not scanned. Without a value, the condition is
+    /// `any`
     #[arg(long, value_name = "CONDITION", num_args = 0..=1, value_delimiter = ',', default_missing_value = "any")]
     fail_on: Vec<Condition>,
 }
@@ -47,7 +48,8 @@ impl FailOn {
         }
     }
 
-    /// Keeps a scan that ended early because its output was closed, as by `head`, from exiting with 0.
+    /// With `--fail-on`, turns the error for a closed standard output (for example by `head`) into a failure, so that
+    /// an unfinished scan does not exit with 0. Returns other errors unchanged.
     pub(super) fn check_aborted(&self, error: anyhow::Error) -> anyhow::Error {
         if error.is::<StdoutClosed>() && !self.fail_on.is_empty() {
             return failed(EXIT_UNSCANNED, "standard output was closed before the scan finished");

@@ -112,20 +112,21 @@ struct Receipt {
     gone: u64,
     not_found: u64,
     ruleset_failed: u64,
-    /// Nonzero only if the scan was interrupted.
+    /// Number of files that were never scanned. Nonzero only if the scan was interrupted.
     not_scanned: u64,
     interrupted: bool,
     findings: u64,
-    /// Matched files for which some other rule has no result.
+    /// Number of files on which some rules matched and other rules failed.
     partly_scanned: u64,
-    /// Matches that the prefilter skipped and the self-check found.
+    /// Number of matches that the prefilter wrongly skipped, as detected by the self-check.
     prefilter_false_negatives: u64,
     not_listed: Skipped,
     folders_unreadable: u64,
     elapsed_ms: u64,
 }
 
-/// The reason why a file is neither matched nor clean. A file with several reasons counts under the first.
+/// The reason why a file is neither matched nor clean. A file with several reasons is counted under the reason that is
+/// declared first here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Unscanned {
     /// No corpus has the file.
@@ -270,7 +271,7 @@ struct ScannedFile<'a> {
     index: u64,
     path: &'a Path,
     size: u64,
-    /// Computed only for files with findings.
+    /// The file's SHA-256. It is computed only for files with findings.
     sha256: Digest,
 }
 

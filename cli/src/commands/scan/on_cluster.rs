@@ -28,7 +28,8 @@ use crate::{render::plural, report::UsageError, signals::Interrupt};
 
 /// Upload chunk size. The leader accepts chunks up to 4 times as large.
 const CHUNK_BYTES: usize = 256 << 10;
-/// The leader's size limit for uploaded files. The leader enforces it; here it only classifies the rejection.
+/// The leader's size limit for uploaded files. The leader enforces the limit. The client uses it only to recognize that
+/// a file was rejected for its size.
 const MAX_UPLOAD_BYTES: u64 = 512 << 20;
 const FILE_SCHEME: &[u8] = b"file://";
 /// Timeout per file. The first file may have to wait for thousands of rules to compile.
@@ -215,7 +216,8 @@ fn report_response(
     reporter.scanned(response.bytes, &findings)
 }
 
-/// Returns the outcome and all its reasons, or `None` if every rule of every ruleset has a result.
+/// Returns the outcome of an incompletely scanned file and all reasons why its scan is incomplete. Returns `None` if
+/// every rule of every ruleset has a result.
 fn incomplete_outcome(results: &[v1::FileAnswer]) -> Option<(Unscanned, String)> {
     if results.is_empty() {
         return Some((Unscanned::RulesetFailed, "no ruleset returned a result".to_owned()));

@@ -10,11 +10,11 @@ use crate::render::shell_quote;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Selection {
-    /// Scan only files whose relative path matches, such as '**/*.exe'. '*' matches anything but '/', and '**/' any
-    /// directories. A file given as an argument is matched by its name. May be repeated
+    /// Scan only files whose relative path matches, such as '**/*.exe'. '*' matches anything but '/', and '**/' matches
+    /// any number of directories. A file given as an argument is matched by its name. May be repeated
     #[arg(long, value_name = "PATTERN", value_parser = pattern, conflicts_with = "stored")]
     include: Vec<String>,
-    /// Skip files that match, even if they are included, such as 'rules/**'. May be repeated
+    /// Skip files that match a pattern such as 'rules/**', even if they also match --include. May be repeated
     #[arg(long, value_name = "PATTERN", value_parser = pattern, conflicts_with = "stored")]
     exclude: Vec<String>,
 }
@@ -23,8 +23,8 @@ pub(super) struct Selection {
 fn pattern(text: &str) -> Result<String, String> {
     if text.split('/').any(|part| matches!(part, "" | "." | "..")) {
         return Err(
-            "a pattern matches file paths relative to the scanned directory, so it has no leading or trailing \
-                    '/', and no '.' or '..' as a part; write 'cache/**' for all files in the directory cache"
+            "a pattern matches file paths relative to the scanned directory, so it must not start or end with \
+                    '/' or have '.' or '..' as a component; write 'cache/**' for all files in the directory 'cache'"
                 .to_owned(),
         );
     }
@@ -37,8 +37,9 @@ impl Selection {
         GlobFilter::new(&self.include, &self.exclude).matches(path.file_name().unwrap_or_default().as_bytes())
     }
 
-    /// Passes the selected files of all targets to `put`, until it returns `false`. Reports each directory that cannot
-    /// be listed completely to `unreadable`. Returns the counts of skipped entries.
+    /// Passes the selected files of all targets to the callback `put`, until the callback returns `false`. Each
+    /// directory that cannot be listed completely is reported through `unreadable`. Returns the counts of skipped
+    /// entries.
     pub(super) fn list(
         &self,
         targets: &[(&Path, Metadata)],
@@ -104,7 +105,7 @@ impl Selection {
     }
 }
 
-/// Returns the part of `path` below `dir`. A walk joins the two with one slash.
+/// Returns the part of `path` below `dir`. The directory walk separates `dir` from that part with exactly one slash.
 fn relative_key<'p>(dir: &Path, path: &'p Path) -> &'p [u8] {
     path.as_os_str().as_bytes().get(dir.as_os_str().len() + 1..).unwrap_or_default()
 }

@@ -85,7 +85,7 @@ async fn execute(
 async fn run_query(text: &str, options: &Options, interrupt: Option<Arc<Interrupt>>, ctx: &mut Context) -> Result<()> {
     let mut query = Query::load(&ctx.cluster, options.scope, text).await?;
     if let Some(reason) = &query.missing_names {
-        notify(format!("warning: some files in exceptions have no name: {}", one_line(reason)));
+        notify(format!("warning: some files in the exceptions table have no name: {}", one_line(reason)));
     }
     // SQLite has to poll for signals, because the query blocks the only thread.
     let received = Arc::new(OnceLock::new());

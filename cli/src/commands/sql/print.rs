@@ -177,8 +177,8 @@ fn escape_for_spreadsheet(text: &str) -> String {
     if text.starts_with(FORMULA_PREFIXES) || looks_like_value(text) { format!("'{text}") } else { text.to_owned() }
 }
 
-/// Returns whether a spreadsheet may read the text as a number, date, time or constant. Formats vary by locale, so any
-/// mix of digits and number punctuation counts.
+/// Returns whether a spreadsheet might read the text as a number, date, time or constant. Formats vary by locale, so
+/// any mix of digits and number punctuation counts.
 fn looks_like_value(text: &str) -> bool {
     let text = text.trim().to_lowercase();
     if CONSTANTS.contains(&text.as_str()) {

@@ -113,7 +113,8 @@ impl QueryBuffer {
     }
 }
 
-/// Returns the offset after a leading dot command, which ends with a semicolon or a newline.
+/// If `text` starts with a dot command, returns the offset after that command. A dot command ends with a semicolon or a
+/// newline.
 fn command_end(text: &str) -> Option<usize> {
     let rest = skip_blank(text).strip_prefix('.')?;
     Some(text.len() - rest.len() + rest.find([';', '\n'])? + 1)

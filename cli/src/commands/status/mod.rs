@@ -27,7 +27,8 @@ struct Row {
     role: &'static str,
     /// True if the member responds to this client or to the leader.
     reachable: bool,
-    /// True if the row comes from the leader, which knows only role, lag and last log index.
+    /// True if the row comes from the leader instead of the member. The leader knows only the member's role, lag and
+    /// last log index.
     reported_by_leader: bool,
     error: Option<String>,
     ready: Option<bool>,
@@ -41,7 +42,7 @@ struct Row {
     state_digest: Option<String>,
 }
 
-/// The cluster's status according to the leader, or else to the most up-to-date member.
+/// The cluster's status as the leader reports it. If no leader responds, the most up-to-date member's report is used.
 #[derive(Debug, Serialize)]
 struct Summary<'a> {
     cluster_id: &'a str,
@@ -57,7 +58,7 @@ struct Summary<'a> {
     storage_trouble: Option<&'a str>,
     /// The error of a job whose worker did not find the storage.
     worker_storage_trouble: Option<&'a str>,
-    /// Missing or corrupt objects that are not repaired yet.
+    /// Number of missing or corrupt objects that are not repaired yet.
     damaged_objects: u64,
     /// The access mode. Empty for older releases, which do not report it.
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -111,7 +112,8 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
     }
 }
 
-/// Returns the status with the highest term, preferring the leader and then the highest applied index.
+/// Returns the status with the highest term. Among statuses with that term, prefers the leader's, and then the one with
+/// the highest applied index.
 fn most_recent_status(responses: &Responses) -> Option<&v1::StatusResponse> {
     responses.values().flatten().max_by_key(|status| (status.term, is_leader(status), status.applied_index))
 }
@@ -320,7 +322,7 @@ fn show(summary: &Summary<'_>, rows: &[Row], out: &mut Out) -> Result<()> {
     }
     out.line(table)?;
     if rows.iter().any(|row| row.reported_by_leader) {
-        out.line("members without a version are shown as the leader sees them")?;
+        out.line("rows without a version were reported by the leader, not by the member itself")?;
     }
     for row in rows {
         if let Some(error) = &row.error {

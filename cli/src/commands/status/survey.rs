@@ -1,4 +1,4 @@
-//! Collects the members' status: from each member where it can be reached, and otherwise from the leader.
+//! Collects each member's status from the member itself, or from the leader if the member cannot be reached.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,13 +11,13 @@ use futures::future::join_all;
 use protocol::v1;
 use tokio::time::{Instant, sleep};
 
-/// A member that has acknowledged no heartbeat for this long is down, as in the leader's own metrics.
+/// Time without an acknowledged heartbeat after which a member counts as down. The leader's metrics use the same limit.
 const MAX_SILENCE: Duration = Duration::from_secs(5);
 /// Time to wait for the leader to confirm contact with a member. Covers several heartbeats.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Status responses by queried address.
+/// The status response of each queried member, keyed by the member's address.
 pub(super) type Responses = BTreeMap<String, Result<v1::StatusResponse>>;
 
 pub(super) struct Survey {

@@ -10,7 +10,7 @@ use crate::{
     text::plural,
 };
 
-/// Returns the hunts that match the filters, except retired and superseded ones, which have no pending work.
+/// Returns the hunts that match the filters, but omits retired and superseded hunts, because they have no pending work.
 pub fn relevant_hunts(hunts: Vec<v1::Hunt>, ruleset: Option<&Name>, corpus: Option<&Name>) -> Vec<v1::Hunt> {
     let wanted = |key: Option<&v1::Key>, wanted: Option<&Name>| wanted.is_none_or(|name| has_name(key, name.as_str()));
     let is_active = |state| !matches!(state, v1::HuntState::Retired | v1::HuntState::Superseded);

@@ -11,7 +11,7 @@ use crate::{Cluster, Error, Notice, Result, storage};
 /// A reader for the findings objects that the leader lists.
 pub struct ObjectReader<'a> {
     cluster: &'a Cluster,
-    /// `None` until the first object is read.
+    /// The way in which objects are fetched. `None` until one has been chosen.
     route: Option<Route>,
 }
 

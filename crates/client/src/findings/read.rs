@@ -34,7 +34,7 @@ pub struct ReadSummary {
     pub undated: u64,
 }
 
-/// Passes findings to `on_segment` until all are read or it returns `Break`.
+/// Passes findings to the callback `on_segment` until all findings are read or the callback returns `Break`.
 ///
 /// Each call gets the findings of one segment, sorted by file, provided that the leader lists a segment's objects
 /// consecutively. Only one segment's findings are held in memory.

@@ -20,7 +20,8 @@ pub struct SkippedObjects {
 }
 
 impl SkippedObjects {
-    /// Returns the rows of an object, or none if it is lost. A failure of the whole storage is an error.
+    /// Returns the findings in an object. If the object is missing or corrupt, counts it as skipped and returns an
+    /// empty list. A failure of the whole storage is an error.
     pub async fn fetch(&mut self, object: &v1::FindingsObject, reader: &mut ObjectReader<'_>) -> Result<Vec<Finding>> {
         let cause = match fetch(object, reader).await {
             Err(error) if is_lost_object(&error) => error,

@@ -13,10 +13,10 @@ use crate::{
     cursors::Cursors, events::Events, metrics::Metrics,
 };
 
-/// The Redis version reported to clients, some of which choose commands by it.
+/// The Redis version reported to clients. Some clients use the version to decide which commands to send.
 ///
-/// From 8.0, one client uses `CLUSTER SHARDS` instead of `CLUSTER SLOTS`. Below 7.0, some clients skip features that
-/// this server has.
+/// If the version is 8.0 or later, one client library uses `CLUSTER SHARDS` instead of `CLUSTER SLOTS`. If it is below
+/// 7.0, some clients skip features that this server has.
 pub const REDIS_VERSION: &str = "7.4.2";
 
 /// Maximum number of arguments per request; more is a protocol error. Redis allows more, but an MGET of 1 million keys

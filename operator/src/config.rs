@@ -35,8 +35,8 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_IMAGE_PULL_SECRETS", value_name = "NAME", value_delimiter = ',')]
     pub image_pull_secrets: Vec<String>,
 
-    /// Architectures that the image supports, such as `amd64`; pods run only on these nodes [default: the operator's,
-    /// for new resources]
+    /// Architectures that the image supports, such as `amd64`; pods run only on nodes with one of these architectures
+    /// [default: the operator's own architecture, for new resources]
     #[arg(long, env = "DRAGNET_ARCHITECTURES", value_name = "NAME", value_delimiter = ',')]
     pub architectures: Vec<String>,
 
@@ -82,7 +82,8 @@ pub struct Args {
     #[arg(alias = "authority-secret")]
     pub ca_secret: String,
 
-    /// Secret with a CA managed by cert-manager, to use instead [default: the operator creates its own CA]
+    /// Secret with a CA managed by cert-manager, to use instead of the operator's own CA [default: the operator creates
+    /// its own CA]
     #[arg(long, alias = "issued-authority-secret", env = "DRAGNET_ISSUED_AUTHORITY_SECRET", value_name = "NAME")]
     pub issued_ca_secret: Option<String>,
 
@@ -128,7 +129,8 @@ pub struct Args {
     #[arg(long, env = "OTEL_EXPORTER_OTLP_PROTOCOL", value_name = "NAME", hide = true)]
     pub tracing_protocol: Option<String>,
 
-    /// Memory limit of this container; rule compilers are limited to the unused part [default: unlimited]
+    /// Memory limit of this container; rule compilers may use the part that is not reserved for the operator itself
+    /// [default: unlimited]
     #[arg(long, env = "DRAGNET_MEMORY_MIB", value_name = "MIB")]
     pub memory_mib: Option<u64>,
 
@@ -211,7 +213,8 @@ pub struct Settings {
     pub image: String,
     pub image_pull_policy: Option<String>,
     pub image_pull_secrets: Vec<String>,
-    /// Architectures that the image supports. If empty, the resource's `status.architecture` applies, or else all.
+    /// Architectures that the image supports. If the list is empty, the resource's `status.architecture` applies. If
+    /// that field is not set either, pods may run on any architecture.
     pub architectures: Vec<String>,
     /// Whether the cluster assigns the user and group IDs of pods.
     pub assigned_users: bool,
@@ -238,13 +241,14 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Returns the wildcard listen address for pods. Images without dual-stack support fail on `[::]` if the node lacks
-    /// IPv6.
+    /// Returns the wildcard listen address for pods. This is `0.0.0.0` in an IPv4-only cluster, because an image
+    /// without dual-stack support fails to listen on `[::]` if the node lacks IPv6.
     pub(crate) fn wildcard_address(&self) -> &'static str {
         if self.ipv4_only { "0.0.0.0" } else { "[::]" }
     }
 
-    /// Returns whether the operator signs users' CertificateSigningRequests, which are cluster-scoped.
+    /// Returns whether the operator signs users' CertificateSigningRequests. These requests are cluster-scoped, so the
+    /// operator signs them only if it watches all namespaces.
     pub(crate) fn signs_user_certs(&self) -> bool {
         self.namespaces.is_empty()
     }

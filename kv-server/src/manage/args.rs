@@ -33,8 +33,8 @@ pub struct VersionArgs {
     #[arg(long, value_name = "BYTES", value_parser = parse::positive_size)]
     pub download_rate: Option<u64>,
 
-    /// Rate limit in bytes per second for downloading, verifying and warming a new version while another is served; 0
-    /// means no limit. At 128MiB, a 10 GiB version is ready about 3 minutes after its download ends
+    /// Rate limit in bytes per second for downloading, verifying and warming a new version while another version is
+    /// served; 0 means no limit. At 128MiB, a 10 GiB version is ready about 3 minutes after its download ends
     #[arg(long, value_name = "BYTES", default_value = "128MiB", value_parser = parse::size)]
     pub prepare_rate: u64,
 

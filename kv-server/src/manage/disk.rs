@@ -125,7 +125,7 @@ impl DatasetDir {
         Ok(names.iter().map(|name| self.dir.join(name)).collect())
     }
 
-    /// Returns how many bytes of `shards` a partial download has on disk, whether or not they are valid.
+    /// Returns how many bytes of the given shards a partial download has written to disk. The bytes are not verified.
     pub(crate) fn downloaded(&self, version: VersionId, shards: &[&ShardEntry]) -> u64 {
         let dir = self.download(version);
         let files = shards.iter().flat_map(|shard| shard.files.iter().map(|file| (shard.dir_name(), file)));
@@ -218,8 +218,8 @@ pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Erro
     write_atomic_via(&path.with_extension("json.new"), path, &text).map_err(failed("write", path))
 }
 
-/// Reads a file written by [`write_json`]. Returns the default if the file is missing, unreadable or corrupt, and logs
-/// the last two cases.
+/// Reads a file written by [`write_json`]. Returns the default value if the file is missing, unreadable or corrupt. An
+/// unreadable or corrupt file is also logged.
 pub(crate) fn read_json<T: DeserializeOwned + Default>(path: &Path) -> T {
     let text = match fs::read(path) {
         Ok(text) => text,

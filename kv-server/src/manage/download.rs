@@ -35,12 +35,12 @@ pub(crate) struct Download {
     /// Throttle for reading local files.
     pub(crate) throttle: Throttle,
     pub(crate) cancel: CancellationToken,
-    /// Progress of this download: bytes on disk, and total bytes.
+    /// Number of bytes of this download that are on disk so far.
     pub(crate) done_bytes: Arc<AtomicU64>,
     pub(crate) total_bytes: Arc<AtomicU64>,
     /// Total bytes fetched from storage, across all versions.
     pub(crate) fetched_bytes: Arc<AtomicU64>,
-    /// Cancelled to signal that the transfer is complete and verification has started.
+    /// A one-time signal: the download cancels this token when the transfer is complete and verification starts.
     pub(crate) verifying: CancellationToken,
 }
 
@@ -94,8 +94,8 @@ impl Download {
         read.map_err(|source| Error::Manifest { version, source })
     }
 
-    /// Fails if the new version would drop hash slots that are served now. Shard numbers cover different keys when the
-    /// shard count changes, and clients would not know.
+    /// Fails if this server's shards of the new version lack a hash slot that the server serves now. When the shard
+    /// count changes, the same shard number covers different keys, and clients would not be told of the change.
     fn check_slot_coverage(&self, manifest: &Manifest, shards: &[&ShardEntry]) -> Result<(), Error> {
         let (ShardSelection::Only(_), Some(served)) = (&self.config.shards, self.served) else { return Ok(()) };
         let Ok(before) = read_manifest(&self.dataset_dir.version(served), served) else { return Ok(()) };

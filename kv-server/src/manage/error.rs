@@ -39,7 +39,7 @@ pub enum Error {
     #[error("version {version} has {shards} shards, and --shards selects none of them")]
     NoSelectedShard { version: VersionId, shards: usize },
     #[error(
-        "version {version} has {shards} shards, and those selected by --shards omit hash slot {slot}, which is served now; \
+        "version {version} has {shards} shards, and --shards omits the currently served hash slot {slot}; \
          restart with --shards part:I/N, which selects the same keys in every version"
     )]
     SlotsChanged { version: VersionId, shards: usize, slot: u16 },
@@ -158,7 +158,8 @@ impl Error {
     }
 }
 
-/// Returns the path of `file` relative to the version's directory, whose own location is temporary.
+/// Returns the path of `file` relative to the version's directory. The full path is not reported, because the directory
+/// may be in a temporary location.
 fn relative_path(dir: &Path, file: &Path) -> String {
     file.strip_prefix(dir).unwrap_or(file).display().to_string()
 }

@@ -1,4 +1,4 @@
-//! The background job of a `DatasetReconciler`, which runs one at a time.
+//! The background job of a `DatasetReconciler`. A reconciler runs at most one job at a time.
 
 use std::sync::{
     Arc,
@@ -21,7 +21,7 @@ pub(super) struct Job {
     pub(super) cancel: CancellationToken,
     pub(super) done_bytes: Arc<AtomicU64>,
     pub(super) total_bytes: Arc<AtomicU64>,
-    /// Cancelled to signal that a download's transfer is complete.
+    /// A one-time signal: a download cancels this token when its transfer is complete.
     pub(super) verifying: CancellationToken,
 }
 
@@ -37,7 +37,7 @@ pub(super) enum TaskResult {
     Job { number: u64, result: Result<(), Error> },
 }
 
-/// Waits until the running download starts verification, if that has not been reported yet.
+/// Waits until the running download starts verification, if the start of verification has not been reported yet.
 pub(super) async fn transfer_complete(job: &Option<Job>, reported: State) {
     match job {
         Some(job) if job.work == Work::Download && reported == State::Downloading => job.verifying.cancelled().await,

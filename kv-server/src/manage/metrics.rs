@@ -1,7 +1,7 @@
 //! Version metrics, computed at scrape time from the same [`Status`] that the admin API returns.
 //!
-//! Label cardinality is bounded: `dataset` has one value per configured dataset, and `version` has one per dataset at a
-//! time.
+//! Label cardinality is bounded: the `dataset` label has one value per configured dataset, and the `version` label has
+//! one value per dataset at any time.
 
 use std::{fmt, sync::Arc};
 

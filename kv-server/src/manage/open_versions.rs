@@ -102,7 +102,8 @@ struct Inner {
     serving: Option<VersionId>,
     since: Option<Millis>,
     opened: BTreeMap<VersionId, Arc<Version>>,
-    /// Closed versions that readers may still hold. They are kept here so that request threads never free them.
+    /// Closed versions that readers may still hold. Keeping a reference here ensures that a request thread never drops
+    /// the last reference and has to free a version.
     closing: Vec<(VersionId, Arc<Version>)>,
     persisted: ServingState,
     report: Report,
@@ -201,7 +202,8 @@ impl OpenVersions {
 
     /// Switches to the previous version and excludes the current one from automatic selection.
     ///
-    /// Returns the version to be served. If it is not open, the switch happens once the manager has opened it.
+    /// Returns the version to be served. If that version is not open, the switch happens once the manager has opened
+    /// it.
     pub fn roll_back(&self) -> Result<VersionId, VersionError> {
         let mut state = self.lock();
         state.check_pin(None)?;
@@ -226,8 +228,9 @@ impl OpenVersions {
 
     /// Sets an override to serve `version`, even if it is marked bad, was rolled back or has failed.
     ///
-    /// `None` selects the pinned version, or else the ready or announced one if it is not bad. Returns the selected
-    /// version, which is served now or as soon as a manager has opened it.
+    /// If `version` is `None`, selects the first of these that exists: the pinned version, the ready version, the
+    /// announced version. A ready or announced version is skipped if it is bad. Returns the selected version, which is
+    /// served now or as soon as a manager has opened it.
     pub fn switch_manually(&self, version: Option<VersionId>) -> Result<VersionId, VersionError> {
         let mut state = self.lock();
         let (ready, announced) = (state.report.ready, &state.report.announcement);

@@ -183,7 +183,7 @@ impl DatasetReconciler {
         });
     }
 
-    /// Executes steps until it has to wait, then reports the status.
+    /// Executes steps until no further step can run immediately, then reports the status.
     async fn reconcile(&mut self) {
         let mut server_reachable = true;
         loop {
@@ -264,7 +264,8 @@ impl DatasetReconciler {
         false
     }
 
-    /// Records a failure and returns whether the step succeeded, so that a failing step is not retried in a tight loop.
+    /// Records the error if a step failed, and returns whether the step succeeded. The caller stops after a failure, so
+    /// that a failing step is not retried in a tight loop.
     fn record_result(&mut self, version: VersionId, result: Result<(), Error>) -> bool {
         result.map_err(|error| self.fail(Some(version), &error)).is_ok()
     }
@@ -408,7 +409,8 @@ impl DatasetReconciler {
         }
     }
 
-    /// Returns `read`, or an error if it is older than `last_known`. Announcements never go backwards.
+    /// Returns the announcement that was just read, or an error if it is older than the last known announcement.
+    /// Announcements never go backwards.
     fn reject_stale(&self, read: Announcement, last_known: &Announcement) -> Result<Announcement, Error> {
         let url = || self.storage.url().to_owned();
         match read.epoch {

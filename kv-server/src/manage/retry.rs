@@ -10,7 +10,8 @@ use super::{
     status::{Kind, LastError},
 };
 
-/// Exponential backoff settings. A delay starts at `initial` and doubles with each failure, up to `max`.
+/// Exponential backoff settings. Each delay starts at its initial value and doubles with each failure, up to its
+/// maximum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackoffPolicy {
     /// Backoff for object storage failures, which are usually transient and cheap to retry.
@@ -83,7 +84,8 @@ impl Failures {
         self.0.remove(&version).is_some()
     }
 
-    /// Clears storage failures, so that they are retried at once after a restart or when storage recovers.
+    /// Clears storage failures, so that the affected versions are retried at once after a restart or when storage
+    /// recovers.
     pub(crate) fn clear_storage_failures(&mut self) {
         self.0.retain(|_, failed| failed.error.kind != Kind::Storage);
     }

@@ -52,7 +52,8 @@ impl Manager {
         Ok(Self { reconcilers: reconcilers.collect::<Result<_, _>>()?, _lock: lock })
     }
 
-    /// Creates a sidecar manager for `datasets` (URLs by name) of a local server that uses the same data directory.
+    /// Creates a sidecar manager for a server on this machine that uses the same data directory. `datasets` maps each
+    /// dataset's name to its URL.
     pub fn sidecar(
         server: &Url,
         token: Option<Token>,
@@ -90,10 +91,11 @@ impl Manager {
     }
 }
 
-/// Creates a manager and runs it on the calling thread until `stop` is cancelled. `created` receives the result of
-/// creating it.
+/// Creates a manager and runs it on the calling thread until `stop` is cancelled. The result of creating the manager is
+/// sent to `created`.
 ///
-/// Give it a dedicated thread: reconcilers write to the disk, and a hung disk must not block anything else.
+/// Call this function on a dedicated thread: reconcilers write to the disk, and a hung disk must not block anything
+/// else.
 pub fn run(
     create: impl FnOnce() -> Result<Manager, Error>,
     created: oneshot::Sender<Result<(), Error>>,

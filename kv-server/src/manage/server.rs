@@ -1,4 +1,5 @@
-//! The server that a manager controls: in the same process, or in another on the same machine.
+//! The server that a manager controls: it runs either in the manager's process or in another process on the same
+//! machine.
 
 use std::sync::Arc;
 

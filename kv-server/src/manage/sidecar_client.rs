@@ -9,7 +9,7 @@ use url::Url;
 use super::{error::Error, open_versions::Instruction, status::Status};
 use crate::admin::Token;
 
-/// Timeout for all requests except opening a version. The server handles them from memory.
+/// Timeout for all requests except opening a version. The server answers these requests from memory.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for opening and warming, which may read a whole version. Slightly longer than the server's own timeout.
@@ -79,7 +79,7 @@ impl SidecarClient {
     }
 }
 
-/// Sends a request with the token. On 401, reloads the token and retries once if it has changed.
+/// Sends a request with the token. On 401, reloads the token and retries once if the token has changed.
 async fn send_with(token: &Token, request: RequestBuilder) -> reqwest::Result<Response> {
     let (presented, retry) = (token.current(), request.try_clone());
     let response = request.bearer_auth(&presented).send().await?;

@@ -25,7 +25,7 @@ pub struct Status {
     pub serving_since_ms: Option<Millis>,
     /// Number of keys in this server's shards of the served version.
     pub keys: u64,
-    /// Size of those keys and their values. For an external directory, the size of its files.
+    /// Size in bytes of the served keys and their values. For an external directory, this is the size of its files.
     pub bytes: u64,
     /// Memory used by the locators of all open versions: current, previous and next.
     pub locator_bytes: u64,
@@ -33,7 +33,7 @@ pub struct Status {
     pub rollbacks: u64,
 }
 
-/// The manager's part of a [`Status`]: the state of object storage and of its own work.
+/// The manager's part of a [`Status`]: the state of object storage and of the manager's work.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
@@ -46,7 +46,8 @@ pub struct Report {
     pub announcement: Announcement,
     /// Time of the last successful poll, or `None` if there has been none since the manager started.
     pub announcement_read_at_ms: Option<Millis>,
-    /// Start time of the manager. Before its first report, the time at which the server began waiting for it.
+    /// Start time of the manager. Until the manager first reports, this is the time at which the server began waiting
+    /// for the manager.
     pub managed_since_ms: Option<Millis>,
     /// Progress of the current download.
     pub progress: Option<Progress>,
@@ -188,8 +189,8 @@ impl Counters {
 }
 
 impl Announcement {
-    /// Returns whether this announcement was recreated after `known` was lost, in which case their epochs are not
-    /// comparable.
+    /// Returns whether this announcement was recreated after the earlier announcement `known` was lost. If so, the
+    /// epochs of the two announcements are not comparable.
     pub(crate) fn is_recreated(&self, known: &Self) -> bool {
         // An announcement written by an older release has no lineage and gains one on its next update.
         let is_continuation = known.lineage.is_none() && self.epoch > known.epoch;
@@ -213,7 +214,8 @@ impl From<&Announcement> for Announced {
 }
 
 impl Status {
-    /// Returns whether the dataset is being served. An external directory always is, because it is opened at startup.
+    /// Returns whether the dataset is being served. An external directory is always served, because it is opened at
+    /// startup.
     pub fn is_served(&self) -> bool {
         self.observed.serving.is_some() || self.report.state == State::Fixed
     }

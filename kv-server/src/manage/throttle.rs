@@ -1,7 +1,7 @@
 //! Throttles work on a new version while another is served, using a low-priority thread and a rate limit.
 //!
-//! Verifying and warming read every byte. At full speed, they would take a core and memory bandwidth away from request
-//! handling.
+//! Verifying and warming read every byte. At full speed, this work would take a core and memory bandwidth away from
+//! request handling.
 
 use std::{io, num::NonZeroU64, ops::ControlFlow, thread, time::Duration};
 
@@ -44,7 +44,8 @@ impl Throttle {
         BackgroundThread::start(name, self.low_priority)?.run(work).await
     }
 
-    /// Sleeps as the rate limit requires after reading `bytes`. Breaks as soon as `is_cancelled` returns true.
+    /// Sleeps for as long as the rate limit requires after a read of the given size. Returns `Break` as soon as
+    /// `is_cancelled` returns true.
     pub(crate) fn wait_after(&self, bytes: u64, is_cancelled: impl Fn() -> bool) -> ControlFlow<()> {
         let mut pause = self.rate.pause_after(bytes);
         while !pause.is_zero() && !is_cancelled() {

@@ -3,8 +3,9 @@
 //! Each thread updates its own counters, without locks or shared cache lines, and a scrape sums them.
 //!
 //! A request's time is its batch's execution time divided by the number of requests, because 2 clock reads per request
-//! would cost more than a lookup. It shows the cost of a command, not its latency. A batch's time is the latency: it
-//! runs from when the server notices the batch until it replies, including time in queues and in the read pool.
+//! would cost more than a lookup. This average shows the cost of a command, not its latency. Latency is measured per
+//! batch, from when the server notices the batch until the server replies, including time in queues and in the read
+//! pool.
 
 mod exposition;
 mod histogram;
@@ -54,7 +55,7 @@ pub enum CloseReason {
     Output,
     /// A request exceeded the size limit.
     Query,
-    /// Connections exceeded their memory budget, and this one was the largest.
+    /// The connections together exceeded their memory budget, and this connection used the most memory.
     Memory,
 }
 
@@ -120,7 +121,7 @@ impl Stats {
         self.closed[reason as usize].add(1);
     }
 
-    /// Records a batch that took `work` to execute and had a latency of `wait`.
+    /// Records a batch. `work` is its execution time, and `wait` is its latency.
     pub(crate) fn record(&self, tally: &mut Tally, work: Duration, wait: Duration) {
         let requests: u64 = tally.runs.iter().map(|(_, count)| count).sum();
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);

@@ -80,7 +80,7 @@ impl Pending {
     }
 }
 
-/// Clears a buffer, and frees it if its capacity exceeds `keep`.
+/// Clears a buffer, and frees its memory if the capacity exceeds `keep` bytes.
 pub(super) fn recycle(buffer: &mut Vec<u8>, keep: usize) {
     buffer.clear();
     if buffer.capacity() > keep {

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::command::Session;
 
-/// The state needed to execute requests, without the socket. It moves to the read pool and back.
+/// The state needed to execute requests, without the socket. This state moves to the read pool and back.
 pub(super) struct ConnectionState {
     pub(super) session: Session,
     pub(super) decoder: Decoder,
@@ -25,14 +25,14 @@ pub(super) struct Connection {
     pub(super) stream: TcpStream,
     /// `None` for a plaintext connection.
     pub(super) tls: Option<Box<Tls>>,
-    /// `None` while the read pool has it.
+    /// The execution state, or `None` while that state is in the read pool.
     pub(super) state: Option<Box<ConnectionState>>,
-    /// Memory in bytes that moved to the read pool with `state`.
+    /// Number of bytes of memory that moved to the read pool with the execution state.
     pub(super) pool_bytes: usize,
     pub(super) output: Pending,
-    /// Whether the socket may be readable. Set by an event and cleared when a read drains it.
+    /// Whether the socket may be readable. Set by a poll event and cleared when a read drains the socket.
     pub(super) readable: bool,
-    /// Whether the peer has closed its side, possibly together with its last bytes.
+    /// Whether the peer has closed its side of the connection. The peer's last bytes may still be unread.
     pub(super) peer_closed: bool,
     /// Whether `input` may contain a complete request.
     pub(super) has_input: bool,

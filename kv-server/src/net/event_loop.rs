@@ -64,7 +64,7 @@ pub struct EventLoop {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Disposition {
     Keep,
-    /// The peer disconnected or asked to.
+    /// The peer disconnected, or asked the server to close the connection.
     Disconnect,
     Closed(CloseReason),
 }
@@ -300,7 +300,7 @@ impl EventLoop {
         })
     }
 
-    /// Handles the reason that execution stopped.
+    /// Acts on `stop`, the reason why the connection's requests stopped executing.
     fn handle_stop(&mut self, token: usize, stop: Stop) -> Disposition {
         let connection = &mut self.connections[token];
         connection.has_input = false;
@@ -370,7 +370,7 @@ impl EventLoop {
         self.on_idle(token)
     }
 
-    /// Updates an idle connection's timer, or ends it if the server is draining.
+    /// Updates an idle connection's timer, or closes the connection if the server is draining.
     fn on_idle(&mut self, token: usize) -> Disposition {
         let connection = &mut self.connections[token];
         if connection.is_idle() {
@@ -426,10 +426,10 @@ impl EventLoop {
         self.enforce_memory_budget();
     }
 
-    /// Closes the connections that use the most memory until the others fit the budget.
+    /// Closes connections, largest first, until the remaining connections fit the memory budget.
     ///
-    /// One connection may exceed the budget, because it has its own limits. Connections in the read pool are checked
-    /// when they are submitted.
+    /// The largest remaining connection is not counted, because the per-connection limits already bound its memory. A
+    /// connection in the read pool is checked when it is submitted to the pool.
     fn enforce_memory_budget(&mut self) {
         let budget = self.shared.settings.memory_per_event_loop();
         let local_connections = || self.connections.iter().filter(|(_, connection)| connection.state.is_some());
@@ -466,7 +466,7 @@ impl EventLoop {
     }
 }
 
-/// Executes a connection's buffered input followed by `arrived`.
+/// Executes the requests in a connection's buffered input, followed by those in the newly read bytes `arrived`.
 fn run(executor: &mut Executor, state: &mut ConnectionState, arrived: &[u8], output: &mut Vec<u8>) -> Outcome {
     let ConnectionState { session, decoder, input } = state;
     if input.is_empty() {
@@ -490,7 +490,8 @@ enum ReadResult {
     End,
 }
 
-/// Reads once. A short read means that the socket is drained, which saves a second system call.
+/// Reads from the socket once. After a read that does not fill the buffer, the socket is treated as drained, which
+/// saves a second system call.
 fn read(connection: &mut Connection, buffer: &mut [u8]) -> io::Result<ReadResult> {
     if let Some(tls) = &mut connection.tls {
         return match tls.read(&mut connection.stream, buffer) {

@@ -8,8 +8,9 @@
 //! ```
 //!
 //! The acceptor distributes connections round robin. `SO_REUSEPORT` would distribute them by hash, which is uneven: 50
-//! connections can split 32 to 18 across 2 loops. A connection stays with its loop. It is not read while its requests
-//! are in the read pool, which keeps its replies in order without delaying other connections.
+//! connections can split 32 to 18 across 2 loops. A connection stays with its loop. The loop does not read from a
+//! connection whose requests are in the read pool. This keeps the connection's replies in order without delaying other
+//! connections.
 
 mod acceptor;
 mod buffers;

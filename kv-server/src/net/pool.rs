@@ -88,8 +88,8 @@ impl<J> Queue<J> {
 }
 
 impl Pool {
-    /// Creates a pool and one closure for each of its `threads` to run. The closures return after [`Pool::stop`], once
-    /// the queue is empty.
+    /// Creates a pool, and one closure per pool thread for the caller to run on that thread. The closures return after
+    /// [`Pool::stop`], once the queue is empty.
     pub fn new(threads: usize, shared: &Arc<Shared>) -> (Arc<Self>, Vec<impl FnOnce() + Send + use<>>) {
         let pool = Arc::new(Self { queue: Mutex::new(Queue::new(threads)), job_available: Condvar::new() });
         let work = (0..threads).map(|_| {

@@ -11,7 +11,7 @@ use super::buffers::{Pending, Sent};
 
 /// Number of bytes to encrypt at a time.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Plaintext error for clients that connect without TLS, so that they can display it.
+/// Error reply for clients that connect without TLS. It is sent as plaintext so that such a client can display it.
 const TLS_ONLY: &[u8] = b"-ERR this port speaks TLS only\r\n";
 
 pub(super) struct Tls {
@@ -36,7 +36,7 @@ impl Tls {
         self.encrypted.is_empty()
     }
 
-    /// Reads plaintext. Returns 0 at the end of the stream, and fails with [`ErrorKind::WouldBlock`] if none is
+    /// Reads plaintext. Returns 0 at the end of the stream, and fails with [`ErrorKind::WouldBlock`] if no plaintext is
     /// available.
     pub(super) fn read(&mut self, stream: &mut (impl Read + Write), buffer: &mut [u8]) -> io::Result<usize> {
         loop {

@@ -19,11 +19,12 @@ use crate::{
 
 /// Interval between checks. After pages are evicted, an event loop may block on the disk until the next check.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Pause between the steps of a residency check, which take about 50 µs each. An event loop on the same core is delayed
-/// by at most one step, and the check uses 1% of a core.
+/// Pause between the steps of a page residency check. Each step takes about 50 µs. An event loop on the same core is
+/// delayed by at most one step, and the check uses 1% of a core.
 const RESIDENCY_STEP_DELAY: Duration = Duration::from_millis(5);
 
-/// Periodically rechecks whether event loops may read the mapped shards.
+/// Periodically checks whether the mapped shards are resident in memory, so that event loops can read them without
+/// blocking.
 pub(super) async fn watch_residency(catalog: Arc<Catalog>, stop: CancellationToken) {
     while !is_stopped_within(&stop, POLL_INTERVAL).await {
         let (serving, stop) = (catalog.serving(), stop.clone());
@@ -55,7 +56,8 @@ pub(super) struct TopologyFile {
     path: PathBuf,
     /// Modification time of the file when it was last applied.
     applied: Option<SystemTime>,
-    /// Modification time of the file when it was last logged, whether applied or not.
+    /// Modification time of the file when an attempt to apply it was last logged, whether the attempt succeeded or
+    /// failed.
     logged: Option<SystemTime>,
 }
 
@@ -95,7 +97,7 @@ impl TopologyFile {
     }
 }
 
-/// Warms an external directory on a new thread. Reads use the read pool until it is resident.
+/// Warms an external directory on a new thread. Reads use the read pool until the directory's data is in memory.
 pub(super) fn warm(version: Arc<Version>) {
     std::thread::spawn(move || {
         for shard in version.shards().filter(|shard| shard.is_mapped()) {

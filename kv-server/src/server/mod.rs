@@ -37,7 +37,8 @@ use crate::{
     shared::{Settings, Shared},
 };
 
-/// Minimum number of databases, which is Redis's default. Some clients select one without checking the count.
+/// Minimum number of databases, which is Redis's default. Some clients select a database without checking how many
+/// exist.
 const MIN_DATABASES: usize = 16;
 /// Maximum size of one argument. This is Redis's maximum value size.
 const MAX_BULK: usize = 512 << 20;
@@ -75,8 +76,8 @@ pub enum Error {
 /// File descriptors reserved for open versions, downloads and the admin port.
 const RESERVED_FDS: u64 = 256;
 
-/// Limits the number of connections to the available descriptors, so that a flood of clients leaves some for the
-/// server.
+/// Limits the number of connections to fit the available file descriptors, so that a flood of clients cannot take the
+/// descriptors that the server itself needs.
 fn connection_limit(wanted: usize, descriptors: Option<u64>) -> usize {
     let Some(descriptors) = descriptors else { return wanted };
     let room = usize::try_from(descriptors.saturating_sub(RESERVED_FDS).max(descriptors / 2)).unwrap_or(usize::MAX);
@@ -245,7 +246,8 @@ impl Server {
         &self.shared.catalog
     }
 
-    /// Serves until `shutdown` resolves. Fails if a thread or task exits, which could leave connections unserved.
+    /// Serves until `shutdown` resolves. Fails if a thread or task exits early, because its exit could leave
+    /// connections unserved.
     pub async fn run_until(&mut self, shutdown: impl Future<Output = ()>) -> Result<(), Error> {
         tokio::select! {
             () = shutdown => Ok(()),
@@ -283,11 +285,11 @@ impl Server {
 const READ_THREADS: &str = "kv-read";
 /// Time after the drain deadline for threads to exit. Event loops check the deadline only once per second.
 const THREAD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time for the manager to exit. It gives its jobs 2 s, so a longer delay means a hung disk.
+/// Time for the manager to exit. The manager waits at most 2 s for its jobs, so a longer delay means a hung disk.
 const MANAGER_EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Waits until all threads have exited or `until` passes. A scan over a large shard can take minutes and is left to end
-/// with the process.
+/// Waits until all threads have exited or the deadline `until` passes. A scan over a large shard can take minutes and
+/// is left to end with the process.
 async fn wait_for_threads(mut threads: Vec<JoinHandle<()>>, until: Instant) {
     loop {
         threads.retain(|thread| !thread.is_finished()); // the panic hook has already reported any panic

@@ -15,7 +15,7 @@ use crate::{
     tenant_watch::{ReconcileTriggers, tenant_clients},
 };
 
-/// Runs until `stop`.
+/// Runs both controllers until `stop` is cancelled.
 pub(super) async fn run(ctx: Arc<Context>, compiler: Arc<Compiler>, stop: CancellationToken) {
     let (clients, watchers, ReconcileTriggers { rulesets, corpora }) = tenant_clients();
     let (cache, webhook_probe) = (CompileCache::default(), WebhookProbe::default());

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{pki::user_certs, runtime::Context};
 use ruleset::Compiler;
 
-/// Runs all controllers, and the signer of user certificates, until `stop`.
+/// Runs all controllers, and the signer of user certificates, until `stop` is cancelled.
 pub async fn run(ctx: Arc<Context>, compiler: Arc<Compiler>, stop: CancellationToken) {
     tokio::join!(
         dataset::run(Arc::clone(&ctx), stop.clone()),

@@ -101,8 +101,8 @@ impl Inputs<'_> {
             .or(target)
     }
 
-    /// Returns a good open version to switch to if the current one is bad and the target is not open yet. Does not
-    /// apply to a pinned or manually chosen target.
+    /// Returns an open version that is not bad, to replace a bad current version while the target is not open yet.
+    /// Returns `None` if the target was pinned or chosen manually.
     fn escape_from_bad(&self, target: VersionId) -> Option<VersionId> {
         let Observed { serving, opened, .. } = self.observed;
         let is_ready = opened.contains(&target) || *serving == Some(target);
@@ -113,8 +113,8 @@ impl Inputs<'_> {
 
     /// Returns the fallback version while a corrupt target is backing off.
     ///
-    /// A running job for the fallback is allowed to finish. Otherwise, each retry of the target would discard its
-    /// progress.
+    /// A running job for the fallback is allowed to finish. Otherwise, each retry of the target would discard that
+    /// job's progress.
     fn active_fallback(&self, target: VersionId) -> Option<VersionId> {
         let fallback = self.fallback(target)?;
         let is_running = self.local.working == Some(fallback);
@@ -143,11 +143,11 @@ impl Inputs<'_> {
         is_pinned || self.observed.order.is_some_and(|order| order.version == target)
     }
 
-    /// Returns a superseded version to serve before the target: one that was fully downloaded, or whose download
-    /// replaced an abandoned one.
+    /// Returns a version to serve first, although the target has superseded it. Such a version is either fully
+    /// downloaded, or its download started after an earlier download was abandoned.
     ///
-    /// Without this, no version would ever be served if builds arrived faster than they can be downloaded, verified and
-    /// opened. Does not apply to a pinned or manually chosen target.
+    /// Without this rule, no version would ever be served if builds arrived faster than they can be downloaded,
+    /// verified and opened. Does not apply to a pinned or manually chosen target.
     fn superseded(&self, target: VersionId) -> Option<VersionId> {
         let Local { verified, partial, working, is_downloaded, protected_download, .. } = self.local;
         let is_next = *working == Some(target) || verified.contains(&target);
@@ -211,7 +211,8 @@ impl Inputs<'_> {
         }
     }
 
-    /// Returns the previous version if it should be opened, as after a restart, so that a rollback is immediate.
+    /// Returns the previous version if it needs to be opened, for example after a restart. Keeping the previous version
+    /// open makes a rollback immediate.
     fn rollback_version(&self) -> Option<VersionId> {
         let previous = self.observed.previous?;
         let useful = self.local.verified.contains(&previous) && !self.is_bad(previous);
@@ -219,7 +220,7 @@ impl Inputs<'_> {
         (useful && idle).then_some(previous)
     }
 
-    /// Returns whether the server may switch to `goal` now. A server that serves nothing always may.
+    /// Returns whether the server may switch to `goal` now. A server that serves nothing may always switch.
     fn may_switch(&self, goal: VersionId) -> bool {
         let has_override = || self.observed.order.is_some_and(|order| order.version == goal);
         self.observed.serving.is_none() || self.policy.switch == SwitchMode::Auto || has_override()
@@ -251,8 +252,8 @@ impl Inputs<'_> {
         too_old.map(Step::Remove)
     }
 
-    /// Returns a step that discards an unneeded partial download. Returns `None` before the first announcement, when
-    /// any of them might be needed.
+    /// Returns a step that discards an unneeded partial download. Returns `None` before the first announcement, because
+    /// any partial download might still be needed.
     fn discard(&self, goal: Option<VersionId>) -> Option<Step> {
         self.announced?;
         let target = target(self.observed, self.announced);

@@ -59,10 +59,10 @@ pub struct Local {
     pub failures: BTreeMap<VersionId, Failure>,
     /// The version of the running job. Only one job runs at a time.
     pub working: Option<VersionId>,
-    /// Whether that version is fully downloaded, and so is being verified or opened.
+    /// Whether the running job's version is fully downloaded, and so is being verified or opened.
     pub is_downloaded: bool,
-    /// A download that started after an earlier one was abandoned. Later announcements do not cancel it. Cleared by the
-    /// next switch.
+    /// The version whose download started after an earlier download was abandoned. Later announcements do not cancel
+    /// this download. The next switch clears the field.
     pub protected_download: Option<VersionId>,
     /// Whether the last poll of object storage succeeded.
     pub reachable: bool,

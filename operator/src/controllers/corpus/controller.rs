@@ -26,15 +26,16 @@ use crate::{
     },
 };
 
-/// Ensures that a deleted corpus is removed from the Orchestrator, which would otherwise keep listing it.
+/// Finalizer that ensures that a deleted corpus is removed from the Orchestrator. Otherwise, the Orchestrator would
+/// keep listing the corpus's files.
 const FINALIZER: &str = "dragnet.dev/give-up";
 /// Requeue delay while waiting for the first status of a corpus.
 const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(5);
-/// Requeue delay while a dependency that has no watch is missing.
+/// Requeue delay while waiting for a missing dependency that the operator does not watch.
 const MISSING_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 
-/// The last request sent for each corpus, so that fields which the cluster does not echo do not cause repeated
-/// requests.
+/// The last request sent for each corpus. The cluster does not report every field of a request, so without this record
+/// the same request would be sent repeatedly.
 type SentRequests = Arc<Mutex<BTreeMap<(String, String), v1::PutCorpusRequest>>>;
 
 pub(crate) async fn run(
@@ -163,7 +164,8 @@ impl Failure {
     }
 }
 
-/// Sends the corpus to the cluster if it differs there, and returns the cluster's copy.
+/// Sends the corpus to the cluster if the cluster's copy is missing or differs from the spec, and returns the cluster's
+/// copy.
 async fn sync(
     corpus: &Corpus,
     key: &(String, String),

@@ -13,7 +13,8 @@ use crate::{
 
 /// Builds the request that applies the spec. The caller fills in the tenant.
 ///
-/// Fails for an invalid field, which can only have been stored under an earlier schema.
+/// Fails if a field is invalid. The current CRD schema rejects invalid values, so this can happen only to a resource
+/// that was stored under an earlier schema.
 pub(crate) fn request(name: &str, spec: &CorpusSpec) -> Result<v1::PutCorpusRequest, String> {
     let bytes = bytes_of(&spec.max_file_size).and_then(|bytes| u64::try_from(bytes).ok());
     let max_file_bytes =
@@ -30,7 +31,7 @@ pub(crate) fn request(name: &str, spec: &CorpusSpec) -> Result<v1::PutCorpusRequ
     })
 }
 
-/// Returns whether the cluster's copy matches the request in all fields that it reports.
+/// Returns whether the cluster's copy matches the request in all fields that the cluster reports.
 pub(crate) fn is_same(wanted: &v1::PutCorpusRequest, existing: &v1::Corpus) -> bool {
     let v1::PutCorpusRequest { key: _, url, max_file_bytes, listing_interval_ms, datasets, include, exclude } = wanted;
     (url, max_file_bytes, listing_interval_ms, datasets, include, exclude)
@@ -44,8 +45,8 @@ pub(crate) fn is_same(wanted: &v1::PutCorpusRequest, existing: &v1::Corpus) -> b
         )
 }
 
-/// Returns whether the request must be sent. `existing` is the cluster's copy, which can be missing or outdated despite
-/// `was_sent` if the cluster was recreated or restored.
+/// Returns whether the request must be sent. `existing` is the cluster's copy of the corpus. If the cluster was
+/// recreated or restored, that copy can be missing or outdated even though the request was already sent (`was_sent`).
 pub(crate) fn needs_update(wanted: &v1::PutCorpusRequest, existing: Option<&v1::Corpus>, was_sent: bool) -> bool {
     !was_sent || !existing.is_some_and(|existing| is_same(wanted, existing))
 }
@@ -56,7 +57,7 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) generation: Option<i64>,
     pub(crate) orchestrator: &'a str,
     pub(crate) state: State<'a>,
-    /// BatchDatasets in the spec that do not exist in the namespace.
+    /// Names of the BatchDatasets that the spec refers to but that do not exist in the namespace.
     pub(crate) missing_datasets: &'a [String],
 }
 
@@ -193,7 +194,7 @@ fn listed_condition(inputs: &StatusInputs<'_>) -> ConditionUpdate {
 fn remedy(error: &str) -> &'static str {
     let contains_any = |codes: &[&str]| codes.iter().any(|code| error.contains(code));
     if contains_any(&["RequestTimeTooSkewed"]) {
-        "; check the clocks of the nodes: they differ too much from that of the object storage"
+        "; check the clocks of the nodes: they differ too much from the object storage's clock"
     } else if contains_any(&["NoSuchBucket", "404 Not Found"]) {
         "; check spec.url"
     } else if contains_any(&["401 Unauthorized", "403 Forbidden"]) {

@@ -18,7 +18,7 @@ const CA_BUNDLE: &str = "ca.crt";
 /// User name of the scan workers.
 const WORKER_USER: &str = "dragnet";
 
-/// Configures a server container for `access`. Returns its flags and the volumes that its pod needs.
+/// Configures a server container for `access`. Returns the server's flags and the volumes that the server's pod needs.
 pub(super) fn configure_server(
     container: &mut Container,
     dataset: &str,
@@ -49,7 +49,8 @@ pub(super) fn configure_server(
     (flags, volumes)
 }
 
-/// Mounts the credentials for `access` into a scan worker. Returns `source`, a `--kv` value, with the matching options.
+/// Mounts the credentials for `access` into a scan worker. Returns the `--kv` value `source`, extended with the options
+/// that use these credentials.
 pub(crate) fn configure_worker(
     container: &mut Container,
     volumes: &mut Vec<Volume>,
@@ -89,8 +90,9 @@ fn mount(container: &mut Container, volumes: &mut Vec<Volume>, name: &str, sourc
     dir
 }
 
-/// Projects keys of a Secret to files. The projection is optional, because a pod that waits for a volume gives no
-/// useful error, while one that fails on a missing file does.
+/// Projects keys of a Secret to files. The projection is marked `optional`, so the pod starts even if the Secret or a
+/// key is missing. The container then fails with an error that names the missing file, whereas a pod that waits for a
+/// volume gives no useful error.
 fn project_keys(secret: &str, files: &[(&str, &str)]) -> VolumeProjection {
     let items =
         files.iter().map(|(key, path)| KeyToPath { key: (*key).to_owned(), path: (*path).to_owned(), mode: None });

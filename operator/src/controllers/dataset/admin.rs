@@ -16,11 +16,11 @@ use super::{
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for switch requests. A server responds when it has switched, or after 10 s.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(15);
-/// Maximum response size in bytes, over twice what a real server sends. A BatchDataset can run any image, and all
-/// tenants share this process.
+/// Maximum response size in bytes, which is over twice what a real server sends. A BatchDataset can run any image, so
+/// without a limit one tenant could exhaust the memory of the operator, which all tenants share.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-/// Text in a server's error for a missing version, which has no error kind of its own.
+/// Text that identifies a server's error as "version is missing". Servers have no separate error kind for this case.
 const VERSION_MISSING: &str = "there is no version";
 
 #[derive(Debug, thiserror::Error)]

@@ -119,7 +119,7 @@ fn failed(observed: &Observed<'_>, job: &Job, status: BuildStatus, cause: String
 }
 
 /// Returns an error if one shard's pod was repeatedly evicted for lack of disk space. A Job does not count evictions as
-/// failures, so it would retry indefinitely.
+/// failures, so without this check the Job would retry indefinitely.
 fn disk_eviction_error(observed: &Observed<'_>) -> Option<String> {
     let mut evicted: BTreeMap<&str, i32> = BTreeMap::new();
     for pod in observed.pods.iter().filter(|pod| pod.labels().get(JOB_NAME) == Some(&observed.build_name)) {

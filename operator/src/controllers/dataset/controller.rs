@@ -149,8 +149,8 @@ async fn reconcile(
     outcome
 }
 
-/// Returns the conditions for an error, and whether it is a rejection that is worth retrying soon. Other errors do not
-/// affect `Ready`.
+/// Returns the conditions for an error, and whether the error is a rejected write, which is worth retrying soon. Only a
+/// rejected write affects the `Ready` condition.
 fn failure_conditions(error: &Error) -> (Vec<ConditionUpdate>, bool) {
     let is_taken = matches!(error, Error::NameTaken { .. });
     let reason = if is_taken { reason::NAME_TAKEN } else { reason::API_REFUSED };
@@ -306,10 +306,10 @@ async fn apply_objects(dataset: &BatchDataset, ctx: &Context, topology: Option<&
     Ok(())
 }
 
-/// Outstanding changes to the servers, which keep serving meanwhile.
+/// Changes to the servers that are not complete yet. The servers keep serving during these changes.
 #[derive(Default)]
 struct ServerChanges {
-    /// An operator upgrade changed the pod template, and other datasets are updated first.
+    /// Whether an operator upgrade changed the pod template and the update is queued behind other datasets.
     staged: bool,
     /// Reason why the volumes cannot be expanded.
     resize_error: Option<String>,
@@ -386,7 +386,8 @@ fn is_settled(set: &StatefulSet) -> bool {
     })
 }
 
-/// Returns the admin token, creating it once, and the token of servers that an older operator started.
+/// Returns the admin token, which is created if it does not exist yet. Also returns the legacy token, for servers that
+/// an older operator started.
 async fn admin_tokens(
     dataset: &BatchDataset,
     key: &(String, String),
@@ -414,8 +415,9 @@ fn mounts_secret(pod: &Pod, secret: &str) -> bool {
     secrets.any(|name| name == secret)
 }
 
-/// Reads the token Secret of an older operator. The chart grants access to the Secrets that existed at upgrade time.
-/// Without it, those servers are unreachable until they are replaced.
+/// Reads the admin token from the Secret that an older operator created. The chart grants access to the Secrets that
+/// existed at upgrade time. If the token cannot be read, the servers that use it are unreachable until they are
+/// replaced.
 async fn legacy_token(ctx: &Context, namespace: &str, secret: &str) -> Option<String> {
     let secrets: Api<Secret> = Api::namespaced(ctx.client.clone(), namespace);
     ctx.metrics.request("get");

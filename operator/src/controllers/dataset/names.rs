@@ -32,12 +32,12 @@ pub(crate) fn token(dataset: &str) -> String {
     format!("{dataset}.kv-server.{TOKEN_FILE}")
 }
 
-/// Returns the key of the scan workers' password in the same Secret.
+/// Returns the key of the scan workers' password in the namespace's Secret.
 pub(crate) fn worker_password(dataset: &str) -> String {
     format!("{dataset}.kv-server.lookups")
 }
 
-/// Returns the key prefix of the server certificate in the same Secret.
+/// Returns the key prefix of the server certificate in the namespace's Secret.
 pub(crate) fn host_certificate(dataset: &str) -> String {
     format!("{dataset}.kv-server")
 }

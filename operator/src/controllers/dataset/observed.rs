@@ -72,8 +72,8 @@ impl Server {
         self.serves(version) || self.report.as_ref().is_some_and(|report| report.prepared.as_deref() == Some(version))
     }
 
-    /// Returns whether the server is already preparing the version on request. Asking again would restart the
-    /// preparation.
+    /// Returns whether the server was already asked to serve the version and is preparing it. Asking again would
+    /// restart the preparation.
     pub(crate) fn is_preparing(&self, version: &str) -> bool {
         let report = self.report.as_ref();
         report.is_some_and(|report| {

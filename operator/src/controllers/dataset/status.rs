@@ -32,7 +32,7 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) build_problem: Option<&'a str>,
     /// Errors of servers that failed to switch, by pod name.
     pub(crate) switch_errors: &'a BTreeMap<String, String>,
-    /// An operator upgrade changed the pod template, and the update is queued.
+    /// Whether an operator upgrade changed the pod template and the update is queued.
     pub(crate) staged: bool,
     /// Reason and message of a change to the server pods that is in progress.
     pub(crate) in_progress: Option<(&'static str, &'static str)>,
@@ -76,8 +76,8 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (BatchDatasetStatus, Vec<Cond
     (status, updates)
 }
 
-/// Returns whether serving `version` is acceptable: either version during a rollout or rollback, and any while none has
-/// been chosen.
+/// Returns whether serving `version` is acceptable. During a rollout or rollback, both the old and the new version are
+/// acceptable. Until a version has been chosen, every version is acceptable.
 fn is_wanted(decision: &Decision, version: &str) -> bool {
     let Some(serving) = &decision.serving else { return true };
     let rollout_versions = decision.rollout.iter().flat_map(|rollout| [&rollout.version, &rollout.from]);
@@ -99,7 +99,7 @@ fn server_status(server: &Server) -> ServerStatus {
 }
 
 /// Sums a value over one server per shard. Returns `None` unless every shard has a server that serves `version` and
-/// reports it.
+/// reports the value.
 fn sum(
     servers: &[Server],
     version: Option<&str>,
@@ -196,8 +196,8 @@ fn condition_updates(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus, all
             let exists = bad.reason != reason::VERSION_NOT_FOUND;
             let reason = if exists { reason::ROLLED_BACK } else { reason::VERSION_NOT_FOUND };
             let message = format!(
-                "version {} was rejected ({}): {}. Serving: {}. Build a new version, or set spec.version to this one \
-                 to retry it",
+                "version {} was rejected ({}): {}. Serving: {}. Build a new version, or set spec.version to the \
+                 rejected version to retry it",
                 bad.version,
                 bad.reason,
                 bad.message,
@@ -274,7 +274,8 @@ fn explain_problem(inputs: &StatusInputs<'_>, cause: &str) -> (&'static str, Str
     (pods::problem_reason(cause), format!("{cause}{remedy}"))
 }
 
-/// Describes the server that a rollout waits for through no fault of the version.
+/// Returns a message suffix that names a server which delays the rollout because it is terminating, unresponsive or not
+/// ready. Returns an empty string if there is no such server.
 fn blocking_server(inputs: &StatusInputs<'_>) -> String {
     let deleted = inputs.servers.iter().find_map(|server| match server {
         Server { terminating: true, pod, .. } => Some(format!("; waiting for {pod}, which is being replaced")),

@@ -27,8 +27,9 @@ pub(crate) struct Node {
 
 /// Returns the topology for `shards` shards with `replicas` servers each. Pod n holds shard n modulo `shards`.
 ///
-/// A shard's primary stays while it is ready. Otherwise the first ready server replaces it, because clients read from
-/// primaries. The epoch increases if the nodes differ from those in `before`.
+/// A shard keeps its primary while that server is ready. Otherwise, the shard's first ready server becomes the primary,
+/// because clients read from primaries. The epoch increases if the nodes differ from the nodes of the previous
+/// topology, `before`.
 pub(crate) fn topology(
     key: (&str, &str),
     shards: u16,

@@ -4,8 +4,8 @@
 //! open ──► both ──► workers get certificates ──► strict         and the reverse
 //! ```
 //!
-//! Members in `open` and `strict` mode cannot connect to each other, while members in `both` mode accept either.
-//! Workers with a certificate connect only to members that have one.
+//! Members in `open` and `strict` mode cannot connect to each other, while members in `both` mode can connect to both
+//! kinds. Workers with a certificate connect only to members that also have a certificate.
 
 use crd::{Access, AccessStatus, Orchestrator};
 use k8s_openapi::{
@@ -50,9 +50,9 @@ struct StageInputs {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Pool {
     pub(crate) name: String,
-    /// Whether any has a certificate.
+    /// Whether the template or any pod has a certificate.
     pub(crate) has_certified: bool,
-    /// Whether any lacks a certificate.
+    /// Whether the template or any pod lacks a certificate.
     pub(crate) has_uncertified: bool,
 }
 
@@ -68,8 +68,8 @@ pub(crate) struct Stage {
     pub(crate) reached: bool,
 }
 
-/// Returns the mode in which the operator connects to the members: that of the existing template, or else the initial
-/// mode.
+/// Returns the mode in which the operator connects to the members. This is the mode of the existing pod template, or
+/// the initial mode if there is no template yet.
 pub(crate) fn member_mode(ctx: &Context, orchestrator: &Orchestrator) -> Access {
     let namespace = orchestrator.namespace().unwrap_or_default();
     let set = ctx.children.stateful_sets.get(&namespace, &objects::set_name(orchestrator));

@@ -1,4 +1,4 @@
-//! Schedules backups by interval and by log growth. The leader writes them.
+//! Schedules backups by interval and by log growth. The Raft leader writes the backups.
 //!
 //! ```text
 //! reconcile ──due?──► the leader writes ──► done or failed ──next reconcile──► status.backup
@@ -32,7 +32,7 @@ use crate::{
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(60);
 /// Annotation that triggers a backup whenever its value changes.
 pub(crate) const BACKUP: &str = "dragnet.dev/backup";
-/// Suffix of a backup's URL. A URL without it is a directory of backups.
+/// Suffix of a backup's URL. A URL without this suffix refers to a directory of backups.
 const SUFFIX: &str = ".backup";
 
 /// Backups in progress, at most one per Orchestrator, by namespace and name.
@@ -43,7 +43,8 @@ pub(crate) struct RunningBackups(Mutex<BTreeMap<(String, String), BackupState>>)
 struct BackupState {
     /// Distinguishes this resource from an earlier one with the same name.
     uid: Option<String>,
-    /// Dropping the task stops waiting, but the leader still completes the backup.
+    /// The task that waits for the leader to write the backup. If the task is dropped, the leader still completes the
+    /// backup.
     writing: JoinSet<Result<BackupStatus, Error>>,
     failed_at: Option<Timestamp>,
     baseline: Option<LogPosition>,
@@ -51,7 +52,7 @@ struct BackupState {
     started_at: Option<LogPosition>,
 }
 
-/// A leader's log position at the start of the last backup, or when it was first observed.
+/// A leader's log position, recorded when the last backup started or when the operator first observed this leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct LogPosition {
     node_id: u64,
@@ -59,7 +60,8 @@ struct LogPosition {
 }
 
 impl BackupState {
-    /// Records the end of a backup. A failure keeps the old baseline, so that the log growth still makes a backup due.
+    /// Records the end of a backup. After a failure, log growth is still measured from the old position, so a backup
+    /// that was due because of log growth remains due.
     fn finish(&mut self, is_written: bool, now: Timestamp) {
         self.failed_at = (!is_written).then_some(now);
         let started = self.started_at.take();
@@ -142,13 +144,14 @@ fn failed(spec: &Backup, before: Option<BackupStatus>, error: &Error) -> BackupS
     BackupStatus { error: Some(message), ..before.unwrap_or_default() }
 }
 
-/// Returns the log position from which to measure growth. It resets when the leader changes or restarts.
+/// Returns the log position from which to measure growth. The position is reset when the leader changes or restarts.
 fn growth_baseline(baseline: Option<LogPosition>, leader: &MemberReport) -> LogPosition {
     let now = LogPosition { node_id: leader.node_id, log_bytes: leader.log_bytes };
     baseline.filter(|baseline| baseline.node_id == now.node_id && baseline.log_bytes <= now.log_bytes).unwrap_or(now)
 }
 
-/// Returns whether a backup is due. `grown` forces one regardless of the age of the last.
+/// Returns whether a backup is due. If `grown` is true, the log has grown enough that a backup is due regardless of the
+/// age of the last backup.
 fn is_due(
     before: Option<&BackupStatus>,
     interval: SignedDuration,
@@ -169,7 +172,7 @@ struct BackupRequest {
     cluster_id: String,
     interval: SignedDuration,
     grown: bool,
-    /// Annotation value that this or the previous backup was written for.
+    /// Value of the backup annotation that triggered this backup or the previous backup.
     trigger: Option<String>,
     started_at: Timestamp,
 }
@@ -191,8 +194,8 @@ async fn write(
     Ok(BackupStatus { asked: trigger, ..summary(&leader.list_backups(&spec.url).await?, &cluster_id, started_at) })
 }
 
-/// Returns the time of the newest backup if it covers this interval but is not in the status, because the operator
-/// stopped before recording it. The time is on the leader's clock.
+/// Returns the time of the newest backup if that backup is less than one interval old but is missing from the status.
+/// This happens when the operator stops before recording a backup. The time is on the leader's clock.
 fn unrecorded_backup(
     before: Option<&BackupStatus>,
     stored: &[StoredBackup],
@@ -207,8 +210,8 @@ fn unrecorded_backup(
     is_new.then_some(taken_at.min(now))
 }
 
-/// Builds the backup status. The newest backup is current as of `until`, but may itself be older, because an unchanged
-/// state is not written again.
+/// Builds the backup status. `until` is the time up to which the newest backup reflects the cluster's state. The backup
+/// may have been written earlier, because an unchanged state is not written again.
 fn summary(stored: &[StoredBackup], cluster_id: &str, until: Timestamp) -> BackupStatus {
     let own: Vec<&StoredBackup> = stored.iter().filter(|backup| backup.cluster_id == cluster_id).collect();
     let newest = own.first();
@@ -232,8 +235,8 @@ pub(crate) fn directory(url: &str) -> &str {
 
 /// Selects the backup that `url` refers to from `stored`, which is sorted newest first.
 ///
-/// For a directory, this is the newest backup of `cluster`, which may be omitted if there is only one cluster.
-/// Returns a message if there is no match or the choice is ambiguous.
+/// If `url` is a directory, selects the newest backup of the cluster with the ID `cluster`. The ID may be omitted if
+/// all backups belong to one cluster. Returns a message if there is no match or the choice is ambiguous.
 pub(crate) fn select<'a>(
     stored: &'a [StoredBackup],
     url: &str,

@@ -306,10 +306,10 @@ async fn restore(
         let other = if is_recovery {
             format!("Specify another backup in the annotation {RECOVER_FROM}")
         } else {
-            "spec.bootstrap is only for a new resource: delete this one, and recreate it with the correct settings"
+            "spec.bootstrap is only for a new resource: delete this Orchestrator and recreate it with correct settings"
                 .to_owned()
         };
-        Error::Other(format!("{what}. {other}, or {}", credentials_hint(orchestrator)))
+        Error::Other(format!("{what}. {other}, or correct {}", credentials_hint(orchestrator)))
     };
     // Transient errors are retried unchanged.
     let permanent = |error: Error| if error.is_transient() { error } else { remedy(error.message()) };
@@ -321,8 +321,8 @@ async fn restore(
 
 fn credentials_hint(orchestrator: &Orchestrator) -> &'static str {
     match objects::backup_credentials(orchestrator) {
-        Some(_) => "spec.backup.credentials, which are used to read it",
-        None => "the credentials of spec.storage, which are used to read it",
+        Some(_) => "spec.backup.credentials, which are used to read the backup",
+        None => "the credentials of spec.storage, which are used to read the backup",
     }
 }
 

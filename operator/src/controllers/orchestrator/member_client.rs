@@ -29,7 +29,8 @@ pub(crate) struct Load {
     pub(crate) sessions: Vec<Session>,
     /// Number of pending segments that are not leased.
     pub(crate) waiting: u64,
-    /// Number of due listings. They need a worker too, and unlisted files are not in the backlog.
+    /// Number of corpus listings that are due. They are counted separately, because a listing also needs a worker, and
+    /// its files are not in the backlog until they are listed.
     pub(crate) listings: u64,
     /// Number of leased segments and running listings.
     pub(crate) working: u64,
@@ -76,8 +77,8 @@ impl MemberClient {
 
     /// Fetches the status of the member that advertises `address`.
     ///
-    /// Fails if another member responds: a pod on a failed node may be listed for minutes with an IP that has been
-    /// reassigned.
+    /// Fails if another member responds: Kubernetes may keep listing a pod on a failed node for minutes, even after the
+    /// pod's IP address has been reassigned.
     pub(crate) async fn status(&mut self, address: &str, brief: bool) -> Result<MemberReport, Status> {
         let response =
             self.client.status(with_timeout(STATUS_TIMEOUT, v1::StatusRequest { brief })).await?.into_inner();
@@ -152,7 +153,7 @@ impl MemberClient {
         check("transfer leadership", self.client.transfer_leader(with_timeout(CHANGE_TIMEOUT, request)).await)
     }
 
-    /// Writes a backup and deletes all but the newest `keep`.
+    /// Writes a backup and deletes older backups, so that at most `keep` backups remain.
     pub(crate) async fn backup(&mut self, url: &str, keep: u32) -> Result<(), Error> {
         let request = v1::BackupRequest { url: url.to_owned(), keep };
         check("write a backup", self.client.backup(with_timeout(BACKUP_TIMEOUT, request)).await)

@@ -1,4 +1,5 @@
-//! The Orchestrator controller, which runs a Raft cluster as a StatefulSet and replaces its pods itself.
+//! The Orchestrator controller, which runs a Raft cluster as a StatefulSet. The controller, not Kubernetes, replaces
+//! outdated pods.
 //!
 //! ```text
 //! caches, members ──observe──► Observed ──plan──► Plan ──execute──► objects, one step
@@ -48,7 +49,7 @@ pub(crate) use status::round_down;
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Poll interval while a change is in progress.
 const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Requeue delay after a step, since another is likely to follow.
+/// Requeue delay after a step, since another step is likely to follow.
 const NEXT_STEP_DELAY: Duration = Duration::from_millis(500);
 
 /// Minimum interval between backlog requests.
@@ -78,7 +79,7 @@ impl ControllerState {
     }
 }
 
-/// Runs the controller until `stop`.
+/// Runs the controller until `stop` is cancelled.
 pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
     let state = Arc::new(ControllerState::default());
     let on_delete = {
@@ -173,7 +174,7 @@ async fn issue_certificates(ctx: &Context, orchestrator: &Orchestrator) -> Resul
     ctx.pki.dialer(&namespace, &name, reached).await
 }
 
-/// Reports a pod that is never created, unless there is another problem.
+/// Reports a problem if an expected pod remains missing, unless another problem is already reported.
 fn track_missing_pods(state: &ControllerState, key: &(String, String), observed: &mut observed::Observed) {
     let wanted = observed.set.as_ref().filter(|set| !set.terminating).map_or(0, |set| set.replicas);
     let missing = (0..wanted).find(|ordinal| !observed.pods.contains_key(ordinal));
@@ -226,7 +227,8 @@ async fn add_backlog(
 
 type StepResult = (Option<crd::OrchestratorStatus>, bool);
 
-/// Applies the objects and then executes the step, which may need their pods.
+/// Applies the Kubernetes objects and then executes the step. The objects come first because the step may need the pods
+/// that they create.
 async fn execute_plan(
     ctx: &Context,
     dialer: &Dialer,
@@ -248,14 +250,15 @@ async fn execute_plan(
     }
 }
 
-/// Returns whether the step must wait after applying the objects failed with `error`: they belong to another owner, or
-/// a deleted pod would return unchanged.
+/// Returns whether the step must be postponed because the objects could not be applied. This is the case if the objects
+/// belong to another owner, or if the step deletes a pod that would be recreated from the old template.
 fn must_wait(step: &Step, error: &Error) -> bool {
     let is_pointless = matches!(step, Step::DeletePod { .. }) && !volumes::is_resize_rejection(error);
     is_pointless || matches!(error, Error::NameTaken { .. })
 }
 
-/// Replaces a change with a wait while paused. Problems are still reported.
+/// Returns the step for a paused Orchestrator: a step that would change something becomes a wait. A step that reports a
+/// problem is kept.
 fn paused(step: Step) -> Step {
     match step {
         step @ (Step::Nothing | Step::Stuck { .. } | Step::Wait { .. }) => step,

@@ -38,10 +38,10 @@ use crate::{
 
 /// Port for metrics and health checks.
 const HTTP_PORT: i32 = 7690;
-/// PVC label with the ID of the cluster that a recovery created it for. It distinguishes new PVCs from those of the
-/// lost cluster.
+/// Label on the PVCs that a recovery creates. Its value is the ID of the new cluster. The label distinguishes new PVCs
+/// from those of the lost cluster.
 pub(crate) const RECOVERY: &str = "dragnet.dev/recovery";
-/// Long enough for a member to transfer leadership and exit.
+/// Termination grace period of a pod. It is long enough for a member to transfer leadership and exit.
 const GRACE_SECONDS: i64 = 45;
 /// Prefix of the environment variables for separate backup credentials.
 const BACKUP_ENV_PREFIX: &str = "DRAGNET_BACKUP_STORAGE_";
@@ -139,8 +139,8 @@ pub(crate) fn certificates(orchestrator: &Orchestrator) -> Result<[SecretEntry; 
 
 /// Configures the member's certificate, and the admin certificate for `dragnet` in its pod.
 ///
-/// The member gets flags and not variables, so that an image without authentication fails instead of accepting every
-/// client.
+/// The member is configured with flags rather than environment variables. An image that does not support authentication
+/// then fails on the unknown flags, instead of ignoring the variables and accepting every client.
 fn mount_identity(container: &mut Container, orchestrator: &Orchestrator, access: Access) -> Volume {
     const DIR: &str = "/etc/dragnet/identity";
     let arguments = [format!("--access={access}"), format!("--identity={DIR}/{}", Role::Member)];
@@ -221,7 +221,7 @@ pub(super) fn backup_credentials(orchestrator: &Orchestrator) -> Option<&ObjectC
 }
 
 /// Configures separate backup credentials. At least one variable is always set, because members fall back to the
-/// storage credentials if there is none.
+/// storage credentials if no backup variable is set.
 fn configure_backup_storage(container: &mut Container, credentials: &ObjectCredentials) -> Option<Volume> {
     let volume = storage::configure(container, credentials, "backup-storage", BACKUP_ENV_PREFIX);
     if credentials.allow_http != Some(true) {
@@ -231,7 +231,8 @@ fn configure_backup_storage(container: &mut Container, credentials: &ObjectCrede
     volume
 }
 
-/// Returns a digest of the template inputs that a user can change. It is the same for every operator version.
+/// Returns a digest of the template inputs that a user can change. The digest does not depend on the operator's
+/// version.
 pub(crate) fn requested(orchestrator: &Orchestrator) -> String {
     let spec = &orchestrator.spec;
     let inputs =

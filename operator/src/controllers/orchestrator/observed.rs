@@ -21,7 +21,7 @@ pub(crate) struct Observed {
     pub(crate) claims: BTreeMap<i32, Claim>,
     /// Digest of the desired pod template.
     pub(crate) template: String,
-    /// Digest of the template inputs in the resource itself.
+    /// Digest of the pod template inputs that come from the Orchestrator resource.
     pub(crate) requested: String,
     /// Current stage of the authentication mode.
     pub(crate) stage: Stage,
@@ -33,8 +33,8 @@ pub(crate) struct Observed {
     pub(crate) resize_error: Option<String>,
     /// Kubernetes' reason why pods do not start.
     pub(crate) problem: Option<String>,
-    /// Time since which this process has seen no sign of a quorum. `None` if it sees one now, or on the first
-    /// reconcile.
+    /// Time since which this process has seen no sign of a quorum. `None` if there is a sign of a quorum now, or if
+    /// this is the first reconcile.
     pub(crate) no_quorum_since: Option<Timestamp>,
     pub(crate) now: Timestamp,
 }
@@ -44,12 +44,13 @@ pub(crate) struct Set {
     pub(crate) replicas: i32,
     /// Authentication mode of its pod template.
     pub(crate) access: Access,
-    /// Digest of the pod template with which it was applied. `requested` is the digest of that template's inputs.
+    /// Digest of the pod template with which the StatefulSet was applied. `requested` is the digest of that template's
+    /// inputs.
     pub(crate) template: String,
     pub(crate) requested: String,
     /// Generation of the resource when the StatefulSet was applied.
     pub(crate) generation: Option<i64>,
-    /// Restart value of its pods, or empty.
+    /// Value of the restart annotation of the StatefulSet's pods, or empty if the annotation is not set.
     pub(crate) restarted: String,
     /// Size in the claim template, in bytes.
     pub(crate) claim_bytes: u128,
@@ -97,13 +98,14 @@ pub(crate) struct MemberReport {
     pub(crate) version: String,
     /// Bytes appended to its log since the process started.
     pub(crate) log_bytes: u64,
-    /// Its object storage error: empty if storage is healthy, and `None` if it does not report.
+    /// The member's object storage error. Empty if storage is healthy, and `None` if the member does not report storage
+    /// health.
     pub(crate) storage_error: Option<String>,
     /// Pending segments per class. Only the leader's value is used.
     pub(crate) backlog: Vec<(String, u64)>,
 }
 
-/// A member as the responding member knows it.
+/// One entry in the membership list that a member reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) node_id: u64,
@@ -151,7 +153,8 @@ impl Observed {
         self.resource.status.as_ref().is_some_and(|status| status.founded)
     }
 
-    /// Returns the membership according to the leader, or else to the member with the highest term.
+    /// Returns the membership that the leader reports. Without a leader, uses the report of the member with the highest
+    /// term.
     pub(crate) fn members(&self) -> Vec<Member> {
         if let Some((_, leader)) = self.leader() {
             return leader.members.clone();

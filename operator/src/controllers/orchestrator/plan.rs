@@ -27,7 +27,8 @@ use crate::runtime::{
     volumes,
 };
 
-/// Maximum lag, in log entries, at which a learner is promoted. It catches up on the rest as a voter.
+/// Maximum lag, in log entries, at which a learner is promoted. The member receives the remaining entries after it
+/// becomes a voter.
 const MAX_PROMOTION_LAG: u64 = 1000;
 
 /// One change that is safe to repeat.
@@ -49,8 +50,8 @@ pub(crate) enum Step {
     ChooseClusterId {
         cluster_id: String,
     },
-    /// Have one of these pods find the backup for the request `from`, and record the recovery in the status. Nothing is
-    /// deleted before that.
+    /// Ask one of these pods to find the backup that `from` refers to, and record the recovery in the status. Nothing
+    /// is deleted until this step has succeeded.
     FindBackup {
         ordinals: Vec<i32>,
         from: String,
@@ -62,7 +63,7 @@ pub(crate) enum Step {
         lost_cluster_id: String,
         cause: &'static str,
     },
-    /// Record in the status that the cluster exists. `adopted` means that it came from retained volumes.
+    /// Record in the status that the cluster exists. `adopted` means that the cluster was found on retained volumes.
     RecordCluster {
         cluster_id: String,
         adopted: bool,
@@ -120,7 +121,7 @@ pub(crate) enum Step {
 /// The action on the StatefulSet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SetPlan {
-    /// Leave it unchanged, because it is being deleted or may not be changed yet.
+    /// Leave the StatefulSet unchanged, because it is being deleted or may not be changed yet.
     Leave,
     Apply {
         replicas: i32,
@@ -130,7 +131,7 @@ pub(crate) enum SetPlan {
     Scale {
         replicas: i32,
     },
-    /// Delete it without its pods, to recreate it with a new volume size.
+    /// Delete the StatefulSet but keep its pods, so that the StatefulSet can be recreated with a new volume size.
     Orphan,
 }
 
@@ -185,13 +186,14 @@ fn recovery_request(observed: &Observed) -> Option<&String> {
     (done != Some(wanted)).then_some(wanted)
 }
 
-/// Returns the ID of the cluster that a running recovery will create. Its PVCs are labelled with it.
+/// Returns the ID of the cluster that a running recovery will create. The new cluster's PVCs are labelled with this ID.
 fn recovering(observed: &Observed) -> Option<&str> {
     let status = observed.resource.status.as_ref()?;
     status.recovery.as_ref().filter(|_| !status.founded).and(status.cluster_id.as_deref())
 }
 
-/// Returns the ID for a new cluster. It differs after each `lost` cluster, even if the same request is repeated.
+/// Returns the ID for a new cluster. The ID depends on `lost`, the ID of the lost cluster, so every recovery gets a
+/// different ID even if the same request is repeated.
 fn new_cluster_id(observed: &Observed, lost: Option<&str>) -> String {
     let uid = observed.resource.uid().unwrap_or_default();
     let seed = lost.map_or_else(|| uid.clone(), |lost| format!("{uid} {lost}"));
@@ -241,7 +243,7 @@ fn set_plan(observed: &Observed, staged: bool) -> SetPlan {
     }
 }
 
-/// Returns the number of pods that the leader's membership needs, if there is a leader.
+/// Returns the number of pods needed to run every member that the leader reports, or `None` if there is no leader.
 fn members_by_leader(observed: &Observed) -> Option<i32> {
     observed.leader().and_then(|_| highest_member(observed)).map(|highest| highest + 1)
 }
@@ -328,8 +330,8 @@ fn bootstrap(observed: &Observed, chosen: Option<&str>, staged: bool) -> Step {
     }
 }
 
-/// Handles an unresponsive pod before bootstrap. If its image or Secret has been corrected, only the operator can
-/// replace it. Its volume is kept.
+/// Handles an unresponsive pod before bootstrap. The pod is replaced if it is outdated, for example because its image
+/// or Secret was corrected, since Kubernetes does not replace these pods. The pod's volume is kept.
 fn replace_or_wait_for(observed: &Observed, ordinal: i32, staged: bool) -> Step {
     if !staged && let Some(step) = replace_broken(observed) {
         return step;
@@ -364,8 +366,8 @@ fn start_recovery(observed: &Observed, from: &str, confirmed: bool, lost: String
     find_backup(observed, from, &lost_cluster_id).unwrap_or_else(|| Step::Stuck {
         reason: reason::RECOVERY_FAILED,
         message: format!(
-            "no pod responds that could verify the backup in {RECOVER_FROM}, and nothing is deleted until then. \
-             Delete the PVCs of lost volumes together with their pods: a pod with an empty volume can verify it"
+            "no pod responds, so the backup in {RECOVER_FROM} cannot be verified and nothing is deleted yet. \
+             Delete the PVCs of lost volumes together with their pods: a pod with an empty volume can verify the backup"
         ),
     })
 }
@@ -440,8 +442,8 @@ fn recover(observed: &Observed, recovery: &RecoveryStatus, cluster_id: &str, sta
     }
 }
 
-/// Replaces an outdated pod that does not respond. It contributes nothing to the quorum, and the new template may fix
-/// it.
+/// Replaces an outdated pod that does not respond. Such a pod contributes nothing to the quorum, and the new template
+/// may fix the pod.
 fn replace_broken(observed: &Observed) -> Option<Step> {
     let is_broken =
         |pod: &Pod| pod.template != observed.template && !pod.terminating && !pod.ready && pod.report.is_none();
@@ -535,7 +537,7 @@ fn rolling_update(observed: &Observed, leader_ordinal: i32, leader: &MemberRepor
     if leader.members.iter().any(|member| !member.voter) {
         return Step::Wait {
             reason: reason::SCALING,
-            message: "a learner is catching up; pods are replaced after it".to_owned(),
+            message: "a learner is catching up; pods are replaced once it has caught up".to_owned(),
         };
     }
     let others = healthy.iter().filter(|ordinal| **ordinal != candidate).count();
@@ -544,7 +546,7 @@ fn rolling_update(observed: &Observed, leader_ordinal: i32, leader: &MemberRepor
         return Step::Wait {
             reason: reason::ROLLING,
             message: format!(
-                "{others} of {} other members have caught up; the next pod waits for a majority",
+                "{others} of {} other members have caught up; the next pod is replaced once a majority has caught up",
                 voters - 1
             ),
         };

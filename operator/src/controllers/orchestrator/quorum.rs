@@ -1,8 +1,8 @@
-//! Decides from outside whether a cluster without a leader has lost its quorum.
+//! Decides, from the operator's observations, whether a cluster without a leader has lost its quorum.
 //!
 //! A restart, an election and a lost quorum look alike at first. A loss is reported immediately only if a majority of
-//! the volumes came back empty. Otherwise it is reported after it has lasted longer than a restart or an election
-//! would.
+//! the volumes came back empty. Otherwise, a loss is reported once the cluster has been without a leader for longer
+//! than a restart or an election would take.
 
 use crd::{ConditionType, reason};
 use jiff::SignedDuration;
@@ -18,8 +18,8 @@ use crate::runtime::{conditions, pods::problem_reason};
 const ELECTION_GRACE: SignedDuration = SignedDuration::from_secs(60);
 /// Grace period for a starting pod, which may read a large log. It matches the startup probe.
 const STARTUP_GRACE: SignedDuration = SignedDuration::from_secs(300);
-/// Time for which a loss must be reported before a recovery request is followed. It exceeds the 40 s that Kubernetes
-/// takes to mark the pods of a lost node unready.
+/// Time for which a lost quorum must have been reported before a requested recovery starts. This time exceeds the 40 s
+/// that Kubernetes takes to mark the pods of a lost node unready.
 const RECOVERY_DELAY: SignedDuration = SignedDuration::from_secs(60);
 
 /// State of a cluster without a visible leader.
@@ -67,8 +67,8 @@ pub(crate) fn quorum(observed: &Observed) -> Quorum {
     Quorum::Undecided { reason, message }
 }
 
-/// Returns whether the loss has been reported for long enough to follow a recovery request. See [`Quorum::Lost`] for
-/// `confirmed`.
+/// Returns whether the lost quorum has been reported for long enough that a requested recovery may start. See
+/// [`Quorum::Lost`] for `confirmed`.
 pub(crate) fn may_recover(observed: &Observed, confirmed: bool) -> bool {
     let conditions = observed.resource.status.iter().flat_map(|status| &status.conditions);
     let mut reported = conditions.filter(|condition| condition.type_ == ConditionType::QuorumHealthy.as_str());
@@ -96,7 +96,7 @@ struct Voters {
     alive: usize,
     /// Number of voters whose pod responds with an empty volume or as a new member.
     lost: usize,
-    /// Ordinals of the remaining voters.
+    /// Ordinals of the voters that are neither alive nor lost.
     unresponsive: Vec<i32>,
 }
 
@@ -131,7 +131,8 @@ fn is_loss_reported(observed: &Observed) -> bool {
     condition.is_some_and(|condition| condition.status == "False" && condition.reason == reason::QUORUM_LOST)
 }
 
-/// Returns the grace period for unresponsive voters. It is longer while one is starting without errors.
+/// Returns the grace period for unresponsive voters. The period is longer while one of these voters is starting without
+/// errors.
 fn grace_period(observed: &Observed, unresponsive: &[i32]) -> SignedDuration {
     let is_starting = |ordinal: &i32| {
         let created = observed.pods.get(ordinal).and_then(|pod| pod.created);
@@ -153,7 +154,7 @@ fn lost_message(observed: &Observed, alive: usize, count: usize) -> String {
     };
     format!(
         "{alive} of {count} voters respond, too few for a quorum. If the others return with their volumes, the \
-         cluster recovers automatically. If they are lost, {remedy}: a new cluster is restored from it, and \
+         cluster recovers automatically. If they are lost, {remedy}: a new cluster is restored from the backup, and \
          changes after the backup are lost{problem}"
     )
 }

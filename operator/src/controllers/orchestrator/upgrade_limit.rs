@@ -1,8 +1,8 @@
 //! Limits how many clusters restart at once after an operator upgrade.
 //!
 //! A cluster that was healthy when its update started keeps its slot until it is healthy again, so that a broken
-//! template does not reach the others. A cluster that already lacked members, or whose update a user caused, does not
-//! count towards the limit.
+//! template does not reach other clusters. A cluster does not count towards the limit if it already lacked members, or
+//! if a user caused its update.
 //!
 //! Pools and datasets use the simpler [`crate::runtime::upgrade_limit`], whose slots expire and are not recorded in a
 //! status.
@@ -23,11 +23,11 @@ use super::{
 /// Namespace and name of an Orchestrator.
 type Key = (String, String);
 
-/// Time for which an unhealthy cluster waits before it is updated anyway. The new template may fix it.
+/// Time for which an unhealthy cluster waits before it is updated anyway. The new template may fix the cluster.
 const UNHEALTHY_GRACE: SignedDuration = SignedDuration::from_secs(60);
 
-/// Returns whether an update is complete: every pod is up to date and healthy. Until then no other cluster starts,
-/// least of all if the new pods fail.
+/// Returns whether an update is complete: every pod is up to date and healthy. Until then, the cluster keeps its slot,
+/// so a template whose pods fail does not reach other clusters.
 pub(crate) fn is_update_complete(plan: &Plan) -> bool {
     plan.roll.is_none() && plan.step == Step::Nothing
 }
@@ -87,7 +87,8 @@ impl UpgradeLimiter {
 }
 
 impl State {
-    /// Returns whether `key` may be updated now. An update that has `started` continues regardless of the limit.
+    /// Returns whether `key` may be updated now. If `started` is true, the update is already running and continues
+    /// regardless of the limit.
     fn acquire(
         &mut self,
         key: &Key,

@@ -20,7 +20,7 @@ pub(crate) type SpecVersion = (Option<String>, Option<i64>);
 /// The compile result for one spec.
 #[derive(Clone, Debug)]
 pub(crate) struct Checked {
-    /// `None` if the result may be stale.
+    /// The version of the spec that was compiled, or `None` if the result may be stale.
     pub(crate) spec_version: Option<SpecVersion>,
     pub(crate) rules: Result<CompiledEntry, Rejection>,
 }
@@ -38,7 +38,7 @@ pub(crate) struct CompiledEntry {
 #[derive(Debug, Default)]
 pub(crate) struct CompileCache {
     checked: Mutex<BTreeMap<Name, Checked>>,
-    /// Rulesets by the ConfigMaps that they refer to.
+    /// For each ConfigMap, the names of the rulesets that refer to it.
     readers: Mutex<BTreeMap<Name, BTreeSet<String>>>,
     changes: AtomicU64,
 }
@@ -63,7 +63,7 @@ impl CompileCache {
         (entry.cache_key == cache_key).then(|| Arc::clone(&entry.report))
     }
 
-    /// Caches a result, unless a referenced ConfigMap has changed since `since`.
+    /// Caches a result, unless a referenced ConfigMap has changed since the counter value `since` was read.
     pub(crate) fn insert(&self, name: &Name, since: ChangeCount, checked: Checked) {
         let mut entries = locked(&self.checked);
         if self.change_count() == since {
@@ -105,7 +105,8 @@ impl CompileCache {
         names
     }
 
-    /// Invalidates all ConfigMaps after a relist, which does not report deletions. Returns the affected rulesets.
+    /// Invalidates the cached results of all rulesets that refer to a ConfigMap. This is needed after the ConfigMap
+    /// watch relists, because a relist does not report deletions. Returns the affected rulesets.
     pub(crate) fn invalidate_all(&self) -> BTreeSet<Name> {
         let maps: Vec<Name> = locked(&self.readers).keys().cloned().collect();
         let readers =

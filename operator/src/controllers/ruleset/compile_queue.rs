@@ -1,7 +1,7 @@
 //! Limits each namespace to compiling one ruleset at a time.
 //!
-//! Compiling can take minutes, and there are few compilers. One tenant's slow rulesets therefore wait for each other,
-//! and delay other tenants by at most one.
+//! Compiling can take minutes, and there are few compilers. With this limit, one tenant's slow rulesets wait for each
+//! other, and delay other tenants by at most one compilation.
 
 use std::{
     collections::BTreeMap,
@@ -17,7 +17,7 @@ use tokio::{
 #[derive(Debug)]
 pub(super) struct CompileQueue {
     max_wait: Duration,
-    /// One slot for each namespace that is compiling or did so most recently.
+    /// The slot of each namespace that is compiling. Unused slots are removed the next time a slot is requested.
     slots: Mutex<BTreeMap<String, Arc<Slot>>>,
 }
 
@@ -36,8 +36,8 @@ impl CompileQueue {
         Self { max_wait, slots: Mutex::default() }
     }
 
-    /// Acquires the namespace's slot, waiting briefly unless its holder has already had it for longer than that.
-    /// Returns `None` if the caller should requeue.
+    /// Acquires the namespace's slot, waiting for at most the duration `max_wait`. Does not wait if the current holder
+    /// has already held the slot for that long. Returns `None` if the caller should requeue.
     pub(super) async fn acquire(&self, namespace: &str) -> Option<SlotGuard> {
         let slot = self.slot(namespace);
         let acquired_at = || slot.acquired_at.lock().unwrap_or_else(PoisonError::into_inner);

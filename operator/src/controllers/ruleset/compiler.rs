@@ -2,8 +2,9 @@
 //!
 //! libyara is written in C, and any user who can create a YaraRuleset controls its input. A crash, an endless loop or
 //! excessive memory use must end only the child. Kubernetes kills a whole container that runs out of memory, so each
-//! child gets a share of the limit; one that dies is retried once with all of it. A child is sandboxed like a scanner
-//! and cannot open files, such as the operator's token. Without the sandbox, no rules are compiled.
+//! child gets only a share of the container's memory limit. A child that dies is retried once with the memory of all
+//! children. A child is sandboxed like a scanner and cannot open files, such as the operator's token. Without the
+//! sandbox, no rules are compiled.
 
 use std::{
     collections::BTreeMap,
@@ -56,14 +57,14 @@ pub enum Task {
     Split,
 }
 
-/// The compiler's result. Rules with `problems` must not be used.
+/// The compiler's result. If `problems` is not empty, the rules must not be used.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CompileReport {
     pub(crate) warnings: Vec<Problem>,
     pub(crate) problems: Vec<Problem>,
     /// The reason why each skipped rule or other statement was skipped, for the status.
     pub(crate) skipped: Vec<Problem>,
-    /// The same parts by namespace, for [`remove_dropped`].
+    /// The skipped rules and statements, grouped by YARA namespace, for [`remove_dropped`].
     pub(crate) dropped: BTreeMap<String, Vec<Dropped>>,
     /// Variables in the spec that no rule uses.
     pub(crate) unused: Vec<String>,
@@ -123,7 +124,8 @@ fn memory_hint(memory_mib: Option<u64>) -> String {
     memory_mib.map(send).unwrap_or_default()
 }
 
-/// A child's output. It holds the child's permits, which limits how many outputs are in memory.
+/// A child's output. The value keeps holding the child's semaphore permits, so the number of outputs in memory is
+/// limited too.
 #[derive(Debug)]
 pub(crate) struct Output<'a> {
     pub(crate) bytes: Vec<u8>,
@@ -195,7 +197,7 @@ impl Compiler {
         }
     }
 
-    /// Runs one child. The timeout excludes the wait for permits, which these rules did not cause.
+    /// Runs one child. The timeout excludes the wait for permits, because that wait is caused by other rulesets.
     async fn run_limited(
         &self,
         permits: u32,
@@ -333,7 +335,8 @@ fn with_rule_name(Dropped { rule, problem, .. }: &Dropped) -> Problem {
     }
 }
 
-/// Removes the dropped parts, given by namespace, from the sources and records them there.
+/// Removes the skipped rules and statements from the sources, and records in each source what was removed. `dropped` is
+/// keyed by YARA namespace.
 pub(crate) fn remove_dropped(sources: &mut [RulesetSource], dropped: &BTreeMap<String, Vec<Dropped>>) {
     for source in sources {
         if let Some(dropped) = dropped.get(&source.namespace) {

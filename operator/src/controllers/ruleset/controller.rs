@@ -38,11 +38,11 @@ use crate::{
     },
 };
 
-/// Ensures that a deleted ruleset is retired, because it would otherwise keep scanning.
+/// Finalizer that ensures that a deleted ruleset is retired. Otherwise, the Orchestrator would keep scanning with it.
 const FINALIZER: &str = "dragnet.dev/retire";
 /// Requeue delay while waiting for the first status of a pushed ruleset.
 const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(2);
-/// Requeue delay while a dependency that has no watch is missing.
+/// Requeue delay while waiting for a missing dependency that the operator does not watch.
 const MISSING_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 /// Requeue delay while other rules of the namespace are being compiled.
 const SLOT_BUSY_REQUEUE_DELAY: Duration = Duration::from_secs(10);
@@ -360,7 +360,7 @@ async fn push(
     Ok(client.put_ruleset(&key.1, artifact, corpora, ruleset.spec.priority_class).await?)
 }
 
-/// Retires a deleted ruleset, which keeps its findings, and then removes the finalizer.
+/// Retires a deleted ruleset and then removes the finalizer. The ruleset's findings are kept.
 async fn retire(
     ruleset: &YaraRuleset,
     before: &YaraRulesetStatus,

@@ -9,7 +9,7 @@ use super::sources::Rejection;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CompileOptions {
-    /// Names and values.
+    /// The name and value of each external variable.
     variables: Vec<(String, String)>,
     pub(crate) skip_invalid: bool,
 }
@@ -25,7 +25,7 @@ impl CompileOptions {
         Ok(options)
     }
 
-    /// Parses the variables. The error names the field of an invalid one.
+    /// Parses the variables. If a variable is invalid, the error names its field in the spec.
     pub(crate) fn definitions(&self) -> Result<Vec<Definition>, String> {
         let define = |(index, (name, value)): (usize, &(String, String))| {
             Definition::new(name, value).map_err(|error| format!("spec.variables[{index}]: {error}"))

@@ -7,7 +7,8 @@ use jiff::Timestamp;
 use protocol::v1;
 use types::Digest;
 
-/// Maximum requeue delay before an expiry, because the clock may be adjusted.
+/// Maximum requeue delay while waiting for a ruleset to expire. The expiry is rechecked at least this often, because
+/// the clock may be adjusted.
 const MAX_REQUEUE_DELAY: Duration = Duration::from_secs(3600);
 
 /// The state that the spec asks for.

@@ -18,7 +18,7 @@ pub(crate) const ANSWERS_SINCE: &str = "dragnet.dev/answers-since";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RescanRequest {
     NotDue,
-    /// Milliseconds since the Unix epoch.
+    /// Rescan results that are older than this time, in milliseconds since the Unix epoch.
     Since(u64),
     /// The requested time is this far in the future.
     Later(Duration),

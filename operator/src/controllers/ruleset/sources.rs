@@ -10,7 +10,7 @@ use types::{MAX_RULESET_BYTES, RulesetSource};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Gathered {
     pub(crate) sources: Vec<RulesetSource>,
-    /// Descriptions by YARA namespace.
+    /// The location that each rule file came from, keyed by the file's YARA namespace.
     pub(crate) locations: BTreeMap<String, String>,
 }
 
@@ -31,7 +31,8 @@ pub(crate) fn gather(sources: &[RuleSource], maps: &BTreeMap<String, ConfigMap>)
     gather_some(sources.iter().enumerate(), maps)
 }
 
-/// Collects only the inline sources. Each compiles independently, because sources cannot refer to each other's rules.
+/// Collects only the inline sources. They can be compiled without the ConfigMap sources, because sources cannot refer
+/// to each other's rules.
 pub(crate) fn gather_inline(sources: &[RuleSource]) -> Result<Gathered, Rejection> {
     let inline = sources.iter().enumerate().filter(|(_, source)| source.config_map.is_none());
     gather_some(inline, &BTreeMap::new())

@@ -1,9 +1,9 @@
-//! Checks whether the API server calls the admission webhook. If it cannot reach the operator, invalid rules are
-//! silently accepted.
+//! Checks whether the API server calls the admission webhook. If the API server cannot reach the operator, invalid
+//! rules are silently accepted.
 //!
 //! Counting incoming calls would not work: any replica may receive them, and a firewall may be added later. Instead,
-//! the operator patches an existing resource with invalid rules as a dry run. If that succeeds, the webhook was not
-//! called.
+//! the operator sends a dry-run patch that would give an existing resource invalid rules. If the patch succeeds, the
+//! webhook was not called.
 
 use std::{
     sync::{Mutex, PoisonError},
@@ -37,7 +37,7 @@ pub(crate) struct WebhookProbe(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     last_probe: Option<Instant>,
-    /// `None` if unknown.
+    /// Whether the API server calls the webhook, or `None` if this is not known.
     is_called: Option<bool>,
 }
 
@@ -70,7 +70,8 @@ impl WebhookProbe {
     }
 }
 
-/// Returns a spec that the webhook rejects without the compiler, which may be busy: two files with the same namespace.
+/// Returns an invalid spec, in which two files have the same YARA namespace. The webhook rejects this spec without
+/// using the compiler, which may be busy.
 pub(crate) fn invalid_spec() -> Value {
     let source = |name: &str| json!({ "name": name, "inline": "rule a { condition: true }" });
     json!({ "skipInvalid": false, "sources": [source("asked.yar"), source("asked.yara")] })

@@ -48,7 +48,7 @@ const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Poll interval while pods are starting or stopping.
 const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The field manager that set `spec.replicas` in a generation.
+/// The field manager that set `spec.replicas`, cached for one generation of the resource.
 #[derive(Clone)]
 struct Scaler {
     generation: Option<i64>,
@@ -65,7 +65,7 @@ struct ControllerState {
 
 type Key = (String, String);
 
-/// Runs the controller until `stop`.
+/// Runs the controller until `stop` is cancelled.
 pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
     let state = Arc::new(ControllerState {
         started_at: Instant::now(),
@@ -107,7 +107,7 @@ struct PoolLoad {
     /// Number of running jobs, by pod name.
     leases: BTreeMap<String, u32>,
     files_per_second: i64,
-    /// Numbers of pending segments, due listings and running jobs.
+    /// Number of pending segments.
     waiting: u64,
     listings: u64,
     working: u64,
@@ -275,7 +275,7 @@ pub(crate) fn pools(ctx: &Context, namespace: &str, orchestrator: &str) -> Vec<P
     pools.map(certificate_state).collect()
 }
 
-/// Returns the maximum number of cores of the Orchestrator's other pools.
+/// Returns the total number of cores that the Orchestrator's other pools have at their maximum size.
 fn other_pools_capacity(ctx: &Context, worker: &ScanWorker, orchestrator: &str) -> u64 {
     let namespace = worker.namespace().unwrap_or_default();
     let pools = ctx.workers.in_namespace(&namespace);
@@ -437,7 +437,7 @@ async fn scale(ctx: &Context, worker: &ScanWorker, replicas: i32) -> Result<(), 
     Ok(())
 }
 
-/// Returns whether an update caused by an operator upgrade must wait for others.
+/// Returns whether an update caused by an operator upgrade must wait for the updates of other resources.
 fn is_staged(
     ctx: &Context,
     state: &ControllerState,

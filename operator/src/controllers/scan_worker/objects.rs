@@ -33,7 +33,8 @@ const IDENTITY_DIR: &str = "/etc/dragnet/identity";
 /// Pod template inputs that come from other resources.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Dependencies {
-    /// Addresses of the Orchestrator. They do not depend on its size, so that scaling it replaces no worker.
+    /// Addresses of the Orchestrator. They do not depend on the number of members, so that scaling the Orchestrator
+    /// does not replace the worker pods.
     pub(crate) orchestrators: Vec<String>,
     /// The Orchestrator's storage credentials, used unless the ScanWorker has its own.
     pub(crate) storage: ObjectCredentials,
@@ -53,8 +54,9 @@ pub(crate) fn name(worker: &ScanWorker) -> String {
 
 /// Returns whether `pod` belongs to the Deployment.
 ///
-/// Kubernetes appends a digest and a random suffix, separated by a dash unless the name is too long. Pods of a
-/// Deployment with a longer name, such as `a-scan-worker-b`, have more dashes.
+/// Kubernetes names a pod by appending a digest and a random suffix to the Deployment's name. The two are separated by
+/// a dash unless the name is too long. Pods of a Deployment with a longer name, such as `a-scan-worker-b`, have more
+/// dashes.
 pub(crate) fn is_pod_of(deployment: &str, pod: &str) -> bool {
     let rest = pod.strip_prefix(deployment).and_then(|rest| rest.strip_prefix('-'));
     rest.is_some_and(|rest| rest.matches('-').count() <= 1)
@@ -75,7 +77,7 @@ pub(crate) fn account(worker: &ScanWorker) -> ServiceAccount {
     }
 }
 
-/// Returns the template inputs in the resource itself.
+/// Returns the pod template inputs that come from the ScanWorker resource.
 fn requested(worker: &ScanWorker) -> serde_json::Value {
     let spec = &worker.spec;
     serde_json::json!([

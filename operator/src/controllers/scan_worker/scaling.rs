@@ -1,7 +1,8 @@
 //! Pure autoscaling decision from the backlog and a history of recommendations.
 //!
 //! The pool scales up immediately. It scales down only if fewer pods would have been enough throughout the
-//! stabilization window, so that a gap between two corpora does not empty it. Steps are limited in both directions.
+//! stabilization window, so that a gap between two corpora does not empty the pool. Steps are limited in both
+//! directions.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -16,7 +17,7 @@ use kube::ResourceExt as _;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
     recommended: VecDeque<(Duration, i32)>,
-    /// Size that the operator last wrote. A different size was set by a user.
+    /// Size that the operator last wrote. If the current size differs, a user has set it.
     written: Option<i32>,
     /// Size of the last failed write, which may have been applied anyway.
     attempted: Option<i32>,
@@ -37,15 +38,15 @@ pub(crate) struct Recommendation {
 }
 
 impl History {
-    /// Records that an earlier operator process was keeping a manually set size, which is then kept for another full
-    /// window. Has no effect after the first recommendation.
+    /// Records that an earlier operator process was keeping a manually set size. That size is then kept for another
+    /// full stabilization window. Has no effect after the first recommendation.
     pub(crate) fn restore_manual(&mut self, manual: bool, now: Duration) {
         if manual && self.started_at.is_none() {
             self.manual = Some(now);
         }
     }
 
-    /// Records that writing the last recommendation failed, and that the size was `before`.
+    /// Records that writing the last recommendation failed, and that the pool still had the previous size, `before`.
     pub(crate) fn record_failed_write(&mut self, before: i32) {
         self.attempted = self.written.replace(before);
     }
@@ -68,16 +69,19 @@ pub(crate) fn deletion_costs<'p>(
     costs.collect()
 }
 
-/// Returns the maximum number of cores of a pool. A fixed-size pool takes its share of the work too.
+/// Returns the number of cores that a pool has at its maximum size. A pool without autoscaling counts with its fixed
+/// size, because it also takes a share of the work.
 pub(crate) fn capacity(spec: &ScanWorkerSpec) -> u64 {
     let autoscaled = spec.autoscaling.as_ref().filter(|_| !spec.paused);
     let pods = autoscaled.map_or(spec.replicas, |autoscaling| autoscaling.max_replicas);
     u64::try_from(i64::from(pods) * i64::from(spec.cores)).unwrap_or(0)
 }
 
-/// Returns a pool's share of `work`, given its maximum of `own` cores and the `others` of all other pools.
+/// Returns a pool's share of the work, in proportion to its capacity. `own` is this pool's maximum number of cores, and
+/// `others` is the total for all other pools.
 ///
-/// It rounds up, so that no segment is left only to a pool that cannot start.
+/// The share is rounded up, so that every pool takes some of any remaining work. Otherwise, the last segments could be
+/// left to a pool that cannot start.
 pub(crate) fn share(work: u64, own: u64, others: u64) -> u64 {
     let all = u128::from(own) + u128::from(others);
     if all == 0 {
@@ -86,8 +90,8 @@ pub(crate) fn share(work: u64, own: u64, others: u64) -> u64 {
     u64::try_from((u128::from(work) * u128::from(own)).div_ceil(all)).unwrap_or(work)
 }
 
-/// Recommends a size for a pool of `current` pods with `cores` each. `waiting` is its share of the pending and running
-/// segments.
+/// Recommends a size for a pool. `current` is the number of pods, and `cores` is the number of cores per pod. `waiting`
+/// is the pool's share of the pending and running segments.
 pub(crate) fn recommend(
     autoscaling: &Autoscaling,
     cores: i32,

@@ -356,7 +356,8 @@ fn builder(settings: &Settings, dataset: &BatchDataset, args: Vec<String>) -> (C
     (container, storage_volume)
 }
 
-/// Returns the resources of each build container. A namespace with a quota rejects a pod if any container has none.
+/// Returns the resource requirements of each build container. Every container needs them, because a namespace with a
+/// quota rejects a pod if any container lacks resource requirements.
 fn requirements(build: &Build) -> ResourceRequirements {
     build.resources.with_defaults(&[("cpu", "100m".to_owned()), ("memory", "512Mi".to_owned())]).requirements()
 }

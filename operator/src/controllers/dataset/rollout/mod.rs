@@ -9,10 +9,11 @@
 //! A rollout fails if a server with the new version is unready for 30 s, restarts, has too few keys or fails too many
 //! reads, if verification fails, or if the deadline passes.
 //!
-//! A failed version is retried only when the spec changes and names it, so weak evidence does not count: a server that
-//! is terminating, was already unready, or does not respond. Such servers delay the rollout until they return, and a
-//! newer version may supersede it. A new server would serve the announced version by default, so it is switched to
-//! the same version as the others.
+//! A failed version is retried only when the spec changes and names that version, so a rollout must not fail on weak
+//! evidence. A server that is terminating, was already unready, or does not respond therefore does not fail the
+//! rollout. Such a server delays the rollout until the server returns, and meanwhile a newer version may supersede the
+//! rollout. A new server would serve the announced version by default, so it is switched to the version that the other
+//! servers serve.
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
@@ -25,7 +26,7 @@ use super::observed::Server;
 pub(crate) const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Poll interval while nothing changes.
 pub(crate) const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(20);
-/// Time for which a server may be unready before the version is blamed. It allows for two failed probes or a briefly
+/// Time for which a server may be unready before the rollout fails. This time allows for two failed probes or a briefly
 /// busy node, and spans 15 polls at [`ACTIVE_POLL_INTERVAL`].
 const UNREADY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of failed versions that are remembered.
@@ -34,7 +35,7 @@ const MAX_BAD_VERSIONS: usize = 20;
 /// Inputs of the decision.
 pub(crate) struct RolloutInputs<'a> {
     pub(crate) rules: &'a Rollout,
-    /// The parsed `wait` and `deadline` of `rules`.
+    /// The parsed value of `rules.wait`.
     pub(crate) wait: Duration,
     pub(crate) deadline: Duration,
     /// Version that the spec pins.
@@ -119,8 +120,8 @@ fn suspend(inputs: &RolloutInputs<'_>) -> Decision {
     }
 }
 
-/// Returns the version that most servers serve, preferring the older one in a tie. It is used when the status has none.
-/// Servers differ if the resource was recreated during a rollout.
+/// Returns the version that most servers serve, preferring the older one in a tie. This version is used when the status
+/// records no version. Servers can serve different versions if the resource was recreated during a rollout.
 fn majority_version(servers: &[Server]) -> Option<String> {
     let mut counts = BTreeMap::<&str, usize>::new();
     for version in servers.iter().filter_map(Server::serving) {
@@ -161,7 +162,8 @@ fn start(inputs: &RolloutInputs<'_>, version: &str, from: &str) -> RolloutStatus
     }
 }
 
-/// Handles the steady state: switches back any server that serves another version or is about to, such as a new one.
+/// Handles the steady state, in which no rollout is running. Any server that serves another version, or is about to
+/// serve one as a new server may be, is switched to the current version.
 fn steady_state(inputs: &RolloutInputs<'_>, decision: Decision) -> Decision {
     let Some(version) = decision.serving.clone() else { return decision };
     let is_bad = |version: &str| decision.bad.iter().any(|it| it.version == version);
@@ -266,8 +268,9 @@ fn roll_back(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus, decision: Deci
     Decision { switch, rollout, target: Some(from.clone()), requeue_after: Some(ACTIVE_POLL_INTERVAL), ..decision }
 }
 
-/// Selects the last pods of each shard, so that damage in any shard shows while other pods still serve the old version.
-/// With one server per shard that would select all, so it selects the last pods overall.
+/// Selects the canaries: the last pods of each shard. A fault in any shard then shows while other pods still serve the
+/// old version. With one server per shard, this rule would select every pod, so the last pods of the whole dataset are
+/// selected instead.
 fn canaries<'a>(inputs: &RolloutInputs<'a>) -> Vec<&'a Server> {
     let percent = usize::try_from(inputs.rules.canary_percent).unwrap_or(100);
     let last = |servers: &[&'a Server]| {
@@ -315,12 +318,13 @@ fn awaited<'a>(inputs: &RolloutInputs<'a>, rollout: &RolloutStatus) -> Vec<&'a S
     if rollout.phase == Phase::Preparing { canaries(inputs) } else { switch_targets(inputs, rollout) }
 }
 
-/// Returns the server's baseline, if its behaviour is valid evidence about the version.
+/// Returns the server's baseline if the server was ready at its baseline and is not terminating. Only then can a
+/// failure of the server be attributed to the new version.
 fn valid_baseline<'a>(rollout: &'a RolloutStatus, server: &Server) -> Option<&'a Baseline> {
     rollout.before.get(&server.pod).filter(|before| before.ready && !server.terminating)
 }
 
-/// Records absent servers, and restarts the deadline for those that returned or recovered.
+/// Records absent servers, and restarts the phase's deadline if a server has returned or recovered.
 ///
 /// A server gets a new baseline if it was missing or unready at the start and is now ready with the old version, or if
 /// it restarted before it was asked to switch.
@@ -356,8 +360,8 @@ fn update_baselines(inputs: &RolloutInputs<'_>, rollout: &mut RolloutStatus) {
     }
 }
 
-/// Returns the time since which each server with the version has been unready, ignoring servers without a valid
-/// baseline.
+/// Returns the unready servers that serve the new version, each with the time at which it became unready. Ignores
+/// servers without a valid baseline.
 fn unready(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus) -> BTreeMap<String, String> {
     let is_unready = |server: &&Server| {
         server.serves(&rollout.version) && !server.ready && valid_baseline(rollout, server).is_some()
@@ -392,12 +396,12 @@ fn failure(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus) -> Option<BadVer
         if server.restarts - server.node_reboots > before.restarts
             && server.report.as_ref().is_none_or(|report| report.serving.as_deref() != Some(&rollout.from))
         {
-            return bad("ServerRestarted", format!("{} restarted while serving it", server.pod));
+            return bad("ServerRestarted", format!("{} restarted while serving this version", server.pod));
         }
     }
     if let Some((pod, _)) = rollout.unready.iter().find(|(_, since)| elapsed_since(inputs, since) >= UNREADY_TIMEOUT) {
         let seconds = UNREADY_TIMEOUT.as_secs();
-        return bad("ServerNotReady", format!("{pod} serves it and has not been ready for {seconds} s"));
+        return bad("ServerNotReady", format!("{pod} serves this version and has not been ready for {seconds} s"));
     }
     let on_new_version: Vec<&Server> = inputs.servers.iter().filter(|server| server.serves(version)).collect();
     let known: Vec<(&&Server, &Baseline)> =

@@ -229,7 +229,8 @@ fn adoption_note(observed: &Observed) -> &'static str {
     }
 }
 
-/// Returns whether an established cluster is only replacing or missing a pod, as opposed to still being created.
+/// Returns whether the cluster is already established and is only replacing a pod or waiting for an unhealthy member.
+/// Returns `false` for a cluster that is still being created.
 fn is_established(step: &Step, plan: &Plan) -> bool {
     plan.roll.is_some() || matches!(step, Step::Wait { reason: reason::MEMBER_UNHEALTHY, .. })
 }
@@ -277,7 +278,7 @@ fn progress(observed: &Observed, plan: &Plan) -> (bool, &'static str, String) {
         } else if roll.waiting_for.is_empty() {
             (reason::UPGRADE_STAGED, "the update starts when all members are healthy, or in a minute".to_owned())
         } else {
-            (reason::UPGRADE_STAGED, format!("it waits for Orchestrator {}", roll.waiting_for.join(", ")))
+            (reason::UPGRADE_STAGED, format!("the update waits for Orchestrator {}", roll.waiting_for.join(", ")))
         };
         let message = format!(
             "an operator upgrade changed the pod template; {} of {} pods are up to date; {cause}",

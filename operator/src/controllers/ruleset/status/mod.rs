@@ -24,7 +24,7 @@ use crate::{
 const MAX_PROBLEMS: usize = 20;
 /// Maximum length of one message, because libyara quotes its input.
 const MAX_MESSAGE_CHARS: usize = 500;
-/// The schema's limit. The API server would reject a status with more.
+/// Maximum number of corpora in the status, as the CRD schema requires. The API server would reject a status with more.
 const MAX_CORPORA: usize = 256;
 
 /// Inputs for computing the status.
@@ -37,12 +37,12 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) intent: Intent,
     /// The cluster's copy of the ruleset after this reconcile.
     pub(crate) ruleset: Option<&'a v1::Ruleset>,
-    /// `None` if the cluster has not reported hunts.
+    /// The ruleset's hunts, or `None` if the cluster has not reported them.
     pub(crate) hunts: Option<&'a [HuntStatus]>,
     /// Corpora in the cluster, if they have been fetched.
     pub(crate) corpora: Option<&'a BTreeSet<String>>,
-    /// Corpus resources in the namespace, including those that the cluster does not have yet. Their files are pending
-    /// too.
+    /// Corpus resources in the namespace, including those that the cluster does not have yet. The files of such corpora
+    /// also count as pending.
     pub(crate) declared_corpora: &'a BTreeSet<String>,
     /// The reason why the cluster is unreachable, if it is.
     pub(crate) unreachable: Option<&'a Unreachable>,
@@ -187,8 +187,8 @@ fn format_problems(problems: &[Problem], locations: &BTreeMap<String, String>) -
     problems.iter().take(MAX_PROBLEMS).map(|problem| format_problem(problem, locations)).collect()
 }
 
-/// Formats a problem with the location that its author knows, since the compiler knows only the namespace:
-/// `ConfigMap rules, key a.yar, line 3, column 14: …`.
+/// Formats a problem, replacing the YARA namespace that the compiler reports with the location in the spec or
+/// ConfigMap. For example: `ConfigMap rules, key a.yar, line 3, column 14: …`.
 pub(crate) fn format_problem(problem: &Problem, locations: &BTreeMap<String, String>) -> String {
     let Problem { file, line, column, message, hint, .. } = problem;
     let namespace = file.strip_suffix(".yar").unwrap_or(file);
@@ -216,7 +216,8 @@ fn state(inputs: &StatusInputs<'_>, hunts: &[&HuntStatus]) -> RulesetState {
     }
 }
 
-/// Returns whether the spec selects no existing corpus. A selected corpus without a hunt will be reported shortly.
+/// Returns whether the spec selects no existing corpus. A selected corpus counts even if it has no hunt yet, because
+/// the cluster will report that hunt shortly.
 fn has_no_corpus(inputs: &StatusInputs<'_>) -> bool {
     inputs.hunts.is_some()
         && inputs.corpora.is_some_and(|existing| !existing.iter().any(|name| is_selected(inputs, name)))
@@ -384,8 +385,8 @@ fn completeness_condition(
     }
 }
 
-/// Returns whether there is a hunt in the corpus. Hunts are watched and corpora only polled, so a hunt proves that its
-/// corpus exists.
+/// Returns whether there is a hunt in the corpus. A hunt proves that its corpus exists even if the list of corpora
+/// lacks it: hunts are watched, whereas the list is only polled and may be stale.
 fn has_hunt(hunts: &[&HuntStatus], corpus: &str) -> bool {
     hunts.iter().any(|it| corpus_of(it) == corpus)
 }
@@ -399,7 +400,7 @@ fn missing_corpora<'a>(inputs: &'a StatusInputs<'_>, hunts: &[&HuntStatus]) -> V
 
 fn missing_message(missing: &[&str]) -> String {
     format!(
-        "spec.corpora: there is no Corpus {} in this namespace; it is scanned once it is created",
+        "spec.corpora: there is no Corpus {} in this namespace; the corpus will be scanned once it is created",
         missing.join(", ")
     )
 }

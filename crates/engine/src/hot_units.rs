@@ -4,10 +4,10 @@
 
 use std::{cell::RefCell, rc::Rc};
 
-/// Number of files after which the hot set is first computed. It is recomputed whenever the count has grown by a factor
-/// of 8.
+/// Number of files after which the hot set is first computed. The set is recomputed whenever the file count has grown
+/// by a factor of 8.
 const FIRST_UPDATE_FILES: u32 = 32;
-/// A unit is hot if it is a candidate for more than one in this many files.
+/// A unit is hot if it is a candidate for more than 1 in N files, where N is this value.
 const HOT_RATIO: u32 = 16;
 
 /// Candidate statistics for one file kind.

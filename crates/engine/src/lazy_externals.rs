@@ -26,7 +26,7 @@ impl LazyExternals {
         self.owner |= names.contains(OWNER);
     }
 
-    /// Computes the used variables for a file. Returns pairs of alias and value.
+    /// Computes a file's values for the variables that the program uses. Returns each variable's alias and value.
     pub(crate) fn compute(self, bytes: &[u8], vars: &FileVars) -> Vec<(&'static str, CString)> {
         let mut values = Vec::new();
         if self.filetype {

@@ -1,8 +1,8 @@
 //! Compiles rules and scans bytes with libyara.
 //!
 //! Several rulesets compile into one program, so a file is read once for all of them. Each hit identifies its ruleset.
-//! Callers use `rules::Owners` to decide whether a hit counts. They also open the files, start processes and limit
-//! memory.
+//! Callers use `rules::Owners` to decide whether a hit becomes a finding. Callers also open the files, start processes
+//! and limit memory.
 //!
 //! libyara has a few limits of its own, which depend only on the rules and the bytes. For example, a pattern stops
 //! matching after 1 million matches in one file.

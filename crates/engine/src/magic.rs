@@ -12,11 +12,12 @@ use std::{
 
 const KEY_BYTES: usize = size_of::<u64>();
 
-/// An XOR key, followed by the masked database. The database contains signatures such as the EICAR test string, for
-/// which virus scanners would flag the program.
+/// An XOR key, followed by the masked database. The database is masked because it contains signatures such as the EICAR
+/// test string, which would make virus scanners flag the program.
 static MASKED: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/magic.masked"));
 
-/// About 8 MB, decoded when a rule first uses the module. libmagic reads 64-bit fields in place, so it is aligned.
+/// The unmasked database (about 8 MB), decoded when a rule first uses the module. It is stored as `u64` values for
+/// alignment, because libmagic reads 64-bit fields in place.
 static DATABASE: LazyLock<Vec<u64>> = LazyLock::new(|| {
     let (words, rest) = MASKED.as_chunks::<KEY_BYTES>();
     let key = u64::from_ne_bytes(words[0]);
@@ -49,7 +50,7 @@ unsafe extern "C" fn magic_load(cookie: *mut c_void, _path: *const c_char) -> c_
 ///
 /// # Safety
 ///
-/// `cookie` must come from `magic_open`, and `bytes` must be readable for `length`.
+/// `cookie` must come from `magic_open`, and `bytes` must point to `length` readable bytes.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn magic_buffer(cookie: *mut c_void, bytes: *const c_void, length: usize) -> *const c_char {
     // SAFETY: the original function has the same requirements as this one.

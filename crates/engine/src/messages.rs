@@ -26,7 +26,8 @@ pub struct Message {
     pub text: String,
 }
 
-/// Returns the warnings and errors of one text, in libyara's order. Unlike elsewhere, only the given variables exist.
+/// Returns the warnings and errors of one text, in libyara's order. Only the given variables are defined; Dragnet's
+/// built-in variables are not.
 ///
 /// `strict_escape` adds warnings for unknown escapes in regular expressions.
 pub fn messages(text: &str, variables: &[(String, Variable)], strict_escape: bool) -> Result<Vec<Message>, String> {

@@ -2,8 +2,8 @@
 //!
 //! Mapping is `unsafe` because another process may modify the file. Here the bytes affect only that file's result,
 //! which is discarded if the file changed. Truncating the file kills this process, which is handled like any other
-//! scanner crash and affects only that file. Mapping saves up to 0.5 GB per scanner that would duplicate the page
-//! cache.
+//! scanner crash and affects only that file. Mapping saves up to 0.5 GB per scanner, because a copy of the file would
+//! duplicate the page cache.
 #![expect(unsafe_code, reason = "the module comment explains why it is sound")]
 
 use std::{fs::File, ptr::NonNull, slice};

@@ -21,7 +21,8 @@ pub struct ModuleData {
     pub bytes: Vec<u8>,
 }
 
-/// Handles libyara's request for a module's data, and ignores other messages. The last entry for a module wins.
+/// Handles libyara's request for a module's data, and ignores other messages. If `data` has several entries for the
+/// module, the last entry is used.
 pub(crate) fn supply(data: &'static [ModuleData], message: &mut CallbackMsg<'_>) {
     let CallbackMsg::ImportModule(import) = message else { return };
     let Some(ModuleData { bytes, .. }) = data.iter().rfind(|entry| import.name() == Some(entry.module.as_bytes()))

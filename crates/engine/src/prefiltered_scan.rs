@@ -10,8 +10,8 @@ use crate::{
     cost::Costs, deadline::Deadline, groups::Group, scan::Hits,
 };
 
-/// File size from which all candidates are compiled into one program. Each libyara pass takes at least 1 ms per MiB,
-/// whatever the program.
+/// For files of at least this size, all candidate units are compiled into one program. Each libyara pass takes at least
+/// 1 ms per MiB, whatever the program.
 const LARGE_FILE_BYTES: usize = 1 << 20;
 
 /// Scans files sequentially with one program and its prefilter.
@@ -98,7 +98,8 @@ impl<'p> ProgramScanner<'p> {
         result
     }
 
-    /// Returns `false` if the fast literal search rules out every unit. For small programs, it does so for most files.
+    /// Returns `false` if the fast literal search rules out every unit. With a small program, this is the result for
+    /// most files.
     fn may_match(&self, file: &File, buffer: &mut Vec<u8>, deadline: Deadline) -> Result<bool, ScanError> {
         let Some(prefilter) = &self.program.prefilter else { return Ok(true) };
         let Some(fast) = prefilter.small_set(bytes::kind_of(file)?) else { return Ok(true) };
@@ -233,8 +234,8 @@ impl<'p> ProgramScanner<'p> {
         Ok(hits.into_sorted())
     }
 
-    /// Scans with one group and appends its hits, or none if a unit fails. Uses at most half of the remaining time
-    /// unless `is_last` is set.
+    /// Scans with one group of units and appends the hits. Appends nothing if a unit fails. Uses at most half of the
+    /// remaining time unless `is_last` is set.
     fn scan_group(
         &self,
         Group { units, wanted }: &Group,
@@ -278,8 +279,8 @@ impl<'p> ProgramScanner<'p> {
     }
 }
 
-/// Splits units of which one failed. Normally bisects, but after a timeout it runs each unit separately, because every
-/// bisection step would time out again.
+/// Splits a group of units that failed, to isolate the failing unit. Normally returns two halves. After a timeout it
+/// returns one group per unit, because every bisection step would time out again.
 fn split_failed(units: &[usize], error: &ScanError) -> impl DoubleEndedIterator<Item = Group> {
     units.chunks(if *error == ScanError::TimedOut { 1 } else { units.len().div_ceil(2).max(1) }).map(Group::new)
 }

@@ -24,7 +24,7 @@ use crate::{
 
 /// Number of candidates above which the full program is faster, because it is already compiled.
 const MAX_CANDIDATES: usize = 16;
-/// The full program is also faster if more than one in this many units are candidates.
+/// The full program is also faster if more than 1 in N units are candidates, where N is this value.
 const FULL_SCAN_RATIO: usize = 4;
 
 /// The units of one ruleset.
@@ -38,7 +38,7 @@ pub struct ProgramPart {
 /// The prefilter mode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PrefilterMode {
-    /// Use the prefilter. As a self-check, one in `check_every` files is also scanned with all units.
+    /// Use the prefilter. As a self-check, 1 in N files is also scanned with all units, where N is `check_every`.
     On { check_every: u32 },
     /// Scan every file with all units.
     Off,

@@ -1,7 +1,7 @@
 //! Caches small programs, each for one unit or a few.
 //!
 //! A loaded libyara program takes about 100 KB, and a serialised one a few KB. The cache therefore holds many programs
-//! serialised, and the most recently used ones loaded as well. Loading is 50 times as fast as compiling.
+//! in serialised form, and also keeps the most recently used programs loaded. Loading is 50 times as fast as compiling.
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc};
 
@@ -64,8 +64,8 @@ impl<T> LruCache<T> {
         Self { entries: HashMap::new(), max_bytes, bytes: 0, uses: 0 }
     }
 
-    /// Returns the cached value, or inserts the one that `make` returns with its size. The newest entry is kept even if
-    /// it exceeds the limit.
+    /// Returns the cached value. On a miss, calls `make`, which returns a size and a value, and caches that value. The
+    /// newest entry is kept even if it exceeds the limit.
     fn get(&mut self, units: &[usize], make: impl FnOnce() -> Result<(usize, T), String>) -> Result<Rc<T>, String> {
         self.uses += 1;
         if let Some(entry) = self.entries.get_mut(units) {

@@ -15,7 +15,7 @@ use yara_sys::{YR_COMPILER, YR_RULE, YR_RULES_STATS};
 use crate::{Message, Variable};
 
 pub(crate) struct RawCompiler {
-    /// Valid until drop.
+    /// libyara's compiler. The pointer is valid until this wrapper is dropped.
     compiler: *mut YR_COMPILER,
     _library: Yara,
 }
@@ -53,8 +53,8 @@ impl RawCompiler {
         succeeded(code, &format!("define the variable {name}"))
     }
 
-    /// Compiles a source and returns its messages. The compiler is returned only without errors, because libyara does
-    /// not allow further use after one.
+    /// Compiles a source and returns its messages. The compiler is returned only if there were no errors, because
+    /// libyara does not allow a compiler to be used after an error.
     pub(crate) fn add(self, namespace: &str, text: &str) -> Result<(Option<Self>, Vec<Message>), String> {
         let (namespace, text) = (c_string(namespace)?, c_string(text)?);
         let mut messages = Vec::<Message>::new();

@@ -70,7 +70,7 @@ pub enum ScanError {
     Engine { message: String },
 }
 
-/// The patterns that have the `xor` modifier, as libyara namespace, rule and pattern.
+/// The patterns that have the `xor` modifier. Each entry holds a libyara namespace, a rule name and a pattern name.
 ///
 /// This set is needed because libyara also reports a key of 0 for all other patterns.
 pub(crate) type XorPatterns = BTreeSet<(String, String, String)>;
@@ -84,10 +84,11 @@ pub struct Scanner<'c> {
     uses_entry_point: bool,
     lazy_externals: LazyExternals,
     reporting: Reporting,
-    /// Whether the scanner must be replaced before the next file. An aborted scan, such as of a file that shrank,
-    /// leaves module data behind.
+    /// Whether the scanner must be replaced before the next file. A scan that is aborted, for example because the file
+    /// shrank, leaves module data behind.
     is_stale: bool,
-    /// The dataset values currently set in libyara. They rarely change between files, since most files are unknown.
+    /// The dataset values currently set in libyara. They rarely change between files, since most files are not in any
+    /// dataset.
     enrichment: Option<EnrichmentVars>,
 }
 
@@ -137,7 +138,7 @@ impl<'c> Scanner<'c> {
         Ok(hits.into_sorted())
     }
 
-    /// Scans bytes and appends the hits that `counts` accepts to `hits`.
+    /// Scans bytes and appends the hits to `hits`, keeping only the rules for which the predicate `counts` is true.
     pub(crate) fn scan_into(
         &mut self,
         bytes: &[u8],
@@ -294,7 +295,7 @@ impl Hits {
     fn check(&self) -> Result<(), ScanError> {
         match &self.unknown_namespace {
             Some(namespace) => {
-                Err(ScanError::Engine { message: format!("a hit in the unknown namespace {namespace:?}") })
+                Err(ScanError::Engine { message: format!("libyara reported an unknown namespace {namespace:?}") })
             }
             None => Ok(()),
         }
@@ -322,8 +323,8 @@ fn hit(rule: &Rule<'_>, xor_patterns: &XorPatterns, budget: usize, max: usize) -
 
 /// Returns the matches to keep, and whether any were dropped.
 ///
-/// If they exceed `max` matches or `budget` bytes, every pattern gets an equal share, so that a noisy pattern does not
-/// hide the others.
+/// If the matches exceed the count limit `max` or the byte limit `budget`, every pattern gets an equal share, so that a
+/// noisy pattern does not hide the others.
 fn matches(rule: &Rule<'_>, xor_patterns: &XorPatterns, budget: usize, max: usize) -> (Vec<PatternMatch>, bool) {
     let sizes = || {
         let patterns = rule.strings.iter();

@@ -23,9 +23,9 @@ const MAX_BATCH: usize = 512;
 
 /// Returns, for each source, the statements to remove with [`LoadedSource::without`] so that it compiles.
 ///
-/// These are the invalid statements and every rule whose result could change without them: rules that reference a
-/// dropped rule, include it in a wildcard set, or use a module whose import failed. If a global rule is dropped, so are
-/// all rules.
+/// These are the invalid statements, and every rule whose result could change if they were removed: rules that
+/// reference a dropped rule, include a dropped rule in a wildcard set, or use a module whose import failed. If a global
+/// rule is dropped, so are all rules.
 pub fn skip_invalid(sources: &[LoadedSource], definitions: &[Definition]) -> Vec<Skipped> {
     in_parallel(sources, |source| {
         if let Some(warnings) = warnings_if_valid(source, definitions) {
@@ -53,19 +53,20 @@ struct Selection<'a> {
     source: &'a LoadedSource,
     statements: &'a [Statement<'a>],
     definitions: &'a [Definition],
-    /// The imports so far, with the error of those that failed.
+    /// The modules imported so far, each with its error if the import failed.
     modules: BTreeMap<&'a str, Option<String>>,
     kept: BTreeMap<&'a str, &'a Statement<'a>>,
     unusable: BTreeMap<&'a str, Unusable>,
-    /// The prefixes of the wildcard sets in kept rules. libyara allows no later rule to match them.
+    /// The prefixes of the wildcard sets in kept rules. libyara rejects any later rule whose name starts with one of
+    /// these prefixes.
     closed_sets: BTreeSet<&'a str>,
-    /// Built-in variables whose name means a rule in this source.
+    /// Built-in variables that are shadowed by a rule of the same name in this source.
     shadowed: BTreeSet<&'a str>,
-    /// Keyed by offset in the text.
+    /// Errors for wildcard sets that exceed the size limit, keyed by offset in the text.
     oversized_sets: BTreeMap<usize, Problem>,
     /// The statements before this index are known to compile.
     valid_until: usize,
-    /// The other statements before this index are near an error, and are compiled alone.
+    /// The statements from `valid_until` up to this index are near an error, so each is compiled on its own.
     suspect_until: usize,
     batch: usize,
 }
@@ -100,7 +101,7 @@ impl<'a> Selection<'a> {
             StatementKind::Rule { name, is_global: true } if dropped.is_some() && !self.is_kept(statement) => {
                 Some(format!("it depends on the global rule {name:?}, which is skipped"))
             }
-            StatementKind::Include => Some("it may depend on global rules of an include that is skipped".to_owned()),
+            StatementKind::Include => Some("it may depend on global rules in a skipped include".to_owned()),
             StatementKind::Rule { .. } | StatementKind::Import { .. } | StatementKind::Other => None,
         });
         if let Some(reason) = lost {
@@ -113,7 +114,7 @@ impl<'a> Selection<'a> {
         decisions.into_iter().flatten().collect()
     }
 
-    /// Returns `None` to keep the statement.
+    /// Decides whether to drop a statement. Returns `None` if the statement is kept.
     fn decide(&mut self, index: usize) -> Option<Dropped> {
         let statement = &self.statements[index];
         if statement.is_commented_out {
@@ -163,7 +164,7 @@ impl<'a> Selection<'a> {
         kept.is_some_and(|kept| kept.kind == rule.kind && kept.has_same_body(rule))
     }
 
-    /// Returns a description of a dependency of the rule that is unavailable, if any.
+    /// If the rule depends on something that is unavailable, returns a description of that dependency.
     fn missing_dependency(&self, rule: &Statement<'_>) -> Option<String> {
         let describe = |name: &str, unusable: Unusable| match unusable {
             Unusable::Dropped => format!("the rule {name:?}, which is skipped"),
@@ -253,8 +254,8 @@ impl<'a> Selection<'a> {
         )
     }
 
-    /// Builds a source with these statements, each on a new line, and returns it with their offsets. The first line
-    /// holds the imports and stubs for referenced rules.
+    /// Builds a source with these statements, each on a new line, and returns the source and the offset of each
+    /// statement. The first line holds the imports and stubs for referenced rules.
     fn excerpt(&self, indexes: Range<usize>) -> (LoadedSource, Vec<usize>) {
         let statements = &self.statements[indexes];
         let mut names: BTreeSet<_> = statements.iter().flat_map(Statement::names).collect();

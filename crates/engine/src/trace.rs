@@ -66,7 +66,8 @@ pub fn trace(
     Ok(output)
 }
 
-/// Appends what follows an object's name. The recursion is bounded by the module's declarations.
+/// Appends the value of a module's object, which is printed after the object's name. The recursion is bounded by the
+/// module's declarations.
 fn write_value(object: &YrObject<'_>, depth: usize, out: &mut Vec<u8>) {
     let child = |label: &[u8], child: &YrObject<'_>, out: &mut Vec<u8>| {
         out.push(b'\n');

@@ -8,7 +8,7 @@
 //!    │                              └──────── the trial failed ───┘    │
 //!    └──────────────────────────────────── the trial succeeded ────────┘
 //! ```
-//! It reads no clock. Callers pass the time as a duration since any fixed instant.
+//! The breaker reads no clock. Callers pass the time as a duration since any fixed instant.
 
 use std::time::Duration;
 
@@ -108,7 +108,7 @@ impl Breaker {
         }
     }
 
-    /// Returns the permit of a cancelled request, which counts as neither success nor failure.
+    /// Releases the permit of a cancelled request. The request counts as neither a success nor a failure.
     pub fn cancel(&mut self, permit: Permit) {
         if permit.generation == self.generation
             && let State::HalfOpen { trial_in_flight } = &mut self.state

@@ -27,7 +27,8 @@ use crate::{
 const MAX_ROUTING_ROUNDS: u32 = 3;
 /// Number of keys in a sample.
 const SAMPLE_KEYS: usize = 32;
-/// Maximum number of scan steps for a sample. A server with 1,000 unrelated keys for each dataset key may yield none.
+/// Maximum number of scan steps for a sample. A server with 1,000 unrelated keys for each dataset key may return no
+/// dataset key within this limit.
 const MAX_SAMPLE_STEPS: usize = 32;
 /// Minimum interval between topology refreshes that are triggered by failures.
 const TOPOLOGY_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
@@ -109,7 +110,8 @@ impl Datasets {
 
     /// Looks up keys in one dataset. Returns one result per key, in order.
     ///
-    /// Takes at most one deadline per successful batch, plus one per unresponsive server.
+    /// The call lasts at most one batch timeout for each successful batch, plus one timeout for each unresponsive
+    /// server.
     pub async fn lookup<K: AsRef<[u8]>>(&self, name: &Name, keys: &[K]) -> Vec<Lookup> {
         self.lookup_with_variants(name, keys, |_| Vec::new()).await
     }
@@ -117,7 +119,7 @@ impl Datasets {
     /// Looks up keys, retrying misses under alternative spellings.
     ///
     /// `variants` returns the alternatives for the key at an index. A key is [`Lookup::Missing`] only if all its
-    /// spellings are. Metrics count each key once.
+    /// spellings are missing. Metrics count each key once.
     pub async fn lookup_with_variants<K: AsRef<[u8]>>(
         &self,
         name: &Name,
@@ -140,7 +142,7 @@ impl Datasets {
         results
     }
 
-    /// Returns about 30 sample records from a dataset, or the reason that it is unavailable.
+    /// Returns about 30 sample records from a dataset, or the reason that the dataset is unavailable.
     pub async fn sample(&self, name: &Name) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Reason> {
         Box::pin(self.by_name.get(name).ok_or(Reason::NotConfigured)?.sample()).await
     }
@@ -422,7 +424,8 @@ impl Dataset {
         Ok(node)
     }
 
-    /// Returns the slot assignment, refreshing it if needed. `stale` is a topology that has just proved stale.
+    /// Returns the slot assignment, refreshing it if needed. If the caller has just found a topology to be out of date,
+    /// it passes that topology as `stale`.
     ///
     /// If no topology is available, returns the error from the last server tried.
     async fn topology(&self, stale: Option<&Arc<Topology>>) -> Result<Arc<Topology>, Reason> {

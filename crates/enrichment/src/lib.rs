@@ -7,19 +7,21 @@
 //! ```
 //!
 //! A lookup returns a [`Lookup`] for each key within a bounded time, and never fails as a whole. A key that cannot be
-//! looked up is [`Lookup::Unavailable`] with a reason, and is never reported as missing. The scan continues without it.
+//! looked up is [`Lookup::Unavailable`] with a reason, and is never reported as missing. The scan continues without
+//! that key's value.
 //!
 //! Any server that speaks the Redis protocol works, standalone or as a cluster. If it supports `KV.VERSION`, results
 //! also carry the dataset version. The version is requested before and after the keys in one pipeline, and the keys are
-//! requested again if it changed. After 3 consecutive changes, the keys are unavailable.
+//! requested again if the version changed. After 3 consecutive changes, the keys are unavailable.
 //!
 //! In a cluster, requests go to the owner of a key's slot, and to its replicas only if the owner fails.
 //!
 //! There is no cache, because batch lookups are fast enough, and there are no writes. Requests are retried only after a
 //! version change, a moved slot or an idle connection that was closed.
 //!
-//! The `redis` crate provides connections, multiplexing and the protocol. Its cluster client is not used, because it
-//! hides which node responded, and therefore the version, and its internal retries bypass the circuit breaker.
+//! The `redis` crate provides connections, multiplexing and the protocol. Its cluster client is not used, for two
+//! reasons. That client hides which node responded, so the dataset version would be unknown, and its internal retries
+//! bypass the circuit breaker.
 
 mod breaker;
 mod dataset;

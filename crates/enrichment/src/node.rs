@@ -20,8 +20,8 @@ use tracing::{info, warn};
 
 use crate::{Breaker, Permit, Reason, Version, dataset::Settings};
 
-/// Maximum number of attempts for a batch during which the dataset's version changes. Switches are brief, so 2 retries
-/// are enough.
+/// Maximum number of attempts for a batch if the dataset's version changes during each attempt. Version switches are
+/// brief, so 2 retries are enough.
 const MAX_ATTEMPTS: u32 = 3;
 
 pub(crate) struct Node {
@@ -142,8 +142,8 @@ impl Node {
         self.settings.metrics.remove_server(&self.settings.name, &self.server);
     }
 
-    /// Turns misses into errors. A server that supports versions but serves none for this dataset cannot confirm a
-    /// miss.
+    /// Turns misses into errors. If a server supports versions but has no version of this dataset loaded, it cannot
+    /// confirm that a key is absent.
     fn reject_misses(&self, reply: &mut [KeyReply]) {
         let message = format!("it serves no version of {}", self.settings.name);
         let no_version = KeyReply::Failed(Reason::Rejected { server: Arc::clone(&self.server), message });
@@ -160,8 +160,8 @@ impl Node {
         Ok(self.call(&commands, 0).await?.pop().unwrap_or_default())
     }
 
-    /// Scans for about `count` keys that start with `prefix`. Returns the first non-empty page, or nothing after
-    /// `steps` pages.
+    /// Scans for about `count` keys that start with `prefix`, and returns the first non-empty page. Returns no keys if
+    /// the page limit `steps` is reached first.
     pub(crate) async fn scan_keys(&self, prefix: &str, count: usize, steps: usize) -> Result<Vec<Vec<u8>>, Reason> {
         let mut cursor = b"0".to_vec();
         for _ in 0..steps {
@@ -276,7 +276,7 @@ impl Node {
         result
     }
 
-    /// Sends a pipeline. Retries on a new connection if an existing one was closed, as servers do with idle
+    /// Sends a pipeline. Retries on a new connection if the existing connection was closed, because servers close idle
     /// connections.
     async fn send(&self, commands: &Pipeline, connection_number: &AtomicU64) -> Result<Vec<Value>, Reason> {
         loop {
@@ -305,7 +305,7 @@ impl Node {
         }
     }
 
-    /// Returns the current connection, connecting if needed, and whether it is new.
+    /// Returns the current connection and whether it was just opened. Connects if there is no connection.
     async fn connection(&self) -> Result<(Connection, bool), RedisError> {
         if let Some(connection) = &*self.lock_connection() {
             return Ok((connection.clone(), false));
@@ -425,7 +425,8 @@ fn split_versions(mut values: Vec<Value>) -> (Option<(Value, Value)>, Vec<Value>
 
 /// Returns an error if every response is an error other than a redirect.
 ///
-/// Picks the middle response, because the outer ones are for `KV.VERSION`, which most servers do not support.
+/// The error is taken from the middle response, because the first and last responses are for `KV.VERSION`, which most
+/// servers do not support.
 fn all_failed(values: &[Value]) -> Option<&ServerError> {
     let reply = server_error(values.get(values.len() / 2)?)?;
     values.iter().all(|value| server_error(value).is_some()).then_some(reply)

@@ -24,7 +24,8 @@ impl Topology {
         Self { ranges: vec![Range { first: 0, last: u16::MAX, owner: server, replicas: Vec::new() }] }
     }
 
-    /// Parses a `CLUSTER SLOTS` response from the server `queried`. An empty host refers to that server.
+    /// Parses a `CLUSTER SLOTS` response from the server `queried`. An empty host in the response refers to the queried
+    /// server.
     pub(crate) fn parse(reply: &Value, queried: &str) -> Option<Self> {
         let Value::Array(entries) = reply else { return None };
         let mut ranges = entries.iter().map(|entry| range(entry, queried)).collect::<Option<Vec<_>>>()?;

@@ -3,7 +3,8 @@
 //! ```text
 //! PAR1 | pages ... | "DGSEAL01" + SHA-256 of the other bytes | footer | its length, 4 bytes | PAR1
 //! ```
-//! Readers locate the footer from the end of the file and the pages by offset, so they ignore bytes between the two.
+//! Readers locate the footer from the end of the file and the pages by offset, so they ignore bytes between the pages
+//! and the footer.
 //!
 //! Parquet's own checksums are optional and exclude the footer, and a corrupt footer causes arbitrary allocations and
 //! seeks. This checksum is therefore verified before parsing. It detects corruption, not tampering.

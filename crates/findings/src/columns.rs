@@ -217,7 +217,7 @@ struct Columns<'a> {
     matches: &'a ListArray,
     matches_truncated: &'a BooleanArray,
     found_in: &'a UInt32Array,
-    /// `None` for the oldest files.
+    /// `None` for files that were written before this column was added.
     enrichment: Option<&'a ListArray>,
     /// `None` for files from release 61ba717 and earlier.
     first_found: Option<&'a TimestampMillisecondArray>,

@@ -34,7 +34,7 @@ impl LookupResult {
 }
 
 impl Enrichment {
-    /// Returns the value as JSON, or `None` if there is none.
+    /// Returns the value as JSON, or `None` if the lookup found no value.
     ///
     /// JSON objects and arrays are parsed, and anything else becomes a string. Invalid UTF-8 is replaced, but the
     /// Parquet column keeps the original bytes.
@@ -46,8 +46,8 @@ impl Enrichment {
         }
     }
 
-    /// Returns a short summary for display: the package and version if the value has them, or else the value or a
-    /// placeholder.
+    /// Returns a short summary for display: the package and version if the value has them, and otherwise the value
+    /// itself. Returns a placeholder if there is no value.
     ///
     /// The text is untrusted and is not escaped.
     pub fn summary(&self) -> String {

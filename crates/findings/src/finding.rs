@@ -37,10 +37,10 @@ pub struct Finding {
     pub matches: Vec<Match>,
     /// Whether some matches were dropped. If a segment's findings are very large, tags and metadata may be dropped too.
     pub matches_truncated: bool,
-    /// The ruleset version whose scan produced the finding. It is less than `version` for a reused finding.
+    /// The ruleset version whose scan produced the finding. For a reused finding, it is less than the `version` field.
     pub found_in: u32,
-    /// When a rule of this name first matched this content at this path in the corpus, by the worker's clock. `None` if
-    /// the finding was created or last rewritten by a release that does not record the time.
+    /// The time at which a rule of this name first matched this content at this path in the corpus, according to the
+    /// worker's clock. `None` if the finding was created or last rewritten by a release that does not record the time.
     pub first_found: Option<Timestamp>,
     /// Lookup results from the corpus's datasets at the time of the match, in the order that the corpus lists them.
     ///

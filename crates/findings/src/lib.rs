@@ -7,8 +7,8 @@
 //! Each row is one finding: a rule that matched a file. Rows are self-contained, so an object can be read without a
 //! cluster.
 //!
-//! Object keys are defined in `store::keys`. An object counts only once its result is committed to the Raft log, not
-//! because it exists.
+//! Object keys are defined in `store::keys`. An object's findings are valid only after the job's result is committed to
+//! the Raft log. The existence of the object is not enough.
 
 mod checksum;
 mod columns;

@@ -3,7 +3,7 @@
 //! The format is that of `yr scan --output-format ndjson` with
 //! `--print-namespace --print-meta --print-tags --print-strings`. Each file is one line with `path` and `rules`. Each
 //! rule has `identifier`, `namespace`, `meta`, `tags` and `strings`. Each match has `identifier`, `offset` and `match`,
-//! plus `xor_key` and `plaintext` for `xor` patterns. Dragnet's fields follow those of `yr`.
+//! plus `xor_key` and `plaintext` for `xor` patterns. Dragnet's additional fields are printed after the fields of `yr`.
 //!
 //! Tests compare the output with that of YARA-X in `dragnet/testdata/yr`.
 
@@ -88,8 +88,8 @@ struct Pattern<'a> {
 /// Formats all findings of one file as one line, without a trailing newline. File attributes come from the first
 /// finding.
 ///
-/// `path` is printed verbatim, so that it can be used to open the file. For a path that is not UTF-8, on which `yr`
-/// panics, pass a readable form in `path` and the bytes in `path_hex`.
+/// `path` is printed verbatim, so that it can be used to open the file. If a path is not UTF-8, pass a readable form in
+/// `path` and the bytes in `path_hex`. (`yr` panics on such a path.)
 ///
 /// As in `yr`, matched bytes use Rust's ASCII escapes (`\n`, `\"`, `\xff`), and a match longer than 120 bytes ends with
 /// ` ... N more bytes`.
@@ -104,13 +104,13 @@ pub fn line(path: &str, path_hex: Option<String>, findings: &[&Finding]) -> Stri
         file: finding.file,
     });
     let line = FileLine { path, rules: findings.iter().map(|finding| rule(finding)).collect(), attributes };
-    serde_json::to_string(&line).expect("a line has string keys only")
+    serde_json::to_string(&line).expect("all JSON keys in a line are strings")
 }
 
 /// Formats a finding's matches as the JSON array in the `strings` field.
 pub fn strings(finding: &Finding) -> String {
     let strings: Vec<_> = finding.matches.iter().map(pattern).collect();
-    serde_json::to_string(&strings).expect("matches have string keys only")
+    serde_json::to_string(&strings).expect("all JSON keys in a match are strings")
 }
 
 fn rule(finding: &Finding) -> Rule<'_> {

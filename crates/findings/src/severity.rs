@@ -6,7 +6,8 @@ use crate::Finding;
 
 /// Metadata names that state a severity, in order of preference.
 ///
-/// signature-base, Valhalla and YARA Forge use `score` (0 to 100), and ReversingLabs `tc_detection_factor` (up to 5).
+/// signature-base, Valhalla and YARA Forge use `score` (0 to 100), and ReversingLabs uses `tc_detection_factor` (up to
+/// 5).
 const NAMES: [&str; 11] = [
     "severity",
     "severity_level",

@@ -84,8 +84,8 @@ pub fn cores() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Scans all files that `list` produces and passes each result to `each`. While idle, periodically calls `each` with
-/// `None`.
+/// Scans all files that the function `list` produces, and passes every result to the callback `each`. While there are
+/// no new results, periodically calls that callback with `None`.
 ///
 /// `list` receives a callback that queues a file and returns whether to continue. `is_cancelled` is polled periodically
 /// on the calling thread; if it returns `true`, the scan ends successfully with the results so far.

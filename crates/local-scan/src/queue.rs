@@ -9,7 +9,8 @@ use scanner::wire::{MAX_BYTES_PER_BATCH, MAX_FILES_PER_BATCH};
 
 use crate::{ListedFile, ListingTotals};
 
-/// Maximum number of queued files. Allows a few batches per core on large machines, and about 1 MB of paths.
+/// Maximum number of queued files. This is enough for a few batches per core on large machines, and the paths take
+/// about 1 MB.
 const MAX_QUEUED: usize = 8192;
 
 /// A file and its index in the listing.
@@ -65,8 +66,8 @@ impl Queue {
         !state.stopped
     }
 
-    /// Takes the next batch for one scanner, which is empty if no files are queued. With `wait`, blocks until there are
-    /// files or the queue has ended.
+    /// Takes the next batch for one scanner. The batch is empty if no files are queued. If `wait` is true, blocks until
+    /// there are files or the queue has ended.
     ///
     /// The first batches are small, so that even a few files are spread over all cores.
     pub(crate) fn take(&self, wait: bool) -> Vec<QueuedFile> {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::FileReport;
 
-/// Maximum number of results held back for an earlier one. Beyond this, results are released out of order, so that one
-/// slow file cannot exhaust memory.
+/// Maximum number of results held back while an earlier file is still being scanned. Beyond this, results are released
+/// out of order, so that one slow file cannot exhaust memory.
 const MAX_HELD: usize = 10_000;
 
 /// A buffer that releases results in listing order.

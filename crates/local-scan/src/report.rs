@@ -38,7 +38,7 @@ pub enum Outcome {
         hits: Vec<Hit>,
         /// Rules that have no result for the file.
         rule_failures: Vec<RuleFailure>,
-        /// The text of [`scanner::wire::Settings::trace`].
+        /// The trace output that [`scanner::wire::Settings::trace`] requests.
         output: Vec<u8>,
     },
     Failed(ScanFailure),

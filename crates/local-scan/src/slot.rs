@@ -28,7 +28,8 @@ use crate::{
     queue::{Queue, QueuedFile},
 };
 
-/// Maximum number of batches sent to a scanner, so that the next one is ready when it finishes one.
+/// Maximum number of unfinished batches per scanner. With 2, the scanner already has its next batch when it finishes
+/// the current batch.
 const MAX_BATCHES_IN_FLIGHT: usize = 2;
 
 /// Interval at which a busy slot checks its scanner's progress and whether to stop.
@@ -80,7 +81,7 @@ impl<'a> Slot<'a> {
         self.driver.abort(); // the scanner has no state to save
     }
 
-    /// Sends the scanner files until it is at capacity. Blocks for more only if it is idle.
+    /// Sends files to the scanner until the scanner is at capacity. Waits for more files only if the scanner is idle.
     fn fill(&mut self) -> Result<(), Stopped> {
         while self.driver.has_capacity(MAX_BATCHES_IN_FLIGHT) {
             // A file suspected of a crash is retried alone and ahead of the other files.
@@ -176,7 +177,8 @@ impl<'a> Slot<'a> {
         Ok(())
     }
 
-    /// Stops the scan at its deadline. Only the file being scanned is reported, as timed out.
+    /// Stops the scan at its deadline. The file being scanned is reported as timed out, and the other files are not
+    /// reported.
     fn on_deadline(&mut self) {
         if let Some(file) = self.driver.current_file().cloned() {
             let _ = self.report_failure(file, ScanFailure::TimedOut);

@@ -30,7 +30,7 @@ pub enum SkipReason {
     Special,
     /// The mount point of a pseudo file system such as `/proc`, where reading may have side effects or never end.
     PseudoFs,
-    /// Removed after its name was read, or the missing target of a link.
+    /// The entry was removed after its name was read, or it is a link whose target does not exist.
     Vanished,
 }
 
@@ -43,10 +43,10 @@ pub struct Walk {
 }
 
 impl Walk {
-    /// Passes the regular files of a directory to `each`, and reports other entries to `skip`. Returns `false` if
-    /// `each` ended the walk.
+    /// Passes the regular files of a directory to the callback `each`, and other entries to the callback `skip`.
+    /// Returns `false` if `each` ended the walk.
     ///
-    /// Pseudo file systems are entered only if `dir` is on one.
+    /// Pseudo file systems are entered only if `dir` is itself on a pseudo file system.
     pub fn visit(
         self,
         dir: &Path,

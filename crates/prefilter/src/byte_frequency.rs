@@ -1,6 +1,6 @@
 //! Estimates how often short byte sequences occur in files.
 //!
-//! The estimates decide which literals to search for and how. They affect speed, never results.
+//! The estimates decide which literals to search for, and which search method to use. They affect speed, never results.
 //!
 //! `examples/learn.rs` generated `byte_frequency.bin` from programs, libraries and text files. It is a sketch with 2
 //! rows of slots, and a lookup returns the smaller of the 2 values.
@@ -17,7 +17,8 @@ const STEPS: f64 = 8.0;
 /// Base-2 logarithm of the lowest frequency that the sketch can represent.
 const MIN_LOG_FREQUENCY: f64 = -26.0;
 
-/// Returns the key for 3 folded bytes. The padding byte cannot occur in folded input.
+/// Returns the sketch key for 3 case-folded bytes. They are padded to 4 bytes with `A`, which cannot occur in folded
+/// input.
 pub fn three_byte_key([one, two, three]: [u8; 3]) -> u32 {
     u32::from_le_bytes([one, two, three, b'A'])
 }
@@ -39,7 +40,7 @@ pub fn encode_frequency(frequency: f64) -> u8 {
     value
 }
 
-/// Folds letters to lower case. A few other bytes also collide.
+/// Folds letters to lower case. Some pairs of non-letter bytes are also folded to the same value.
 pub fn fold(window: u64) -> u64 {
     window | (window & 0x4040_4040_4040_4040) >> 1
 }

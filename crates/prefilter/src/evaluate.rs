@@ -15,7 +15,7 @@ use crate::{
 /// A file and the cached results of evaluating preconditions against it.
 pub(crate) struct Evaluation<'l> {
     pub(crate) literals: &'l [Literal],
-    /// For each literal, whether the filter covers it, so that `found` is conclusive.
+    /// For each literal, whether the filter searches for it. If so, the set `found` shows whether the literal occurs.
     pub(crate) in_filter: &'l [bool],
     pub(crate) found: &'l BitSet,
     pub(crate) file: &'l [u8],
@@ -109,7 +109,8 @@ impl Evaluation<'_> {
         self.present.contains(literal)
     }
 
-    /// Returns whether the literal may occur in the version information, which libyara reads only after this key.
+    /// Returns whether the literal may occur in the version information. libyara reads that information only from the
+    /// bytes after the key `VS_VERSION_INFO`.
     fn is_in_version(&mut self, literal: u32) -> bool {
         const KEY: &[u8] = b"V\0S\0_\0V\0E\0R\0S\0I\0O\0N\0_\0I\0N\0F\0O\0";
         static AS_LITERAL: LazyLock<Literal> =

@@ -1,7 +1,7 @@
 //! Searches a file for tens of thousands of literals at once by sampling windows of it (see `window`).
 //!
-//! A bitmap of the literals' windows rejects most positions. The rest are looked up in a hash table, which yields the
-//! literals to verify. Windows are case-folded, but verification uses the exact literal.
+//! A bitmap of the literals' windows rejects most positions. The remaining positions are looked up in a hash table,
+//! which yields the literals to verify. Windows are case-folded, but verification uses the exact literal.
 
 use rules::Literal;
 
@@ -150,8 +150,8 @@ impl Table {
 
     /// Returns the positions whose window passes the bitmap and has table entries.
     ///
-    /// All positions are collected before any entry is read. Entries are rarely cached, and the CPU can overlap the
-    /// misses as long as no branch depends on them.
+    /// All positions are collected before any entry is read. Entries are rarely in the CPU cache, and the CPU can
+    /// overlap the cache misses as long as no branch depends on the loaded values.
     #[inline(always)]
     fn candidates<'p, const SHAPE: usize, L: Lanes>(
         &self,
@@ -189,7 +189,8 @@ impl Table {
 
     /// Verifies `candidates` and adds the matching literals to `found`.
     ///
-    /// If given, `hits` holds a list that records each literal whose window matched, and the window's bit mask.
+    /// The optional argument `hits` is a list and the bit mask of a window. Each literal whose window matches is
+    /// appended to the list.
     fn verify(
         &self,
         chunk: &Chunk<'_>,

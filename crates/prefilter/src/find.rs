@@ -1,4 +1,4 @@
-//! Searches for a single literal that a unit requires and the multi-literal filter does not cover.
+//! Searches for one literal at a time. This is used for required literals that the multi-literal filter does not cover.
 
 use rules::{Literal, Piece};
 
@@ -29,7 +29,8 @@ pub(crate) struct Finder {
 }
 
 impl Finder {
-    /// Creates a finder with a budget for a few dozen searches, which costs less than running one rule in libyara.
+    /// Creates a finder with a budget for a few dozen searches. Spending the whole budget costs less than running one
+    /// rule in libyara.
     pub(crate) fn for_file(bytes: usize, simd: InstructionSet) -> Self {
         Self { steps: StepBudget(bytes.saturating_mul(64).saturating_add(1 << 16)), simd }
     }
@@ -149,7 +150,7 @@ impl Probe {
     }
 }
 
-/// The rarest bytes of a literal. Where all of them match, the literal usually does.
+/// The rarest bytes of a literal. Where all of them match, the whole literal usually matches too.
 struct Probes([Probe; 4]);
 
 impl Probes {

@@ -57,7 +57,7 @@ pub struct TextVariables<'t> {
     pub file_name: &'t [u8],
     pub file_path: &'t [u8],
     pub extension: &'t [u8],
-    /// Empty if no rule uses it.
+    /// The file's owner. Empty if no rule uses the variable.
     pub owner: &'t [u8],
 }
 
@@ -85,7 +85,7 @@ struct KindState {
 impl Prefilter {
     /// Builds a prefilter. Units are numbered consecutively across `parts`.
     ///
-    /// Takes about 0.2 s for 10,000 rules, and as long again for the first file of each kind.
+    /// Takes about 0.2 s for 10,000 rules, and the first file of each kind takes another 0.2 s.
     pub fn new<'u>(parts: impl Iterator<Item = &'u Units>) -> Self {
         let mut literals: Vec<Literal> = Vec::new();
         let mut numbers: HashMap<&Literal, u32> = HashMap::new();
@@ -114,8 +114,8 @@ impl Prefilter {
             .get_or_init(|| KindState::new(kind, &self.preconditions, &self.literals, &self.anchors))
     }
 
-    /// Returns a fast search that accepts every file of this kind that any unit matches, or `None` if there is no such
-    /// search.
+    /// Returns a fast search that rules out files of this kind, or `None` if no such search is available. The search
+    /// never rejects a file that a unit matches.
     pub fn small_set(&self, kind: FileKind) -> Option<&SmallSetSearcher> {
         self.kind_state(kind).small_set.as_ref()
     }

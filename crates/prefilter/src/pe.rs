@@ -138,14 +138,15 @@ pub(crate) fn overlay(file: &[u8]) -> Option<(usize, usize)> {
     Some(if end > 0 && file.len() > end { (end, file.len() - end) } else { (0, 0) })
 }
 
-/// Returns the offset of the certificate table, or `None` if the file is not a PE. If it is 0, libyara finds no
+/// Returns the offset of the certificate table, or `None` if the file is not a PE. If the offset is 0, libyara finds no
 /// signatures.
 pub(crate) fn certificates(file: &[u8]) -> Option<i64> {
     const SECURITY: usize = 4;
     u32_at(file, Pe::read(file)?.directories + 8 * SECURITY).map(i64::from)
 }
 
-/// Returns a superset of the names that `pe.exports` compares with.
+/// Returns the exported function names. The list includes every name that `pe.exports` can match, and may include
+/// others.
 pub(crate) fn exports(file: &[u8]) -> Vec<&[u8]> {
     let Some(pe) = Pe::read(file) else { return Vec::new() };
     let names = || {

@@ -8,8 +8,8 @@ use crate::{filter::Filter, stats::AdaptiveStats, window::Anchor};
 const MAX_TRIGGER_FREQUENCY: f64 = 4e-3;
 /// Maximum frequency per position at which a non-trigger literal is added to the filter, where it is almost free.
 ///
-/// Literals that are more common, or that need many entries, are searched for separately until that proves more
-/// expensive.
+/// Literals that are more common, or that need many entries, are searched for separately until statistics show that the
+/// separate searches cost more than the filter would.
 const RARE_FREQUENCY: f64 = 2e-5;
 const MAX_ENTRIES: usize = 8;
 

@@ -1,5 +1,5 @@
 //! SIMD search for a few literals, for small programs such as a single changed rule. It is 10 times as fast as the
-//! filter, which is designed for thousands.
+//! filter, which is designed for thousands of literals.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,8 @@ const MAX_BYTES: usize = 16;
 /// Maximum number of case-insensitive letters per pattern, which gives 16 variants.
 const MAX_LETTERS: usize = 4;
 
-/// A search for patterns of which a file must contain at least one for any unit to match.
+/// A search for a small set of patterns. A unit can match a file only if the file contains at least one of the
+/// patterns.
 #[derive(Debug)]
 pub struct SmallSetSearcher {
     searcher: Searcher,
@@ -37,7 +38,7 @@ impl SmallSetSearcher {
         Some(Self { searcher: Searcher::new(texts)?, longest })
     }
 
-    /// Returns whether `bytes` contains any pattern. No unit matches a file that contains none.
+    /// Returns whether `bytes` contains any pattern. If a file contains none of the patterns, no unit matches it.
     pub fn may_match(&self, bytes: &[u8]) -> bool {
         self.searcher.find(bytes).is_some()
     }

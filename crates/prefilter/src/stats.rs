@@ -1,7 +1,7 @@
-//! Collects statistics on scanned files of one kind, so that the next plan fits them better than the built-in
-//! frequencies.
+//! Collects statistics on scanned files of one kind, so that the next plan can use observed frequencies instead of the
+//! built-in estimates.
 //!
-//! The statistics affect only speed. The unit of cost is the time that a single-literal search takes per byte.
+//! The statistics affect only speed. A cost of 1 is the time that a single-literal search takes per byte.
 
 use crate::bit_set::BitSet;
 
@@ -38,7 +38,7 @@ struct Counts {
     found: u32,
     /// Number of sampled filter hits.
     hits: u32,
-    /// Total cost of single-literal searches, in KiB.
+    /// Total cost of single-literal searches, divided by 1,024.
     single_searches: u32,
 }
 
@@ -87,8 +87,8 @@ impl AdaptiveStats {
         should_replan
     }
 
-    /// Returns whether separate searches for the literal have cost more than the filter would at a hit rate of
-    /// `frequency`.
+    /// Returns whether separate searches for the literal have cost more than including it in the filter would have.
+    /// `frequency` is the assumed number of filter hits per position.
     pub(crate) fn is_cheaper_in_filter(&self, literal: u32, frequency: f64) -> bool {
         f64::from(self.counts[literal as usize].single_searches) * 1024.0
             > frequency * self.positions() * to_f64(HIT_COST)

@@ -29,9 +29,11 @@ pub(crate) const LONG: usize = 0;
 pub(crate) const SHORT: usize = 1;
 pub(crate) const SHAPES: [Shape; 2] = [Shape { window: 8, stride: 4 }, Shape { window: 3, stride: 2 }];
 
-/// Base cost of a literal that never occurs, by shape. Short windows cause more false positives.
+/// For each window shape, the cost of searching for a literal that never occurs. Short windows cause more false
+/// positives.
 const BASE_COST: [f64; SHAPES.len()] = [1e-9, 1e-6];
-/// Minimum literal length. A literal shorter than its shape requires gets a last window that extends past its end.
+/// Minimum literal length. If a literal is shorter than its window shape requires, its last window extends past the end
+/// of the literal.
 const MIN_LITERAL_BYTES: usize = 3;
 /// Maximum number of unknown bits in a window. Every combination gets a table entry.
 const MAX_UNKNOWN_BITS: u32 = 8;
@@ -70,7 +72,8 @@ pub(crate) fn cheapest(literal: &Literal) -> Option<Anchor> {
 
 /// Returns an upper bound on a literal's frequency per position.
 ///
-/// The bound is the frequency of its rarest 4 consecutive known bytes, or else 3. Returns `None` if it has neither.
+/// The bound is the frequency of the literal's rarest 4 consecutive known bytes. If the literal has no such run, 3
+/// bytes are used. Returns `None` if it has no run of 3 known bytes either.
 pub(crate) fn max_frequency(literal: &Literal) -> Option<f64> {
     let unknown = |at: usize| unknown_bits(literal.bytes[at], literal.mask[at]);
     let starts = |length: usize| 0..(literal.len() + 1).saturating_sub(length);
@@ -84,8 +87,8 @@ pub(crate) fn max_frequency(literal: &Literal) -> Option<f64> {
     fours.min_by(f64::total_cmp).or_else(|| threes.min_by(f64::total_cmp))
 }
 
-/// Returns the cheapest long anchor. Scores each window only once, because most literals have dozens of possible
-/// anchors.
+/// Returns the cheapest anchor that uses long windows. Scores each window only once, because most literals have dozens
+/// of possible anchors.
 fn cheapest_long(literal: &Literal) -> Option<Anchor> {
     let Shape { window, stride } = SHAPES[LONG];
     let is_known = literal.bytes.iter().zip(&literal.mask).map(|(byte, mask)| unknown_bits(*byte, *mask) == 0);

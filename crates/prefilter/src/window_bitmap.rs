@@ -20,24 +20,26 @@ pub(crate) const LANE_BYTES: usize = 4;
 /// Size in bytes of a row of 64 positions.
 pub(crate) const ROW_BYTES: usize = 64 * LANE_BYTES;
 
-/// Bitmap bits per window, by shape. Rounding may double it. More bits cause cache misses, and fewer cause false
-/// positives.
+/// Bitmap bits per window, by shape. Rounding the bitmap's size up to a power of 2 may double this number. More bits
+/// cause cache misses, and fewer cause false positives.
 const BITS_PER_WINDOW: [usize; 2] = [16, 24];
 /// Minimum bitmap size in words. The size is a power of 2.
 const MIN_WORDS: usize = 1 << 10;
 const MAX_WORDS: usize = 1 << 20;
 /// Multipliers that mix a window's bytes into the high bits of its hashes.
 const HASH_MULTIPLIER: [u32; 2] = [0x9e37_79b1, 0x85eb_ca77];
-/// Bit pairs, of which each window sets 2, rotated by its hash. Half the work of 4 single bits, and almost as
-/// selective.
+/// Masks with 2 bits set. Each window sets the bits of 2 masks, which are rotated by the window's hash. This takes half
+/// the work of setting 4 independent bits, and is almost as selective.
 const PAIRS: [u32; 3] = [1 | 1 << 5, 1 | 1 << 11, 1 | 1 << 14];
 const THREE_BYTES: u32 = 0x00ff_ffff;
 /// Wildcard for the byte after a short window. It cannot occur in folded input.
 pub(crate) const WILDCARD: u8 = b'A';
 
-/// Common padding bytes. If a run of one were a false positive, the search would stop at every position in the run.
+/// Common padding bytes. If a run of such a byte were a false positive, the search would stop at every position in the
+/// run.
 const PADDING_BYTES: [u8; 3] = [0, 0xff, b' '];
-/// Number of seeds to try for one that marks no padding run. All fail if a literal really contains such a window.
+/// Number of hash seeds to try in order to find a bitmap that rejects runs of padding bytes. Every seed fails if a
+/// literal's window really consists of padding.
 const SEEDS: u32 = 3;
 
 #[derive(Debug)]
@@ -47,7 +49,7 @@ pub(crate) struct WindowBitmap {
 }
 
 impl WindowBitmap {
-    /// Builds the bitmap. A short window also includes the following byte, unless that is [`WILDCARD`].
+    /// Builds the bitmap. A short window also includes the following byte, unless that byte is [`WILDCARD`].
     pub(crate) fn new<const SHAPE: usize>(windows: impl ExactSizeIterator<Item = u64> + Clone) -> Self {
         let with = |seed: u32| Self::with_seed::<SHAPE>(windows.clone(), seed.wrapping_mul(HASH_MULTIPLIER[1]));
         let rejects_padding = |bitmap: &Self| {
@@ -110,7 +112,8 @@ impl WindowBitmap {
         )
     }
 
-    /// Hashes short windows. Returns the word hashes (of 3 bytes), the bits for 3 bytes, and the bits for 4 bytes.
+    /// Hashes short windows. Returns the hashes that select bitmap words (computed from 3 bytes), the bits to test for
+    /// a 3-byte window, and the bits to test if the fourth byte is included.
     #[inline(always)]
     fn short<L: Lanes>(&self, lanes: L, fours: L::Words) -> (L::Words, L::Words, L::Words) {
         let fours = lanes.xor(fours, lanes.splat(self.seed));

@@ -28,7 +28,7 @@ pub enum Error {
     /// The leader was overloaded until the deadline. A later retry may succeed.
     #[error("the leader at {address} is overloaded; gave up after {:.1} s", .waited.as_secs_f64())]
     Busy { waited: Duration, address: String, source: Box<Status> },
-    /// A dependency of the leader failed: its object storage is full or was unreachable until the deadline.
+    /// A dependency of the leader failed: its object storage is full, or remained unreachable until the deadline.
     #[error("{}", .source.message())]
     Failing { waited: Duration, address: String, source: Box<Status> },
     /// The leader returned a non-retryable error.
@@ -36,7 +36,7 @@ pub enum Error {
     Rejected(Box<Status>),
 }
 
-/// Returns a status that redirects the caller to the leader, or `UNAVAILABLE` if none is known.
+/// Returns a status that redirects the caller to the leader, or `UNAVAILABLE` if no leader is known.
 pub fn not_leader(leader_address: Option<&str>) -> Status {
     let mut status = Status::failed_precondition("this node is not the leader");
     if let Some(address) = leader_address.and_then(|address| address.parse().ok()) {
@@ -79,7 +79,7 @@ pub fn channel(address: &str) -> Result<Channel, Error> {
 
 /// Time limits on leader discovery, so that a call with a long deadline fails early if there is no leader.
 ///
-/// Both count from the first failed attempt. Neither interrupts an attempt in progress.
+/// Both limits are measured from the first failed attempt. Neither limit interrupts an attempt in progress.
 #[derive(Clone, Copy, Debug)]
 pub struct SearchLimits {
     /// Limit while no member responds: connections are refused, time out, or fail in the TLS handshake.
@@ -115,7 +115,7 @@ impl Search {
 #[derive(Debug)]
 pub struct LeaderClient {
     addresses: Vec<String>,
-    /// Allowed redirect targets in addition to `addresses`. `None` allows any.
+    /// Allowed redirect targets in addition to `addresses`. `None` allows a redirect to any address.
     members: Option<Vec<String>>,
     dialer: Dialer,
     limits: Option<SearchLimits>,
@@ -254,7 +254,8 @@ impl LeaderClient {
         Ok(channel)
     }
 
-    /// Records a redirect, or clears a leader that failed. Returns true if the known leader changed.
+    /// Records a failed attempt. A redirect sets the known leader; otherwise the known leader is cleared if it is the
+    /// member that failed. Returns true if the known leader changed.
     async fn record_failure(&self, address: &str, hint: Option<String>) -> bool {
         let mut inner = self.inner.lock().await;
         let before = inner.leader.clone();

@@ -19,12 +19,14 @@ use tonic::{
 use crate::client::Error;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout multiplier for tunnels, which add two hops, often distant ones, and may need time to start.
+/// Timeout multiplier for tunnels. A tunnel adds two network hops, often over long distances, and may need time to
+/// start.
 const TUNNEL_TIMEOUT_FACTOR: u32 = 3;
 
-/// Reaches members whose advertised addresses cannot be dialled from here.
+/// A tunnel to members whose advertised addresses this machine cannot connect to directly.
 pub trait Tunnel: fmt::Debug + Send + Sync {
-    /// Returns the `HOST:PORT` to dial instead of `address`. If the future is dropped, a later call continues its work.
+    /// Returns the `HOST:PORT` to dial instead of `address`. If the future is dropped, a later call resumes opening the
+    /// tunnel.
     fn open<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<String>>;
 }
 
@@ -37,7 +39,7 @@ pub struct Dialer {
 }
 
 impl Dialer {
-    /// Creates a dialer that presents a client certificate and verifies the member's (mTLS).
+    /// Creates a dialer that presents a client certificate and verifies the member's certificate (mTLS).
     pub fn mtls(credentials: Credentials) -> Self {
         Self { credentials: Some(credentials), ..Self::default() }
     }
@@ -59,7 +61,7 @@ impl Dialer {
         self.tunnel.is_some()
     }
 
-    /// Scales a timeout that suits a direct connection to the connections of this dialer.
+    /// Returns the timeout to use with this dialer, given the timeout for a direct connection. Tunnels get more time.
     pub fn timeout(&self, direct: Duration) -> Duration {
         if self.has_tunnel() { direct * TUNNEL_TIMEOUT_FACTOR } else { direct }
     }

@@ -21,20 +21,22 @@ pub const FAILING_METADATA: &str = "dragnet-failing";
 pub const FAILING_PERSISTENT: &str = "until-mended";
 
 /// Request metadata key for the expected suffix of the server's advertised address. A client of several clusters sets
-/// it so that the wrong cluster rejects the call if a name or address has been reassigned.
+/// this key. If a name or address has been reassigned to a different cluster, that cluster then rejects the call.
 pub const ADDRESSEE_METADATA: &str = "dragnet-addressee";
 
 /// Metadata key for the cluster's trust domain, in a status that requires a client certificate.
 pub const DOMAIN_METADATA: &str = "dragnet-domain";
 
-/// Metadata key for the cluster ID of a node that rejects a request to take a different identity.
+/// Metadata key for a node's current cluster ID. The node sends it when it rejects a request to take a different
+/// identity.
 pub const CLUSTER_ID_METADATA: &str = "dragnet-cluster-id";
 pub const NODE_ID_METADATA: &str = "dragnet-node-id";
 
 /// Maximum message size in bytes. Fits a ruleset with sources of the maximum size, plus its units.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
-/// Maximum size of a work-stealing piece or of its results. The leader buffers one per borrower.
+/// Maximum size of a work-stealing piece or of its results. The leader buffers one such message for each worker that
+/// steals work.
 pub const MAX_PIECE_BYTES: usize = 4 << 20;
 
 /// Generated from `proto/dragnet/v1`.

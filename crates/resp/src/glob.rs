@@ -3,8 +3,8 @@
 
 /// Returns whether all of `text` matches `pattern`, bytewise, with the semantics of Redis's `stringmatchlen`.
 ///
-/// Runs in O(pattern × text). On a mismatch it backtracks only to the last `*`, because an earlier one cannot help.
-/// Recursive matching is a known denial-of-service risk for patterns with many stars.
+/// Runs in O(pattern × text). On a mismatch it backtracks only to the last `*`, because backtracking to an earlier `*`
+/// cannot find any additional match. Recursive matching is a known denial-of-service risk for patterns with many stars.
 pub fn glob_matches(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
     let (mut p, mut t) = (0, 0);
     // pattern offset after the last star, and text offset where that star's match ends
@@ -35,7 +35,7 @@ pub fn literal_prefix(pattern: &[u8]) -> &[u8] {
     &pattern[..end]
 }
 
-/// Returns the length of the first element of `pattern` if it matches `byte`.
+/// If the first element of `pattern` matches `byte`, returns the length of that element.
 fn match_element(pattern: &[u8], byte: u8, ignore_case: bool) -> Option<usize> {
     match pattern {
         [] => None,

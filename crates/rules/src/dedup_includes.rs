@@ -13,9 +13,9 @@ use crate::{
 /// Builds an artifact from loaded sources, substituting variables as [`substitute_variables`] does. Also returns the
 /// names of unused variables.
 ///
-/// Unlike with [`split()`], a rule from a shared include becomes a unit of only one source, the first by namespace. It
-/// remains a unit of any other source that changes its meaning, for example with a global rule. The extra cost is one
-/// more pass over the rules of shared files.
+/// A rule from a shared include becomes a unit of only one source, the first in namespace order, whereas [`split()`]
+/// creates a unit in every source. The rule also remains a unit of any other source that changes the rule's meaning,
+/// for example with a global rule. The extra cost is one more pass over the rules of shared files.
 pub fn split_loaded<'d>(sources: &[LoadedSource], definitions: &'d [Definition]) -> (RulesetArtifact, Vec<&'d str>) {
     let mut files: BTreeMap<&str, usize> = BTreeMap::new();
     for file in sources.iter().flat_map(|source| source.files().collect::<BTreeSet<_>>()) {
@@ -48,9 +48,9 @@ pub fn split_loaded<'d>(sources: &[LoadedSource], definitions: &'d [Definition])
 
 /// Recomputes the units of an untrusted artifact from its sources.
 ///
-/// A forged unit could hide findings by pointing at another rule's text or reusing a digest from an older version. A
-/// unit that the input omits stays omitted only if it duplicates one that is present, as after [`split_loaded`]. Costs
-/// as much as [`split()`].
+/// A forged unit could hide findings by pointing at another rule's text or reusing a digest from an older version.
+/// Units that are missing from the input are restored, except for duplicates of a unit that is present, which
+/// [`split_loaded`] omits on purpose. This function costs as much as [`split()`].
 #[must_use]
 pub fn recompute_units(artifact: RulesetArtifact) -> RulesetArtifact {
     let claimed: BTreeSet<Digest> = artifact.units.iter().map(|unit| unit.digest).collect();

@@ -1,8 +1,8 @@
 //! User-defined variables, equivalent to `yara -d`.
 //!
 //! Values are substituted into the sources as constants. A unit's digest then covers exactly the values that it uses,
-//! and scanners need not know about them. libyara accepts a constant wherever it accepts a variable, and folds both at
-//! compile time.
+//! and scanners need not know about the variables. libyara accepts a constant wherever it accepts a variable, and folds
+//! both at compile time.
 
 use std::{
     collections::BTreeSet,
@@ -136,7 +136,7 @@ impl fmt::Display for Definition {
 
 /// Substitutes the variables' values into the sources. Returns the names of unused variables.
 ///
-/// The sources must compile with these variables. They then also compile with the constants.
+/// The sources must compile with these variables. Such sources also compile after the substitution.
 pub fn substitute_variables<'d>(sources: &mut [RulesetSource], definitions: &'d [Definition]) -> Vec<&'d str> {
     let constants: Vec<_> = definitions.iter().map(|it| (it.name(), it.constant())).collect();
     let constants: Vec<_> = constants.iter().map(|(name, constant)| (*name, constant.as_str())).collect();

@@ -48,11 +48,11 @@ pub fn all_owners(artifact: &RulesetArtifact) -> Owners {
     owners(artifact, |_| true)
 }
 
-/// Returns the program that updates findings from version `from` to version `to`. Without `from`, it covers all of
-/// `to`.
+/// Returns the program that updates findings from an old version (`from`) to a new version (`to`). If there is no old
+/// version, the program contains every unit of the new version.
 ///
-/// The findings of the carried units plus those of this program equal a full scan with `to`. The artifact must be
-/// validated. Parses the sources that have new units.
+/// The reused findings and this program's findings together equal the findings of a full scan with the new version. The
+/// artifact must already have been validated. This function parses the sources that have new units.
 pub fn program(to: &RulesetArtifact, from: Option<&RulesetArtifact>) -> Program {
     let old: BTreeSet<_> = from.iter().flat_map(|from| &from.units).map(|unit| unit.digest).collect();
     Program {

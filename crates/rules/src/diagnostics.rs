@@ -34,7 +34,8 @@ pub struct Problem {
     pub line: usize,
     /// Column in characters, starting at 1.
     pub column: usize,
-    /// Length in characters, within one line. 0 refers to the whole file, and no excerpt is shown.
+    /// Length in characters, within one line. A length of 0 means that the problem concerns the whole file, and no
+    /// excerpt is shown.
     pub length: usize,
     /// A short label for the marked text.
     pub label: String,
@@ -70,7 +71,7 @@ impl Problem {
         }
     }
 
-    /// Returns a record that this problem caused a whole file to be skipped. `file` is its name in the ruleset.
+    /// Returns a record that this problem caused a whole file to be skipped. `file` is the file's name in the ruleset.
     pub fn to_skipped(&self, file: &str) -> SkippedSource {
         self.to_skipped_part(file, None, true)
     }

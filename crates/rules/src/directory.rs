@@ -4,8 +4,8 @@
 //! and the `..data` of a mounted ConfigMap. Symbolic links within the directory are followed, as ConfigMaps require,
 //! and a file with several paths is loaded once.
 //!
-//! Links that leave the directory are only reported unless the user opts in. Otherwise an untrusted repository could
-//! expose any local file.
+//! Links that point outside the directory are reported but not followed, unless the user opts in. Otherwise an
+//! untrusted repository could expose any local file.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -175,7 +175,7 @@ fn wrong_extension(path: PathBuf) -> SkippedFile {
     SkippedFile { path, reason, hint: "rename it, or include it in a file that is loaded" }
 }
 
-/// Inspects a file in a directory without rule files, and reports it if the user may have meant to load it.
+/// Reports a file if the user may have meant to load it. This is used only if the directory has no rule files.
 fn inspect(path: &Path) -> Option<SkippedFile> {
     use std::io::Read as _;
     let mut start = Vec::new();

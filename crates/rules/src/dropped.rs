@@ -16,7 +16,7 @@ pub struct Dropped {
     /// Byte range in the source's text.
     pub range: Range<usize>,
     pub rule: Option<String>,
-    /// Whether the whole source is dropped. Its rules also have their own entries.
+    /// Whether the whole source is dropped. If so, each of its rules also has a separate `Dropped` entry.
     pub whole_file: bool,
     pub problem: Problem,
 }
@@ -58,7 +58,7 @@ impl Skipped {
 }
 
 impl LoadedSource {
-    /// Returns the source without the dropped parts, with a [`SkippedSource`] comment for each appended.
+    /// Returns the source without the dropped parts. A [`SkippedSource`] comment is appended for each dropped part.
     ///
     /// The remaining text keeps its files, lines and columns. `file_name` maps a problem's file to the name to store.
     /// Ranges may overlap or be invalid, because they come from a sandboxed process.
@@ -90,8 +90,8 @@ impl LoadedSource {
     }
 }
 
-/// Returns the replacement for a file that cannot be loaded: a comment, and for each rule an invalid one with the same
-/// name and line. Rules that depend on them are then dropped as usual.
+/// Returns the replacement for a file that cannot be loaded: a comment, and an invalid placeholder for each rule, with
+/// the rule's name and line number. Rules that depend on the placeholders are then dropped as usual.
 pub(crate) fn placeholders(text: &str, skipped: &SkippedSource) -> String {
     let mut output = String::new();
     let mut done = 0;

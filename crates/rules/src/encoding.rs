@@ -53,7 +53,8 @@ pub(crate) fn detect_non_text(bytes: &[u8]) -> Option<NotRuleText> {
 
 /// Decodes a file, or returns the offset of the first byte that cannot be decoded.
 ///
-/// With `is_lossy`, a stray byte outside comments and quotes becomes U+FFFD, which invalidates only its own rule.
+/// If `is_lossy` is true, an invalid byte outside comments and quotes becomes U+FFFD, so only the rule that contains
+/// the byte fails to compile.
 pub(crate) fn decode(bytes: &[u8], is_lossy: bool) -> Result<String, usize> {
     // Windows editors add a byte order mark, which libyara rejects.
     let rest = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
@@ -111,8 +112,9 @@ fn is_quoted(kind: Kind, token: &str) -> bool {
 
 /// Rewrites metadata strings so that their values are valid UTF-8.
 ///
-/// libyara's metadata is bytes, and the bindings abort the process if it is not UTF-8. Invalid values keep their
-/// escapes literally, so `caf\xe9` becomes 7 characters. Apply this before checking the rules or computing digests.
+/// libyara's metadata is bytes, and the bindings abort the process if a value is not UTF-8. In an invalid value, the
+/// escapes are kept as literal text, so `caf\xe9` becomes 7 characters. Apply this before checking the rules or
+/// computing digests.
 pub fn sanitize_metadata(text: &str) -> Cow<'_, str> {
     let invalid = invalid_metadata(text);
     if invalid.is_empty() {

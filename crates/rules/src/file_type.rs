@@ -1,10 +1,11 @@
-//! Infers from a rule's condition that it can match only ELF files, only files that start with `MZ`, or only those two
-//! kinds.
+//! Infers from a rule's condition whether the rule can match only ELF files, only files that start with `MZ`, or only
+//! those two kinds.
 //!
-//! An `and` is false if any operand is false or undefined, and an `or` if all are. The file type constraint of
-//! either therefore follows from those of its operands. An operand has a constraint if it is false or undefined for all
-//! other files. Operands of `not` and `defined` are not analysed, because those operators can turn such values into
-//! true. Unrecognised forms imply no constraint.
+//! An `and` is false if any operand is false or undefined, and an `or` is false if all operands are false or undefined.
+//! The file type constraint of both operators therefore follows from the constraints of their operands. An operand is
+//! constrained to a file type if it is false or undefined for files of every other type. Operands of `not` and
+//! `defined` are not analysed, because those operators can turn such values into true. Unrecognised forms imply no
+//! constraint.
 //!
 //! Based on libyara 4.5.5:
 //!
@@ -142,11 +143,11 @@ pub(crate) fn number(text: &str) -> Option<u32> {
 /// The fields that a module leaves undefined for other file types.
 struct Module {
     name: &'static str,
-    /// Fields that are always defined, and 0 in other files.
+    /// Fields that are always defined, and are 0 for other file types.
     flags: &'static [&'static str],
     values: &'static [&'static str],
     functions: &'static [&'static str],
-    /// Arrays that are empty, so that indexing them is undefined.
+    /// Arrays that are empty for other file types, so that indexing them is undefined.
     arrays: &'static [&'static str],
 }
 
@@ -253,7 +254,8 @@ impl Module {
         }
     }
 
-    /// Returns whether the operand uses one of the undefined fields, and only operators that propagate undefined.
+    /// Returns whether the operand is undefined for other file types. This is the case if it uses a field that the
+    /// module leaves undefined, and all its operators propagate undefined values.
     fn makes_undefined(&self, operand: &[Word<'_>]) -> bool {
         operand.iter().all(propagates_undefined)
             && outside_arguments(operand).into_iter().any(|at| self.is_undefined(&operand[at..]))

@@ -12,7 +12,7 @@ use crate::SyntaxProblem;
 pub const MAX_NESTING: usize = 200;
 
 /// Maximum length in bytes of a string or regular expression in libyara, after resolving escapes. libyara's own error
-/// reports only a full buffer.
+/// message for a longer one says only that a buffer is full.
 pub const MAX_TEXT_BYTES: usize = 8190;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -180,7 +180,7 @@ pub fn mentions(text: &str, words: &[&str]) -> bool {
 }
 
 /// Returns the rule and pattern names of all patterns with the `xor` modifier. Anonymous patterns are included only if
-/// all those in the rule have it.
+/// every anonymous pattern in the rule has the modifier.
 pub fn xor_patterns(text: &str) -> BTreeSet<(&str, &str)> {
     let (mut with, mut without) = (BTreeSet::new(), BTreeSet::new());
     if !text.contains("xor") {
@@ -298,11 +298,11 @@ pub(crate) fn invalid_metadata(text: &str) -> Vec<Range<usize>> {
     found
 }
 
-/// Finds strings after any occurrence of `import` that would make libyara's "unknown module" message invalid UTF-8.
-/// That message resolves escapes and is truncated at 255 bytes.
+/// Finds module names that would make libyara's "unknown module" message invalid UTF-8. The string after every
+/// occurrence of `import` is checked. libyara resolves the name's escapes and truncates the message at 255 bytes.
 ///
 /// This searches the raw text. After a syntax error, libyara's lexer and ours may disagree on what is quoted, so lexing
-/// could miss an import. Text that only resembles such an import is also rejected, but no real rule contains any.
+/// could miss an import. Text that only resembles such an import is also rejected, but real rules contain no such text.
 fn invalid_imports(text: &str) -> Vec<Range<usize>> {
     // Bound the lookahead, or a text full of unclosed comments would take quadratic time.
     const WINDOW: usize = 1024;

@@ -85,7 +85,7 @@ pub fn load_yara_cli(files: Vec<RuleFile>) -> YaraCliSources {
     YaraCliSources { sources: namespaces.into_iter().filter_map(finish).collect(), problems }
 }
 
-/// Appends the last file of the chain. Recursion is bounded by [`MAX_INCLUDE_DEPTH`].
+/// Appends the last file in the include chain, expanding its includes. Recursion is bounded by [`MAX_INCLUDE_DEPTH`].
 fn expand(expanded: &mut Expanded, text: &str, chain: &mut Vec<String>, problems: &mut Vec<IncludeProblem>) {
     let path = chain.last().cloned().unwrap_or_default();
     let index = expanded.files.len();
@@ -127,9 +127,11 @@ fn include_path(including: &str, name: &str) -> String {
 
 /// Decodes a file in any encoding. Invalid UTF-8 is escaped in patterns and conditions, and read as Latin-1 elsewhere.
 ///
-/// An unclosed comment is removed. libyara ignores it, and it must not swallow the next file.
+/// An unclosed comment is removed. libyara ignores such a comment, but after concatenation the comment would extend
+/// into the next file.
 fn decode(bytes: Vec<u8>) -> String {
-    /// Start of a private use plane, whose code points represent stray bytes until their context is known.
+    /// Start of a Unicode private use plane. Its code points stand in for invalid bytes until it is known which part of
+    /// a rule contains each byte.
     const STRAY: u32 = 0xF_0000;
     let mut text = String::from_utf8(bytes).unwrap_or_else(|error| {
         let mut text = String::new();

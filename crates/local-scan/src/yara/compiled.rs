@@ -1,7 +1,7 @@
 //! The file that `yarac` writes and `yara -C` reads.
 //!
-//! It holds checked sources with their includes resolved, as JSON after a header. The prefilter is built from sources,
-//! and libyara's own binary format is not safe to load from an untrusted file.
+//! It holds checked sources with their includes resolved, as JSON after a header. libyara's own binary format is not
+//! used, because the prefilter needs the sources, and because that format is not safe to load from an untrusted file.
 
 use rules::{RuleFile, YaraCliSources};
 use serde::{Deserialize, Serialize};
@@ -48,7 +48,7 @@ impl CompiledRules {
         Ok(bytes)
     }
 
-    /// Decodes a compiled rules file. The error is the line to print, which starts with the message of `yara`.
+    /// Decodes a compiled rules file. The error is the line to print, which starts with the message that `yara` prints.
     pub fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
         match bytes.strip_prefix(HEADER) {
             Some(json) => serde_json::from_slice(json).map_err(|_| "corrupt compiled rules file."),

@@ -41,8 +41,8 @@ impl RuleTable {
     }
 }
 
-/// Returns the rule table and the sources for the scanners, with variables substituted and ambiguous anonymous patterns
-/// named.
+/// Returns the rule table and the sources for the scanners. In those sources, variables are replaced by their values,
+/// and ambiguous anonymous patterns are given names.
 pub fn prepare(gathered: &YaraCliSources, variables: &Variables) -> (Vec<RulesetSource>, RuleTable) {
     let constants = variables.constants();
     let constants: Vec<_> = constants.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
@@ -82,8 +82,8 @@ pub fn program(sources: Vec<RulesetSource>, prefilter: bool) -> Arc<Units> {
 
 /// Returns a rule's patterns by name.
 ///
-/// Matches of anonymous patterns are indistinguishable. If a rule has both hex and other anonymous patterns, they get
-/// generated names, which are recorded in `renamed` by source offset.
+/// Matches of anonymous patterns are indistinguishable. If a rule has both hex and non-hex anonymous patterns, all its
+/// anonymous patterns get generated names, which are recorded in `renamed` by source offset.
 fn patterns(text: &str, rule: &RuleOutline, renamed: &mut BTreeMap<usize, String>) -> BTreeMap<String, PatternEntry> {
     let anonymous = || rule.patterns.iter().filter(|pattern| &text[pattern.name.clone()] == "$");
     let is_mixed = anonymous().any(|pattern| pattern.is_hex) && anonymous().any(|pattern| !pattern.is_hex);

@@ -7,7 +7,7 @@ use types::RulesetSource;
 
 const CONSOLE: &[&str] = &["console"];
 
-/// Returns the trace that is needed to print `console` messages and module fields, if any.
+/// Returns the trace that is needed to print `console` messages and module fields, or `None` if no trace is needed.
 pub fn needed(sources: &[RulesetSource], console: bool, module_fields: bool) -> Option<Trace> {
     let sources: Vec<_> = match (module_fields, console) {
         (true, _) => sources.to_vec(),
@@ -17,9 +17,10 @@ pub fn needed(sources: &[RulesetSource], console: bool, module_fields: bool) -> 
     (!sources.is_empty()).then_some(Trace { sources, console, module_fields })
 }
 
-/// Reduces a source to the rules that use the console and their dependencies.
+/// Reduces a source to the rules that use the console, plus the rules that they depend on.
 ///
-/// These rules run on every file, because a rule can log although it does not match. All others keep the prefilter.
+/// These rules run on every file, because a rule can log although it does not match. All other rules are still
+/// prefiltered.
 fn logging_rules(source: &RulesetSource) -> Option<RulesetSource> {
     let RulesetSource { namespace, text } = source;
     if !rules::mentions(text, CONSOLE) {

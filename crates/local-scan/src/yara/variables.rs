@@ -1,7 +1,7 @@
 //! External variables, defined with `-d NAME=VALUE`.
 //!
-//! Scanners have their own set of variables, which the prefilter reasons about. User variables are therefore
-//! substituted into conditions as constants.
+//! Scanners and the prefilter support only Dragnet's built-in variables. User variables are therefore substituted into
+//! conditions as constants.
 
 use std::{collections::BTreeMap, ffi::CString, fmt::Write as _, mem::discriminant};
 
@@ -35,7 +35,8 @@ impl Variables {
         (Self(variables), None)
     }
 
-    /// Replaces the values of compiled rules. A variable must exist there and keep its type.
+    /// Overrides the variable values that were stored with compiled rules. Each given variable must already be defined,
+    /// with the same type.
     pub fn update(&mut self, given: Self) -> Result<(), String> {
         for (name, value) in given.0 {
             let Some((_, stored)) = self.0.iter_mut().find(|(existing, _)| *existing == name) else {

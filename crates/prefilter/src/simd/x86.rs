@@ -5,7 +5,7 @@
 //!
 //! - An `Avx2` or `Avx512` value is created only if the CPU supports those instructions.
 //! - Every load first slices its input to the vector length.
-//! - A table has a word for every hash shifted right by its `shift`.
+//! - Any hash, shifted right by a table's `shift` field, is a valid index into that table.
 #![expect(unsafe_code, reason = "the module comment explains why it is sound")]
 
 use std::arch::x86_64::*;

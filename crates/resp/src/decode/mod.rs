@@ -30,7 +30,8 @@ pub(crate) struct Span {
 /// An incremental request decoder.
 ///
 /// It remembers its progress in an incomplete request, so a long request that arrives in small pieces is parsed only
-/// once. Declared lengths cause no allocation; each argument uses 16 bytes after it has arrived.
+/// once. The decoder allocates nothing based on the lengths that a request declares. It uses 16 bytes for each argument
+/// that has arrived.
 #[derive(Debug, Default)]
 pub struct Decoder {
     /// Number of arguments still to read. Set once the array header is read.
@@ -122,7 +123,7 @@ impl Decoder {
         Ok(Decoded::Request { request, consumed: self.offset })
     }
 
-    /// Returns whether no request is partially decoded.
+    /// Returns `true` unless the decoder is in the middle of a request.
     pub fn is_between_requests(&self) -> bool {
         self.remaining.is_none()
     }

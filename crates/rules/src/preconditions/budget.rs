@@ -12,7 +12,8 @@ use super::tree::{Literal, Precondition};
 /// Step budget per rule. A step examines one byte, word or name. Once the budget is spent, no further constraints are
 /// derived.
 const MAX_STEPS_PER_RULE: usize = 4_000_000;
-/// Step budget for a whole ruleset, about 1 s. Ordinary rulesets use about 1% of it, even at the maximum size.
+/// Step budget for a whole ruleset, which takes about 1 s to spend. Ordinary rulesets use about 1% of the budget, even
+/// at the maximum size.
 const MAX_STEPS: usize = 500_000_000;
 /// Steps charged per tree node. This also bounds the memory use and evaluation cost of the trees.
 const STEPS_PER_NODE: usize = 500;
@@ -81,8 +82,8 @@ impl<'s> Analysis<'s> {
         self.spend_nodes(precondition.size()).map_or(Precondition::Always, |()| precondition.clone())
     }
 
-    /// Returns a precondition that the file contains `literal`, or `Precondition::Always` if it is too short or the
-    /// budget is spent.
+    /// Returns a precondition that the file contains `literal`, or `Precondition::Always` if the literal is too short
+    /// or the budget is spent.
     pub(super) fn contains(&self, literal: &Literal) -> Precondition {
         let literal = literal.trimmed();
         if literal.longest_known_run() < MIN_KNOWN_BYTES

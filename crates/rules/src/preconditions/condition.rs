@@ -1,15 +1,16 @@
 //! Derives a precondition from a rule's condition.
 //!
-//! An `and` requires the preconditions of all its operands, and an `or` requires one of them. An operand's precondition
-//! is something without which it is false or undefined. Under `not`, only numeric comparisons are analysed, because a
-//! false operand makes the result true.
+//! An `and` requires the preconditions of all its operands, and an `or` requires one of them. If a file does not
+//! satisfy an operand's precondition, the operand is false or undefined. Under `not`, only numeric comparisons are
+//! analysed, because a false operand makes the result true.
 //!
 //! The analysis relies on this behaviour of `exec.c` in libyara 4.5.5:
 //!
 //! - A pattern without a match has a count of 0, and its offset and length are undefined.
 //! - Operators (including `not`) and calls propagate undefined. `and` and `or` treat it as false.
 //! - An empty loop is false, whatever its quantifier.
-//! - `of` and `for` with a quantifier of 1 or more hold if that many members do. Duplicate members count separately.
+//! - `of` and `for` with a quantifier of 1 or more hold if at least that many members hold. Duplicate members count
+//!   separately.
 //! - `all` requires every member, and a percentage requires that share of them.
 //! - A computed quantifier implies nothing: undefined means `all`, 0 means `none`, and a negative one always holds.
 
@@ -111,7 +112,7 @@ fn analyze_term(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> 
     }
 }
 
-/// Handles counts that are false without a match, such as `#a > 0` and `#a in (0..100) >= 2`.
+/// Handles count comparisons that are false if the pattern has no match, such as `#a > 0` and `#a in (0..100) >= 2`.
 fn analyze_count(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> {
     let (count, comparison) = operand.split_first()?;
     if count.kind != SyntaxKind::PATTERN_COUNT {
@@ -260,7 +261,7 @@ enum Quantifier {
     Percent(u32),
 }
 
-/// Parses a constant quantifier that requires at least one member. Returns it and the remaining words.
+/// Parses a constant quantifier that requires at least one member. Returns the quantifier and the remaining words.
 fn quantifier<'o, 'a>(words: &'o [Word<'a>]) -> Option<(Quantifier, &'o [Word<'a>])> {
     let (first, rest) = words.split_first()?;
     let quantifier = match (first.kind, number(first.text)) {
@@ -399,8 +400,8 @@ impl<'s> Scope<'s> {
         }
     }
 
-    /// Handles `#a > #b`: the file must contain a literal that adds more to the left count than to the right. Returns
-    /// `None` if the patterns' literals are unknown.
+    /// Handles `#a > #b`: the file must contain a literal whose occurrences raise the left count more than the right
+    /// count. Returns `None` if the patterns' literals are unknown.
     fn count_comparison(&self, left: &[String], right: &[String]) -> Option<Precondition> {
         let places = |name: &String| {
             // `$` is ambiguous: it may be the loop's pattern or any anonymous one.

@@ -7,8 +7,9 @@
 //! ```
 //!
 //! A wrong precondition would cause false negatives, so the analysis recognises only forms whose behaviour was verified
-//! in libyara's source. As in `file_type`, any other form implies no constraint, so the rule may run on every file.
-//! The same applies once the step budget is spent, because a long loop over thousands of patterns could take hours.
+//! in libyara's source. As in `file_type`, any other form implies no constraint, so the rule may run on every file. No
+//! constraint is derived after the step budget is spent, either. Without that budget, analysing a long loop over
+//! thousands of patterns could take hours.
 //!
 //! Preconditions are always derived from the sources by the program that uses them, never accepted from a client.
 

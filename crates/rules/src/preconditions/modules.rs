@@ -27,7 +27,8 @@ pub(super) fn analyze_operand(operand: &[Word<'_>], analysis: &Analysis<'_>) -> 
     imphash(&texts).or_else(|| text(&texts, analysis)).or_else(|| name(&texts, analysis))
 }
 
-/// Requires a certificate table. Without one, all signature fields are undefined.
+/// Returns a precondition that the file has a certificate table. Without that table, all signature fields are
+/// undefined.
 fn signed(analysis: &Analysis<'_>) -> Option<Precondition> {
     analysis.spend_nodes(1)?;
     let (left, right) = (Value::Certificates, Value::Number(0));
@@ -66,7 +67,7 @@ fn imphash(texts: &[&str]) -> Option<Precondition> {
     Some(Precondition::Imphash(bytes))
 }
 
-/// Handles `pe.exports("name")` and `pe.imports`, whose names must occur in the file in any case.
+/// Handles `pe.exports("name")` and `pe.imports`, whose names must occur in the file, ignoring letter case.
 ///
 /// Functions may be imported by ordinal, so `pe.imports("library", "function")` requires only the library name.
 fn name(texts: &[&str], analysis: &Analysis<'_>) -> Option<Precondition> {
@@ -85,7 +86,8 @@ fn name(texts: &[&str], analysis: &Analysis<'_>) -> Option<Precondition> {
     Some(Precondition::all([contains, exports]))
 }
 
-/// Handles strings whose bytes must occur in the file, possibly interleaved with others.
+/// Handles strings in `pe.version_info` and `pe.section_index`. Their bytes must occur in the file, possibly
+/// interleaved with other bytes.
 ///
 /// A certificate's `subject` and `issuer` do not qualify: BER can split a name into pieces, which OpenSSL joins.
 fn text(texts: &[&str], analysis: &Analysis<'_>) -> Option<Precondition> {

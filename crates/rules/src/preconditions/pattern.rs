@@ -22,7 +22,7 @@ pub(super) struct Pattern<'a> {
     /// The identifier including `$`, or just `$` for an anonymous pattern.
     pub(super) name: &'a str,
     pub(super) precondition: Precondition,
-    /// Every literal that a match can start with, if there are only a few.
+    /// Every literal that a match can start with. `None` unless there are only a few such literals.
     pub(super) prefixes: Option<Vec<u32>>,
     pub(super) exact_matches: Option<ExactMatches>,
 }
@@ -164,9 +164,9 @@ fn analyze_text(bytes: &[u8], modifiers: &Modifiers, analysis: &Analysis<'_>) ->
 /// Returns every form in which an `xor` string may occur in a file, truncated to the maximum literal length.
 ///
 /// libyara searches for a 4-byte atom of the string in each requested width and with each key. On a hit, it verifies
-/// the whole string using whichever key fits the first byte: always narrow, and also wide if requested. The string can
-/// therefore match in a width, and with a key, that the rule did not request. For example, `"aaaa1234" xor wide`
-/// matches `aaaa12341\x002\x00`.
+/// the whole string using whichever key fits the first byte. It always tries the narrow form, and also tries the wide
+/// form if the rule requests it. The string can therefore match in a width, and with a key, that the rule did not
+/// request. For example, `"aaaa1234" xor wide` matches `aaaa12341\x002\x00`.
 fn xor_variants(
     bytes: &[u8],
     ascii: bool,
@@ -253,7 +253,7 @@ struct Modifiers {
     ascii: bool,
     wide: bool,
     fullword: bool,
-    /// The lowest and the highest key.
+    /// The lowest and the highest key of the `xor` modifier.
     xor: Option<(u8, u8)>,
     base64: Option<Base64>,
 }
@@ -314,7 +314,7 @@ struct Hex<'p> {
     analysis: &'p Analysis<'p>,
     preconditions: Vec<Precondition>,
     run: Literal,
-    /// Whether the pattern so far is a single run.
+    /// Whether the pattern so far is a single run of consecutive bytes.
     is_whole: bool,
     /// The runs and their gaps, or `None` once a gap is unknown.
     pieces: Option<Vec<Piece>>,
@@ -363,8 +363,8 @@ impl Hex<'_> {
     }
 }
 
-/// Analyses a hex pattern. Returns its precondition and, if its length is fixed, its literal. Returns `None` if it is
-/// not recognised.
+/// Analyses a hex pattern. Returns the pattern's precondition, and also its literal if the pattern has a fixed length.
+/// Returns `None` if the pattern is not recognised.
 fn hex(words: &[Word<'_>], depth: usize, analysis: &Analysis<'_>) -> Option<(Precondition, Option<Literal>)> {
     if depth > MAX_DEPTH {
         return None;

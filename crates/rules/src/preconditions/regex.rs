@@ -19,10 +19,12 @@ const MAX_RUN: usize = 128;
 /// Maximum number of alternative literals tracked per run.
 const MAX_ALTERNATIVES: usize = 24;
 
-/// libyara's `RE_MAX_RANGE`. A larger bound compiles only if it is truncated to 32 bits, and then means another number.
+/// libyara's `RE_MAX_RANGE`. A larger repetition bound compiles only if truncation to 32 bits brings it into range, so
+/// libyara then uses a different number from the one written.
 const MAX_REPEAT: usize = 32_767;
 
-/// libyara splits an expression at a gap that can be longer than this, matches both parts, and checks their distance.
+/// If a gap can be longer than this, libyara splits the expression at the gap, matches both parts separately, and
+/// checks the distance between them.
 const SPLIT_THRESHOLD: usize = 200;
 
 /// Returns a precondition for each part of `/expression/flags` that libyara matches separately, or `None` if the
@@ -74,7 +76,7 @@ enum Atom {
     Byte(u8, u8),
     /// A zero-width assertion.
     Assertion,
-    /// A group's precondition, and all literals that it can match if there are only a few.
+    /// A group's precondition. If the group can match only a few literals, they are listed too.
     Group(Precondition, Option<Vec<Literal>>),
 }
 
@@ -196,8 +198,8 @@ impl Reader<'_> {
         is_present
     }
 
-    /// Parses an alternation up to a closing parenthesis or the end. Returns its precondition, and all literals that it
-    /// can match if there are only a few.
+    /// Parses an alternation up to a closing parenthesis or the end. Returns the alternation's precondition. If the
+    /// alternation can match only a few literals, also returns those literals.
     fn alternatives(&mut self) -> Option<(Precondition, Option<Vec<Literal>>)> {
         let mut preconditions = Vec::new();
         let mut whole = Some(Vec::new());

@@ -1,5 +1,5 @@
-//! The expression tree for preconditions. A precondition may accept files that do not match, but never rejects one that
-//! does.
+//! The expression tree for preconditions. A precondition may accept a file that the rule does not match, but never
+//! rejects a file that the rule matches.
 
 use serde::{Deserialize, Serialize};
 use types::FileTypeConstraint;
@@ -97,7 +97,7 @@ pub enum Precondition {
 }
 
 impl Precondition {
-    /// Returns the conjunction of `preconditions`. Duplicates are removed while the list is short.
+    /// Returns the conjunction of `preconditions`. Duplicates are removed only as long as the list is short.
     pub fn all(preconditions: impl IntoIterator<Item = Self>) -> Self {
         const MAX_DEDUPLICATED: usize = 32;
         let add = |operands: &mut Vec<Self>, precondition| {
@@ -121,7 +121,8 @@ impl Precondition {
         }
     }
 
-    /// Returns a precondition that holds if at least `count` of `preconditions` do. Duplicates count separately.
+    /// Returns a precondition that holds if at least `count` of the given preconditions hold. Duplicates count
+    /// separately.
     pub fn at_least(count: usize, preconditions: impl IntoIterator<Item = Self>) -> Self {
         let mut operands = Vec::new();
         let mut open = 0;

@@ -116,7 +116,8 @@ const OPERATORS: [&[(&str, Operator)]; 6] = [
     &[("*", Operator::Multiply)],
 ];
 
-/// Maximum nesting depth of parentheses and calls. It also limits operator chains, whose length is their tree depth.
+/// Maximum nesting depth of parentheses and calls. This also limits the length of an operator chain, because each
+/// operator adds a level to the tree.
 const MAX_DEPTH: usize = 16;
 
 type Read<'o, 'a, T> = Option<(T, &'o [Word<'a>])>;

@@ -19,7 +19,7 @@ use tracing::{error, info, warn};
 
 use crate::metrics::CloseReason;
 
-/// Queue capacity. Holds many seconds of lines at the rate limit.
+/// Maximum number of queued log lines. At the rate limit, the queue takes many seconds to fill.
 const QUEUE: usize = 256;
 const LINES_PER_SECOND: u32 = 20;
 

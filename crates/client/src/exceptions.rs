@@ -107,7 +107,7 @@ async fn read_manifest(
     storage::read_manifest(store, &digest).await
 }
 
-/// Returns the files of a segment from [`Exceptions::next`], in the order of its manifest.
+/// Returns the exceptions in one response of [`Exceptions::next`], in manifest order.
 pub fn files(details: &v1::ReadExceptionsResponse) -> Result<Vec<FileException<'_>>> {
     let missing = ConvertError::missing;
     let listed = details.segment.as_ref().ok_or_else(missing("segment"))?;

@@ -1,4 +1,4 @@
-//! Events that a user should see although the call that caused them continues.
+//! Non-fatal events that the caller should show to the user.
 
 use std::{fmt, sync::Arc, time::Duration};
 

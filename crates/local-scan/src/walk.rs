@@ -125,7 +125,7 @@ fn identity(dir: &fs::Metadata) -> (u64, u64) {
     (dir.dev(), dir.ino())
 }
 
-/// Joins a directory and a name with a slash, without normalizing, because `yara` prints `a//b` for `a/`.
+/// Joins a directory and a name without normalizing, as `yara` does: file `b` in directory `a/` becomes `a//b`.
 fn join(dir: &Path, name: &OsStr) -> PathBuf {
     let path = [dir.as_os_str().as_bytes(), b"/", name.as_bytes()].concat();
     std::ffi::OsString::from_vec(path).into()

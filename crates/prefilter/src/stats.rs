@@ -99,7 +99,7 @@ impl AdaptiveStats {
         f64::from(self.counts[literal as usize].hits) * f64::from(SAMPLE_INTERVAL) / self.positions()
     }
 
-    /// Returns the observed cost per position of using the literal as a unit's trigger.
+    /// Returns the observed cost, per scanned position, if the literal is used as a unit's trigger.
     pub(crate) fn frequency(&self, literal: u32) -> f64 {
         let found = f64::from(self.counts[literal as usize].found) / f64::from(self.files.max(1));
         self.hit_rate(literal).max(found * UBIQUITOUS_FREQUENCY)

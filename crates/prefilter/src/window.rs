@@ -29,8 +29,8 @@ pub(crate) const LONG: usize = 0;
 pub(crate) const SHORT: usize = 1;
 pub(crate) const SHAPES: [Shape; 2] = [Shape { window: 8, stride: 4 }, Shape { window: 3, stride: 2 }];
 
-/// For each window shape, the cost of searching for a literal that never occurs. Short windows cause more false
-/// positives.
+/// For each window shape, the cost of searching for a literal that never occurs. The cost comes from false positives,
+/// so it is higher for short windows.
 const BASE_COST: [f64; SHAPES.len()] = [1e-9, 1e-6];
 /// Minimum literal length. If a literal is shorter than its window shape requires, its last window extends past the end
 /// of the literal.

@@ -29,7 +29,7 @@ pub(super) const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const CORPORA_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between batches of reconcile triggers.
 const TRIGGER_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of triggers per kind and tick, oldest first. This bounds the status writes of 1,000 active rulesets.
+/// Maximum number of reconciles triggered per kind in one tick, to limit status writes. The oldest triggers go first.
 /// Hunts that start or end are exempt.
 const MAX_TRIGGERS_PER_TICK: usize = 20;
 /// Delay before reconnecting.

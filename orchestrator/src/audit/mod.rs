@@ -139,7 +139,7 @@ impl AuditLog {
         true
     }
 
-    /// Makes one last attempt to write the backlog, including counts of denied calls that are not due yet.
+    /// Makes one last attempt to write the backlog, including summaries of denied calls whose window is still open.
     pub(crate) async fn flush(&self) {
         self.backlog().close_all_windows();
         // The records are in this process's log already.

@@ -35,8 +35,8 @@ const LEADERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) struct NegotiatedVersion(AtomicU32);
 
 impl NegotiatedVersion {
-    /// Returns whether every member can read `format`. This also holds if the log already has an entry of that format,
-    /// since any member that could not read it has stopped.
+    /// Returns whether every member can read `format`. Also returns `true` if the log already has an entry of that
+    /// format, because a member that cannot read the entry has already stopped.
     pub(crate) fn supports(&self, state: &State, format: u32) -> bool {
         state.format() >= format || self.0.load(Ordering::Relaxed) >= format
     }

@@ -191,8 +191,7 @@ enum Next {
 }
 
 impl Queue {
-    /// Takes the next batch, whose weight is at most `weight`. An idle slot sets `wait` to block until a batch is
-    /// available.
+    /// Takes the next batch, limited to the given `weight`. If `wait` is true, blocks until a batch is available.
     fn next(&self, wait: bool, weight: u64) -> Next {
         let mut state = self.lock();
         loop {

@@ -14,7 +14,7 @@ use super::{
 
 /// Maximum nesting depth of groups. Real rules use about 3.
 const MAX_DEPTH: usize = 20;
-/// Maximum length of a run. Much shorter runs are already selective.
+/// Maximum length of a run of consecutive bytes. A longer run would not rule out noticeably more files.
 const MAX_RUN: usize = 128;
 /// Maximum number of alternative literals tracked per run.
 const MAX_ALTERNATIVES: usize = 24;

@@ -207,7 +207,7 @@ impl Coverage {
         self.automatic_retries
     }
 
-    /// Returns why the segment was abandoned at its latest done version, if it was.
+    /// Returns the reason if the segment's most recent result is that it was abandoned.
     pub fn abandon_reason(&self, segment: SegmentOrdinal) -> Option<&str> {
         self.abandoned.get(&segment).map(String::as_str)
     }

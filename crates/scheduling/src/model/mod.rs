@@ -78,7 +78,7 @@ struct ResultRow {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Validity {
     Valid,
-    /// Its exceptions are pending a rescan. The segment is not counted until a new result replaces this one.
+    /// Files without a result await a rescan. The segment does not count as done until a new result arrives.
     PendingRescan,
     /// Discarded by a full rescan. A result of an earlier version still counts toward that version's hunt.
     Discarded {

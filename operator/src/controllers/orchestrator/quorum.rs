@@ -94,7 +94,7 @@ struct Voters {
     count: usize,
     /// Number of voters that respond.
     alive: usize,
-    /// Number of voters whose pod responds with an empty volume or as a new member.
+    /// Number of voters that lost their data: the pod reports an empty volume or a new member ID.
     lost: usize,
     /// Ordinals of the voters that are neither alive nor lost.
     unresponsive: Vec<i32>,

@@ -9,13 +9,12 @@ use crate::{demo, up};
 
 pub(crate) const BUNDLE: Bundle = Bundle { command_line, programs, run_subcommand: run_up };
 
-/// The position of `up` in the help. `scan` has the same position, and clap sorts commands with equal positions by
-/// name.
-const UP_DISPLAY_ORDER: usize = 2;
-
 pub(crate) fn command_line() -> clap::Command {
-    let up = clap::Command::new("up").about("Run a local cluster in the foreground").display_order(UP_DISPLAY_ORDER);
-    cli::args::Args::command().subcommand(up::Args::augment_args(up))
+    let cli = cli::args::Args::command();
+    // The help lists `up` right after `scan`, because clap sorts commands with equal positions by name.
+    let position = cli.find_subcommand("scan").map_or(0, clap::Command::get_display_order);
+    let up = clap::Command::new("up").about("Run a local cluster in the foreground").display_order(position);
+    cli.subcommand(up::Args::augment_args(up))
 }
 
 fn programs() -> Vec<clap::Command> {

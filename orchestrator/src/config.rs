@@ -12,7 +12,7 @@ const MIN_SESSION_TTL: Duration = Duration::from_millis(500);
 /// Lower bound for the intervals between backups and between snapshots.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Schedules scan jobs on workers and stores the cluster's job state in a Raft log
+/// Run an orchestrator, which schedules scan jobs on workers and records their results in a Raft log
 ///
 /// Start the first node of a new cluster with --bootstrap, and each additional node with --join and the addresses of
 /// running members. A node whose directory already belongs to a cluster needs neither. With --await-bootstrap, the

@@ -178,14 +178,18 @@ fn receipts_add_up() {
     assert_eq!((receipt["stored_files"].as_u64(), sum), (Some(4), 4));
     assert_eq!((&receipt["matched"], &receipt["clean"]), (&2.into(), &2.into()));
     assert!(cluster.ok(&["receipt", "words"]).contains("stored; the sum adds up"));
-    assert!(cluster.ok(&["receipt", "--exceptions"]).contains("every file"));
+    assert!(cluster.ok(&["receipt", "--exceptions"]).contains("every scanned file has a result"));
     assert!(!cluster.run(&["receipt", "nobody"]).status.success());
     assert_eq!(receipt["not_listed"]["symlinks"], 0);
     // The storage is unmounted, so rules without a result cannot be listed.
     let (objects, away) = (cluster.data().join("objects"), cluster.data().join("away"));
     std::fs::rename(&objects, away).unwrap();
     let output = cluster.run(&["receipt", "--exceptions"]);
-    assert!(output.status.code() == Some(1) && !stdout(&output).contains("every file"), "{}", stdout(&output));
+    assert!(
+        output.status.code() == Some(1) && !stdout(&output).contains("every scanned file has a result"),
+        "{}",
+        stdout(&output)
+    );
     assert!(stderr(&output).contains("the list is incomplete") && !objects.exists(), "{}", stderr(&output));
 }
 

@@ -110,7 +110,7 @@ async fn invalid_endpoint_is_logged_and_ignored() {
     command.args(["--bootstrap"]).env("OTEL_EXPORTER_OTLP_ENDPOINT", "not a url");
     cluster.adopt(0, command.spawn().unwrap());
     eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
-    assert!(cluster.log(0).contains("no traces"), "{}", cluster.log(0));
+    assert!(cluster.log(0).contains("tracing is disabled"), "{}", cluster.log(0));
 }
 
 #[tokio::test]

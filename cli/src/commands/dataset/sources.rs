@@ -128,7 +128,7 @@ mod tests {
         assert_eq!(
             shown.collect::<Vec<_>>(),
             [
-                "day=2026-12-01/_hour=8/part-0.json JSON lines day=2026-12-01 _hour=8",
+                "day=2026-12-01/_hour=8/part-0.json JSON Lines day=2026-12-01 _hour=8",
                 "older/a.parquet Parquet",
                 "part-0.csv.gz CSV",
                 "part-1.csv CSV",

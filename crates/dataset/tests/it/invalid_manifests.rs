@@ -50,7 +50,9 @@ async fn rejects_overlapping_or_missing_slots() {
         let message = manifest_error(|manifest| *manifest.pointer_mut(pointer).unwrap() = value).await;
         assert!(message.contains(expected), "{pointer}: {message}");
     }
-    assert!(manifest_error(|manifest| manifest["shards"] = json!([])).await.contains("shards 0 where 1 to 4096"));
+    assert!(
+        manifest_error(|manifest| manifest["shards"] = json!([])).await.contains("shards is 0, expected 1 to 4096")
+    );
 }
 
 #[tokio::test]

@@ -214,7 +214,10 @@ fn verification_detects_a_wrong_offset() {
         *one += 1 << 32;
     });
     let (_, offset, text) = expect_mismatch(dir.path(), &table);
-    assert!(text.contains(&format!("offset {}", offset.unwrap())) && text.contains("no record"), "{text}");
+    assert!(
+        text.contains(&format!("offset {}", offset.unwrap())) && text.contains("not point to a valid record"),
+        "{text}"
+    );
 }
 
 #[test]

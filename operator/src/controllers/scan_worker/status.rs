@@ -161,7 +161,8 @@ fn scaling(inputs: &StatusInputs<'_>) -> ConditionUpdate {
             ConditionUpdate::yes(condition, reason::SCALED_BY_HAND, message)
         }
         Some(Recommendation { limited: true, wanted, .. }) => {
-            let message = format!("the backlog calls for a size outside the limits, so {wanted} pods are used");
+            let message =
+                format!("the backlog calls for a number of pods outside the limits, so it is limited to {wanted}");
             ConditionUpdate::yes(condition, reason::SCALING_LIMITED, message)
         }
         Some(Recommendation { wanted, .. }) => {

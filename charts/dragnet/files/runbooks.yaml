@@ -88,7 +88,7 @@ DragnetFilesAbandoned: |
   1. Fix the cause. It is usually object storage that denies or throttles requests, or workers with too little memory.
   2. Rescan the files now, for each ruleset in the receipt:
 
-     kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet --tenant {{ $labels.namespace }} hunt again RULESET --exceptions
+     kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet --tenant {{ $labels.namespace }} hunt rescan RULESET --exceptions
 DragnetFilesUnanswered: |
   What to look at
 
@@ -108,7 +108,7 @@ DragnetFilesUnanswered: |
   and `too_large` files when the Corpus's `maxFileSize` is raised. To rescan all such files now, run this for each ruleset
   in the receipt:
 
-  kubectl -n {{ $labels.namespace }} exec NAME-orchestrator-0 -- /dragnet --tenant {{ $labels.namespace }} hunt again RULESET --exceptions
+  kubectl -n {{ $labels.namespace }} exec NAME-orchestrator-0 -- /dragnet --tenant {{ $labels.namespace }} hunt rescan RULESET --exceptions
 DragnetMemberSilent: |
   What to look at
 
@@ -301,7 +301,7 @@ DragnetResourceDegraded: |
 DragnetRuleLeftOut: |
   What to look at
 
-  kubectl -n {{ $labels.namespace }} logs -l app.kubernetes.io/component=scan-worker --tail=-1 | grep -E 'proof that this rule|a proof was wrong'
+  kubectl -n {{ $labels.namespace }} logs -l app.kubernetes.io/component=scan-worker --tail=-1 | grep 'prefilter false negative'
 
   The first message names the ruleset, the rule and the file. The second reports the rescan of a ruleset.
 
@@ -309,8 +309,8 @@ DragnetRuleLeftOut: |
 
   1. Wait for the rescan with `dragnet hunt watch RULESET --until-caught-up`. After that, no finding is missing.
   2. Report the rule, and the file if you may share it. See SECURITY.md for private reports.
-  3. If other rules may be affected, disable the prefilter until the bug is fixed: set `DRAGNET_NO_SIEVE=true` in the
-     ScanWorker's `spec.pods.env` (the flag is `--no-sieve`). Workers then run all rules on all files, which is many times
+  3. If other rules may be affected, disable the prefilter until the bug is fixed: set `DRAGNET_NO_PREFILTER=true` in the
+     ScanWorker's `spec.pods.env` (the flag is `--no-prefilter`). Workers then run all rules on all files, which is many times
      slower.
   4. After upgrading to a fixed version, delete `proofs/wrong.json` from object storage, so that workers prefilter the
      rule again.
@@ -349,7 +349,7 @@ DragnetStorageUnavailable: |
 
   1. For a 403 or a timeout, check `spec.storage`, its credentials, and the network path. Work continues by itself.
   2. If the marker is missing, bring the original bucket back, or restore a copy of it.
-  3. If the storage is lost for good, follow "Replacing lost storage" in docs/storage.md.
+  3. If the storage is lost for good, follow Replacing lost storage.
 DragnetVolumeFillingUp: |
   What to look at
 

@@ -66,8 +66,8 @@ spec:
                 properties:
                   passwordSecret:
                     description: |-
-                      Secret with a `password` key. Clients must send the password with AUTH; scan workers that use the dataset do so
-                      automatically.
+                      Secret with a `password` key. Clients must send the password with AUTH. Scan workers that use the dataset send
+                      it automatically.
                     nullable: true
                     properties:
                       name:
@@ -99,8 +99,9 @@ spec:
                     type: object
                   usersSecret:
                     description: |-
-                      Secret with one key per user name and one password per line, for `AUTH user password`. Unless `passwordSecret`
-                      is also set, clients must send a user name. Scan workers use their own user, `dragnet`.
+                      Secret with the credentials for `AUTH user password`. Each key is a user name, and its value lists that user's
+                      passwords, one per line. Unless `passwordSecret` is also set, clients must send a user name. Scan workers use
+                      their own user, `dragnet`.
                     nullable: true
                     properties:
                       name:
@@ -132,9 +133,9 @@ spec:
                       rule: duration(self) >= duration('10s') && duration(self) <= duration('168h')
                   keep:
                     description: |-
-                      Number of newest versions to keep in object storage after a build. Announced, pinned, served and previous
-                      versions, and those that this resource names, are also kept. Default: keep all. Do not set it if other resources
-                      serve the same versions.
+                      Number of newest versions to keep in object storage after a build. The announced, pinned, served and previous
+                      versions are also kept, as is every version that this resource names. Default: keep all. Do not set this field
+                      if other resources serve the same versions.
                     format: int32
                     nullable: true
                     type: integer
@@ -221,7 +222,7 @@ spec:
                 format: int32
                 type: integer
                 x-kubernetes-validations:
-                - message: 'keep must be between 2 and 100: the version before is needed for going back'
+                - message: 'keep must be between 2 and 100: the previous version is needed for going back to it'
                   rule: self >= 2 && self <= 100
               paused:
                 default: false
@@ -432,14 +433,14 @@ spec:
                 properties:
                   automaticRollback:
                     default: true
-                    description: Rolls a failed rollout back automatically. If false, it stops and waits for manual action.
+                    description: Rolls a failed rollout back automatically. If false, a failed rollout stops and waits for manual action.
                     type: boolean
                   canaryPercent:
                     default: 25
                     description: |-
-                      Percentage of servers that switch first, rounded up. With 2 or more `replicas` it applies per shard, so that
-                      every shard is tested. With 1 it applies to all servers, and the other shards switch untested. 100 switches all
-                      servers at once.
+                      Percentage of servers that switch first, rounded up. If `replicas` is 2 or more, the percentage applies to each
+                      shard, so that every shard is tested. If `replicas` is 1, it applies to all servers together, and shards without
+                      a canary switch untested. The value 100 switches all servers at once.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
@@ -448,8 +449,8 @@ spec:
                   deadline:
                     default: 30m
                     description: |-
-                      Time that servers may take to download and open the version before the rollout stops. It does not run while a
-                      server is absent.
+                      Time that servers may take to download and open the version before the rollout stops. The deadline is suspended
+                      while a server does not respond or its pod is terminating.
                     maxLength: 16
                     minLength: 2
                     type: string
@@ -460,7 +461,7 @@ spec:
                       rule: duration(self) >= duration('5s') && duration(self) <= duration('168h')
                   maxErrorsPerMille:
                     default: 1
-                    description: Error rate of the canaries, in failed requests per 1,000, that fails the rollout.
+                    description: Maximum error rate of the canaries, in failed requests per 1,000 requests. A higher rate fails the rollout.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
@@ -468,7 +469,9 @@ spec:
                       rule: self >= 0 && self <= 1000
                   maxKeyLossPercent:
                     default: 50
-                    description: The rollout fails if the new version has more than this percentage fewer keys than the previous one.
+                    description: |-
+                      Maximum decrease in the number of keys from the previous version to the new one, in percent. A larger decrease
+                      fails the rollout.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
@@ -488,7 +491,9 @@ spec:
                 type: object
               shards:
                 default: 1
-                description: Number of shards, each served by `replicas` pods. Versions built elsewhere must have the same number.
+                description: |-
+                  Number of shards. Versions built elsewhere must have the same number of shards. `replicas` sets the number of
+                  pods that serve each shard.
                 format: int32
                 type: integer
                 x-kubernetes-validations:
@@ -616,7 +621,7 @@ spec:
                 - storage
                 type: object
                 x-kubernetes-validations:
-                - message: a source has either value (one column) or columns (combined into one JSON object)
+                - message: a source may set either value (one column) or columns (combined into one JSON object), but not both
                   rule: '!has(self.value) || !has(self.columns)'
               version:
                 default: latest
@@ -625,10 +630,12 @@ spec:
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: version must be latest, or the name of a version such as 000007-1f0c22ab, as status and dragnet dataset list show it
+                - message: version must be latest, or the name of a version such as 000007-1f0c22ab, as shown in the status and by dragnet dataset list
                   rule: self == 'latest' || self.matches('^[0-9]{6,10}-[0-9a-f]{8}$')
               versions:
-                description: Object storage location of the versions. They are built from `source`, or elsewhere by `dragnet dataset build`.
+                description: |-
+                  Object storage location of the versions. The operator builds versions from the input in `source`, or you build
+                  them elsewhere with `dragnet dataset build`.
                 properties:
                   allowHttp:
                     description: Allows an unencrypted `http://` endpoint.
@@ -718,7 +725,9 @@ spec:
                         type: string
                       whenScaled:
                         default: Delete
-                        description: Policy after `replicas` is reduced. The remaining pods hold the same data.
+                        description: |-
+                          Policy for the volumes of pods that are removed when `replicas` is reduced. The remaining pods hold copies of
+                          the same data.
                         enum:
                         - Retain
                         - Delete
@@ -763,7 +772,8 @@ spec:
               architecture:
                 description: |-
                   CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-                  architecture unless the chart or the spec sets one, or the spec sets an image.
+                  architecture by default. The default does not apply if the chart or the spec selects an architecture, or if the
+                  spec sets an image.
                 nullable: true
                 type: string
               badVersions:
@@ -896,7 +906,7 @@ spec:
                       type: string
                     keys:
                       default: 0
-                      description: Number of keys that the server holds of the served version.
+                      description: Number of keys in this server's shard of the served version.
                       format: int64
                       type: integer
                     name:
@@ -989,8 +999,8 @@ spec:
                     additionalProperties:
                       type: string
                     description: |-
-                      Time since which each server with the new version has been unready, by pod name. The rollout fails if this lasts
-                      too long.
+                      Time since which each server with the new version has been unready, by pod name. The rollout fails if a server
+                      stays unready for too long.
                     type: object
                   version:
                     type: string
@@ -1027,7 +1037,7 @@ spec:
         title: BatchDataset
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name may have at most 39 characters: pod and Job names are derived from it'
+        - message: 'metadata.name must have at most 39 characters: pod and Job names are derived from it'
           rule: self.metadata.name.size() <= 39
         - message: 'metadata.name must begin with a letter and have only a-z, 0-9 and dashes: Service names are derived from it'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')

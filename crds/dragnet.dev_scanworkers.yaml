@@ -72,7 +72,9 @@ spec:
                     - message: autoscaling.maxStepDown must be between 1 and 10000
                       rule: self >= 1 && self <= 10000
                   maxStepUp:
-                    description: 'Maximum number of pods added in one step. Default: twice the current number, and at least 4.'
+                    description: |-
+                      Maximum number of pods added in one step. Default: the current number of pods, which doubles the pool, and at
+                      least 4.
                     format: int32
                     nullable: true
                     type: integer
@@ -82,8 +84,8 @@ spec:
                   minReplicas:
                     default: 0
                     description: |-
-                      Minimum number of pods. With 0, the pool scales to zero when no work is pending. A due listing starts a pod
-                      again, so set the `listingInterval` of corpora well above `stabilization`.
+                      Minimum number of pods. With 0, the pool scales to zero when no work is pending. Each corpus listing that
+                      becomes due starts a pod again, so set the `listingInterval` of corpora well above `stabilization`.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
@@ -354,7 +356,7 @@ spec:
                 default: {}
                 description: |-
                   Compute resources of each pod. Default: `cores` CPUs, and a memory request of 512Mi plus 512Mi per core. A
-                  memory limit must cover `scannerMemory` per core plus 512Mi.
+                  memory limit must be at least `cores` times `scannerMemory`, plus 512Mi.
                 properties:
                   limits:
                     additionalProperties:
@@ -447,7 +449,8 @@ spec:
               architecture:
                 description: |-
                   CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-                  architecture unless the chart or the spec sets one, or the spec sets an image.
+                  architecture by default. The default does not apply if the chart or the spec selects an architecture, or if the
+                  spec sets an image.
                 nullable: true
                 type: string
               backlogSegments:
@@ -542,11 +545,11 @@ spec:
         title: ScanWorker
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name may have at most 39 characters: pod names are derived from it'
+        - message: 'metadata.name must have at most 39 characters: pod names are derived from it'
           rule: self.metadata.name.size() <= 39
         - message: metadata.name must begin with a letter and have only a-z, 0-9 and dashes
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
-        - message: 'orchestratorRef cannot change, and these pods already work for status.orchestrator: create another ScanWorker for another Orchestrator'
+        - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which these pods work for: create another ScanWorker for another Orchestrator'
           rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
     served: true
     storage: true

@@ -1,4 +1,4 @@
-{{- /* Made of crds/dragnet.dev_corpora.yaml by `cargo xtask fix`; not to be edited. */ -}}
+{{- /* Generated from crds/dragnet.dev_corpora.yaml by `cargo xtask fix`. Do not edit. */ -}}
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -56,8 +56,8 @@ spec:
             properties:
               datasets:
                 description: |-
-                  BatchDatasets in this namespace in which files are looked up. If several have a file, rules see the values of
-                  the first in this list.
+                  BatchDatasets in this namespace in which files are looked up. If several datasets contain a file, rules see the
+                  values from the dataset that is listed first.
                 items:
                   maxLength: 63
                   minLength: 1
@@ -95,8 +95,8 @@ spec:
               maxFileSize:
                 default: 512Mi
                 description: |-
-                  Maximum size of a scanned file. Larger files are counted as too large. Raising the limit queues them for
-                  scanning at once.
+                  Maximum size of a scanned file. Larger files are counted as too large. Raising the limit immediately queues the
+                  files that now fit for scanning.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -189,7 +189,7 @@ spec:
                 type: integer
               gone:
                 default: 0
-                description: Number of files that have since been deleted or changed.
+                description: Number of files that were deleted or changed after they were listed.
                 format: int64
                 type: integer
               observedGeneration:
@@ -219,9 +219,9 @@ spec:
         title: Corpus
         type: object
         x-kubernetes-validations:
-        - message: metadata.name may have at most 63 characters
+        - message: metadata.name must have at most 63 characters
           rule: self.metadata.name.size() <= 63
-        - message: 'orchestratorRef cannot change, and status.orchestrator already manages this corpus: create another Corpus for another Orchestrator'
+        - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which manages this corpus: create another Corpus for another Orchestrator'
           rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
     served: true
     storage: true

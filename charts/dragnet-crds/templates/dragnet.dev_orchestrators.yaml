@@ -1,4 +1,4 @@
-{{- /* Made of crds/dragnet.dev_orchestrators.yaml by `cargo xtask fix`; not to be edited. */ -}}
+{{- /* Generated from crds/dragnet.dev_orchestrators.yaml by `cargo xtask fix`. Do not edit. */ -}}
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -62,7 +62,7 @@ spec:
                 description: |-
                   Client authentication mode: `strict` requires a client certificate (mTLS), `open` gives every client full access
                   without TLS, and `both` accepts certificates but also gives clients without one full access. A change is applied
-                  as a rolling update. Default: the chart's `access` value (`strict`) for a new cluster, and `open` for one
+                  as a rolling update. Default: the chart's `access` value (`strict`) for a new cluster, and `open` for a cluster
                   created before this field existed.
                 enum:
                 - open
@@ -77,7 +77,7 @@ spec:
                   credentials:
                     description: |-
                       Separate credentials for the backups, so that they survive the loss or compromise of the main storage. Default:
-                      those of `storage`.
+                      the credentials of `storage`.
                     nullable: true
                     properties:
                       allowHttp:
@@ -185,8 +185,8 @@ spec:
                           rule: self.matches('^[a-z0-9-]{1,63}$')
                       url:
                         description: |-
-                          URL of a backup, or of a directory whose newest backup is used. It is read with the credentials of `backup` if
-                          set, otherwise with those of `storage`.
+                          URL of a backup, or of a directory whose newest backup is used. The backup is read with `backup.credentials` if
+                          that field is set, and otherwise with the credentials of `storage`.
                         maxLength: 1024
                         type: string
                         x-kubernetes-validations:
@@ -199,7 +199,7 @@ spec:
               forgetAfter:
                 description: |-
                   Retention period of superseded ruleset versions, and of the hunts and findings of retired rulesets. Backups
-                  younger than this can be restored in full. Default: keep everything.
+                  younger than this period can be restored in full. Default: keep everything.
                 maxLength: 16
                 minLength: 2
                 nullable: true
@@ -540,7 +540,9 @@ spec:
                         type: string
                       whenScaled:
                         default: Delete
-                        description: Policy after `replicas` is reduced. The remaining pods hold the same data.
+                        description: |-
+                          Policy for the volumes of pods that are removed when `replicas` is reduced. The remaining pods hold copies of
+                          the same data.
                         enum:
                         - Retain
                         - Delete
@@ -615,7 +617,8 @@ spec:
               architecture:
                 description: |-
                   CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-                  architecture unless the chart or the spec sets one, or the spec sets an image.
+                  architecture by default. The default does not apply if the chart or the spec selects an architecture, or if the
+                  spec sets an image.
                 nullable: true
                 type: string
               backlog:
@@ -777,12 +780,14 @@ spec:
                 type: integer
               recoveredFrom:
                 description: |-
-                  Recovery request that was completed, recorded so that it runs only once. It is cleared when the annotation is
-                  removed.
+                  Recovery request that was completed, recorded so that it runs only once. This field is cleared when the
+                  `dragnet.dev/recover-from` annotation is removed.
                 nullable: true
                 type: string
               recovery:
-                description: Recovery in progress. Once started, it completes even if the annotation is changed or removed.
+                description: |-
+                  Recovery in progress. Once started, it completes even if the `dragnet.dev/recover-from` annotation is changed or
+                  removed.
                 nullable: true
                 properties:
                   backup:
@@ -809,12 +814,14 @@ spec:
                 properties:
                   aside:
                     description: |-
-                      Whether the update is exempt from the `upgradesAtATime` limit, because this resource's spec caused it or members
-                      were already missing.
+                      Whether the update is exempt from the `upgradesAtATime` limit, because a change to this resource's spec caused
+                      the update, or because members were already missing.
                     type: boolean
                   staged:
                     default: false
-                    description: Whether the update was caused by an operator upgrade and waits for other clusters to finish theirs.
+                    description: |-
+                      Whether the update was caused by an operator upgrade and waits until the updates of other clusters have
+                      finished.
                     type: boolean
                   template:
                     description: Digest of the target pod template.
@@ -847,7 +854,7 @@ spec:
         title: Orchestrator
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name may have at most 39 characters: pod and volume names are derived from it'
+        - message: 'metadata.name must have at most 39 characters: pod and volume names are derived from it'
           rule: self.metadata.name.size() <= 39
         - message: 'metadata.name must begin with a letter and have only a-z, 0-9 and dashes: Service names are derived from it'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')

@@ -1,4 +1,4 @@
-{{- /* Made of crds/dragnet.dev_yararulesets.yaml by `cargo xtask fix`; not to be edited. */ -}}
+{{- /* Generated from crds/dragnet.dev_yararulesets.yaml by `cargo xtask fix`. Do not edit. */ -}}
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -188,8 +188,8 @@ spec:
                         rule: self.matches('^[A-Za-z_][A-Za-z0-9_]*$')
                     value:
                       description: |-
-                        Value of the variable. Digits are an integer, digits with a decimal point a float, `true` and `false` a boolean,
-                        and anything else a string.
+                        Value of the variable. Digits are read as an integer, digits with a decimal point as a float, `true` and `false`
+                        as booleans, and anything else as a string.
                       maxLength: 2000
                       type: string
                   required:
@@ -247,7 +247,9 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               corpora:
-                description: Progress per corpus. At most 256 are listed, and complete ones are omitted first.
+                description: |-
+                  Progress per corpus. At most 256 corpora are listed. If there are more, the completely scanned corpora are
+                  omitted first.
                 items:
                   properties:
                     bytes:
@@ -400,9 +402,9 @@ spec:
         title: YaraRuleset
         type: object
         x-kubernetes-validations:
-        - message: metadata.name may have at most 63 characters
+        - message: metadata.name must have at most 63 characters
           rule: self.metadata.name.size() <= 63
-        - message: 'orchestratorRef cannot change, and status.orchestrator already manages this ruleset: create another YaraRuleset for another Orchestrator'
+        - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which manages this ruleset: create another YaraRuleset for another Orchestrator'
           rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
     served: true
     storage: true

@@ -82,7 +82,7 @@ impl Operator {
     }
 
     pub(crate) fn is_leader(&self) -> bool {
-        self.get("/metrics").is_some_and(|(_, text)| text.contains("dragnet_operator_is_leader 1"))
+        self.get("/metrics").is_some_and(|(_, text)| text.lines().any(|line| line == "dragnet_operator_is_leader 1"))
     }
 
     pub(crate) fn wait_until_leading(&self) {

@@ -37,7 +37,8 @@ Examples:
     Members,
     /// Bootstrap a new cluster on a node started with --await-bootstrap
     #[command(after_help = "\
-The node must have been started with --await-bootstrap. It becomes the only voter; add other members afterwards.
+The node must have been started with --await-bootstrap (--await-role before release 0.3). It becomes the only voter; \
+add other members afterwards.
 
 Example:
   dragnet cluster init 10.0.0.5:7601 --name blue")]
@@ -52,8 +53,8 @@ Example:
     },
     /// Add a node to the cluster, and promote it to voter once it has caught up
     #[command(after_help = "\
-The node must have been started with --await-bootstrap, or be a removed member that still has its log. Safe to \
-repeat.
+The node must have been started with --await-bootstrap (--await-role before release 0.3), or be a removed member that \
+still has its log. Safe to repeat.
 
 Examples:
   dragnet cluster add 10.0.0.6:7601
@@ -178,8 +179,9 @@ Examples:
     },
     /// Restore a backup as a new cluster, on a node started with --await-bootstrap
     #[command(after_help = "\
-The node must have been started with --await-bootstrap. The new cluster has a new name and one voter. Workers \
-reconnect, and unfinished jobs run again. Nodes of the old cluster cannot join the new one with their old directories.
+The node must have been started with --await-bootstrap (--await-role before release 0.3). The new cluster has a new \
+name and one voter. Workers reconnect, and unfinished jobs run again. Nodes of the old cluster cannot join the new \
+one with their old directories.
 
 Examples:
   dragnet cluster restore 10.0.0.5:7601 --from s3://bucket/backups

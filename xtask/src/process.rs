@@ -63,7 +63,7 @@ impl Process {
         Ok(())
     }
 
-    /// Like [`run_observed`](Self::run_watching), but prefixes each printed line with `label`. For commands that run
+    /// Like [`run_observed`](Self::run_observed), but prefixes each printed line with `label`. For commands that run
     /// concurrently.
     pub(crate) fn run_labelled(mut self, label: &str, mut observe: impl FnMut(&str)) -> Result<()> {
         self.announce();

@@ -119,8 +119,13 @@ fn losing_kv_servers_mid_sweep_loses_enrichment_but_no_results() {
     let contents: Vec<_> = texts.iter().map(|text| (text.as_str(), known_good_row())).collect();
     let cluster = up(&dir, &contents, 1);
     let files = cluster.write_dir("files", &[]);
+    // Rename each file into place, because a listing that saw it half written would count it twice.
+    let staged = dir.path().join("staged");
     let write = |range: std::ops::Range<usize>| {
-        range.for_each(|number| fs::write(files.join(format!("{number:04}")), &texts[number]).unwrap());
+        for number in range {
+            fs::write(&staged, &texts[number]).unwrap();
+            fs::rename(&staged, files.join(format!("{number:04}"))).unwrap();
+        }
     };
     write(0..FILES / 2);
     let rules = cluster.write_dir("asking", &[("asking.yar", RULES)]);

@@ -121,6 +121,7 @@ async fn metric_reports_an_open_breaker_until_a_trial_succeeds() {
     }
     assert_eq!((received, server.received("MGET")), (3, 3), "an open breaker sends no requests");
     assert!(metrics(&slow_to_retry).contains(&series(1)), "{}", metrics(&slow_to_retry));
+    testkit::metrics::assert_documented("scan-worker", &metrics(&slow_to_retry));
 
     lookup_until(&quick_to_retry, &["a"], |results| {
         matches!(results, [Lookup::Unavailable(Reason::CircuitOpen { .. })])

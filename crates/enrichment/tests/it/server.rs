@@ -124,7 +124,6 @@ pub(crate) fn metrics(datasets: &Datasets) -> String {
     datasets.metrics().register(&mut registry);
     let mut text = String::new();
     prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
-    testkit::metrics::assert_documented("scan-worker", &text);
     text
 }
 

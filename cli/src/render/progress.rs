@@ -1,6 +1,9 @@
 //! Progress, throughput and remaining time of hunts.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
 use protocol::v1;
 use tokio::time::Instant;
@@ -29,8 +32,23 @@ impl Progress {
         }
     }
 
+    /// Returns the total of several hunts.
+    ///
+    /// Files are counted once per hunt, because each hunt has its own result for a file. Bytes are counted once per
+    /// corpus, because a worker reads a file once for all rulesets. A corpus has as many bytes done as its slowest hunt.
     pub fn sum<'a>(hunts: impl IntoIterator<Item = &'a v1::Hunt>) -> Self {
-        hunts.into_iter().map(Self::from_hunt).fold(Self::default(), |a, b| Self {
+        let mut corpora: BTreeMap<u32, Self> = BTreeMap::new();
+        for hunt in hunts {
+            let progress = Self::from_hunt(hunt);
+            let merge = |corpus: &mut Self| {
+                corpus.files_done += progress.files_done;
+                corpus.files += progress.files;
+                corpus.bytes_done = corpus.bytes_done.min(progress.bytes_done);
+                corpus.bytes = corpus.bytes.max(progress.bytes);
+            };
+            corpora.entry(hunt.corpus_id).and_modify(merge).or_insert(progress);
+        }
+        corpora.into_values().fold(Self::default(), |a, b| Self {
             files_done: a.files_done + b.files_done,
             files: a.files + b.files,
             bytes_done: a.bytes_done + b.bytes_done,
@@ -46,8 +64,7 @@ impl Progress {
         u64::try_from(share).unwrap_or(1000).min(1000)
     }
 
-    /// Formats the progress, as in `1,234/20,000 files  1.2 GiB of 2.0 GiB`. A total over several hunts counts each
-    /// file once per ruleset.
+    /// Formats the progress, as in `1,234/20,000 files  1.2 GiB of 2.0 GiB`.
     pub fn amounts(&self, noun: &str) -> String {
         let files = format!("{}/{} {noun}", count(self.files_done), count(self.files));
         format!("{files}  {} of {}", number::bytes(self.bytes_done), number::bytes(self.bytes))
@@ -112,6 +129,44 @@ mod tests {
         assert_eq!(speed.per_second(), 10 << 20);
         let progress = Progress { bytes_done: 1100 << 20, bytes: 1400 << 20, ..Progress::default() };
         assert_eq!(speed.text(&progress), "10.0 MiB/s  30 s left");
+    }
+
+    /// Returns a hunt of a corpus with 100 files of 1 MiB, of which `done` have a result.
+    fn hunt(corpus_id: u32, done: u64) -> v1::Hunt {
+        v1::Hunt {
+            corpus_id,
+            stored_files: 100,
+            pending_files: 100 - done,
+            stored_bytes: 100 << 20,
+            done_bytes: done << 20,
+            ..v1::Hunt::default()
+        }
+    }
+
+    /// Formats the total progress one second after `before`.
+    fn line(before: &[v1::Hunt], after: &[v1::Hunt]) -> String {
+        let (start, progress) = (Instant::now(), Progress::sum(after));
+        let mut speed = Speed::default();
+        speed.sample(start, Progress::sum(before).bytes_done);
+        speed.sample(start + Duration::from_secs(1), progress.bytes_done);
+        format!("{}  {}", progress.amounts("results"), speed.text(&progress))
+    }
+
+    #[test]
+    fn total_counts_each_byte_once_for_all_rulesets() {
+        let (before, after) = (vec![hunt(1, 0); 16], vec![hunt(1, 48); 16]);
+        let expected = Progress { files_done: 768, files: 1_600, bytes_done: 48 << 20, bytes: 100 << 20 };
+        assert_eq!(Progress::sum(&after), expected);
+        assert!(line(&before, &after).contains("  48.0 MiB/s  "), "{}", line(&before, &after));
+    }
+
+    #[test]
+    fn total_adds_corpora_and_follows_the_slowest_hunt_of_each() {
+        let before = [hunt(1, 100), hunt(2, 0), hunt(1, 10)];
+        let after = [hunt(1, 100), hunt(2, 5), hunt(1, 30)];
+        let expected = Progress { files_done: 135, files: 300, bytes_done: 35 << 20, bytes: 200 << 20 };
+        assert_eq!(Progress::sum(&after), expected);
+        assert!(line(&before, &after).contains("  25.0 MiB/s  "), "{}", line(&before, &after));
     }
 
     #[test]

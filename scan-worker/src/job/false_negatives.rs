@@ -91,7 +91,9 @@ pub async fn sync(store: &Store, leader: &LeaderClient, parts: &[(&RulesetKey, A
         let is_pending = |unit: &Digest| {
             stored.get(unit).is_some_and(|known_unit| !known_unit.rescanned.contains(&ruleset.to_string()))
         };
-        pending.entry(ruleset).or_default().extend(part.units.false_negatives().into_iter().filter(is_pending));
+        // Reused units do not run in this job, but their earlier results may lack findings too.
+        let units = part.units.false_negatives().into_iter().chain(part.reused_units.iter().copied());
+        pending.entry(ruleset).or_default().extend(units.filter(is_pending));
     }
     for (ruleset, units) in pending {
         let Some(last_found_ms) = units.iter().map(|unit| stored[unit].found_at_ms).max() else { continue };

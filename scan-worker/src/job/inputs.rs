@@ -152,9 +152,17 @@ impl Inputs {
         }
     }
 
+    /// Loads a target's rules.
+    ///
+    /// Analyzing the full version of a large ruleset takes longer than scanning many segments with its new units, so
+    /// it is built only if a file needs it. A cached one is still returned, for its compile error and false negatives.
     pub async fn parts(&self, target: &Target) -> Result<TargetParts, Error> {
         let delta = self.part(target, target.from.map(|version| version.digest)).await?;
-        let full = if target.from.is_none() { Arc::clone(&delta) } else { self.part(target, None).await? };
+        let full = match target.from {
+            None => Some(Arc::clone(&delta)),
+            Some(_) if target.excepted.is_empty() => self.parts.get(&(None, target.to.digest)),
+            Some(_) => Some(self.part(target, None).await?),
+        };
         Ok(TargetParts { delta, full })
     }
 
@@ -254,4 +262,41 @@ fn read_artifact(digest: Digest, bytes: &[u8]) -> Result<RulesetArtifact, Error>
     let artifact = rules::recompute_units(artifact);
     artifact.validate().map_err(|source| Error::RulesetInvalid { digest, source })?;
     Ok(artifact)
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{FileOrdinal, RulesetId, RulesetKey, RulesetSource, RulesetVersion, Tenant};
+
+    use super::*;
+    use crate::job::request::Version;
+
+    async fn store_version(store: &Store, number: u32, text: &str) -> Version {
+        let artifact = rules::split(vec![RulesetSource { namespace: "n".to_owned(), text: text.to_owned() }]);
+        let digest = artifact.digest();
+        store.put(&keys::ruleset(&digest), serde_json::to_vec(&artifact).unwrap().into()).await.unwrap();
+        Version { number: RulesetVersion(number), digest }
+    }
+
+    #[tokio::test]
+    async fn full_version_is_built_only_for_files_without_a_result() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
+        let mut target = Target {
+            id: RulesetId(1),
+            key: RulesetKey { tenant: Tenant::default(), name: "rules".parse().unwrap() },
+            from: Some(store_version(&store, 1, "rule a { condition: true }").await),
+            to: store_version(&store, 2, "rule a { condition: true } rule b { condition: false }").await,
+            prior: None,
+            prior_has_rule_failures: false,
+            excepted: [].into(),
+        };
+        let inputs = Inputs::new(store, RulesetDiskCache::default());
+        let unit_counts = async |target: &Target| -> Vec<usize> {
+            inputs.parts(target).await.unwrap().loaded().map(|part| part.units.snapshot().iter().count()).collect()
+        };
+        assert_eq!(unit_counts(&target).await, [1]);
+        target.excepted.insert(FileOrdinal(0));
+        assert_eq!(unit_counts(&target).await, [1, 2]);
+    }
 }

@@ -91,7 +91,7 @@ impl Runner {
         let mut prepared = Vec::new();
         for target in targets {
             match self.inputs.parts(&target).await {
-                Ok(parts) => match parts.full.failure.get() {
+                Ok(parts) => match parts.failure() {
                     Some(failure) => results.push(failed(&target, failure.clone())),
                     None => {
                         prepared.push(PreparedTarget { index: prepared.len(), target, parts, prior: Prior::default() })

@@ -32,13 +32,13 @@ impl PreparedTarget {
     }
 
     pub(super) fn uses_enrichment(&self) -> bool {
-        self.parts.delta.uses_enrichment || self.parts.full.uses_enrichment
+        self.parts.loaded().any(|part| part.uses_enrichment)
     }
 }
 
 /// Returns the number of known prefilter false negatives in the targets' rules. It grows if a scan detects one.
 pub(super) fn false_negative_count(prepared: &[PreparedTarget]) -> usize {
-    let parts = prepared.iter().flat_map(|prepared| [&prepared.parts.delta, &prepared.parts.full]);
+    let parts = prepared.iter().flat_map(|prepared| prepared.parts.loaded());
     parts.map(|part| part.units.false_negative_count()).sum()
 }
 
@@ -101,7 +101,7 @@ impl Runner {
         }
         let mut target = target.clone();
         let (parts, prior) = self.load_target(job, &mut target, has_hashes).await?;
-        match parts.delta.failure.get().or(parts.full.failure.get()) {
+        match parts.failure() {
             Some(failure) => Err(Verdict::Failed(failure.clone())),
             None => Ok((target, parts, prior)),
         }
@@ -110,10 +110,9 @@ impl Runner {
     /// Synchronizes prefilter false negatives with the cluster. If this fails, a scan that went ahead could miss
     /// findings.
     pub(super) async fn sync_false_negatives(&self, prepared: &[PreparedTarget]) -> Result<(), false_negatives::Error> {
-        let parts =
-            prepared.iter().flat_map(|PreparedTarget { target, parts: TargetParts { delta, full }, .. }| {
-                [delta, full].map(|part| (&target.key, Arc::clone(part)))
-            });
+        let parts = prepared.iter().flat_map(|PreparedTarget { target, parts, .. }| {
+            parts.loaded().map(|part| (&target.key, Arc::clone(part)))
+        });
         false_negatives::sync(self.inputs.store(), &self.leader, &parts.collect::<Vec<_>>()).await
     }
 }

@@ -90,6 +90,22 @@ async fn retired_ruleset_does_not_block_other_rescans() {
 }
 
 #[tokio::test]
+async fn false_negative_in_a_reused_unit_triggers_a_rescan() {
+    let fixture = Fixture::new(&[]).await;
+    let leader = LeaderClient::new(vec![fixture.leader.address.to_string()]);
+    let mut stored = FalseNegatives::default();
+    stored.units.insert(unit(&part(), "needle"), FalseNegative { found_at_ms: 7, rescanned: BTreeSet::new() });
+    fixture.store.put(keys::PREFILTER_MISSES, serde_json::to_vec(&stored).unwrap().into()).await.unwrap();
+
+    let artifact = |text: String| split(vec![RulesetSource { namespace: "n".to_owned(), text }]);
+    let (old, new) = (artifact(RULES.to_owned()), artifact(format!("{RULES}rule added {{ condition: false }}")));
+    let delta = Part::new("rules v2".to_owned(), Some(old.digest()), new.digest(), program(&new, Some(&old)));
+    let key = RulesetKey { tenant: Tenant::default(), name: "one".parse().unwrap() };
+    sync(&fixture.store, &leader, &[(&key, Arc::new(delta))]).await.unwrap();
+    assert_eq!(fixture.rescans(), [("one".to_owned(), 7)]);
+}
+
+#[tokio::test]
 async fn worker_loads_false_negatives_before_scanning() {
     let mut fixture = Fixture::new(&[]).await;
     for (name, text) in [("a", "with an xmrig-needle"), ("b", "without"), ("c", "without it, too")] {

@@ -84,7 +84,7 @@ pub fn merge(
             }
             FileOutcome::Scanned { bytes, sha256, hits, rule_failures } => {
                 scanned_bytes += *bytes;
-                let program = if pass_target.full { &parts.full } else { &parts.delta };
+                let program = parts.part(pass_target);
                 let target_hits: Vec<_> = hits
                     .extract_if(.., |hit| hit.part == part)
                     .filter_map(|hit| with_owning_unit(program, hit))

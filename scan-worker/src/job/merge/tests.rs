@@ -22,7 +22,7 @@ fn parts() -> (TargetParts, Digest, Digest) {
     let delta = Part::new(String::new(), Some(OLD), NEW, rules::program(&new, Some(&old)));
     let (kept, added) = (full.owners.get("n", "kept").unwrap(), full.owners.get("n", "added").unwrap());
     assert!(delta.failure.get().is_none() && OnceLock::<String>::new().get().is_none());
-    (TargetParts { delta: Arc::new(delta), full: Arc::new(full) }, kept, added)
+    (TargetParts { delta: Arc::new(delta), full: Some(Arc::new(full)) }, kept, added)
 }
 
 fn target(excepted: &[u32]) -> Target {

@@ -52,7 +52,29 @@ pub struct TaskOwner {
 #[derive(Clone, Debug)]
 pub struct TargetParts {
     pub delta: Arc<Part>,
-    pub full: Arc<Part>,
+    /// May be `None` if the target has no such files.
+    pub full: Option<Arc<Part>>,
+}
+
+impl TargetParts {
+    /// Returns the part that runs for `pass_target`.
+    pub fn part(&self, pass_target: &PassTarget) -> &Arc<Part> {
+        if pass_target.full {
+            self.full.as_ref().expect("the full version is loaded if a file has no previous result")
+        } else {
+            &self.delta
+        }
+    }
+
+    /// Returns the parts that are loaded.
+    pub fn loaded(&self) -> impl Iterator<Item = &Arc<Part>> {
+        std::iter::once(&self.delta).chain(&self.full)
+    }
+
+    /// Returns the compile error of a loaded part, once a scanner has reported one.
+    pub fn failure(&self) -> Option<&String> {
+        self.loaded().find_map(|part| part.failure.get())
+    }
 }
 
 #[derive(Debug)]
@@ -416,10 +438,7 @@ impl State {
 
 impl PassState {
     fn new(mut pass_targets: Vec<PassTarget>, parts: &[TargetParts]) -> Self {
-        let part = |pass_target: &PassTarget| {
-            let TargetParts { delta, full } = &parts[pass_target.target];
-            if pass_target.full { full } else { delta }
-        };
+        let part = |pass_target: &PassTarget| parts[pass_target.target].part(pass_target);
         pass_targets.sort_by_key(|pass_target| (part(pass_target).from, part(pass_target).to, pass_target.target));
         let parts = pass_targets.iter().map(|pass_target| Arc::clone(part(pass_target))).collect();
         Self {

@@ -89,7 +89,7 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
     }
     if options.selects(&[Pe, Examples]) {
         let pe: Vec<_> = options.pe.iter().filter(|dir| dir.is_dir()).cloned().collect();
-        match Sample::collect("PE files", 10.0, &pe, (bytes, PE_SUBSET_DIVISOR), is_pe, &to)? {
+        match Sample::collect("PE files", 12.0, &pe, (bytes, PE_SUBSET_DIVISOR), is_pe, &to)? {
             Some(sample) => samples.push((Pe, sample)),
             None => skipped
                 .push(Row::skipped("found no PE files; install Debian's libwine, or specify a directory with --pe")),

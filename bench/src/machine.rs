@@ -25,10 +25,14 @@ pub(crate) fn server_cores() -> Result<CpuSet> {
 
 /// Returns a set with only the first core.
 pub(crate) fn one_core() -> Result<CpuSet> {
+    first_cores(NonZeroUsize::MIN)
+}
+
+/// Returns a set with the first `count` cores, or with all cores if there are fewer.
+pub(crate) fn first_cores(count: NonZeroUsize) -> Result<CpuSet> {
     let allowed = sched_getaffinity(None).context("failed to get the CPU affinity")?;
-    let first = (0..CpuSet::MAX_CPU).find(|core| allowed.is_set(*core)).context("the CPU affinity mask is empty")?;
     let mut set = CpuSet::new();
-    set.set(first);
+    (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).take(count.get()).for_each(|core| set.set(core));
     Ok(set)
 }
 

@@ -20,7 +20,7 @@ use crate::cluster::{Cluster, Corpora};
 use crate::machine;
 use crate::report::{Better, Report, Row, median};
 
-const GENERATED: u32 = 10_000;
+pub(super) const GENERATED: u32 = 10_000;
 const GROWTH: [u32; 4] = [10, 100, 1_000, GENERATED];
 
 /// The peers scan 1 in this many files.
@@ -30,7 +30,7 @@ const PE_SUBSET_DIVISOR: usize = 2;
 /// Number of times a peer scans its subset if one pass is shorter than its startup.
 const REPEATS: u8 = 8;
 /// A program gets no more rounds once its total time exceeds this. Long rounds vary little.
-const TIME_BUDGET_SECONDS: f64 = 5.0;
+pub(super) const TIME_BUDGET_SECONDS: f64 = 5.0;
 
 /// Target speedup over `yara` with the example rules. `MIN_RATIO_WITH_PREFILTER` is the target against a worker
 /// without the prefilter, and allows for the 5% noise between identical runs.
@@ -59,8 +59,8 @@ impl Options<'_> {
 }
 
 pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
-    use Benchmark::{Examples, FewRules, FirstAnswer, Growth, Memory, Ordinary, Pe, Small, Sources};
-    if options.only == [FewRules] {
+    use Benchmark::{Examples, FewRules, FirstAnswer, Growth, Memory, Ordinary, Pe, Small, Sources, WholeCommand};
+    if options.only.iter().all(|benchmark| matches!(benchmark, FewRules | WholeCommand)) {
         return Ok(Vec::new());
     }
     let dir = tempfile::tempdir().context("failed to create a directory for files and rules")?;
@@ -331,6 +331,6 @@ fn compare(title: &str, ours: &Outcome, peer: &Outcome) -> Row {
     Row::against_peer(&label, ours.unit, ours.speed, peer.speed, Better::Higher)
 }
 
-fn format_cores(cores: NonZeroUsize) -> String {
+pub(super) fn format_cores(cores: NonZeroUsize) -> String {
     if cores.get() == 1 { "1 core".to_owned() } else { format!("{cores} cores") }
 }

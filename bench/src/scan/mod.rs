@@ -4,6 +4,8 @@
 //! over the rounds. Dragnet's time includes compiling and splitting rules, assigning jobs, committing results and
 //! writing findings. It excludes listing the files.
 
+mod command_inputs;
+mod concatenate;
 mod libyara;
 mod many;
 mod mixture;
@@ -11,6 +13,7 @@ mod peers;
 mod quick;
 mod ruleset;
 mod samples;
+mod whole_command;
 
 pub(crate) use libyara::{Args as BareArgs, run as run_bare};
 
@@ -32,6 +35,7 @@ const EXAMPLES: &str = "examples/rules";
 const SEED: u64 = 20_240_229;
 const RULES: u32 = 1_000;
 const CHANGED_RULE: u32 = 500;
+const DEFAULT_SAMPLE_MB: u64 = 256;
 
 /// Directories in which Debian's `libwine` installs PE files.
 const PE_DIRS: [&str; 2] = ["/usr/lib/x86_64-linux-gnu/wine", "/usr/lib/wine"];
@@ -45,13 +49,14 @@ pub(crate) struct Args {
     files: Vec<PathBuf>,
     /// Benchmark these rules, such as a public collection, against yara, yr and libyara [default: the example rules,
     /// changed rules and 10,000 generated rules]
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "FOLDER|FILE")]
     rules: Option<PathBuf>,
     /// Directory of PE files for the many-rule benchmarks [default: those of Debian's libwine]
     #[arg(long, value_name = "FOLDER")]
     pe: Option<PathBuf>,
-    /// Sample size per file type for the many-rule benchmarks, in MB; 10% of the default is enough for a trial run
-    #[arg(long, value_name = "MB", default_value_t = 256, value_parser = clap::value_parser!(u64).range(1..))]
+    /// Sample size per file type for the many-rule benchmarks, in MB; whole commands scale with it, and 10% of the
+    /// default is enough for a trial run
+    #[arg(long, value_name = "MB", default_value_t = DEFAULT_SAMPLE_MB, value_parser = clap::value_parser!(u64).range(1..))]
     sample: u64,
     /// Compare only the engine with libyara, in one thread with many rules; takes under 3 minutes
     #[arg(long)]
@@ -88,6 +93,8 @@ enum Benchmark {
     FirstAnswer,
     /// Scanner memory with many rules
     Memory,
+    /// `dragnet yara` and `dragnet scan` against `yara` and `yr`, from process start to exit
+    WholeCommand,
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
@@ -118,7 +125,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     };
     let mut rows =
         if only.contains(&Benchmark::FewRules) { few_rules(&files, args.rounds, cores)? } else { Vec::new() };
-    rows.extend(many::run(&many::Options {
+    let options = many::Options {
         only,
         rules: args.rules.as_deref(),
         files: &files,
@@ -126,7 +133,11 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         sample_bytes: args.sample * 1_000_000,
         rounds: args.rounds,
         cores,
-    })?);
+    };
+    rows.extend(many::run(&options)?);
+    if only.contains(&Benchmark::WholeCommand) {
+        rows.extend(whole_command::run(&options)?);
+    }
 
     let report = Report(rows);
     println!("\n{report}");

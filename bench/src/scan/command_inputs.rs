@@ -1,0 +1,135 @@
+//! Creates the inputs of the whole-command benchmark.
+//!
+//! An input is one file, or one directory that holds only regular files. The programs treat symbolic links and
+//! subdirectories differently, so the files are copied without them.
+
+use std::fmt;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use tempfile::TempDir;
+
+use super::many::Options;
+use super::samples::{is_pe, shuffled};
+use super::{DEFAULT_SAMPLE_MB, SEED, SMALL_FILE_BYTES};
+use crate::generate;
+
+const SMALL_FOLDER_FILES: usize = 10;
+const PROGRAM_DIR: &str = "/usr/bin";
+const LIBRARY_DIRS: [&str; 2] = ["/usr/lib", "/usr/local/lib"];
+
+/// Size limits with the default `--sample`. They scale with that option.
+const MAX_PROGRAM_BYTES: u64 = 1_000_000_000;
+const MAX_LIBRARY_BYTES: u64 = 1_000_000_000;
+const MAX_PE_BYTES: u64 = 400_000_000;
+/// Files larger than 1/`MAX_FILE_DIVISOR` of the limit are skipped, because each file is scanned on one core.
+const MAX_FILE_DIVISOR: u64 = 4;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum InputKind {
+    SmallFile,
+    SmallFolder,
+    Programs,
+    Libraries,
+    Pe,
+}
+
+/// The file or directory to scan. It is removed on drop.
+pub(super) struct Input {
+    /// The input's label in the report.
+    pub(super) label: String,
+    pub(super) path: PathBuf,
+    _dir: TempDir,
+}
+
+impl InputKind {
+    pub(super) const ALL: [Self; 5] = [Self::SmallFile, Self::SmallFolder, Self::Programs, Self::Libraries, Self::Pe];
+}
+
+impl Input {
+    /// Creates an input under `parent`. Returns `None` if the machine has no such files.
+    pub(super) fn create(kind: InputKind, options: &Options, parent: &Path) -> Result<Option<Self>> {
+        let dir = tempfile::tempdir_in(parent).context("failed to create a directory for files")?;
+        let folder = dir.path().join("files");
+        let scaled = |bytes: u64| (bytes / DEFAULT_SAMPLE_MB).saturating_mul(options.sample_bytes / 1_000_000);
+        let bytes = match kind {
+            InputKind::SmallFile | InputKind::SmallFolder => {
+                generate::files(&folder, SMALL_FOLDER_FILES, SMALL_FILE_BYTES, SEED)?;
+                let (file, _) = shuffled(&[folder])?.pop().context("no file was generated")?;
+                let folder = file.parent().context("a generated file has no parent directory")?.to_owned();
+                let path = if kind == InputKind::SmallFile { file } else { folder };
+                return Ok(Some(Self { label: kind.to_string(), path, _dir: dir }));
+            }
+            InputKind::Programs => copy(&[PROGRAM_DIR.into()], |_| true, scaled(MAX_PROGRAM_BYTES), &folder)?,
+            InputKind::Libraries => {
+                copy(&LIBRARY_DIRS.map(PathBuf::from), is_shared_library, scaled(MAX_LIBRARY_BYTES), &folder)?
+            }
+            InputKind::Pe => copy(options.pe, is_pe, scaled(MAX_PE_BYTES), &folder)?,
+        };
+        let label = format!("{kind} ({} MB)", bytes.div_ceil(1_000_000));
+        Ok((bytes > 0).then_some(Self { label, path: folder, _dir: dir }))
+    }
+}
+
+/// Copies up to `max_bytes` of the wanted regular files under `from` into the new directory `to`, and returns their
+/// total size. Skips missing directories and unreadable files.
+fn copy(from: &[PathBuf], is_wanted: fn(&Path) -> bool, max_bytes: u64, to: &Path) -> Result<u64> {
+    fs::create_dir(to).with_context(|| format!("failed to create {}", to.display()))?;
+    let from: Vec<_> = from.iter().filter(|dir| dir.is_dir()).cloned().collect();
+    let mut bytes = 0;
+    for (number, (path, size)) in shuffled(&from)?.into_iter().enumerate() {
+        let fits = size <= (max_bytes - bytes).min(max_bytes / MAX_FILE_DIVISOR);
+        if fits
+            && is_wanted(&path)
+            && let Ok(mut original) = File::open(&path)
+        {
+            // Names may repeat across directories.
+            let copy = to.join(format!("{number}-{}", path.file_name().unwrap_or_default().display()));
+            let copied = File::create(copy).and_then(|mut copy| std::io::copy(&mut original, &mut copy));
+            copied.with_context(|| format!("failed to copy {}", path.display()))?;
+            bytes += size;
+        }
+    }
+    // Flush now, so that writeback does not slow down the first rounds.
+    let flushed = File::open(to).and_then(|dir| Ok(rustix::fs::syncfs(dir)?));
+    flushed.with_context(|| format!("failed to flush {}", to.display()))?;
+    Ok(bytes)
+}
+
+/// Returns whether the file is named like `libz.so` or `libz.so.1.2`.
+fn is_shared_library(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.trim_end_matches(|character: char| character == '.' || character.is_ascii_digit()).ends_with(".so")
+}
+
+impl fmt::Display for InputKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::SmallFile => "one small file",
+            Self::SmallFolder => "a small folder",
+            Self::Programs => PROGRAM_DIR,
+            Self::Libraries => "shared libraries",
+            Self::Pe => "PE files",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copies_libraries_without_links_or_subdirectories() {
+        let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        fs::create_dir(from.path().join("below")).unwrap();
+        for name in ["libz.so.1.2", "below/libz.so.1.2", "libz.a", "ld.so.conf"] {
+            fs::write(from.path().join(name), "12345").unwrap();
+        }
+        std::os::unix::fs::symlink("libz.so.1.2", from.path().join("libz.so")).unwrap();
+        let to = to.path().join("files");
+        assert_eq!(copy(&[from.path().to_owned()], is_shared_library, 1_000, &to).unwrap(), 10);
+        let is_file: Vec<_> = fs::read_dir(to).unwrap().map(|it| it.unwrap().file_type().unwrap().is_file()).collect();
+        assert_eq!(is_file, [true, true]);
+    }
+}

@@ -1,0 +1,291 @@
+//! Times whole commands, from process start to exit, as a new user would.
+//!
+//! Every program reads the same rule source file and scans the same copies of the files. Nothing is subtracted, so the
+//! times include compiling the rules.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::fs;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use super::command_inputs::{Input, InputKind};
+use super::many::{GENERATED, Options, TIME_BUDGET_SECONDS, format_cores};
+use super::peers::Peer;
+use super::{concatenate, mixture};
+use crate::measure::timed;
+use crate::report::{Better, Report, Row, median};
+use crate::{cluster, machine};
+
+/// Maximum time of `dragnet scan`, as a multiple of the time of `dragnet yara`.
+const MAX_SCAN_SLOWDOWN: f64 = 1.2;
+/// Maximum number of differing findings that are printed for each program and input.
+const MAX_DIFFERENCES_SHOWN: usize = 10;
+
+/// The (rule, file) pairs that a command reported.
+type Findings = BTreeSet<(String, String)>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cache {
+    Empty,
+    /// The cache that the same command left on the same input.
+    Warm,
+}
+
+/// A command under test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Side {
+    DragnetYara(Cache),
+    DragnetScan(Cache),
+    Yara,
+    Yr,
+}
+
+/// The rounds of one command on one input.
+struct Rounds {
+    side: Side,
+    seconds: Vec<f64>,
+    findings: Vec<Findings>,
+}
+
+struct WholeCommand {
+    dragnet: PathBuf,
+    rules: PathBuf,
+    /// The parent of the cache directories.
+    caches: PathBuf,
+    /// The commands in the order in which they run. An empty cache precedes the warm cache that it turns into.
+    sides: Vec<Side>,
+    rounds: u32,
+    cores: NonZeroUsize,
+}
+
+pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
+    let temporary = tempfile::tempdir().context("failed to create a directory for files and rules")?;
+    // Findings are compared by path, and some programs resolve links in their arguments.
+    let dir = temporary.path().canonicalize().context("failed to resolve the temporary directory")?;
+    let (mut rows, mut peers) = (Vec::new(), vec![Peer::Yara]);
+    let caches = [Cache::Empty, Cache::Warm];
+    let mut sides = [&caches.map(Side::DragnetYara)[..], &caches.map(Side::DragnetScan), &[Side::Yara]].concat();
+    match machine::version_of("yr") {
+        Ok(version) => {
+            println!("yr {version}");
+            peers.push(Peer::Yr);
+            sides.push(Side::Yr);
+        }
+        Err(_) => rows.push(Row::skipped("whole command: skipped yr (YARA-X), which is not installed")),
+    }
+
+    let generated = dir.join("generated");
+    if options.rules.is_none() {
+        mixture::write(&generated, GENERATED)?;
+    }
+    let rules = dir.join("rules.yar");
+    let count = concatenate::rules(options.rules.unwrap_or(&generated), &dir, &peers, &rules)?;
+    println!("whole commands with {count} rules in one file, {}", format_cores(options.cores));
+
+    let dragnet = cluster::binary_dir()?.join("dragnet");
+    let (rounds, cores) = (options.rounds, options.cores);
+    let bench = WholeCommand { dragnet, rules, caches: dir.join("caches"), sides, rounds, cores };
+    for kind in InputKind::ALL {
+        let Some(input) = Input::create(kind, options, &dir)? else {
+            rows.push(Row::skipped(&format!("whole command: skipped {kind}, because none were found")));
+            continue;
+        };
+        let results = machine::pinned_to(&machine::first_cores(cores)?, || bench.measure(&input))??;
+        let report = Report(compare(&input.label, kind, &results));
+        print!("{report}");
+        rows.extend(report.0);
+    }
+    Ok(rows)
+}
+
+impl WholeCommand {
+    /// Runs the commands in turn until each has had its rounds or has used its time budget.
+    fn measure(&self, input: &Input) -> Result<Vec<Rounds>> {
+        println!("\nwhole command, {}", input.label);
+        let start = |side: &Side| Rounds { side: *side, seconds: Vec::new(), findings: Vec::new() };
+        let mut results: Vec<_> = self.sides.iter().map(start).collect();
+        for _ in 0..self.rounds {
+            for rounds in results.iter_mut().filter(|rounds| rounds.seconds.iter().sum::<f64>() < TIME_BUDGET_SECONDS) {
+                let (seconds, findings) = self.run_once(rounds.side, &input.path)?;
+                rounds.seconds.push(seconds);
+                rounds.findings.push(findings);
+            }
+        }
+        for Rounds { side, seconds, .. } in &results {
+            println!("  {side}: {seconds:.2?} s");
+        }
+        Ok(results)
+    }
+
+    fn run_once(&self, side: Side, input: &Path) -> Result<(f64, Findings)> {
+        let mut command = self.command(side, input)?;
+        let (output, time) = timed(|| command.output().with_context(|| format!("failed to run {side}")))?;
+        let errors = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{side} failed with {}: {}", output.status, errors.trim());
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let findings = match side {
+            Side::DragnetScan(_) => parse_json(&printed)?,
+            Side::DragnetYara(_) | Side::Yara | Side::Yr => parse_lines(&printed, input),
+        };
+        Ok((time.as_secs_f64(), findings))
+    }
+
+    /// Returns the command for `side`, and empties its cache if it must start without one.
+    fn command(&self, side: Side, input: &Path) -> Result<Command> {
+        let threads = self.cores.to_string();
+        let mut command;
+        match side {
+            Side::DragnetYara(cache) => {
+                command = self.dragnet("yara", cache)?;
+                command.args(["-w", "-p", &threads]);
+            }
+            Side::DragnetScan(cache) => {
+                command = self.dragnet("scan", cache)?;
+                command.args(["--json", "--threads", &threads, "--rules"]);
+            }
+            Side::Yara => {
+                command = Command::new("yara");
+                command.args(["-w", "-p", &threads]);
+            }
+            Side::Yr => {
+                command = Command::new("yr");
+                command.args(["scan", "--disable-warnings", "--relaxed-re-syntax", "-p", &threads]);
+            }
+        }
+        command.arg(&self.rules).arg(input);
+        Ok(command)
+    }
+
+    fn dragnet(&self, subcommand: &str, cache: Cache) -> Result<Command> {
+        let dir = self.caches.join(subcommand);
+        if cache == Cache::Empty && dir.exists() {
+            fs::remove_dir_all(&dir).with_context(|| format!("failed to remove {}", dir.display()))?;
+        }
+        fs::create_dir_all(&dir).with_context(|| format!("failed to create {}", dir.display()))?;
+        let mut command = Command::new(&self.dragnet);
+        command.arg(subcommand).env("XDG_CACHE_HOME", dir);
+        Ok(command)
+    }
+}
+
+/// Returns the rows for one input: `dragnet yara` against the faster peer, `dragnet scan` against `dragnet yara`, and
+/// the findings against each peer.
+fn compare(input: &str, kind: InputKind, results: &[Rounds]) -> Vec<Row> {
+    let (peers, ours): (Vec<_>, Vec<_>) = results.iter().partition(|it| matches!(it.side, Side::Yara | Side::Yr));
+    let seconds = |side| median(&results.iter().find(|it| it.side == side).expect("every side has run").seconds);
+    let faster = peers.iter().map(|peer| peer.side).min_by(|a, b| seconds(*a).total_cmp(&seconds(*b)));
+    let faster = faster.expect("yara is always a peer");
+    let row = |side: Side, baseline: Side, name: &dyn fmt::Display| {
+        let label = format!("whole command, {input}: {side} against {name}");
+        Row::against_peer(&label, "s", seconds(side), seconds(baseline), Better::Lower)
+    };
+
+    let mut rows = Vec::new();
+    for cache in [Cache::Empty, Cache::Warm] {
+        rows.push(row(Side::DragnetYara(cache), faster, &faster).with_ratio_at_least(target(kind, cache)));
+    }
+    for cache in [Cache::Empty, Cache::Warm] {
+        let row = row(Side::DragnetScan(cache), Side::DragnetYara(cache), &"dragnet yara");
+        rows.push(row.with_ratio_at_least(1.0 / MAX_SCAN_SLOWDOWN));
+    }
+    rows.extend(peers.iter().map(|peer| compare_findings(input, &ours, peer)));
+    rows
+}
+
+/// Returns the target speedup of `dragnet yara` over the faster peer.
+fn target(kind: InputKind, cache: Cache) -> f64 {
+    let (empty, warm) = match kind {
+        InputKind::SmallFile | InputKind::SmallFolder => (0.9, 4.0),
+        InputKind::Programs | InputKind::Pe => (3.0, 8.0),
+        InputKind::Libraries => (4.0, 10.0),
+    };
+    if cache == Cache::Empty { empty } else { warm }
+}
+
+/// Checks that every round of Dragnet reported the same pairs as `peer`, and prints the first differences.
+fn compare_findings(input: &str, ours: &[&Rounds], peer: &Rounds) -> Row {
+    let expected = &peer.findings[0];
+    let mut all = ours.iter().flat_map(|rounds| rounds.findings.iter().map(|found| (rounds.side, found)));
+    let different = all.find(|(_, found)| *found != expected);
+    if let Some((side, found)) = different {
+        for pair @ (rule, file) in found.symmetric_difference(expected).take(MAX_DIFFERENCES_SHOWN) {
+            let (with, without) = if found.contains(pair) { (side, peer.side) } else { (peer.side, side) };
+            println!("  {rule} matches {file} with {with}, but not with {without}");
+        }
+    }
+    let found = different.map_or(expected, |(_, found)| found);
+    let label = format!("whole command, {input}: findings against {}", peer.side);
+    let row = Row::expect_equal(&label, "pairs", found.len() as u64, expected.len() as u64);
+    Row { met: Some(different.is_none()), ..row }
+}
+
+/// Parses lines of the form `RULE PATH`. Skips other lines, such as messages of the `console` module.
+fn parse_lines(printed: &str, input: &Path) -> Findings {
+    let pairs = printed.lines().filter_map(|line| line.split_once(' '));
+    let pairs = pairs.filter(|(_, path)| Path::new(path).starts_with(input));
+    pairs.map(|(rule, path)| (rule.to_owned(), path.to_owned())).collect()
+}
+
+/// Parses the output of `dragnet scan --json`.
+fn parse_json(printed: &str) -> Result<Findings> {
+    let mut findings = Findings::new();
+    for line in printed.lines() {
+        let object: Value = serde_json::from_str(line).context("failed to parse the output of dragnet scan")?;
+        let (Some(path), Some(rules)) = (object["path"].as_str(), object["rules"].as_array()) else { continue };
+        let names = rules.iter().filter_map(|rule| rule["identifier"].as_str());
+        findings.extend(names.map(|name| (name.to_owned(), path.to_owned())));
+    }
+    Ok(findings)
+}
+
+impl fmt::Display for Side {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::DragnetYara(Cache::Empty) => "dragnet yara (empty cache)",
+            Self::DragnetYara(Cache::Warm) => "dragnet yara (warm cache)",
+            Self::DragnetScan(Cache::Empty) => "dragnet scan (empty cache)",
+            Self::DragnetScan(Cache::Warm) => "dragnet scan (warm cache)",
+            Self::Yara => "yara",
+            Self::Yr => "yr",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn findings(rule: &str) -> Findings {
+        Findings::from([(rule.to_owned(), "/in/a b".to_owned())])
+    }
+
+    #[test]
+    fn text_and_json_output_give_the_same_pairs() {
+        assert_eq!(parse_lines("a console message\none /in/a b\n", Path::new("/in")), findings("one"));
+        let json = "{\"path\":\"/in/a b\",\"rules\":[{\"identifier\":\"one\"}]}\n{\"receipt\":{}}\n";
+        assert_eq!(parse_json(json).unwrap(), findings("one"));
+    }
+
+    #[test]
+    fn compares_with_the_faster_peer_and_checks_each_pair() {
+        let rounds = |side, seconds, rule| Rounds { side, seconds: vec![seconds], findings: vec![findings(rule)] };
+        let results = [
+            rounds(Side::DragnetYara(Cache::Empty), 2.0, "one"),
+            rounds(Side::DragnetYara(Cache::Warm), 1.0, "one"),
+            rounds(Side::DragnetScan(Cache::Empty), 4.0, "one"),
+            rounds(Side::DragnetScan(Cache::Warm), 1.0, "one"),
+            rounds(Side::Yara, 12.0, "one"),
+            rounds(Side::Yr, 6.0, "another"),
+        ];
+        let rows = compare("PE files", InputKind::Pe, &results);
+        assert_eq!(rows[0].what, "whole command, PE files: dragnet yara (empty cache) against yr");
+        let verdicts: Vec<_> = rows.iter().map(|row| (row.ratio, row.met.unwrap())).collect();
+        let speed = [(Some(3.0), true), (Some(6.0), false), (Some(0.5), false), (Some(1.0), true)];
+        assert_eq!(verdicts, [&speed[..], &[(None, true), (None, false)]].concat());
+    }
+}

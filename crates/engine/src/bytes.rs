@@ -39,14 +39,18 @@ pub(crate) fn kind_of(file: &File) -> Result<FileKind, ScanError> {
     Ok(FileKind::detect(&first[..filled]))
 }
 
+pub(crate) fn size_of(file: &File) -> Result<u64, ScanError> {
+    // `File::metadata` calls `statx`, which the sandbox rejects.
+    Ok(rustix::fs::fstat(file).map_err(|_| ScanError::Unreadable)?.st_size.cast_unsigned())
+}
+
 /// Calls `consume` with the file's whole content. `buffer` is reusable scratch space.
 pub(crate) fn with_contents<T>(
     file: &File,
     buffer: &mut Vec<u8>,
     consume: impl FnOnce(&[u8]) -> T,
 ) -> Result<T, ScanError> {
-    // `File::metadata` calls `statx`, which the sandbox rejects.
-    let size = rustix::fs::fstat(file).map_err(|_| ScanError::Unreadable)?.st_size.cast_unsigned();
+    let size = size_of(file)?;
     if size > MAX_READ_BYTES {
         let mapped = mmap::Mapped::new(file, size).map_err(|_| ScanError::Unreadable)?;
         return Ok(consume(mapped.bytes()));

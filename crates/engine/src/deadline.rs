@@ -23,6 +23,10 @@ impl Deadline {
         Ok(Self::after(self.remaining()? / 2))
     }
 
+    pub(crate) fn elapsed(self) -> Duration {
+        self.started.elapsed()
+    }
+
     pub(crate) fn remaining(self) -> Result<Duration, ScanError> {
         self.timeout.checked_sub(self.started.elapsed()).ok_or(ScanError::TimedOut)
     }

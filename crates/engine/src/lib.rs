@@ -18,6 +18,7 @@ mod definitions;
 mod dialect;
 mod externals;
 mod filetype;
+mod full_program;
 mod groups;
 mod hot_units;
 mod lazy_externals;
@@ -31,6 +32,7 @@ mod program_cache;
 mod raw_compiler;
 mod reporting;
 mod scan;
+mod self_check;
 mod skip;
 mod trace;
 

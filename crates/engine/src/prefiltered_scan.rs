@@ -78,24 +78,30 @@ impl<'p> ProgramScanner<'p> {
     /// The timeout covers all work on the file. A unit that times out or fails does not affect the results of other
     /// units; see [`ProgramScanner::take_rule_failures`].
     pub fn scan_mem(&mut self, bytes: &[u8], vars: &FileVars, timeout: Duration) -> Result<Vec<Hit>, ScanError> {
-        let self_check = self.program.is_self_check_due();
+        let self_check = self.is_self_check_due(timeout, || bytes.len() as u64);
         self.scan(bytes, vars, Deadline::after(timeout), self_check)
     }
 
     /// Scans an open file; see [`Scanner::scan_mem`].
     pub fn scan_fd(&mut self, file: &File, vars: &FileVars, timeout: Duration) -> Result<Vec<Hit>, ScanError> {
         let deadline = Deadline::after(timeout);
-        let self_check = self.program.is_self_check_due();
+        let self_check = self.is_self_check_due(timeout, || bytes::size_of(file).unwrap_or(u64::MAX));
         self.candidates.clear();
         self.rule_failures.clear();
         let mut buffer = std::mem::take(&mut self.buffer);
         let result = if self_check || self.may_match(file, &mut buffer, deadline)? {
             bytes::with_contents(file, &mut buffer, |bytes| self.scan(bytes, vars, deadline, self_check))?
         } else {
+            self.program.self_check.record_scan(deadline.elapsed());
             Ok(Vec::new())
         };
         self.buffer = buffer;
         result
+    }
+
+    fn is_self_check_due(&self, timeout: Duration, file_size: impl FnOnce() -> u64) -> bool {
+        let Program { self_check, full, .. } = self.program;
+        self_check.is_due(full.remaining_cost(), file_size) && full.compiles_within(timeout)
     }
 
     /// Returns `false` if the fast literal search rules out every unit. With a small program, this is the result for
@@ -118,14 +124,27 @@ impl<'p> ProgramScanner<'p> {
     ) -> Result<Vec<Hit>, ScanError> {
         self.rule_failures.clear();
         self.costs.next_file();
-        let found = self.scan_prefiltered(bytes, vars, deadline)?;
-        if !self_check || !self.rule_failures.is_empty() {
-            return Ok(found);
+        let program = self.program;
+        let found = self.scan_prefiltered(bytes, vars, deadline);
+        let scan_time = deadline.elapsed();
+        program.self_check.record_scan(scan_time);
+        let mut found = found?;
+        let self_check = self_check && self.rule_failures.is_empty();
+        // Compiling uses only time that this file has left over, so it cannot cause a timeout or look like a hang.
+        if (self_check || program.full.pays_off())
+            && deadline.remaining().is_ok_and(|remaining| program.full.compiles_within(remaining))
+        {
+            program.compile_full();
         }
-        // If the self-check fails or times out, keep the prefiltered result.
-        let Ok(all) = self.scan_full(bytes, vars, deadline) else { return Ok(found) };
-        self.false_negatives.extend(self.program.false_negatives(&all, &found));
-        Ok(all)
+        if self_check {
+            // If the self-check fails or times out, keep the prefiltered result.
+            if let Ok(all) = self.scan_full(bytes, vars, deadline) {
+                self.false_negatives.extend(program.false_negatives(&all, &found));
+                found = all;
+            }
+            program.self_check.record_check(deadline.elapsed() - scan_time);
+        }
+        Ok(found)
     }
 
     fn scan_prefiltered(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<Vec<Hit>, ScanError> {
@@ -161,17 +180,23 @@ impl<'p> ProgramScanner<'p> {
         let hot = match program.mode {
             // The hot set also runs units that are not candidates, which would hide false negatives.
             PrefilterMode::Strict => Rc::default(),
-            PrefilterMode::On { .. } | PrefilterMode::Off => {
+            PrefilterMode::Paced | PrefilterMode::On { .. } | PrefilterMode::Off => {
                 program.hot[kind as usize].record(candidates, program.units())
             }
         };
         let cold: Vec<_> = candidates.iter().copied().filter(|unit| hot.binary_search(unit).is_err()).collect();
         if program.prefers_full_program(cold.len()) {
-            return self.scan_full_or_split(candidates, bytes, vars, deadline);
+            if program.full.get().is_some() {
+                return self.scan_full_or_split(candidates, bytes, vars, deadline);
+            }
+            let started = Costs::start();
+            let found = self.scan_groups(vec![Group::new(candidates)], candidates, bytes, vars, deadline);
+            program.full.record_miss(started.elapsed());
+            return found;
         }
         let mut groups = match program.mode {
             PrefilterMode::Strict => cold.chunks(1).map(Group::new).collect(),
-            PrefilterMode::On { .. } | PrefilterMode::Off => program.groups.assign(&cold),
+            PrefilterMode::Paced | PrefilterMode::On { .. } | PrefilterMode::Off => program.groups.assign(&cold),
         };
         if cold.len() < candidates.len() {
             groups.insert(0, Group::new(&hot));
@@ -268,7 +293,10 @@ impl<'p> ProgramScanner<'p> {
     fn scan_full(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<Vec<Hit>, ScanError> {
         let scanner = match &mut self.full {
             Some(scanner) => scanner,
-            none => none.insert(self.program.full.scanner()?.reporting(self.reporting)),
+            none => {
+                let uncompiled = || ScanError::Engine { message: "the full program is not compiled".to_owned() };
+                none.insert(self.program.full.get().ok_or_else(uncompiled)?.scanner()?.reporting(self.reporting))
+            }
         };
         let mut hits = Hits::new(self.reporting);
         scanner.scan_into(bytes, vars, deadline, &mut hits, |_| true)?;

@@ -3,10 +3,10 @@
 //! ```text
 //! file ──prefilter──► no candidates: nothing to report
 //!                     a few: small programs compiled on demand, and one for the hot units
-//!                     many: the full program
+//!                     many: the full program, or one program for them until the full program is compiled
 //! ```
 
-use std::{cell::Cell, collections::BTreeSet, rc::Rc, sync::Arc};
+use std::{collections::BTreeSet, rc::Rc, sync::Arc};
 
 use prefilter::Prefilter;
 use rules::{Unit, Units};
@@ -17,12 +17,14 @@ use crate::{
     check::keep_freed_memory,
     compile::{SerializedProgram, compile},
     cost::Usage,
+    full_program::FullProgram,
     groups::Groups,
     hot_units::HotUnits,
     program_cache::UnitProgramCache,
+    self_check::SelfCheck,
 };
 
-/// Number of candidates above which the full program is faster, because it is already compiled.
+/// Number of candidates above which the full program is faster, once it is compiled.
 const MAX_CANDIDATES: usize = 16;
 /// The full program is also faster if more than 1 in N units are candidates, where N is this value.
 const FULL_SCAN_RATIO: usize = 4;
@@ -36,21 +38,17 @@ pub struct ProgramPart {
 }
 
 /// The prefilter mode.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum PrefilterMode {
+    /// Use the prefilter. As a self-check, about 1% of the time is spent on also scanning files with all units.
+    #[default]
+    Paced,
     /// Use the prefilter. As a self-check, 1 in N files is also scanned with all units, where N is `check_every`.
     On { check_every: u32 },
     /// Scan every file with all units.
     Off,
     /// For tests: never fall back to the full program, which would hide prefilter false negatives.
     Strict,
-}
-
-impl Default for PrefilterMode {
-    /// A full scan is a few dozen times slower than a prefiltered one, so self-checks take about 1% of the time.
-    fn default() -> Self {
-        Self::On { check_every: 4096 }
-    }
 }
 
 /// A prefilter false negative: a unit that was skipped for a file that it matches.
@@ -79,35 +77,53 @@ pub struct Program {
     unit_indexes: Vec<(usize, usize)>,
     pub(crate) mode: PrefilterMode,
     pub(crate) prefilter: Option<Prefilter>,
-    pub(crate) full: Compiled,
+    pub(crate) full: FullProgram,
     cache: UnitProgramCache,
     pub(crate) groups: Groups,
     /// Indexed by [`FileKind`].
     pub(crate) hot: [HotUnits; FileKind::ALL.len()],
-    /// Number of files scanned by all scanners of this program.
-    files: Cell<u32>,
+    pub(crate) self_check: SelfCheck,
 }
 
 impl Program {
     /// Compiles all parts; see [`compile()`].
-    pub fn new(mut parts: Vec<ProgramPart>, mode: PrefilterMode) -> Result<Self, CompileFailure> {
-        let texts: Vec<_> = parts.iter().map(|part| part.units.sources_for(part.units.iter())).collect();
-        let full = compile(&named(&parts, &texts))?;
-        drop(texts);
+    pub fn new(parts: Vec<ProgramPart>, mode: PrefilterMode) -> Result<Self, CompileFailure> {
+        let compiled = compile_all(&parts)?;
+        let program = Self::uncompiled(parts, mode);
+        program.full.compile_once(|| Some(compiled));
+        Ok(program)
+    }
+
+    /// Creates a program from parts that are known to compile, and compiles each unit only when a file needs it.
+    ///
+    /// A unit that does not compile after all is reported as a [`RuleFailure`] for the files that need it. With
+    /// [`PrefilterMode::Off`] every file needs every unit, so this is the same as [`Program::new`].
+    pub fn lazy(parts: Vec<ProgramPart>, mode: PrefilterMode) -> Result<Self, CompileFailure> {
+        if mode == PrefilterMode::Off { Self::new(parts, mode) } else { Ok(Self::uncompiled(parts, mode)) }
+    }
+
+    fn uncompiled(mut parts: Vec<ProgramPart>, mode: PrefilterMode) -> Self {
         keep_freed_memory();
         let prefilter = match mode {
-            PrefilterMode::On { .. } | PrefilterMode::Strict => {
-                Some(Prefilter::new(parts.iter().map(|part| &*part.units)))
+            PrefilterMode::Paced | PrefilterMode::On { .. } | PrefilterMode::Strict => {
+                Some(Prefilter::new(parts.iter().map(|part| &part.units)))
             }
             PrefilterMode::Off => None,
         };
-        // The prefilter has its own copy of the preconditions, so free them in units that are not shared.
+        // Unless the prefilter shares the units, it has its own copy of the preconditions.
         parts.iter_mut().filter_map(|part| Arc::get_mut(&mut part.units)).for_each(Units::clear_preconditions);
         let numbered = parts.iter().enumerate();
         let unit_indexes =
             numbered.flat_map(|(part, entry)| (0..entry.units.len()).map(move |unit| (part, unit))).collect();
         let (cache, groups, hot) = (UnitProgramCache::default(), Groups::default(), Default::default());
-        Ok(Self { parts, unit_indexes, mode, prefilter, full, cache, groups, hot, files: Cell::new(0) })
+        let full = FullProgram::new(parts.iter().map(|part| part.units.bytes()).sum());
+        Self { parts, unit_indexes, mode, prefilter, full, cache, groups, hot, self_check: SelfCheck::new(mode) }
+    }
+
+    /// Compiles the full program, unless that has been tried before.
+    pub(crate) fn compile_full(&self) {
+        // After a failure, small programs still give the results of the units that do compile.
+        self.full.compile_once(|| compile_all(&self.parts).ok());
     }
 
     /// Creates a scanner for this program. Reuse it for as many files as possible; see [`Compiled::scanner`].
@@ -171,12 +187,6 @@ impl Program {
         costs.map(named).collect()
     }
 
-    /// Counts a file and returns whether it is due for the prefilter self-check.
-    pub(crate) fn is_self_check_due(&self) -> bool {
-        let files = self.files.replace(self.files.get().wrapping_add(1));
-        matches!(self.mode, PrefilterMode::On { check_every: every @ 1.. } if files % every == every / 2)
-    }
-
     /// Returns the units that have a hit in the full scan (`all`) but not in the prefiltered scan (`found`).
     pub(crate) fn false_negatives(&self, all: &[Hit], found: &[Hit]) -> Vec<FalseNegative> {
         let found: BTreeSet<_> = found.iter().map(|hit| (hit.part, &hit.namespace, &hit.rule)).collect();
@@ -189,6 +199,11 @@ impl Program {
         };
         all.iter().filter(|hit| !is_found(hit)).filter_map(owner).collect()
     }
+}
+
+fn compile_all(parts: &[ProgramPart]) -> Result<Compiled, CompileFailure> {
+    let texts: Vec<_> = parts.iter().map(|part| part.units.sources_for(part.units.iter())).collect();
+    compile(&named(parts, &texts))
 }
 
 fn named<'t>(parts: &'t [ProgramPart], texts: &'t [Vec<RulesetSource>]) -> Vec<Part<'t>> {

@@ -7,7 +7,7 @@ use rules::Literal;
 
 use crate::{
     bit_set::BitSet,
-    byte_frequency::{fold_byte, unknown_bits},
+    byte_frequency::{fold, fold_byte},
     simd::{InstructionSet, Lanes, SimdTask},
     stats::SAMPLE_INTERVAL,
     window::{self, Anchor, SHAPES},
@@ -57,7 +57,7 @@ struct Chunk<'p> {
 /// Multiplier for hashing windows into the table.
 const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Entry {
     /// The literal's folded bytes from the window onwards. They reject most candidates without a cache miss on the
     /// literal.
@@ -87,17 +87,16 @@ static MASKS: [u64; 256] = {
 };
 
 impl Entry {
-    fn new(literal: u32, offset: u32, source: &Literal) -> Self {
-        let (mut bytes, mut known) = ([0; 8], 0);
-        for (at, (byte, mask)) in source.bytes.iter().zip(&source.mask).skip(offset as usize).take(8).enumerate() {
-            // Folding removes the case bit. Any other unknown bit excludes the whole byte.
-            if unknown_bits(*byte, *mask) == 0 {
-                bytes[at] = fold_byte(*byte);
-                known |= 1 << at;
-            }
-        }
+    fn new(literal: u32, offset: usize, source: &Literal) -> Self {
+        const LOW_BITS: u64 = 0x7f7f_7f7f_7f7f_7f7f;
+        let bytes = window::eight_at(&source.bytes, offset);
+        // Folding removes the case bit. Any other unknown bit excludes the whole byte.
+        let unknown = !window::eight_at(&source.mask, offset) & !((bytes & 0x4040_4040_4040_4040) >> 1);
+        // Sets the high bit of each zero byte, and then collects those bits in the highest byte.
+        let zero_bytes = !(((unknown & LOW_BITS) + LOW_BITS) | unknown | LOW_BITS);
+        let known = (zero_bytes >> 7).wrapping_mul(0x0102_0408_1020_4080).to_le_bytes()[7];
         let offset = u16::try_from(offset).expect("literals are short");
-        Self { bytes: u64::from_le_bytes(bytes), literal, offset, known }
+        Self { bytes: fold(bytes) & MASKS[usize::from(known)], literal, offset, known }
     }
 
     /// Returns the byte that follows a short window.
@@ -127,17 +126,16 @@ impl Table {
         // Counting sort by bucket.
         for (window, _) in entries {
             let head = table.head(*window);
-            table.heads[head + 1] += 1;
+            table.heads[head] += 1;
         }
         for at in 1..table.heads.len() {
             table.heads[at] += table.heads[at - 1];
         }
-        let mut next = table.heads.clone();
-        table.entries = entries.iter().map(|(_, entry)| *entry).collect();
+        table.entries = vec![Entry::default(); entries.len()];
         for (window, entry) in entries {
-            let next = &mut next[table.head(*window)];
-            table.entries[*next as usize] = *entry;
-            *next += 1;
+            let head = table.head(*window);
+            table.heads[head] -= 1;
+            table.entries[table.heads[head] as usize] = *entry;
         }
         table
     }
@@ -232,8 +230,11 @@ impl Filter {
         let mut entries = [const { Vec::new() }; SHAPES.len()];
         for (literal, anchor) in anchors {
             let source = &literals[literal as usize];
-            let windows = window::windows(source, anchor.shape, anchor.start).into_iter();
-            entries[anchor.shape].extend(windows.map(|(window, offset)| (window, Entry::new(literal, offset, source))));
+            for offset in anchor.start..anchor.start + SHAPES[anchor.shape].stride {
+                let entry = Entry::new(literal, offset, source);
+                entries[anchor.shape]
+                    .extend(window::windows_at(source, anchor.shape, offset).map(|window| (window, entry)));
+            }
         }
         let [long, short] = entries;
         Self { tables: [Table::new::<{ window::LONG }>(&long), Table::new::<{ window::SHORT }>(&short)] }

@@ -1,41 +1,64 @@
-//! Simplifies preconditions for a known file kind, which fixes the file's first bytes.
+//! Simplifies preconditions for a class of files, which fixes their first bytes and their minimum size.
 
 use rules::{Comparison, Literal, Precondition, Test, Value};
 use types::FileKind;
 
-/// Returns `precondition` simplified for files of the given kind.
-pub(super) fn assume(precondition: &Precondition, kind: FileKind, literals: &[Literal]) -> Precondition {
-    let resolved = |holds: Option<bool>| match holds {
-        Some(true) => Precondition::Always,
-        Some(false) => Precondition::Never,
-        None => precondition.clone(),
-    };
-    match precondition {
-        Precondition::FileType(gate) => resolved(Some(gate.allows(kind))),
-        Precondition::Test(test) => resolved(evaluate_for_kind(test, kind)),
-        Precondition::At(at, literal) if **at == Value::Number(0) => {
-            let literal = &literals[*literal as usize];
-            let exact = literal.mask.iter().take_while(|mask| **mask == 0xff).count();
-            match starts_with(kind, &literal.bytes[..exact]) {
-                Some(true) if exact < literal.len() => precondition.clone(),
-                starts => resolved(starts),
+/// The files of one kind that have at least a given size.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FileClass {
+    pub(crate) kind: FileKind,
+    pub(crate) min_bytes: u32,
+}
+
+impl FileClass {
+    /// Returns `precondition` simplified for files of this class.
+    pub(crate) fn assume(self, precondition: &Precondition, literals: &[Literal]) -> Precondition {
+        let assume = |precondition| self.assume(precondition, literals);
+        match (precondition, self.decide(precondition, literals)) {
+            (_, Some(true)) => Precondition::Always,
+            (_, Some(false)) => Precondition::Never,
+            (Precondition::All(all), None) => Precondition::all(all.iter().map(assume)),
+            (Precondition::AtLeast(count, all), None) => Precondition::at_least(*count, all.iter().map(assume)),
+            (_, None) => precondition.clone(),
+        }
+    }
+
+    /// Returns the value of `precondition` if it is the same for all files of this class. Does not look at operands.
+    pub(crate) fn decide(self, precondition: &Precondition, literals: &[Literal]) -> Option<bool> {
+        match precondition {
+            Precondition::Always => Some(true),
+            Precondition::Never => Some(false),
+            Precondition::FileType(gate) => Some(gate.allows(self.kind)),
+            Precondition::Test(test) if is_too_large(test, self.min_bytes.into()) => Some(false),
+            Precondition::Test(test) => evaluate_for_kind(test, self.kind),
+            Precondition::At(at, literal) if **at == Value::Number(0) => {
+                let literal = &literals[*literal as usize];
+                let exact = literal.mask.iter().take_while(|mask| **mask == 0xff).count();
+                starts_with(self.kind, &literal.bytes[..exact]).filter(|starts| !starts || exact == literal.len())
             }
+            Precondition::All(_)
+            | Precondition::AtLeast(..)
+            | Precondition::Contains(_)
+            | Precondition::VersionInfo(_)
+            | Precondition::At(..)
+            | Precondition::Text(..)
+            | Precondition::Imphash(_)
+            | Precondition::Exports(_)
+            | Precondition::Pieces(_) => None,
         }
-        Precondition::All(all) => {
-            Precondition::all(all.iter().map(|precondition| assume(precondition, kind, literals)))
+    }
+}
+
+/// Returns whether `test` limits the file size to less than `size`.
+fn is_too_large(test: &Test, size: i64) -> bool {
+    use Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
+    match (&test.left, test.comparison, &test.right) {
+        (Value::FileSize, Less, Value::Number(limit)) | (Value::Number(limit), Greater, Value::FileSize) => {
+            *limit <= size
         }
-        Precondition::AtLeast(count, all) => {
-            Precondition::at_least(*count, all.iter().map(|precondition| assume(precondition, kind, literals)))
-        }
-        Precondition::Always
-        | Precondition::Never
-        | Precondition::Contains(_)
-        | Precondition::VersionInfo(_)
-        | Precondition::At(..)
-        | Precondition::Text(..)
-        | Precondition::Imphash(_)
-        | Precondition::Exports(_)
-        | Precondition::Pieces(_) => precondition.clone(),
+        (Value::FileSize, LessOrEqual | Equal, Value::Number(limit))
+        | (Value::Number(limit), GreaterOrEqual | Equal, Value::FileSize) => *limit < size,
+        _ => false,
     }
 }
 
@@ -49,7 +72,7 @@ fn evaluate_for_kind(test: &Test, kind: FileKind) -> Option<bool> {
     if **at != Value::Number(0) {
         return None;
     }
-    let mut wanted = number.to_le_bytes()[..*bytes].to_vec();
+    let wanted = &mut number.to_le_bytes()[..*bytes];
     // Leave out-of-range constants to libyara.
     if i64::from_le_bytes(std::array::from_fn(|at| wanted.get(at).copied().unwrap_or(0))) != *number {
         return None;
@@ -57,7 +80,7 @@ fn evaluate_for_kind(test: &Test, kind: FileKind) -> Option<bool> {
     if *big_endian {
         wanted.reverse();
     }
-    match (comparison, starts_with(kind, &wanted)) {
+    match (comparison, starts_with(kind, wanted)) {
         (Comparison::Equal, starts) => starts,
         // The opposite case is undecided, because the value is undefined in a file that is too short.
         (Comparison::NotEqual, Some(true)) => Some(false),

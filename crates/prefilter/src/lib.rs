@@ -1,7 +1,7 @@
 //! The prefilter: selects which of thousands of units may match a file.
 //!
 //! ```text
-//! preconditions ──► per file kind: a filter for their rarest literals, and an expression tree per unit
+//! preconditions ──► per file class: a filter for their rarest literals, and an expression tree per unit
 //! file ──filter──► literals found ──► triggered units ──tree──► candidates
 //! ```
 //!
@@ -13,6 +13,7 @@
 
 mod bit_set;
 mod byte_frequency;
+mod catalog;
 mod evaluate;
 mod filter;
 mod find;
@@ -22,28 +23,35 @@ mod plan;
 mod simd;
 mod small_set;
 mod stats;
+mod triggers;
 mod weak;
 mod window;
 mod window_bitmap;
 
 use std::{
-    cell::{OnceCell, RefCell},
-    collections::HashMap,
+    cell::{Cell, OnceCell, RefCell},
+    sync::Arc,
 };
 
-use rules::{Literal, Precondition, Units};
+use rules::Units;
 use types::FileKind;
 
 use bit_set::BitSet;
+use catalog::Catalog;
 use evaluate::Evaluation;
 use filter::Scratch;
 use find::Finder;
+use kind::FileClass;
 use plan::Plan;
 use simd::InstructionSet;
 pub use small_set::SmallSetSearcher;
 use stats::{AdaptiveStats, FileSample};
 pub use weak::weak_kinds;
-use window::Anchor;
+
+/// Minimum file sizes of the classes within a kind. Many rules limit the file size, so large files need fewer literals.
+const SIZE_CLASSES: [u32; 4] = [0, 1 << 20, 4 << 20, 16 << 20];
+/// Bytes of large files, per literal, after which a plan for their size class pays off.
+const CLASS_BYTES_PER_LITERAL: usize = 256;
 
 /// Internals exported for `examples/learn.rs`.
 #[doc(hidden)]
@@ -64,65 +72,70 @@ pub struct TextVariables<'t> {
 /// A prefilter built from the preconditions of a set of units.
 #[derive(Debug)]
 pub struct Prefilter {
-    units: usize,
-    literals: Vec<Literal>,
-    /// Indexed by literal.
-    anchors: Vec<Option<Anchor>>,
-    /// Indexed by unit.
-    preconditions: Vec<Precondition>,
+    catalog: Catalog,
+    /// Indexed by [`FileKind`] and size class.
+    classes: [[LazyClass; SIZE_CLASSES.len()]; FileKind::ALL.len()],
     /// Indexed by [`FileKind`]. Built on the first file of each kind.
-    kinds: [OnceCell<KindState>; FileKind::ALL.len()],
+    small_sets: [OnceCell<Option<SmallSetSearcher>>; FileKind::ALL.len()],
 }
 
-/// Prefilter state for one file kind.
+#[derive(Debug, Default)]
+struct LazyClass {
+    state: OnceCell<ClassState>,
+    /// Total size of the files that belong to this class.
+    bytes: Cell<usize>,
+}
+
+/// Prefilter state for one class of files.
 #[derive(Debug)]
-struct KindState {
-    small_set: Option<SmallSetSearcher>,
+struct ClassState {
+    class: FileClass,
     plan: RefCell<Plan>,
     stats: RefCell<AdaptiveStats>,
 }
 
 impl Prefilter {
-    /// Builds a prefilter. Units are numbered consecutively across `parts`.
+    /// Creates a prefilter. Units are numbered consecutively across `parts`.
     ///
-    /// Takes about 0.2 s for 10,000 rules, and the first file of each kind takes another 0.2 s.
-    pub fn new<'u>(parts: impl Iterator<Item = &'u Units>) -> Self {
-        let mut literals: Vec<Literal> = Vec::new();
-        let mut numbers: HashMap<&Literal, u32> = HashMap::new();
-        let mut preconditions = Vec::new();
-        for part in parts {
-            let mut number = |literal| {
-                *numbers.entry(literal).or_insert_with(|| {
-                    literals.push(literal.clone());
-                    u32::try_from(literals.len() - 1).expect("the ruleset size limit bounds the number of literals")
-                })
-            };
-            let part_numbers: Vec<_> = part.literals().iter().map(&mut number).collect();
-            preconditions.extend(part.iter().map(|unit| {
-                // A private unit reports nothing, so it never needs to run on its own.
-                let mut precondition = if unit.is_private { Precondition::Never } else { unit.precondition.clone() };
-                precondition.renumber(&part_numbers);
-                precondition
-            }));
-        }
-        let anchors: Vec<_> = literals.iter().map(window::cheapest).collect();
-        Self { units: preconditions.len(), literals, anchors, preconditions, kinds: Default::default() }
+    /// A single part is shared, not copied. The first file of each kind takes about 20 ms for 10,000 rules.
+    pub fn new<'u>(parts: impl Iterator<Item = &'u Arc<Units>>) -> Self {
+        let catalog = Catalog::new(&parts.collect::<Vec<_>>());
+        Self { catalog, classes: Default::default(), small_sets: Default::default() }
     }
 
-    fn kind_state(&self, kind: FileKind) -> &KindState {
-        self.kinds[kind as usize]
-            .get_or_init(|| KindState::new(kind, &self.preconditions, &self.literals, &self.anchors))
+    fn state(&self, kind: FileKind, size_class: usize) -> &ClassState {
+        self.classes[kind as usize][size_class].state.get_or_init(|| {
+            let class = FileClass { kind, min_bytes: SIZE_CLASSES[size_class] };
+            let stats = AdaptiveStats::new(self.catalog.literals().len());
+            ClassState { class, plan: Plan::new(&self.catalog, class, &stats).into(), stats: stats.into() }
+        })
+    }
+
+    /// Counts a file, and returns the state of its narrowest class that is worth a plan.
+    fn state_for(&self, file: &[u8]) -> &ClassState {
+        let kind = FileKind::detect(file);
+        let is_worth_a_plan = |size_class: &usize| {
+            let bytes = &self.classes[kind as usize][*size_class].bytes;
+            bytes.set(bytes.get().saturating_add(file.len()));
+            bytes.get() / CLASS_BYTES_PER_LITERAL >= self.catalog.literals().len()
+        };
+        let fitting = (0..SIZE_CLASSES.len()).filter(|size_class| SIZE_CLASSES[*size_class] as usize <= file.len());
+        self.state(kind, fitting.rev().find(is_worth_a_plan).unwrap_or(0))
     }
 
     /// Returns a fast search that rules out files of this kind, or `None` if no such search is available. The search
     /// never rejects a file that a unit matches.
     pub fn small_set(&self, kind: FileKind) -> Option<&SmallSetSearcher> {
-        self.kind_state(kind).small_set.as_ref()
+        let build = || {
+            let plan = self.state(kind, 0).plan.borrow();
+            let triggers = plan.triggered.literals().map(|literal| &self.catalog.literals()[literal]);
+            if plan.untriggered.is_empty() { SmallSetSearcher::new(triggers) } else { None }
+        };
+        self.small_sets[kind as usize].get_or_init(build).as_ref()
     }
 
     pub fn search(&self) -> Search<'_> {
-        let bits = || BitSet::new(self.literals.len());
-        let triggered = BitSet::new(self.units);
+        let bits = || BitSet::new(self.catalog.literals().len());
         Search {
             prefilter: self,
             simd: InstructionSet::widest(),
@@ -131,20 +144,8 @@ impl Prefilter {
             probed: bits(),
             present: bits(),
             single_searches: Vec::new(),
-            triggered,
+            triggered: BitSet::new(self.catalog.units()),
         }
-    }
-}
-
-impl KindState {
-    fn new(kind: FileKind, preconditions: &[Precondition], literals: &[Literal], anchors: &[Option<Anchor>]) -> Self {
-        let preconditions =
-            preconditions.iter().map(|precondition| kind::assume(precondition, kind, literals)).collect();
-        let stats = AdaptiveStats::new(literals.len());
-        let plan = Plan::new(preconditions, literals, anchors, &stats);
-        let triggers = || plan.triggered.literals().map(|literal| &literals[literal]);
-        let small_set = if plan.untriggered.is_empty() { SmallSetSearcher::new(triggers()) } else { None };
-        Self { small_set, plan: RefCell::new(plan), stats: RefCell::new(stats) }
     }
 }
 
@@ -168,9 +169,9 @@ impl Search<'_> {
         single_searches.clear();
         units.clear();
         [&mut *found, &mut *probed, &mut *present, &mut *triggered].into_iter().for_each(BitSet::clear);
-        let Prefilter { literals, anchors, .. } = prefilter;
-        let KindState { small_set: _, plan, stats } = prefilter.kind_state(FileKind::detect(file));
-        let mut current = plan.borrow_mut();
+        let (catalog, literals) = (&prefilter.catalog, prefilter.catalog.literals());
+        let ClassState { class, plan, stats } = prefilter.state_for(file);
+        let (mut current, mut stats) = (plan.borrow_mut(), stats.borrow_mut());
         current.filter.search(file, literals, *simd, scratch, found);
         for unit in found.members().iter().flat_map(|literal| current.triggered.get(*literal)) {
             triggered.insert(*unit);
@@ -190,12 +191,11 @@ impl Search<'_> {
             overlay: OnceCell::new(),
             version: OnceCell::new(),
         };
-        let may_match = |unit: &&u32| evaluation.may_hold(&current.preconditions[**unit as usize]);
+        let may_match = |unit: &&u32| evaluation.may_hold(current.precondition(**unit as usize, catalog, &stats));
         units.extend(
             triggered.members().iter().chain(&current.untriggered).filter(may_match).map(|unit| *unit as usize),
         );
         units.sort_unstable();
-        let mut stats = stats.borrow_mut();
         let units = triggered.members().len();
         if stats.record(FileSample {
             bytes: file.len(),
@@ -204,7 +204,7 @@ impl Search<'_> {
             single_searches,
             hits: &scratch.hits,
         }) {
-            *current = Plan::new(std::mem::take(&mut current.preconditions), literals, anchors, &stats);
+            *current = Plan::new(catalog, *class, &stats);
         }
     }
 }

@@ -1,11 +1,18 @@
-//! Plans which literals to search for in one kind of file, and which units each literal triggers.
+//! Plans which literals to search for in one class of files, and which units each literal triggers.
 
-use rules::{Literal, Precondition};
+use std::cell::OnceCell;
 
-use crate::{filter::Filter, stats::AdaptiveStats, window::Anchor};
+use rules::Precondition;
 
-/// Maximum frequency per position of a trigger literal.
-const MAX_TRIGGER_FREQUENCY: f64 = 4e-3;
+use crate::{
+    catalog::Catalog,
+    filter::Filter,
+    kind::FileClass,
+    stats::AdaptiveStats,
+    triggers::{Choice, TriggerChooser},
+    window::Anchor,
+};
+
 /// Maximum frequency per position at which a non-trigger literal is added to the filter, where it is almost free.
 ///
 /// Literals that are more common, or that need many entries, are searched for separately until statistics show that the
@@ -21,51 +28,54 @@ pub(crate) struct Plan {
     pub(crate) triggered: UnitsByLiteral,
     /// Units without trigger literals, which are evaluated for every file.
     pub(crate) untriggered: Vec<u32>,
-    /// Each unit's precondition, with the cheapest checks first.
-    pub(crate) preconditions: Vec<Precondition>,
+    class: FileClass,
+    /// Indexed by unit. See [`Plan::precondition`].
+    preconditions: Vec<OnceCell<Precondition>>,
 }
 
 impl Plan {
-    pub(crate) fn new(
-        mut preconditions: Vec<Precondition>,
-        literals: &[Literal],
-        anchors: &[Option<Anchor>],
-        stats: &AdaptiveStats,
-    ) -> Self {
+    pub(crate) fn new(catalog: &Catalog, class: FileClass, stats: &AdaptiveStats) -> Self {
+        let literals = catalog.literals();
         let mut in_filter = vec![false; literals.len()];
         let (mut triggered, mut untriggered) = (Vec::new(), Vec::new());
-        let costs = Costs { anchors, stats };
-        for (precondition, unit) in preconditions.iter().zip(0..) {
-            precondition.for_each_literal(&mut |literal| {
-                let is_suitable = |anchor: &Anchor| {
+        let mut chooser = TriggerChooser::new(catalog, class, stats);
+        for (index, unit) in (0..catalog.units()).zip(0..) {
+            let Choice { triggers, used } = chooser.choose(catalog.precondition(index));
+            for &literal in used {
+                let is_suitable = |anchor: Anchor| {
                     let hits = anchor.frequency.max(stats.hit_rate(literal));
                     hits < RARE_FREQUENCY && anchor.entries <= MAX_ENTRIES || stats.is_cheaper_in_filter(literal, hits)
                 };
-                in_filter[literal as usize] |= anchors[literal as usize].as_ref().is_some_and(is_suitable);
-            });
-            match costs.triggers(precondition) {
-                Some(triggers) => {
-                    for literal in triggers.literals {
-                        in_filter[literal as usize] = true;
-                        triggered.push((literal, unit));
-                    }
-                }
-                None => untriggered.push(unit),
+                in_filter[literal as usize] |= catalog.anchor(literal).is_some_and(is_suitable);
+            }
+            if triggers.is_none() {
+                untriggered.push(unit);
+            }
+            for &literal in triggers.unwrap_or_default() {
+                in_filter[literal as usize] = true;
+                triggered.push((literal, unit));
             }
         }
-        for precondition in &mut preconditions {
-            costs.order(precondition, &in_filter);
-        }
-        let anchored = anchors.iter().zip(0..).zip(&in_filter).filter(|(_, in_filter)| **in_filter);
-        let anchored = anchored.filter_map(|((anchor, literal), _)| Some((literal, (*anchor)?)));
-        let filter = Filter::new(literals, anchored);
+        let anchored = in_filter.iter().zip(0..).filter(|(in_filter, _)| **in_filter);
+        let anchored = anchored.filter_map(|(_, literal)| Some((literal, catalog.anchor(literal)?)));
         Self {
-            filter,
+            filter: Filter::new(literals, anchored),
             in_filter,
-            triggered: UnitsByLiteral::new(literals.len(), triggered),
+            triggered: UnitsByLiteral::new(literals.len(), &triggered),
             untriggered,
-            preconditions,
+            class,
+            preconditions: vec![OnceCell::new(); catalog.units()],
         }
+    }
+
+    /// Returns a unit's precondition for this class of files, with the cheapest checks first. It is prepared on first
+    /// use, because most units are never triggered.
+    pub(crate) fn precondition(&self, unit: usize, catalog: &Catalog, stats: &AdaptiveStats) -> &Precondition {
+        self.preconditions[unit].get_or_init(|| {
+            let mut precondition = self.class.assume(catalog.precondition(unit), catalog.literals());
+            Costs { catalog, stats }.order(&mut precondition, &self.in_filter);
+            precondition
+        })
     }
 }
 
@@ -78,14 +88,20 @@ pub(crate) struct UnitsByLiteral {
 }
 
 impl UnitsByLiteral {
-    fn new(literals: usize, mut pairs: Vec<(u32, u32)>) -> Self {
-        pairs.sort_unstable();
+    /// Builds the index from pairs of literal and unit, by counting sort.
+    fn new(literals: usize, pairs: &[(u32, u32)]) -> Self {
         let mut starts = vec![0; literals + 1];
-        pairs.iter().for_each(|(literal, _)| starts[*literal as usize + 1] += 1);
+        pairs.iter().for_each(|(literal, _)| starts[*literal as usize] += 1);
         for at in 1..starts.len() {
             starts[at] += starts[at - 1];
         }
-        Self { starts, units: pairs.into_iter().map(|(_, unit)| unit).collect() }
+        let mut units = vec![0; pairs.len()];
+        for (literal, unit) in pairs {
+            let start = &mut starts[*literal as usize];
+            *start -= 1;
+            units[*start as usize] = *unit;
+        }
+        Self { starts, units }
     }
 
     pub(crate) fn get(&self, literal: u32) -> &[u32] {
@@ -99,62 +115,12 @@ impl UnitsByLiteral {
     }
 }
 
-/// Trigger literals: at least one occurs in every file that the unit matches.
-struct Triggers {
-    /// See [`Anchor::cost`].
-    cost: f64,
-    literals: Vec<u32>,
-}
-
 struct Costs<'c> {
-    anchors: &'c [Option<Anchor>],
+    catalog: &'c Catalog,
     stats: &'c AdaptiveStats,
 }
 
 impl Costs<'_> {
-    /// Chooses the cheapest trigger literals for `precondition`. Returns `None` if none are rare enough.
-    fn triggers(&self, precondition: &Precondition) -> Option<Triggers> {
-        match precondition {
-            Precondition::Never => Some(Triggers { cost: 0.0, literals: Vec::new() }),
-            Precondition::Contains(literal) => {
-                let Anchor { frequency, cost, .. } = self.anchors[*literal as usize]?;
-                let frequency = frequency.max(self.stats.frequency(*literal));
-                (frequency < MAX_TRIGGER_FREQUENCY)
-                    .then(|| Triggers { cost: cost.max(frequency), literals: vec![*literal] })
-            }
-            Precondition::All(all) => all
-                .iter()
-                .filter_map(|precondition| self.triggers(precondition))
-                .min_by(|one, other| one.cost.total_cmp(&other.cost)),
-            Precondition::AtLeast(count, all) => {
-                let mut each: Vec<_> = all.iter().map(|precondition| self.triggers(precondition)).collect();
-                let cost =
-                    |triggers: &Option<Triggers>| triggers.as_ref().map_or(f64::INFINITY, |triggers| triggers.cost);
-                each.sort_by(|one, other| cost(one).total_cmp(&cost(other)));
-                // At least one of the cheapest `all.len() + 1 - count` operands must hold, because the others are too
-                // few to reach `count`.
-                let mut sum = Triggers { cost: 0.0, literals: Vec::new() };
-                for triggers in each.into_iter().take(all.len() + 1 - count) {
-                    let triggers = triggers?;
-                    sum.cost += triggers.cost;
-                    sum.literals.extend(triggers.literals);
-                }
-                sum.literals.sort_unstable();
-                sum.literals.dedup();
-                Some(sum)
-            }
-            Precondition::Always
-            | Precondition::At(..)
-            | Precondition::Test(_)
-            | Precondition::FileType(_)
-            | Precondition::VersionInfo(_)
-            | Precondition::Imphash(_)
-            | Precondition::Exports(_)
-            | Precondition::Pieces(_)
-            | Precondition::Text(..) => None,
-        }
-    }
-
     /// Sorts the operands of `precondition`, cheapest first. Returns its estimated cost in nanoseconds.
     fn order(&self, precondition: &mut Precondition, in_filter: &[bool]) -> u64 {
         match precondition {
@@ -162,7 +128,7 @@ impl Costs<'_> {
             Precondition::At(..) | Precondition::Test(_) => 1,
             Precondition::Text(..) | Precondition::Imphash(_) | Precondition::Exports(_) => 10,
             Precondition::VersionInfo(_) => 100,
-            Precondition::Contains(literal) => match self.anchors[*literal as usize] {
+            Precondition::Contains(literal) => match self.catalog.anchor(*literal) {
                 _ if in_filter[*literal as usize] => 4,
                 // A rarer literal is more likely to short-circuit the rest.
                 #[expect(

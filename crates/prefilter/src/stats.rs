@@ -1,4 +1,4 @@
-//! Collects statistics on scanned files of one kind, so that the next plan can use observed frequencies instead of the
+//! Collects statistics on scanned files of one class, so that the next plan can use observed frequencies instead of the
 //! built-in estimates.
 //!
 //! The statistics affect only speed. A cost of 1 is the time that a single-literal search takes per byte.
@@ -14,7 +14,7 @@ const SEARCH_COST: u64 = 4 << 10;
 /// Cost of verifying a filter hit.
 const HIT_COST: u64 = 1 << 10;
 /// Cost of building a plan, per literal.
-const PLAN_COST: u64 = 24 << 10;
+const PLAN_COST: u64 = 4 << 10;
 /// Frequency per position assigned to a literal that occurs in every file.
 const UBIQUITOUS_FREQUENCY: f64 = 1e-4;
 /// Sampling interval: filter hits are recorded for one in this many chunks.

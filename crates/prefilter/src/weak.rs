@@ -3,7 +3,7 @@
 use rules::{Comparison, Literal, Precondition, Test, Value};
 use types::FileKind;
 
-use crate::{kind, window};
+use crate::{kind::FileClass, window};
 
 /// Frequency per position above which a literal occurs in most files of typical size.
 const COMMON: f64 = 1e-4;
@@ -15,7 +15,8 @@ const SIZES: [i64; 3] = [4 << 10, 64 << 10, 1 << 20];
 /// Returns the file kinds for which almost every file satisfies `precondition`, so that the prefilter rarely skips the
 /// unit.
 pub fn weak_kinds(precondition: &Precondition, literals: &[Literal]) -> Vec<FileKind> {
-    let is_weak = |kind: &FileKind| is_common(&kind::assume(precondition, *kind, literals), literals);
+    let is_weak =
+        |kind: &FileKind| is_common(&FileClass { kind: *kind, min_bytes: 0 }.assume(precondition, literals), literals);
     FileKind::ALL.into_iter().filter(is_weak).collect()
 }
 

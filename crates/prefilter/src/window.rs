@@ -32,6 +32,8 @@ pub(crate) const SHAPES: [Shape; 2] = [Shape { window: 8, stride: 4 }, Shape { w
 /// For each window shape, the cost of searching for a literal that never occurs. The cost comes from false positives,
 /// so it is higher for short windows.
 const BASE_COST: [f64; SHAPES.len()] = [1e-9, 1e-6];
+/// Frequency per position below which a rarer anchor would make no difference.
+const NEGLIGIBLE_FREQUENCY: f64 = 1e-10;
 /// Minimum literal length. If a literal is shorter than its window shape requires, its last window extends past the end
 /// of the literal.
 const MIN_LITERAL_BYTES: usize = 3;
@@ -81,30 +83,41 @@ pub(crate) fn max_frequency(literal: &Literal) -> Option<f64> {
     let fours = fours.map(|start| frequency_of_four(std::array::from_fn(|at| fold_byte(literal.bytes[start + at]))));
     let threes = starts(3).filter(|start| (*start..start + 3).map(unknown).sum::<u32>() <= MAX_UNKNOWN_BITS);
     let threes = threes.map(|start| {
-        let actual = windows(literal, SHORT, start).into_iter().filter(|(_, offset)| *offset as usize == start);
-        actual.map(|(window, _)| frequency(&window.to_le_bytes()[..3])).sum::<f64>()
+        windows_at(literal, SHORT, start).map(|window| frequency(&window.to_le_bytes()[..3])).sum::<f64>()
     });
     fours.min_by(f64::total_cmp).or_else(|| threes.min_by(f64::total_cmp))
 }
 
-/// Returns the cheapest anchor that uses long windows. Scores each window only once, because most literals have dozens
-/// of possible anchors.
+/// Returns the cheapest anchor that uses long windows, or the first one that is rare enough.
 fn cheapest_long(literal: &Literal) -> Option<Anchor> {
-    let Shape { window, stride } = SHAPES[LONG];
-    let is_known = literal.bytes.iter().zip(&literal.mask).map(|(byte, mask)| unknown_bits(*byte, *mask) == 0);
-    let is_known: Vec<_> = is_known.collect();
-    let folded: Vec<_> = literal.bytes.iter().map(|byte| fold_byte(*byte)).collect();
-    let window_frequencies: Vec<_> = folded.array_windows().map(|four| frequency_of_four(*four)).collect();
-    let frequencies = window_frequencies.windows(window - 3).zip(is_known.windows(window));
-    let frequencies = frequencies.map(|(window_frequencies, known)| {
-        known.iter().all(|known| *known).then(|| combined_frequency(window_frequencies.iter().copied()))
-    });
-    let frequencies: Vec<_> = frequencies.collect();
-    let sums = frequencies.windows(stride).enumerate().filter_map(|(start, frequencies)| {
-        let frequency = frequencies.iter().copied().sum::<Option<f64>>()?;
-        Some(Anchor { shape: LONG, start, frequency, cost: BASE_COST[LONG] + frequency, entries: stride })
-    });
-    sums.min_by(|one, other| one.cost.total_cmp(&other.cost))
+    const SHAPE: Shape = SHAPES[LONG];
+    // The frequencies of the latest 4-byte sequences and of the latest windows, newest last.
+    let (mut fours, mut windows) = ([0.0; SHAPE.window - 3], [0.0; SHAPE.stride]);
+    let (mut four, mut known, mut best) = (0_u32, 0, None::<Anchor>);
+    for (at, (byte, mask)) in literal.bytes.iter().zip(&literal.mask).enumerate() {
+        known = if unknown_bits(*byte, *mask) == 0 { known + 1 } else { 0 };
+        four = four >> 8 | u32::from(fold_byte(*byte)) << 24;
+        if known >= 4 {
+            fours = shifted(fours, frequency_of_four(four.to_le_bytes()));
+        }
+        if known >= SHAPE.window {
+            windows = shifted(windows, combined_frequency(fours.into_iter()));
+        }
+        let frequency = windows.iter().sum();
+        if known >= SHAPE.required_bytes() && best.is_none_or(|best| frequency < best.frequency) {
+            let (start, cost) = (at + 1 - SHAPE.required_bytes(), BASE_COST[LONG] + frequency);
+            best = Some(Anchor { shape: LONG, start, frequency, cost, entries: SHAPE.stride });
+            if frequency < NEGLIGIBLE_FREQUENCY {
+                break;
+            }
+        }
+    }
+    best
+}
+
+/// Drops the first value and appends `last`.
+fn shifted<const N: usize>(values: [f64; N], last: f64) -> [f64; N] {
+    std::array::from_fn(|at| values.get(at + 1).copied().unwrap_or(last))
 }
 
 fn short(literal: &Literal, start: usize, required: usize, max_unknown: u32) -> Option<Anchor> {
@@ -113,50 +126,33 @@ fn short(literal: &Literal, start: usize, required: usize, max_unknown: u32) -> 
     if unknown > max_unknown {
         return None;
     }
-    let windows = windows(literal, SHORT, start);
-    let frequencies = windows.iter().map(|(window, _)| frequency(&window.to_le_bytes()[..SHAPES[SHORT].window]));
-    let frequency = frequencies.sum::<f64>();
-    Some(Anchor { shape: SHORT, start, frequency, cost: BASE_COST[SHORT] + frequency, entries: windows.len() })
+    let (mut sum, mut entries) = (0.0, 0);
+    for window in (start..start + SHAPES[SHORT].stride).flat_map(|offset| windows_at(literal, SHORT, offset)) {
+        sum += frequency(&window.to_le_bytes()[..SHAPES[SHORT].window]);
+        entries += 1;
+    }
+    Some(Anchor { shape: SHORT, start, frequency: sum, cost: BASE_COST[SHORT] + sum, entries })
 }
 
-/// Returns a literal's folded windows, each with its offset in the literal.
-pub(crate) fn windows(literal: &Literal, shape: usize, start: usize) -> Vec<(u64, u32)> {
-    let Shape { window, stride } = SHAPES[shape];
-    let at = |bytes: &[u8], at: usize| {
-        let mut eight = [0; 8];
-        let actual = &bytes[at..bytes.len().min(at + window)];
-        eight[..actual.len()].copy_from_slice(actual);
-        u64::from_le_bytes(eight)
-    };
-    let mut all = Vec::with_capacity(stride);
-    for offset in start..start + stride {
-        let (bytes, mask) = (at(&literal.bytes, offset), at(&literal.mask, offset));
-        // Folding makes the case bit of letters irrelevant.
-        let case = (bytes & 0x4040_4040_4040_4040) >> 1 & !mask;
-        let offset = u32::try_from(offset).expect("literals are short");
-        all.extend(
-            expand_unknown_bits(bytes, !mask & !case & SHAPES[shape].mask()).into_iter().map(|window| (window, offset)),
-        );
+/// Returns the 8 bytes at `offset`, padded with zeros.
+#[inline]
+pub(crate) fn eight_at(bytes: &[u8], offset: usize) -> u64 {
+    let rest = &bytes[offset..];
+    match rest.first_chunk() {
+        Some(eight) => u64::from_le_bytes(*eight),
+        None => rest.iter().rev().fold(0, |eight, byte| eight << 8 | u64::from(*byte)),
     }
-    all
 }
 
-/// Returns every folded value that a window with a few unknown bits can take.
-fn expand_unknown_bits(bytes: u64, unknown: u64) -> Vec<u64> {
-    if unknown == 0 {
-        return vec![fold(bytes)];
-    }
-    let mut all = Vec::new();
-    // Every subset of the unknown bits.
-    let mut subset = 0_u64;
-    loop {
-        all.push(fold(bytes | subset));
-        subset = subset.wrapping_sub(unknown) & unknown;
-        if subset == 0 {
-            break;
-        }
-    }
-    all.sort_unstable();
-    all.dedup();
-    all
+/// Returns every folded value that the window at `offset` of a literal can take, each once.
+#[inline]
+pub(crate) fn windows_at(literal: &Literal, shape: usize, offset: usize) -> impl Iterator<Item = u64> {
+    const FOLDED: u64 = 0x4040_4040_4040_4040;
+    let bytes = eight_at(&literal.bytes, offset) & SHAPES[shape].mask();
+    // Folding makes the case bit of letters irrelevant.
+    let unknown = !eight_at(&literal.mask, offset) & !((bytes & FOLDED) >> 1) & SHAPES[shape].mask();
+    let next_subset = move |subset: &u64| Some(subset.wrapping_sub(unknown) & unknown).filter(|next| *next != 0);
+    let values = std::iter::successors(Some(0), next_subset).map(move |subset| bytes | subset);
+    // Of the values that differ only in case, keep the one that folding leaves unchanged.
+    values.filter(move |value| (fold(*value) ^ value) & unknown == 0).map(fold)
 }

@@ -10,9 +10,11 @@ mod edge_cases;
 mod enrichment;
 mod file_types;
 mod forms;
+mod lazy;
 mod preconditions;
 mod random;
 mod scan;
+mod size_classes;
 mod skip;
 mod variables;
 

@@ -1,0 +1,100 @@
+//! Decides which files are also scanned with all units, to detect prefilter false negatives.
+
+use std::{cell::Cell, time::Duration};
+
+use crate::PrefilterMode;
+
+/// Self-checks take 1 in N of the scan time, where N is this value.
+const TIME_RATIO: u32 = 100;
+/// A single check may take 1 in N of the scan time so far, where N is this value. Large files therefore qualify only in
+/// long runs.
+const SINGLE_CHECK_RATIO: u32 = 20;
+/// Scan time before checks are paced by time.
+const INITIAL_DELAY: Duration = Duration::from_secs(1);
+/// The file with this number is checked regardless of the scan time, if that takes at most [`EARLY_CHECK_TIME`].
+const EARLY_CHECK_FILE: u32 = 2048;
+const EARLY_CHECK_TIME: Duration = Duration::from_millis(10);
+/// Typical time to scan 1 KiB with thousands of rules and no prefilter.
+const SCAN_TIME_PER_KIB: Duration = Duration::from_micros(30);
+
+/// The self-check schedule, shared by all scanners of a program.
+#[derive(Debug)]
+pub(crate) struct SelfCheck {
+    mode: PrefilterMode,
+    files: Cell<u32>,
+    /// Time spent on files, excluding self-checks.
+    scanning: Cell<Duration>,
+    checking: Cell<Duration>,
+}
+
+impl SelfCheck {
+    pub(crate) fn new(mode: PrefilterMode) -> Self {
+        Self { mode, files: Cell::new(0), scanning: Cell::default(), checking: Cell::default() }
+    }
+
+    /// Counts a file and returns whether to check it. `setup` is the time needed before any file can be checked.
+    pub(crate) fn is_due(&self, setup: Duration, file_size: impl FnOnce() -> u64) -> bool {
+        let files = self.files.replace(self.files.get().wrapping_add(1));
+        match self.mode {
+            PrefilterMode::Paced => {
+                let scanning = self.scanning.get();
+                let scan_time = || SCAN_TIME_PER_KIB * u32::try_from(file_size() >> 10).unwrap_or(u32::MAX);
+                if scanning < INITIAL_DELAY {
+                    return files == EARLY_CHECK_FILE && setup + scan_time() <= EARLY_CHECK_TIME;
+                }
+                (self.checking.get() + setup) * TIME_RATIO <= scanning && scan_time() * SINGLE_CHECK_RATIO <= scanning
+            }
+            PrefilterMode::On { check_every } => files.checked_rem(check_every) == Some(check_every / 2),
+            PrefilterMode::Off | PrefilterMode::Strict => false,
+        }
+    }
+
+    pub(crate) fn record_scan(&self, time: Duration) {
+        self.scanning.set(self.scanning.get() + time);
+    }
+
+    pub(crate) fn record_check(&self, time: Duration) {
+        self.checking.set(self.checking.get() + time);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MILLISECOND: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn checks_take_one_percent_of_the_time() {
+        let schedule = SelfCheck::new(PrefilterMode::Paced);
+        let mut checks = 0;
+        for _ in 0..100_000 {
+            if schedule.is_due(Duration::ZERO, || 1 << 20) {
+                schedule.record_check(20 * MILLISECOND);
+                checks += 1;
+            }
+            schedule.record_scan(MILLISECOND);
+        }
+        assert_eq!(checks, 50);
+    }
+
+    #[test]
+    fn fast_run_gets_one_check_if_it_is_cheap() {
+        for (setup, checks) in [(MILLISECOND, 1), (1000 * MILLISECOND, 0)] {
+            let schedule = SelfCheck::new(PrefilterMode::Paced);
+            assert_eq!((0..10_000).filter(|_| schedule.is_due(setup, || 4096)).count(), checks);
+        }
+    }
+
+    #[test]
+    fn short_run_neither_compiles_nor_checks_a_large_file() {
+        let schedule = SelfCheck::new(PrefilterMode::Paced);
+        let (compile_time, large) = (1000 * MILLISECOND, 100 << 20);
+        schedule.record_scan(1000 * MILLISECOND);
+        assert!(schedule.is_due(Duration::ZERO, || 4096));
+        assert!(!schedule.is_due(compile_time, || 4096));
+        assert!(!schedule.is_due(Duration::ZERO, || large));
+        schedule.record_scan(100_000 * MILLISECOND);
+        assert!(schedule.is_due(compile_time, || large));
+    }
+}

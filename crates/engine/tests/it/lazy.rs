@@ -1,0 +1,58 @@
+//! Tests programs that compile their units on demand.
+
+use std::{sync::Arc, time::Duration};
+
+use engine::{FileVars, PrefilterMode, Program, ProgramPart};
+use rules::Units;
+
+use crate::{TIMEOUT, loaded, program_hits, source};
+
+fn units(text: &str) -> Units {
+    rules::program(&rules::split(vec![source("n", text)]), None).units
+}
+
+fn lazy(units: Units, mode: PrefilterMode) -> Result<Program, engine::CompileFailure> {
+    Program::lazy(vec![ProgramPart { name: "rules".to_owned(), units: Arc::new(units) }], mode)
+}
+
+#[test]
+fn unit_is_not_compiled_until_a_file_needs_it() {
+    let units = units(
+        r#"rule good { strings: $a = "needle" condition: $a }
+        rule bad { strings: $a = "thread" condition: $a and undeclared }"#,
+    );
+    assert!(lazy(units.clone(), PrefilterMode::Off).is_err());
+    let program = lazy(units, PrefilterMode::On { check_every: 1 }).unwrap();
+    let mut scanner = program.scanner();
+    for (bytes, failed) in [(&b"needle"[..], vec![]), (b"needle thread", vec!["bad"])] {
+        let hits = scanner.scan_mem(bytes, &FileVars::new(b"file", 0), TIMEOUT).unwrap();
+        assert_eq!(hits.iter().map(|hit| &hit.rule).collect::<Vec<_>>(), ["good"]);
+        assert_eq!(scanner.take_rule_failures().iter().map(|failure| &failure.rule).collect::<Vec<_>>(), failed);
+    }
+}
+
+#[test]
+fn many_candidates_give_the_same_hits_before_and_after_compiling_all_units() {
+    let rule = |number| format!("rule r{number} {{ condition: filesize > {number} }}\n");
+    let units = units(&(0..100).map(rule).collect::<String>());
+    let reference = loaded(&units, PrefilterMode::Off);
+    let program = lazy(units, PrefilterMode::default()).unwrap();
+    for size in 20..50 {
+        assert_eq!(program_hits(&program, &vec![0; size]), program_hits(&reference, &vec![0; size]));
+    }
+}
+
+#[test]
+fn self_check_compiles_all_units_only_if_the_timeout_allows_it() {
+    // The comment raises the estimated compile time to more than 1 s.
+    let comment = "// padding\n".repeat(700_000);
+    let units = units(&format!("rule wrong {{ strings: $a = \"needle\" condition: $a }}\n{comment}"));
+    let mut written = serde_json::to_value(&units).unwrap();
+    written["units"][0]["precondition"] = "Never".into();
+    let program = lazy(serde_json::from_value(written).unwrap(), PrefilterMode::On { check_every: 1 }).unwrap();
+    let mut scanner = program.scanner();
+    for (timeout, found) in [(Duration::from_secs(2), 0), (Duration::from_secs(600), 1)] {
+        assert_eq!(scanner.scan_mem(b"needle", &FileVars::new(b"file", 6), timeout).unwrap().len(), found);
+        assert_eq!(scanner.take_false_negatives().len(), found);
+    }
+}

@@ -1,0 +1,86 @@
+//! The preconditions and literals of all units, numbered consecutively.
+
+use std::{cell::OnceCell, collections::HashMap, sync::Arc};
+
+use rules::{Literal, Precondition, Units};
+
+use crate::window::{self, Anchor};
+
+#[derive(Debug)]
+pub(crate) struct Catalog {
+    storage: Storage,
+    /// Indexed by literal. Computed on first use, because most literals matter for only one kind of file.
+    anchors: Vec<OnceCell<Option<Anchor>>>,
+}
+
+#[derive(Debug)]
+enum Storage {
+    /// A single part, whose numbering is used as it is.
+    Shared(Arc<Units>),
+    Merged {
+        literals: Vec<Literal>,
+        preconditions: Vec<Precondition>,
+    },
+}
+
+impl Catalog {
+    pub(crate) fn new(parts: &[&Arc<Units>]) -> Self {
+        let storage = if let [part] = parts { Storage::Shared(Arc::clone(part)) } else { merge(parts) };
+        let mut catalog = Self { storage, anchors: Vec::new() };
+        catalog.anchors = vec![OnceCell::new(); catalog.literals().len()];
+        catalog
+    }
+
+    pub(crate) fn units(&self) -> usize {
+        match &self.storage {
+            Storage::Shared(units) => units.len(),
+            Storage::Merged { preconditions, .. } => preconditions.len(),
+        }
+    }
+
+    pub(crate) fn literals(&self) -> &[Literal] {
+        match &self.storage {
+            Storage::Shared(units) => units.literals(),
+            Storage::Merged { literals, .. } => literals,
+        }
+    }
+
+    pub(crate) fn precondition(&self, unit: usize) -> &Precondition {
+        match &self.storage {
+            Storage::Shared(units) => precondition_of(units.get(unit)),
+            Storage::Merged { preconditions, .. } => &preconditions[unit],
+        }
+    }
+
+    /// Returns the literal's cheapest anchor, or `None` if the filter cannot search for it.
+    pub(crate) fn anchor(&self, literal: u32) -> Option<Anchor> {
+        *self.anchors[literal as usize].get_or_init(|| window::cheapest(&self.literals()[literal as usize]))
+    }
+}
+
+fn precondition_of(unit: &rules::Unit) -> &Precondition {
+    // A private unit reports nothing, so it never needs to run on its own.
+    if unit.is_private { &Precondition::Never } else { &unit.precondition }
+}
+
+/// Copies the preconditions of several parts, and gives equal literals the same number.
+fn merge(parts: &[&Arc<Units>]) -> Storage {
+    let mut literals: Vec<Literal> = Vec::new();
+    let mut numbers: HashMap<&Literal, u32> = HashMap::new();
+    let mut preconditions = Vec::new();
+    for part in parts {
+        let mut number = |literal| {
+            *numbers.entry(literal).or_insert_with(|| {
+                literals.push(literal.clone());
+                u32::try_from(literals.len() - 1).expect("the ruleset size limit bounds the number of literals")
+            })
+        };
+        let part_numbers: Vec<_> = part.literals().iter().map(&mut number).collect();
+        preconditions.extend(part.iter().map(|unit| {
+            let mut precondition = precondition_of(unit).clone();
+            precondition.renumber(&part_numbers);
+            precondition
+        }));
+    }
+    Storage::Merged { literals, preconditions }
+}

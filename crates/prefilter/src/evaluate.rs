@@ -37,14 +37,48 @@ pub(crate) struct Evaluation<'l> {
 impl Evaluation<'_> {
     /// Returns `false` if the file certainly does not satisfy `precondition`.
     pub(crate) fn may_hold(&mut self, precondition: &Precondition) -> bool {
+        self.without_searching(precondition).unwrap_or_else(|| self.by_searching(precondition))
+    }
+
+    /// Evaluates a precondition that [`Self::without_searching`] leaves open. Each search is a pass over the file, so
+    /// only operands that can still change the result are searched for.
+    fn by_searching(&mut self, precondition: &Precondition) -> bool {
         match precondition {
-            Precondition::Always => true,
-            Precondition::Never => false,
             Precondition::Contains(literal) => self.contains(*literal),
             Precondition::Pieces(pieces) => self.finder.contains_pieces(pieces, self.file),
+            Precondition::VersionInfo(literal) => self.is_in_version(*literal),
+            Precondition::All(all) => all.iter().all(|operand| self.may_hold(operand)),
+            Precondition::AtLeast(count, all) => {
+                let (mut missing, mut open) = (*count, Vec::new());
+                for operand in all {
+                    match self.without_searching(operand) {
+                        Some(holds) => missing = missing.saturating_sub(holds.into()),
+                        None => open.push(operand),
+                    }
+                }
+                missing == 0 || at_least(missing, &open, |operand| self.by_searching(operand))
+            }
+            // These never need a search.
+            Precondition::Always
+            | Precondition::Never
+            | Precondition::At(..)
+            | Precondition::Test(_)
+            | Precondition::FileType(_)
+            | Precondition::Imphash(_)
+            | Precondition::Exports(_)
+            | Precondition::Text(..) => self.without_searching(precondition) != Some(false),
+        }
+    }
+
+    /// Evaluates `precondition` from the filter's results and the file's headers. Returns `None` if that is not enough.
+    fn without_searching(&self, precondition: &Precondition) -> Option<bool> {
+        Some(match precondition {
+            Precondition::Always => true,
+            Precondition::Never => false,
+            Precondition::Contains(literal) => self.is_known_present(*literal)?,
+            Precondition::Pieces(_) | Precondition::VersionInfo(_) => return None,
             Precondition::At(at, literal) => self.matches_at(at, *literal, self.file),
             Precondition::Test(test) => self.test(test, self.file),
-            Precondition::VersionInfo(literal) => self.is_in_version(*literal),
             Precondition::FileType(gate) => gate.allows(FileKind::detect(self.file)),
             Precondition::Imphash(wanted) => match self.imphash.get_or_init(|| pe::imphash(self.file)) {
                 Imphash::Undefined => false,
@@ -65,9 +99,34 @@ impl Evaluation<'_> {
                 };
                 self.text_may_hold(precondition, text)
             }
-            Precondition::All(all) => all.iter().all(|precondition| self.may_hold(precondition)),
-            Precondition::AtLeast(count, all) => at_least(*count, all, |precondition| self.may_hold(precondition)),
+            Precondition::All(all) => self.at_least_without_searching(all.len(), all)?,
+            Precondition::AtLeast(count, all) => self.at_least_without_searching(*count, all)?,
+        })
+    }
+
+    fn at_least_without_searching(&self, count: usize, all: &[Precondition]) -> Option<bool> {
+        let (mut certain, mut possible) = (0, all.len());
+        for operand in all {
+            let result = match operand {
+                Precondition::Contains(literal) => self.is_known_present(*literal),
+                operand => self.without_searching(operand),
+            };
+            certain += usize::from(result == Some(true));
+            possible -= usize::from(result == Some(false));
+            if certain >= count || possible < count {
+                return Some(certain >= count);
+            }
         }
+        None
+    }
+
+    /// Returns whether the literal occurs, or `None` if it has not been searched for.
+    #[inline]
+    fn is_known_present(&self, literal: u32) -> Option<bool> {
+        if self.in_filter[literal as usize] {
+            return Some(self.found.contains(literal));
+        }
+        self.probed.contains(literal).then(|| self.present.contains(literal))
     }
 
     /// Like `may_hold`, but evaluates `precondition` against a string variable.
@@ -95,10 +154,8 @@ impl Evaluation<'_> {
         }
     }
 
+    /// Searches for a literal that the filter does not cover.
     fn contains(&mut self, literal: u32) -> bool {
-        if self.in_filter[literal as usize] {
-            return self.found.contains(literal);
-        }
         if self.probed.insert(literal) {
             let first = self.finder.lower_bound(&self.literals[literal as usize], self.file);
             self.single_searches.push((literal, first.unwrap_or(self.file.len())));
@@ -178,7 +235,7 @@ impl Evaluation<'_> {
     }
 }
 
-fn at_least(count: usize, all: &[Precondition], mut may_hold: impl FnMut(&Precondition) -> bool) -> bool {
+fn at_least<T>(count: usize, all: &[T], mut may_hold: impl FnMut(&T) -> bool) -> bool {
     let mut found = 0;
     for (index, precondition) in all.iter().enumerate() {
         if found + (all.len() - index) < count {

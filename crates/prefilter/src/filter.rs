@@ -3,12 +3,14 @@
 //! A bitmap of the literals' windows rejects most positions. The remaining positions are looked up in a hash table,
 //! which yields the literals to verify. Windows are case-folded, but verification uses the exact literal.
 
+use std::ops::Range;
+
 use rules::Literal;
 
 use crate::{
     bit_set::BitSet,
-    byte_frequency::{fold, fold_byte},
-    simd::{InstructionSet, Lanes, SimdTask},
+    byte_frequency::fold,
+    simd::{CACHE_LINE_BYTES, InstructionSet, Lanes, SimdTask},
     stats::SAMPLE_INTERVAL,
     window::{self, Anchor, SHAPES},
     window_bitmap::{self, CHUNK_BYTES, Folded, LANE_BYTES, OVERREAD_BYTES, ROW_BYTES, WindowBitmap},
@@ -19,7 +21,8 @@ use crate::{
 #[repr(C, align(64))] // keeps each vector within one cache line
 pub(crate) struct Scratch {
     folded: Folded,
-    candidates: Candidates,
+    /// Indexed by shape.
+    candidates: [Candidates; SHAPES.len()],
     /// Number of chunks searched, across all files.
     chunks: u32,
     /// Sampled filter hits in the last file. See [`FileSample::hits`](crate::stats::FileSample::hits).
@@ -29,15 +32,22 @@ pub(crate) struct Scratch {
 /// Maximum number of filter hits recorded per file.
 const MAX_HITS: usize = 1 << 16;
 
-/// The position of a window, and the start and end of its entries in the table.
-type Candidate = (usize, u32, u32);
+/// A position whose window passes the bitmap.
+#[derive(Clone, Copy, Debug, Default)]
+struct Candidate {
+    /// Offset in the chunk.
+    at: u32,
+    /// Index into [`Table::heads`].
+    head: u32,
+}
+
 type Candidates = [Candidate; CHUNK_BYTES / 2];
 
 impl Scratch {
     pub(crate) fn new() -> Box<Self> {
         Box::new(Self {
             folded: [0; CHUNK_BYTES + OVERREAD_BYTES],
-            candidates: [(0, 0, 0); CHUNK_BYTES / 2],
+            candidates: [[Candidate::default(); CHUNK_BYTES / 2]; SHAPES.len()],
             chunks: 0,
             hits: Vec::new(),
         })
@@ -146,24 +156,32 @@ impl Table {
         usize::try_from(hash).unwrap_or_default() & (self.heads.len() - 2)
     }
 
-    /// Returns the positions whose window passes the bitmap and has table entries.
-    ///
-    /// All positions are collected before any entry is read. Entries are rarely in the CPU cache, and the CPU can
-    /// overlap the cache misses as long as no branch depends on the loaded values.
     #[inline(always)]
-    fn candidates<'p, const SHAPE: usize, L: Lanes>(
+    fn bucket(&self, candidate: Candidate) -> Range<usize> {
+        self.heads[candidate.head as usize] as usize..self.heads[candidate.head as usize + 1] as usize
+    }
+
+    /// Returns the positions whose window passes the bitmap.
+    #[inline(always)]
+    #[expect(clippy::cast_possible_truncation, reason = "chunks and tables are far smaller than 4 GiB")]
+    fn mark<'p, const SHAPE: usize, L: Lanes>(
         &self,
         lanes: L,
         chunk: &Chunk<'_>,
         candidates: &'p mut Candidates,
-    ) -> &'p [Candidate] {
+    ) -> &'p mut [Candidate] {
         if self.entries.is_empty() {
-            return &[];
+            return &mut [];
         }
         let (stride, mask) = (SHAPES[SHAPE].stride, SHAPES[SHAPE].mask());
         // Few rows contain a marked position.
         let (mut rows, mut marked_rows) = ([(0, 0); CHUNK_BYTES / ROW_BYTES * 2], 0);
         for row in 0..chunk.length.div_ceil(ROW_BYTES) {
+            // Load the next chunk during the lookups, half of it for each shape.
+            for line in 0..ROW_BYTES / CACHE_LINE_BYTES / SHAPES.len() {
+                let ahead = CHUNK_BYTES + (SHAPE * CHUNK_BYTES + row * ROW_BYTES) / SHAPES.len();
+                lanes.prefetch(chunk.file, chunk.start.wrapping_add(ahead + line * CACHE_LINE_BYTES));
+            }
             for shifted in 0..LANE_BYTES / stride {
                 let start = row * ROW_BYTES + shifted * stride;
                 let marked = self.bitmap.test_row::<SHAPE, L>(lanes, &chunk.folded[start..]);
@@ -177,10 +195,26 @@ impl Table {
                 let at = start + left.trailing_zeros() as usize * LANE_BYTES;
                 left &= left - 1;
                 let head = self.head(window_bitmap::load_u64(chunk.folded, at) & mask);
-                let (first, end) = (self.heads[head], self.heads[head + 1]);
-                candidates[count % candidates.len()] = (at, first, end);
-                count += usize::from(first < end);
+                lanes.prefetch(&self.heads, head);
+                candidates[count % candidates.len()] = Candidate { at: at as u32, head: head as u32 };
+                count += 1;
             }
+        }
+        &mut candidates[..count]
+    }
+
+    /// Returns the candidates that have table entries.
+    ///
+    /// Buckets and entries are rarely in the CPU cache. The CPU can overlap the cache misses because no branch depends
+    /// on the loaded values.
+    #[inline(always)]
+    fn look_up<'p, L: Lanes>(&self, lanes: L, candidates: &'p mut [Candidate]) -> &'p [Candidate] {
+        let mut count = 0;
+        for index in 0..candidates.len() {
+            let bucket = self.bucket(candidates[index]);
+            lanes.prefetch(&self.entries, bucket.start);
+            candidates[count] = candidates[index];
+            count += usize::from(!bucket.is_empty());
         }
         &candidates[..count]
     }
@@ -196,9 +230,10 @@ impl Table {
         found: &mut BitSet,
         mut hits: Option<(&mut Vec<u32>, u64)>,
     ) {
-        for (at, first, end) in candidates {
-            let actual = window_bitmap::load_u64(chunk.folded, *at);
-            for entry in &self.entries[*first as usize..*end as usize] {
+        for candidate in candidates {
+            let at = candidate.at as usize;
+            let actual = window_bitmap::load_u64(chunk.folded, at);
+            for entry in &self.entries[self.bucket(*candidate)] {
                 let differs = actual & MASKS[usize::from(entry.known)] ^ entry.bytes;
                 if let Some((hits, window)) = &mut hits
                     && differs & (*window | 0xff << 24) == 0
@@ -271,18 +306,17 @@ impl SimdTask for Search<'_> {
         hits.clear();
         for start in (0..file.len()).step_by(CHUNK_BYTES) {
             let rest = &file[start..file.len().min(start + CHUNK_BYTES + OVERREAD_BYTES)];
-            for (folded, byte) in folded.iter_mut().zip(rest) {
-                *folded = fold_byte(*byte);
-            }
-            // Pad with zeros. A window may match the padding, but verification rejects it.
-            folded[rest.len()..].fill(0);
+            window_bitmap::fold_chunk(lanes, rest, folded);
             let chunk = Chunk { file, literals, start, length: rest.len().min(CHUNK_BYTES), folded };
             *chunks = chunks.wrapping_add(1);
             let is_sampled = *chunks % SAMPLE_INTERVAL == 0;
-            let marked = long.candidates::<{ window::LONG }, L>(lanes, &chunk, candidates);
-            long.verify(&chunk, marked, found, is_sampled.then_some((hits, SHAPES[window::LONG].mask())));
-            let marked = short.candidates::<{ window::SHORT }, L>(lanes, &chunk, candidates);
-            short.verify(&chunk, marked, found, is_sampled.then_some((hits, SHAPES[window::SHORT].mask())));
+            // Each step prefetches what the next one reads, so the steps of the two tables alternate.
+            let [for_long, for_short] = candidates;
+            let for_long = long.mark::<{ window::LONG }, L>(lanes, &chunk, for_long);
+            let for_short = short.mark::<{ window::SHORT }, L>(lanes, &chunk, for_short);
+            let (for_long, for_short) = (long.look_up(lanes, for_long), short.look_up(lanes, for_short));
+            long.verify(&chunk, for_long, found, is_sampled.then_some((hits, SHAPES[window::LONG].mask())));
+            short.verify(&chunk, for_short, found, is_sampled.then_some((hits, SHAPES[window::SHORT].mask())));
         }
     }
 }

@@ -2,7 +2,10 @@
 
 use rules::{Literal, Piece};
 
-use crate::simd::{InstructionSet, Lanes, SimdTask};
+use crate::{
+    rarity::Rarity,
+    simd::{BATCH, CACHE_LINE_BYTES, InstructionSet, Lanes, SimdTask},
+};
 
 /// The remaining search budget for one file, shared by all units. Once it is spent, every search reports a possible
 /// match.
@@ -26,13 +29,15 @@ const VERIFY_STEPS: usize = 16;
 pub(crate) struct Finder {
     steps: StepBudget,
     simd: InstructionSet,
+    /// Computed from the bytes of the first search.
+    rarity: Option<Rarity>,
 }
 
 impl Finder {
     /// Creates a finder with a budget for a few dozen searches. Spending the whole budget costs less than running one
     /// rule in libyara.
     pub(crate) fn for_file(bytes: usize, simd: InstructionSet) -> Self {
-        Self { steps: StepBudget(bytes.saturating_mul(64).saturating_add(1 << 16)), simd }
+        Self { steps: StepBudget(bytes.saturating_mul(64).saturating_add(1 << 16)), simd, rarity: None }
     }
 
     /// Returns whether the literal may occur in the file.
@@ -49,9 +54,10 @@ impl Finder {
     /// Returns whether the pieces may occur in the file at the required distances.
     pub(crate) fn contains_pieces(&mut self, pieces: &[Piece], file: &[u8]) -> bool {
         // Search for the most selective piece, then check the others around it.
+        let rarity = self.rarity.get_or_insert_with(|| Rarity::of_file(file));
         let known = |index: &usize| {
             let Literal { bytes, mask } = &pieces[*index].literal;
-            bytes.iter().zip(mask).map(|(byte, mask)| selectivity(*byte, *mask)).sum::<u32>()
+            bytes.iter().zip(mask).map(|(byte, mask)| rarity.selectivity(*byte, *mask)).sum::<u32>()
         };
         let Some(index) = (0..pieces.len()).max_by_key(known) else { return true };
         let accept = |at, steps: &mut StepBudget| {
@@ -68,12 +74,12 @@ impl Finder {
         file: &[u8],
         mut accept: impl FnMut(usize, &mut StepBudget) -> bool,
     ) -> Option<usize> {
-        let Self { steps, simd } = self;
+        let Self { steps, simd, rarity } = self;
         if steps.spend(file.len()).is_none() {
             return Some(0);
         }
         let last = file.len().checked_sub(literal.len())?;
-        let probes = Probes::new(literal);
+        let probes = Probes::new(literal, rarity.get_or_insert_with(|| Rarity::of_file(file)));
         let verify = |at| steps.spend(VERIFY_STEPS).is_none() || literal.matches_at(file, at) && accept(at, steps);
         simd.run(Search { probes, file, last, verify })
     }
@@ -114,25 +120,6 @@ impl PieceMatcher<'_> {
     }
 }
 
-/// Bytes in roughly descending order of frequency in programs and text.
-const COMMON: &[u8] = b"\0\xff \x01e\x48t\x8b\x89aoin\x02srhl\x04dcumfpgwybvk./_-ETAOINSRLDCU";
-
-/// Scores how selective a masked byte is. Rarer bytes score higher.
-fn selectivity(byte: u8, mask: u8) -> u32 {
-    static RARITY: [u8; 256] = {
-        let mut rarity = [64; 256];
-        let mut rank = 0;
-        while (rank as usize) < COMMON.len() {
-            rarity[COMMON[rank as usize] as usize] = 8 + rank;
-            rank += 1;
-        }
-        rarity
-    };
-    // A case-insensitive letter usually matches in lower case.
-    let rarity = RARITY[usize::from(byte)].min(RARITY[usize::from(byte | !mask & 0x20)]);
-    u32::from(rarity) * mask.count_ones().pow(2) / 64
-}
-
 /// One masked byte of a literal, and its offset.
 #[derive(Clone, Copy, Default)]
 struct Probe {
@@ -154,22 +141,25 @@ impl Probe {
 struct Probes([Probe; 4]);
 
 impl Probes {
-    fn new(literal: &Literal) -> Self {
-        let mut probes = [Probe::default(); 4];
-        for chosen in 0..probes.len() {
-            let all = literal.bytes.iter().zip(&literal.mask).enumerate();
-            let all = all.map(|(at, (byte, mask))| Probe { at, byte: *byte, mask: *mask });
-            let new = all.filter(|probe| probes[..chosen].iter().all(|other| other.at != probe.at));
+    fn new(literal: &Literal, rarity: &Rarity) -> Self {
+        // The best probes so far with their scores, best first.
+        let mut best = [(0, Probe::default()); 4];
+        for (at, (&byte, &mask)) in literal.bytes.iter().zip(&literal.mask).enumerate() {
             // Equal bytes tend to occur in runs, so a repeated byte is less selective.
-            let score = |probe: &Probe| {
-                let is_repeated = probes[..chosen].iter().any(|other| other.byte == probe.byte);
-                selectivity(probe.byte, probe.mask) >> u32::from(is_repeated)
-            };
-            probes[chosen] = new.max_by_key(score).unwrap_or_default();
+            let is_repeated = best.iter().any(|(_, other)| other.byte == byte && other.mask != 0);
+            let mut new = (rarity.selectivity(byte, mask) >> u32::from(is_repeated), Probe { at, byte, mask });
+            for old in &mut best {
+                if new.0 > old.0 {
+                    std::mem::swap(old, &mut new);
+                }
+            }
         }
-        Self(probes)
+        Self(best.map(|(_, probe)| probe))
     }
 }
+
+/// Distance in bytes at which the search prefetches. Hardware prefetching stops at page boundaries.
+const PREFETCH_BYTES: usize = 2048;
 
 /// Finds the first position in `0..=last` where all probes match and `verify` returns `true`.
 struct Search<'s, F> {
@@ -186,24 +176,58 @@ impl<F: FnMut(usize) -> bool> SimdTask for Search<'_, F> {
     fn run<L: Lanes>(self, lanes: L) -> Option<usize> {
         let Self { probes: Probes(probes), file, last, mut verify } = self;
         // The scalar loop below handles the last position, where an empty literal has no byte.
-        let whole = last / L::BYTES * L::BYTES;
-        let [a, b, c, d] = probes.map(|probe| file[probe.at..][..whole].chunks_exact(L::BYTES));
-        for ((((a, b), c), d), start) in a.zip(b).zip(c).zip(d).zip((0..).step_by(L::BYTES)) {
-            let first = lanes.or(probes[0].differs(lanes, a), probes[1].differs(lanes, b));
-            let second = lanes.or(probes[2].differs(lanes, c), probes[3].differs(lanes, d));
-            let mut left = lanes.zero_bytes(lanes.or(first, second));
-            while left != 0 {
-                let at = start + left.trailing_zeros() as usize;
-                if verify(at) {
-                    return Some(at);
+        let batch_bytes = BATCH * L::BYTES;
+        let mut start = 0;
+        while last - start >= L::BYTES {
+            // Most batches are ruled out by the 2 rarest bytes.
+            let mut vectors = 1;
+            if last - start >= batch_bytes {
+                start += skip_batches(lanes, [probes[0], probes[1]], &file[start..], last - start);
+                vectors = ((last - start) / L::BYTES).min(BATCH);
+            }
+            for _ in 0..vectors {
+                let mut differs = lanes.splat(0);
+                for probe in probes {
+                    differs = lanes.or(differs, probe.differs(lanes, &file[start + probe.at..]));
                 }
-                left &= left - 1;
+                let mut left = lanes.zero_bytes(differs);
+                while left != 0 {
+                    let at = start + left.trailing_zeros() as usize;
+                    if verify(at) {
+                        return Some(at);
+                    }
+                    left &= left - 1;
+                }
+                start += L::BYTES;
             }
         }
         let matches =
             |position: usize, probe: &Probe| file.get(position + probe.at).unwrap_or(&0) & probe.mask == probe.byte;
-        (whole..=last).find(|position| probes.iter().all(|probe| matches(*position, probe)) && verify(*position))
+        (start..=last).find(|position| probes.iter().all(|probe| matches(*position, probe)) && verify(*position))
     }
+}
+
+/// Returns the length of the leading whole batches, among the first `positions`, in which the probes never both match.
+#[inline(always)]
+fn skip_batches<L: Lanes>(lanes: L, [one, other]: [Probe; 2], file: &[u8], positions: usize) -> usize {
+    let batches = |probe: Probe| file[probe.at..][..positions].chunks_exact(BATCH * L::BYTES);
+    let mut skipped = 0_usize;
+    for (for_one, for_other) in batches(one).zip(batches(other)) {
+        let mut smallest = lanes.splat(u32::MAX);
+        for vector in 0..BATCH {
+            let at = vector * L::BYTES;
+            if at.is_multiple_of(CACHE_LINE_BYTES) {
+                lanes.prefetch(for_one, PREFETCH_BYTES + at);
+            }
+            let differs = lanes.or(one.differs(lanes, &for_one[at..]), other.differs(lanes, &for_other[at..]));
+            smallest = lanes.min_bytes(smallest, differs);
+        }
+        if lanes.zero_bytes(smallest) != 0 {
+            break;
+        }
+        skipped = skipped.wrapping_add(BATCH * L::BYTES);
+    }
+    skipped
 }
 
 #[cfg(test)]
@@ -232,6 +256,17 @@ mod tests {
             }
         }
         assert!((5_000..19_000).contains(&found), "{found}");
+    }
+
+    #[test]
+    fn finds_a_literal_at_every_offset_after_skipped_batches() {
+        let literal = Literal { bytes: b"needle".to_vec(), mask: vec![0xff; 6] };
+        for (start, behind) in (0..700).flat_map(|start| [0, 1, 40, 300].map(|behind| (start, behind))) {
+            let file = [&vec![b'-'; start][..], b"needle", &vec![b'-'; behind]].concat();
+            for simd in InstructionSet::all() {
+                assert_eq!(Finder::for_file(file.len(), simd).lower_bound(&literal, &file), Some(start), "{simd:?}");
+            }
+        }
     }
 
     #[test]

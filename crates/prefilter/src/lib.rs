@@ -20,6 +20,7 @@ mod find;
 mod kind;
 mod pe;
 mod plan;
+mod rarity;
 mod simd;
 mod small_set;
 mod stats;
@@ -51,7 +52,7 @@ pub use weak::weak_kinds;
 /// Minimum file sizes of the classes within a kind. Many rules limit the file size, so large files need fewer literals.
 const SIZE_CLASSES: [u32; 4] = [0, 1 << 20, 4 << 20, 16 << 20];
 /// Bytes of large files, per literal, after which a plan for their size class pays off.
-const CLASS_BYTES_PER_LITERAL: usize = 256;
+const CLASS_BYTES_PER_LITERAL: usize = 512;
 
 /// Internals exported for `examples/learn.rs`.
 #[doc(hidden)]

@@ -14,7 +14,7 @@ const SEARCH_COST: u64 = 4 << 10;
 /// Cost of verifying a filter hit.
 const HIT_COST: u64 = 1 << 10;
 /// Cost of building a plan, per literal.
-const PLAN_COST: u64 = 4 << 10;
+const PLAN_COST: u64 = 8 << 10;
 /// Frequency per position assigned to a literal that occurs in every file.
 const UBIQUITOUS_FREQUENCY: f64 = 1e-4;
 /// Sampling interval: filter hits are recorded for one in this many chunks.

@@ -8,6 +8,8 @@ use crate::{catalog::Catalog, kind::FileClass, stats::AdaptiveStats, window::Anc
 
 /// Maximum frequency per position of a trigger literal.
 const MAX_TRIGGER_FREQUENCY: f64 = 4e-3;
+/// Maximum observed filter hits per position of a trigger literal. More hits cost more than a separate search.
+const MAX_TRIGGER_HIT_RATE: f64 = 5e-4;
 
 /// The result for one unit.
 pub(crate) struct Choice<'c> {
@@ -79,7 +81,11 @@ impl<'c> TriggerChooser<'c> {
         let Some(Anchor { frequency, cost, .. }) = self.catalog.anchor(literal) else { return f64::INFINITY };
         let frequency = frequency.max(self.stats.frequency(literal));
         self.triggers.push(literal);
-        if frequency < MAX_TRIGGER_FREQUENCY { cost.max(frequency) } else { f64::INFINITY }
+        if frequency < MAX_TRIGGER_FREQUENCY && self.stats.hit_rate(literal) < MAX_TRIGGER_HIT_RATE {
+            cost.max(frequency)
+        } else {
+            f64::INFINITY
+        }
     }
 
     /// Keeps the triggers of the `wanted` cheapest operands.

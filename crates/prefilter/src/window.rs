@@ -34,6 +34,8 @@ pub(crate) const SHAPES: [Shape; 2] = [Shape { window: 8, stride: 4 }, Shape { w
 const BASE_COST: [f64; SHAPES.len()] = [1e-9, 1e-6];
 /// Frequency per position below which a rarer anchor would make no difference.
 const NEGLIGIBLE_FREQUENCY: f64 = 1e-10;
+/// Probability that a short window passes the bitmap although the byte after it differs.
+const FOURTH_BYTE_PASS_RATE: f64 = 0.1;
 /// Minimum literal length. If a literal is shorter than its window shape requires, its last window extends past the end
 /// of the literal.
 const MIN_LITERAL_BYTES: usize = 3;
@@ -127,9 +129,16 @@ fn short(literal: &Literal, start: usize, required: usize, max_unknown: u32) -> 
         return None;
     }
     let (mut sum, mut entries) = (0.0, 0);
-    for window in (start..start + SHAPES[SHORT].stride).flat_map(|offset| windows_at(literal, SHORT, offset)) {
-        sum += frequency(&window.to_le_bytes()[..SHAPES[SHORT].window]);
-        entries += 1;
+    for offset in start..start + SHAPES[SHORT].stride {
+        let next = literal.bytes.get(offset + 3).zip(literal.mask.get(offset + 3));
+        let next = next.filter(|(byte, mask)| unknown_bits(**byte, **mask) == 0).map(|(byte, _)| fold_byte(*byte));
+        for window in windows_at(literal, SHORT, offset) {
+            let [one, two, three, ..] = window.to_le_bytes();
+            let of_three = frequency(&[one, two, three]);
+            let of_four = |next| frequency_of_four([one, two, three, next]) + of_three * FOURTH_BYTE_PASS_RATE;
+            sum += next.map_or(of_three, of_four).min(of_three);
+            entries += 1;
+        }
     }
     Some(Anchor { shape: SHORT, start, frequency: sum, cost: BASE_COST[SHORT] + sum, entries })
 }

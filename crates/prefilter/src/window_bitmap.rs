@@ -1,16 +1,17 @@
 //! A blocked Bloom filter that marks the positions where a literal's window may start. This is the prefilter's hot
 //! loop.
 //!
-//! Each window sets a few bits in one word of the bitmap. Lookups are branchless, because a misprediction would cost
+//! Each window sets one bit in each byte of one word of the bitmap. Lookups are branchless, because a misprediction would cost
 //! more than the lookup itself.
 
 use crate::{
-    simd::{Lanes, Portable, Table},
+    byte_frequency::fold_byte,
+    simd::{BATCH, Lanes, Portable, Table},
     window::LONG,
 };
 
 /// Number of bytes folded and searched at a time. Small enough to stay in the L1 cache.
-pub(crate) const CHUNK_BYTES: usize = 4096;
+pub(crate) const CHUNK_BYTES: usize = 8192;
 /// Number of bytes past the end of a chunk that its last windows may read.
 pub(crate) const OVERREAD_BYTES: usize = 8;
 pub(crate) type Folded = [u8; CHUNK_BYTES + OVERREAD_BYTES];
@@ -22,16 +23,16 @@ pub(crate) const ROW_BYTES: usize = 64 * LANE_BYTES;
 
 /// Bitmap bits per window, by shape. Rounding the bitmap's size up to a power of 2 may double this number. More bits
 /// cause cache misses, and fewer cause false positives.
-const BITS_PER_WINDOW: [usize; 2] = [16, 24];
+const BITS_PER_WINDOW: [usize; 2] = [16, 32];
 /// Minimum bitmap size in words. The size is a power of 2.
 const MIN_WORDS: usize = 1 << 10;
 const MAX_WORDS: usize = 1 << 20;
 /// Multipliers that mix a window's bytes into the high bits of its hashes.
 const HASH_MULTIPLIER: [u32; 2] = [0x9e37_79b1, 0x85eb_ca77];
-/// Masks with 2 bits set. Each window sets the bits of 2 masks, which are rotated by the window's hash. This takes half
-/// the work of setting 4 independent bits, and is almost as selective.
-const PAIRS: [u32; 3] = [1 | 1 << 5, 1 | 1 << 11, 1 | 1 << 14];
-const THREE_BYTES: u32 = 0x00ff_ffff;
+/// Multiplier that spreads the high byte of a 16-bit half over both of its bytes.
+const HALF_MULTIPLIER: u16 = 0x9e37;
+/// The bits of a short window's word that depend on the byte after the window.
+const FOURTH_BYTE_BITS: u32 = 0xffff_0000;
 /// Wildcard for the byte after a short window. It cannot occur in folded input.
 pub(crate) const WILDCARD: u8 = b'A';
 
@@ -65,13 +66,9 @@ impl WindowBitmap {
         let mut bitmap = Self { table: Table::new(words.trailing_zeros()), seed };
         for window in windows {
             let [low, high] = halves(window).map(|half| Portable.splat(half));
-            let (hash, bits) = if SHAPE == LONG {
-                bitmap.long(Portable, low, high)
-            } else {
-                let (hash, of_three, of_four) = bitmap.short(Portable, low);
-                (hash, if window.to_le_bytes()[3] == WILDCARD { of_three } else { of_four })
-            };
-            *bitmap.table.word(hash[0]) |= bits[0];
+            let (hash, bits) = bitmap.hash::<SHAPE, _>(Portable, low, high);
+            let is_open = SHAPE != LONG && window.to_le_bytes()[3] == WILDCARD;
+            *bitmap.table.word(hash[0]) |= bits[0] | if is_open { FOURTH_BYTE_BITS } else { 0 };
         }
         bitmap
     }
@@ -81,48 +78,52 @@ impl WindowBitmap {
     pub(crate) fn test_row<const SHAPE: usize, L: Lanes>(&self, lanes: L, folded: &[u8]) -> u64 {
         let row = &folded[..ROW_BYTES + LANE_BYTES];
         let mut marked = 0;
-        for vector in 0..ROW_BYTES / L::BYTES {
-            let at = vector * L::BYTES;
-            let low = lanes.load(&row[at..]);
-            let matched = if SHAPE == LONG {
-                let (hashes, bits) = self.long(lanes, low, lanes.load(&row[at + LANE_BYTES..]));
-                lanes.contains_bits(lanes.gather(&self.table, hashes), bits)
-            } else {
-                let (hashes, of_three, of_four) = self.short(lanes, low);
-                let words = lanes.gather(&self.table, hashes);
-                lanes.contains_bits(words, of_three) | lanes.contains_bits(words, of_four)
-            };
-            marked |= u64::from(matched) << (at / LANE_BYTES);
+        for batch in 0..ROW_BYTES / L::BYTES / BATCH {
+            let offset = |vector: usize| (batch * BATCH + vector) * L::BYTES;
+            let (mut hashes, mut bits) = ([lanes.splat(0); BATCH], [lanes.splat(0); BATCH]);
+            for vector in 0..BATCH {
+                let (low, high) = (lanes.load(&row[offset(vector)..]), lanes.load(&row[offset(vector) + LANE_BYTES..]));
+                (hashes[vector], bits[vector]) = self.hash::<SHAPE, L>(lanes, low, high);
+            }
+            let words = lanes.gather(&self.table, hashes);
+            for vector in 0..BATCH {
+                marked |= u64::from(lanes.contains_bits(words[vector], bits[vector])) << (offset(vector) / LANE_BYTES);
+            }
         }
         marked
     }
 
-    /// Hashes long windows, given as halves. Returns the hashes that select bitmap words, and the bits to test.
+    /// Hashes windows, given as halves. Returns the hashes that select bitmap words, and the bits to test.
+    ///
+    /// For short windows, `high` is ignored, and the fourth byte affects only the [`FOURTH_BYTE_BITS`].
     #[inline(always)]
-    fn long<L: Lanes>(&self, lanes: L, low: L::Words, high: L::Words) -> (L::Words, L::Words) {
-        let low = lanes.multiply(lanes.xor(low, lanes.splat(self.seed)), lanes.splat(HASH_MULTIPLIER[0]));
-        let high = lanes.multiply(high, lanes.splat(HASH_MULTIPLIER[1]));
-        let hashes = lanes.xor(low, high);
-        (
-            hashes,
-            lanes.or(
-                lanes.rotate_left(PAIRS[0], lanes.shift_right(low, 27)),
-                lanes.rotate_left(PAIRS[1], lanes.shift_right(hashes, 7)),
-            ),
-        )
+    fn hash<const SHAPE: usize, L: Lanes>(&self, lanes: L, low: L::Words, high: L::Words) -> (L::Words, L::Words) {
+        let low = lanes.xor(low, lanes.splat(self.seed));
+        let mixed = lanes.multiply(low, lanes.splat(HASH_MULTIPLIER[0]));
+        let (hashes, mixed) = if SHAPE == LONG {
+            let hashes = lanes.xor(mixed, lanes.multiply(high, lanes.splat(HASH_MULTIPLIER[1])));
+            (hashes, lanes.multiply(hashes, lanes.splat(HASH_MULTIPLIER[1])))
+        } else {
+            // The multiplier's 8 trailing zeros shift the fourth byte out.
+            (lanes.multiply(low, lanes.splat(HASH_MULTIPLIER[1] << 8)), mixed)
+        };
+        (hashes, lanes.one_bit_per_byte(lanes.multiply_halves(mixed, HALF_MULTIPLIER)))
     }
+}
 
-    /// Hashes short windows. Returns the hashes that select bitmap words (computed from 3 bytes), the bits to test for
-    /// a 3-byte window, and the bits to test if the fourth byte is included.
-    #[inline(always)]
-    fn short<L: Lanes>(&self, lanes: L, fours: L::Words) -> (L::Words, L::Words, L::Words) {
-        let fours = lanes.xor(fours, lanes.splat(self.seed));
-        let hashes = lanes.multiply(lanes.and(fours, lanes.splat(THREE_BYTES)), lanes.splat(HASH_MULTIPLIER[0]));
-        let of_four = lanes.shift_right(lanes.multiply(fours, lanes.splat(HASH_MULTIPLIER[1])), 27);
-        let shared = lanes.rotate_left(PAIRS[0], lanes.shift_right(hashes, 12));
-        let of_three = lanes.rotate_left(PAIRS[1], lanes.shift_right(hashes, 7));
-        (hashes, lanes.or(shared, of_three), lanes.or(shared, lanes.rotate_left(PAIRS[2], of_four)))
+/// Folds `bytes` into the start of `folded`, and pads the last row with zeros. A window may match the padding, but
+/// verification rejects it.
+#[inline(always)]
+pub(crate) fn fold_chunk<L: Lanes>(lanes: L, bytes: &[u8], folded: &mut Folded) {
+    for (from, to) in bytes.chunks_exact(L::BYTES).zip(folded.chunks_exact_mut(L::BYTES)) {
+        let words = lanes.load(from);
+        lanes.store(lanes.or(words, lanes.halve(lanes.and(words, lanes.splat(0x4040_4040)))), to);
     }
+    let whole = bytes.len() / L::BYTES * L::BYTES;
+    for (from, to) in bytes[whole..].iter().zip(&mut folded[whole..]) {
+        *to = fold_byte(*from);
+    }
+    folded[bytes.len()..bytes.len().next_multiple_of(ROW_BYTES).min(CHUNK_BYTES) + OVERREAD_BYTES].fill(0);
 }
 
 /// Returns the 8 bytes at offset `at` of a chunk.
@@ -140,7 +141,6 @@ const fn halves(window: u64) -> [u32; 2] {
 mod tests {
     use super::*;
     use crate::{
-        byte_frequency::fold_byte,
         simd::{InstructionSet, SimdTask},
         window::SHORT,
     };
@@ -167,7 +167,7 @@ mod tests {
                 WindowBitmap::new::<SHAPE>(places.clone().map(|place| window(load_u64(folded, place * LANE_BYTES))));
             let plain = InstructionSet::Portable.run(Rows::<SHAPE>(&bitmap, folded));
             assert!(places.clone().all(|place| plain[place / 64] >> (place % 64) & 1 == 1));
-            assert!(plain.iter().map(|row| row.count_ones() as usize).sum::<usize>() < places.len() + 10);
+            assert!(plain.iter().map(|row| row.count_ones() as usize).sum::<usize>() < places.len() + 20);
             for simd in InstructionSet::all() {
                 assert_eq!(simd.run(Rows::<SHAPE>(&bitmap, folded)), plain, "{simd:?}");
             }

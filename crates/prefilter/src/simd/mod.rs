@@ -9,6 +9,10 @@ mod x86;
 
 use std::array::from_fn;
 
+/// Number of vectors that the searches process in one step.
+pub(crate) const BATCH: usize = 4;
+pub(crate) const CACHE_LINE_BYTES: usize = 64;
+
 /// Operations on vectors of 32-bit words. A value of the implementing type proves that the CPU supports them.
 pub(crate) trait Lanes: Copy {
     type Words: Copy;
@@ -17,18 +21,26 @@ pub(crate) trait Lanes: Copy {
 
     /// Loads a vector from the start of `bytes`. Panics if the slice is too short.
     fn load(self, bytes: &[u8]) -> Self::Words;
+    /// Stores a vector at the start of `bytes`. Panics if the slice is too short.
+    fn store(self, words: Self::Words, bytes: &mut [u8]);
+    /// Shifts each word right by 1 bit.
+    fn halve(self, words: Self::Words) -> Self::Words;
     fn splat(self, word: u32) -> Self::Words;
     fn and(self, one: Self::Words, other: Self::Words) -> Self::Words;
     fn or(self, one: Self::Words, other: Self::Words) -> Self::Words;
     fn xor(self, one: Self::Words, other: Self::Words) -> Self::Words;
     /// Multiplies with wrapping.
     fn multiply(self, one: Self::Words, other: Self::Words) -> Self::Words;
-    /// Shifts each word right. `by` must be less than 32.
-    fn shift_right(self, words: Self::Words, by: u32) -> Self::Words;
-    /// Rotates `bits` left by the low 5 bits of each word of `by`.
-    fn rotate_left(self, bits: u32, by: Self::Words) -> Self::Words;
+    /// Multiplies each 16-bit half with `by`, and keeps the high 16 bits of the product.
+    fn multiply_halves(self, words: Self::Words, by: u16) -> Self::Words;
+    /// Replaces each byte with a byte that has one bit set, selected by the low 3 bits.
+    fn one_bit_per_byte(self, words: Self::Words) -> Self::Words;
+    /// Returns the smaller byte at each position.
+    fn min_bytes(self, one: Self::Words, other: Self::Words) -> Self::Words;
     /// Gathers the table word selected by the high bits of each hash.
-    fn gather(self, table: &Table, hashes: Self::Words) -> Self::Words;
+    fn gather(self, table: &Table, hashes: [Self::Words; BATCH]) -> [Self::Words; BATCH];
+    /// Hints that `items[at]` will be read soon. `at` may be out of bounds.
+    fn prefetch<T>(self, items: &[T], at: usize);
     /// Returns one bit per word, set if the word contains all of `bits`.
     fn contains_bits(self, words: Self::Words, bits: Self::Words) -> u32;
     /// Returns one bit per byte, set if the byte is zero.
@@ -118,6 +130,16 @@ impl Lanes for Portable {
     }
 
     #[inline(always)]
+    fn store(self, words: Self::Words, bytes: &mut [u8]) {
+        bytes[..Self::BYTES].copy_from_slice(words.map(u32::to_le_bytes).as_flattened());
+    }
+
+    #[inline(always)]
+    fn halve(self, words: Self::Words) -> Self::Words {
+        from_fn(|at| words[at] >> 1)
+    }
+
+    #[inline(always)]
     fn splat(self, word: u32) -> Self::Words {
         [word; 4]
     }
@@ -143,19 +165,35 @@ impl Lanes for Portable {
     }
 
     #[inline(always)]
-    fn shift_right(self, words: Self::Words, by: u32) -> Self::Words {
-        from_fn(|at| words[at].wrapping_shr(by))
+    fn multiply_halves(self, words: Self::Words, by: u16) -> Self::Words {
+        from_fn(|at| ((words[at] & 0xffff) * u32::from(by)) >> 16 | ((words[at] >> 16) * u32::from(by)) & 0xffff_0000)
     }
 
     #[inline(always)]
-    fn rotate_left(self, bits: u32, by: Self::Words) -> Self::Words {
-        from_fn(|at| bits.rotate_left(by[at]))
+    fn one_bit_per_byte(self, words: Self::Words) -> Self::Words {
+        const LOW_BITS: u32 = 0x0101_0101;
+        // Shifts each byte by 1, 2 and 4 where the corresponding bit is set, because shifts by a constant vectorise.
+        let step = |bits: u32, word: u32, bit: u32| {
+            let selected = (word >> bit & LOW_BITS).wrapping_mul(0xff);
+            bits & !selected | bits << (1 << bit) & selected
+        };
+        from_fn(|at| step(step(step(LOW_BITS, words[at], 0), words[at], 1), words[at], 2))
     }
 
     #[inline(always)]
-    fn gather(self, table: &Table, hashes: Self::Words) -> Self::Words {
-        from_fn(|at| table.words[hashes[at].wrapping_shr(table.shift) as usize])
+    fn min_bytes(self, one: Self::Words, other: Self::Words) -> Self::Words {
+        let (one, other) = (one.map(u32::to_le_bytes), other.map(u32::to_le_bytes));
+        let (one, other) = (one.as_flattened(), other.as_flattened());
+        self.load(&from_fn::<_, { Self::BYTES }, _>(|at| one[at].min(other[at])))
     }
+
+    #[inline(always)]
+    fn gather(self, table: &Table, hashes: [Self::Words; BATCH]) -> [Self::Words; BATCH] {
+        from_fn(|vector| from_fn(|at| table.words[hashes[vector][at].wrapping_shr(table.shift) as usize]))
+    }
+
+    #[inline(always)]
+    fn prefetch<T>(self, _items: &[T], _at: usize) {}
 
     #[inline(always)]
     fn contains_bits(self, words: Self::Words, bits: Self::Words) -> u32 {

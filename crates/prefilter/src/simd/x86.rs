@@ -4,13 +4,13 @@
 //! The unsafe blocks rely on 3 invariants:
 //!
 //! - An `Avx2` or `Avx512` value is created only if the CPU supports those instructions.
-//! - Every load first slices its input to the vector length.
+//! - Every load and store first slices its bytes to the vector length.
 //! - Any hash, shifted right by a table's `shift` field, is a valid index into that table.
 #![expect(unsafe_code, reason = "the module comment explains why it is sound")]
 
-use std::arch::x86_64::*;
+use std::arch::{asm, x86_64::*};
 
-use super::{Lanes, SimdTask, Table};
+use super::{BATCH, Lanes, SimdTask, Table};
 
 /// Defines [`Lanes`] methods that consist of one intrinsic expression.
 macro_rules! instructions {
@@ -20,7 +20,42 @@ macro_rules! instructions {
             // SAFETY: the invariants in the module comment hold.
             unsafe { $body }
         }
-    )*};
+    )*
+
+        #[inline(always)]
+        fn prefetch<T>(self, items: &[T], at: usize) {
+            // SAFETY: prefetching never faults, whatever the address.
+            unsafe { _mm_prefetch::<_MM_HINT_T1>(items.as_ptr().wrapping_add(at).cast()) }
+        }
+    };
+}
+
+/// A shuffle table in which byte `n` has bit `n` set.
+const SINGLE_BITS: i64 = 0x8040_2010_0804_0201_u64.cast_signed();
+
+/// Loads the 2 words that the halves of `places` index, and repeats them across a vector.
+///
+/// # Safety
+///
+/// The CPU must support AVX2, and both indexes must be in bounds.
+#[inline]
+#[target_feature(enable = "avx2")]
+unsafe fn load_pair(table: &Table, places: u64) -> __m256i {
+    let (even, odd);
+    // SAFETY: guaranteed by the caller. The compiler would turn the equivalent intrinsics into slower inserts.
+    unsafe {
+        asm!(
+            "vpbroadcastd {even}, dword ptr [{words} + 4 * {low}]",
+            "vpbroadcastd {odd}, dword ptr [{words} + 4 * {high}]",
+            words = in(reg) table.words.as_ptr(),
+            low = in(reg) places & 0xffff_ffff,
+            high = in(reg) places >> 32,
+            even = lateout(ymm_reg) even,
+            odd = lateout(ymm_reg) odd,
+            options(pure, readonly, nostack, preserves_flags),
+        );
+    }
+    _mm256_blend_epi32::<0b1010_1010>(even, odd)
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,19 +82,31 @@ impl Lanes for Avx2 {
 
     instructions! {
         load(bytes: &[u8]) -> __m256i = _mm256_loadu_si256(bytes[..Self::BYTES].as_ptr().cast());
+        store(words: __m256i, bytes: &mut [u8]) -> () = _mm256_storeu_si256(bytes[..Self::BYTES].as_mut_ptr().cast(), words);
+        halve(words: __m256i) -> __m256i = _mm256_srli_epi32::<1>(words);
         splat(word: u32) -> __m256i = _mm256_set1_epi32(word.cast_signed());
         and(one: __m256i, other: __m256i) -> __m256i = _mm256_and_si256(one, other);
         or(one: __m256i, other: __m256i) -> __m256i = _mm256_or_si256(one, other);
         xor(one: __m256i, other: __m256i) -> __m256i = _mm256_xor_si256(one, other);
         multiply(one: __m256i, other: __m256i) -> __m256i = _mm256_mullo_epi32(one, other);
-        shift_right(words: __m256i, by: u32) -> __m256i = _mm256_srl_epi32(words, _mm_cvtsi32_si128(by.cast_signed()));
-        rotate_left(bits: u32, by: __m256i) -> __m256i = {
-            let (bits, by) = (_mm256_set1_epi32(bits.cast_signed()), _mm256_and_si256(by, _mm256_set1_epi32(31)));
-            _mm256_or_si256(_mm256_sllv_epi32(bits, by), _mm256_srlv_epi32(bits, _mm256_sub_epi32(_mm256_set1_epi32(32), by)))
-        };
-        gather(table: &Table, hashes: __m256i) -> __m256i = {
-            let places = _mm256_srl_epi32(hashes, _mm_cvtsi32_si128(table.shift.cast_signed()));
-            _mm256_i32gather_epi32::<4>(table.words.as_ptr().cast(), places)
+        multiply_halves(words: __m256i, by: u16) -> __m256i = _mm256_mulhi_epu16(words, _mm256_set1_epi16(by.cast_signed()));
+        one_bit_per_byte(words: __m256i) -> __m256i =
+            _mm256_shuffle_epi8(_mm256_set1_epi64x(SINGLE_BITS), _mm256_and_si256(words, _mm256_set1_epi8(7)));
+        min_bytes(one: __m256i, other: __m256i) -> __m256i = _mm256_min_epu8(one, other);
+        // Separate loads are faster than the gather instruction, which is microcoded on AMD CPUs.
+        gather(table: &Table, hashes: [__m256i; BATCH]) -> [__m256i; BATCH] = {
+            let mut words = hashes;
+            for word in &mut words {
+                *word = _mm256_srlv_epi32(*word, _mm256_set1_epi32(table.shift.cast_signed()));
+            }
+            // Without `black_box`, the compiler extracts the indexes from registers, which is slower than loading them.
+            let places = std::mem::transmute::<[__m256i; BATCH], [[u64; 4]; BATCH]>(words);
+            for (word, pairs) in words.iter_mut().zip(std::hint::black_box(&places)) {
+                let low = _mm256_blend_epi32::<0b1100>(load_pair(table, pairs[0]), load_pair(table, pairs[1]));
+                let high = _mm256_blend_epi32::<0b1100_0000>(load_pair(table, pairs[2]), load_pair(table, pairs[3]));
+                *word = _mm256_blend_epi32::<0b1111_0000>(low, high);
+            }
+            words
         };
         contains_bits(words: __m256i, bits: __m256i) -> u32 = {
             let matched = _mm256_cmpeq_epi32(_mm256_and_si256(words, bits), bits);
@@ -97,16 +144,24 @@ impl Lanes for Avx512 {
 
     instructions! {
         load(bytes: &[u8]) -> __m512i = _mm512_loadu_si512(bytes[..Self::BYTES].as_ptr().cast());
+        store(words: __m512i, bytes: &mut [u8]) -> () = _mm512_storeu_si512(bytes[..Self::BYTES].as_mut_ptr().cast(), words);
+        halve(words: __m512i) -> __m512i = _mm512_srli_epi32::<1>(words);
         splat(word: u32) -> __m512i = _mm512_set1_epi32(word.cast_signed());
         and(one: __m512i, other: __m512i) -> __m512i = _mm512_and_si512(one, other);
         or(one: __m512i, other: __m512i) -> __m512i = _mm512_or_si512(one, other);
         xor(one: __m512i, other: __m512i) -> __m512i = _mm512_xor_si512(one, other);
         multiply(one: __m512i, other: __m512i) -> __m512i = _mm512_mullo_epi32(one, other);
-        shift_right(words: __m512i, by: u32) -> __m512i = _mm512_srl_epi32(words, _mm_cvtsi32_si128(by.cast_signed()));
-        rotate_left(bits: u32, by: __m512i) -> __m512i = _mm512_rolv_epi32(_mm512_set1_epi32(bits.cast_signed()), by);
-        gather(table: &Table, hashes: __m512i) -> __m512i = {
-            let places = _mm512_srl_epi32(hashes, _mm_cvtsi32_si128(table.shift.cast_signed()));
-            _mm512_i32gather_epi32::<4>(places, table.words.as_ptr().cast())
+        multiply_halves(words: __m512i, by: u16) -> __m512i = _mm512_mulhi_epu16(words, _mm512_set1_epi16(by.cast_signed()));
+        one_bit_per_byte(words: __m512i) -> __m512i =
+            _mm512_shuffle_epi8(_mm512_set1_epi64(SINGLE_BITS), _mm512_and_si512(words, _mm512_set1_epi8(7)));
+        min_bytes(one: __m512i, other: __m512i) -> __m512i = _mm512_min_epu8(one, other);
+        gather(table: &Table, hashes: [__m512i; BATCH]) -> [__m512i; BATCH] = {
+            let mut words = hashes;
+            for word in &mut words {
+                let places = _mm512_srl_epi32(*word, _mm_cvtsi32_si128(table.shift.cast_signed()));
+                *word = _mm512_i32gather_epi32::<4>(places, table.words.as_ptr().cast());
+            }
+            words
         };
         contains_bits(words: __m512i, bits: __m512i) -> u32 = _mm512_cmpeq_epi32_mask(_mm512_and_si512(words, bits), bits).into();
         zero_bytes(words: __m512i) -> u64 = _mm512_testn_epi8_mask(words, words);

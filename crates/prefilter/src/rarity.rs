@@ -1,0 +1,60 @@
+//! Scores how rare single bytes are, so that a search for one literal can test its rarest bytes first.
+
+/// Bytes in roughly descending order of frequency in programs and text.
+const COMMON: &[u8] = b"\0\xff \x01e\x48t\x8b\x89aoin\x02srhl\x04dcumfpgwybvk./_-ETAOINSRLDCU";
+/// Smallest file whose own bytes are counted. Counting takes as long as searching about 100 KiB.
+const MIN_SAMPLED_BYTES: usize = 256 << 10;
+/// Number and length of the evenly spaced runs of bytes that are counted.
+const RUNS: usize = 256;
+const RUN_BYTES: usize = 16;
+
+/// A score from 0 to 64 for each byte value. Rarer bytes score higher.
+#[derive(Clone, Debug)]
+pub(crate) struct Rarity([u8; 256]);
+
+impl Rarity {
+    const TYPICAL: Self = {
+        let mut rarity = [64; 256];
+        let mut rank = 0;
+        while (rank as usize) < COMMON.len() {
+            rarity[COMMON[rank as usize] as usize] = 8 + rank;
+            rank += 1;
+        }
+        Self(rarity)
+    };
+
+    pub(crate) fn of_file(file: &[u8]) -> Self {
+        if file.len() < MIN_SAMPLED_BYTES {
+            return Self::TYPICAL;
+        }
+        let mut counts = [1_u64; 256];
+        // An odd distance avoids sampling the same field of every record.
+        for run in file.chunks_exact((file.len() / RUNS) | 1) {
+            run[..RUN_BYTES].iter().for_each(|byte| counts[usize::from(*byte)] += 1);
+        }
+        // 5 points per halving of the count, which is at most about 2 to the power of 12.
+        Self(counts.map(|count| u8::try_from(64_u32.saturating_sub(count.pow(5).ilog2())).unwrap_or(0)))
+    }
+
+    /// Scores how selective a masked byte is.
+    pub(crate) fn selectivity(&self, byte: u8, mask: u8) -> u32 {
+        // A case-insensitive letter usually matches in lower case.
+        let rarity = self.0[usize::from(byte)].min(self.0[usize::from(byte | !mask & 0x20)]);
+        u32::from(rarity) * mask.count_ones().pow(2) / 64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_file_is_scored_by_its_own_bytes() {
+        let prefers_q = |length| {
+            let rarity = Rarity::of_file(&vec![b'q'; length]);
+            rarity.selectivity(b'q', 0xff) > rarity.selectivity(0, 0xff)
+        };
+        assert!(prefers_q(MIN_SAMPLED_BYTES - 1));
+        assert!(!prefers_q(MIN_SAMPLED_BYTES));
+    }
+}

@@ -196,7 +196,19 @@ impl Evaluation<'_> {
     }
 
     /// Evaluates `value`. `None` is YARA's `undefined`.
+    #[inline]
     fn value(&self, value: &Value, file: &[u8]) -> Option<i64> {
+        // Most values are constants or the file size, which are not worth a call.
+        if let Value::Number(number) = value {
+            Some(*number)
+        } else if let Value::FileSize = value {
+            i64::try_from(file.len()).ok()
+        } else {
+            self.compute(value, file)
+        }
+    }
+
+    fn compute(&self, value: &Value, file: &[u8]) -> Option<i64> {
         match value {
             Value::Number(number) => Some(*number),
             Value::FileSize => i64::try_from(file.len()).ok(),

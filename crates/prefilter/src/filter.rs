@@ -69,7 +69,7 @@ const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Entry {
-    /// The literal's folded bytes from the window onwards. They reject most candidates without a cache miss on the
+    /// 8 folded bytes of the literal that include the window. They reject most candidates without a cache miss on the
     /// literal.
     bytes: u64,
     literal: u32,
@@ -77,6 +77,8 @@ struct Entry {
     offset: u16,
     /// One bit per byte of `bytes`, set if that byte is known.
     known: u8,
+    /// Offset of the window in `bytes`. It is 0 unless the window is near the end of the literal.
+    lead: u8,
 }
 
 /// Expands [`Entry::known`] to a mask that covers the known bytes.
@@ -99,19 +101,33 @@ static MASKS: [u64; 256] = {
 impl Entry {
     fn new(literal: u32, offset: usize, source: &Literal) -> Self {
         const LOW_BITS: u64 = 0x7f7f_7f7f_7f7f_7f7f;
-        let bytes = window::eight_at(&source.bytes, offset);
+        let start = offset.min(source.len().saturating_sub(8));
+        let lead = u8::try_from(offset - start).expect("the window starts within the last 8 bytes");
+        let bytes = window::eight_at(&source.bytes, start);
         // Folding removes the case bit. Any other unknown bit excludes the whole byte.
-        let unknown = !window::eight_at(&source.mask, offset) & !((bytes & 0x4040_4040_4040_4040) >> 1);
+        let unknown = !window::eight_at(&source.mask, start) & !((bytes & 0x4040_4040_4040_4040) >> 1);
         // Sets the high bit of each zero byte, and then collects those bits in the highest byte.
         let zero_bytes = !(((unknown & LOW_BITS) + LOW_BITS) | unknown | LOW_BITS);
         let known = (zero_bytes >> 7).wrapping_mul(0x0102_0408_1020_4080).to_le_bytes()[7];
         let offset = u16::try_from(offset).expect("literals are short");
-        Self { bytes: fold(bytes) & MASKS[usize::from(known)], literal, offset, known }
+        Self { bytes: fold(bytes) & MASKS[usize::from(known)], literal, offset, known, lead }
     }
 
     /// Returns the byte that follows a short window.
     fn fourth(&self) -> u8 {
-        if self.known >> 3 & 1 == 1 { self.bytes.to_le_bytes()[3] } else { window_bitmap::WILDCARD }
+        let is_known = self.known >> self.lead >> 3 & 1 == 1;
+        if is_known { self.bytes.to_le_bytes()[usize::from(self.lead) + 3] } else { window_bitmap::WILDCARD }
+    }
+
+    /// Returns the bits in which the input around the window at `at` differs from `bytes`. Bytes before the start of
+    /// the chunk count as equal.
+    #[inline(always)]
+    fn differences(&self, folded: &Folded, at: usize) -> u64 {
+        let (lead, known) = (usize::from(self.lead), MASKS[usize::from(self.known)]);
+        match at.checked_sub(lead) {
+            Some(start) => window_bitmap::load_u64(folded, start) & known ^ self.bytes,
+            None => (window_bitmap::load_u64(folded, at) << (8 * lead) ^ self.bytes) & known & u64::MAX << (8 * lead),
+        }
     }
 }
 
@@ -232,11 +248,10 @@ impl Table {
     ) {
         for candidate in candidates {
             let at = candidate.at as usize;
-            let actual = window_bitmap::load_u64(chunk.folded, at);
             for entry in &self.entries[self.bucket(*candidate)] {
-                let differs = actual & MASKS[usize::from(entry.known)] ^ entry.bytes;
+                let differs = entry.differences(chunk.folded, at);
                 if let Some((hits, window)) = &mut hits
-                    && differs & (*window | 0xff << 24) == 0
+                    && differs >> (8 * entry.lead) & (*window | 0xff << 24) == 0
                     && hits.len() < MAX_HITS
                 {
                     hits.push(entry.literal);

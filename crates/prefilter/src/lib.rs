@@ -209,3 +209,28 @@ impl Search<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use types::RulesetSource;
+
+    use super::*;
+
+    #[test]
+    fn searches_separately_only_if_that_can_change_the_result() {
+        let text = r#"rule r {
+            strings: $trigger = "xmrig-trigger-jq" $a = "a1" $b = "b2" $c = "c3" $d = "d4" $x = "zqxj" $y = "jxqz"
+            condition: $trigger and ($a or $b) and ($c and $x or $d and $y)
+        }"#;
+        let source = RulesetSource { namespace: "n".to_owned(), text: text.to_owned() };
+        let prefilter =
+            Prefilter::new([&Arc::new(rules::program(&rules::split(vec![source]), None).units)].into_iter());
+        let mut search = prefilter.search();
+        let texts = TextVariables { file_name: b"", file_path: b"", extension: b"", owner: b"" };
+        for (content, searches, candidates) in [("a1 c3", 0, 0), ("a1 c3 zqxj", 2, 1), ("a1 d4 zqxj", 2, 0)] {
+            let mut units = Vec::new();
+            search.candidates(format!("xmrig-trigger-jq {content}").as_bytes(), texts, &mut units);
+            assert_eq!((search.single_searches.len(), units.len()), (searches, candidates), "{content}");
+        }
+    }
+}

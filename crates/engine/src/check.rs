@@ -10,7 +10,7 @@ use std::{
     thread,
 };
 
-use rules::{Definition, LoadedSource, MAX_PROBLEMS, Problem, Severity, SyntaxProblem};
+use rules::{Definition, LoadedSource, MAX_PROBLEMS, Problem, Severity, SyntaxProblem, Warning};
 use types::RulesetSource;
 use yara::{CompileErrorLevel, Compiler};
 
@@ -32,8 +32,8 @@ const MAX_LOOKBACK_LINES: usize = 200;
 /// Stack size of compiler threads, equal to that of a main thread.
 const STACK_BYTES: usize = 8 << 20;
 /// Maximum number of compiler threads. The limit bounds memory use, because each thread may need enough memory for the
-/// largest source. 4 threads already check thousands of files in 1 s.
-const MAX_THREADS: usize = 4;
+/// largest source.
+const MAX_THREADS: usize = 8;
 
 /// Compiles the sources. Returns the warnings on success, or all problems if there is an error.
 ///
@@ -60,7 +60,7 @@ pub fn summarize(problems: Vec<Vec<Problem>>) -> Result<Vec<Problem>, Vec<Proble
 /// Returns the problems of each source, sorted by line. Sources are compiled separately, so that one cannot hide errors
 /// in another.
 ///
-/// Costs one partial compilation per source, on up to 4 cores. A source with an error costs 3 more compilations and a
+/// Costs one partial compilation per source, on up to 8 cores. A source with an error costs 3 more compilations and a
 /// parse.
 pub fn check_each(sources: &[LoadedSource], definitions: &[Definition]) -> Vec<Vec<Problem>> {
     let mut problems = in_parallel(sources, |source| check_one(source, definitions));
@@ -79,8 +79,24 @@ pub fn check_each(sources: &[LoadedSource], definitions: &[Definition]) -> Vec<V
     problems
 }
 
+/// Converts libyara's warnings about a source to the problems that [`check_each`] would return for it.
+pub fn describe_warnings(source: &LoadedSource, warnings: &[Warning]) -> Vec<Problem> {
+    let describe = |Warning { line, rule: _, text }: &Warning| {
+        let warning = yara::CompileError {
+            level: CompileErrorLevel::Warning,
+            filename: None,
+            line: *line,
+            message: text.clone(),
+        };
+        problem(source, &[], &[], &warning)
+    };
+    let mut problems: Vec<_> = warnings.iter().map(describe).collect();
+    problems.sort_by_key(|problem| (problem.line, problem.column));
+    problems
+}
+
 /// Runs the compilation task `work` for each source on up to [`MAX_THREADS`] threads. Returns the results in order.
-pub(crate) fn in_parallel<R: Send>(sources: &[LoadedSource], work: impl Fn(&LoadedSource) -> R + Sync) -> Vec<R> {
+pub(crate) fn in_parallel<S: Sync, R: Send>(sources: &[S], work: impl Fn(&S) -> R + Sync) -> Vec<R> {
     keep_freed_memory();
     // Keep libyara initialised. It is set up with the first compiler and torn down with the last.
     let _first = Compiler::new();
@@ -111,7 +127,7 @@ pub(crate) fn in_parallel<R: Send>(sources: &[LoadedSource], work: impl Fn(&Load
 /// compiling a small source. glibc raises its trim threshold to twice the largest mapped block that was freed, for
 /// blocks of up to 32 MiB, so this function allocates and frees such a block. The block is never written, so it costs
 /// only 2 system calls.
-pub(crate) fn keep_freed_memory() {
+pub fn keep_freed_memory() {
     const LARGEST_BLOCK: usize = (32 << 20) - (64 << 10);
     let mut block = Vec::<u8>::new();
     // If the allocation fails, continue without the optimisation.

@@ -13,7 +13,7 @@ pub(crate) const UNDEFINED_PREFIX: &str = "undefined identifier ";
 /// Adds an `include` hint to each undefined identifier that names a rule in another file.
 ///
 /// If any identifier is undefined, this makes one pass over all sources.
-pub(crate) fn add_include_hints(sources: &[LoadedSource], problems: &mut [Vec<Problem>]) {
+pub fn add_include_hints(sources: &[LoadedSource], problems: &mut [Vec<Problem>]) {
     let unknown: BTreeSet<String> = problems.iter().flatten().filter_map(unknown_name).map(str::to_owned).collect();
     if unknown.is_empty() {
         return;

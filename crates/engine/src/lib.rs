@@ -36,12 +36,13 @@ mod self_check;
 mod skip;
 mod trace;
 
-pub use check::{check, check_each, summarize};
+pub use check::{check, check_each, describe_warnings, keep_freed_memory, summarize};
 pub use compile::{CompileFailure, Compiled, Part, PartFailure, compile};
 pub use cost::UnitCost;
+pub use cross_file_refs::add_include_hints;
 pub use definitions::{DefinitionsError, check_definitions};
 pub use externals::{EXTERNALS, EnrichmentVars, External, ExternalKind, FileVars, uses_owner};
-pub use messages::{Message, Variable, messages, statistics};
+pub use messages::{Message, Variable, messages, messages_of_each, statistics, variables};
 pub use modules::{ModuleData, module_names};
 pub use prefiltered_scan::ProgramScanner;
 pub use program::{FalseNegative, PrefilterMode, Program, ProgramPart, RuleFailure};

@@ -2,7 +2,9 @@
 
 use std::ffi::CString;
 
-use crate::raw_compiler::RawCompiler;
+use rules::{DefinedValue, Definition};
+
+use crate::{EXTERNALS, ExternalKind, check::in_parallel, raw_compiler::RawCompiler};
 
 /// libyara's error message for `import 1`.
 pub(crate) const INJECTED_ERROR: &str = "syntax error, unexpected integer number, expecting text string";
@@ -24,6 +26,37 @@ pub struct Message {
     /// The rule that libyara was compiling.
     pub rule: Option<String>,
     pub text: String,
+}
+
+/// Returns the variables that a ruleset is checked with: the built-in ones with empty values, and `definitions`.
+pub fn variables(definitions: &[Definition]) -> Vec<(String, Variable)> {
+    let built_in = EXTERNALS.iter().map(|external| {
+        let value = match external.kind {
+            ExternalKind::Text => Variable::Text(CString::default()),
+            ExternalKind::Integer => Variable::Integer(0),
+            ExternalKind::Boolean => Variable::Boolean(false),
+        };
+        (external.name.to_owned(), value)
+    });
+    let defined = definitions.iter().map(|definition| {
+        let value = match definition.value() {
+            DefinedValue::Text(text) => Variable::Text(CString::new(text.as_str()).unwrap_or_default()),
+            DefinedValue::Integer(number) => Variable::Integer(*number),
+            DefinedValue::Float(number) => Variable::Float(*number),
+            DefinedValue::Boolean(value) => Variable::Boolean(*value),
+        };
+        (definition.name().to_owned(), value)
+    });
+    built_in.chain(defined).collect()
+}
+
+/// Runs [`messages`] on each text, in parallel.
+pub fn messages_of_each(
+    texts: &[String],
+    variables: &[(String, Variable)],
+    strict_escape: bool,
+) -> Result<Vec<Vec<Message>>, String> {
+    in_parallel(texts, |text| messages(text, variables, strict_escape)).into_iter().collect()
 }
 
 /// Returns the warnings and errors of one text, in libyara's order. Only the given variables are defined; Dragnet's

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{Digest, RulesetArtifact, UnitSource};
 
 use crate::{
-    Definition, LoadedSource, Origin,
+    Analyzer, Definition, LoadedSource, Origin,
     lexer::{Lexer, rule_name_spans},
     split, substitute_variables,
 };
@@ -17,33 +17,45 @@ use crate::{
 /// creates a unit in every source. The rule also remains a unit of any other source that changes the rule's meaning,
 /// for example with a global rule. The extra cost is one more pass over the rules of shared files.
 pub fn split_loaded<'d>(sources: &[LoadedSource], definitions: &'d [Definition]) -> (RulesetArtifact, Vec<&'d str>) {
-    let mut files: BTreeMap<&str, usize> = BTreeMap::new();
-    for file in sources.iter().flat_map(|source| source.files().collect::<BTreeSet<_>>()) {
-        *files.entry(file).or_default() += 1;
-    }
-    let shared: BTreeSet<&str> = files.into_iter().filter(|(_, sources)| *sources > 1).map(|(file, _)| file).collect();
-    let origins: BTreeMap<(&str, &str), Origin<'_>> = if shared.is_empty() {
-        BTreeMap::new()
-    } else {
-        sources.iter().flat_map(|source| rule_origins(source, &shared)).collect()
-    };
-    let mut texts: Vec<_> = sources.iter().cloned().map(LoadedSource::into_source).collect();
-    let unused = substitute_variables(&mut texts, definitions);
-    let mut artifact = split(texts);
-    let mut by_source: Vec<&UnitSource> = artifact.units.iter().collect();
-    by_source.sort_by_key(|unit| unit.source);
-    let mut seen = BTreeSet::new();
-    let repeats = |unit: &&UnitSource| {
-        let source = &artifact.sources[unit.source as usize];
-        let [rule] = &unit.rules[..] else { return false };
-        let Some(Origin { file, line }) = origins.get(&(source.namespace.as_str(), rule.as_str())) else {
-            return false;
+    Analyzer::default().split_loaded(sources, definitions)
+}
+
+impl Analyzer<'_> {
+    /// See [`split_loaded`].
+    pub fn split_loaded<'d>(
+        &self,
+        sources: &[LoadedSource],
+        definitions: &'d [Definition],
+    ) -> (RulesetArtifact, Vec<&'d str>) {
+        let mut files: BTreeMap<&str, usize> = BTreeMap::new();
+        for file in sources.iter().flat_map(|source| source.files().collect::<BTreeSet<_>>()) {
+            *files.entry(file).or_default() += 1;
+        }
+        let shared: BTreeSet<&str> =
+            files.into_iter().filter(|(_, sources)| *sources > 1).map(|(file, _)| file).collect();
+        let origins: BTreeMap<(&str, &str), Origin<'_>> = if shared.is_empty() {
+            BTreeMap::new()
+        } else {
+            sources.iter().flat_map(|source| rule_origins(source, &shared)).collect()
         };
-        !seen.insert((*file, *line, rule.clone(), content_digest(&source.text, unit)))
-    };
-    let repeated: BTreeSet<Digest> = by_source.into_iter().filter(repeats).map(|unit| unit.digest).collect();
-    artifact.units.retain(|unit| !repeated.contains(&unit.digest));
-    (artifact, unused)
+        let mut texts: Vec<_> = sources.iter().cloned().map(LoadedSource::into_source).collect();
+        let unused = substitute_variables(&mut texts, definitions);
+        let mut artifact = self.split(texts);
+        let mut by_source: Vec<&UnitSource> = artifact.units.iter().collect();
+        by_source.sort_by_key(|unit| unit.source);
+        let mut seen = BTreeSet::new();
+        let repeats = |unit: &&UnitSource| {
+            let source = &artifact.sources[unit.source as usize];
+            let [rule] = &unit.rules[..] else { return false };
+            let Some(Origin { file, line }) = origins.get(&(source.namespace.as_str(), rule.as_str())) else {
+                return false;
+            };
+            !seen.insert((*file, *line, rule.clone(), content_digest(&source.text, unit)))
+        };
+        let repeated: BTreeSet<Digest> = by_source.into_iter().filter(repeats).map(|unit| unit.digest).collect();
+        artifact.units.retain(|unit| !repeated.contains(&unit.digest));
+        (artifact, unused)
+    }
 }
 
 /// Recomputes the units of an untrusted artifact from its sources.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use types::{Digest, RulesetArtifact};
 
-use crate::units::Units;
+use crate::{Analyzer, Units};
 
 /// Maps a namespace and rule name to the unit that owns the rule's findings.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -54,11 +54,23 @@ pub fn all_owners(artifact: &RulesetArtifact) -> Owners {
 /// The reused findings and this program's findings together equal the findings of a full scan with the new version. The
 /// artifact must already have been validated. This function parses the sources that have new units.
 pub fn program(to: &RulesetArtifact, from: Option<&RulesetArtifact>) -> Program {
-    let old: BTreeSet<_> = from.iter().flat_map(|from| &from.units).map(|unit| unit.digest).collect();
-    Program {
-        units: Units::new(to, to.units.iter().filter(|unit| !old.contains(&unit.digest))),
-        owners: owners(to, |digest| !old.contains(&digest)),
-        carried: to.units.iter().map(|unit| unit.digest).filter(|digest| old.contains(digest)).collect(),
+    Analyzer::default().program(to, from)
+}
+
+impl Analyzer<'_> {
+    /// Returns all units of a ruleset, as in its [`program()`] without an old version.
+    pub fn units(&self, artifact: &RulesetArtifact) -> Units {
+        Units::new(self, artifact, artifact.units.iter())
+    }
+
+    /// See [`program()`].
+    pub fn program(&self, to: &RulesetArtifact, from: Option<&RulesetArtifact>) -> Program {
+        let old: BTreeSet<_> = from.iter().flat_map(|from| &from.units).map(|unit| unit.digest).collect();
+        Program {
+            units: Units::new(self, to, to.units.iter().filter(|unit| !old.contains(&unit.digest))),
+            owners: owners(to, |digest| !old.contains(&digest)),
+            carried: to.units.iter().map(|unit| unit.digest).filter(|digest| old.contains(digest)).collect(),
+        }
     }
 }
 

@@ -106,6 +106,11 @@ fn analyze_rule_set(operand: &[Word<'_>], scope: &Scope<'_>) -> FileTypeConstrai
     constraints.into_iter().reduce(FileTypeConstraint::or).unwrap_or_default()
 }
 
+/// Returns whether `name` is a module whose fields can imply a constraint.
+pub(crate) fn is_module(name: &str) -> bool {
+    name == ELF.name || name == PE.name
+}
+
 fn analyze_modules(operand: &[Word<'_>], scope: &Scope<'_>) -> FileTypeConstraint {
     [(&ELF, FileTypeConstraint::Elf), (&PE, FileTypeConstraint::Pe)]
         .into_iter()

@@ -6,6 +6,8 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
+use memchr::{memchr, memchr2, memchr3, memmem};
+
 use crate::SyntaxProblem;
 
 /// Maximum bracket nesting depth, which bounds parser recursion. Handwritten rules stay below 20.
@@ -64,35 +66,84 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    fn skip_block_comment(&mut self) {
-        let inside = self.at + 2;
-        let end = self.bytes[inside..].windows(2).position(|pair| pair == b"*/");
-        if end.is_none() {
-            self.open = Some(self.at..inside);
-        }
-        self.at = end.map_or(self.bytes.len(), |end| inside + end + 2);
+    /// Skips the comment, string or regular expression that starts here.
+    ///
+    /// YARA divides with a backslash, so a slash that opens no comment always opens a regular expression.
+    fn skip_delimited(&mut self) {
+        let start = self.at;
+        self.at = match self.bytes[start..] {
+            [b'/', b'/', ..] => end_of_line(self.bytes, start),
+            [b'/', b'*', ..] if start >= self.comments_end => start + 2,
+            [b'/', b'*', ..] => end_of_block_comment(self.bytes, start).unwrap_or_else(|| {
+                self.open = Some(start..start + 2);
+                self.bytes.len()
+            }),
+            _ => end_of_quoted(self.bytes, start).unwrap_or_else(|end| {
+                if end == self.bytes.len() {
+                    self.open = Some(start..start + 1);
+                }
+                end
+            }),
+        };
     }
 
-    /// Skips a string or regular expression, stopping at the end of the line if it is not closed.
-    fn skip_quoted(&mut self, quote: u8) {
-        let start = self.at;
-        self.at += 1;
-        while let Some(byte) = self.peek(0) {
-            match byte {
-                b'\n' => return,
-                b'\\' if self.peek(1).is_some_and(|next| next != b'\n') => self.at += 2,
-                _ => self.at += 1,
-            }
-            if byte == quote {
-                return;
+    /// Moves forward to `target` without producing lexemes, which is 10 times as fast. Returns `false` if `target` is
+    /// inside a comment, string or regular expression; the lexer is then behind that construct.
+    pub(crate) fn advance_to(&mut self, target: usize) -> bool {
+        while let Some(before) = self.bytes.get(self.at..target) {
+            let Some(offset) = memchr2(b'"', b'/', before) else {
+                self.at = target;
+                return true;
+            };
+            self.at += offset;
+            self.skip_delimited();
+        }
+        false
+    }
+
+    /// Returns the next `{` or `}`, skipping all other lexemes.
+    pub(crate) fn next_brace(&mut self) -> Option<Lexeme> {
+        loop {
+            let brace = self.at + memchr2(b'{', b'}', &self.bytes[self.at..])?;
+            if self.advance_to(brace) {
+                return self.next();
             }
         }
-        self.open = Some(start..start + 1);
+    }
+
+    /// Returns `false` if the lexer has reached the end of the text inside a comment, string or regular expression.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.open.is_none()
     }
 }
 
-fn is_word(byte: u8) -> bool {
+pub(crate) fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
+}
+
+/// Returns the offset of the first line feed from `start` on, or the length of `bytes`.
+pub(crate) fn end_of_line(bytes: &[u8], start: usize) -> usize {
+    memchr(b'\n', &bytes[start..]).map_or(bytes.len(), |offset| start + offset)
+}
+
+/// Returns the end of the block comment that opens at `start`, or `None` if it is not closed.
+pub(crate) fn end_of_block_comment(bytes: &[u8], start: usize) -> Option<usize> {
+    memmem::find(&bytes[start + 2..], b"*/").map(|offset| start + offset + 4)
+}
+
+/// Returns the end of the string or regular expression that opens at `start`. If it is not closed, the error is the end
+/// of its line.
+pub(crate) fn end_of_quoted(bytes: &[u8], start: usize) -> Result<usize, usize> {
+    let mut at = start + 1;
+    loop {
+        at += memchr3(bytes[start], b'\\', b'\n', &bytes[at..]).ok_or(bytes.len())?;
+        match bytes[at..] {
+            [b'\n', ..] => return Err(at),
+            [b'\\'] | [b'\\', b'\n', ..] => return Err(at + 1),
+            [b'\\', ..] => at += 2,
+            _ => return Ok(at + 1),
+        }
+    }
 }
 
 impl Iterator for Lexer<'_> {
@@ -103,25 +154,19 @@ impl Iterator for Lexer<'_> {
             self.skip_while(|byte| byte.is_ascii_whitespace() || byte == 0x0b);
             let start = self.at;
             let kind = match self.peek(0)? {
-                b'/' if self.peek(1) == Some(b'/') => {
-                    self.skip_while(|byte| byte != b'\n');
-                    continue;
-                }
-                b'/' if self.peek(1) == Some(b'*') && start >= self.comments_end => {
-                    self.at += 2;
-                    Kind::Other
-                }
-                b'/' if self.peek(1) == Some(b'*') => {
-                    self.skip_block_comment();
-                    continue;
-                }
-                // YARA divides with a backslash, so a slash always opens a regular expression.
                 b'/' => {
-                    self.skip_quoted(b'/');
+                    let is_comment = match self.peek(1) {
+                        Some(b'*') => start < self.comments_end,
+                        next => next == Some(b'/'),
+                    };
+                    self.skip_delimited();
+                    if is_comment {
+                        continue;
+                    }
                     Kind::Other
                 }
                 b'"' => {
-                    self.skip_quoted(b'"');
+                    self.skip_delimited();
                     Kind::Quoted
                 }
                 b'$' | b'#' | b'@' | b'!' => {
@@ -165,25 +210,32 @@ pub fn rule_names(text: &str) -> Vec<String> {
 
 /// Returns the spans of all rule names that can be found without parsing.
 pub(crate) fn rule_name_spans(text: &str) -> impl Iterator<Item = Range<usize>> {
-    let mut after_rule = false;
-    Lexer::new(text).filter_map(move |Lexeme { kind, range }| {
-        let is_name = after_rule && kind == Kind::Word;
-        after_rule = kind == Kind::Word && &text[range.clone()] == "rule";
-        is_name.then_some(range)
+    occurrences(text, "rule")
+        .filter_map(|(_, mut after)| after.next().filter(|name| name.kind == Kind::Word))
+        .map(|name| name.range)
+}
+
+/// Returns each place where `word` is a whole token: its span, and a lexer positioned after it.
+pub(crate) fn occurrences<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = (Range<usize>, Lexer<'a>)> {
+    let (bytes, mut lexer) = (text.as_bytes(), Lexer::new(text));
+    memmem::find_iter(bytes, word).filter_map(move |start| {
+        let end = start + word.len();
+        let continues_token = bytes[..start].last().is_some_and(|byte| is_word(*byte) || b"$#@!".contains(byte));
+        let is_token = !continues_token && !bytes.get(end).copied().is_some_and(is_word) && lexer.advance_to(start);
+        is_token.then(|| (start..end, Lexer { at: end, ..lexer.clone() }))
     })
 }
 
 /// Returns whether any of `words` occurs as a whole token, outside comments and strings.
 pub fn mentions(text: &str, words: &[&str]) -> bool {
-    words.iter().any(|word| text.contains(word))
-        && Lexer::new(text).any(|lexeme| lexeme.kind == Kind::Word && words.contains(&&text[lexeme.range]))
+    words.iter().any(|word| occurrences(text, word).next().is_some())
 }
 
 /// Returns the rule and pattern names of all patterns with the `xor` modifier. Anonymous patterns are included only if
 /// every anonymous pattern in the rule has the modifier.
 pub fn xor_patterns(text: &str) -> BTreeSet<(&str, &str)> {
     let (mut with, mut without) = (BTreeSet::new(), BTreeSet::new());
-    if !text.contains("xor") {
+    if !mentions(text, &["xor"]) {
         return with;
     }
     // The current rule and pattern, and whether `xor` has been seen.
@@ -215,7 +267,7 @@ pub fn xor_patterns(text: &str) -> BTreeSet<(&str, &str)> {
 /// libyara silently ignores everything from there on.
 pub fn unclosed(text: &str) -> Option<Range<usize>> {
     let mut lexer = Lexer::new(text);
-    lexer.by_ref().for_each(drop);
+    lexer.advance_to(text.len());
     lexer.open
 }
 
@@ -231,7 +283,7 @@ pub fn unsafe_syntax(text: &str) -> Vec<SyntaxProblem> {
     for span in invalid_metadata(text) {
         reject("a metadata value must be UTF-8 once its escapes are resolved", span);
     }
-    if let Some(at) = text.bytes().position(|byte| byte == 0) {
+    if let Some(at) = memchr(0, text.as_bytes()) {
         reject("a rule cannot contain a NUL byte", at..at + 1);
     }
     for span in invalid_imports(text) {
@@ -258,6 +310,11 @@ pub fn unsafe_syntax(text: &str) -> Vec<SyntaxProblem> {
     problems
 }
 
+/// Returns whether a text has one of the problems of [`unsafe_syntax`] that can also lie between statements.
+pub(crate) fn has_unsafe_bytes(text: &str) -> bool {
+    memchr(0, text.as_bytes()).is_some() || !invalid_imports(text).is_empty()
+}
+
 /// Returns whether a closed string or regular expression exceeds libyara's buffer.
 fn is_too_long(quoted: &str) -> bool {
     let is_regex = quoted.starts_with('/');
@@ -280,7 +337,7 @@ fn is_too_long(quoted: &str) -> bool {
 /// Returns the spans of metadata strings that are not UTF-8 after resolving escapes.
 pub(crate) fn invalid_metadata(text: &str) -> Vec<Range<usize>> {
     // Only an escape can produce invalid UTF-8.
-    if !text.contains("\\x") {
+    if memmem::find(text.as_bytes(), b"\\x").is_none() {
         return Vec::new();
     }
     let mut found = Vec::new();
@@ -306,8 +363,8 @@ pub(crate) fn invalid_metadata(text: &str) -> Vec<Range<usize>> {
 fn invalid_imports(text: &str) -> Vec<Range<usize>> {
     // Bound the lookahead, or a text full of unclosed comments would take quadratic time.
     const WINDOW: usize = 1024;
-    let check_import = |(at, keyword): (usize, &str)| {
-        let start = at + keyword.len();
+    let check_import = |at: usize| {
+        let start = at + "import".len();
         let rest = &text[start..text.floor_char_boundary(start + WINDOW)];
         let Some(Lexeme { kind, range }) = Lexer::new(rest).next() else {
             // The window holds only whitespace and comments. Reject the import if unchecked text follows.
@@ -317,7 +374,7 @@ fn invalid_imports(text: &str) -> Vec<Range<usize>> {
         let is_valid = name.is_ascii() || (name.len() < 200 && std::str::from_utf8(&name).is_ok());
         (kind == Kind::Quoted && !is_valid).then_some(start + range.start..start + range.end)
     };
-    text.match_indices("import").filter_map(check_import).collect()
+    memmem::find_iter(text.as_bytes(), "import").filter_map(check_import).collect()
 }
 
 /// Resolves the `\x` escapes in a string. Other escapes are left as they are.

@@ -1,7 +1,8 @@
 //! Processes YARA rulesets as text: loads them, splits them into units, computes the delta between versions, and
 //! renders diagnostics.
 //!
-//! Compiling and scanning are left to the `engine` crate. Only the loading code accesses the file system.
+//! Compiling and scanning are left to the `engine` crate. Only the loading code accesses the file system. Use an
+//! [`Analyzer`] to share work between the steps, and to cache it.
 //!
 //! ```text
 //! files ───load──► LoadedSource (text + line map) ──► engine::check ──► Problem ──render──► terminal
@@ -9,6 +10,8 @@
 //!                        └──split──► RulesetArtifact ──program(to, from)──► Program ──► engine::compile
 //! ```
 
+mod analyzer;
+mod check;
 mod dedup_includes;
 mod definition;
 mod delta;
@@ -17,6 +20,7 @@ mod directory;
 mod dropped;
 mod encoding;
 mod file_type;
+mod index;
 mod lexer;
 mod load;
 mod load_yara_cli;
@@ -32,6 +36,8 @@ mod units;
 mod variables;
 mod yara_x;
 
+pub use analyzer::{Analyzer, Cache};
+pub use check::{Checked, CompilerSettings, Warning};
 pub use dedup_includes::{recompute_units, split_loaded};
 pub use definition::{DefinedValue, Definition, DefinitionError, substitute_variables};
 pub use delta::{Owners, Program, all_owners, program};
@@ -42,7 +48,7 @@ pub use encoding::{NotRuleText, sanitize_metadata};
 pub use lexer::{MAX_NESTING, MAX_TEXT_BYTES, mentions, rule_names, unclosed, unsafe_syntax, xor_patterns};
 pub use load::{LoadError, LoadedSource, MAX_INCLUDE_DEPTH, Origin, RuleLoader, load, load_with_warnings};
 pub use load_yara_cli::{IncludeProblem, RuleFile, YaraCliSource, YaraCliSources, load_yara_cli};
-pub use outline::{PatternOutline, RuleOutline, outline, rename_patterns};
+pub use outline::{PatternOutline, RuleOutline, outline, public_rule_names, rename_patterns};
 pub use preconditions::{
     Comparison, Literal, Operator, Piece, Precondition, PreconditionDisplay, Requirement, Test, TextVariable, Value,
 };
@@ -55,7 +61,7 @@ pub use units::{Unit, Units};
 pub use variables::{Replaced, replace_variables};
 pub use yara_x::{YaraXFeature, yara_x_feature};
 
-/// A hash of this crate's source. Cached preconditions are valid only for the same value.
+/// A hash of this crate's source. Cached results are valid only for the same value.
 pub const ANALYZER_VERSION: &str = env!("DRAGNET_ANALYZER_VERSION");
 
 #[cfg(test)]

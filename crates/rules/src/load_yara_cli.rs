@@ -8,7 +8,7 @@ use crate::{
     LoadedSource, MAX_INCLUDE_DEPTH,
     lexer::unclosed,
     load::{Expanded, includes},
-    outline::{RuleOutline, outline},
+    outline::outline,
 };
 
 /// A rule file from the command line.
@@ -32,8 +32,6 @@ pub struct YaraCliSources {
 #[derive(Debug)]
 pub struct YaraCliSource {
     pub source: LoadedSource,
-    /// Rules in source order.
-    pub rules: Vec<RuleOutline>,
     /// For each file in this namespace, its index in the input and its range in the text.
     files: Vec<(usize, Range<usize>)>,
 }
@@ -78,9 +76,7 @@ pub fn load_yara_cli(files: Vec<RuleFile>) -> YaraCliSources {
     }
     let finish = |namespace: String| {
         let (expanded, files) = sources.remove(&namespace)?;
-        let source = expanded.finish(namespace);
-        let rules = outline(&source.text);
-        Some(YaraCliSource { source, rules, files })
+        Some(YaraCliSource { source: expanded.finish(namespace), files })
     };
     YaraCliSources { sources: namespaces.into_iter().filter_map(finish).collect(), problems }
 }
@@ -178,9 +174,10 @@ mod tests {
         ]);
         let [a, b] = &sources.sources[..] else { panic!("two namespaces") };
         assert_eq!((a.source.namespace.as_str(), b.source.namespace.as_str()), ("a", "b"));
-        let names: Vec<_> = a.rules.iter().map(|rule| rule.name.as_str()).collect();
+        let rules = outline(&a.source.text);
+        let names: Vec<_> = rules.iter().map(|rule| rule.name.as_str()).collect();
         assert_eq!(names, ["one", "three"]);
-        let three = a.rules[1].range.start;
+        let three = rules[1].range.start;
         let origin = a.source.origin(a.source.line_at(three).0);
         assert_eq!((origin.file, origin.line, a.file_at(three), a.file_at(0)), ("three.yar", 2, 2, 0));
     }
@@ -193,7 +190,7 @@ mod tests {
         fs::write(dir.path().join("b.yar"), "rule b { condition: true }").unwrap();
         let path = dir.path().join("main.yar").display().to_string();
         let sources = load_yara_cli(vec![file("a", &path, b"include \"sub/a.yar\"\n\ninclude \"none.yar\"")]);
-        assert_eq!(sources.sources[0].rules[0].name, "b");
+        assert_eq!(outline(&sources.sources[0].source.text)[0].name, "b");
         let problems: Vec<_> =
             sources.problems.iter().map(|problem| (problem.line, problem.message.as_str())).collect();
         assert_eq!(problems, [(2, "includes circular reference"), (3, "can't open include file: none.yar")]);

@@ -3,9 +3,12 @@
 //! The result is reliable only for text that libyara compiles. It provides what libyara does not report: which patterns
 //! are hexadecimal, and the order of the rules.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
-use crate::lexer::{Kind, Lexeme, Lexer};
+use crate::lexer::{Kind, Lexeme, Lexer, occurrences, rule_name_spans};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RuleOutline {
@@ -26,6 +29,16 @@ pub struct PatternOutline {
     /// The value without modifiers. For a hex pattern, only the opening brace.
     pub value: Range<usize>,
     pub is_hex: bool,
+}
+
+/// Returns the span of the name of each rule that is not private, in order. Much faster than [`outline`].
+pub fn public_rule_names(text: &str) -> impl Iterator<Item = Range<usize>> {
+    let name = |(_, after): (_, Lexer<'_>)| {
+        let mut words = after.map(|lexeme| lexeme.range).skip_while(|word| &text[word.clone()] == "global");
+        (&text[words.next()?] == "rule").then(|| words.next().map(|name| name.start))?
+    };
+    let private: BTreeSet<usize> = occurrences(text, "private").filter_map(name).collect();
+    rule_name_spans(text).filter(move |name| !private.contains(&name.start))
 }
 
 /// Returns all rules of a text in order, in one pass.

@@ -11,7 +11,7 @@ use std::{
 /// Minimum number of items that justifies starting threads.
 const MIN_PARALLEL_ITEMS: usize = 16;
 /// Maximum number of threads. More threads would not help, because memory access becomes the bottleneck.
-const MAX_THREADS: usize = 4;
+const MAX_THREADS: usize = 16;
 /// Stack size, equal to that of a main thread because rules can be deeply nested.
 const STACK_BYTES: usize = 8 << 20;
 

@@ -1,13 +1,15 @@
 //! Prepares units for scanning. Provides each unit's precondition and the text to compile for it.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use types::{Digest, MAX_RULESET_BYTES, RulesetArtifact, RulesetSource, UnitSource};
 
 use crate::{
-    lexer, parallel,
-    preconditions::{self, Analysis, Literal, Precondition, PreconditionDisplay, Requirement, StepBudget},
+    Analyzer,
+    index::SourceIndex,
+    lexer,
+    preconditions::{self, Literal, LiteralTable, Precondition, PreconditionDisplay, Request, Requirement, StepBudget},
     split::members,
     syntax::{self, Item},
 };
@@ -48,41 +50,40 @@ impl Unit {
 }
 
 impl Units {
-    /// Prepares the wanted units of a ruleset. Parses each of their sources once, in parallel.
-    pub(crate) fn new<'u>(artifact: &RulesetArtifact, wanted: impl Iterator<Item = &'u UnitSource>) -> Self {
+    /// Prepares the wanted units of a ruleset.
+    pub(crate) fn new<'u>(
+        analyzer: &Analyzer<'_>,
+        artifact: &RulesetArtifact,
+        wanted: impl Iterator<Item = &'u UnitSource>,
+    ) -> Self {
         let mut by_source: BTreeMap<u32, Vec<&UnitSource>> = BTreeMap::new();
         for unit in wanted {
             by_source.entry(unit.source).or_default().push(unit);
         }
-        let by_source: Vec<_> = by_source.into_iter().collect();
-        let steps = StepBudget::new();
-        let analyzed = parallel::map(&by_source, |(source_index, units)| {
-            let analysis = Analysis::new(&steps);
-            let units = analyze_units(&artifact.sources[*source_index as usize], units, &analysis);
-            (units, analysis.into_literals())
-        });
-        let mut all = Self::default();
-        let mut numbers: HashMap<Literal, u32> = HashMap::new();
-        for (((source_index, _), (units, literals)), index) in by_source.iter().zip(analyzed).zip(0..) {
-            let mut number = |literal| {
-                let next = u32::try_from(numbers.len()).expect("the ruleset size limit bounds the number of literals");
-                *numbers.entry(literal).or_insert(next)
-            };
-            let of_source: Vec<_> = literals.into_iter().map(&mut number).collect();
-            all.units.extend(units.into_iter().map(|mut unit| {
-                unit.precondition.renumber(&of_source);
-                unit.source = index;
-                unit
-            }));
-            all.sources.push(artifact.sources[*source_index as usize].clone());
+        let sources: Vec<_> = by_source.keys().map(|source| artifact.sources[*source as usize].clone()).collect();
+        let texts: Vec<_> = sources.iter().map(|source| source.text.as_str()).collect();
+        // The units of a source that cannot be analysed find none of their rules, and so run on every file.
+        let indexes: Vec<_> = analyzer.index(&texts).into_iter().map(Option::unwrap_or_default).collect();
+        let requests: Vec<_> = (texts.iter().zip(&indexes).zip(by_source.values()))
+            .map(|((text, index), units)| {
+                let rules = units.iter().flat_map(|unit| &unit.rules);
+                Request::new(text, index, rules.filter_map(|rule| index.position(rule)))
+            })
+            .collect();
+        let budget = StepBudget::new();
+        let derived = preconditions::derive_all(&requests, &budget, analyzer.memo);
+
+        let mut literals = LiteralTable::default();
+        literals.reserve(derived.iter().flatten().map(|rule| rule.literals.len()).sum());
+        let mut units = Vec::new();
+        for (((wanted, index), derived), source) in by_source.values().zip(&indexes).zip(derived).zip(0..) {
+            let preconditions = preconditions::merge(index, derived, &mut literals, &budget);
+            units.extend(units_of(source, wanted, index, preconditions, &budget));
         }
-        let mut literals: Vec<_> = numbers.into_iter().collect();
-        literals.sort_unstable_by_key(|(_, number)| *number);
-        all.literals = literals.into_iter().map(|(literal, _)| literal).collect();
-        all
+        Self { sources, units, literals: literals.into_vec() }
     }
 
-    /// Makes each source one unit that runs on every file. Use this for scans too small to justify analysing the rules.
+    /// Makes each source one unit that runs on every file. Use this for scans without the prefilter.
     pub fn from_whole_sources(sources: Vec<RulesetSource>) -> Self {
         let unit = |(source, index): (&RulesetSource, u32)| Unit {
             digest: Digest::of(source.text.as_bytes()),
@@ -177,30 +178,30 @@ impl Units {
     }
 }
 
-/// Derives the preconditions of one source's units and returns them in source order. The caller must then set each
-/// unit's `source` index.
-fn analyze_units(source: &RulesetSource, units: &[&UnitSource], analysis: &Analysis<'_>) -> Vec<Unit> {
-    let analyzed = preconditions::analyze_source(&source.text, analysis).unwrap_or_default();
-    let positions: BTreeMap<_, _> =
-        analyzed.iter().enumerate().map(|(position, (rule, _))| (rule.name, position)).collect();
-    let mut units: Vec<_> = units
-        .iter()
-        .map(|unit| {
-            let positions = unit.rules.iter().map(|rule| positions.get(&rule[..]).copied());
-            let position = positions.clone().flatten().min();
-            let precondition = match &positions.collect::<Option<Vec<_>>>().unwrap_or_default()[..] {
-                [] => Precondition::Always,
-                [one] => analyzed[*one].1.clone(),
-                all => preconditions::any_of(all.iter().map(|position| &analyzed[*position].1), analysis),
-            };
-            // A unit for a whole source mixes private and public rules, so only a single parsed rule can be private.
-            let is_private = unit.rules.len() == 1 && position.is_some_and(|position| analyzed[position].0.private);
-            let UnitSource { digest, source, rules, ranges, file_types: _ } = (*unit).clone();
-            (position, Unit { digest, rules, precondition, is_private, source, ranges })
-        })
-        .collect();
+/// Returns the wanted units of one source in source order, given the precondition of each of its rules.
+fn units_of(
+    source: u32,
+    wanted: &[&UnitSource],
+    index: &SourceIndex,
+    mut preconditions: Vec<Precondition>,
+    budget: &StepBudget,
+) -> impl Iterator<Item = Unit> + use<> {
+    let prepare = |unit: &&UnitSource| {
+        let positions = unit.rules.iter().map(|rule| index.position(rule));
+        let position = positions.clone().flatten().min();
+        let precondition = match &positions.collect::<Option<Vec<_>>>().unwrap_or_default()[..] {
+            [] => Precondition::Always,
+            [one] => std::mem::take(&mut preconditions[*one]),
+            all => preconditions::any_of(all.iter().map(|position| &preconditions[*position]), budget),
+        };
+        // A unit for a whole source mixes private and public rules, so only a single parsed rule can be private.
+        let is_private = unit.rules.len() == 1 && position.is_some_and(|it| index.rules[it].summary.is_private);
+        let UnitSource { digest, rules, ranges, source: _, file_types: _ } = (*unit).clone();
+        (position, Unit { digest, rules, precondition, is_private, source, ranges })
+    };
+    let mut units: Vec<_> = wanted.iter().map(prepare).collect();
     units.sort_by_key(|(position, _)| *position);
-    units.into_iter().map(|(_, unit)| unit).collect()
+    units.into_iter().map(|(_, unit)| unit)
 }
 
 /// The parts of one source to compile.
@@ -231,7 +232,7 @@ const MAX_EXPANDED_BYTES: usize = 2 * MAX_RULESET_BYTES;
 
 /// Expands each `prefix*` in a rule set to its members. Returns the source unchanged if the result would be too long.
 fn expanded(namespace: &str, text: &str) -> RulesetSource {
-    let text = if text.contains('*') { expand_wildcards(text) } else { None }.unwrap_or_else(|| text.to_owned());
+    let text = expand_wildcards(text).unwrap_or_else(|| text.to_owned());
     RulesetSource { namespace: namespace.to_owned(), text }
 }
 
@@ -242,15 +243,15 @@ fn expand_wildcards(text: &str) -> Option<String> {
     let mut earlier = BTreeMap::new();
     let mut result = String::with_capacity(text.len());
     let mut done = 0;
-    for item in &syntax::parse(text)? {
-        let Item::Rule(rule) = item else { continue };
+    for statement in syntax::statement_ranges(text)? {
+        let Item::Rule(rule) = syntax::parse(&text[statement.clone()])? else { continue };
         // libyara declares a rule's name at its header, so a set may contain the rule itself, which is false there.
         earlier.insert(rule.name, 0);
         for wildcard in &rule.wildcards {
             let names: Vec<_> = members(wildcard.prefix, &earlier).map(|(name, _)| name).collect();
-            result.push_str(&text[done..wildcard.range.start]);
+            result.push_str(&text[done..statement.start + wildcard.range.start]);
             result.push_str(&names.join(", "));
-            done = wildcard.range.end;
+            done = statement.start + wildcard.range.end;
             if result.len() > MAX_EXPANDED_BYTES {
                 return None;
             }

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
-use crate::lexer::{Kind, Lexeme, Lexer};
+use crate::lexer::{Kind, Lexeme, Lexer, mentions};
 
 /// Maximum loop nesting depth tracked. libyara allows only 4.
 const MAX_LOOPS: usize = 16;
@@ -21,7 +21,7 @@ pub struct Replaced<'n> {
 
 /// Replaces variables according to pairs of name and replacement. Returns `None` if the text uses none of them.
 pub fn replace_variables<'n>(text: &str, replacements: &[(&'n str, &str)]) -> Option<Replaced<'n>> {
-    let present: Vec<_> = replacements.iter().filter(|(name, _)| text.contains(name)).collect();
+    let present: Vec<_> = replacements.iter().filter(|(name, _)| mentions(text, &[name])).collect();
     if present.is_empty() {
         return None; // the common case, which needs no lexing
     }

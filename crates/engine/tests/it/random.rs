@@ -12,7 +12,7 @@ use types::RulesetSource;
 use crate::delta::{assert_delta, samples};
 
 #[derive(Clone)]
-struct Rule {
+pub(crate) struct Rule {
     name: String,
     modifiers: &'static str,
     pattern: &'static str,
@@ -60,7 +60,7 @@ fn rule(rng: &mut Rng, earlier: &[Rule]) -> Rule {
     }
 }
 
-fn render(sources: &[Source]) -> Vec<RulesetSource> {
+pub(crate) fn render(sources: &[Source]) -> Vec<RulesetSource> {
     let text = |rules: &[Rule]| {
         let mut text = "import \"math\"\n".to_owned();
         for Rule { name, modifiers, pattern, condition, comment } in rules {
@@ -77,7 +77,7 @@ fn render(sources: &[Source]) -> Vec<RulesetSource> {
     shown.map(|(name, rules)| RulesetSource { namespace: name.clone(), text: text(rules) }).collect()
 }
 
-fn edit(rng: &mut Rng, sources: &mut [Source]) {
+pub(crate) fn edit(rng: &mut Rng, sources: &mut [Source]) {
     let at = rng.index(sources.len());
     let rules = &mut sources[at].1;
     let position = rng.index(rules.len().max(1));

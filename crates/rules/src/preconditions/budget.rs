@@ -2,12 +2,14 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::HashMap,
     mem,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
-use super::tree::{Literal, Precondition};
+use super::{
+    Derived, LiteralTable,
+    tree::{Literal, Precondition},
+};
 
 /// Step budget per rule. A step examines one byte, word or name. Once the budget is spent, no further constraints are
 /// derived.
@@ -23,38 +25,49 @@ pub(super) const MIN_KNOWN_BYTES: usize = 2;
 
 /// The remaining step budget of a ruleset, shared between threads.
 #[derive(Debug)]
-pub(crate) struct StepBudget(AtomicUsize);
+pub(crate) struct StepBudget {
+    left: AtomicUsize,
+    has_run_short: AtomicBool,
+}
 
 impl StepBudget {
     pub(crate) fn new() -> Self {
-        Self(AtomicUsize::new(MAX_STEPS))
+        Self { left: AtomicUsize::new(MAX_STEPS), has_run_short: AtomicBool::new(false) }
     }
 
-    /// Refunds the previous rule's unused steps and returns the budget for the next rule.
-    fn exchange(&self, unused: usize) -> usize {
-        let left = self.0.fetch_add(unused, Ordering::Relaxed) + unused;
-        let wanted = left.min(MAX_STEPS_PER_RULE);
-        // If another thread took the steps first, this rule gets none.
-        let taken = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(wanted));
-        if taken.is_ok() { wanted } else { 0 }
+    /// Returns whether some rule got less than its full budget.
+    pub(super) fn has_run_short(&self) -> bool {
+        self.has_run_short.load(Ordering::Relaxed)
+    }
+
+    /// Takes the budget for one rule.
+    fn take(&self) -> usize {
+        let take = |left: usize| Some(left.saturating_sub(MAX_STEPS_PER_RULE));
+        let (Ok(left) | Err(left)) = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        if left < MAX_STEPS_PER_RULE {
+            self.has_run_short.store(true, Ordering::Relaxed);
+        }
+        left.min(MAX_STEPS_PER_RULE)
     }
 }
 
-/// The analysis context for one source.
+/// The analysis context for one rule. Its unused steps return to the ruleset's budget when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Analysis<'s> {
+pub(super) struct Analysis<'s> {
     budget: &'s StepBudget,
+    granted_steps: usize,
     rule_steps: Cell<usize>,
-    literals: RefCell<HashMap<Literal, u32>>,
+    literals: RefCell<LiteralTable>,
 }
 
 impl<'s> Analysis<'s> {
-    pub(crate) fn new(budget: &'s StepBudget) -> Self {
-        Self { budget, rule_steps: Cell::new(0), literals: RefCell::new(HashMap::new()) }
+    pub(super) fn new(budget: &'s StepBudget) -> Self {
+        let granted_steps = budget.take();
+        Self { budget, granted_steps, rule_steps: Cell::new(granted_steps), literals: RefCell::default() }
     }
 
-    pub(crate) fn next_rule(&self) {
-        self.rule_steps.set(self.budget.exchange(self.rule_steps.take()));
+    pub(super) fn steps_spent(&self) -> usize {
+        self.granted_steps - self.rule_steps.get()
     }
 
     /// Spends `steps`. If too few are left, exhausts the rule's budget and returns `None`.
@@ -74,12 +87,19 @@ impl<'s> Analysis<'s> {
         self.rule_steps.get() == 0
     }
 
-    pub(crate) fn copy(&self, precondition: &Precondition) -> Precondition {
+    pub(super) fn copy(&self, precondition: &Precondition) -> Precondition {
         // Check the budget first, because measuring a tree takes as long as copying it.
         if self.is_exhausted() {
             return Precondition::Always;
         }
         self.spend_nodes(precondition.size()).map_or(Precondition::Always, |()| precondition.clone())
+    }
+
+    /// Copies the precondition of another rule, and adds its literals to this rule's table.
+    pub(super) fn import(&self, other: &Derived) -> Precondition {
+        let mut precondition = self.copy(&other.precondition);
+        precondition.map_literals(&mut |literal| self.intern(other.literals[literal as usize].clone()));
+        precondition
     }
 
     /// Returns a precondition that the file contains `literal`, or `Precondition::Always` if the literal is too short
@@ -96,21 +116,25 @@ impl<'s> Analysis<'s> {
     }
 
     pub(super) fn intern(&self, literal: Literal) -> u32 {
-        let mut literals = self.literals.borrow_mut();
-        let next = u32::try_from(literals.len()).expect("the step budget bounds the number of literals");
-        *literals.entry(literal).or_insert(next)
+        self.literals.borrow_mut().intern(literal)
     }
 
-    /// Ends the analysis and returns the literals, indexed by number.
-    pub(crate) fn into_literals(mut self) -> Vec<Literal> {
-        let mut literals: Vec<_> = mem::take(self.literals.get_mut()).into_iter().collect();
-        literals.sort_unstable_by_key(|(_, number)| *number);
-        literals.into_iter().map(|(literal, _)| literal).collect()
+    /// Ends the analysis. Returns the literals that `precondition` uses, and renumbers it to index into them.
+    pub(super) fn into_literals(self, precondition: &mut Precondition) -> Vec<Literal> {
+        let mut all = self.literals.take().into_vec();
+        let (mut used, mut numbers) = (Vec::with_capacity(all.len()), vec![None; all.len()]);
+        precondition.map_literals(&mut |literal| {
+            *numbers[literal as usize].get_or_insert_with(|| {
+                used.push(mem::take(&mut all[literal as usize]));
+                u32::try_from(used.len() - 1).expect("there are no more literals than before")
+            })
+        });
+        used
     }
 }
 
 impl Drop for Analysis<'_> {
     fn drop(&mut self) {
-        self.budget.0.fetch_add(self.rule_steps.get(), Ordering::Relaxed);
+        self.budget.left.fetch_add(self.rule_steps.get(), Ordering::Relaxed);
     }
 }

@@ -15,7 +15,10 @@
 
 mod budget;
 mod condition;
+mod derive;
 mod display;
+mod literal;
+mod literal_table;
 mod modules;
 mod outline;
 mod pattern;
@@ -23,97 +26,54 @@ mod regex;
 mod tree;
 mod value;
 
-use std::collections::BTreeMap;
+use crate::index::SourceIndex;
 
-use types::FileTypeConstraint;
-
-use crate::{
-    file_type,
-    split::members,
-    syntax::{self, Item, Rule},
-};
-
-pub(crate) use budget::{Analysis, StepBudget};
-use condition::Scope;
-use pattern::Pattern;
+use budget::Analysis;
+pub(crate) use budget::StepBudget;
+use derive::Derived;
+pub(crate) use derive::{Request, derive_all};
+pub(crate) use literal_table::LiteralTable;
 
 pub use display::PreconditionDisplay;
+pub use literal::Literal;
 pub use outline::Requirement;
 pub(crate) use outline::outline;
-pub use tree::{Literal, Piece, Precondition, TextVariable};
+pub use tree::{Piece, Precondition, TextVariable};
 pub use value::{Comparison, Operator, Test, Value};
 
-/// Returns a source's rules in order, with their preconditions, or `None` if the source cannot be analysed.
-pub(crate) fn analyze_source<'a>(text: &'a str, analysis: &Analysis<'_>) -> Option<Vec<(Rule<'a>, Precondition)>> {
-    analysis.next_rule();
-    let items = syntax::parse(text)?;
-    let mut rules: Vec<(Rule<'a>, Precondition)> = Vec::new();
-    let mut earlier: BTreeMap<&str, usize> = BTreeMap::new();
-    let mut imported: Vec<&str> = Vec::new();
-    for item in items {
-        let rule = match item {
-            Item::Import { module, .. } => {
-                imported.push(module);
-                continue;
-            }
-            Item::Rule(rule) => rule,
-        };
-        analysis.next_rule();
-        let precondition = analyze_rule(&rule, &rules, &earlier, &imported, analysis);
-        if earlier.insert(rule.name, rules.len()).is_some() {
-            return None;
-        }
-        rules.push((rule, precondition));
-    }
+/// Returns the complete precondition of each rule in a source, with its literals numbered by `literals`.
+pub(crate) fn merge(
+    index: &SourceIndex,
+    derived: Vec<Derived>,
+    literals: &mut LiteralTable,
+    budget: &StepBudget,
+) -> Vec<Precondition> {
+    let renumber = |mut rule: Derived| {
+        let numbers: Vec<_> = rule.literals.into_iter().map(|literal| literals.intern(literal)).collect();
+        rule.precondition.renumber(&numbers);
+        rule.precondition
+    };
+    let own: Vec<_> = derived.into_iter().map(renumber).collect();
+
     // A rule matches only where every global rule of its source does.
-    let globals: Vec<_> =
-        rules.iter().filter(|(rule, _)| rule.global).map(|(_, precondition)| precondition.clone()).collect();
-    if !globals.is_empty() {
-        for (_, precondition) in &mut rules {
-            analysis.next_rule();
-            let own = std::mem::take(precondition);
-            // Omitting a precondition is safe: it only lets more files through.
-            let affordable = globals.iter().take_while(|_| !analysis.is_exhausted());
-            *precondition = Precondition::all(affordable.map(|global| analysis.copy(global)).chain([own]));
-        }
+    let globals = index.rules.iter().zip(&own).filter(|(rule, _)| rule.summary.is_global);
+    let globals: Vec<_> = globals.map(|(_, precondition)| precondition.clone()).collect();
+    if globals.is_empty() {
+        return own;
     }
-    Some(rules)
+    let with_globals = |own| {
+        let analysis = Analysis::new(budget);
+        // Omitting a precondition is safe: it only lets more files through.
+        let affordable = globals.iter().take_while(|_| !analysis.is_exhausted());
+        Precondition::all(affordable.map(|global| analysis.copy(global)).chain([own]))
+    };
+    own.into_iter().map(with_globals).collect()
 }
 
 /// Returns the precondition for at least one of several rules to match.
-pub(crate) fn any_of<'n>(
-    preconditions: impl Iterator<Item = &'n Precondition>,
-    analysis: &Analysis<'_>,
-) -> Precondition {
-    analysis.next_rule();
+pub(crate) fn any_of<'n>(preconditions: impl Iterator<Item = &'n Precondition>, budget: &StepBudget) -> Precondition {
+    let analysis = Analysis::new(budget);
     Precondition::one_of(preconditions.map(|precondition| analysis.copy(precondition)))
-}
-
-fn analyze_rule(
-    rule: &Rule<'_>,
-    rules: &[(Rule<'_>, Precondition)],
-    earlier: &BTreeMap<&str, usize>,
-    imported: &[&str],
-    analysis: &Analysis<'_>,
-) -> Precondition {
-    let Some(patterns) = Pattern::read(&rule.patterns, analysis) else { return Precondition::Always };
-    let precondition = |index: usize| analysis.copy(&rules[index].1);
-    let constraints = file_type::Scope {
-        imported: &|module| imported.contains(&module),
-        rule: &|_| FileTypeConstraint::Any,
-        rules: &|_| vec![FileTypeConstraint::Any],
-    };
-    let scope = Scope {
-        patterns: &patterns,
-        rule: &|name| earlier.get(name).map_or(Precondition::Always, |index| precondition(*index)),
-        // The rule may be a member of its own set, but it is false there.
-        rules: &|prefix| members(prefix, earlier).map(|(_, index)| precondition(index)).collect(),
-        loop_pattern: None,
-        has_variables: false,
-        constraints: &constraints,
-        analysis,
-    };
-    condition::analyze_condition(&rule.condition, scope)
 }
 
 /// Parses an integer literal such as `0x5a4d`, `0o17` or `100KB`.

@@ -209,11 +209,9 @@ fn widened(bytes: &[u8]) -> Vec<u8> {
 
 /// Converts a string to a literal, truncated to the maximum length.
 fn literal(text: &[u8], nocase: bool) -> Literal {
-    let mut literal = Literal::default();
-    for byte in &text[..text.len().min(MAX_LITERAL)] {
-        literal.push(*byte, mask_of(*byte, nocase));
-    }
-    literal
+    let text = &text[..text.len().min(MAX_LITERAL)];
+    let mask: Vec<u8> = text.iter().map(|byte| mask_of(*byte, nocase)).collect();
+    Literal { bytes: text.iter().zip(&mask).map(|(byte, mask)| byte & mask).collect(), mask }
 }
 
 pub(super) fn mask_of(byte: u8, nocase: bool) -> u8 {

@@ -4,53 +4,8 @@
 use serde::{Deserialize, Serialize};
 use types::FileTypeConstraint;
 
+pub(super) use super::literal::Literal;
 use super::value::{Test, Value};
-
-/// A masked byte string, which matches where `file & mask == bytes`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, Default, Serialize, Deserialize)]
-pub struct Literal {
-    pub bytes: Vec<u8>,
-    pub mask: Vec<u8>,
-}
-
-impl Literal {
-    pub(super) fn push(&mut self, byte: u8, mask: u8) {
-        self.bytes.push(byte & mask);
-        self.mask.push(mask);
-    }
-
-    #[inline]
-    pub fn len(&self) -> usize {
-        self.bytes.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.bytes.is_empty()
-    }
-
-    /// Returns whether the literal occurs in `file` at offset `at`.
-    #[inline]
-    pub fn matches_at(&self, file: &[u8], at: usize) -> bool {
-        let Some(actual) = file.get(at..).and_then(|rest| rest.get(..self.len())) else { return false };
-        let to_u64 = |bytes: &[u8; 8]| u64::from_le_bytes(*bytes);
-        let ((actual, actual_rest), (mask, mask_rest), (bytes, bytes_rest)) =
-            (actual.as_chunks::<8>(), self.mask.as_chunks::<8>(), self.bytes.as_chunks::<8>());
-        actual.iter().zip(mask).zip(bytes).all(|((actual, mask), bytes)| to_u64(actual) & to_u64(mask) == to_u64(bytes))
-            && actual_rest.iter().zip(mask_rest).zip(bytes_rest).all(|((actual, mask), byte)| actual & mask == *byte)
-    }
-
-    /// Returns the literal without leading and trailing wildcards.
-    pub(super) fn trimmed(&self) -> Self {
-        let start = self.mask.iter().position(|mask| *mask != 0).unwrap_or(self.len());
-        let end = self.mask.iter().rposition(|mask| *mask != 0).map_or(start, |last| last + 1);
-        Self { bytes: self.bytes[start..end].to_vec(), mask: self.mask[start..end].to_vec() }
-    }
-
-    /// Returns the length of the longest run of bytes that are known, ignoring case.
-    pub fn longest_known_run(&self) -> usize {
-        self.mask.split(|mask| mask | 0x20 != 0xff).map(<[u8]>::len).max().unwrap_or(0)
-    }
-}
 
 /// A piece of a pattern, with the minimum and maximum gap to the previous piece.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -170,14 +125,17 @@ impl Precondition {
 
     /// Replaces each literal index `i` with `numbers[i]`.
     pub fn renumber(&mut self, numbers: &[u32]) {
+        self.map_literals(&mut |literal| numbers[literal as usize]);
+    }
+
+    /// Replaces each literal index `i` with `map(i)`.
+    pub(super) fn map_literals(&mut self, map: &mut impl FnMut(u32) -> u32) {
         match self {
             Self::Contains(literal) | Self::At(_, literal) | Self::VersionInfo(literal) | Self::Exports(literal) => {
-                *literal = numbers[*literal as usize]
+                *literal = map(*literal);
             }
-            Self::Text(_, precondition) => precondition.renumber(numbers),
-            Self::All(all) | Self::AtLeast(_, all) => {
-                all.iter_mut().for_each(|precondition| precondition.renumber(numbers))
-            }
+            Self::Text(_, precondition) => precondition.map_literals(map),
+            Self::All(all) | Self::AtLeast(_, all) => all.iter_mut().for_each(|operand| operand.map_literals(map)),
             Self::Always | Self::Never | Self::Test(_) | Self::FileType(_) | Self::Imphash(_) | Self::Pieces(_) => {}
         }
     }

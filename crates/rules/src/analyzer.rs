@@ -1,0 +1,82 @@
+//! Shares the work on a ruleset between checking, splitting and preparing it, and between runs.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use foldhash::fast::RandomState;
+use serde::{Serialize, de::DeserializeOwned};
+use types::Digest;
+
+use crate::{ANALYZER_VERSION, index::SourceIndex};
+
+/// Storage for the results of analysing single rules.
+///
+/// A key is a digest of everything that its value depends on, so entries never become stale. A cache may lose entries,
+/// but it must not alter them: a wrong value can hide matches.
+pub trait Cache: Sync {
+    fn get(&self, key: &Digest) -> Option<&[u8]>;
+    fn insert(&self, key: Digest, value: Vec<u8>);
+}
+
+/// Analyses rules on all cores. Each source is indexed once, however many methods are called with it.
+///
+/// The default analyzer has no cache.
+#[derive(Default)]
+pub struct Analyzer<'c> {
+    pub(crate) memo: Memo<'c>,
+    /// Keyed by source text. `None` for a source that cannot be analysed.
+    indexes: Mutex<HashMap<String, Option<Arc<SourceIndex>>, RandomState>>,
+}
+
+impl<'c> Analyzer<'c> {
+    /// Creates an analyzer that looks up each rule in `cache` first, and adds the rules that it had to analyse.
+    pub fn with_cache(cache: &'c dyn Cache) -> Self {
+        Self { memo: Memo(Some(cache)), indexes: Mutex::default() }
+    }
+
+    /// Returns the index of each text.
+    pub(crate) fn index(&self, texts: &[&str]) -> Vec<Option<Arc<SourceIndex>>> {
+        let mut indexes = self.indexes.lock().unwrap_or_else(PoisonError::into_inner);
+        let known: Vec<_> = texts.iter().map(|text| indexes.get(*text).cloned()).collect();
+        let new: Vec<&str> = texts.iter().zip(&known).filter(|(_, it)| it.is_none()).map(|(text, _)| *text).collect();
+        let mut built = SourceIndex::build_all(&new, self.memo).into_iter().zip(new).map(|(index, text)| {
+            let index = index.map(Arc::new);
+            indexes.insert(text.to_owned(), index.clone());
+            index
+        });
+        known.into_iter().map(|index| index.or_else(|| built.next())?).collect()
+    }
+}
+
+/// A typed view of an optional [`Cache`]. `kind` names the computation, and `input` identifies its input.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Memo<'c>(Option<&'c dyn Cache>);
+
+impl Memo<'_> {
+    pub(crate) fn get<T: DeserializeOwned>(self, kind: &[u8], input: &Digest) -> Option<T> {
+        rmp_serde::from_slice(self.0?.get(&key(kind, input))?).ok()
+    }
+
+    pub(crate) fn insert<T: Serialize>(self, kind: &[u8], input: &Digest, value: &T) {
+        if let Some(cache) = self.0
+            && let Ok(bytes) = rmp_serde::to_vec(value)
+        {
+            cache.insert(key(kind, input), bytes);
+        }
+    }
+
+    pub(crate) fn get_or_compute<T: Serialize + DeserializeOwned>(
+        self,
+        kind: &[u8],
+        input: &Digest,
+        compute: impl FnOnce() -> Option<T>,
+    ) -> Option<T> {
+        self.get(kind, input).or_else(|| compute().inspect(|value| self.insert(kind, input, value)))
+    }
+}
+
+fn key(kind: &[u8], input: &Digest) -> Digest {
+    Digest::of_parts([ANALYZER_VERSION.as_bytes(), kind, input.as_bytes()])
+}

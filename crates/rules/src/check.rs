@@ -1,0 +1,209 @@
+//! Checks sources rule by rule, so that the compiler can run on all cores and skip the rules that it has seen before.
+//!
+//! Whether a rule compiles, and with which warnings, depends only on its text and on the imports and rule names before
+//! it. Rules are therefore compiled in short excerpts, with stubs for the rules that they reference. Only success is
+//! established this way. Errors are left to a compilation of the whole source, which reports them exactly as libyara's
+//! users expect.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use types::Digest;
+
+use crate::{
+    Analyzer, MAX_SET_MEMBERS,
+    index::{IndexedRule, SourceIndex},
+};
+
+/// Size at which an excerpt is closed. Starting a compiler costs about as much as compiling 2 KB.
+const EXCERPT_BYTES: usize = 128 << 10;
+
+/// A compiler warning about a rule.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Warning {
+    /// Line number, starting at 1.
+    pub line: usize,
+    pub rule: String,
+    pub text: String,
+}
+
+/// The warnings of a text that compiles, or `None` if it is not known to compile.
+pub type Checked = Option<Vec<Warning>>;
+
+/// Everything other than the rules that affects a compiler's results.
+#[derive(Clone, Debug)]
+pub struct CompilerSettings<'a> {
+    /// A digest of the compiler's version and options.
+    pub identity: Digest,
+    /// The external variables, each with a text that identifies its type and value.
+    pub variables: BTreeMap<&'a str, String>,
+}
+
+impl Analyzer<'_> {
+    /// Returns the warnings of each text, or `None` for a text that must be compiled as a whole to find its problems.
+    ///
+    /// `compile` is called at most once, and must check each of the excerpts that it is given.
+    pub fn check(
+        &self,
+        texts: &[&str],
+        settings: &CompilerSettings<'_>,
+        compile: impl FnOnce(Vec<String>) -> Vec<Checked>,
+    ) -> Vec<Checked> {
+        let (indexes, kind) = (self.index(texts), settings.identity.as_bytes());
+        let mut sources: Vec<Option<Source<'_>>> = (texts.iter().zip(&indexes))
+            .map(|(text, index)| {
+                let index = index.as_deref().filter(|index| are_rules_independent(index, settings))?;
+                let mut source = Source::new(text, index, settings);
+                source.statements.iter_mut().for_each(|it| it.warnings = self.memo.get(kind, &it.key));
+                Some(source)
+            })
+            .collect();
+
+        let (mut excerpts, mut contents) = (Vec::new(), Vec::new());
+        for (number, source) in sources.iter().enumerate() {
+            for Excerpt { text, statements, .. } in source.iter().flat_map(Source::excerpts) {
+                excerpts.push(text);
+                contents.push((number, statements));
+            }
+        }
+        let compiled = if excerpts.is_empty() { Vec::new() } else { compile(excerpts) };
+        for ((number, statements), warnings) in contents.into_iter().zip(compiled) {
+            let Some(source) = &mut sources[number] else { continue };
+            for (statement, warnings) in
+                warnings.and_then(|all| source.distribute(&statements, all)).into_iter().flatten()
+            {
+                self.memo.insert(kind, &source.statements[statement].key, &warnings);
+                source.statements[statement].warnings = Some(warnings);
+            }
+        }
+        sources.into_iter().map(|source| source?.into_warnings()).collect()
+    }
+}
+
+/// Returns `false` if the source may have an error that no excerpt would show.
+fn are_rules_independent(index: &SourceIndex, settings: &CompilerSettings<'_>) -> bool {
+    let mut members = 0;
+    for (position, rule) in index.rules.iter().enumerate() {
+        for member in rule.summary.wildcards.iter().flat_map(|prefix| index.members(prefix)) {
+            members += 1;
+            // libyara rejects a rule that would join a set that is already in use.
+            if member > position || members > MAX_SET_MEMBERS {
+                return false;
+            }
+        }
+    }
+    let mut reserved = index.modules.keys().map(String::as_str).chain(settings.variables.keys().copied());
+    reserved.all(|name| index.position(name).is_none())
+        && index.modules.keys().all(|module| !settings.variables.contains_key(module.as_str()))
+}
+
+/// A source and what is known about its statements.
+struct Source<'a> {
+    text: &'a str,
+    index: &'a SourceIndex,
+    statements: Vec<Statement>,
+}
+
+struct Statement {
+    /// Position among the rules, or `None` for an import.
+    rule: Option<usize>,
+    key: Digest,
+    /// Line 1 is the statement's first line.
+    warnings: Checked,
+}
+
+/// Text to compile in place of some statements.
+#[derive(Default)]
+struct Excerpt {
+    text: String,
+    /// The statements to check, each with the number of lines before it in `text`.
+    statements: Vec<(usize, usize)>,
+    /// The statements that `text` contains, in full or as stubs.
+    declared: BTreeSet<usize>,
+    lines: usize,
+}
+
+impl<'a> Source<'a> {
+    fn new(text: &'a str, index: &'a SourceIndex, settings: &CompilerSettings<'_>) -> Self {
+        // A new value for a variable affects only the rules that use it.
+        let key_of = |rule: &IndexedRule| {
+            let used = rule.summary.mentions.iter().filter_map(|name| settings.variables.get_key_value(name.as_str()));
+            let used = used.flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]);
+            Digest::of_parts(used.chain([&rule.key.as_bytes()[..]]))
+        };
+        let mut rules = index.rules.iter().enumerate().peekable();
+        let statement = |(number, range): (usize, &std::ops::Range<usize>)| {
+            let rule = rules.next_if(|(_, rule)| rule.statement == number);
+            let key = rule.map_or_else(|| Digest::of(text[range.clone()].as_bytes()), |(_, rule)| key_of(rule));
+            Statement { rule: rule.map(|(position, _)| position), key, warnings: None }
+        };
+        Self { text, index, statements: index.statements.iter().enumerate().map(statement).collect() }
+    }
+
+    fn text_of(&self, statement: usize) -> &'a str {
+        &self.text[self.index.statements[statement].clone()]
+    }
+
+    /// Returns excerpts with all statements that are not known to compile.
+    fn excerpts(&self) -> Vec<Excerpt> {
+        let mut excerpts: Vec<Excerpt> = Vec::new();
+        for (number, statement) in self.statements.iter().enumerate().filter(|(_, it)| it.warnings.is_none()) {
+            let mut excerpt = excerpts.pop_if(|last| last.text.len() < EXCERPT_BYTES).unwrap_or_default();
+            if let Some(rule) = statement.rule.map(|position| &self.index.rules[position]) {
+                for import in rule.summary.mentions.iter().filter_map(|name| self.index.import_before(name, rule)) {
+                    excerpt.declare(import, self.text_of(import));
+                }
+                for dependency in rule.dependencies.iter().map(|position| &self.index.rules[*position]) {
+                    let stub = format!("rule {} {{ condition: true }}", dependency.summary.name);
+                    excerpt.declare(dependency.statement, &stub);
+                }
+            }
+            excerpt.statements.push((number, excerpt.lines));
+            excerpt.declare(number, self.text_of(number));
+            excerpts.push(excerpt);
+        }
+        excerpts
+    }
+
+    /// Assigns an excerpt's warnings to its statements. Returns `None` if a warning belongs to none of them.
+    fn distribute(&self, statements: &[(usize, usize)], all: Vec<Warning>) -> Option<Vec<(usize, Vec<Warning>)>> {
+        let mut each: Vec<_> = statements.iter().map(|(statement, _)| (*statement, Vec::new())).collect();
+        for warning in all {
+            let at = statements.partition_point(|(_, before)| *before < warning.line).checked_sub(1)?;
+            let (statement, before) = statements[at];
+            let (rule, line) = (&self.index.rules[self.statements[statement].rule?], warning.line - before);
+            if rule.summary.name != warning.rule || line > count_newlines(self.text_of(statement)) + 1 {
+                return None;
+            }
+            each[at].1.push(Warning { line, ..warning });
+        }
+        Some(each)
+    }
+
+    fn into_warnings(self) -> Checked {
+        let (mut all, mut lines_before, mut counted) = (Vec::new(), 0, 0);
+        for (statement, range) in self.statements.into_iter().zip(&self.index.statements) {
+            for warning in statement.warnings? {
+                lines_before += count_newlines(&self.text[counted..range.start]);
+                counted = range.start;
+                all.push(Warning { line: warning.line.saturating_add(lines_before), ..warning });
+            }
+        }
+        Some(all)
+    }
+}
+
+impl Excerpt {
+    /// Appends `text` on its own lines, unless the excerpt already has the statement.
+    fn declare(&mut self, statement: usize, text: &str) {
+        if self.declared.insert(statement) {
+            self.text.push_str(text);
+            self.text.push('\n');
+            self.lines += count_newlines(text) + 1;
+        }
+    }
+}
+
+fn count_newlines(text: &str) -> usize {
+    memchr::memchr_iter(b'\n', text.as_bytes()).count()
+}

@@ -1,0 +1,126 @@
+//! Derives the preconditions of the rules in indexed sources, in parallel and through the cache.
+
+use serde::{Deserialize, Serialize};
+use types::FileTypeConstraint;
+
+use super::{
+    Analysis, Literal, Precondition, StepBudget,
+    condition::{self, Scope},
+    pattern::Pattern,
+};
+use crate::{analyzer::Memo, file_type, index::SourceIndex, parallel, syntax};
+
+const KIND: &[u8] = b"precondition";
+
+/// The precondition of one rule's own condition, without that of the global rules.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Derived {
+    pub(crate) precondition: Precondition,
+    /// The literal table that `precondition` indexes into.
+    pub(crate) literals: Vec<Literal>,
+    /// The steps that the analysis took. A cached result is charged for them too, because they bound its size.
+    steps: usize,
+}
+
+/// A source, and the rules to derive preconditions for.
+pub(crate) struct Request<'a> {
+    text: &'a str,
+    index: &'a SourceIndex,
+    /// Indexed by rule.
+    is_needed: Vec<bool>,
+}
+
+impl<'a> Request<'a> {
+    /// Requests the rules at the given positions, the global rules, and all their dependencies.
+    pub(crate) fn new(text: &'a str, index: &'a SourceIndex, wanted: impl Iterator<Item = usize>) -> Self {
+        let mut is_needed: Vec<_> = index.rules.iter().map(|rule| rule.summary.is_global).collect();
+        wanted.for_each(|position| is_needed[position] = true);
+        for (position, rule) in index.rules.iter().enumerate().rev() {
+            if is_needed[position] {
+                rule.dependencies.iter().for_each(|dependency| is_needed[*dependency] = true);
+            }
+        }
+        Self { text, index, is_needed }
+    }
+
+    fn needed(&self, has_dependencies: bool) -> impl Iterator<Item = usize> {
+        let matches = move |position: &usize| self.index.rules[*position].dependencies.is_empty() != has_dependencies;
+        (0..self.is_needed.len()).filter(|position| self.is_needed[*position]).filter(matches)
+    }
+
+    /// Derives one rule. `earlier` must have the results for its dependencies.
+    fn derive(&self, position: usize, earlier: &[Derived], budget: &StepBudget, memo: Memo<'_>) -> Derived {
+        let key = &self.index.rules[position].key;
+        let analysis = Analysis::new(budget);
+        if let Some(cached) = memo.get(KIND, key).and_then(Derived::validated) {
+            return if analysis.spend(cached.steps).is_some() { cached } else { Derived::default() };
+        }
+        let mut precondition = self.analyze(position, earlier, &analysis).unwrap_or_default();
+        let steps = analysis.steps_spent();
+        let literals = analysis.into_literals(&mut precondition);
+        let derived = Derived { precondition, literals, steps };
+        // A result that other rules left too few steps for would be weaker than it has to be.
+        if !budget.has_run_short() {
+            memo.insert(KIND, key, &derived);
+        }
+        derived
+    }
+
+    fn analyze(&self, position: usize, earlier: &[Derived], analysis: &Analysis<'_>) -> Option<Precondition> {
+        let Self { text, index, .. } = self;
+        let indexed = &index.rules[position];
+        let rule = syntax::parse(&text[index.statements[indexed.statement].clone()])?.into_rule()?;
+        let patterns = Pattern::read(rule.patterns(), analysis)?;
+        // The rule may reference itself or be a member of its own set, but it is false there.
+        let is_earlier = |other: &usize| *other < position;
+        let of_rule = |other: usize| earlier.get(other).map_or(Precondition::Always, |it| analysis.import(it));
+        let constraints = file_type::Scope {
+            imported: &|module| index.import_before(module, indexed).is_some(),
+            rule: &|_| FileTypeConstraint::Any,
+            rules: &|_| vec![FileTypeConstraint::Any],
+        };
+        let scope = Scope {
+            patterns: &patterns,
+            rule: &|name| index.position(name).filter(is_earlier).map_or(Precondition::Always, of_rule),
+            rules: &|prefix| index.members(prefix).filter(is_earlier).map(of_rule).collect(),
+            loop_pattern: None,
+            has_variables: false,
+            constraints: &constraints,
+            analysis,
+        };
+        Some(condition::analyze_condition(rule.condition(), scope))
+    }
+}
+
+impl Derived {
+    /// Checks the literal indexes of a cached result, which may come from an untrusted compiled rules file.
+    fn validated(mut self) -> Option<Self> {
+        let mut is_valid = true;
+        self.precondition.map_literals(&mut |literal| {
+            is_valid &= (literal as usize) < self.literals.len();
+            literal
+        });
+        is_valid.then_some(self)
+    }
+}
+
+/// Returns, for each request, the result for every rule of its source. Rules that are not needed get the default.
+pub(crate) fn derive_all(requests: &[Request<'_>], budget: &StepBudget, memo: Memo<'_>) -> Vec<Vec<Derived>> {
+    let independent: Vec<(usize, usize)> = (requests.iter().enumerate())
+        .flat_map(|(number, request)| request.needed(false).map(move |position| (number, position)))
+        .collect();
+    let results =
+        parallel::map(&independent, |(number, position)| requests[*number].derive(*position, &[], budget, memo));
+
+    let defaults = |request: &Request<'_>| request.is_needed.iter().map(|_| Derived::default()).collect();
+    let mut all: Vec<Vec<Derived>> = requests.iter().map(defaults).collect();
+    for ((number, position), derived) in independent.into_iter().zip(results) {
+        all[number][position] = derived;
+    }
+    for (request, derived) in requests.iter().zip(&mut all) {
+        for position in request.needed(true) {
+            derived[position] = request.derive(position, derived, budget, memo);
+        }
+    }
+    all
+}

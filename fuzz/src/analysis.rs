@@ -1,0 +1,18 @@
+//! Fuzzes the parser and analysis of rules. They must not panic, and only valid syntax may be split into rules.
+
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use types::RulesetSource;
+
+fuzz_target!(|text: &str| {
+    // Random input rarely forms a rule, so also try it as a condition and as a pattern.
+    let in_rule = [format!("rule a {{ condition: {text} }}"), format!("rule a {{ strings: $a = {text} condition: $a }}")];
+    for text in in_rule.into_iter().chain([text.to_owned()]) {
+        let artifact = rules::split(vec![RulesetSource { namespace: "n".to_owned(), text: text.clone() }]);
+        if artifact.units.iter().any(|unit| !unit.ranges.is_empty()) {
+            assert_eq!(rules::syntax_problems(&text), [], "yara-x-parser rejects a source that was split");
+            rules::program(&artifact, None);
+        }
+    }
+});

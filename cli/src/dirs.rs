@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
+use local_scan::RuleCache;
 
 /// Returns `$XDG_DATA_HOME/dragnet`, or else `~/.local/share/dragnet`.
 pub fn data_dir() -> Result<PathBuf> {
@@ -12,6 +13,11 @@ pub fn data_dir() -> Result<PathBuf> {
 /// Returns `$XDG_CACHE_HOME/dragnet`, or else `~/.cache/dragnet`.
 pub fn cache_dir() -> Result<PathBuf> {
     xdg_dir("XDG_CACHE_HOME", ".cache")
+}
+
+/// Opens this user's cache of analyzed rules. With `no_cache`, or without a cache directory, it is kept in memory only.
+pub(crate) fn rule_cache(no_cache: bool) -> RuleCache {
+    cache_dir().ok().filter(|_| !no_cache).map_or_else(RuleCache::default, |dir| RuleCache::open(&dir.join("rules")))
 }
 
 fn xdg_dir(variable: &str, below_home: &str) -> Result<PathBuf> {

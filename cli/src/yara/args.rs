@@ -50,6 +50,7 @@ pub(super) struct Args {
     pub(super) module_fields: bool,
     pub(super) module_names: bool,
     pub(super) negate: bool,
+    pub(super) no_cache: bool,
     pub(super) no_console: bool,
     pub(super) no_follow_symlinks: bool,
     pub(super) no_warnings: bool,
@@ -122,6 +123,7 @@ const OPTIONS: &[Opt] = &[
     opt('x', "module-data", "MODULE=FILE", "pass the content of FILE to MODULE", Text(|args, value| args.module_data.push(value))),
     opt('M', "module-names", "", "list the modules", Switch(|args| args.module_names = true)),
     opt('n', "negate", "", "print the rules that do not match", Switch(|args| args.negate = true)),
+    opt(' ', "no-cache", "", "do not read or write the cache of analyzed rules", Switch(|args| args.no_cache = true)),
     opt('N', "no-follow-symlinks", "", "do not follow symbolic links in directories", Switch(|args| args.no_follow_symlinks = true)),
     opt('w', "no-warnings", "", "disable warnings", Switch(|args| args.no_warnings = true)),
     opt('m', "print-meta", "", "print metadata", Switch(|args| args.meta = true)),
@@ -143,12 +145,13 @@ const OPTIONS: &[Opt] = &[
     opt('v', "version", "", "print the version of the engine", Switch(|args| args.version = true)),
 ];
 
-const YARAC_OPTIONS: [&str; 8] = [
+const YARAC_OPTIONS: [&str; 9] = [
     "atom-quality-table",
     "define",
     "fail-on-warnings",
     "help",
     "max-strings-per-rule",
+    "no-cache",
     "no-warnings",
     "strict-escape",
     "version",

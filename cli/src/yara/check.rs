@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use engine::Message;
-use rules::{YaraCliSource, YaraCliSources};
+use local_scan::check::Options;
+use rules::{Analyzer, YaraCliSource, YaraCliSources};
 use scanner::compiler;
 
 use super::{
@@ -23,19 +24,21 @@ pub(super) struct Line {
 
 /// Compiles the rules as `yara` does, with only the user's variables defined. Reports nothing after the first file with
 /// an error.
-pub(super) fn check(args: &Args, rules: &Rules) -> Result<Vec<Line>, compiler::Error> {
-    let messages = compiler::messages(&compiler_input(args, rules), args.strict_escape)?;
+pub(super) fn check(args: &Args, rules: &Rules, analyzer: &Analyzer<'_>) -> Result<Vec<Line>, compiler::Error> {
+    let texts: Vec<_> = rules.gathered.sources.iter().map(|source| source.source.text.as_str()).collect();
+    let messages = local_scan::check::messages(analyzer, &texts, &options(args, rules))?;
     Ok(lines(args.tool, &rules.gathered, &messages))
 }
 
 /// Returns the report of `--print-stats`.
 pub(super) fn statistics(args: &Args, rules: &Rules) -> Result<String, compiler::Error> {
-    compiler::statistics(&compiler_input(args, rules))
+    let texts = rules.gathered.sources.iter().map(|source| source.source.text.clone()).collect();
+    compiler::statistics(&options(args, rules).input(texts))
 }
 
-fn compiler_input(args: &Args, rules: &Rules) -> compiler::Input {
-    let texts = rules.gathered.sources.iter().map(|source| source.source.text.clone()).collect();
-    compiler::Input::new(texts, &rules.variables.0, as_limit(args.max_strings_per_rule))
+fn options<'r>(args: &Args, rules: &'r Rules) -> Options<'r> {
+    let patterns_per_rule = as_limit(args.max_strings_per_rule);
+    Options { variables: &rules.variables.0, patterns_per_rule, strict_escape: args.strict_escape }
 }
 
 /// Prints warnings and errors, and fails if `yara` would stop.

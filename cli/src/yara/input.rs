@@ -14,11 +14,14 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use local_scan::yara::{
-    compiled::{CompiledRules, is_compiled},
-    variables::{DefineError, Variables},
+use local_scan::{
+    RuleCache,
+    yara::{
+        compiled::{CompiledRules, is_compiled},
+        variables::{DefineError, Variables},
+    },
 };
-use rules::{RuleFile, YaraCliSources, load_yara_cli};
+use rules::{Analyzer, RuleFile, YaraCliSources, load_yara_cli};
 use scanner::wire::ModuleData;
 
 use super::{
@@ -26,12 +29,13 @@ use super::{
     check::{check, print_diagnostics},
     print_error,
 };
-use crate::render::eprint_bytes;
+use crate::{dirs::rule_cache, render::eprint_bytes};
 
 /// Rules that are read but not yet checked.
 pub(super) struct Rules {
     pub(super) gathered: YaraCliSources,
     pub(super) variables: Variables,
+    pub(super) cache: RuleCache,
 }
 
 /// Reads rule files in source form.
@@ -42,10 +46,10 @@ pub(super) fn sources(args: &Args, names: &[OsString]) -> Result<Rules> {
     }
     let mut files = Vec::new();
     let read = names.iter().try_for_each(|name| rule_file(name).map(|file| files.push(file)));
-    let rules = Rules { gathered: load_yara_cli(files), variables };
+    let rules = Rules { gathered: load_yara_cli(files), variables, cache: rule_cache(args.no_cache) };
     if let Err(line) = read {
         // `yara` has compiled the earlier files by now.
-        print_diagnostics(args, &check(args, &rules)?)?;
+        print_diagnostics(args, &check(args, &rules, &Analyzer::with_cache(&rules.cache))?)?;
         return Err(print_error(&line));
     }
     Ok(rules)
@@ -76,13 +80,15 @@ pub(super) fn compiled(args: &mut Args, names: &[OsString]) -> Result<Rules> {
         return Err(print_error(b"error: can't accept multiple rules files if one of them is in compiled form."));
     };
     let bytes = fs::read(name).map_err(|_| print_error(b"could not open file"))?;
-    let compiled = CompiledRules::decode(&bytes).map_err(|line| print_error(line.as_bytes()))?;
+    let (compiled, analysis) = CompiledRules::decode(&bytes).map_err(|line| print_error(line.as_bytes()))?;
     let (mut stored, _) = Variables::read(&compiled.defines);
     stored.update(variables(&args.defines)?).map_err(|line| print_error(line.as_bytes()))?;
     args.max_strings_per_rule = compiled.max_strings_per_rule;
+    args.strict_escape = compiled.strict_escape;
     // `yarac` has already printed the warnings.
     args.no_warnings = true;
-    Ok(Rules { gathered: load_yara_cli(compiled.files(&name.to_string_lossy())), variables: stored })
+    let cache = analysis.unwrap_or_else(|| rule_cache(args.no_cache));
+    Ok(Rules { gathered: load_yara_cli(compiled.files(&name.to_string_lossy())), variables: stored, cache })
 }
 
 fn variables(defines: &[Vec<u8>]) -> Result<Variables> {

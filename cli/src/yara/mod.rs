@@ -29,7 +29,7 @@ use local_scan::{
     FileReport, ListedFile, Outcome, ScanFailure, ScanPlan, SkipReason, Walk,
     yara::{table, trace},
 };
-use rules::Units;
+use rules::{Analyzer, Units};
 use scanner::wire::{HashPolicy, ModuleData, RuleFailure, Settings};
 use tokio::time::Instant;
 
@@ -47,10 +47,6 @@ use print::{Printer, escaped_path};
 
 /// The default for `--timeout`, the same as in yara.
 const DEFAULT_TIMEOUT_S: i64 = 1_000_000;
-/// Size below which a single file is scanned without the prefilter, because preparing the prefilter would take more
-/// time than it saves.
-const MIN_PREFILTER_BYTES: u64 = 16 << 20;
-
 /// A command line of `yara` or `yarac`.
 #[derive(Debug)]
 pub struct Invocation {
@@ -86,6 +82,7 @@ pub fn run(invocation: &Invocation) -> Result<()> {
         let text = format!("{name}: wrong number of arguments\n{usage}\n\nTry `--help` for more options");
         return Err(print_error(text.as_bytes()));
     };
+    engine::keep_freed_memory();
     if tool == Tool::Yarac {
         return yarac::compile(&args, rule_files, Path::new(last));
     }
@@ -115,15 +112,18 @@ fn help(tool: Tool) -> String {
 /// The scanners' own compilation cannot replace the check, even with `-w`. The scanners compile nothing when there are
 /// no files, leave out unused private rules, and define more variables than `yara` does.
 fn check_and_scan(args: &Args, rules: &Rules, module_data: Vec<ModuleData>, target: &Path) -> Result<()> {
+    let analyzer = Analyzer::with_cache(&rules.cache);
     std::thread::scope(|scope| {
-        let checking = std::thread::Builder::new().spawn_scoped(scope, || check(args, rules));
+        let checking = std::thread::Builder::new().spawn_scoped(scope, || check(args, rules, &analyzer));
         let mut checking = Some(checking.context("failed to start a thread")?);
         let mut wait_for_check = || {
             let Some(checking) = checking.take() else { return Ok(()) };
-            print_diagnostics(args, &checking.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)?;
+            let lines = checking.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+            rules.cache.save();
+            print_diagnostics(args, &lines)?;
             if args.statistics { print_bytes(check::statistics(args, rules)?.as_bytes()) } else { Ok(()) }
         };
-        let result = scan_target(args, rules, module_data, target, &mut wait_for_check);
+        let result = scan_target(args, rules, &analyzer, module_data, target, &mut wait_for_check);
         wait_for_check()?;
         match result {
             Err(error) if matches!(error.downcast_ref(), Some(local_scan::Error::Compile(_))) => {
@@ -137,12 +137,14 @@ fn check_and_scan(args: &Args, rules: &Rules, module_data: Vec<ModuleData>, targ
 fn scan_target(
     args: &Args,
     rules: &Rules,
+    analyzer: &Analyzer<'_>,
     module_data: Vec<ModuleData>,
     target: &Path,
     wait_for_check: &mut dyn FnMut() -> Result<()>,
 ) -> Result<()> {
-    let (sources, table) = table::prepare(&rules.gathered, &rules.variables);
+    let (sources, table) = table::prepare(&rules.gathered, &rules.variables, args.prints_matches());
     let settings = Settings {
+        rules_are_checked: true,
         stack_slots: as_limit(args.stack_size),
         patterns_per_rule: as_limit(args.max_strings_per_rule),
         first_matches: args.fast,
@@ -151,6 +153,9 @@ fn scan_target(
         module_data,
         trace: trace::needed(&sources, !args.no_console, args.module_fields),
     };
+    // `--negate` needs every rule to run, because only rules that ran are reported as not matching.
+    let prefilter = !args.negate;
+    let units = table::program(analyzer, sources, prefilter);
     let is_dir = target.is_dir();
     if args.scan_list && is_dir {
         wait_for_check()?;
@@ -169,8 +174,7 @@ fn scan_target(
     let is_single_file = !is_dir && list.is_none();
     let spooled = if is_single_file { Spooled::if_pipe(target, wait_for_check)? } else { None };
     let single_file = spooled.as_ref().map_or_else(|| target.to_owned(), Spooled::path);
-    let is_small =
-        is_single_file && fs::metadata(&single_file).is_ok_and(|metadata| metadata.len() < MIN_PREFILTER_BYTES);
+
     let mut printer = Printer::new(args, &table);
     let mut out = Output::new();
     let mut failed = false;
@@ -191,63 +195,52 @@ fn scan_target(
             });
         }
     };
-    // Compiling all rules as one unit is faster, but cannot identify a rule without a result. In that case, retry.
-    for as_one_unit in [is_small && !args.negate, false] {
-        // `--negate` needs every rule to run, because only rules that ran are reported as not matching.
-        let prefilter = !args.negate && !as_one_unit;
-        let plan = plan(args, table::program(sources.clone(), prefilter), settings.clone(), prefilter, is_single_file);
-        let mut needs_split = false;
-        // Signals terminate the process immediately, as with yara.
-        let is_cancelled = || false;
-        local_scan::scan(&plan, list, is_cancelled, |report, _| {
-            let Some(report) = report else { return out.flush() };
-            wait_for_check()?;
-            // Printed with `-w` too: the output may be incomplete.
-            report.prefilter_warnings().for_each(|warning| eprint_bytes(format!("warning: {warning}").as_bytes()));
-            let FileReport { path, outcome, .. } = report;
-            let path = if is_single_file { target } else { &path };
-            if as_one_unit && matches!(&outcome, Outcome::Scanned { rule_failures, .. } if !rule_failures.is_empty()) {
-                needs_split = true;
-                return Ok(());
-            }
-            let (hits, failure) = match outcome {
-                Outcome::Scanned { hits, rule_failures, output, .. } => {
-                    out.buffer.extend(output);
-                    for RuleFailure { rule, reason, .. } in rule_failures {
-                        failed = true;
-                        eprint_bytes(
-                            &[
-                                b"error scanning ",
-                                &escaped_path(path)[..],
-                                format!(": rule \"{rule}\": {reason}").as_bytes(),
-                            ]
-                            .concat(),
-                        );
-                    }
-                    (hits, None)
-                }
-                Outcome::Failed(failure) => (Vec::new(), Some(failure)),
-            };
-            let matched = if failure.is_none() { printer.file(path, &hits, &mut out.buffer) } else { 0 };
-            if args.count && is_single_file && failure.is_none() {
-                out.buffer.extend(format!("{matched}\n").bytes());
-            } else if args.count && !is_single_file {
-                out.buffer.extend([&escaped_path(path)[..], format!(": {matched}\n").as_bytes()].concat());
-            }
-            if let Some(failure) = failure {
-                failed = true;
-                out.flush()?;
-                eprint_bytes(
-                    &[b"error scanning ", &escaped_path(path)[..], b": ", failure_message(&failure, path).as_bytes()]
+    let plan = plan(args, units, settings, prefilter, is_single_file);
+    // Signals terminate the process immediately, as with yara.
+    let is_cancelled = || false;
+    local_scan::scan(&plan, list, is_cancelled, |report, _| {
+        let Some(report) = report else { return out.flush() };
+        wait_for_check()?;
+        // Printed with `-w` too: the output may be incomplete.
+        report.prefilter_warnings().for_each(|warning| eprint_bytes(format!("warning: {warning}").as_bytes()));
+        let FileReport { path, outcome, .. } = report;
+        let path = if is_single_file { target } else { &path };
+        let (hits, failure) = match outcome {
+            Outcome::Scanned { hits, rule_failures, output, .. } => {
+                out.buffer.extend(output);
+                for RuleFailure { rule, reason, .. } in rule_failures {
+                    failed = true;
+                    eprint_bytes(
+                        &[
+                            b"error scanning ",
+                            &escaped_path(path)[..],
+                            format!(": rule \"{rule}\": {reason}").as_bytes(),
+                        ]
                         .concat(),
-                );
+                    );
+                }
+                (hits, None)
             }
-            out.flush_if_due()
-        })?;
-        if !needs_split {
-            break;
+            Outcome::Failed(failure) => (Vec::new(), Some(failure)),
+        };
+        let matched = if failure.is_none() { printer.file(path, &hits, &mut out.buffer) } else { 0 };
+        if args.count && is_single_file && failure.is_none() {
+            out.buffer.extend(format!("{matched}\n").bytes());
+        } else if args.count && !is_single_file {
+            out.buffer.extend([&escaped_path(path)[..], format!(": {matched}\n").as_bytes()].concat());
         }
-    }
+        if let Some(failure) = failure {
+            failed = true;
+            out.flush()?;
+            eprint_bytes(
+                &[b"error scanning ", &escaped_path(path)[..], b": ", failure_message(&failure, path).as_bytes()]
+                    .concat(),
+            );
+        }
+        out.flush_if_due()
+    })?;
+    // The process is about to exit, and freeing thousands of preconditions would take 5% of a short run.
+    std::mem::forget(plan);
     out.flush()?;
     if failed && is_single_file { Err(AlreadyReported.into()) } else { Ok(()) }
 }

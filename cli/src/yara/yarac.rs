@@ -1,9 +1,10 @@
-//! `dragnet yarac`: checks rules and writes them into one file for `yara -C`.
+//! `dragnet yarac`: checks and analyzes rules, and writes them into one file for `yara -C`.
 
 use std::{ffi::OsString, fs, path::Path};
 
 use anyhow::{Context as _, Result};
-use local_scan::yara::compiled::CompiledRules;
+use local_scan::yara::{compiled::CompiledRules, table};
+use rules::Analyzer;
 
 use super::{
     args::Args,
@@ -13,8 +14,13 @@ use super::{
 
 pub(super) fn compile(args: &Args, rule_files: &[OsString], output: &Path) -> Result<()> {
     let rules = input::sources(args, rule_files)?;
-    print_diagnostics(args, &check(args, &rules)?)?;
+    let analyzer = Analyzer::with_cache(&rules.cache);
+    print_diagnostics(args, &check(args, &rules, &analyzer)?)?;
+    // Preparing a scan puts the analysis into the cache, from where it is copied to the output.
+    table::program(&analyzer, table::prepare(&rules.gathered, &rules.variables, false).0, true);
+    rules.cache.save();
     let defines = args.defines[..rules.variables.0.len()].to_vec();
-    let bytes = CompiledRules::new(&rules.gathered, defines, args.max_strings_per_rule).encode()?;
+    let compiled = CompiledRules::new(&rules.gathered, defines, args.max_strings_per_rule, args.strict_escape);
+    let bytes = compiled.encode(&rules.cache)?;
     fs::write(output, bytes).with_context(|| format!("failed to write {}", output.display()))
 }

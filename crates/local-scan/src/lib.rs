@@ -7,6 +7,8 @@
 //!
 //! A file that crashes or hangs a scanner is reported as failed, and the scan continues.
 
+mod cache;
+pub mod check;
 mod queue;
 mod reorder;
 mod report;
@@ -14,6 +16,7 @@ mod slot;
 mod walk;
 pub mod yara;
 
+pub use cache::RuleCache;
 pub use report::{FileReport, Outcome, ScanFailure};
 pub use walk::{ListedFile, SkipReason, Walk};
 

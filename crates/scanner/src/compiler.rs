@@ -228,9 +228,6 @@ pub(crate) fn serve(operation: &str) -> ExitCode {
 
 fn compile_messages((input, strict_escape): (Input, bool)) -> Result<Vec<Vec<WireMessage>>, String> {
     let wire = |Message { is_error, line, rule, text }| (is_error, line, rule, text);
-    input.compile(|texts, variables| {
-        let for_text =
-            |text: &String| Ok(engine::messages(text, variables, strict_escape)?.into_iter().map(wire).collect());
-        texts.iter().map(for_text).collect()
-    })
+    let each = input.compile(|texts, variables| engine::messages_of_each(texts, variables, strict_escape))?;
+    Ok(each.into_iter().map(|messages| messages.into_iter().map(wire).collect()).collect())
 }

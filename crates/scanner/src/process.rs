@@ -33,7 +33,10 @@ const ISOLATED_SUBCOMMAND: &str = "scanner-alone";
 const MEMORY_FLAG: &str = "--memory-limit-bytes";
 /// glibc tunables that keep freed memory in the process. Compiling a small program uses megabytes of memory for about 1
 /// ms. If that memory were returned, the kernel would have to zero it again for every compilation.
-pub(crate) const MALLOC_TUNABLES: &str = "glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=33554432";
+///
+/// `hugetlb` requests transparent huge pages, which saves most page faults while the rules are loaded.
+pub(crate) const MALLOC_TUNABLES: &str =
+    "glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=33554432:glibc.malloc.hugetlb=1";
 
 /// Configuration for starting scanners.
 #[derive(Clone, Debug)]

@@ -3,11 +3,12 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use rules::{Definition, LoadError, LoadedSource, Problem, RuleLoader, Severity, SymlinkPolicy};
-use scanner::compiler;
+use local_scan::check;
+use rules::{Analyzer, Definition, LoadError, LoadedSource, Problem, Program, RuleLoader, Severity, SymlinkPolicy};
 use types::{RulesetArtifact, SkippedSource};
 
 use crate::{
+    dirs::rule_cache,
     render::{eprint_colored, eprint_json, plural, shell_quote, stderr_is_terminal},
     report::{AlreadyReported, UsageError, notify},
 };
@@ -23,14 +24,18 @@ pub struct Options {
     /// Follow symbolic links that point outside the rules directory
     #[arg(long)]
     follow_links: bool,
+    /// Do not read or write the cache of analyzed rules
+    #[arg(long)]
+    no_cache: bool,
 }
 
 impl Options {
     /// Returns the options as shell words, each preceded by a space.
     pub fn to_shell_args(&self) -> String {
-        let Self { definitions, skip_invalid, follow_links } = self;
+        let Self { definitions, skip_invalid, follow_links, no_cache } = self;
         let defined = |it: &Definition| shell_quote(&it.to_string()).unwrap_or_else(|| format!("{}=VALUE", it.name()));
-        let switches = [(skip_invalid, " --skip-invalid"), (follow_links, " --follow-links")];
+        let switches =
+            [(skip_invalid, " --skip-invalid"), (follow_links, " --follow-links"), (no_cache, " --no-cache")];
         let switches = switches.into_iter().filter(|(is_on, _)| **is_on).map(|(_, switch)| switch.to_owned());
         definitions.iter().map(|it| format!(" --define {}", defined(it))).chain(switches).collect()
     }
@@ -39,6 +44,8 @@ impl Options {
 /// A successfully compiled ruleset.
 pub(super) struct Compiled {
     pub(super) artifact: RulesetArtifact,
+    /// The units of `artifact`, prepared for scanning.
+    pub(super) program: Program,
     pub(super) skipped: Vec<SkippedSource>,
     /// Variables that were defined but that no rule uses.
     pub(super) unused: Vec<String>,
@@ -47,22 +54,30 @@ pub(super) struct Compiled {
 /// Loads and compiles rules and splits them into units. Prints problems to standard error, as one JSON object each if
 /// `json` is set.
 pub(super) fn compile(path: &Path, options: &Options, json: bool) -> Result<Compiled> {
-    let Options { definitions, skip_invalid, follow_links } = options;
+    let Options { definitions, skip_invalid, follow_links, no_cache } = options;
     let links = if *follow_links { SymlinkPolicy::Follow } else { SymlinkPolicy::Report };
     engine::check_definitions(definitions).map_err(|error| UsageError(format!("--define: {error}")))?;
+    engine::keep_freed_memory();
     let mut dir = RuleLoader::open(path, links)?;
-    let checked =
-        if *skip_invalid { check_skipping_invalid(&mut dir, definitions) } else { check_all(&mut dir, definitions) };
+    let cache = rule_cache(*no_cache);
+    let analyzer = Analyzer::with_cache(&cache);
+    let check = if *skip_invalid { check_skipping_invalid } else { check_all };
+    let checked = check(&analyzer, &mut dir, definitions);
     print_problems(&dir.skipped_files().collect::<Vec<_>>(), json)?;
     let Checked { sources, warnings } = match checked? {
         Ok(checked) => checked,
-        Err(compile_errors) => return report_errors(path, &compile_errors, json),
+        Err(compile_errors) => {
+            cache.save();
+            return report_errors(path, &compile_errors, json);
+        }
     };
     print_problems(&warnings, json)?;
-    let (artifact, unused) = rules::split_loaded(&sources, definitions);
+    let (artifact, unused) = analyzer.split_loaded(&sources, definitions);
     let unused = unused.into_iter().map(ToOwned::to_owned).collect();
     artifact.validate().with_context(|| format!("{} is not a valid ruleset", path.display()))?;
-    Ok(Compiled { skipped: SkippedSource::from_sources(&artifact.sources), artifact, unused })
+    let program = analyzer.program(&artifact, None);
+    cache.save();
+    Ok(Compiled { program, skipped: SkippedSource::from_sources(&artifact.sources), artifact, unused })
 }
 
 struct Checked {
@@ -77,7 +92,11 @@ struct CompileErrors {
 }
 
 /// Checks that every file compiles.
-fn check_all(dir: &mut RuleLoader, definitions: &[Definition]) -> Result<Result<Checked, CompileErrors>> {
+fn check_all(
+    analyzer: &Analyzer<'_>,
+    dir: &mut RuleLoader,
+    definitions: &[Definition],
+) -> Result<Result<Checked, CompileErrors>> {
     let sources = match dir.sources() {
         Ok(sources) => sources,
         Err(error) => match error.problem() {
@@ -85,7 +104,7 @@ fn check_all(dir: &mut RuleLoader, definitions: &[Definition]) -> Result<Result<
             None => return Err(error.into()),
         },
     };
-    let problems = compiler::check_each(&sources, definitions)?;
+    let problems = check::check_each(analyzer, &sources, definitions)?;
     let valid_sources = problems.iter().filter(|source_problems| !source_problems.iter().any(is_error)).count();
     let has_other_rules = valid_sources > 0 || sources.iter().flat_map(LoadedSource::rules).nth(1).is_some();
     let valid_sources = has_other_rules.then_some(valid_sources);
@@ -96,7 +115,11 @@ fn check_all(dir: &mut RuleLoader, definitions: &[Definition]) -> Result<Result<
 }
 
 /// Checks the rules, skipping files that cannot be loaded, rules that do not compile, and their dependents.
-fn check_skipping_invalid(dir: &mut RuleLoader, definitions: &[Definition]) -> Result<Result<Checked, CompileErrors>> {
+fn check_skipping_invalid(
+    analyzer: &Analyzer<'_>,
+    dir: &mut RuleLoader,
+    definitions: &[Definition],
+) -> Result<Result<Checked, CompileErrors>> {
     dir.tolerate_stray_bytes();
     let mut errors = Vec::new();
     let loaded = loop {
@@ -110,7 +133,7 @@ fn check_skipping_invalid(dir: &mut RuleLoader, definitions: &[Definition]) -> R
         }
     };
     let (mut sources, mut warnings) = (Vec::new(), Vec::new());
-    for (source, skipped) in loaded.iter().zip(compiler::skip_invalid(&loaded, definitions)?) {
+    for (source, skipped) in loaded.iter().zip(check::skip_invalid(analyzer, &loaded, definitions)?) {
         sources.push(source.without(&skipped.dropped, |file| dir.relative(file)));
         errors.extend(skipped.dropped.into_iter().map(|dropped| dropped.problem));
         warnings.push(skipped.warnings);

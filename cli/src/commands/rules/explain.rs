@@ -75,7 +75,7 @@ pub(super) async fn run(args: Explain, ctx: &mut Context) -> Result<()> {
             return Err(UsageError(text.to_owned()).into());
         }
         (Some(path), rule, None) | (Some(path), None, rule) => {
-            let units = rules::program(&super::compile(&path, &options, ctx.out.is_json())?, None).units;
+            let units = super::compile_with_program(&path, &options, ctx.out.is_json())?.1.units;
             (Explanation { units, costs: None, origin: path.display().to_string() }, rule)
         }
         (None, None, _) => {

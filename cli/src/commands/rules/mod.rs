@@ -174,10 +174,10 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 
 fn check(path: &Path, options: &Options, ctx: &mut Context) -> Result<()> {
     let started = tokio::time::Instant::now();
-    let Compiled { artifact, skipped, unused } = compile::compile(path, options, ctx.out.is_json())?;
+    let Compiled { artifact, program, skipped, unused } = compile::compile(path, options, ctx.out.is_json())?;
     let quoted_path = shell_quote(&path.to_string_lossy()).unwrap_or_else(|| "PATH".to_owned());
     let explain_command = format!("dragnet rules explain --rules {quoted_path}{}", options.to_shell_args());
-    weak::warn(&artifact, path, &explain_command, ctx.out.is_json())?;
+    weak::warn(&program.units, path, &explain_command, ctx.out.is_json())?;
     let rules: usize = artifact.units.iter().map(|unit| unit.rules.len()).sum();
     let sources = artifact.sources.len() - count_skipped_sources(&artifact);
     warn_unused(&unused);
@@ -228,10 +228,19 @@ fn write_examples(dir: &Path, out: &mut Out) -> Result<()> {
 
 /// Compiles rules for local use, and reports skipped rules on standard error.
 pub fn compile(path: &Path, options: &Options, json: bool) -> Result<RulesetArtifact> {
-    let Compiled { artifact, skipped, unused } = compile::compile(path, options, json)?;
+    Ok(compile_with_program(path, options, json)?.0)
+}
+
+/// Like [`compile()`], but also returns the units prepared for scanning.
+pub(super) fn compile_with_program(
+    path: &Path,
+    options: &Options,
+    json: bool,
+) -> Result<(RulesetArtifact, rules::Program)> {
+    let Compiled { artifact, program, skipped, unused } = compile::compile(path, options, json)?;
     warn_unused(&unused);
     describe_skipped(&skipped).into_iter().for_each(notify);
-    Ok(artifact)
+    Ok((artifact, program))
 }
 
 /// Counts the sources that were skipped entirely. Such a source contains only a comment that records what was skipped.
@@ -269,13 +278,12 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
         Some(name) => name,
         None => default_name(&path)?,
     };
-    let Compiled { artifact, skipped, unused } = compile::compile(&path, &options, ctx.out.is_json())?;
+    let Compiled { artifact, program, skipped, unused } = compile::compile(&path, &options, ctx.out.is_json())?;
     warn_unused(&unused);
     let rulesets = ctx.cluster.rulesets().await?;
     let before = rulesets.iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
     let pushed = put(&ctx.cluster, &name, &artifact, &corpora, priority).await?;
-    // Warn after the push, because analyzing thousands of rules takes about 1 s and would delay the hunt.
-    weak::warn(&artifact, &path, &format!("dragnet rules explain {name}"), ctx.out.is_json())?;
+    weak::warn(&program.units, &path, &format!("dragnet rules explain {name}"), ctx.out.is_json())?;
     let missing = missing_corpora(&ctx.cluster, &corpora).await?;
     for corpus in &missing {
         notify(format!("warning: there is no corpus {corpus} yet; the hunt starts when it is added"));

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use rules::{Problem, Severity, Unit, Units};
 use serde::Serialize;
-use types::{FileKind, RulesetArtifact};
+use types::FileKind;
 
 use crate::{
     render::{eprint_json, plural},
@@ -45,9 +45,8 @@ pub(super) fn runs_on(units: &Units, unit: &Unit) -> Option<&'static str> {
 
 /// Prints one warning about all weak rules to standard error. `explain_command` is the command that lists the weak
 /// rules.
-pub(super) fn warn(artifact: &RulesetArtifact, path: &Path, explain_command: &str, json: bool) -> Result<()> {
-    let units = rules::program(artifact, None).units;
-    let weak = units.iter().filter(|unit| runs_on(&units, unit).is_some());
+pub(super) fn warn(units: &Units, path: &Path, explain_command: &str, json: bool) -> Result<()> {
+    let weak = units.iter().filter(|unit| runs_on(units, unit).is_some());
     let rules: Vec<_> = weak.flat_map(|unit| &unit.rules).map(String::as_str).collect();
     if rules.is_empty() {
         return Ok(());

@@ -24,7 +24,7 @@ use types::{Digest, Name, Skipped};
 use self::{fail_on::FailOn, selection::Selection};
 use super::{
     Context,
-    rules::{Options, compile},
+    rules::{Options, compile_with_program},
 };
 use crate::{
     examples,
@@ -75,7 +75,7 @@ pub struct Args {
     #[command(flatten)]
     fail_on: FailOn,
     /// Scan on a cluster worker, with the cluster's active rulesets
-    #[arg(long, conflicts_with_all = ["rules", "definitions", "skip_invalid", "follow_links", "threads", "timeout"])]
+    #[arg(long, conflicts_with_all = ["rules", "definitions", "skip_invalid", "follow_links", "no_cache", "threads", "timeout"])]
     pub(crate) on_cluster: bool,
     /// Use only this ruleset of the cluster. May be repeated
     #[arg(long = "ruleset", value_name = "NAME", requires = "on_cluster")]
@@ -192,21 +192,24 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         let metadata = fs::metadata(target).with_context(|| format!("cannot access {}", target.display()))?;
         listed.push((target.as_path(), metadata));
     }
-    let (name, artifact) = match rules {
-        Some(path) => (super::rules::default_name(path).ok(), compile(path, options, out.is_json())?),
+    let (name, (_, program)) = match rules {
+        Some(path) => (super::rules::default_name(path).ok(), compile_with_program(path, options, out.is_json())?),
         None => {
             let examples_dir = tempfile::tempdir().context("failed to create a temporary directory")?;
             examples::write_rules(examples_dir.path())?;
             notify("no --rules given: using the bundled example rules, which detect common traits but not all malware");
-            ("examples".parse().ok(), compile(examples_dir.path(), options, out.is_json())?)
+            ("examples".parse().ok(), compile_with_program(examples_dir.path(), options, out.is_json())?)
         }
     };
     let name = name.map_or_else(|| "rules".to_owned(), |name: types::Name| name.to_string());
-    let program = ::rules::program(&artifact, None);
     let plan = ScanPlan {
         units: program.units.into(),
         scanners: threads.map_or_else(local_scan::cores, NonZeroUsize::get),
-        launcher: local_scan::launcher(*timeout, Settings::default(), !no_prefilter),
+        launcher: local_scan::launcher(
+            *timeout,
+            Settings { rules_are_checked: true, ..Settings::default() },
+            !no_prefilter,
+        ),
         hash: HashPolicy::IfMatched,
         deadline: None,
     };
@@ -258,6 +261,8 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         }
         reporter.tick(listed)
     })?;
+    // The process is about to exit, and freeing thousands of preconditions would take 5% of a short run.
+    std::mem::forget(plan);
     reporter.unreadable_dirs(&dir_errors);
     reporter.receipt.not_listed = skipped;
     let mut next = hunt_hint(rules, options, targets, selection);

@@ -1,10 +1,13 @@
 //! The file that `yarac` writes and `yara -C` reads.
 //!
-//! It holds checked sources with their includes resolved, as JSON after a header. libyara's own binary format is not
-//! used, because the prefilter needs the sources, and because that format is not safe to load from an untrusted file.
+//! After a header, it holds checked sources with their includes resolved, as JSON, and then their analysis. libyara's own
+//! binary format is not used, because the prefilter needs the sources, and because that format is not safe to load from
+//! an untrusted file.
 
-use rules::{RuleFile, YaraCliSources};
+use rules::{ANALYZER_VERSION, RuleFile, YaraCliSources};
 use serde::{Deserialize, Serialize};
+
+use crate::RuleCache;
 
 /// The file header. It has libyara's magic and a version that libyara never used, so the real `yara -C` gives a clear
 /// error.
@@ -17,6 +20,11 @@ pub struct CompiledRules {
     /// The values of `--define`.
     pub defines: Vec<Vec<u8>>,
     pub max_strings_per_rule: Option<i64>,
+    #[serde(default)]
+    pub strict_escape: bool,
+    /// The version of the analysis that follows the JSON. Empty if there is none.
+    #[serde(default)]
+    analyzer: String,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +39,12 @@ pub fn is_compiled(bytes: &[u8]) -> bool {
 }
 
 impl CompiledRules {
-    pub fn new(gathered: &YaraCliSources, defines: Vec<Vec<u8>>, max_strings_per_rule: Option<i64>) -> Self {
+    pub fn new(
+        gathered: &YaraCliSources,
+        defines: Vec<Vec<u8>>,
+        max_strings_per_rule: Option<i64>,
+        strict_escape: bool,
+    ) -> Self {
         let mut files = Vec::new();
         for namespace_source in &gathered.sources {
             let source =
@@ -39,23 +52,41 @@ impl CompiledRules {
             files.extend(namespace_source.files().map(|(index, text)| (index, source(text))));
         }
         files.sort_by_key(|(index, _)| *index);
-        Self { sources: files.into_iter().map(|(_, source)| source).collect(), defines, max_strings_per_rule }
+        Self {
+            sources: files.into_iter().map(|(_, source)| source).collect(),
+            defines,
+            max_strings_per_rule,
+            strict_escape,
+            analyzer: ANALYZER_VERSION.to_owned(),
+        }
     }
 
-    pub fn encode(&self) -> serde_json::Result<Vec<u8>> {
+    /// Serializes the rules, and the entries that their analysis used in `cache`.
+    pub fn encode(&self, cache: &RuleCache) -> serde_json::Result<Vec<u8>> {
         let mut bytes = HEADER.to_vec();
         serde_json::to_writer(&mut bytes, self)?;
+        bytes.extend(cache.export());
         Ok(bytes)
     }
 
-    /// Decodes a compiled rules file. The error is the line to print, which starts with the message that `yara` prints.
-    pub fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
+    /// Decodes a compiled rules file, and its analysis if this version of Dragnet can use it.
+    ///
+    /// The error is the line to print, which starts with the message that `yara` prints.
+    pub fn decode(bytes: &[u8]) -> Result<(Self, Option<RuleCache>), &'static str> {
         match bytes.strip_prefix(HEADER) {
-            Some(json) => serde_json::from_slice(json).map_err(|_| "corrupt compiled rules file."),
+            Some(body) => Self::decode_body(body).ok_or("corrupt compiled rules file."),
             None if is_compiled(bytes) => Err("rules were compiled with a different version of YARA; \
                                                compile their sources with `dragnet yarac`"),
             None => Err("invalid compiled rules file."),
         }
+    }
+
+    fn decode_body(body: &[u8]) -> Option<(Self, Option<RuleCache>)> {
+        let mut values = serde_json::Deserializer::from_slice(body).into_iter::<Self>();
+        let rules = values.next()?.ok()?;
+        let analysis = &body[values.byte_offset()..];
+        let cache = (rules.analyzer == ANALYZER_VERSION).then(|| RuleCache::import(analysis.to_vec()));
+        Some((rules, cache))
     }
 
     /// Returns the sources as rule files. Messages about them will name `path`.
@@ -80,10 +111,24 @@ mod tests {
 
     #[test]
     fn version_1_is_read() {
-        let rules = CompiledRules::decode(VERSION_1).unwrap();
+        let (rules, analysis) = CompiledRules::decode(VERSION_1).unwrap();
+        assert!(analysis.is_none());
         let files = rules.files("path");
         assert_eq!((files[0].namespace.as_str(), &files[0].bytes[..]), ("n", &b"rule r { condition: a }"[..]));
         assert_eq!((rules.defines, rules.max_strings_per_rule), (vec![b"a=1".to_vec()], Some(7)));
+    }
+
+    #[test]
+    fn the_analysis_is_kept_only_for_the_same_analyzer() {
+        use rules::Cache as _;
+        let (cache, key) = (RuleCache::default(), types::Digest::of(b"key"));
+        cache.insert(key, b"value".to_vec());
+        let mut rules = CompiledRules::new(&rules::load_yara_cli(Vec::new()), Vec::new(), None, false);
+        let (decoded, analysis) = CompiledRules::decode(&rules.encode(&cache).unwrap()).unwrap();
+        assert_eq!((&decoded, analysis.unwrap().get(&key)), (&rules, Some(&b"value"[..])));
+
+        rules.analyzer = "another".to_owned();
+        assert!(CompiledRules::decode(&rules.encode(&cache).unwrap()).unwrap().1.is_none());
     }
 
     #[test]

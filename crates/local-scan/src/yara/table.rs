@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use rules::{RuleOutline, Units, YaraCliSource, YaraCliSources, rename_patterns};
+use rules::{Analyzer, RuleOutline, Units, YaraCliSources, outline, public_rule_names, rename_patterns};
 use types::RulesetSource;
 
 use super::variables::Variables;
@@ -41,24 +41,31 @@ impl RuleTable {
     }
 }
 
-/// Returns the rule table and the sources for the scanners. In those sources, variables are replaced by their values,
-/// and ambiguous anonymous patterns are given names.
-pub fn prepare(gathered: &YaraCliSources, variables: &Variables) -> (Vec<RulesetSource>, RuleTable) {
+/// Returns the rule table and the sources for the scanners, in which variables are replaced by their values.
+///
+/// Set `with_patterns` if matches are printed. The table then has each rule's patterns, and ambiguous anonymous patterns
+/// are given names in the sources.
+pub fn prepare(
+    gathered: &YaraCliSources,
+    variables: &Variables,
+    with_patterns: bool,
+) -> (Vec<RulesetSource>, RuleTable) {
     let constants = variables.constants();
     let constants: Vec<_> = constants.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let mut sources = Vec::new();
     let mut entries: Vec<(usize, RuleEntry)> = Vec::new();
     for namespace_source in &gathered.sources {
-        let YaraCliSource { source, rules, .. } = namespace_source;
+        let source = &namespace_source.source;
+        let outlines = if with_patterns { outline(&source.text) } else { Vec::new() };
         let mut renamed = BTreeMap::new();
-        for rule in rules {
-            let patterns = patterns(&source.text, rule, &mut renamed);
-            if !rule.is_private {
-                let (namespace, name) = (source.namespace.clone(), rule.name.clone());
-                entries.push((namespace_source.file_at(rule.range.start), RuleEntry { namespace, name, patterns }));
-            }
+        let mut patterns_of: BTreeMap<_, _> =
+            outlines.iter().map(|rule| (rule.name.as_str(), patterns(&source.text, rule, &mut renamed))).collect();
+        for span in public_rule_names(&source.text) {
+            let (file, name) = (namespace_source.file_at(span.start), &source.text[span]);
+            let patterns = patterns_of.remove(name).unwrap_or_default();
+            entries.push((file, RuleEntry { namespace: source.namespace.clone(), name: name.to_owned(), patterns }));
         }
-        let text = rename_patterns(&source.text, rules, &renamed);
+        let text = rename_patterns(&source.text, &outlines, &renamed);
         let text = rules::replace_variables(&text, &constants).map_or(text, |replaced| replaced.text);
         sources.push(RulesetSource { namespace: source.namespace.clone(), text });
     }
@@ -72,12 +79,8 @@ pub fn prepare(gathered: &YaraCliSources, variables: &Variables) -> (Vec<Ruleset
 }
 
 /// Returns the units to scan with: split by rule if the prefilter is used, and otherwise unsplit.
-pub fn program(sources: Vec<RulesetSource>, prefilter: bool) -> Arc<Units> {
-    Arc::new(if prefilter {
-        rules::program(&rules::split(sources), None).units
-    } else {
-        Units::from_whole_sources(sources)
-    })
+pub fn program(analyzer: &Analyzer<'_>, sources: Vec<RulesetSource>, prefilter: bool) -> Arc<Units> {
+    Arc::new(if prefilter { analyzer.units(&analyzer.split(sources)) } else { Units::from_whole_sources(sources) })
 }
 
 /// Returns a rule's patterns by name.
@@ -120,7 +123,7 @@ mod tests {
             file("a", "rule y { strings: $ = \"a\" $ = { 61 } condition: any of them }"),
             file("b", "rule x { condition: z }"),
         ]);
-        let (_, table) = prepare(&gathered, &Variables::default());
+        let (_, table) = prepare(&gathered, &Variables::default(), true);
         let names: Vec<_> = table.rules.iter().map(|rule| rule.name.as_str()).collect();
         assert_eq!(names, ["z", "y", "x"]);
         assert_eq!((table.index_of("b", "x"), table.index_of("a", "x")), (Some(2), None));

@@ -69,8 +69,16 @@ fn run(sandbox: &Sandbox) -> Result<(), Error> {
         return Err(Error::Protocol { what: "a first message other than Hello" });
     };
     socket.limit_replies(settings.max_reply_bytes());
-    let Settings { stack_slots, patterns_per_rule, first_matches, unmatched, every_match, module_data, trace } =
-        settings;
+    let Settings {
+        rules_are_checked,
+        stack_slots,
+        patterns_per_rule,
+        first_matches,
+        unmatched,
+        every_match,
+        module_data,
+        trace,
+    } = settings;
     let _limits = engine::set_limits(stack_slots, patterns_per_rule).map_err(|message| Error::Limits { message })?;
     // Leaked, because it is needed until the process exits.
     let module_data = module_data.into_iter().map(|wire::ModuleData { module, bytes }| ModuleData { module, bytes });
@@ -78,7 +86,8 @@ fn run(sandbox: &Sandbox) -> Result<(), Error> {
     let reporting = Reporting { first_matches, unmatched, every_match, module_data };
     let progress = Progress::from_fd(socket.descriptor()?);
     let file_timeout = Duration::from_millis(file_timeout_ms);
-    let mut context = ScanContext { socket, progress, file_timeout, reporting, trace, buffer: Vec::new(), users };
+    let mut context =
+        ScanContext { rules_are_checked, socket, progress, file_timeout, reporting, trace, buffer: Vec::new(), users };
 
     let mut programs: BTreeMap<ProgramId, LoadedProgram> = BTreeMap::new();
     let mut next = context.socket.receive()?;
@@ -119,7 +128,8 @@ fn load(
 ) -> Result<(), wire::Error> {
     let uses_owner = parts.iter().any(|part| engine::uses_owner(&part.units));
     let parts = parts.into_iter().map(|LoadPart { name, units }| ProgramPart { name, units }).collect();
-    let loaded = Program::new(parts, prefilter_mode).and_then(|program| {
+    let create = if context.rules_are_checked { Program::lazy } else { Program::new };
+    let loaded = create(parts, prefilter_mode).and_then(|program| {
         Ok(LoadedProgram { program, uses_owner, tracer: context.trace.as_ref().map(Tracer::new).transpose()? })
     });
     let failures = match loaded {
@@ -137,6 +147,7 @@ fn load(
 }
 
 struct ScanContext {
+    rules_are_checked: bool,
     socket: BlockingConnection,
     progress: Progress,
     file_timeout: Duration,

@@ -70,6 +70,8 @@ pub enum Request {
 /// libyara limits and reporting options for a scanner. Hunts use the default.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Settings {
+    /// Whether the caller checks that the rules compile. The scanner then compiles a rule only when a file needs it.
+    pub rules_are_checked: bool,
     pub stack_slots: Option<u32>,
     pub patterns_per_rule: Option<u32>,
     /// This field, `unmatched` and `every_match` are described in [`engine::Reporting`].

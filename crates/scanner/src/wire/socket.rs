@@ -77,9 +77,9 @@ impl Inbox {
         self.bytes.drain(..self.consumed);
         self.consumed = 0;
         let buffered = self.bytes.len();
-        // A large frame is read in large steps.
+        // A large frame is read in steps of the socket buffer's size.
         let missing = self.frame_length().map_or(0, |length| (HEADER_BYTES + length).saturating_sub(buffered));
-        self.bytes.resize(buffered + missing.clamp(READ_BYTES, 16 * READ_BYTES), 0);
+        self.bytes.resize(buffered + missing.clamp(READ_BYTES, 4 * READ_BYTES), 0);
         let result = recvmsg(
             socket,
             &mut [IoSliceMut::new(&mut self.bytes[buffered..])],

@@ -1,5 +1,6 @@
 //! Compares the output and exit codes of `dragnet yara` with those of the real `yara`.
 
+mod cache;
 mod features;
 
 use std::{
@@ -95,7 +96,8 @@ impl Fixture {
     }
 
     fn ours(&self, args: &[&str]) -> Output {
-        dragnet(&[&["yara"], args].concat()).current_dir(self.dir.path()).output().unwrap()
+        let mut command = dragnet(&[&["yara"], args].concat());
+        command.current_dir(self.dir.path()).env("XDG_CACHE_HOME", self.path("cache")).output().unwrap()
     }
 
     fn theirs(&self, args: &[&str]) -> Output {

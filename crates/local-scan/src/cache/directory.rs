@@ -1,0 +1,83 @@
+//! The cache directory: its permissions, its size limit, and atomic writes.
+
+use std::{
+    cmp::Reverse,
+    fs::{self, DirBuilder, File, Metadata},
+    io::{self, Write as _},
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
+    path::{Path, PathBuf},
+};
+
+use super::pack::Pack;
+
+/// Size limit for all packs together. A pack for 7,000 rules has about 7 MB.
+pub(super) const MAX_BYTES: u64 = 256 << 20;
+/// Maximum number of packs. A rule that is not cached is looked up in all of them.
+pub(super) const MAX_PACKS: usize = 32;
+
+const PACK_SUFFIX: &str = ".pack";
+/// The suffix of a pack that is being written. One that a crash leaves behind is evicted like a pack.
+const UNFINISHED_SUFFIX: &str = ".unfinished";
+
+#[derive(Debug)]
+pub(super) struct Directory(PathBuf);
+
+impl Directory {
+    /// Creates the directory if it is missing. Returns `None` if that fails or if it is not private.
+    pub(super) fn open(path: &Path) -> Option<Self> {
+        DirBuilder::new().recursive(true).mode(0o700).create(path).ok()?;
+        is_private(&fs::metadata(path).ok()?).then(|| Self(path.to_owned()))
+    }
+
+    /// Opens the packs, most recently used first.
+    pub(super) fn packs(&self) -> Vec<Pack> {
+        let open = |(path, _): (PathBuf, Metadata)| {
+            let file = File::open(&path).ok()?;
+            // Check the open file, because another user may be able to replace a parent directory.
+            let bytes = file.metadata().ok().filter(is_private)?.len();
+            Some(Pack::from_file(file, path, usize::try_from(bytes).ok().filter(|_| bytes <= MAX_BYTES)?))
+        };
+        self.files(&[PACK_SUFFIX]).into_iter().take(MAX_PACKS).filter_map(open).collect()
+    }
+
+    /// Adds a pack. Removes those of the `old` packs that it makes obsolete, and then the least recently used ones.
+    pub(super) fn write(&self, pack: &[u8], old: &[Pack]) -> io::Result<()> {
+        if pack.len() as u64 > MAX_BYTES {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        let mut file = tempfile::Builder::new().prefix("rules-").suffix(UNFINISHED_SUFFIX).tempfile_in(&self.0)?;
+        file.write_all(pack)?;
+        // Entries have checksums, so there is no need to wait for the disk.
+        let path = file.path().with_extension(&PACK_SUFFIX[1..]);
+        file.persist(&path)?;
+
+        // Another run may have removed a file first.
+        let remove = |path: &Path| drop(fs::remove_file(path));
+        old.iter().filter_map(Pack::path_if_obsolete).for_each(remove);
+        let others = self.files(&[PACK_SUFFIX, UNFINISHED_SUFFIX]).into_iter().filter(|(other, _)| *other != path);
+        let mut bytes = pack.len() as u64;
+        for ((other, metadata), packs) in others.zip(2..) {
+            bytes = bytes.saturating_add(metadata.len());
+            if bytes > MAX_BYTES || packs > MAX_PACKS {
+                remove(&other);
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the regular files with one of these suffixes, most recently used first.
+    fn files(&self, suffixes: &[&str]) -> Vec<(PathBuf, Metadata)> {
+        let has_suffix = |name: &str| suffixes.iter().any(|suffix| name.ends_with(suffix));
+        let mut files: Vec<_> = (fs::read_dir(&self.0).into_iter().flatten().flatten())
+            .filter(|entry| entry.file_name().to_str().is_some_and(has_suffix))
+            .filter_map(|entry| Some((entry.path(), entry.metadata().ok().filter(Metadata::is_file)?)))
+            .collect();
+        files.sort_by_key(|(_, metadata)| Reverse(metadata.modified().ok()));
+        files
+    }
+}
+
+/// Returns whether only this user can modify a file. A forged entry could make a rule miss files.
+fn is_private(metadata: &Metadata) -> bool {
+    metadata.uid() == rustix::process::geteuid().as_raw() && metadata.mode() & 0o022 == 0
+}

@@ -1,0 +1,93 @@
+//! Checks rules in the sandbox, compiling only those that are not known to compile. See [`Analyzer::check`].
+//!
+//! The functions return the same results as their counterparts in [`scanner::compiler`].
+
+use engine::{Message, Variable};
+use rules::{Analyzer, Checked, CompilerSettings, Definition, LoadedSource, Problem, Skipped, Warning};
+use scanner::compiler::{self, Error, Input};
+use types::Digest;
+
+/// The options of the `yara` command that affect whether rules compile.
+#[derive(Clone, Copy, Debug)]
+pub struct Options<'a> {
+    pub variables: &'a [(String, Variable)],
+    pub patterns_per_rule: Option<u32>,
+    pub strict_escape: bool,
+}
+
+impl Options<'_> {
+    pub fn input(&self, texts: Vec<String>) -> Input {
+        Input::new(texts, self.variables, self.patterns_per_rule)
+    }
+}
+
+/// See [`compiler::messages`].
+pub fn messages(analyzer: &Analyzer<'_>, texts: &[&str], options: &Options<'_>) -> Result<Vec<Vec<Message>>, Error> {
+    let message = |Warning { line, rule, text }| Message { is_error: false, line, rule: Some(rule), text };
+    let known = warnings(analyzer, texts, options).into_iter();
+    complete(texts, known.map(|warnings| Some(warnings?.into_iter().map(message).collect())).collect(), |rest| {
+        compiler::messages(&options.input(rest.into_iter().map(str::to_owned).collect()), options.strict_escape)
+    })
+}
+
+/// See [`compiler::check_each`]. The sources must have distinct namespaces.
+pub fn check_each(
+    analyzer: &Analyzer<'_>,
+    sources: &[LoadedSource],
+    definitions: &[Definition],
+) -> Result<Vec<Vec<Problem>>, Error> {
+    let known = warnings_as_problems(analyzer, sources, definitions);
+    let mut problems = complete(sources, known, |rest| compiler::check_each(&rest, definitions))?;
+    engine::add_include_hints(sources, &mut problems);
+    Ok(problems)
+}
+
+/// See [`compiler::skip_invalid`].
+pub fn skip_invalid(
+    analyzer: &Analyzer<'_>,
+    sources: &[LoadedSource],
+    definitions: &[Definition],
+) -> Result<Vec<Skipped>, Error> {
+    let known = warnings_as_problems(analyzer, sources, definitions).into_iter();
+    let known = known.map(|warnings| Some(Skipped { dropped: Vec::new(), warnings: warnings? })).collect();
+    complete(sources, known, |rest| compiler::skip_invalid(&rest, definitions))
+}
+
+/// Fills in the results that are not known, by calling `compile` with the sources that lack one.
+fn complete<S: Clone, R>(
+    sources: &[S],
+    known: Vec<Option<R>>,
+    compile: impl FnOnce(Vec<S>) -> Result<Vec<R>, Error>,
+) -> Result<Vec<R>, Error> {
+    let rest: Vec<S> = sources.iter().zip(&known).filter(|(_, it)| it.is_none()).map(|(it, _)| it.clone()).collect();
+    let mut compiled = if rest.is_empty() { Vec::new() } else { compile(rest)? }.into_iter();
+    let results: Option<_> = known.into_iter().map(|result| result.or_else(|| compiled.next())).collect();
+    results.ok_or_else(|| Error::Refused { reason: "the compiler returned too few results".to_owned() })
+}
+
+/// Returns the warnings of each source that is found to compile with the built-in variables and `definitions`.
+fn warnings_as_problems(
+    analyzer: &Analyzer<'_>,
+    sources: &[LoadedSource],
+    definitions: &[Definition],
+) -> Vec<Option<Vec<Problem>>> {
+    let texts: Vec<_> = sources.iter().map(|source| source.text.as_str()).collect();
+    let options = Options { variables: &engine::variables(definitions), patterns_per_rule: None, strict_escape: false };
+    let describe = |(source, warnings): (&LoadedSource, Checked)| Some(engine::describe_warnings(source, &warnings?));
+    sources.iter().zip(warnings(analyzer, &texts, &options)).map(describe).collect()
+}
+
+fn warnings(analyzer: &Analyzer<'_>, texts: &[&str], options: &Options<'_>) -> Vec<Checked> {
+    let Options { variables, patterns_per_rule, strict_escape } = options;
+    let identity = (engine::engine_version(), engine::module_names(), patterns_per_rule, strict_escape);
+    let settings = CompilerSettings {
+        identity: Digest::of(format!("{identity:?}").as_bytes()),
+        variables: variables.iter().map(|(name, value)| (name.as_str(), format!("{value:?}"))).collect(),
+    };
+    let warning = |Message { is_error, line, rule, text }| (!is_error).then_some(Warning { line, rule: rule?, text });
+    analyzer.check(texts, &settings, |excerpts| {
+        // If the compiler fails, checking the whole sources reports why.
+        let messages = compiler::messages(&options.input(excerpts), *strict_escape).unwrap_or_default();
+        messages.into_iter().map(|messages| messages.into_iter().map(warning).collect()).collect()
+    })
+}

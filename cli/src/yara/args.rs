@@ -145,13 +145,12 @@ const OPTIONS: &[Opt] = &[
     opt('v', "version", "", "print the version of the engine", Switch(|args| args.version = true)),
 ];
 
-const YARAC_OPTIONS: [&str; 9] = [
+const YARAC_OPTIONS: [&str; 8] = [
     "atom-quality-table",
     "define",
     "fail-on-warnings",
     "help",
     "max-strings-per-rule",
-    "no-cache",
     "no-warnings",
     "strict-escape",
     "version",

@@ -25,7 +25,7 @@ use rules::{Analyzer, RuleFile, YaraCliSources, load_yara_cli};
 use scanner::wire::ModuleData;
 
 use super::{
-    args::Args,
+    args::{Args, Tool},
     check::{check, print_diagnostics},
     print_error,
 };
@@ -46,7 +46,11 @@ pub(super) fn sources(args: &Args, names: &[OsString]) -> Result<Rules> {
     }
     let mut files = Vec::new();
     let read = names.iter().try_for_each(|name| rule_file(name).map(|file| files.push(file)));
-    let rules = Rules { gathered: load_yara_cli(files), variables, cache: rule_cache(args.no_cache) };
+    let rules = Rules {
+        gathered: load_yara_cli(files),
+        variables,
+        cache: rule_cache(args.no_cache || args.tool == Tool::Yarac),
+    };
     if let Err(line) = read {
         // `yara` has compiled the earlier files by now.
         print_diagnostics(args, &check(args, &rules, &Analyzer::with_cache(&rules.cache))?)?;

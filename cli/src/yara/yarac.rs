@@ -3,7 +3,10 @@
 use std::{ffi::OsString, fs, path::Path};
 
 use anyhow::{Context as _, Result};
-use local_scan::yara::{compiled::CompiledRules, table};
+use local_scan::{
+    RuleCache,
+    yara::{compiled::CompiledRules, table},
+};
 use rules::Analyzer;
 
 use super::{
@@ -14,13 +17,14 @@ use super::{
 
 pub(super) fn compile(args: &Args, rule_files: &[OsString], output: &Path) -> Result<()> {
     let rules = input::sources(args, rule_files)?;
-    let analyzer = Analyzer::with_cache(&rules.cache);
+    // An empty cache also collects the results of single rules, which a scan with other variables needs.
+    let cache = RuleCache::default();
+    let analyzer = Analyzer::with_cache(&cache);
     print_diagnostics(args, &check(args, &rules, &analyzer)?)?;
     // Preparing a scan puts the analysis into the cache, from where it is copied to the output.
     table::program(&analyzer, table::prepare(&rules.gathered, &rules.variables, false).0, true);
-    rules.cache.save();
     let defines = args.defines[..rules.variables.0.len()].to_vec();
     let compiled = CompiledRules::new(&rules.gathered, defines, args.max_strings_per_rule, args.strict_escape);
-    let bytes = compiled.encode(&rules.cache)?;
+    let bytes = compiled.encode(&cache)?;
     fs::write(output, bytes).with_context(|| format!("failed to write {}", output.display()))
 }

@@ -5,13 +5,12 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use foldhash::fast::RandomState;
 use serde::{Serialize, de::DeserializeOwned};
-use types::Digest;
+use types::{Digest, RulesetSource};
 
 use crate::{ANALYZER_VERSION, index::SourceIndex};
 
-/// Storage for the results of analysing single rules.
+/// Storage for the results of analysing rules.
 ///
 /// A key is a digest of everything that its value depends on, so entries never become stale. A cache may lose entries,
 /// but it must not alter them: a wrong value can hide matches.
@@ -22,12 +21,13 @@ pub trait Cache: Sync {
 
 /// Analyses rules on all cores. Each source is indexed once, however many methods are called with it.
 ///
-/// The default analyzer has no cache.
+/// With a cache, each method first looks for its whole result, and otherwise for the results of single rules. The
+/// default analyzer has no cache.
 #[derive(Default)]
 pub struct Analyzer<'c> {
     pub(crate) memo: Memo<'c>,
-    /// Keyed by source text. `None` for a source that cannot be analysed.
-    indexes: Mutex<HashMap<String, Option<Arc<SourceIndex>>, RandomState>>,
+    /// Keyed by the digest of the source text. `None` for a source that cannot be analysed.
+    indexes: Mutex<HashMap<Digest, Option<Arc<SourceIndex>>>>,
 }
 
 impl<'c> Analyzer<'c> {
@@ -37,16 +37,39 @@ impl<'c> Analyzer<'c> {
     }
 
     /// Returns the index of each text.
-    pub(crate) fn index(&self, texts: &[&str]) -> Vec<Option<Arc<SourceIndex>>> {
+    pub(crate) fn index(&self, texts: &[Text<'_>]) -> Vec<Option<Arc<SourceIndex>>> {
         let mut indexes = self.indexes.lock().unwrap_or_else(PoisonError::into_inner);
-        let known: Vec<_> = texts.iter().map(|text| indexes.get(*text).cloned()).collect();
-        let new: Vec<&str> = texts.iter().zip(&known).filter(|(_, it)| it.is_none()).map(|(text, _)| *text).collect();
-        let mut built = SourceIndex::build_all(&new, self.memo).into_iter().zip(new).map(|(index, text)| {
+        let known: Vec<_> = texts.iter().map(|text| indexes.get(&text.digest).cloned()).collect();
+        let new: Vec<_> = texts.iter().zip(&known).filter(|(_, it)| it.is_none()).map(|(text, _)| text).collect();
+        let built = SourceIndex::build_all(&new.iter().map(|new| new.text).collect::<Vec<_>>(), self.memo);
+        let mut built = built.into_iter().zip(new).map(|(index, text)| {
             let index = index.map(Arc::new);
-            indexes.insert(text.to_owned(), index.clone());
+            indexes.insert(text.digest, index.clone());
             index
         });
         known.into_iter().map(|index| index.or_else(|| built.next())?).collect()
+    }
+}
+
+/// The text of a source, and its digest.
+#[derive(Clone, Copy)]
+pub(crate) struct Text<'a> {
+    pub(crate) text: &'a str,
+    pub(crate) digest: Digest,
+}
+
+impl<'a> Text<'a> {
+    pub(crate) fn all(texts: impl Iterator<Item = &'a str>) -> Vec<Self> {
+        texts.map(|text| Self { text, digest: Digest::of(text.as_bytes()) }).collect()
+    }
+
+    /// Returns the texts of `sources`, and a digest of those texts and their namespaces.
+    pub(crate) fn of_sources(sources: &'a [RulesetSource]) -> (Vec<Self>, Digest) {
+        let texts = Self::all(sources.iter().map(|source| source.text.as_str()));
+        let parts =
+            sources.iter().zip(&texts).flat_map(|(source, text)| [source.namespace.as_bytes(), text.digest.as_bytes()]);
+        let digest = Digest::of_parts(parts);
+        (texts, digest)
     }
 }
 

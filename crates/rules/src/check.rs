@@ -12,11 +12,14 @@ use types::Digest;
 
 use crate::{
     Analyzer, MAX_SET_MEMBERS,
+    analyzer::Text,
     index::{IndexedRule, SourceIndex},
 };
 
 /// Size at which an excerpt is closed. Starting a compiler costs about as much as compiling 2 KB.
 const EXCERPT_BYTES: usize = 128 << 10;
+
+const ALL_WARNINGS: &[u8] = b"all warnings";
 
 /// A compiler warning about a rule.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -49,11 +52,32 @@ impl Analyzer<'_> {
         settings: &CompilerSettings<'_>,
         compile: impl FnOnce(Vec<String>) -> Vec<Checked>,
     ) -> Vec<Checked> {
+        let texts = Text::all(texts.iter().copied());
+        let variables = settings.variables.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]);
+        let digests =
+            [Digest::of_parts(variables), settings.identity].into_iter().chain(texts.iter().map(|it| it.digest));
+        let key = Digest::of_parts(digests.collect::<Vec<_>>().iter().map(|digest| &digest.as_bytes()[..]));
+        self.memo.get(ALL_WARNINGS, &key).filter(|all: &Vec<_>| all.len() == texts.len()).unwrap_or_else(|| {
+            let checked = self.check_rules(&texts, settings, compile);
+            // The compiler may have failed for a temporary reason.
+            if checked.iter().all(Option::is_some) {
+                self.memo.insert(ALL_WARNINGS, &key, &checked);
+            }
+            checked
+        })
+    }
+
+    fn check_rules(
+        &self,
+        texts: &[Text<'_>],
+        settings: &CompilerSettings<'_>,
+        compile: impl FnOnce(Vec<String>) -> Vec<Checked>,
+    ) -> Vec<Checked> {
         let (indexes, kind) = (self.index(texts), settings.identity.as_bytes());
         let mut sources: Vec<Option<Source<'_>>> = (texts.iter().zip(&indexes))
             .map(|(text, index)| {
                 let index = index.as_deref().filter(|index| are_rules_independent(index, settings))?;
-                let mut source = Source::new(text, index, settings);
+                let mut source = Source::new(text.text, index, settings);
                 source.statements.iter_mut().for_each(|it| it.warnings = self.memo.get(kind, &it.key));
                 Some(source)
             })

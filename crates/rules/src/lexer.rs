@@ -340,17 +340,26 @@ pub(crate) fn invalid_metadata(text: &str) -> Vec<Range<usize>> {
     if memmem::find(text.as_bytes(), b"\\x").is_none() {
         return Vec::new();
     }
-    let mut found = Vec::new();
-    let mut in_meta = false;
-    let mut previous = "";
-    for Lexeme { kind, range } in Lexer::new(text) {
-        let token = &text[range.clone()];
-        if kind == Kind::Punct(b':') {
-            in_meta = previous == "meta" || (in_meta && previous != "strings" && previous != "condition");
-        } else if kind == Kind::Quoted && in_meta && std::str::from_utf8(&unescape(strip_quotes(token))).is_err() {
-            found.push(range);
+    let (mut found, mut done) = (Vec::new(), 0);
+    for (keyword, mut after) in occurrences(text, "meta") {
+        if keyword.start < done || after.next().is_none_or(|colon| colon.kind != Kind::Punct(b':')) {
+            continue;
         }
-        previous = token;
+        let mut previous = "";
+        for Lexeme { kind, range } in after {
+            let token = &text[range.clone()];
+            done = range.end;
+            match kind {
+                Kind::Punct(b':') if matches!(previous, "strings" | "condition") => break,
+                Kind::Quoted
+                    if token.contains("\\x") && std::str::from_utf8(&unescape(strip_quotes(token))).is_err() =>
+                {
+                    found.push(range);
+                }
+                Kind::Word | Kind::Quoted | Kind::Punct(_) | Kind::Other => {}
+            }
+            previous = token;
+        }
     }
     found
 }

@@ -7,12 +7,15 @@ use types::{Digest, MAX_RULESET_BYTES, RulesetArtifact, RulesetSource, UnitSourc
 
 use crate::{
     Analyzer,
+    analyzer::Text,
     index::SourceIndex,
     lexer,
     preconditions::{self, Literal, LiteralTable, Precondition, PreconditionDisplay, Request, Requirement, StepBudget},
     split::members,
     syntax::{self, Item},
 };
+
+const ALL_PRECONDITIONS: &[u8] = b"all preconditions";
 
 /// A set of units and their sources.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -61,26 +64,46 @@ impl Units {
             by_source.entry(unit.source).or_default().push(unit);
         }
         let sources: Vec<_> = by_source.keys().map(|source| artifact.sources[*source as usize].clone()).collect();
-        let texts: Vec<_> = sources.iter().map(|source| source.text.as_str()).collect();
+        let (texts, key) = Text::of_sources(&sources);
+        // A unit's digest determines its rules and their ranges in a given text.
+        let digests = by_source.values().flatten().map(|unit| &unit.digest);
+        let key = Digest::of_parts([&key].into_iter().chain(digests).map(|digest| &digest.as_bytes()[..]));
+        let (units, literals) = analyzer.memo.get(ALL_PRECONDITIONS, &key).unwrap_or_else(|| {
+            let budget = StepBudget::new();
+            let analyzed = Self::analyze(analyzer, &texts, &by_source, &budget);
+            if !budget.has_run_short() {
+                analyzer.memo.insert(ALL_PRECONDITIONS, &key, &analyzed);
+            }
+            analyzed
+        });
+        Self { sources, units, literals }
+    }
+
+    /// Derives the preconditions of the wanted units. `texts` has one entry for each key of `by_source`.
+    fn analyze(
+        analyzer: &Analyzer<'_>,
+        texts: &[Text<'_>],
+        by_source: &BTreeMap<u32, Vec<&UnitSource>>,
+        budget: &StepBudget,
+    ) -> (Vec<Unit>, Vec<Literal>) {
         // The units of a source that cannot be analysed find none of their rules, and so run on every file.
-        let indexes: Vec<_> = analyzer.index(&texts).into_iter().map(Option::unwrap_or_default).collect();
+        let indexes: Vec<_> = analyzer.index(texts).into_iter().map(Option::unwrap_or_default).collect();
         let requests: Vec<_> = (texts.iter().zip(&indexes).zip(by_source.values()))
             .map(|((text, index), units)| {
                 let rules = units.iter().flat_map(|unit| &unit.rules);
-                Request::new(text, index, rules.filter_map(|rule| index.position(rule)))
+                Request::new(text.text, index, rules.filter_map(|rule| index.position(rule)))
             })
             .collect();
-        let budget = StepBudget::new();
-        let derived = preconditions::derive_all(&requests, &budget, analyzer.memo);
+        let derived = preconditions::derive_all(&requests, budget, analyzer.memo);
 
         let mut literals = LiteralTable::default();
         literals.reserve(derived.iter().flatten().map(|rule| rule.literals.len()).sum());
         let mut units = Vec::new();
         for (((wanted, index), derived), source) in by_source.values().zip(&indexes).zip(derived).zip(0..) {
-            let preconditions = preconditions::merge(index, derived, &mut literals, &budget);
-            units.extend(units_of(source, wanted, index, preconditions, &budget));
+            let preconditions = preconditions::merge(index, derived, &mut literals, budget);
+            units.extend(units_of(source, wanted, index, preconditions, budget));
         }
-        Self { sources, units, literals: literals.into_vec() }
+        (units, literals.into_vec())
     }
 
     /// Makes each source one unit that runs on every file. Use this for scans without the prefilter.

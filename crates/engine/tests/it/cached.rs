@@ -113,9 +113,8 @@ fn editing_one_rule_analyzes_one_rule() {
         analyzer.program(&analyzer.split(vec![source("n", &text)]), None);
         cache.next_run()
     };
-    let per_rule = misses(text("")) / 100;
-    assert_eq!([misses(text("")), misses(text(" edited"))], [0, per_rule]);
-    assert!(per_rule > 0);
+    // There are 2 entries for the whole ruleset, and 2 for each rule: its summary and its precondition.
+    assert_eq!([misses(text("")), misses(text("")), misses(text(" edited"))], [2 + 200, 0, 2 + 2]);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::{
 
 use super::pack::Pack;
 
-/// Size limit for all packs together. A pack for 7,000 rules has about 7 MB.
+/// Size limit for all packs together. A pack for 7,000 rules has about 13 MB.
 pub(super) const MAX_BYTES: u64 = 256 << 20;
 /// Maximum number of packs. A rule that is not cached is looked up in all of them.
 pub(super) const MAX_PACKS: usize = 32;

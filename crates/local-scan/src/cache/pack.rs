@@ -5,7 +5,8 @@
 //! record: key (32 bytes) | offset among the values | length | CRC-32 of key and value
 //! ```
 //!
-//! Numbers are `u32`, little endian. The records are read on the first lookup, and the values on the first hit.
+//! Numbers are `u32`, little endian. The records are read on the first lookup. Values are read one at a time at first,
+//! because an unchanged ruleset needs only a few of them, and then all at once.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +16,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::SystemTime,
 };
@@ -26,11 +27,14 @@ const MAGIC: &[u8; 8] = b"dnrules1";
 const HEADER_BYTES: usize = MAGIC.len() + 4;
 const KEY_BYTES: usize = 32;
 const RECORD_BYTES: usize = KEY_BYTES + 3 * 4;
+/// Number of values that are read one at a time.
+const SINGLE_READS: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct Pack {
     storage: Storage,
     records: OnceLock<Vec<Record>>,
+    single_reads: AtomicUsize,
     values: OnceLock<Vec<u8>>,
 }
 
@@ -51,6 +55,8 @@ struct Record {
     value: Range<usize>,
     checksum: u32,
     is_used: AtomicBool,
+    /// The value, if it was read on its own.
+    single: OnceLock<Option<Vec<u8>>>,
 }
 
 /// Serializes a pack. Entries that would exceed the format's limit of 4 GiB are left out.
@@ -83,7 +89,7 @@ impl Pack {
     }
 
     fn new(storage: Storage) -> Self {
-        Self { storage, records: OnceLock::new(), values: OnceLock::new() }
+        Self { storage, records: OnceLock::new(), single_reads: AtomicUsize::new(0), values: OnceLock::new() }
     }
 
     /// Returns the value for `key` if it is present and intact, and marks the entry as used.
@@ -133,13 +139,23 @@ impl Pack {
             let (key, numbers) = bytes.split_first_chunk::<KEY_BYTES>()?;
             let [offset, length, checksum] = <[_; 3]>::try_from(numbers.as_chunks().0).ok()?.map(u32::from_le_bytes);
             let value = offset as usize..offset as usize + length as usize;
-            Some(Record { key: Digest::from_bytes(*key), value, checksum, is_used: AtomicBool::new(false) })
+            Some(Record {
+                key: Digest::from_bytes(*key),
+                value,
+                checksum,
+                is_used: AtomicBool::new(false),
+                single: OnceLock::new(),
+            })
         };
         records.chunks_exact(RECORD_BYTES).map(record).collect()
     }
 
-    fn value(&self, record: &Record) -> Option<&[u8]> {
+    fn value<'p>(&'p self, record: &'p Record) -> Option<&'p [u8]> {
         let start = HEADER_BYTES + self.records().len() * RECORD_BYTES;
+        if record.single.get().is_some() || self.single_reads.fetch_add(1, Ordering::Relaxed) < SINGLE_READS {
+            let read = || self.storage.read(start + record.value.start..start + record.value.end);
+            return record.single.get_or_init(read).as_deref();
+        }
         let values = match &self.storage {
             Storage::Memory(bytes) => &bytes[start..],
             Storage::File { bytes, .. } => {

@@ -36,7 +36,7 @@ impl StepBudget {
     }
 
     /// Returns whether some rule got less than its full budget.
-    pub(super) fn has_run_short(&self) -> bool {
+    pub(crate) fn has_run_short(&self) -> bool {
         self.has_run_short.load(Ordering::Relaxed)
     }
 

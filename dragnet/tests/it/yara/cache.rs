@@ -83,7 +83,7 @@ fn no_cache_writes_nothing() {
 #[test]
 fn compiled_rules_carry_their_analysis() {
     let fixture = Fixture::new();
-    let yarac = dragnet(&["yarac", "--no-cache", "rules.yar", "rules.bin"]).current_dir(fixture.path("")).output();
+    let yarac = dragnet(&["yarac", "rules.yar", "rules.bin"]).current_dir(fixture.path("")).output();
     assert!(yarac.unwrap().status.success());
     let expected = fixture.theirs(&["rules.yar", "files/text"]).stdout;
     assert_eq!(fixture.ours(&["-C", "rules.bin", "files/text"]).stdout, expected);

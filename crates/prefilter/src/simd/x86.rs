@@ -1,5 +1,4 @@
-//! AVX2 and AVX-512 implementations, which contain all of this crate's unsafe code. See `docs/benchmarks.md` for the
-//! speedup.
+//! AVX2 and AVX-512 implementations, which contain all of this crate's unsafe code.
 //!
 //! The unsafe blocks rely on 3 invariants:
 //!
